@@ -86,7 +86,8 @@ mod tests {
 
     #[test]
     fn maps_errors_to_metric_labels() {
-        let api_error = |code| Error::from(kube::Error::Api(Box::new(Status::failure("no", "No").with_code(code))));
+        let api_error =
+            |code| Error::from(kube::Error::Api(Box::new(Status::failure("no", "No").with_code(code))));
         assert_eq!(api_error(409).reason(), "api_conflict");
         assert_eq!(api_error(503).reason(), "api_server");
         assert_eq!(api_error(418).reason(), "api_other");

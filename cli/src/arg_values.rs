@@ -29,7 +29,8 @@ const CONDITIONS: [&str; 14] = [
 pub(crate) fn parse_cluster_name(text: &str) -> Result<String, String> {
     let Some((kind, name)) = text.split_once('/') else { return Ok(text.to_owned()) };
     let kind = kind.to_ascii_lowercase();
-    let is_cluster_kind = ["vkc", "valkeycluster", "valkeyclusters"].contains(&kind.trim_end_matches(".valkey.io"));
+    let is_cluster_kind =
+        ["vkc", "valkeycluster", "valkeyclusters"].contains(&kind.trim_end_matches(".valkey.io"));
     is_cluster_kind
         .then(|| name.to_owned())
         .ok_or_else(|| "expected NAME or vkc/NAME; use -n for the namespace".to_owned())

@@ -226,7 +226,7 @@ impl Nodes {
     ///
     /// # Errors
     /// If [`Nodes::reply`] fails, or the node rejects the command.
-    pub async fn ask(&self, pod: &str, args: &[&str]) -> Result<String> {
+    pub async fn query(&self, pod: &str, args: &[&str]) -> Result<String> {
         let reply = self.reply(pod, args).await.with_context(|| pod.to_owned())?;
         if ["NOAUTH", "NOPERM", "ERR", "WRONGPASS"].iter().any(|error| reply.starts_with(error)) {
             let error = reply.lines().next().unwrap_or_default();
@@ -245,15 +245,15 @@ impl Nodes {
     /// Returns a node's parsed `INFO` output.
     ///
     /// # Errors
-    /// See [`Nodes::ask`].
+    /// See [`Nodes::query`].
     pub async fn info(&self, pod: &str) -> Result<Info> {
-        Ok(Info::parse(&self.ask(pod, &["info"]).await?)?)
+        Ok(Info::parse(&self.query(pod, &["info"]).await?)?)
     }
 
     /// Returns each primary's memory usage, keyed by Pod name.
     ///
     /// # Errors
-    /// See [`Nodes::ask`].
+    /// See [`Nodes::query`].
     pub async fn memory(&self, cluster: &ValkeyCluster) -> Result<BTreeMap<String, Memory>> {
         let topology = cluster.status.iter().flat_map(|status| &status.topology);
         let primaries = topology.filter_map(|shard| Some(shard.primary.as_ref()?.pod.clone()));

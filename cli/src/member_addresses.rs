@@ -33,7 +33,8 @@ pub async fn member_addresses(connection: &Connection, cluster: &ValkeyCluster) 
     let has_stable_addresses =
         cluster.status.as_ref().and_then(|status| status.addresses) == Some(AddressesSpec::Service);
     let (connection, cluster) = (connection.clone(), cluster.name_any());
-    let (publish, latest) = watch::channel(read_addresses(&connection, &cluster, has_stable_addresses).await?);
+    let (publish, latest) =
+        watch::channel(read_addresses(&connection, &cluster, has_stable_addresses).await?);
     let (refresh, mut refresh_requests) = mpsc::channel(1);
     tokio::spawn(async move {
         while refresh_requests.recv().await.is_some() {

@@ -111,7 +111,10 @@ pub(crate) fn contains(block: &IPBlock, ip: IpAddr) -> bool {
     in_cidr(&block.cidr) && !block.except.iter().flatten().any(in_cidr)
 }
 
-fn foreign_egress_policies(policies: &[NetworkPolicy], member_labels: &BTreeMap<String, String>) -> Vec<String> {
+fn foreign_egress_policies(
+    policies: &[NetworkPolicy],
+    member_labels: &BTreeMap<String, String>,
+) -> Vec<String> {
     let foreign = policies.iter().filter(|policy| !labels::is_managed(*policy));
     foreign
         .filter(|policy| restricting_spec(policy, "Egress", member_labels).is_some())

@@ -151,7 +151,9 @@ pub fn role_manifest(command: Option<&str>, namespace: &str) -> String {
     for rule in &rules {
         text.extend([rule, "\n"]);
     }
-    for CommandPermissions { command, outside_namespace, .. } in selected.iter().filter(|c| !c.outside_namespace.is_empty()) {
+    for CommandPermissions { command, outside_namespace, .. } in
+        selected.iter().filter(|c| !c.outside_namespace.is_empty())
+    {
         let _ = writeln!(text, "# optional for {command}, with a ClusterRole: {outside_namespace}");
     }
     text

@@ -51,10 +51,10 @@ pub async fn sample_slots(connection: &Connection, cluster: &ValkeyCluster) -> R
 async fn sample_primary(nodes: &Nodes, shard: Shard, pod: &str) -> Result<Vec<SlotLoad>> {
     let command = ["-2", "--json", "cluster", "slot-stats", "slotsrange", "0", "16383"];
     let began = Instant::now();
-    let before = nodes.ask(pod, &command).await?;
+    let before = nodes.query(pod, &command).await?;
     tokio::time::sleep(INTERVAL).await;
     let elapsed = began.elapsed();
-    let after = nodes.ask(pod, &command).await?;
+    let after = nodes.query(pod, &command).await?;
     load_between(shard, (&before, &after), elapsed).with_context(|| {
         format!(
             "{pod} rejected CLUSTER SLOT-STATS; if the default user is restricted, the plugin \

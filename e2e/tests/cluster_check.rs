@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use common::processes::{Processes, node_config};
 use common::shape::Shape;
-use common::{REPLY, THREE, all_versions, call_node, formed_cluster, run_alone, wait_until};
+use common::{REPLY_TIMEOUT, THREE_SHARDS, all_versions, call_node, formed_cluster, run_alone, wait_until};
 use ledger::cluster_check::{ClusterCheck, Expected, Sampler};
 use ledger::resp::{Access, Credentials};
 
@@ -23,14 +23,14 @@ const HEALTHY: Expected = Expected { shards: Some(3), replicas: Some(1), node_ti
 
 /// Returns connection settings with a long timeout. Connections to a dead node still fail immediately.
 fn access_with_long_timeout() -> Access {
-    Access { extra_latency: REPLY, ..Access::default() }
+    Access { extra_latency: REPLY_TIMEOUT, ..Access::default() }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn accepts_formed_cluster_and_flags_unjoined_node() {
     let _alone = run_alone().await;
     for root in all_versions() {
-        let mut processes = Processes::cluster(root, THREE, "").await;
+        let mut processes = Processes::cluster(root, THREE_SHARDS, "").await;
         let access = access_with_long_timeout();
         let check = ClusterCheck::run(&access, &processes.addrs()).await;
         assert_eq!(check.problems_against(&HEALTHY), Vec::<String>::new(), "Valkey {}", root.version);
@@ -38,9 +38,9 @@ async fn accepts_formed_cluster_and_flags_unjoined_node() {
         for number in 0..3 {
             let shard =
                 shards.iter().find(|shard| shard.primary_addr == Some(processes.addr(number))).unwrap();
-            let (first, last) = THREE.slots(number);
+            let (first, last) = THREE_SHARDS.slots(number);
             assert_eq!(shard.slots, usize::from(last - first) + 1);
-            assert_eq!(shard.replicas[0].addr, processes.addr(THREE.replica(number, 0)));
+            assert_eq!(shard.replicas[0].addr, processes.addr(THREE_SHARDS.replica(number, 0)));
         }
         let unjoined = processes.add();
         let problems = ClusterCheck::run(&access, &processes.addrs()).await.problems();
@@ -52,7 +52,7 @@ async fn accepts_formed_cluster_and_flags_unjoined_node() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sampler_tracks_failover_and_crash() {
     let _alone = run_alone().await;
-    let mut processes = formed_cluster(THREE).await;
+    let mut processes = formed_cluster(THREE_SHARDS).await;
     let access = access_with_long_timeout();
     let sampler = Sampler::start(
         access.clone(),
@@ -66,7 +66,7 @@ async fn sampler_tracks_failover_and_crash() {
     .await;
 
     // Shard 0 fails over, keeping both copies and its shard ID. Shard 1 loses its replica permanently.
-    let replica = processes.addr(THREE.replica(0, 0));
+    let replica = processes.addr(THREE_SHARDS.replica(0, 0));
     call_node(replica, &["CLUSTER", "FAILOVER"]).await;
     let addrs = processes.addrs();
     ClusterCheck::wait(&access, &addrs, &HEALTHY, Duration::from_secs(10)).await.unwrap();
@@ -75,10 +75,14 @@ async fn sampler_tracks_failover_and_crash() {
     wait_until("the sampler sees three shards again", async || has_all_shards()).await;
     let shards_before_kill = sampler.latest().shards();
     let before_kill = sampler.elapsed();
-    processes.server(THREE.replica(1, 0)).kill();
+    processes.server(THREE_SHARDS.replica(1, 0)).kill();
     let after_kill = sampler.elapsed();
-    let affected_shard =
-        shards_before_kill.iter().find(|shard| shard.primary_addr == Some(processes.addr(1))).unwrap().id.clone();
+    let affected_shard = shards_before_kill
+        .iter()
+        .find(|shard| shard.primary_addr == Some(processes.addr(1)))
+        .unwrap()
+        .id
+        .clone();
     wait_until("the sampler sees the loss", async || {
         sampler.latest().shards().iter().any(|shard| shard.id == affected_shard && shard.copies() == 1)
     })
@@ -88,12 +92,16 @@ async fn sampler_tracks_failover_and_crash() {
 
     let time_below_two_copies = history.below(2);
     let reported = time_below_two_copies[&affected_shard];
-    let (max_dead_time, min_dead_time) = (history.end.saturating_sub(before_kill), history.end.saturating_sub(after_kill));
+    let (max_dead_time, min_dead_time) =
+        (history.end.saturating_sub(before_kill), history.end.saturating_sub(after_kill));
     assert!(
         reported <= max_dead_time + Duration::from_millis(200),
         "{reported:?} below two copies, dead for {max_dead_time:?}"
     );
-    assert!(reported + Duration::from_secs(1) > min_dead_time, "{reported:?} below two copies, dead for {min_dead_time:?}");
+    assert!(
+        reported + Duration::from_secs(1) > min_dead_time,
+        "{reported:?} below two copies, dead for {min_dead_time:?}"
+    );
     assert_eq!(shards_before_kill.len(), 3);
     // Nodes are not sampled at exactly the same time, so during the failover both or neither may claim
     // the slots.

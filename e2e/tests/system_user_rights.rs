@@ -30,7 +30,7 @@ use valkey_cluster_operator::valkey::{
 
 use common::processes::{Processes, node_config};
 use common::shape::Shape;
-use common::{REPLY, all_versions, call_node, run_alone, wait_until};
+use common::{REPLY_TIMEOUT, all_versions, call_node, run_alone, wait_until};
 
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(1);
 const PASSWORD: &str = "0123456789abcdef";
@@ -90,7 +90,9 @@ async fn run_operator_commands(node: &dyn Node, other: SocketAddr) {
     let _ = functions::delete_library(node, "lib").await;
     let (host, port) = (other.ip().to_string(), other.port().to_string());
     let key = [vec![b"key".to_vec()]];
-    let _ = commands::migrate_keys(node, (&host, &port), (OPERATOR_USER, PASSWORD), COMMAND_TIMEOUT, (0, &key)).await;
+    let _ =
+        commands::migrate_keys(node, (&host, &port), (OPERATOR_USER, PASSWORD), COMMAND_TIMEOUT, (0, &key))
+            .await;
 }
 
 /// Number of server pairs to run concurrently. Each is mostly idle during its two-second startup delay.
@@ -120,14 +122,18 @@ async fn check_operator_without(root: &ValkeyRoot, omitted: &str) {
     call_node(first_node, &["SET", "key", "value"]).await;
     run_operator_commands(&*operator(first_node).await, second_node).await;
     let denials =
-        [acl_denials(first_node, OPERATOR_USER).await, acl_denials(second_node, OPERATOR_USER).await].concat();
+        [acl_denials(first_node, OPERATOR_USER).await, acl_denials(second_node, OPERATOR_USER).await]
+            .concat();
     let message = format!("Valkey {} without {omitted:?}: refused {denials:?}", root.version);
     match omitted.split_at_checked(1) {
         None => assert!(denials.is_empty(), "{message}"),
         Some(("~", _)) => assert!(denials.iter().any(|f| f.starts_with("key ")), "{message}"),
         Some((_, command)) => {
             let expected = format!("command {command}");
-            assert!(denials.iter().any(|f| *f == expected || f.starts_with(&format!("{expected}|"))), "{message}");
+            assert!(
+                denials.iter().any(|f| *f == expected || f.starts_with(&format!("{expected}|"))),
+                "{message}"
+            );
         }
     }
 }
@@ -150,10 +156,11 @@ const DENIED_COMMANDS: [&[&str]; 2] = [&["CONFIG", "GET", "*"], &["SLOWLOG", "GE
 /// Runs the commands as the exporter's user and returns those that were denied.
 async fn denied_to_exporter(addr: SocketAddr, commands: &[&[&str]]) -> Vec<String> {
     let login = Credentials { user: Some(EXPORTER_USER.to_owned()), password: Some(PASSWORD.to_owned()) };
-    let mut connection = Connection::open(&Login::default().with_login(login), addr, REPLY).await.unwrap();
+    let mut connection =
+        Connection::open(&Login::default().with_login(login), addr, REPLY_TIMEOUT).await.unwrap();
     let mut denied = Vec::new();
     for command in commands {
-        let reply = connection.call(command, REPLY).await.unwrap();
+        let reply = connection.call(command, REPLY_TIMEOUT).await.unwrap();
         let name_parts = command.iter().take(2).map(|w| w.to_ascii_lowercase()).collect::<Vec<_>>();
         match reply.error() {
             Some(why) if why.starts_with("NOPERM") => denied.push(name_parts.join("|")),
@@ -187,7 +194,11 @@ async fn exporter_needs_every_permission() {
             );
         }
         let servers = servers(root, EXPORTER_USER, "", "");
-        assert!(denied_to_exporter(servers.addr(0), &SCRAPE_COMMANDS).await.is_empty(), "Valkey {}", root.version);
+        assert!(
+            denied_to_exporter(servers.addr(0), &SCRAPE_COMMANDS).await.is_empty(),
+            "Valkey {}",
+            root.version
+        );
         let withheld = denied_to_exporter(servers.addr(0), &DENIED_COMMANDS).await;
         assert_eq!(withheld, ["config|get", "slowlog|get"], "Valkey {}", root.version);
     }
@@ -252,8 +263,8 @@ impl MigrationPair {
         let password = format!(">{PASSWORD}");
         let user = ["ACL", "SETUSER", REPLICATION_USER, "reset", "on", password.as_str()];
         let permissions = user_permissions(REPLICATION_USER).chain(IMPORT_PERMISSIONS);
-        let rules =
-            [&user[..], &permissions.filter(|permission| *permission != omitted).collect::<Vec<_>>()].concat();
+        let rules = [&user[..], &permissions.filter(|permission| *permission != omitted).collect::<Vec<_>>()]
+            .concat();
         for addr in self.servers.addrs() {
             call_node(addr, &rules).await;
             call_node(addr, &["ACL", "LOG", "RESET"]).await;
@@ -275,18 +286,22 @@ impl MigrationPair {
                 return job_state;
             }
             // Other tests check whether the writes are accepted or redirected.
-            let mut client = Connection::open(&Login::default(), from, REPLY).await.unwrap();
+            let mut client = Connection::open(&Login::default(), from, REPLY_TIMEOUT).await.unwrap();
             let publish: &[&str] = &["PUBLISH", "news", "x"];
             // `PFCOUNT` writes its result to the key if elements were added since the last count.
             let pfcount_commands: [&[&str]; 2] = [&["PFADD", &set, &unique_value()], &["PFCOUNT", &set]];
-            let transaction_commands: [&[&str]; 5] = [&["MULTI"], &["INCR", &key], publish, &["EXEC"], publish];
-            let _ = client.pipeline(&[&pfcount_commands[..], &transaction_commands[..]].concat(), COMMAND_TIMEOUT).await;
+            let transaction_commands: [&[&str]; 5] =
+                [&["MULTI"], &["INCR", &key], publish, &["EXEC"], publish];
+            let _ = client
+                .pipeline(&[&pfcount_commands[..], &transaction_commands[..]].concat(), COMMAND_TIMEOUT)
+                .await;
         }
     }
 
     /// Returns the replication user's ACL denials on both servers.
     async fn acl_denials(&self) -> Vec<String> {
-        let [first_node, second_node] = [0, 1].map(|node| acl_denials(self.servers.addr(node), REPLICATION_USER));
+        let [first_node, second_node] =
+            [0, 1].map(|node| acl_denials(self.servers.addr(node), REPLICATION_USER));
         [first_node.await, second_node.await].concat()
     }
 }

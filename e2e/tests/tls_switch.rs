@@ -29,7 +29,7 @@ use valkey_cluster_operator::valkey::{
 };
 
 use common::processes::Processes;
-use common::{THREE, all_versions, run_alone, wait_until};
+use common::{THREE_SHARDS, all_versions, run_alone, wait_until};
 
 const PLAINTEXT_TIMEOUT: Duration = Duration::from_secs(2);
 /// An upper bound on how long another operator takes to resume an interrupted switch.
@@ -137,7 +137,7 @@ async fn switches_to_tls_and_back() {
         let dir = std::env::temp_dir().join(format!("valkey-switch-{:016x}", rand::random::<u64>()));
         std::fs::create_dir(&dir).unwrap();
         let (lines, tls) = certificates(&dir);
-        let servers = Processes::cluster(root, THREE, &lines).await;
+        let servers = Processes::cluster(root, THREE_SHARDS, &lines).await;
         let ips: Vec<IpAddr> = servers.addrs().iter().map(SocketAddr::ip).collect();
         // The servers start on the test port. The first switch moves them to the port used in Pods.
         for addr in servers.addrs() {

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 
 use common::processes::Processes;
 use common::shape::Shape;
-use common::{THREE, call_node, counter_sum, formed_cluster, run_alone, wait_until};
+use common::{THREE_SHARDS, call_node, counter_sum, formed_cluster, run_alone, wait_until};
 use ledger::resp::{Access, direct_connector};
 use ledger::{
     ErrorKind, LaneCounters, LaneKind, LaneReport, Limits, Options, WriteChecker, WriteCheckerHandle,
@@ -71,7 +71,12 @@ fn longest_lane_gap(lanes: &[&LaneReport]) -> Duration {
 fn assert_gap(report: &WriteReport, lanes: &[&LaneReport], target: Duration) {
     // Allow for time during which the write checker itself was starved of CPU.
     let limit = target * time_slack() + Duration::from_secs_f64(report.control.longest_stall_ms / 1000.0);
-    assert!(longest_lane_gap(lanes) <= limit, "longest gap {:?} > {limit:?}\n{}", longest_lane_gap(lanes), report.summary());
+    assert!(
+        longest_lane_gap(lanes) <= limit,
+        "longest gap {:?} > {limit:?}\n{}",
+        longest_lane_gap(lanes),
+        report.summary()
+    );
 }
 
 /// Checks that the lanes of the other shards are not affected.
@@ -85,7 +90,7 @@ fn assert_others_untouched(report: &WriteReport, shape: Shape, affected: usize) 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clean_run_loses_nothing_and_removes_keys() {
     let _alone = run_alone().await;
-    let processes = formed_cluster(THREE).await;
+    let processes = formed_cluster(THREE_SHARDS).await;
     let mut options = Options::new(vec![processes.addr(4).to_string()]);
     // Use a custom connector, as for a network namespace, so that the client library goes through
     // relays.
@@ -119,7 +124,7 @@ async fn clean_run_loses_nothing_and_removes_keys() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn flush_reports_exact_loss() {
     let _alone = run_alone().await;
-    let processes = formed_cluster(THREE).await;
+    let processes = formed_cluster(THREE_SHARDS).await;
     let mut options = Options::new(vec![processes.addr(0).to_string()]);
     options.client_lanes = 3;
     let handle = start(options).await;
@@ -144,17 +149,19 @@ async fn flush_reports_exact_loss() {
     assert_eq!((report.judged.lost_at_most, client.lost_at_most), (report.judged.lost, client.lost));
     assert!(client.lost > 0, "client lane losses must be counted too: {}", report.summary());
     assert_eq!(live_regressions, 4, "the loss should be detected while the write checker runs");
-    let flushed = shard_reports(&report, THREE, 1);
+    let flushed = shard_reports(&report, THREE_SHARDS, 1);
     let flushed_at_ms = report.mark_ms("flush").unwrap();
-    assert!(flushed.iter().all(|lane| lane.regressions.len() == 1 && lane.regressions[0].at_ms >= flushed_at_ms));
-    assert_others_untouched(&report, THREE, 1);
+    assert!(
+        flushed.iter().all(|lane| lane.regressions.len() == 1 && lane.regressions[0].at_ms >= flushed_at_ms)
+    );
+    assert_others_untouched(&report, THREE_SHARDS, 1);
     assert!(!report.verdict(&Limits { max_lost: Some(0), ..Limits::default() }).is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pause_reports_gap_without_loss() {
     let _alone = run_alone().await;
-    let mut processes = formed_cluster(THREE).await;
+    let mut processes = formed_cluster(THREE_SHARDS).await;
     let handle = start_write_checker(&processes).await;
     sleep(Duration::from_millis(500)).await;
     processes.server(0).signal("STOP");
@@ -166,12 +173,15 @@ async fn pause_reports_gap_without_loss() {
     let report = handle.stop().await.unwrap();
     let summary = report.summary();
     assert_eq!((report.lost(), report.judged.lost_at_most, report.judged.unread), (0, 0, 0), "{summary}");
-    let affected = shard_reports(&report, THREE, 0);
+    let affected = shard_reports(&report, THREE_SHARDS, 0);
     for lane in &affected {
         let gap = Duration::from_secs_f64(lane.longest_gap_ms / 1000.0);
         // Up to one 4 ms write interval of the pause is scheduled idle time and does not count as a
         // gap.
-        assert!(gap + Duration::from_millis(5) > pause_duration, "gap {gap:?} in a pause of {pause_duration:?}\n{summary}");
+        assert!(
+            gap + Duration::from_millis(5) > pause_duration,
+            "gap {gap:?} in a pause of {pause_duration:?}\n{summary}"
+        );
         // A 700 ms pause causes two or three 250 ms timeouts.
         assert!(lane.errors.of(ErrorKind::Timeout) >= 2, "{summary}");
     }
@@ -183,14 +193,14 @@ async fn pause_reports_gap_without_loss() {
     // not lost.
     let timeouts: u64 = affected.iter().map(|lane| lane.errors.of(ErrorKind::Timeout)).sum();
     assert!(report.judged.unacknowledged > 0 && report.judged.unacknowledged <= timeouts, "{summary}");
-    assert_others_untouched(&report, THREE, 0);
+    assert_others_untouched(&report, THREE_SHARDS, 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn takeover_ends_gap_of_hung_primary() {
     let _alone = run_alone().await;
-    let mut processes = formed_cluster(THREE).await;
-    let replica = processes.addr(THREE.replica(0, 0));
+    let mut processes = formed_cluster(THREE_SHARDS).await;
+    let replica = processes.addr(THREE_SHARDS.replica(0, 0));
     let handle = start_write_checker(&processes).await;
     sleep(Duration::from_millis(500)).await;
     processes.server(0).signal("STOP");
@@ -204,7 +214,7 @@ async fn takeover_ends_gap_of_hung_primary() {
     processes.server(0).kill();
     let report = handle.stop().await.unwrap();
     let summary = report.summary();
-    let affected = shard_reports(&report, THREE, 0);
+    let affected = shard_reports(&report, THREE_SHARDS, 0);
     assert!(
         affected.iter().all(|lane| lane.errors.of(ErrorKind::Timeout) > 0 && lane.unread.is_none()),
         "{summary}"
@@ -215,16 +225,16 @@ async fn takeover_ends_gap_of_hung_primary() {
         gap < outage + Duration::from_millis(50) * time_slack(),
         "gap {gap:?} for an outage of {outage:?}\n{summary}"
     );
-    assert_others_untouched(&report, THREE, 0);
+    assert_others_untouched(&report, THREE_SHARDS, 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn planned_failover_loses_nothing() {
     let _alone = run_alone().await;
-    let processes = formed_cluster(THREE).await;
+    let processes = formed_cluster(THREE_SHARDS).await;
     let handle = start_write_checker(&processes).await;
     handle.mark("fail over");
-    let replica = processes.addr(THREE.replica(2, 0));
+    let replica = processes.addr(THREE_SHARDS.replica(2, 0));
     call_node(replica, &["CLUSTER", "FAILOVER"]).await;
     wait_until("the replica is primary", async || {
         call_node(replica, &["ROLE"])
@@ -238,20 +248,20 @@ async fn planned_failover_loses_nothing() {
     let report = handle.stop().await.unwrap();
     let summary = report.summary();
     assert_eq!((report.lost(), report.judged.lost_at_most, report.judged.uncertain), (0, 0, 0), "{summary}");
-    let affected = shard_reports(&report, THREE, 2);
+    let affected = shard_reports(&report, THREE_SHARDS, 2);
     assert!(affected.iter().all(|lane| lane.errors.of(ErrorKind::Moved) >= 1), "{summary}");
     assert_eq!(report.judged.errors.failures(), 0, "{summary}");
     assert_gap(&report, &affected, MAX_NOISE_GAP);
-    assert_others_untouched(&report, THREE, 2);
+    assert_others_untouched(&report, THREE_SHARDS, 2);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stale_replica_takeover_loses_unreplicated_writes() {
     let _alone = run_alone().await;
-    let processes = formed_cluster(THREE).await;
-    let (primary, replica) = (processes.addr(0), processes.addr(THREE.replica(0, 0)));
+    let processes = formed_cluster(THREE_SHARDS).await;
+    let (primary, replica) = (processes.addr(0), processes.addr(THREE_SHARDS.replica(0, 0)));
     let handle = start_write_checker(&processes).await;
-    let lanes = lanes_of_shard(&handle, THREE, 0);
+    let lanes = lanes_of_shard(&handle, THREE_SHARDS, 0);
     sleep(Duration::from_millis(500)).await;
     call_node(primary, &["ACL", "SETUSER", "default", "-psync", "-sync"]).await;
     call_node(primary, &["CLIENT", "KILL", "TYPE", "replica"]).await;
@@ -278,10 +288,12 @@ async fn stale_replica_takeover_loses_unreplicated_writes() {
     assert!(stored > replicated + 100, "the replica should lag: it has {replicated} of {stored} writes");
     assert_eq!(report.lost(), stored - replicated, "{summary}");
     assert!(
-        shard_reports(&report, THREE, 0).iter().all(|lane| lane.lost > 0 && !lane.regressions.is_empty()),
+        shard_reports(&report, THREE_SHARDS, 0)
+            .iter()
+            .all(|lane| lane.lost > 0 && !lane.regressions.is_empty()),
         "{summary}"
     );
-    assert_others_untouched(&report, THREE, 0);
+    assert_others_untouched(&report, THREE_SHARDS, 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -338,17 +350,17 @@ async fn reassigned_slots_lose_all_writes() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn empty_restart_loses_all_writes() {
     let _alone = run_alone().await;
-    let mut processes = formed_cluster(THREE).await;
+    let mut processes = formed_cluster(THREE_SHARDS).await;
     let handle = start_write_checker(&processes).await;
     sleep(Duration::from_millis(500)).await;
     processes.server(0).kill();
     sleep(Duration::from_millis(100)).await;
-    let acked: u64 = lanes_of_shard(&handle, THREE, 0).iter().map(|lane| lane.acked).sum();
+    let acked: u64 = lanes_of_shard(&handle, THREE_SHARDS, 0).iter().map(|lane| lane.acked).sum();
     processes.server(0).restart_keeping_id();
     handle.wait_flowing().await.unwrap();
     let report = handle.stop().await.unwrap();
     let summary = report.summary();
     assert!(acked > 100);
     assert_eq!(report.lost(), acked, "{summary}");
-    assert_others_untouched(&report, THREE, 0);
+    assert_others_untouched(&report, THREE_SHARDS, 0);
 }

@@ -13,7 +13,7 @@ mod common;
 use std::process::{Output, Stdio};
 use std::time::Duration;
 
-use common::{THREE, formed_cluster, run_alone};
+use common::{THREE_SHARDS, formed_cluster, run_alone};
 use ledger::WriteReport;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -61,16 +61,21 @@ async fn wait_for_stderr(child: &mut Child, prefix: &'static str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stops_on_duration_signal_or_command() {
     let _alone = run_alone().await;
-    let processes = formed_cluster(THREE).await;
+    let processes = formed_cluster(THREE_SHARDS).await;
     let seeds = format!("127.0.0.1:1,{}", processes.addr(3));
     let base_args = ["--seeds", &seeds, "--json", "-", "--lanes", "6"];
 
-    let timed = program(&[&base_args[..], &["--duration", "1s", "--client-lanes", "1"]].concat()).spawn().unwrap();
+    let timed =
+        program(&[&base_args[..], &["--duration", "1s", "--client-lanes", "1"]].concat()).spawn().unwrap();
     let timed = output(timed).await;
     assert_eq!(timed.status.code(), Some(0), "{}", String::from_utf8_lossy(&timed.stderr));
     let timed_report = report(&timed);
     assert_eq!((timed_report.lanes.len(), timed_report.lost()), (7, 0));
-    assert!(timed_report.judged.acked > 0 && (1000.0..3000.0).contains(&timed_report.duration_ms), "{}", timed_report.summary());
+    assert!(
+        timed_report.judged.acked > 0 && (1000.0..3000.0).contains(&timed_report.duration_ms),
+        "{}",
+        timed_report.summary()
+    );
 
     let mut by_signal = program(&base_args).spawn().unwrap();
     wait_for_stderr(&mut by_signal, "flowing: ").await;

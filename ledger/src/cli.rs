@@ -139,7 +139,8 @@ impl Cli {
         let mut commands = self.stdin.then(|| BufReader::new(tokio::io::stdin()).lines());
         let mut status_tick = interval(Duration::from_secs(1));
         let mut has_started = false;
-        let mut flowing_waits: FuturesUnordered<BoxFuture<'_, (String, Result<()>)>> = FuturesUnordered::new();
+        let mut flowing_waits: FuturesUnordered<BoxFuture<'_, (String, Result<()>)>> =
+            FuturesUnordered::new();
         eprintln!("writing on {} plain and {} client lanes", self.lanes, self.client_lanes);
         loop {
             tokio::select! {

@@ -21,7 +21,7 @@ use crate::topology::{Resolver, Topology};
 use crate::writers::library_writer::{ClientFactory, ClientLane};
 use crate::writers::plain_writer::{PlainLane, read_counters, remove_key};
 use crate::writers::relay::Relays;
-use crate::writers::router::{Router, Routes};
+use crate::writers::router::{Router, RoutingContext};
 
 /// How long to wait for the first slot map from a seed.
 const SLOT_MAP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -41,7 +41,7 @@ pub struct WriteCheckerHandle {
     run: String,
     started: jiff::Timestamp,
     start_time: Instant,
-    routes: Routes,
+    routes: RoutingContext,
     lanes: Vec<LiveLane>,
     plain: Vec<JoinHandle<PlainLane>>,
     client: Vec<JoinHandle<ClientLane>>,
@@ -63,7 +63,7 @@ impl WriteChecker {
         let access = options.access.clone();
         let topology =
             Topology::new(options.seeds.clone(), access.clone(), resolver.clone(), options.timeout);
-        let routes = Routes { access, resolver, hints: topology.hints(), limit: options.timeout };
+        let routes = RoutingContext { access, resolver, hints: topology.hints(), limit: options.timeout };
         let failure = topology.last_failure();
         let stop_topology = CancellationToken::new();
         tokio::spawn(topology.run(stop_topology.clone()));

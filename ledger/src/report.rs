@@ -312,7 +312,8 @@ impl From<&Regression> for RegressionReport {
 
 impl Latency {
     fn of(histogram: &Histogram<u64>) -> Self {
-        let quantile_ms = |quantile| as_milliseconds(Duration::from_micros(histogram.value_at_quantile(quantile)));
+        let quantile_ms =
+            |quantile| as_milliseconds(Duration::from_micros(histogram.value_at_quantile(quantile)));
         let max_ms = as_milliseconds(Duration::from_micros(histogram.max()));
         Self { p50_ms: quantile_ms(0.5), p99_ms: quantile_ms(0.99), p999_ms: quantile_ms(0.999), max_ms }
     }

@@ -167,7 +167,8 @@ async fn release_pods(pods: &[Arc<Pod>], credentials: &Credentials, tls: Option<
     });
     let mut releases: Vec<BoxFuture<'_, ()>> = Vec::with_capacity(waiting_pods.len());
     for pod in &waiting_pods {
-        let Some(access) = (if pod.has_certificates { tls_options.as_ref() } else { Some(&plain_options) }) else {
+        let Some(access) = (if pod.has_certificates { tls_options.as_ref() } else { Some(&plain_options) })
+        else {
             continue;
         };
         releases.push(

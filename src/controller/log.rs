@@ -94,7 +94,11 @@ mod tests {
         let blocked = json!({ "message": "step blocked", "shard": 1, "reason": "NoWorker", "detail": "all are cordoned" });
         assert_eq!(
             lines,
-            [step_line("step planned", "detail", "in sync"), blocked, step_line("step failed", "error", "forbidden")]
+            [
+                step_line("step planned", "detail", "in sync"),
+                blocked,
+                step_line("step failed", "error", "forbidden")
+            ]
         );
     }
 }

@@ -23,7 +23,7 @@ use crate::report::report;
 use crate::state::ClusterMemory;
 use crate::state::api_wait::ApiWait;
 use crate::state::context::Ctx;
-use crate::telemetry::metrics::Part;
+use crate::telemetry::metrics::PassPhase;
 
 /// Runs one pass, and returns when the next one is due if no event triggers it earlier.
 ///
@@ -60,17 +60,17 @@ pub async fn reconcile(cluster: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Act
         ctx.urgency.raise(&uid);
     }
     count_slot_moves(ctx, &snapshot, memory);
-    timer.finish(Part::Observe);
+    timer.finish(PassPhase::Observe);
 
     // Plan: decide which steps may start now, without side effects. Everything that can block a step,
     // such as a pause or the disruption budget, is evaluated here.
     let plan = plan(&snapshot, &memory.history.failures);
     log::log_changed_plan(&plan, &mut memory.published);
-    timer.finish(Part::Plan);
+    timer.finish(PassPhase::Plan);
 
     // Execute: start each step if its preconditions still hold.
     let results = Box::pin(execute(ctx, &snapshot, &plan, memory)).await;
-    timer.finish(Part::Execute);
+    timer.finish(PassPhase::Execute);
 
     // Report: compute the status, events and metrics, then publish the changes. The pass only waits for
     // a status write if later steps depend on it.

@@ -213,7 +213,8 @@ fn is_forming_and_responsive(snapshot: &Snapshot) -> bool {
 /// Returns the periodic resync delay for a settled cluster. It is jittered per cluster and per pass to
 /// spread the load.
 fn settled_delay(snapshot: &Snapshot, cluster_count: usize) -> Duration {
-    let base_ms = (cluster_count as u64 * SETTLED_MS_PER_CLUSTER).clamp(*SETTLED_MS.start(), *SETTLED_MS.end());
+    let base_ms =
+        (cluster_count as u64 * SETTLED_MS_PER_CLUSTER).clamp(*SETTLED_MS.start(), *SETTLED_MS.end());
     let mut hasher = DefaultHasher::new();
     (&snapshot.desired.key.uid, snapshot.now.0).hash(&mut hasher);
     Duration::from_millis(base_ms + hasher.finish() % base_ms)
@@ -267,7 +268,8 @@ mod tests {
 
     #[test]
     fn settled_delay_is_jittered_and_scales() {
-        for (cluster_count, base_ms) in [(0, 20_000), (100, 20_000), (150, 30_000), (200, 40_000), (5_000, 40_000)]
+        for (cluster_count, base_ms) in
+            [(0, 20_000), (100, 20_000), (150, 30_000), (200, 40_000), (5_000, 40_000)]
         {
             let delay_for_uid = |uid: u32| {
                 let mut snapshot = Snapshot::default();
@@ -277,7 +279,10 @@ mod tests {
             };
             let delays: BTreeSet<u128> = (0..100).map(delay_for_uid).collect();
             assert!(delays.len() > 90, "{delays:?}");
-            assert!(delays.iter().all(|ms| (base_ms..2 * base_ms).contains(ms)), "{cluster_count}: {delays:?}");
+            assert!(
+                delays.iter().all(|ms| (base_ms..2 * base_ms).contains(ms)),
+                "{cluster_count}: {delays:?}"
+            );
         }
     }
 

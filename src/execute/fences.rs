@@ -51,5 +51,7 @@ fn permit(ctx: &Ctx, snapshot: &Snapshot) -> Permit {
         let planned_at = Instant::now();
         return Arc::new(move || planned_at.elapsed() <= max_staleness && !has_lost_host());
     }
-    Arc::new(move || leadership.holds_lease() && leadership.api_silence() <= max_staleness && !has_lost_host())
+    Arc::new(move || {
+        leadership.holds_lease() && leadership.api_silence() <= max_staleness && !has_lost_host()
+    })
 }

@@ -15,11 +15,11 @@ const MAX_CONCURRENT_LANES: usize = 16;
 
 /// Maximum number of API server steps per pass. Most take one or two requests, so at the default rate
 /// limit a pass over a large cluster finishes in about two seconds.
-pub const API_STEPS: usize = 200;
+pub const MAX_API_STEPS: usize = 200;
 
 /// Runs the steps. If a step in the first lane does not succeed, the steps that depend on it are
 /// skipped. An unsuccessful step also ends its own lane, unless nothing depends on it. Lanes stop once
-/// [`API_STEPS`] is reached, and the next pass plans the remaining steps again.
+/// [`MAX_API_STEPS`] is reached, and the next pass plans the remaining steps again.
 pub async fn run_in_lanes<'a, F, O>(steps: &'a [Proposal], effect: F) -> Vec<StepResult>
 where
     F: Fn(&'a Step) -> O + Sync,
@@ -50,18 +50,24 @@ where
     results
 }
 
-async fn run_lane<'a, F, O>(steps: Vec<&'a Proposal>, run_step: &F, api_step_count: &AtomicUsize) -> Vec<StepResult>
+async fn run_lane<'a, F, O>(
+    steps: Vec<&'a Proposal>,
+    run_step: &F,
+    api_step_count: &AtomicUsize,
+) -> Vec<StepResult>
 where
     F: Fn(&'a Step) -> O + Sync,
     O: Future<Output = Outcome> + Send,
 {
     let mut results = Vec::with_capacity(steps.len());
     for proposal in steps {
-        if matches!(proposal.step, Step::Api(_)) && api_step_count.fetch_add(1, Ordering::Relaxed) >= API_STEPS {
+        if matches!(proposal.step, Step::Api(_))
+            && api_step_count.fetch_add(1, Ordering::Relaxed) >= MAX_API_STEPS
+        {
             break;
         }
         let outcome = run_step(&proposal.step).await;
-        let should_continue = outcome == Outcome::Done || proposal.step.may_fail_alone();
+        let should_continue = outcome == Outcome::Done || proposal.step.lane_continues_on_failure();
         results.push(StepResult { proposal: proposal.clone(), outcome });
         if !should_continue {
             break;

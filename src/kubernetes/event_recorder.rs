@@ -135,10 +135,9 @@ impl RecentEvents {
         let same_reason = self.events.entry((uid, event.reason.clone().unwrap_or_default())).or_default();
         let is_duplicate =
             |e: &Event| e.note == event.note && e.type_ == event.type_ && e.related == event.related;
-        let at = same_reason
-            .iter()
-            .position(is_duplicate)
-            .or_else(|| same_reason.len().checked_sub(1).filter(|_| same_reason.len() >= MAX_DISTINCT_EVENTS));
+        let at = same_reason.iter().position(is_duplicate).or_else(|| {
+            same_reason.len().checked_sub(1).filter(|_| same_reason.len() >= MAX_DISTINCT_EVENTS)
+        });
         if let Some(earlier) = at.and_then(|at| same_reason.get_mut(at)) {
             let count = earlier.series.as_ref().map_or(1, |s| s.count) + 1;
             earlier.series = Some(EventSeries { count, last_observed_time: MicroTime(now) });

@@ -20,7 +20,7 @@ use crate::resources::labels;
 use crate::resources::tls::certificates::{self};
 use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
-use crate::state::node_access::{NodeTransport, REVALIDATE_INTERVAL_MS, Source};
+use crate::state::node_access::{NodeTransport, REVALIDATE_INTERVAL_MS, SourceSecret};
 use crate::valkey::TransportExceptions;
 
 /// Whether the cluster uses TLS or its spec enables it.
@@ -164,7 +164,11 @@ async fn read_source(ctx: &Ctx, desired: &Desired, now: Moment, memory: &mut Clu
     if let Err(error) = try_read_source(ctx, desired, name, now, memory).await {
         tracing::warn!(%error, "failed to read the certificates of the spec");
         let failure = failed_read(ctx, "a certificate in spec.networking.tls", error);
-        memory.credentials.certificates.source.get_or_insert_with(|| Source::unreadable(failure.message));
+        memory
+            .credentials
+            .certificates
+            .source
+            .get_or_insert_with(|| SourceSecret::unreadable(failure.message));
     }
 }
 
@@ -179,10 +183,12 @@ async fn try_read_source(
     let cached_version =
         |name: &str| ctx.secret_meta(&desired.key.namespace, name).and_then(|s| s.resource_version());
     let authorities = &desired.template.client_certificates.authorities;
-    let client_ca_versions = (authorities.clone(), authorities.iter().map(|ca| cached_version(&ca.name)).collect());
+    let client_ca_versions =
+        (authorities.clone(), authorities.iter().map(|ca| cached_version(&ca.name)).collect());
     let host_domain = labels::host_domain(desired);
-    let is_fresh = |s: &Source| {
-        let is_unchanged = s.name == name && s.version == cached_version(&name) && s.clients == client_ca_versions;
+    let is_fresh = |s: &SourceSecret| {
+        let is_unchanged =
+            s.name == name && s.version == cached_version(&name) && s.clients == client_ca_versions;
         is_unchanged && s.host_domain == host_domain && now.since(s.at) < REVALIDATE_INTERVAL_MS
     };
     if memory.credentials.certificates.source.as_ref().is_some_and(is_fresh) {
@@ -212,8 +218,15 @@ async fn try_read_source(
             Err(why) => contents = Err(why),
         }
     }
-    memory.credentials.certificates.source =
-        Some(Source { at: now, name, version, host_domain, contents, clients: client_ca_versions, client_only_cas });
+    memory.credentials.certificates.source = Some(SourceSecret {
+        at: now,
+        name,
+        version,
+        host_domain,
+        contents,
+        clients: client_ca_versions,
+        client_only_cas,
+    });
     Ok(())
 }
 

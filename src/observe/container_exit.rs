@@ -29,8 +29,9 @@ pub(super) fn phase_after_exit(status: &PodStatus, termination: Option<&Containe
 
 /// Whether the server was OOM-killed or the kubelet evicted its Pod.
 pub(super) fn was_killed(status: &PodStatus, termination: Option<&ContainerStateTerminated>) -> bool {
-    let by_signal =
-        |e: &ContainerStateTerminated| e.exit_code == SIGKILL_EXIT_CODE || e.reason.as_deref() == Some("OOMKilled");
+    let by_signal = |e: &ContainerStateTerminated| {
+        e.exit_code == SIGKILL_EXIT_CODE || e.reason.as_deref() == Some("OOMKilled")
+    };
     termination.is_some_and(by_signal) || status.reason.as_deref() == Some("Evicted")
 }
 

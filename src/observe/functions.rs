@@ -11,7 +11,7 @@ use super::valkey::{ProbeLimits, with_probe_timeouts};
 use crate::model::functions::{Functions, Libraries, NewestLibrary, NodeLibraries};
 use crate::model::{Moment, NodeId, NodeReport, Slots};
 use crate::resources::system_users::OPERATOR_USER;
-use crate::state::{LibraryCounters, LibraryWatch};
+use crate::state::{LibraryCache, LibraryCounters};
 use crate::util::parallel;
 use crate::valkey::connection::{ConnectOptions, Connection, Connector};
 use crate::valkey::protocol::error::ValkeyError;
@@ -45,12 +45,12 @@ pub async fn observe_libraries(
     agreed: Libraries,
     now: Moment,
     options: &OwnerAccess<'_>,
-    cache: &mut LibraryWatch,
+    cache: &mut LibraryCache,
 ) -> Functions {
     let unchanged = Functions { agreed, ..Functions::default() };
     let has_libraries = |n: &NodeReport| n.memory.is_some_and(|m| m.libraries > 0);
     if unchanged.agreed.is_empty() && !owners.iter().any(|(_, n)| has_libraries(n)) {
-        *cache = LibraryWatch::default();
+        *cache = LibraryCache::default();
         return unchanged;
     }
     let owned_slots = Slots::from_ranges(owners.iter().flat_map(|(_, n)| n.slots().ranges().iter().copied()));
@@ -70,7 +70,10 @@ pub async fn observe_libraries(
         let addr = SocketAddr::new(*ip, options.port);
         let (cached_entry, access) = (cache.read.get(&node.id), &access);
         reads.push(
-            async move { read_libraries(options.connector.connect(addr, access).await?.as_ref(), cached_entry).await }.boxed(),
+            async move {
+                read_libraries(options.connector.connect(addr, access).await?.as_ref(), cached_entry).await
+            }
+            .boxed(),
         );
     }
     let replies = parallel::join_limited(reads, ProbeLimits::default().parallel).await;
@@ -111,7 +114,8 @@ pub(crate) async fn read_libraries(
     }
     let libraries = functions::library_digests(&functions::list_libraries(node).await?);
     // Ignore deletions from before the first read, or from before the node owned slots.
-    let deleted = known.is_some_and(|(previous_counters, cached)| cached.deleted || counters.1 > previous_counters.1);
+    let deleted =
+        known.is_some_and(|(previous_counters, cached)| cached.deleted || counters.1 > previous_counters.1);
     Ok((counters, NodeLibraries { libraries, deleted }))
 }
 

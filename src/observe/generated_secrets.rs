@@ -49,8 +49,14 @@ pub(super) async fn add_generated_secrets(
 
 /// Reads the Secret unless the watch shows that it is unchanged. Only a live read can confirm that it
 /// is missing.
-async fn refresh(ctx: &Ctx, namespace: &str, name: &str, credentials: &mut KnownCredentials) -> kube::Result<()> {
-    if let (Some(watched), Some(cached)) = (ctx.secret_meta(namespace, name), credentials.generated_secrets.get(name))
+async fn refresh(
+    ctx: &Ctx,
+    namespace: &str,
+    name: &str,
+    credentials: &mut KnownCredentials,
+) -> kube::Result<()> {
+    if let (Some(watched), Some(cached)) =
+        (ctx.secret_meta(namespace, name), credentials.generated_secrets.get(name))
         && watched.metadata.resource_version == cached.metadata.resource_version
     {
         return Ok(());

@@ -25,7 +25,7 @@ use crate::resources::worker::ready_condition;
 pub use crate::resources::worker::worker_from_node;
 
 /// Container waiting reasons that occur during a normal startup.
-pub(super) const STARTING: &[&str] = &["ContainerCreating", "PodInitializing"];
+pub(super) const STARTUP_REASONS: &[&str] = &["ContainerCreating", "PodInitializing"];
 
 /// Converts a managed Pod. Returns `None` if its name does not follow the operator's naming scheme.
 pub fn observed_pod(pod: &KubePod) -> Option<Pod> {
@@ -144,8 +144,10 @@ fn pod_problem(status: &PodStatus) -> Option<PodProblem> {
                 termination.message.as_deref().map(termination_message).as_ref(),
             ));
         }
-        if let Some(waiting) =
-            state.waiting.as_ref().filter(|waiting| !STARTING.contains(&waiting.reason.as_deref().unwrap_or_default()))
+        if let Some(waiting) = state
+            .waiting
+            .as_ref()
+            .filter(|waiting| !STARTUP_REASONS.contains(&waiting.reason.as_deref().unwrap_or_default()))
         {
             return Some(to_problem(waiting.reason.as_ref(), waiting.message.as_ref()));
         }
@@ -167,7 +169,7 @@ fn sidecar_problem(container: &ContainerStatus) -> Option<PodProblem> {
     let reason = waiting.reason.clone().unwrap_or_default();
     let detail = waiting.message.as_deref().unwrap_or(&reason).trim().to_owned();
     let message = format!("container {}: {detail}", container.name);
-    (!STARTING.contains(&reason.as_str())).then_some(PodProblem { reason, message })
+    (!STARTUP_REASONS.contains(&reason.as_str())).then_some(PodProblem { reason, message })
 }
 
 /// Extracts the cause of a crash from the termination message, which holds the tail of the log. Returns
@@ -264,7 +266,8 @@ mod tests {
     fn keeps_ambient_mesh_unless_spec_overrides() {
         const MODE: &str = "istio.io/dataplane-mode";
         let desired_mode = |in_spec: Option<&str>, pod_label: Option<&str>, redirection: Option<&str>| {
-            let optional_entry = |key: &str, value: Option<&str>| value.map_or(json!({}), |value| json!({ key: value }));
+            let optional_entry =
+                |key: &str, value: Option<&str>| value.map_or(json!({}), |value| json!({ key: value }));
             let cluster = json!({ "metadata": { "name": "a", "namespace": "ns", "uid": "u" },
                 "spec": { "shards": 1, "podMetadata": { "labels": optional_entry(MODE, in_spec) } } });
             let desired = crate::api::desired(&serde_json::from_value(cluster).unwrap()).unwrap();
@@ -300,8 +303,10 @@ mod tests {
         let container_statuses = json!([{ "name": "server", "image": "", "imageID": "", "ready": false, "restartCount": 0,
             "state": { "terminated": { "exitCode": 137, "reason": "Unknown" } } }]);
         let observe_with = |message: &str| {
-            pod_with_status(json!({ "phase": "Failed", "containerStatuses": container_statuses, "conditions": [
-                { "type": labels::READINESS_GATE, "status": "True", "message": message }] }))
+            pod_with_status(
+                json!({ "phase": "Failed", "containerStatuses": container_statuses, "conditions": [
+                { "type": labels::READINESS_GATE, "status": "True", "message": message }] }),
+            )
         };
         let address: IpAddr = "10.0.0.7".parse().unwrap();
         assert_eq!(observe_with(&labels::gate_message(address)).ip, Some(address));

@@ -8,25 +8,33 @@ use crate::model::balance::SizeSurvey;
 use crate::model::{LeadershipState, Pod, Snapshot};
 use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
-use crate::state::load_watch::{LoadWatch, LoadWatchConfig};
+use crate::state::load_watch::{LoadSampler, LoadSamplerConfig};
 
 /// Adds the latest load measurement. Only the leader measures load, and only after the cluster has
 /// formed.
 pub(super) fn add_load(ctx: &Ctx, snapshot: &mut Snapshot, memory: &mut ClusterMemory) {
-    let should_measure = snapshot.recorded.formation_complete && snapshot.leadership != LeadershipState::Standby;
-    let (Some(settings), Some(access), true) = (snapshot.desired.balance, memory.access(), should_measure) else {
+    let should_measure =
+        snapshot.recorded.formation_complete && snapshot.leadership != LeadershipState::Standby;
+    let (Some(settings), Some(access), true) = (snapshot.desired.balance, memory.access(), should_measure)
+    else {
         memory.load = None;
         return;
     };
     let owns_slots = |pod: &&Pod| {
-        snapshot.valkey.nodes.get(&pod.uid).and_then(|observed| observed.reported()).is_some_and(|n| !n.slots().is_empty())
+        snapshot
+            .valkey
+            .nodes
+            .get(&pod.uid)
+            .and_then(|observed| observed.reported())
+            .is_some_and(|n| !n.slots().is_empty())
     };
     let primaries = snapshot.kubernetes.pods.values().filter(owns_slots);
     let primaries =
         primaries.filter_map(|pod| Some((pod.shard, SocketAddr::new(pod.ip?, ctx.ports.client)))).collect();
-    let config = LoadWatchConfig { settings, has_io_threads: snapshot.desired.has_io_threads(), primaries, access };
+    let config =
+        LoadSamplerConfig { settings, has_io_threads: snapshot.desired.has_io_threads(), primaries, access };
     memory.load.take_if(|sampler| !sampler.matches_settings(&settings));
-    let start = || LoadWatch::start(config.clone(), Arc::clone(&ctx.connector), snapshot.now);
+    let start = || LoadSampler::start(config.clone(), Arc::clone(&ctx.connector), snapshot.now);
     snapshot.valkey.load = memory.load.get_or_insert_with(start).renew(config);
 }
 
@@ -37,5 +45,6 @@ pub(super) fn add_sizes(ctx: &Ctx, snapshot: &mut Snapshot, memory: &mut Cluster
         memory.sizes = None;
         return;
     };
-    snapshot.valkey.sizes = memory.sizes.get_or_insert_default().renew(snapshot, &ctx.connector, ctx.ports.client, &access);
+    snapshot.valkey.sizes =
+        memory.sizes.get_or_insert_default().renew(snapshot, &ctx.connector, ctx.ports.client, &access);
 }

@@ -53,7 +53,7 @@ pub(super) async fn probe_members(
         settings: &valkey_config::settings_to_read(spec, pods.values()),
         access: &access,
         connector: &ctx.member_connector(&spec.key),
-        kept: &memory.connections.observation,
+        connection_pool: &memory.connections.observation,
         pod_addresses: &addresses::services::pod_addresses(ctx, &spec.key, &history.clients.pod_addresses),
         probe_limits: ProbeLimits::default(),
         // Sampling is disabled during formation.
@@ -103,15 +103,19 @@ pub(super) fn is_failover_urgent(
 /// Adds the function libraries of the slot owners to the snapshot.
 pub(super) async fn add_functions(ctx: &Ctx, snapshot: &mut Snapshot, memory: &mut ClusterMemory) {
     let Some(access) = memory.access() else { return };
-    let reports =
-        snapshot.kubernetes.pods.values().filter_map(|p| Some((p.ip?, snapshot.valkey.nodes.get(&p.uid)?.reported()?)));
+    let reports = snapshot
+        .kubernetes
+        .pods
+        .values()
+        .filter_map(|p| Some((p.ip?, snapshot.valkey.nodes.get(&p.uid)?.reported()?)));
     let owners: Vec<_> = reports.filter(|(_, node)| !node.slots().is_empty()).collect();
     let connector = memory.connections.observation.connector(ctx.connector.as_ref());
     let owner_access =
         functions::OwnerAccess { access: &access, connector: &connector, port: ctx.ports.client };
     let agreed = snapshot.valkey.functions.agreed.clone();
     snapshot.valkey.functions =
-        functions::observe_libraries(&owners, agreed, snapshot.now, &owner_access, &mut memory.functions).await;
+        functions::observe_libraries(&owners, agreed, snapshot.now, &owner_access, &mut memory.functions)
+            .await;
 }
 
 /// Monitors every running node, so that a lost connection triggers a pass immediately. Also shares the

@@ -63,7 +63,8 @@ pub(super) async fn add_outdated_objects(ctx: &Ctx, snapshot: &mut Snapshot) {
         (Object::Budget, compare_disruption_budgets(ctx, snapshot).await),
         (Object::Endpoints, compare_endpoint_slices(ctx, snapshot)),
     ];
-    let certificate_conflict = || secret_conflict(ctx, desired, &labels::certificates_name(&desired.key.name));
+    let certificate_conflict =
+        || secret_conflict(ctx, desired, &labels::certificates_name(&desired.key.name));
     let (mut outdated, mut conflict) =
         (BTreeSet::new(), snapshot.secrets.certificates.as_ref().and_then(|_| certificate_conflict()));
     for (object, comparison) in comparisons {

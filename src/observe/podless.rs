@@ -17,7 +17,12 @@ use crate::view::{ClusterView, history};
 
 /// Adds the podless nodes to the snapshot. A node that turns out to have a Pod is added as a member
 /// instead.
-pub(super) async fn add_podless_nodes(ctx: &Ctx, snapshot: &mut Snapshot, memory: &ClusterMemory, urgent: bool) {
+pub(super) async fn add_podless_nodes(
+    ctx: &Ctx,
+    snapshot: &mut Snapshot,
+    memory: &ClusterMemory,
+    urgent: bool,
+) {
     let Some(access) = memory.access() else { return };
     snapshot.valkey.podless_nodes = probe_podless_nodes(ctx, snapshot, &access).await;
     add_unwatched_members(ctx, snapshot, &access, urgent).await;

@@ -34,7 +34,7 @@ pub struct ProbeOptions<'a> {
     /// Opens connections.
     pub connector: &'a dyn Connector,
     /// The connection pool.
-    pub kept: &'a ConnectionPool,
+    pub connection_pool: &'a ConnectionPool,
     /// Pod addresses of the nodes that announce stable addresses.
     pub pod_addresses: &'a PodAddresses,
     /// Timeouts and parallelism.
@@ -62,13 +62,13 @@ pub async fn observe_sampled(
 ) -> BTreeMap<PodUid, Observed<NodeReport>> {
     let uids: BTreeSet<PodUid> = probes.iter().map(|p| p.uid.clone()).collect();
     let Some(first_round) = sampler.first_round(&uids, options.sampling, context.now) else {
-        options.kept.retain(&BTreeSet::new());
+        options.connection_pool.retain(&BTreeSet::new());
         let ProbeOptions { settings, access, connector, probe_limits, pod_addresses, .. } = options;
         let mut reports = observe_nodes(probes, settings, access, *connector, probe_limits).await;
         pod_addresses.locate_in_reports(&mut reports);
         return reports;
     };
-    options.kept.retain(&probes.iter().map(|p| p.addr).collect());
+    options.connection_pool.retain(&probes.iter().map(|p| p.addr).collect());
     let depth_for = |uid: &PodUid| {
         if first_round.needs_full_report.contains(uid) {
             Depth::FullReport
@@ -77,8 +77,8 @@ pub async fn observe_sampled(
         }
     };
     let replies = options.probe_all(probes.iter().map(|p| (p, depth_for(&p.uid))).collect()).await;
-    let second_round =
-        sampler.second_round(&first_round, &replies, context.shards, |uid| context.long_unreachable.contains(uid));
+    let second_round = sampler
+        .second_round(&first_round, &replies, context.shards, |uid| context.long_unreachable.contains(uid));
     let follow_up = probes.iter().filter(|p| second_round.needs_full_report.contains(&p.uid));
     let follow_up = options.probe_all(follow_up.map(|p| (p, Depth::FullReport)).collect()).await;
     let mut reports = sampler.finish(second_round, replies, follow_up);
@@ -130,7 +130,7 @@ impl ProbeOptions<'_> {
         access: &ConnectOptions,
         depth: Depth,
     ) -> Result<ProbeResult, ValkeyError> {
-        let node = self.kept.connector(self.connector).connect(addr, access).await?;
+        let node = self.connection_pool.connector(self.connector).connect(addr, access).await?;
         if let Depth::SummaryOnly { is_slot_owner } = depth {
             match read_summary(node.as_ref(), self.settings, is_slot_owner).await {
                 Ok(summary) => return Ok(ProbeResult::Summary(Box::new(summary))),
@@ -160,7 +160,8 @@ async fn read_summary(
     pipeline.push(config_get_command(setting_names));
     let replies: Result<Vec<Reply>, ValkeyError> = node.call_many(&pipeline).await.into_iter().collect();
     let mut replies = replies?.into_iter();
-    let mut next_reply = || replies.next().ok_or_else(|| ValkeyError::Protocol("a reply is missing".to_owned()));
+    let mut next_reply =
+        || replies.next().ok_or_else(|| ValkeyError::Protocol("a reply is missing".to_owned()));
     let id = NodeId::new(next_reply()?.text()?);
     let cluster = ClusterInfo::parse(next_reply()?.text()?)?;
     let info = Info::parse(&next_reply()?.lossy_text()?)?;

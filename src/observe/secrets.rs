@@ -94,7 +94,8 @@ fn missing_backup_secrets(ctx: &Ctx, desired: &Desired) -> BTreeSet<String> {
 /// in use.
 async fn refresh_system_secret(ctx: &Ctx, desired: &Desired, memory: &mut ClusterMemory) {
     let meta = ctx.secret_meta(&desired.key.namespace, &labels::secret_name(&desired.key.name));
-    let known_version = memory.credentials.system_secret.as_ref().and_then(|s| s.metadata.resource_version.clone());
+    let known_version =
+        memory.credentials.system_secret.as_ref().and_then(|s| s.metadata.resource_version.clone());
     let Some(meta) = meta.filter(|m| m.metadata.resource_version != known_version) else { return };
     if meta.annotations().get(labels::CLUSTER_UID) != Some(&desired.key.uid) {
         return;
@@ -132,7 +133,8 @@ fn system_user_hashes(desired: &EffectiveSpec, memory: &ClusterMemory) -> Option
     } else {
         differs.then(|| "the server files differ from the spec".to_owned())
     };
-    let exporter_rotated_at = annotation(labels::EXPORTER_SINCE).and_then(|t| t.parse().ok()).map_or(Moment(0), Moment);
+    let exporter_rotated_at =
+        annotation(labels::EXPORTER_SINCE).and_then(|t| t.parse().ok()).map_or(Moment(0), Moment);
     credentials
         .missing
         .is_empty()
@@ -141,11 +143,15 @@ fn system_user_hashes(desired: &EffectiveSpec, memory: &ClusterMemory) -> Option
             former: credentials.former.is_some(),
             replication: password_digest(credentials.replication.as_bytes()),
             exporter: password_digest(credentials.exporter.as_bytes()),
-            transfer: password_digest(transfer_password(&credentials.replication, &credentials.exporter).as_bytes()),
+            transfer: password_digest(
+                transfer_password(&credentials.replication, &credentials.exporter).as_bytes(),
+            ),
             exporter_since: exporter_rotated_at,
             renew: renew_reason.clone(),
         })
-        .or_else(|| renew_reason.map(|why| SystemUserHashes { renew: Some(why), ..SystemUserHashes::default() }))
+        .or_else(|| {
+            renew_reason.map(|why| SystemUserHashes { renew: Some(why), ..SystemUserHashes::default() })
+        })
 }
 
 /// Returns the digests or an error message for each user in the spec. If `urgent`, uses only cached
@@ -269,7 +275,10 @@ fn password_digests(
         })
     };
     let hashed_passwords: Vec<HashedPassword> = keys.iter().map(lookup).collect::<Result<_, _>>()?;
-    Ok(hashed_passwords.into_iter().flat_map(|hashed| [hashed.digest].into_iter().chain(hashed.trimmed)).collect())
+    Ok(hashed_passwords
+        .into_iter()
+        .flat_map(|hashed| [hashed.digest].into_iter().chain(hashed.trimmed))
+        .collect())
 }
 
 #[cfg(test)]

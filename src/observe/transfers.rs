@@ -7,7 +7,7 @@ use kube::ResourceExt;
 use kube::runtime::reflector::ObjectRef;
 use serde::de::DeserializeOwned;
 
-use super::kubernetes::STARTING;
+use super::kubernetes::STARTUP_REASONS;
 use crate::kubernetes::watch::triggers::owning_cluster;
 use crate::model::transfer::{
     Follow, JournalContact, JournalTurn, TransferKind, TransferPod, TransferProgress, TransferResult,
@@ -122,7 +122,7 @@ fn transfer_state(name: &str, status: &PodStatus, age_ms: i64) -> TransferState 
     }
     let waiting = container
         .waiting
-        .filter(|waiting| !STARTING.contains(&waiting.reason.as_deref().unwrap_or_default()));
+        .filter(|waiting| !STARTUP_REASONS.contains(&waiting.reason.as_deref().unwrap_or_default()));
     let unscheduled =
         status.conditions.iter().flatten().find(|c| c.type_ == "PodScheduled" && c.status == "False");
     let unscheduled = unscheduled.map(|c| explain_unscheduled_transfer(&describe(&c.reason, &c.message)));
@@ -172,7 +172,8 @@ mod tests {
         let result_message = TransferResult::Failed("no\nbucket".repeat(999)).into_message();
         assert!(
             result_message.len() < 2100
-                && failure(terminated(json!({ "exitCode": 1, "message": result_message }))).starts_with("no bucket")
+                && failure(terminated(json!({ "exitCode": 1, "message": result_message })))
+                    .starts_with("no bucket")
         );
         assert!(
             failure(terminated(json!({ "exitCode": 137, "reason": "OOMKilled" })))
@@ -189,7 +190,10 @@ mod tests {
     fn unresponsive_pod_has_unknown_lag() {
         let last = TransferProgress { done: 5, lag_bytes: Some(0), ..TransferProgress::default() };
         assert_eq!(without_stale_lag(last.clone(), Duration::from_secs(1)), last);
-        assert_eq!(without_stale_lag(last.clone(), LAG_STALE_AFTER), TransferProgress { lag_bytes: None, ..last });
+        assert_eq!(
+            without_stale_lag(last.clone(), LAG_STALE_AFTER),
+            TransferProgress { lag_bytes: None, ..last }
+        );
     }
 
     #[test]

@@ -214,7 +214,8 @@ pub(super) async fn read_report_and_counters(
     }
     let replies: Result<Vec<Reply>, ValkeyError> = replies.into_iter().collect();
     let mut replies = replies?.into_iter();
-    let mut next_reply = || replies.next().ok_or_else(|| ValkeyError::Protocol("a reply is missing".to_owned()));
+    let mut next_reply =
+        || replies.next().ok_or_else(|| ValkeyError::Protocol("a reply is missing".to_owned()));
     let nodes = parse_cluster_nodes(next_reply()?.text()?)?;
     let cluster = ClusterInfo::parse(next_reply()?.text()?)?;
     let info = Info::parse(&next_reply()?.lossy_text()?)?;

@@ -227,7 +227,8 @@ impl Ctx {
     /// gone. It cannot if the cluster is being deleted with an invalid spec.
     pub fn can_reconcile_until_deleted(&self, key: &ClusterKey) -> bool {
         let cached = self.stores.clusters.get(&ObjectRef::new(&key.name).within(&key.namespace));
-        let is_reconcilable = |c: &ValkeyCluster| c.metadata.deletion_timestamp.is_none() || api::desired(c).is_ok();
+        let is_reconcilable =
+            |c: &ValkeyCluster| c.metadata.deletion_timestamp.is_none() || api::desired(c).is_ok();
         cached.is_some_and(|c| c.metadata.uid.as_deref() == Some(key.uid.as_str()) && is_reconcilable(&c))
     }
 

@@ -22,7 +22,7 @@ const CONCURRENCY: usize = 8;
 
 /// Measurement settings and targets, updated by each pass.
 #[derive(Clone, Debug)]
-pub struct LoadWatchConfig {
+pub struct LoadSamplerConfig {
     /// `spec.balance`.
     pub settings: BalanceSettings,
     /// Whether the nodes run with `io-threads`.
@@ -35,16 +35,16 @@ pub struct LoadWatchConfig {
 
 /// Measures one cluster's load until dropped.
 #[derive(Debug)]
-pub struct LoadWatch {
+pub struct LoadSampler {
     since: Moment,
-    config: watch::Sender<LoadWatchConfig>,
+    config: watch::Sender<LoadSamplerConfig>,
     latest: watch::Receiver<Option<Arc<Load>>>,
     task: JoinHandle<()>,
 }
 
-impl LoadWatch {
+impl LoadSampler {
     /// Starts measuring, taking the first sample immediately.
-    pub fn start(config: LoadWatchConfig, connector: Arc<dyn Connector>, since: Moment) -> Self {
+    pub fn start(config: LoadSamplerConfig, connector: Arc<dyn Connector>, since: Moment) -> Self {
         let ((config, config_updates), (results, latest)) = (watch::channel(config), watch::channel(None));
         Self { since, config, latest, task: tokio::spawn(measure(config_updates, results, connector)) }
     }
@@ -56,20 +56,20 @@ impl LoadWatch {
     }
 
     /// Updates the configuration for future samples and returns the latest result.
-    pub fn renew(&self, config: LoadWatchConfig) -> LoadObservation {
+    pub fn renew(&self, config: LoadSamplerConfig) -> LoadObservation {
         self.config.send_replace(config);
         LoadObservation { since: self.since, latest: self.latest.borrow().clone() }
     }
 }
 
-impl Drop for LoadWatch {
+impl Drop for LoadSampler {
     fn drop(&mut self) {
         self.task.abort();
     }
 }
 
 async fn measure(
-    config_updates: watch::Receiver<LoadWatchConfig>,
+    config_updates: watch::Receiver<LoadSamplerConfig>,
     results: watch::Sender<Option<Arc<Load>>>,
     connector: Arc<dyn Connector>,
 ) {
@@ -87,7 +87,7 @@ async fn measure(
 
 /// Reads all primaries' counters, and also samples key sizes if the window needs them.
 async fn sample_primaries(
-    config: &LoadWatchConfig,
+    config: &LoadSamplerConfig,
     connector: &dyn Connector,
     window: &mut LoadWindow,
     now: Moment,
@@ -104,7 +104,7 @@ async fn sample_primaries(
 }
 
 async fn read_primary(
-    config: &LoadWatchConfig,
+    config: &LoadSamplerConfig,
     connector: &dyn Connector,
     addr: SocketAddr,
     needs_sizes: bool,

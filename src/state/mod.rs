@@ -37,10 +37,10 @@ use crate::util::mutex::lock;
 use crate::valkey::fence::Fences;
 use crate::valkey::{ConnectOptions, ConnectionPool, ForkGuards};
 use history::PassHistory;
-use load_watch::LoadWatch;
+use load_watch::LoadSampler;
 use node_access::{CertificateState, NodeTransport, operator_access};
 use progress_poll::ProgressPoll;
-use size_watch::SizeWatch;
+use size_watch::SizeSampler;
 use status_queue::StatusQueue;
 use user_secrets::UserSecret;
 
@@ -49,7 +49,7 @@ use user_secrets::UserSecret;
 pub const MAX_LOW_TIMEOUT_NODES: usize = 40;
 
 /// Values that were applied to running nodes and then read back.
-pub type Applied = Arc<Mutex<acl::AppliedValues>>;
+pub type AppliedSettings = Arc<Mutex<acl::AppliedValues>>;
 
 /// One cluster's in-memory state.
 #[derive(Debug, Default)]
@@ -63,11 +63,11 @@ pub struct ClusterMemory {
     /// Observations and step outcomes from earlier passes.
     pub history: PassHistory,
     /// Function libraries of the slot owners.
-    pub functions: LibraryWatch,
+    pub functions: LibraryCache,
     /// Background load measurement, active if `spec.balance` is set.
-    pub load: Option<LoadWatch>,
+    pub load: Option<LoadSampler>,
     /// Background slot size measurement, active while slots may need to migrate.
-    pub sizes: Option<SizeWatch>,
+    pub sizes: Option<SizeSampler>,
     /// Observed slot migrations, for the metrics.
     pub traffic: SlotTraffic,
     /// When events were last read, and the problem they reported for each stuck Pod.
@@ -78,8 +78,8 @@ pub struct ClusterMemory {
     pub expected_pods: BTreeMap<PodName, tokio::time::Instant>,
     /// The last pass's start time, and the lost-connection count at that time.
     pub last_pass: Option<(Instant, u64)>,
-    /// See [`Applied`].
-    pub applied: Applied,
+    /// See [`AppliedSettings`].
+    pub applied: AppliedSettings,
     /// Whether the namespace is being deleted. The API server also reports this when it refuses to
     /// create an object.
     pub is_namespace_deleted: bool,
@@ -308,7 +308,7 @@ pub(crate) type LibraryCounters = (u64, u64);
 
 /// Function libraries from earlier observations.
 #[derive(Debug, Default)]
-pub struct LibraryWatch {
+pub struct LibraryCache {
     pub(crate) read_at: Option<Moment>,
     /// When any node's libraries last changed.
     pub(crate) since: Moment,

@@ -42,7 +42,7 @@ pub struct CertificateState {
     /// For each member with certificates, whether it was last reached on the separate TLS port rather
     /// than the standard port.
     pub(crate) on_separate_port: BTreeMap<PodUid, bool>,
-    pub(crate) source: Option<Source>,
+    pub(crate) source: Option<SourceSecret>,
     /// The certificate Secret that the operator publishes for the nodes.
     pub(crate) node_secret: Option<NodeSecret>,
     /// The read error, if this process has not yet managed to read the nodes' Secret.
@@ -56,7 +56,7 @@ pub struct CertificateState {
 
 /// The certificate Secret that the spec references, as last read.
 #[derive(Debug)]
-pub(crate) struct Source {
+pub(crate) struct SourceSecret {
     pub(crate) at: Moment,
     pub(crate) name: String,
     /// `None` if the Secret does not exist.
@@ -70,7 +70,7 @@ pub(crate) struct Source {
     pub(crate) client_only_cas: BTreeSet<Fingerprint>,
 }
 
-impl Source {
+impl SourceSecret {
     /// Returns a source that could not be read. It matches no spec, so the next pass tries again.
     pub(crate) fn unreadable(why: String) -> Self {
         Self {
@@ -281,7 +281,7 @@ mod tests {
     use crate::model::Desired;
 
     /// Returns a usable source. Its second CA is for clients only.
-    fn usable() -> Source {
+    fn usable() -> SourceSecret {
         let (nodes, clients) = (Ca::new("nodes").unwrap(), Ca::new("clients").unwrap());
         let mut store = CertificateStore::default();
         let issued = nodes.issue(&request("valkey-c", &["valkey-c.ns.svc".to_owned()]).unwrap()).unwrap();
@@ -295,8 +295,8 @@ mod tests {
     fn source(
         contents: Result<(CertificateStore, CertificateSet), String>,
         client_only_cas: BTreeSet<Fingerprint>,
-    ) -> Source {
-        Source {
+    ) -> SourceSecret {
+        SourceSecret {
             at: Moment(0),
             name: "certs".to_owned(),
             version: None,
@@ -368,7 +368,9 @@ mod tests {
             let published = Some(PublishedCertificates { current, previous: None });
             state.with_external_names(Certificates { published, ..state.observed(None) }, "example.com")
         };
-        assert!(after_publishing(covering).wanted.unwrap_err().contains("is missing the DNS name *.example.com"));
+        assert!(
+            after_publishing(covering).wanted.unwrap_err().contains("is missing the DNS name *.example.com")
+        );
         let never_covered = after_publishing(not_covering.clone());
         assert_eq!(never_covered.wanted, Ok(not_covering));
         assert!(never_covered.uncovered_external_names.is_some());

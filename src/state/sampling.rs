@@ -18,7 +18,9 @@ use std::sync::Arc;
 
 use crate::model::ids::{Moment, NodeId, PodUid, Shard};
 use crate::model::node::{ClusterCounters, NodeReport, Observed, ProbeFailure};
-use crate::model::node_summary::{PeerEntries, ProbeResult, common_entries, is_settled, without_suspicion};
+use crate::model::node_summary::{
+    PeerEntries, ProbeResult, common_entries, is_settled, without_failure_flags,
+};
 use crate::model::peers::Peers;
 use crate::model::plan::Waiting;
 use crate::model::pod::{Phase, Pod};
@@ -109,8 +111,11 @@ impl ReportSampler {
         let sample: BTreeSet<PodUid> = self.next_in_rotation(&owners, sampling.owners).cloned().collect();
         let all_uids: Vec<&PodUid> = uids.iter().collect();
         let unsettled = uids.iter().filter(|uid| !is_known_settled(uid));
-        let needs_full_report =
-            unsettled.chain(self.next_in_rotation(&all_uids, sampling.others)).chain(&sample).cloned().collect();
+        let needs_full_report = unsettled
+            .chain(self.next_in_rotation(&all_uids, sampling.others))
+            .chain(&sample)
+            .cloned()
+            .collect();
         Some(FirstRound { sample, needs_full_report })
     }
 
@@ -121,7 +126,8 @@ impl ReportSampler {
         count: usize,
     ) -> impl Iterator<Item = &'u PodUid> + use<'u> {
         let start = self.rotation.wrapping_mul(count).checked_rem(candidates.len()).unwrap_or(0);
-        let next: Vec<&PodUid> = candidates.iter().cycle().skip(start).take(count.min(candidates.len())).copied().collect();
+        let next: Vec<&PodUid> =
+            candidates.iter().cycle().skip(start).take(count.min(candidates.len())).copied().collect();
         next.into_iter()
     }
 
@@ -139,7 +145,7 @@ impl ReportSampler {
             .filter(|(uid, _)| first_round.sample.contains(*uid))
             .filter_map(|(_, reply)| match reply {
                 ProbeResult::Full(n, counters) if !n.slots().is_empty() => {
-                    Some((*counters, n.peers.shared_lines()))
+                    Some((*counters, n.peers.shared_entries()))
                 }
                 ProbeResult::Full(..) | ProbeResult::Summary(_) | ProbeResult::Silent(_) => None,
             })
@@ -187,15 +193,21 @@ impl ReportSampler {
     ) -> BTreeMap<ClusterCounters, PeerEntries> {
         let mut current: BTreeMap<ClusterCounters, PeerEntries> = BTreeMap::new();
         for (counters, lines) in sampled {
-            let lines = without_suspicion(lines);
-            current.entry(*counters).and_modify(|merged| *merged = common_entries(merged, &lines)).or_insert(lines);
+            let lines = without_failure_flags(lines);
+            current
+                .entry(*counters)
+                .and_modify(|merged| *merged = common_entries(merged, &lines))
+                .or_insert(lines);
         }
         if current.is_empty() {
             return current;
         }
         self.recent_peer_lists.retain(|(counters, _)| !current.contains_key(counters));
         let earlier = self.recent_peer_lists.iter().map(|(counters, lines)| {
-            (*counters, current.values().fold(Arc::clone(lines), |merged, lines| common_entries(&merged, lines)))
+            (
+                *counters,
+                current.values().fold(Arc::clone(lines), |merged, lines| common_entries(&merged, lines)),
+            )
         });
         let merged = earlier.chain(current.clone()).collect();
         self.recent_peer_lists.extend(current);
@@ -276,7 +288,8 @@ fn majority_of_owners(
     sampled: &[(ClusterCounters, PeerEntries)],
     inferred: &BTreeMap<PodUid, NodeReport>,
 ) -> Vec<PodUid> {
-    let listed_owners = sampled.iter().flat_map(|(_, lines)| lines.iter()).filter(|(_, p)| !p.slots.is_empty());
+    let listed_owners =
+        sampled.iter().flat_map(|(_, lines)| lines.iter()).filter(|(_, p)| !p.slots.is_empty());
     let voters: BTreeSet<&NodeId> = listed_owners.map(|(id, _)| id).collect();
     let owners = inferred.iter().filter(|(_, n)| !n.slots().is_empty());
     owners.map(|(uid, _)| uid.clone()).take(voters.len() / 2 + 1).collect()

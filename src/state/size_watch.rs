@@ -21,13 +21,13 @@ type Sample = (Reading, Vec<(u16, u64)>);
 
 /// Measures one cluster's slot sizes. Dropping it cancels any measurement in progress.
 #[derive(Debug, Default)]
-pub struct SizeWatch {
+pub struct SizeSampler {
     survey: SizeSurvey,
     /// The measurement task, if one is running.
     running: JoinSet<Vec<Result<Sample, ValkeyError>>>,
 }
 
-impl SizeWatch {
+impl SizeSampler {
     /// Returns the latest sizes and starts measuring the primaries that are due. `port` is their client
     /// port.
     pub fn renew(

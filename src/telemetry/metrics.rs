@@ -28,7 +28,7 @@ const STEPS_HELP: &str =
 
 /// A separately timed phase of a reconcile pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Part {
+pub enum PassPhase {
     /// Reads the Kubernetes caches and queries every Valkey node.
     Observe,
     /// Evaluates the rules and limits, without I/O.
@@ -46,13 +46,13 @@ pub struct PhaseTimer<'a> {
 
 impl PhaseTimer<'_> {
     /// Records the time since the previous phase ended as this phase's duration.
-    pub fn finish(&mut self, phase: Part) {
+    pub fn finish(&mut self, phase: PassPhase) {
         let began = std::mem::replace(&mut self.began, Instant::now());
         self.seconds.with_label_values(&[phase.label()]).observe((self.began - began).as_secs_f64());
     }
 }
 
-impl Part {
+impl PassPhase {
     fn label(self) -> &'static str {
         match self {
             Self::Observe => "observe",

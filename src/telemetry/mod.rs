@@ -16,4 +16,4 @@ pub mod slot_traffic;
 
 pub use cluster_gauges::ClusterGauges;
 pub use http::Readiness;
-pub use metrics::{Metrics, Part};
+pub use metrics::{Metrics, PassPhase};

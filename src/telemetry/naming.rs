@@ -13,7 +13,8 @@ pub(super) fn seconds_histogram(name: &str, help: &str) -> HistogramOpts {
 }
 
 /// Buckets from 1 ms (one round trip to a node) up to the longest timeout in a pass.
-const DURATION_BUCKETS: [f64; 13] = [0.001, 0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0];
+const DURATION_BUCKETS: [f64; 13] =
+    [0.001, 0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0];
 
 /// Returns the label names for a per-cluster metric, followed by `extra`.
 ///

@@ -50,10 +50,13 @@ impl Process {
 
     /// Returns the gauges whose values the kernel reports.
     fn gauges(&self, stat: Option<&Stat>) -> Vec<((&'static str, &'static str), f64)> {
-        let open_files = fs::read_dir("/proc/self/fd").ok().and_then(|files| u64::try_from(files.count()).ok());
-        let max_files = fs::read_to_string("/proc/self/limits").ok().and_then(|limits| parse_max_files(&limits));
+        let open_files =
+            fs::read_dir("/proc/self/fd").ok().and_then(|files| u64::try_from(files.count()).ok());
+        let max_files =
+            fs::read_to_string("/proc/self/limits").ok().and_then(|limits| parse_max_files(&limits));
         let boot_time = fs::read_to_string("/proc/stat").ok().and_then(|stat| parse_boot_time(&stat));
-        let start_time = boot_time.zip(stat).map(|(boot_time, stat)| boot_time + stat.started / self.ticks_per_second);
+        let start_time =
+            boot_time.zip(stat).map(|(boot_time, stat)| boot_time + stat.started / self.ticks_per_second);
         let values = [
             (OPEN_FILES, open_files),
             (MAX_FILES, max_files),

@@ -56,8 +56,12 @@ impl SlotTraffic {
     fn slots(&mut self, snapshot: &Snapshot, activity: &mut MigrationActivity) {
         let mut current_owners: BTreeMap<Shard, (Slots, u64)> = BTreeMap::new();
         for pod in snapshot.kubernetes.pods.values() {
-            let Some(node) =
-                snapshot.valkey.nodes.get(&pod.uid).and_then(Observed::reported).filter(|n| !n.slots().is_empty())
+            let Some(node) = snapshot
+                .valkey
+                .nodes
+                .get(&pod.uid)
+                .and_then(Observed::reported)
+                .filter(|n| !n.slots().is_empty())
             else {
                 continue;
             };
@@ -70,7 +74,8 @@ impl SlotTraffic {
                 self.owners.iter_mut().filter(|(other, _)| *other != shard)
             {
                 // Do not count slots that the old owner still claims.
-                let retained = current_owners.get(other).map_or_else(Slots::none, |(retained, _)| retained.clone());
+                let retained =
+                    current_owners.get(other).map_or_else(Slots::none, |(retained, _)| retained.clone());
                 let migrated = previous_slots.and(slots).minus(&retained);
                 activity.slots += u64::from(migrated.len());
                 activity.bytes += u64::from(migrated.len()) * *average_bytes;

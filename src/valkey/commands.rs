@@ -309,7 +309,8 @@ pub async fn set_slots(
         SlotState::Stable => ("STABLE", None),
     };
     let slots: Vec<String> = slots.iter().map(u16::to_string).collect();
-    let command_for = |slot| ["CLUSTER", "SETSLOT", slot, state_arg].into_iter().chain(id.map(NodeId::as_str));
+    let command_for =
+        |slot| ["CLUSTER", "SETSLOT", slot, state_arg].into_iter().chain(id.map(NodeId::as_str));
     let pipeline: Vec<Vec<&str>> = slots.iter().map(|slot| command_for(slot.as_str()).collect()).collect();
     node.call_many(&pipeline).await.into_iter().try_for_each(|response| response?.ok())
 }
@@ -430,9 +431,11 @@ pub async fn migrate_keys(
 ) -> Result<(), ValkeyError> {
     let timeout = (total_timeout.as_millis() / slots.len().max(1) as u128).to_string();
     let database_arg = database.to_string();
-    let fixed_args = ["MIGRATE", host, port, "", &database_arg, &timeout, "REPLACE", "AUTH2", user, password, "KEYS"];
-    let commands =
-        slots.iter().map(|keys| fixed_args.iter().map(|arg| arg.as_bytes()).chain(keys.iter().map(Vec::as_slice)));
+    let fixed_args =
+        ["MIGRATE", host, port, "", &database_arg, &timeout, "REPLACE", "AUTH2", user, password, "KEYS"];
+    let commands = slots
+        .iter()
+        .map(|keys| fixed_args.iter().map(|arg| arg.as_bytes()).chain(keys.iter().map(Vec::as_slice)));
     let pipeline: Vec<Vec<&[u8]>> = commands.map(Iterator::collect).collect();
     in_database(node, database, pipeline).await?.into_iter().try_for_each(|response| {
         match response?.text()? {

@@ -30,7 +30,7 @@ pub trait Connection: Send + Sync {
         commands: &'a [Vec<&'a str>],
     ) -> BoxFuture<'a, Vec<Result<Reply, ValkeyError>>> {
         Box::pin(async move {
-            let bytes: Vec<Vec<&[u8]>> = commands.iter().map(|argv| words(argv)).collect();
+            let bytes: Vec<Vec<&[u8]>> = commands.iter().map(|argv| byte_args(argv)).collect();
             self.call_many_bytes(&bytes).await
         })
     }
@@ -46,7 +46,7 @@ pub trait Connection: Send + Sync {
 }
 
 /// Returns a command in the form that [`Connection::call_many_bytes`] takes.
-pub fn words<'a>(command: &[&'a str]) -> Vec<&'a [u8]> {
+pub fn byte_args<'a>(command: &[&'a str]) -> Vec<&'a [u8]> {
     command.iter().map(|arg| arg.as_bytes()).collect()
 }
 

@@ -33,7 +33,7 @@ use futures::future::{BoxFuture, Shared};
 use rustls::ClientConfig;
 use tokio::task::AbortHandle;
 
-use super::connection::{CommandTimeouts, ConnectOptions, Connection, Connector, with_timeout, words};
+use super::connection::{CommandTimeouts, ConnectOptions, Connection, Connector, byte_args, with_timeout};
 use super::login::{self, Login};
 use super::protocol::error::ValkeyError;
 use super::protocol::reply::Reply;
@@ -146,7 +146,7 @@ impl FredNode {
         if self.is_closed() {
             return Err(ValkeyError::Reset);
         }
-        let (name, rest) = split_command(&words(argv))?;
+        let (name, rest) = split_command(&byte_args(argv))?;
         let limit = self.limits.of(argv);
         let client = self.client.with_options(&single_attempt());
         let reply = with_timeout(limit, client.custom(name, rest).map(Ok)).await?;

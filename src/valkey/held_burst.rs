@@ -12,7 +12,7 @@ use futures::FutureExt;
 use tokio::time::sleep;
 
 use super::commands;
-use super::connection::{Connection, words};
+use super::connection::{Connection, byte_args};
 use super::protocol::client_list::client_field;
 use super::protocol::error::ValkeyError;
 use super::protocol::reply::Reply;
@@ -58,7 +58,7 @@ impl BurstConnection {
 
     /// Prepares the next burst, which must be sent exactly once.
     pub fn hold<'a>(&'a mut self, commands: Vec<Vec<&'a [u8]>>) -> HeldBurst<'a> {
-        let commands: Vec<_> = [words(&HOLD)].into_iter().chain(commands).collect();
+        let commands: Vec<_> = [byte_args(&HOLD)].into_iter().chain(commands).collect();
         self.expected_bytes += commands.iter().map(|args| encoded_bytes(args)).sum::<usize>();
         HeldBurst { burst_connection: self, commands }
     }
@@ -124,8 +124,7 @@ async fn received_bytes(node: &dyn Connection, id: &str) -> Result<usize, Valkey
 /// Returns the length of a command in RESP: an array of bulk strings.
 fn encoded_bytes(args: &[&[u8]]) -> usize {
     let header = |count: usize| "*\r\n".len() + count.to_string().len();
-    header(args.len())
-        + args.iter().map(|arg| header(arg.len()) + arg.len() + "\r\n".len()).sum::<usize>()
+    header(args.len()) + args.iter().map(|arg| header(arg.len()) + arg.len() + "\r\n".len()).sum::<usize>()
 }
 
 #[cfg(test)]

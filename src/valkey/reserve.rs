@@ -34,7 +34,9 @@ impl Connector for FallbackConnector {
                 other => return other,
             };
             match self.reserve.get(&addr) {
-                Some(fallback) if fallback.closed().now_or_never().is_none() => Ok(Box::new(fallback.clone())),
+                Some(fallback) if fallback.closed().now_or_never().is_none() => {
+                    Ok(Box::new(fallback.clone()))
+                }
                 _ => Err(refusal),
             }
         })

@@ -11,7 +11,7 @@ use rustls::ClientConfig;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
-use crate::valkey::connection::{CommandTimeouts, ConnectOptions, Connection, with_timeout, words};
+use crate::valkey::connection::{CommandTimeouts, ConnectOptions, Connection, byte_args, with_timeout};
 use crate::valkey::login::Login;
 use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::protocol::resp::encode;
@@ -124,7 +124,7 @@ impl SharedConnection {
 
 impl Connection for SharedConnection {
     fn call<'a>(&'a self, argv: &'a [&'a str]) -> BoxFuture<'a, Response> {
-        Box::pin(async move { self.submit(&[words(argv)]).await?.pop().ok_or(ValkeyError::Reset)? })
+        Box::pin(async move { self.submit(&[byte_args(argv)]).await?.pop().ok_or(ValkeyError::Reset)? })
     }
 
     fn call_many_bytes<'a>(&'a self, commands: &'a [Vec<&'a [u8]>]) -> BoxFuture<'a, Vec<Response>> {

@@ -396,7 +396,9 @@ async fn reports_latest_warning_for_stuck_pod() {
         let observation = observe::observe(&ctx, &a, api::desired(&a).unwrap(), &mut memory);
         let snapshot = Box::pin(observation).await.unwrap();
         (0..3)
-            .map(|shard| snapshot.kubernetes.pods[&PodName::new(format!("valkey-a-{shard}-0"))].problem.clone())
+            .map(|shard| {
+                snapshot.kubernetes.pods[&PodName::new(format!("valkey-a-{shard}-0"))].problem.clone()
+            })
             .collect::<Vec<_>>()
     };
     let problem = |reason: &str, message: &str| {
@@ -410,7 +412,11 @@ async fn reports_latest_warning_for_stuck_pod() {
     assert_eq!(event_requests(), 1, "events should not be read in every pass");
     ctx.memory.lock_cluster(uid).await.slow_starts.0 = ctx.clock.now().plus_ms(-5_000);
     server.fault(|call| (call.resource == "events").then_some(Fault::Refuse(403, "Forbidden")));
-    assert_eq!(problems().await, [slow_start.clone(), slow_start, None], "a failed read should not fail the pass");
+    assert_eq!(
+        problems().await,
+        [slow_start.clone(), slow_start, None],
+        "a failed read should not fail the pass"
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -15,7 +15,7 @@ use simulation::api_server::controller::{
     cluster, pod, run_controller, start_watches, wait_until_idle, worker,
 };
 use valkey_cluster_operator::controller::reconcile::reconcile;
-use valkey_cluster_operator::execute::lanes::API_STEPS;
+use valkey_cluster_operator::execute::lanes::MAX_API_STEPS;
 use valkey_cluster_operator::kubernetes::client::rate_limited;
 use valkey_cluster_operator::kubernetes::watch::Namespaces;
 use valkey_cluster_operator::resources::labels;
@@ -126,7 +126,8 @@ async fn urgent_pass_bypasses_rate_limit() {
             Ok(Action::requeue(Duration::from_secs(1)))
         }
     });
-    let get_count = |name| server.calls().iter().filter(|call| call.verb == "get" && call.name == name).count();
+    let get_count =
+        |name| server.calls().iter().filter(|call| call.verb == "get" && call.name == name).count();
     wait_until_idle().await;
     assert_eq!(get_count("a") + get_count("b"), 1);
     ctx.urgency.raise(&clusters[1].uid().unwrap());
@@ -149,6 +150,6 @@ async fn limits_api_requests_per_pass() {
         wait_until_idle().await;
         server.names::<Pod>().len()
     };
-    assert!((1..=API_STEPS).contains(&pods_after_pass().await));
+    assert!((1..=MAX_API_STEPS).contains(&pods_after_pass().await));
     assert_eq!(pods_after_pass().await, 250);
 }

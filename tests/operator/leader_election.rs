@@ -139,7 +139,10 @@ async fn partitioned_leader_steps_down_before_takeover() {
     while !new.leadership.holds_lease() {
         sleep(tick).await;
         elapsed += tick;
-        assert!(!(old.leadership.holds_lease() && new.leadership.holds_lease()), "two leaders after {elapsed:?}");
+        assert!(
+            !(old.leadership.holds_lease() && new.leadership.holds_lease()),
+            "two leaders after {elapsed:?}"
+        );
         assert!(elapsed < Duration::from_secs(25), "no takeover within 25 s");
     }
     assert!(!old.task.is_finished(), "an API outage must not stop the process");

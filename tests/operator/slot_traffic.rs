@@ -1,6 +1,6 @@
 //! Tests the slot migration metrics.
 
-use testkit::moving_slots::{HALF_OUT, OUT, SLOT_BYTES, world};
+use testkit::moving_slots::{SCALE_OUT_HALFWAY, SCALE_OUT_START, SLOT_BYTES, world};
 use valkey_cluster_operator::model::{
     FailureBackoff, MigrationState, NodeReport, NodeStep, Observed, PodUid, ProbeFailure, Role,
     SlotMigration, Snapshot, Step,
@@ -24,14 +24,16 @@ fn with_migration_state(mut s: Snapshot, state: MigrationState) -> Snapshot {
 #[test]
 fn counts_moved_slots_once() {
     let mut traffic = SlotTraffic::default();
-    let before = world(OUT, &["node 0-0 job=3-0:0-1364"], 0);
+    let before = world(SCALE_OUT_START, &["node 0-0 job=3-0:0-1364"], 0);
     assert_eq!(
         traffic.record_snapshot(&before),
         MigrationActivity::default(),
         "the first observation should count nothing"
     );
-    let after =
-        with_migration_state(world(HALF_OUT, &["node 0-0 job=3-0:0-1364"], 4000), MigrationState::Done);
+    let after = with_migration_state(
+        world(SCALE_OUT_HALFWAY, &["node 0-0 job=3-0:0-1364"], 4000),
+        MigrationState::Done,
+    );
     let moved = MigrationActivity { slots: 2048, bytes: 2048 * SLOT_BYTES, jobs_ms: vec![4000], failed: 0 };
     assert_eq!(traffic.record_snapshot(&after), moved);
     assert_eq!(
@@ -43,7 +45,7 @@ fn counts_moved_slots_once() {
 
 #[test]
 fn times_migration_from_start() {
-    let s = world(OUT, &[], 0);
+    let s = world(SCALE_OUT_START, &[], 0);
     let start_step = plan(&s, &FailureBackoff::default())
         .steps
         .into_iter()
@@ -56,7 +58,7 @@ fn times_migration_from_start() {
     traffic.record_step(&start_step, s.now);
     // The migration ended before the next observation.
     let job = format!("node {}-0 job=3-0:{}", on.shard, slots.to_string().replace(' ', ","));
-    let mut next = world(OUT, &[&job], 700);
+    let mut next = world(SCALE_OUT_START, &[&job], 700);
     node(&mut next, on.shard.0, 0)
         .slot_migrations
         .iter_mut()
@@ -66,7 +68,7 @@ fn times_migration_from_start() {
 
 #[test]
 fn failed_or_unobserved_migration_counts_no_slots() {
-    let running = || world(OUT, &["node 0-0 job=3-0:0-1364"], 0);
+    let running = || world(SCALE_OUT_START, &["node 0-0 job=3-0:0-1364"], 0);
     let mut traffic = SlotTraffic::default();
     traffic.record_snapshot(&running());
     let failed = MigrationActivity { failed: 1, ..MigrationActivity::default() };
@@ -77,7 +79,7 @@ fn failed_or_unobserved_migration_counts_no_slots() {
         "a failed migration should count only once"
     );
     traffic.record_snapshot(&running());
-    traffic.record_snapshot(&world(OUT, &["node 0-0 silent=Timeout"], 0));
+    traffic.record_snapshot(&world(SCALE_OUT_START, &["node 0-0 silent=Timeout"], 0));
     assert_eq!(
         traffic.record_snapshot(&with_migration_state(running(), MigrationState::Done)),
         MigrationActivity::default(),
@@ -87,12 +89,12 @@ fn failed_or_unobserved_migration_counts_no_slots() {
 
 #[test]
 fn ignores_slots_that_stay_in_shard() {
-    let before = world(OUT, &[], 0);
-    let mut taken_over = world(OUT, &[], 0);
+    let before = world(SCALE_OUT_START, &[], 0);
+    let mut taken_over = world(SCALE_OUT_START, &[], 0);
     let slots = node(&mut taken_over, 0, 0).slots().clone();
     node(&mut taken_over, 0, 1).role = Role::Primary { slots };
     taken_over.valkey.nodes.insert(PodUid::new("u0-0"), Observed::Unreachable(ProbeFailure::Refused));
-    let mut claimed_twice = world(OUT, &[], 0);
+    let mut claimed_twice = world(SCALE_OUT_START, &[], 0);
     node(&mut claimed_twice, 3, 0).role = Role::Primary { slots: "0-99".parse().unwrap() };
     for (case, s) in
         [("a replica took over", &taken_over), ("the source still claims the slots", &claimed_twice)]
@@ -106,14 +108,17 @@ fn ignores_slots_that_stay_in_shard() {
 #[test]
 fn counts_moves_from_unresponsive_source() {
     let mut traffic = SlotTraffic::default();
-    traffic.record_snapshot(&world(OUT, &[], 0));
-    let unresponsive =
-        world(OUT, &["node 0-0 silent=Timeout", "node 1-0 silent=Timeout", "node 3-0 silent=Timeout"], 0);
+    traffic.record_snapshot(&world(SCALE_OUT_START, &[], 0));
+    let unresponsive = world(
+        SCALE_OUT_START,
+        &["node 0-0 silent=Timeout", "node 1-0 silent=Timeout", "node 3-0 silent=Timeout"],
+        0,
+    );
     assert_eq!(traffic.record_snapshot(&unresponsive), MigrationActivity::default());
-    let arrived = world(HALF_OUT, &["node 0-0 silent=Timeout"], 0);
+    let arrived = world(SCALE_OUT_HALFWAY, &["node 0-0 silent=Timeout"], 0);
     assert_eq!(traffic.record_snapshot(&arrived).slots, 2048);
     assert_eq!(
-        traffic.record_snapshot(&world(HALF_OUT, &[], 0)),
+        traffic.record_snapshot(&world(SCALE_OUT_HALFWAY, &[], 0)),
         MigrationActivity::default(),
         "slots should not be counted again when the source returns"
     );

@@ -70,8 +70,10 @@ async fn promotes_replica_without_votes() {
         let [Shard { primary, replica }, voters @ ..] = shards_with_keys(&mut world).await;
         world.machines.signal_server(&replica.uid, "STOP");
         // A node with an outstanding ping is sent no further messages.
-        wait_until("the replica is pinged", async || primary.column_of(&replica, PING_SENT_COLUMN).await != "0")
-            .await;
+        wait_until("the replica is pinged", async || {
+            primary.column_of(&replica, PING_SENT_COLUMN).await != "0"
+        })
+        .await;
         primary.call(&["CLUSTER", "BUMPEPOCH"]).await;
         let epoch = primary.column_of(&primary, EPOCH_COLUMN).await;
         for voter in voters.map(|shard| shard.primary) {
@@ -79,8 +81,10 @@ async fn promotes_replica_without_votes() {
             // time the replica would be pinged again and learn the epoch too.
             let (ip, port) = (voter.addr.ip().to_string(), voter.addr.port().to_string());
             primary.call(&["CLUSTER", "MEET", &ip, &port]).await;
-            wait_until("the voters know the epoch", async || voter.column_of(&primary, EPOCH_COLUMN).await == epoch)
-                .await;
+            wait_until("the voters know the epoch", async || {
+                voter.column_of(&primary, EPOCH_COLUMN).await == epoch
+            })
+            .await;
         }
         let killed_at = Instant::now();
         kill(&mut world, &[&primary]);

@@ -28,7 +28,9 @@ async fn expire_and_renew(world: &mut World, round: &str, old_ca: &str, new_ca: 
     world.user.set_certificate(&expiring, &[old_ca.to_owned()]).await;
     world.settle(changed_at).await;
     world
-        .until("the certificate has expired", async |_| SystemTime::now() > expires_at + Duration::from_secs(1))
+        .until("the certificate has expired", async |_| {
+            SystemTime::now() > expires_at + Duration::from_secs(1)
+        })
         .await;
     world.restart_operator();
     world

@@ -58,7 +58,11 @@ fn line(shards: u16, node: u16) -> String {
     };
     let slots = if copy == 0 { format!(" {}", Slots::share(shard, shards)) } else { String::new() };
     let epoch = shard + 1;
-    format!("{} {}:6379@16379 |{role} {primary_id} 0 1795291946789 {epoch} connected{slots}\n", id(node), ip(node))
+    format!(
+        "{} {}:6379@16379 |{role} {primary_id} 0 1795291946789 {epoch} connected{slots}\n",
+        id(node),
+        ip(node)
+    )
 }
 
 fn recorded(name: &str) -> String {
@@ -219,7 +223,7 @@ struct Observer {
     probes: Vec<Probe>,
     shards: ShardMembership,
     sampler: ReportSampler,
-    kept: ConnectionPool,
+    connection_pool: ConnectionPool,
     access: ConnectOptions,
     probe_limits: ProbeLimits,
 }
@@ -236,7 +240,7 @@ impl Observer {
             probes: (0..cluster.nodes()).map(probe).collect(),
             shards: ShardMembership::default(),
             sampler: ReportSampler::default(),
-            kept: ConnectionPool::default(),
+            connection_pool: ConnectionPool::default(),
             access: ConnectOptions { limits, ..ConnectOptions::default() },
             probe_limits: ProbeLimits { connect: long, reply: long, ..ProbeLimits::default() },
         }
@@ -248,14 +252,15 @@ impl Observer {
             settings: &["cluster-node-timeout".to_owned()],
             access: &self.access,
             connector: &FredConnector,
-            kept: &self.kept,
+            connection_pool: &self.connection_pool,
             probe_limits: self.probe_limits,
             sampling: Sampling::default(),
         };
         let context =
             ProbeContext { now: Moment(0), shards: &self.shards, long_unreachable: &BTreeSet::new() };
         let observations = observe_sampled(&self.probes, &mut self.sampler, &context, &options).await;
-        let reports: Vec<NodeReport> = observations.values().filter_map(Observed::reported).cloned().collect();
+        let reports: Vec<NodeReport> =
+            observations.values().filter_map(Observed::reported).cloned().collect();
         assert_eq!(reports.len(), self.probes.len(), "not all nodes were seen");
         assert!(reports.iter().all(|n| n.peers.len() + 1 == self.probes.len()), "a peer list is incomplete");
         reports

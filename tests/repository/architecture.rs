@@ -98,8 +98,9 @@ fn pure_layers_have_no_side_effects() {
             let text = fs::read_to_string(&path).unwrap();
             for (number, line) in code(&text) {
                 let forbidden_uses = FORBIDDEN.iter().filter(|(word, _)| mentions(line, word));
-                violations
-                    .extend(forbidden_uses.map(|(word, why)| format!("{}:{number}: {word} ({why})", path.display())));
+                violations.extend(
+                    forbidden_uses.map(|(word, why)| format!("{}:{number}: {word} ({why})", path.display())),
+                );
             }
         }
     }

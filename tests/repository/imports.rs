@@ -67,7 +67,12 @@ impl Code {
 }
 
 /// Parses a `use` tree into `use_paths`, and returns the index of the next token.
-fn parse_use_tree(tokens: &[String], mut pos: usize, prefix: &[String], use_paths: &mut Vec<Segments>) -> usize {
+fn parse_use_tree(
+    tokens: &[String],
+    mut pos: usize,
+    prefix: &[String],
+    use_paths: &mut Vec<Segments>,
+) -> usize {
     let mut path = prefix.to_vec();
     while let Some(token) = tokens.get(pos) {
         match token.as_str() {

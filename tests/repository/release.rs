@@ -52,7 +52,8 @@ fn docker_context_includes_all_workspace_members() {
     let members: Vec<&str> = lines.skip(1).map_while(|line| line.split(['"', '/']).nth(1)).collect();
     assert!(members.contains(&"core"), "{members:?}");
     for folder in members {
-        let is_included = include_str!("../../.dockerignore").lines().any(|line| line == format!("!{folder}"));
+        let is_included =
+            include_str!("../../.dockerignore").lines().any(|line| line == format!("!{folder}"));
         assert!(is_included, "add !{folder} to .dockerignore");
     }
 }

@@ -4,7 +4,7 @@
 //! Only short runs that could trigger the failure are tried, so each search needs just a few runs.
 
 use simulation::sim::operator::mutant::Mutant::{self, Protection};
-use simulation::sim::operator::mutant::{DEPOSED, EVICTIONS, FAIL_SAFE, PACING, ROLLBACK, SIZES};
+use simulation::sim::operator::mutant::{DEPOSED, EVICTIONS, FAIL_SAFE, MEASURED_SIZES, PACING, ROLLBACK};
 use simulation::sim::run::random::random_script;
 use simulation::sim::run::random_recoveries::{self, script_with_recovery};
 use simulation::sim::run::random_rounds::{FIRST_SEED, LARGE_SKEW_PERCENT, script_with_rounds};
@@ -27,8 +27,8 @@ fn assert_mutant_fails(mutant: Mutant, expected_error: &str, is_suited: impl Fn(
             .filter(|why| why.contains(expected_error))?;
         Some((script.start.seed, why))
     });
-    let (seed, why) =
-        first_failure.unwrap_or_else(|| panic!("{mutant}: none of {MAX_RUNS} runs fails with {expected_error:?}"));
+    let (seed, why) = first_failure
+        .unwrap_or_else(|| panic!("{mutant}: none of {MAX_RUNS} runs fails with {expected_error:?}"));
     println!("without {mutant}, run {seed} fails: {why}");
 }
 
@@ -83,12 +83,14 @@ fn unbounded_client_buffers_cause_oom() {
 
 #[test]
 fn unreplaced_stale_replica_causes_silent_loss() {
-    assert_mutant_fails(Mutant::Rule("stale copies"), "no loss is reported", |_, script| match script.faults() {
-        [
-            (When::At(burst), Action::OverflowBacklog(_)),
-            (When::At(kill), Action::Kill(TargetPod::Primary(_))),
-        ] => !script.survivable_only && kill - burst > 40,
-        _ => false,
+    assert_mutant_fails(Mutant::Rule("stale copies"), "no loss is reported", |_, script| {
+        match script.faults() {
+            [
+                (When::At(burst), Action::OverflowBacklog(_)),
+                (When::At(kill), Action::Kill(TargetPod::Primary(_))),
+            ] => !script.survivable_only && kill - burst > 40,
+            _ => false,
+        }
     });
 }
 
@@ -129,8 +131,9 @@ fn unmeasured_slot_sizes_cause_evictions() {
     let is_suited = |load: Load| load.is_cache && load.skew_percent >= LARGE_SKEW_PERCENT;
     let suited = (FIRST_SEED..).map(script_with_rounds).filter(|s| s.start.load.is_some_and(is_suited));
     let failure = |script: &Script, mutant| run_script_with(script, Trace::default(), mutant).failure;
-    let evicts =
-        |script: &Script| failure(script, Protection(SIZES)).is_some_and(|why| why.contains("evicts keys"));
+    let evicts = |script: &Script| {
+        failure(script, Protection(MEASURED_SIZES)).is_some_and(|why| why.contains("evicts keys"))
+    };
     let script = suited.take(MAX_RUNS).find(evicts).expect("no run evicts keys");
     println!("without measured sizes, run {} evicts keys", script.start.seed);
     assert_eq!(failure(&script, Mutant::None), None);

@@ -54,7 +54,10 @@ fn plan_cases() -> Vec<PlanCase> {
         PlanCase { plan: plan(&world, &FailureBackoff::default()), world }
     };
     let files = read_text_files("core/tests/planner/cases");
-    files.iter().flat_map(|(_, text)| text.split("\ncase ").skip(1).map(parse_entry).collect::<Vec<_>>()).collect()
+    files
+        .iter()
+        .flat_map(|(_, text)| text.split("\ncase ").skip(1).map(parse_entry).collect::<Vec<_>>())
+        .collect()
 }
 
 fn scripts() -> Vec<(String, Script)> {

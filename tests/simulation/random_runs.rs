@@ -74,7 +74,8 @@ fn all_runs_converge() {
         .filter(|seed| event.as_ref().is_none_or(|text| script_for_seed(*seed).to_string().contains(text)));
     let thread_results: Vec<ThreadResults> = std::thread::scope(|scope| {
         let seeds = |thread| chosen.clone().skip(thread).step_by(threads);
-        let thread_results: Vec<_> = (0..threads).map(|thread| scope.spawn(move || run_seeds(seeds(thread)))).collect();
+        let thread_results: Vec<_> =
+            (0..threads).map(|thread| scope.spawn(move || run_seeds(seeds(thread)))).collect();
         thread_results.into_iter().map(|thread| thread.join().unwrap()).collect()
     });
     let mut tally = Tally::default();

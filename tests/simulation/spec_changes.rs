@@ -187,7 +187,12 @@ const SHARD_COUNTS: [&[i32]; 7] = [&[3, 4], &[4, 3], &[3, 6], &[6, 3], &[1, 3], 
 const REPLICA_COUNTS: [(i32, i32); 5] = [(0, 0), (1, 1), (2, 2), (0, 1), (2, 1)];
 
 /// Scales a cluster through `sizes` without faults, and waits for it to converge.
-fn scale_through(sizes: &[i32], copies: (i32, i32), image: &str, trace: Trace) -> (World, Result<(), String>) {
+fn scale_through(
+    sizes: &[i32],
+    copies: (i32, i32),
+    image: &str,
+    trace: Trace,
+) -> (World, Result<(), String>) {
     let spec = |shards, replicas| ValkeyClusterSpec {
         shards,
         replicas,
@@ -272,7 +277,9 @@ fn budget_and_prestart_speed_up_upgrade() {
     let without_prestart = Mutant::Rule("prestart replacements");
     let (serial, parallel, prestarted) =
         (total_ticks(1, without_prestart), total_ticks(3, without_prestart), total_ticks(1, Mutant::None));
-    println!("ticks for {UPGRADE_RUNS} upgrades: {serial} serial, {parallel} parallel, {prestarted} prestarted");
+    println!(
+        "ticks for {UPGRADE_RUNS} upgrades: {serial} serial, {parallel} parallel, {prestarted} prestarted"
+    );
     assert!(serial * 10 >= parallel * 25, "speedup below 2.5x: {serial} vs {parallel} ticks");
     assert!(serial * 10 >= prestarted * 12, "speedup below 1.2x: {serial} vs {prestarted} ticks");
 }

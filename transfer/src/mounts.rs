@@ -93,7 +93,8 @@ impl Mounts {
     }
 
     fn secret_for<'a>(&self, storage: &'a Storage, purpose: SecretUse) -> Result<Option<Secret<'a>>> {
-        let Some(required) = storage.secrets().into_iter().find(|required| required.purpose == purpose) else {
+        let Some(required) = storage.secrets().into_iter().find(|required| required.purpose == purpose)
+        else {
             return Ok(None);
         };
         let secret = self.secret(secret_directory(purpose), required.name);

@@ -112,8 +112,10 @@ impl Environment for JournalPod {
             return Ok(Arc::clone(&open.archive));
         }
         let required_secrets = self.storage.secrets();
-        let secrets: Vec<_> =
-            required_secrets.iter().map(|required| self.mounts.files(secret_directory(required.purpose))).collect();
+        let secrets: Vec<_> = required_secrets
+            .iter()
+            .map(|required| self.mounts.files(secret_directory(required.purpose)))
+            .collect();
         let archive = match opened.take().filter(|open| open.secrets == secrets) {
             Some(unchanged) => unchanged.archive,
             None => Arc::new(self.mounts.archive(&self.storage)?),

@@ -98,10 +98,9 @@ pub(super) fn check_path(desired: &Desired, path: &ClientPath) -> Vec<Finding> {
         path.connections.iter().filter(|(_, reachability)| **reachability != Reachability::Replied)
     {
         let is_external = is_external_name(desired, endpoint);
-        match failure_groups
-            .iter_mut()
-            .find(|(group_result, group_is_external, _)| *group_result == reachability && *group_is_external == is_external)
-        {
+        match failure_groups.iter_mut().find(|(group_result, group_is_external, _)| {
+            *group_result == reachability && *group_is_external == is_external
+        }) {
             Some((.., endpoints)) => endpoints.push(endpoint),
             None => failure_groups.push((reachability, is_external, vec![endpoint])),
         }
@@ -151,7 +150,11 @@ fn check_logins(desired: &Desired, path: &ClientPath) -> Vec<Finding> {
         }
     }
     if !accepted.is_empty() {
-        findings.push(Finding::new(name, Level::Ok, format!("a client can log in as {}", accepted.join(", "))));
+        findings.push(Finding::new(
+            name,
+            Level::Ok,
+            format!("a client can log in as {}", accepted.join(", ")),
+        ));
     }
     findings
 }

@@ -60,12 +60,17 @@ pub fn check_cluster(facts: &ClusterFacts, workers: &Known<Vec<Node>>, now: Time
     match &facts.pods {
         Ok(pods) => findings.extend(check_members(&facts.cluster, status, pods)),
         Err(why) => {
-            findings.push(Finding::new(&name, Level::Unchecked, format!("Pods and client connectivity: {why}")));
+            findings.push(Finding::new(
+                &name,
+                Level::Unchecked,
+                format!("Pods and client connectivity: {why}"),
+            ));
         }
     }
     let memory_advice = desired(&in_effect(&facts.cluster)).ok().as_ref().and_then(unreserved_memory);
-    for advice in
-        [held_update(&facts.cluster), leftover_point_in_time(&facts.cluster), memory_advice].into_iter().flatten()
+    for advice in [held_update(&facts.cluster), leftover_point_in_time(&facts.cluster), memory_advice]
+        .into_iter()
+        .flatten()
     {
         findings.push(Finding::new(&name, Level::Warning, advice.problem).with_next_step(advice.next));
     }
@@ -88,10 +93,17 @@ pub fn check_cluster(facts: &ClusterFacts, workers: &Known<Vec<Node>>, now: Time
         findings.extend(check_memory(facts, &desired));
         findings.extend(check_open_access(&name, &desired));
         let workers = workers.as_deref().unwrap_or_default();
-        findings.extend(check_admission(&desired, &facts.policies, workers, status.state == Some(State::Ready)));
+        findings.extend(check_admission(
+            &desired,
+            &facts.policies,
+            workers,
+            status.state == Some(State::Ready),
+        ));
         findings.extend(facts.client_path.iter().flat_map(|path| check_path(&desired, path)));
         findings.extend(check_copies_while_paused(&facts.cluster, &desired, status));
-        findings.extend(facts.certificate.iter().flat_map(|certificate| check_certificate(&desired, certificate, now)));
+        findings.extend(
+            facts.certificate.iter().flat_map(|certificate| check_certificate(&desired, certificate, now)),
+        );
     }
     findings.extend(facts.is_protected.as_ref().map(|is_protected| check_protection(&name, is_protected)));
     findings
@@ -101,7 +113,7 @@ pub fn check_cluster(facts: &ClusterFacts, workers: &Known<Vec<Node>>, now: Time
 fn check_state(facts: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Finding> {
     let (cluster, name) = (&facts.cluster, facts.cluster.name_any());
     let state = status.state.map(|state| state.to_string()).unwrap_or_default();
-    if let Some(why) = &facts.inactive {
+    if let Some(why) = &facts.inactive_reason {
         let text = format!("the status ({state}) is stale and nothing is being repaired: {why}");
         return vec![
             Finding::new(&name, Level::Failure, text)
@@ -262,8 +274,10 @@ fn check_members(cluster: &ValkeyCluster, status: &ValkeyClusterStatus, pods: &[
         .topology
         .iter()
         .flat_map(|s| s.primary.iter().map(|p| &p.pod).chain(s.replicas.iter().map(|r| &r.pod)));
-    let missing_pods: Vec<&str> =
-        status_pods.filter(|name| pods.iter().all(|pod| pod.name_any() != **name)).map(String::as_str).collect();
+    let missing_pods: Vec<&str> = status_pods
+        .filter(|name| pods.iter().all(|pod| pod.name_any() != **name))
+        .map(String::as_str)
+        .collect();
     let missing = (!missing_pods.is_empty()).then(|| {
         Finding::new(
             &name,
@@ -338,12 +352,18 @@ fn check_memory(facts: &ClusterFacts, desired: &Desired) -> Vec<Finding> {
 fn check_open_access(name: &str, desired: &Desired) -> Option<Finding> {
     let needs_certificate =
         desired.template.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Required);
-    let listed_users = desired.users.iter().filter(|(_, user)| user.enabled && user.passwords == Passwords::Any);
+    let listed_users =
+        desired.users.iter().filter(|(_, user)| user.enabled && user.passwords == Passwords::Any);
     let implicit_default = (!desired.users.contains_key("default")).then_some("default");
-    let passwordless: Vec<&str> = implicit_default.into_iter().chain(listed_users.map(|(name, _)| name.as_str())).collect();
+    let passwordless: Vec<&str> =
+        implicit_default.into_iter().chain(listed_users.map(|(name, _)| name.as_str())).collect();
     (!passwordless.is_empty() && !needs_certificate).then(|| {
-        Finding::new(name, Level::Warning, format!("no password is needed for the user {}", passwordless.join(", ")))
-            .with_next_step("list the user in spec.users, with a passwordSecret or with enabled: false")
+        Finding::new(
+            name,
+            Level::Warning,
+            format!("no password is needed for the user {}", passwordless.join(", ")),
+        )
+        .with_next_step("list the user in spec.users, with a passwordSecret or with enabled: false")
     })
 }
 

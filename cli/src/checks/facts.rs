@@ -57,7 +57,7 @@ pub struct ClusterFacts {
     /// The cluster.
     pub cluster: ValkeyCluster,
     /// Why no operator is managing the cluster; `None` if an operator is active.
-    pub inactive: Option<String>,
+    pub inactive_reason: Option<String>,
     /// The member Pods.
     pub pods: Known<Vec<Pod>>,
     /// The number of ready endpoints behind the client Service.
@@ -188,12 +188,12 @@ async fn missing_permissions(connection: &Connection, operator_ns: &str) -> Know
     Ok(responses?.into_iter().flatten().collect())
 }
 
-/// Reads the facts about a cluster. `inactive` says why no operator is active for it.
+/// Reads the facts about a cluster. `inactive_reason` says why no operator is active for it.
 pub async fn read_cluster_facts(
     cache: &NamespaceCache,
     operator: &OperatorState,
     cluster: ValkeyCluster,
-    inactive: Option<String>,
+    inactive_reason: Option<String>,
 ) -> ClusterFacts {
     let connection = &cache.connection;
     let name = cluster.name_any();
@@ -202,7 +202,7 @@ pub async fn read_cluster_facts(
         Some(secret) => Some(read_certificate(cache, secret).await),
         None => None,
     };
-    let is_ready = inactive.is_none() && status.state == Some(State::Ready);
+    let is_ready = inactive_reason.is_none() && status.state == Some(State::Ready);
     let eviction = match status.topology.iter().find_map(|shard| shard.primary.as_ref()).filter(|_| is_ready)
     {
         Some(member) => Some(check_result::try_eviction(connection, &name, &member.pod).await),
@@ -219,7 +219,7 @@ pub async fn read_cluster_facts(
             .count_ready_endpoints(&connection.namespace, &labels::common_name(&name), Some(CLIENT_PORT))
             .await,
         cluster,
-        inactive,
+        inactive_reason,
         eviction,
         certificate,
         is_protected,

@@ -92,7 +92,8 @@ mod tests {
         let members = json!([{"node": "a", "pod": "p", "ip": "10.0.0.1"}]);
         let set = json!({"shard": 2, "primary": "a", "epoch": 1, "since": "2026-01-01T00:00:00Z", "members": members});
         let status = from_value(json!({"inSync": [set]})).unwrap();
-        let findings_for = |replicas| check_failover("c", &Desired { replicas, ..Desired::default() }, &status);
+        let findings_for =
+            |replicas| check_failover("c", &Desired { replicas, ..Desired::default() }, &status);
         assert!(findings_for(0).is_empty() && findings_for(1)[0].text.starts_with("no replica of shard 2"));
     }
 

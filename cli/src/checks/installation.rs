@@ -199,7 +199,9 @@ fn check_deployments(facts: &Installation, deployments: &[Deployment], install_s
             None => operator_finding(Level::Failure, absent)
                 .with_next_step(format!("kubectl describe pods -n {}", facts.operator.operator_namespace())),
         },
-        ([], absent) => operator_finding(Level::Failure, absent.unwrap_or_default()).with_next_step(install_step),
+        ([], absent) => {
+            operator_finding(Level::Failure, absent.unwrap_or_default()).with_next_step(install_step)
+        }
         (several, _) => {
             let names: Vec<String> = several.iter().map(|d| operator::qualified_name(d)).collect();
             let text = format!("{} operators manage the same clusters: {}", names.len(), names.join(", "));

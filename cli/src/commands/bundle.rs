@@ -89,7 +89,7 @@ async fn add_members(archive: &mut Archive, pods: &Api<Pod>, nodes: &Nodes, memb
         archive.add(&format!("pods/{name}.yaml"), redacted_yaml(pod))?;
         archive.add(&format!("logs/{name}.txt"), read_log(pods, &name).await)?;
         for (file, args) in [("info", ["info", "everything"]), ("nodes", ["cluster", "nodes"])] {
-            archive.add(&format!("{file}/{name}.txt"), nodes.ask(&name, &args).await)?;
+            archive.add(&format!("{file}/{name}.txt"), nodes.query(&name, &args).await)?;
         }
     }
     Ok(())
@@ -130,7 +130,8 @@ pub fn redacted_yaml(object: impl serde::Serialize) -> Result<String> {
 fn redact_secrets(value: &mut Value, in_server_container: bool) {
     match value {
         Value::Object(fields) => {
-            let in_server_container = in_server_container || fields.get("name").is_some_and(|name| name == SERVER);
+            let in_server_container =
+                in_server_container || fields.get("name").is_some_and(|name| name == SERVER);
             fields.remove("managedFields");
             fields.remove(LAST_APPLIED);
             fields.remove("lastWorkingSpec");
@@ -140,7 +141,9 @@ fn redact_secrets(value: &mut Value, in_server_container: bool) {
                 values.for_each(|value| *value = Value::from(REDACTED));
             }
             for list in ["command", "args"] {
-                if let Some(args) = fields.get_mut(list).filter(|args| args.is_array() && !in_server_container) {
+                if let Some(args) =
+                    fields.get_mut(list).filter(|args| args.is_array() && !in_server_container)
+                {
                     *args = json!([REDACTED]);
                 }
             }

@@ -155,7 +155,8 @@ pub async fn rotate_passwords(connection: &Connection, args: &RequestArguments) 
 /// Returns the resource versions of the events that report a completed rotation.
 async fn settled_events(connection: &Connection, name: &str) -> Result<Vec<Option<String>>> {
     let events: Api<Event> = Api::namespaced(connection.client.clone(), &connection.namespace);
-    let params = ListParams::default().fields(&format!("involvedObject.name={name},reason={PASSWORDS_SETTLED}"));
+    let params =
+        ListParams::default().fields(&format!("involvedObject.name={name},reason={PASSWORDS_SETTLED}"));
     let list = events.list(&params).await.map_err(|error| connection.explain_error(&error, "list events"))?;
     Ok(list.items.iter().map(kube::ResourceExt::resource_version).collect())
 }
@@ -228,7 +229,8 @@ pub async fn declare_nodes_dead(
 ) -> Result<bool> {
     let cluster = connection.cluster(name).await?;
     let old_annotation = cluster.annotations().get(GONE).cloned().unwrap_or_default();
-    let mut dead_ids: Vec<&str> = old_annotation.split(',').map(str::trim).filter(|id| !id.is_empty()).collect();
+    let mut dead_ids: Vec<&str> =
+        old_annotation.split(',').map(str::trim).filter(|id| !id.is_empty()).collect();
     dead_ids.extend(nodes.iter().map(String::as_str).filter(|id| !old_annotation.contains(id)));
     patch_cluster(connection, name, annotation_patch(GONE, Some(&dead_ids.join(",")))).await?;
     let check_done = |cluster: &ValkeyCluster| {

@@ -153,7 +153,11 @@ async fn relay_streams(process: &mut AttachedProcess, password: &str, input: Inp
     in_pod::wait_for_exit(process, output).await
 }
 
-async fn send_input(mut writer: impl AsyncWrite + Unpin, password: String, input: Input) -> std::io::Result<()> {
+async fn send_input(
+    mut writer: impl AsyncWrite + Unpin,
+    password: String,
+    input: Input,
+) -> std::io::Result<()> {
     let length = if let Input::Buffered(bytes) = &input { Some(bytes.len()) } else { None };
     writer.write_all(in_pod::stdin_header(&password, length).as_bytes()).await?;
     match input {

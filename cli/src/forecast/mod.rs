@@ -186,7 +186,12 @@ fn unchecked_aspects(before: Option<&Desired>, after: &Desired, creates_pods: bo
     ];
     let gateway = unchecked_gateway(after, spec_allowed_clients(after))
         .filter(|_| differs(|a, b| a.access == b.access && a.allowed_clients == b.allowed_clients));
-    aspects.into_iter().filter(|(applies, _)| *applies).map(|(_, aspect)| aspect.to_owned()).chain(gateway).collect()
+    aspects
+        .into_iter()
+        .filter(|(applies, _)| *applies)
+        .map(|(_, aspect)| aspect.to_owned())
+        .chain(gateway)
+        .collect()
 }
 
 fn advice_notes(desired: &Desired) -> impl Iterator<Item = String> {

@@ -23,8 +23,10 @@ const MIN_VERSION: Version = Version::new(8, 0, 0);
 pub fn spec_obstacles(desired: &Desired) -> Vec<String> {
     let image = &desired.template.image;
     let is_too_old = known_faults::parse_image_version(image).is_some_and(|version| version < MIN_VERSION);
-    let version_obstacle = is_too_old.then(|| format!("image {image} is older than Valkey 8.0; choose a newer one"));
-    version_obstacle.into_iter()
+    let version_obstacle =
+        is_too_old.then(|| format!("image {image} is older than Valkey 8.0; choose a newer one"));
+    version_obstacle
+        .into_iter()
         .chain(maxmemory_obstacle(desired))
         .chain(
             desired.config.iter().filter_map(|(key, value)| harmful_settings::refusal(desired, key, value)),

@@ -29,7 +29,8 @@ pub(super) fn pod_changes(
     // The spec does not show which shards were updated before `canaryShards` was lowered.
     let observed = measured.images.iter().map(|(shard, image)| (*shard, image.as_str())).collect();
     let previously_held = held_images(before, &observed, stable_image);
-    let stable_image = if previously_held.is_empty() { Some(before.template.image.as_str()) } else { stable_image };
+    let stable_image =
+        if previously_held.is_empty() { Some(before.template.image.as_str()) } else { stable_image };
     let image_of = |shard| previously_held.get(&shard).copied().unwrap_or(&before.template.image);
     let images: ShardImages<'_> = before.shards().map(|shard| (shard, image_of(shard))).collect();
     let mut held = held_images(after, &images, stable_image);
@@ -39,7 +40,8 @@ pub(super) fn pod_changes(
     let mut replaces_held = false;
     for (shard, image) in images.iter().filter(|(shard, _)| after.wants(**shard)) {
         let mut old_spec = with_image(before, image, running_version);
-        let new_spec = with_image(after, held.get(shard).copied().unwrap_or(&after.template.image), running_version);
+        let new_spec =
+            with_image(after, held.get(shard).copied().unwrap_or(&after.template.image), running_version);
         if pod_revision(&old_spec) == pod_revision(&new_spec) {
             continue;
         }
@@ -74,8 +76,8 @@ pub(super) fn pod_changes(
 fn with_image(desired: &Desired, image: &str, running_version: Option<Version>) -> Desired {
     let mut desired = desired.clone();
     image.clone_into(&mut desired.template.image);
-    desired
-        .config
-        .retain(|key, _| key != DATABASES && !running_version.is_some_and(|version| is_live_on(key, version)));
+    desired.config.retain(|key, _| {
+        key != DATABASES && !running_version.is_some_and(|version| is_live_on(key, version))
+    });
     desired
 }

@@ -11,7 +11,8 @@ const FOLLOW_NOTE: &str = "clients are rejected until you finish the import with
 const RELOAD_NOTE: &str = "spec.restore has changed: the shards are emptied, and the data is loaded again";
 const CUTOVER_NOTE: &str =
     "the import finishes and the cluster opens once the source is idle and the data matches";
-const FORCED_CUTOVER_NOTE: &str = "the import finishes even if the cutover checks fail, so writes may be left behind";
+const FORCED_CUTOVER_NOTE: &str =
+    "the import finishes even if the cutover checks fail, so writes may be left behind";
 const CANCEL_NOTE: &str = "loading stops, and the cluster opens with only the keys loaded so far";
 const UNCHECKED_SOURCE: &str = "whether the data from spec.restore is readable and fits in any slot layout";
 const NEW_LAYOUT_NOTE: &str = "shards are waiting for their data: the slot layout depends on its size, so \

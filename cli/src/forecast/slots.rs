@@ -8,7 +8,7 @@ use valkey_cluster_core::model::balance::{Layout, LoadFacts, PerSlot, mul_div};
 use valkey_cluster_core::model::{Desired, Memory, Shard};
 use valkey_cluster_core::plan::algorithms::balance::scaled_layout;
 use valkey_cluster_core::plan::algorithms::fitted_layout::fitted_layout;
-use valkey_cluster_core::plan::algorithms::room::{Room, Shortage, bytes_in_slots};
+use valkey_cluster_core::plan::algorithms::room::{Headroom, Shortage, bytes_in_slots};
 use valkey_cluster_core::plan::algorithms::slot_moves::{SlotMove, balancing_moves, moves_between};
 
 use crate::layouts::{recorded_layout, slots_by_shard};
@@ -123,7 +123,7 @@ pub(super) fn forecast_slots(
 
 /// Returns the cluster's memory capacity after the change. New shards are assumed to be empty and as
 /// large as the smallest existing shard.
-fn capacity_after(old: &ValkeyCluster, (before, after): (&Desired, &Desired), sizes: &Sizes) -> Room {
+fn capacity_after(old: &ValkeyCluster, (before, after): (&Desired, &Desired), sizes: &Sizes) -> Headroom {
     let mut memory = sizes.clone();
     if let Some(smallest) = sizes.values().min_by_key(|memory| memory.limit) {
         memory.extend(
@@ -133,7 +133,7 @@ fn capacity_after(old: &ValkeyCluster, (before, after): (&Desired, &Desired), si
     }
     let is_disabling_balance =
         after.balance.is_none() && before.shards == after.shards && recorded_layout(old).is_some();
-    Room { memory, shards: after.shards, is_scale_in: after.shards < before.shards, is_disabling_balance }
+    Headroom { memory, shards: after.shards, is_scale_in: after.shards < before.shards, is_disabling_balance }
 }
 
 /// Returns the load if it was measured with the new spec's metric, or else why it is unavailable.

@@ -22,7 +22,8 @@ pub(super) async fn try_reference(cache: &NamespaceCache, reference: &Reference)
             Err(error) => classify_read_error(reference, &error, "get secrets"),
         },
         ReferenceKind::ConfigMap => {
-            read_and_check(&cache.connection, reference, |map| check_keys(reference, &config_map_keys(map))).await
+            read_and_check(&cache.connection, reference, |map| check_keys(reference, &config_map_keys(map)))
+                .await
         }
         ReferenceKind::Claim => {
             read_and_check(&cache.connection, reference, |claim| check_claim(&reference.name, &claim)).await
@@ -54,7 +55,7 @@ where
 
 fn classify_read_error(reference: &Reference, error: &kube::Error, permission: &str) -> CheckResult<Advice> {
     if matches!(error, kube::Error::Api(status) if status.is_not_found()) {
-        return CheckResult::Refused(reference.absence.clone());
+        return CheckResult::Refused(reference.advice_if_missing.clone());
     }
     let why = describe_error(error, permission);
     CheckResult::Skipped(format!("the {} {}: {why}", reference.kind, reference.name))

@@ -23,8 +23,9 @@ pub fn describe_readiness(report: &ReadinessReport) -> Option<String> {
     for (count, kind) in kinds.into_iter().filter(|(count, _)| *count > 0) {
         counts.push(format_count(usize::try_from(count).unwrap_or(usize::MAX), kind));
     }
-    (!counts.is_empty())
-        .then(|| format!("the application has sent writes that will fail on a cluster: {}", counts.join(", ")))
+    (!counts.is_empty()).then(|| {
+        format!("the application has sent writes that will fail on a cluster: {}", counts.join(", "))
+    })
 }
 
 /// Returns the import's lag in bytes; `None` unless it is following a responsive source.

@@ -27,7 +27,8 @@ impl<'a> Journal<'a> {
     /// Returns the start and end of each recovery window.
     fn windows(&self) -> Vec<[String; 2]> {
         let windows = self.status.windows().into_iter();
-        let mut windows: Vec<_> = windows.map(|(from, until)| [from.0.to_string(), until.0.to_string()]).collect();
+        let mut windows: Vec<_> =
+            windows.map(|(from, until)| [from.0.to_string(), until.0.to_string()]).collect();
         windows.extend(self.status.only_restorable_time.iter().map(|time| [time.clone(), time.clone()]));
         if let Some([_, until]) = windows.last_mut().filter(|_| self.is_recording) {
             "now".clone_into(until);

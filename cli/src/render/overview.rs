@@ -36,7 +36,9 @@ pub fn render_overview(
     let has_backups = clusters.iter().any(|c| c.spec.backup.is_some() || c.spec.restore.is_some());
     let (first, end) =
         (usize::from(!all_namespaces), if has_backups { COLUMNS.len() } else { BASE_COLUMN_COUNT });
-    let row = |cluster| cluster_row(cluster, inactive_namespaces, style).into_iter().take(end).skip(first).collect();
+    let row = |cluster| {
+        cluster_row(cluster, inactive_namespaces, style).into_iter().take(end).skip(first).collect()
+    };
     render_table(
         style,
         COLUMNS.get(first..end).unwrap_or_default(),
@@ -44,7 +46,11 @@ pub fn render_overview(
     )
 }
 
-fn cluster_row(cluster: &ValkeyCluster, inactive_namespaces: &BTreeMap<String, String>, style: &Style) -> Vec<Cell> {
+fn cluster_row(
+    cluster: &ValkeyCluster,
+    inactive_namespaces: &BTreeMap<String, String>,
+    style: &Style,
+) -> Vec<Cell> {
     let status = if inactive_namespaces.contains_key(&cluster.namespace().unwrap_or_default()) {
         ValkeyClusterStatus { reason: "no operator is active".to_owned(), ..ValkeyClusterStatus::default() }
     } else {

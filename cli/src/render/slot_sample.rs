@@ -30,8 +30,10 @@ pub fn render_sample(cluster: &ValkeyCluster, slots: &[SlotLoad], style: &Style)
     for load in slots {
         by_shard.entry(load.shard).or_default().push(*load);
     }
-    let shards: Vec<_> =
-        by_shard.iter().map(|(shard, loads)| row([shard.to_string(), loads.len().to_string()], loads)).collect();
+    let shards: Vec<_> = by_shard
+        .iter()
+        .map(|(shard, loads)| row([shard.to_string(), loads.len().to_string()], loads))
+        .collect();
     let mut lines = render_table(style, &["SHARD", "SLOTS", "CPU", "TRAFFIC", "KEYS"], &shards);
 
     let mut hottest: Vec<&SlotLoad> = slots.iter().filter(|load| weight(load) > 0).collect();

@@ -119,7 +119,10 @@ pub fn render_summary(cluster: &ValkeyCluster, inactive_reason: Option<&str>, st
     let Some(status) = &cluster.status else {
         return render_entries(
             style,
-            &[busy_entry("Waiting", format!("the operator has not reported yet; if this persists, run: {check_command}"))],
+            &[busy_entry(
+                "Waiting",
+                format!("the operator has not reported yet; if this persists, run: {check_command}"),
+            )],
         );
     };
     let mut problems: Vec<_> =
@@ -144,7 +147,9 @@ pub fn render_summary(cluster: &ValkeyCluster, inactive_reason: Option<&str>, st
     entries.extend(has_newer_spec.then(|| busy_entry("Waiting", pending_message())));
     entries.extend(status.waiting.iter().map(|step| busy_entry("Waiting", message_with_shard(step))));
     entries.extend(
-        other_refusals(status).into_iter().map(|step| busy_entry(refusal_label(step), message_with_shard(step))),
+        other_refusals(status)
+            .into_iter()
+            .map(|step| busy_entry(refusal_label(step), message_with_shard(step))),
     );
     entries.extend(held_update(cluster).map(|advice| busy_entry("Canary", advice.to_string())));
     entries.extend(request_entries(status));
@@ -338,9 +343,9 @@ fn remaining_actions(cluster: &ValkeyCluster, status: &ValkeyClusterStatus) -> V
     let with_advice: Vec<_> =
         cluster_problems(cluster).into_iter().filter(|problem| !problem.advice.next.is_empty()).collect();
     let refusals = status.refused.iter().filter(|step| {
-        !with_advice
-            .iter()
-            .any(|problem| problem.reason.as_str() == step.reason || step.message.ends_with(&problem.advice.next))
+        !with_advice.iter().any(|problem| {
+            problem.reason.as_str() == step.reason || step.message.ends_with(&problem.advice.next)
+        })
     });
     let reasons = pause_condition(status)
         .map(|paused| &paused.reason)

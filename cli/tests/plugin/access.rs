@@ -114,7 +114,8 @@ fn connects_and_verifies_without_kubeconfig() {
     let env = TestEnv::new();
     env.write("config", "");
     env.write("other.pem", &certificates::Ca::new("other").unwrap().pem);
-    let args = |extra_args: &str| format!("status demo -s https://localhost:{} --token t {extra_args}", env.port);
+    let args =
+        |extra_args: &str| format!("status demo -s https://localhost:{} --token t {extra_args}", env.port);
     for trust in ["--certificate-authority ca.pem", "--insecure-skip-tls-verify"] {
         assert!(env.first_request(&mut env.command(&args(trust))).contains("Bearer t"));
     }

@@ -37,7 +37,11 @@ fn with_record(mut cluster: ValkeyCluster, is_reached: bool) -> ValkeyCluster {
     let record = json!({ "layout": MOVED_LAYOUT, "plannedFor": "Load", "plannedAt": "2026-01-02T03:04:08Z", "reachedAt": reached });
     status.balance = serde_json::from_value(record).unwrap();
     if is_reached {
-        status.topology.iter_mut().zip(MOVED_LAYOUT).for_each(|(shard, slots)| slots.clone_into(&mut shard.slots));
+        status
+            .topology
+            .iter_mut()
+            .zip(MOVED_LAYOUT)
+            .for_each(|(shard, slots)| slots.clone_into(&mut shard.slots));
     }
     cluster
 }

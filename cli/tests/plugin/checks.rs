@@ -133,8 +133,8 @@ fn operator_inactivity_requires_evidence() {
     };
     let (running, denied) = (|| Ok(vec![deployment("a", 1, "")]), || "requires a permission".to_owned());
     assert_eq!(inactivity(running(), Ok(Some(lease(2)))), None);
-    assert_eq!(inactivity(Err(hidden()), Err(hidden())), None);
-    assert!(inactivity(Err(hidden()), Ok(Some(lease(60)))).is_some());
+    assert_eq!(inactivity(Err(denied()), Err(denied())), None);
+    assert!(inactivity(Err(denied()), Ok(Some(lease(60)))).is_some());
     assert!(inactivity(Ok(Vec::new()), Ok(Some(lease(2)))).is_some());
 }
 
@@ -188,7 +188,7 @@ pub(crate) fn facts(conditions: &Value) -> ClusterFacts {
     let memory = Some(Memory { used: 10, limit: 100, ..Memory::default() });
     ClusterFacts {
         cluster: serde_json::from_value(object).unwrap(),
-        inactive: None,
+        inactive_reason: None,
         backup_needs: Vec::new(),
         backup_secrets: [].into(),
         member_needs: Vec::new(),
@@ -265,7 +265,8 @@ fn reports_failed_backup_once() {
 /// Returns the facts about a cluster whose only shard is closed for this reason.
 pub(crate) fn closed(reason: &str, import: &Value) -> ClusterFacts {
     let mut cluster_facts = ClusterFacts { endpoints: Ok(0), ..facts(&json!([])) };
-    cluster_facts.primaries[0].write = WriteResult::Refused("NOPERM No permissions to access a key".to_owned());
+    cluster_facts.primaries[0].write =
+        WriteResult::Refused("NOPERM No permissions to access a key".to_owned());
     let server = json!({ "server": { "address": "old:6379", "follow": true } });
     cluster_facts.cluster.spec.restore = serde_json::from_value(server).unwrap();
     let status = cluster_facts.cluster.status.as_mut().unwrap();
@@ -297,7 +298,8 @@ fn loading_shards_are_not_failures() {
 
 #[test]
 fn budget_protecting_only_copy_is_ok() {
-    let mut cluster_facts = ClusterFacts { eviction: Some(eviction_held_by("valkey-demo")), ..facts(&json!([])) };
+    let mut cluster_facts =
+        ClusterFacts { eviction: Some(eviction_held_by("valkey-demo")), ..facts(&json!([])) };
     assert!(problem_text(&cluster_facts).contains("a drain would wait"));
     cluster_facts.cluster.spec.replicas = 0;
     assert!(!problem_text(&cluster_facts).contains("a drain would wait"));
@@ -362,7 +364,7 @@ fn finds_faults_despite_healthy_status() {
         ),
         (|f| f.cluster.status.as_mut().unwrap().addresses = None, "clients are given Pod addresses"),
         (|f| f.is_protected = Some(Ok(false)), "spec.deletionProtection has no effect"),
-        (|f| f.inactive = Some("no operator is installed".to_owned()), "the status (Ready) is stale"),
+        (|f| f.inactive_reason = Some("no operator is installed".to_owned()), "the status (Ready) is stale"),
         (|f| f.endpoints = Ok(0), "has no endpoint"),
         (|f| f.primaries[0].write = WriteResult::Paused, "writes hang on valkey-demo-0-0 of shard 0"),
         (

@@ -192,11 +192,18 @@ fn client_failures_have_next_steps() {
         (accepted(), external_endpoint, refused(), Level::Warning, "where its DNS record points"),
         (accepted(), "10.96.0.7:6379", refused(), Level::Failure, "kube-proxy"),
         (accepted(), "10.96.0.7:6379", Reachability::OtherNode, Level::Warning, "the Service selectors"),
-        (LoginResult::Refused, internal, Reachability::Replied, Level::Failure, "unless the cluster is paused"),
+        (
+            LoginResult::Refused,
+            internal,
+            Reachability::Replied,
+            Level::Failure,
+            "unless the cluster is paused",
+        ),
         (LoginResult::WithoutTopology, internal, Reachability::Replied, Level::Warning, "cluster|slots"),
     ] {
         let mut cluster_facts = with_spec(&external("LoadBalancer", &json!([])));
-        let (logins, connections) = (vec![("app".to_owned(), login)], [(endpoint.to_owned(), reachability)].into());
+        let (logins, connections) =
+            (vec![("app".to_owned(), login)], [(endpoint.to_owned(), reachability)].into());
         cluster_facts.client_path =
             Some(ClientPath { pod: "valkey-demo-0-1".to_owned(), logins, connections, redirected_to: None });
         let findings = problems(&cluster_facts);
@@ -213,7 +220,8 @@ fn cli_output(replies: &str, errors: &str) -> CliOutput {
 
 #[test]
 fn classifies_valkey_cli_output() {
-    let connect_error = |why: &str| cli_output("", &format!("Could not connect to Valkey at a:6379: {why}\n"));
+    let connect_error =
+        |why: &str| cli_output("", &format!("Could not connect to Valkey at a:6379: {why}\n"));
     assert_eq!(
         classify_connection(&connect_error("Temporary failure in name resolution"), false),
         Reachability::Unresolved

@@ -12,7 +12,8 @@ use serde_json::{Value, from_value, json};
 use super::checks::{Change, assert_each_is_reported, closed, facts, now, problem_text};
 
 fn check_output(cluster_facts: &ClusterFacts) -> String {
-    render_findings(&check_cluster(cluster_facts, &Ok(Vec::new()), now()), true, &Style::plain(now())).join("\n")
+    render_findings(&check_cluster(cluster_facts, &Ok(Vec::new()), now()), true, &Style::plain(now()))
+        .join("\n")
 }
 
 fn condition(type_: &str, reason: &str) -> Value {
@@ -58,9 +59,13 @@ fn reports_external_changes() {
 fn old_backup_leaves_storage_and_secret_unverified() {
     let mut cluster_facts = facts(&json!([]));
     let backup = json!({ "name": "a", "finishedAt": "2026-01-01T02:00:00Z", "keys": 1, "bytes": 1 });
-    cluster_facts.cluster.status.as_mut().unwrap().backup = from_value(json!({ "recent": [backup] })).unwrap();
+    cluster_facts.cluster.status.as_mut().unwrap().backup =
+        from_value(json!({ "recent": [backup] })).unwrap();
     cluster_facts.backup_secrets.insert("bucket".to_owned(), "2026-01-01T01:00:00Z".parse().unwrap());
-    assert_eq!(problem_text(&cluster_facts), "Unchecked: whether the storage is reachable and still has that backup");
+    assert_eq!(
+        problem_text(&cluster_facts),
+        "Unchecked: whether the storage is reachable and still has that backup"
+    );
     assert!(check_output(&cluster_facts).contains("kubectl valkey backup verify demo -n shop a"));
 
     cluster_facts.backup_secrets.insert("bucket".to_owned(), "2026-01-01T09:30:00Z".parse().unwrap());
@@ -70,7 +75,10 @@ fn old_backup_leaves_storage_and_secret_unverified() {
 #[test]
 fn harmless_changes_give_no_warning() {
     let mut cluster_facts = facts(&json!([]));
-    add_service(&mut cluster_facts, json!({ "spec": { "internalTrafficPolicy": "Local", "clusterIP": "None" } }));
+    add_service(
+        &mut cluster_facts,
+        json!({ "spec": { "internalTrafficPolicy": "Local", "clusterIP": "None" } }),
+    );
     for (name, permissions) in [("monitor", "+info +ping"), ("selected", "(+GET ~a:*)"), ("news", "+@all &*")]
     {
         cluster_facts
@@ -103,7 +111,10 @@ fn reports_missing_service_once_even_when_paused() {
         problem_text(&ClusterFacts { missing_service: Some(("a".to_owned(), outcome)), ..facts(&conditions) })
     };
     let refused = CheckResult::Refused("why".to_owned());
-    assert_eq!(problems_with(condition("Degraded", "AddressUnusable"), refused), "Failure: why (AddressUnusable)");
+    assert_eq!(
+        problems_with(condition("Degraded", "AddressUnusable"), refused),
+        "Failure: why (AddressUnusable)"
+    );
     assert!(
         problems_with(condition("Paused", "Paused"), CheckResult::Allowed)
             .contains("Failure: the Service a is missing")
@@ -127,7 +138,8 @@ fn refill_suppresses_backup_advice() {
 
 #[test]
 fn notice_remedy_comes_last() {
-    let cluster_facts = facts(&json!([condition("KnownFault", "KnownFault")[0], condition("Paused", "Paused")[0]]));
+    let cluster_facts =
+        facts(&json!([condition("KnownFault", "KnownFault")[0], condition("Paused", "Paused")[0]]));
     let lines = render_summary(&cluster_facts.cluster, None, &Style::plain(now()));
     let first = lines.iter().find(|line| line.starts_with("Action")).unwrap();
     assert!(first.contains("resume") && lines.last().unwrap().contains("spec.image"), "{lines:#?}");

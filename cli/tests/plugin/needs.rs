@@ -40,7 +40,8 @@ fn quota_counts_all_pods_and_services() {
     let external = json!({ "mode": "NodePort", "domain": "example.com" });
     let spec = json!({ "shards": 3, "replicas": 1,
         "networking": { "discovery": { "preferredEndpointType": "Hostname" }, "external": external } });
-    let creation_verdict = |resource, amounts| quota_verdict(resource, amounts, &Footprint::default(), &spec, false);
+    let creation_verdict =
+        |resource, amounts| quota_verdict(resource, amounts, &Footprint::default(), &spec, false);
     assert_eq!(
         creation_verdict("services.nodeports", ["10", "1"]).refused,
         ["the ResourceQuota team has 9 left for services.nodeports, but this requires 10; raise it"]

@@ -82,7 +82,8 @@ fn serve(mut stream: &TcpStream, handler: &Handler) {
     let mut request_body = vec![0; length];
     reader.read_exact(&mut request_body).unwrap();
     let mut tokens = request_line.split([' ', '?']);
-    let (code, body) = handler(tokens.next().unwrap(), tokens.next().unwrap(), str::from_utf8(&request_body).unwrap());
+    let (code, body) =
+        handler(tokens.next().unwrap(), tokens.next().unwrap(), str::from_utf8(&request_body).unwrap());
     let head = format!("HTTP/1.1 {code} -\r\nconnection: close\r\ncontent-length: {}\r\n\r\n", body.len());
     stream.write_all((head + &body).as_bytes()).unwrap();
 }

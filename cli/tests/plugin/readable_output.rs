@@ -51,7 +51,8 @@ fn check_sorts_and_deduplicates_failures() {
 
 #[test]
 fn failed_verification_fails_check() {
-    let cluster_facts = facts(&json!([condition("BackupReady", "False", "VerificationFailed", "unknown key")]));
+    let cluster_facts =
+        facts(&json!([condition("BackupReady", "False", "VerificationFailed", "unknown key")]));
     assert_eq!(problem_text(&cluster_facts), "Failure: unknown key (VerificationFailed)");
 }
 

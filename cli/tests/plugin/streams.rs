@@ -145,7 +145,7 @@ fn exec_without_exit_status_fails() {
     for (end_session, expected) in
         [(closed, "without a result"), (drop, "without a result"), (refused, "container not found")]
     {
-        let env = with_exec(4, move |_, socket| end(socket));
+        let env = with_exec(4, move |_, socket| end_session(socket));
         let (code, text) = outcome(&env.command("cli demo --pod p ping").output().unwrap());
         assert!(code == Some(3) && text.contains(expected), "{code:?} {text}");
     }

@@ -368,7 +368,8 @@ fn forecast(object: Value, spec: &Value) -> Forecast {
 fn plan_leaves_restore_size_unchecked() {
     let with_restore = remarks(&forecast_creation(&parsed(importing(false))));
     assert!(
-        with_restore.contains("clients are rejected until") && with_restore.contains("fits in any slot layout"),
+        with_restore.contains("clients are rejected until")
+            && with_restore.contains("fits in any slot layout"),
         "{with_restore}"
     );
     assert!(!remarks(&forecast_creation(&parsed(demo()))).contains("restore"));

@@ -170,7 +170,11 @@ mod tests {
     fn crd_has_operator_label() {
         let mut existing = crd();
         assert!(is_ours(&existing));
-        existing.metadata.labels.get_or_insert_default().insert(OPERATOR_LABEL.0.to_owned(), "other".to_owned());
+        existing
+            .metadata
+            .labels
+            .get_or_insert_default()
+            .insert(OPERATOR_LABEL.0.to_owned(), "other".to_owned());
         assert!(!is_ours(&existing));
         existing.metadata.labels = None;
         assert!(!is_ours(&existing));

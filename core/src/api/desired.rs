@@ -117,7 +117,8 @@ fn tls_settings(input: &TlsSpec) -> TlsSettings {
 
 /// Returns the Kubernetes DNS domain if clients connect by hostname.
 fn host_names(input: &NetworkingSpec) -> Option<String> {
-    let uses_hostnames = input.discovery.unwrap_or_default().preferred_endpoint_type == EndpointTypeSpec::Hostname;
+    let uses_hostnames =
+        input.discovery.unwrap_or_default().preferred_endpoint_type == EndpointTypeSpec::Hostname;
     uses_hostnames.then(|| cluster_domain(input))
 }
 
@@ -162,7 +163,8 @@ fn canary_shards(spec: &ValkeyClusterSpec) -> Result<Option<u16>, String> {
 
 /// Converts a number of shards, or a percentage of them (rounded down), to a count of at least 1.
 fn max_disrupted(input: &IntOrString, shards: i32) -> Result<u16, String> {
-    let parse_percent = |text: &str| text.strip_suffix('%')?.parse::<i32>().ok().filter(|p| (1..=100).contains(p));
+    let parse_percent =
+        |text: &str| text.strip_suffix('%')?.parse::<i32>().ok().filter(|p| (1..=100).contains(p));
     let count = match input {
         IntOrString::Int(n) => Some(*n).filter(|n| *n >= 1),
         IntOrString::String(text) => parse_percent(text)
@@ -218,7 +220,8 @@ mod tests {
 
     #[test]
     fn converts_spec_to_desired_state() {
-        let d = desired(&stored_cluster(ValkeyClusterSpec { shards: 3, replicas: 1, ..Default::default() })).unwrap();
+        let d = desired(&stored_cluster(ValkeyClusterSpec { shards: 3, replicas: 1, ..Default::default() }))
+            .unwrap();
         assert_eq!((d.shards, d.replicas, d.generation, d.members()), (3, 1, 3, 6));
         assert_eq!(d.template.image, crate::api::DEFAULT_IMAGE);
         assert_eq!(d.template.termination_grace_period_seconds, crate::api::DEFAULT_GRACE_SECONDS);

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::external::{ExternalSpec, PerNodeServicesSpec};
 use super::schema;
-use super::valkey_io::WrittenClientAuth;
+use super::valkey_io::SerializedClientAuth;
 pub use super::valkey_io::{ClientAuthSpec, ClientCertificatesSpec};
 use crate::model::Egress;
 use crate::model::addresses::Addresses;
@@ -175,7 +175,7 @@ pub enum EndpointTypeSpec {
 
 /// TLS settings of a cluster.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
-#[serde(from = "WrittenTls", into = "WrittenTls")]
+#[serde(from = "SerializedTls", into = "SerializedTls")]
 #[schemars(!from, !into, rename_all = "camelCase")]
 pub struct TlsSpec {
     /// Certificate sources.
@@ -194,15 +194,15 @@ pub struct TlsSpec {
 /// The serialized form of [`TlsSpec`].
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct WrittenTls {
+struct SerializedTls {
     certificates: CertificatesSpec,
     #[serde(default)]
-    client_auth: WrittenClientAuth,
+    client_auth: SerializedClientAuth,
 }
 
-impl From<WrittenTls> for TlsSpec {
-    fn from(WrittenTls { certificates, client_auth }: WrittenTls) -> Self {
-        let WrittenClientAuth { mode, certificate_user, ca } = client_auth;
+impl From<SerializedTls> for TlsSpec {
+    fn from(SerializedTls { certificates, client_auth }: SerializedTls) -> Self {
+        let SerializedClientAuth { mode, certificate_user, ca } = client_auth;
         Self {
             certificates,
             client_auth: mode,
@@ -211,10 +211,10 @@ impl From<WrittenTls> for TlsSpec {
     }
 }
 
-impl From<TlsSpec> for WrittenTls {
+impl From<TlsSpec> for SerializedTls {
     fn from(TlsSpec { certificates, client_auth: mode, client_certificates }: TlsSpec) -> Self {
         let ClientCertificatesSpec { certificate_user, ca } = client_certificates;
-        Self { certificates, client_auth: WrittenClientAuth { mode, certificate_user, ca } }
+        Self { certificates, client_auth: SerializedClientAuth { mode, certificate_user, ca } }
     }
 }
 

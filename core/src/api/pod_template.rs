@@ -79,7 +79,10 @@ pub(super) fn desired_exporter(input: Option<&ExporterSpec>) -> Result<Option<Ex
         is_default_image: exporter.image.is_empty(),
         args: exporter.args.clone(),
         resources: exporter.resources.clone().unwrap_or_default(),
-        security_context: parse_pod_fragment("spec.exporter.securityContext", exporter.security_context.as_ref())?,
+        security_context: parse_pod_fragment(
+            "spec.exporter.securityContext",
+            exporter.security_context.as_ref(),
+        )?,
     }))
 }
 
@@ -102,7 +105,9 @@ pub(super) fn parse_pod_fragment<T: serde::de::DeserializeOwned>(
     input: Option<&serde_json::Value>,
 ) -> Result<Option<T>, String> {
     let parsed = input.map(lenient::read).transpose();
-    parsed.map_err(|error: Unread| format!("{}; use the same format as in a Pod spec", error.within(field_path)))
+    parsed.map_err(|error: Unread| {
+        format!("{}; use the same format as in a Pod spec", error.within(field_path))
+    })
 }
 
 /// Returns the labels and annotations, which are empty if the field is unset.

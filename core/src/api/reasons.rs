@@ -341,7 +341,8 @@ impl StatusReason {
 
     /// Returns the remedy as plain text, with commands for this cluster.
     pub fn remedy_for(&self, name: &str, namespace: &str) -> Option<String> {
-        let remedy = self.remedy()?.replace('`', "").replace(CLUSTER_PLACEHOLDER, &format!("{name} -n NAMESPACE"));
+        let remedy =
+            self.remedy()?.replace('`', "").replace(CLUSTER_PLACEHOLDER, &format!("{name} -n NAMESPACE"));
         Some(remedy.replace("-n NAMESPACE", &format!("-n {namespace}")))
     }
 }

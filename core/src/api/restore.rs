@@ -211,7 +211,9 @@ fn backup_restore_work(
     key: &ClusterKey,
 ) -> Result<Work, String> {
     let storage = match &spec.storage {
-        Some(storage_spec) => desired_storage(storage_spec, key).map_err(|why| format!("spec.restore.backup.{why}"))?,
+        Some(storage_spec) => {
+            desired_storage(storage_spec, key).map_err(|why| format!("spec.restore.backup.{why}"))?
+        }
         None => backup.ok_or(format!("spec.{NO_STORAGE}"))?.storage.clone(),
     };
     // An explicit path that this cluster does not back up to is assumed to hold another cluster's

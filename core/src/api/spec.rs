@@ -381,7 +381,9 @@ pub(super) fn null_is_empty<'de, D: Deserializer<'de>>(
 
 /// Deserializes setting values as `valkey.conf` strings. YAML parses `yes` and `no` as booleans, so
 /// they are converted back.
-fn deserialize_settings<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<String, String>, D::Error> {
+fn deserialize_settings<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<BTreeMap<String, String>, D::Error> {
     let text = |(name, value): (String, Value)| match value {
         Value::String(text) => Ok((name, text)),
         Value::Number(number) => Ok((name, number.to_string())),

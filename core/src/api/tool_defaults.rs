@@ -1,13 +1,13 @@
 //! Default Pod labels and annotations for third-party tools. Values in the spec take precedence.
 
 use crate::model::Metadata;
-use crate::model::ambient_mesh::{DATAPLANE_MODE, OUTSIDE};
+use crate::model::ambient_mesh::{DATAPLANE_MODE, MODE_NONE};
 
 /// Default labels.
 const LABELS: [(&str, &str); 3] = [
     // Opts out of Istio's ambient mode. All connections would arrive on port 15008, so a NetworkPolicy
     // could not tell cluster bus traffic from client traffic.
-    (DATAPLANE_MODE, OUTSIDE),
+    (DATAPLANE_MODE, MODE_NONE),
     // Disables Istio sidecar injection. A non-native sidecar exits as soon as the Pod starts
     // terminating, while the node is still serving. The label takes precedence over the annotation of
     // the same name (`injectRequired` in istio/istio, `pkg/kube/inject/inject.go`).

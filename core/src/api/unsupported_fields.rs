@@ -48,7 +48,8 @@ impl Refused {
 
     /// Returns the validation rule to attach to the field's parent object.
     pub(super) fn rule(&self) -> ValidationRule {
-        let or_accepted_value = self.accepted_value().map(|value| format!(" || self.{} == '{value}'", self.field));
+        let or_accepted_value =
+            self.accepted_value().map(|value| format!(" || self.{} == '{value}'", self.field));
         ValidationRule {
             rule: format!("!has(self.{}){}", self.field, or_accepted_value.unwrap_or_default()),
             message: Some(self.sentence.to_owned()),

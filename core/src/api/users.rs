@@ -350,7 +350,8 @@ fn desired_user(cluster: &str, u: &UserSpec) -> Result<User, String> {
         return Err(format!("spec.users: {:?} is not a valid user name: {}", u.name, NAMES.1));
     }
     let mut rules = vec!["resetchannels".to_owned()];
-    let mut add_rules = |prefix: &str, entries: &[String]| rules.extend(entries.iter().map(|w| format!("{prefix}{w}")));
+    let mut add_rules =
+        |prefix: &str, entries: &[String]| rules.extend(entries.iter().map(|w| format!("{prefix}{w}")));
     add_rules("~", &u.keys.read_write);
     add_rules("%R~", &u.keys.read_only);
     add_rules("%W~", &u.keys.write_only);
@@ -364,7 +365,9 @@ fn desired_user(cluster: &str, u: &UserSpec) -> Result<User, String> {
         ));
     }
     let is_password_rule = |w: &&str| w.starts_with(['>', '<', '#', '!']);
-    if u.permissions.split_whitespace().any(|w| is_password_rule(&w)) || u.permissions.chars().any(char::is_control) {
+    if u.permissions.split_whitespace().any(|w| is_password_rule(&w))
+        || u.permissions.chars().any(char::is_control)
+    {
         return Err(format!("spec.users: user {}: {}", u.name, PERMISSIONS.1));
     }
     rules.extend(u.permissions.split_whitespace().map(str::to_owned));

@@ -119,7 +119,7 @@ pub struct ClientCertificatesSpec {
 /// The serialized form of `clientAuth`: either a mode string or an object.
 #[derive(Serialize, Deserialize, Default)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields, remote = "Self")]
-pub(super) struct WrittenClientAuth {
+pub(super) struct SerializedClientAuth {
     pub mode: ClientAuthSpec,
     pub certificate_user: CertificateUser,
     pub ca: Vec<AuthoritySpec>,
@@ -152,7 +152,7 @@ pub struct AuthoritySpec {
     pub key: String,
 }
 
-impl<'de> Deserialize<'de> for WrittenClientAuth {
+impl<'de> Deserialize<'de> for SerializedClientAuth {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         match Value::deserialize(deserializer)? {
             text @ Value::String(_) => {
@@ -163,7 +163,7 @@ impl<'de> Deserialize<'de> for WrittenClientAuth {
     }
 }
 
-impl Serialize for WrittenClientAuth {
+impl Serialize for SerializedClientAuth {
     /// Uses the string form where possible, so that earlier releases can read it.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let has_only_mode = self.certificate_user == CertificateUser::Disabled && self.ca.is_empty();

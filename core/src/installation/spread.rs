@@ -54,7 +54,8 @@ mod tests {
     use super::*;
 
     fn pod(name: &str, worker: &str, replica_set: &str) -> Pod {
-        let owner = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": replica_set, "uid": replica_set});
+        let owner =
+            json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": replica_set, "uid": replica_set});
         let spec = json!({"nodeName": worker, "containers": []});
         from_value(json!({"metadata": {"name": name, "ownerReferences": [owner]}, "spec": spec})).unwrap()
     }

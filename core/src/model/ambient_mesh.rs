@@ -12,14 +12,14 @@ use super::pod::Pod;
 /// The Pod label that overrides the namespace's data plane mode.
 pub const DATAPLANE_MODE: &str = "istio.io/dataplane-mode";
 /// Value of [`DATAPLANE_MODE`] that keeps a Pod out of the mesh.
-pub const OUTSIDE: &str = "none";
+pub const MODE_NONE: &str = "none";
 /// The annotation that Istio sets to `enabled` on Pods in the mesh (istio/api, `annotations.yaml`).
 const REDIRECTION_ANNOTATION: &str = "ambient.istio.io/redirection";
 
 /// Whether a Pod with these labels and annotations is in the mesh, and not about to leave it.
 pub fn is_in_mesh(labels: &BTreeMap<String, String>, annotations: &BTreeMap<String, String>) -> bool {
     annotations.get(REDIRECTION_ANNOTATION).is_some_and(|state| state == "enabled")
-        && labels.get(DATAPLANE_MODE).is_none_or(|mode| mode != OUTSIDE)
+        && labels.get(DATAPLANE_MODE).is_none_or(|mode| mode != MODE_NONE)
 }
 
 /// Removes the default [`DATAPLANE_MODE`] label from the desired state if any member is already in the

@@ -103,7 +103,8 @@ impl PublishedCertificates {
             previous: Some(current.clone()),
         };
         if !current.authorities.is_superset(&wanted.authorities) {
-            let both: BTreeSet<Fingerprint> = current.authorities.union(&wanted.authorities).cloned().collect();
+            let both: BTreeSet<Fingerprint> =
+                current.authorities.union(&wanted.authorities).cloned().collect();
             return Some((
                 state_with(&both, &current.leaf),
                 "nodes must trust the new CA before its certificate is used",

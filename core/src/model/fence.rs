@@ -40,7 +40,7 @@ pub const JOURNAL_DELAY_MS: i64 = 2_000;
 
 /// The longest write pause on a replica whose primary is about to detect that it is in a minority, in
 /// milliseconds. The pause starts late, because it also delays replication if the primary returns.
-pub const LONGEST_HOLD_MS: i64 = 4_500;
+pub const MAX_REPLICA_PAUSE_MS: i64 = 4_500;
 
 /// How long the leader keeps renewing fences after it last renewed its Lease, in milliseconds. This
 /// tolerates one failed Lease renewal, and the fences still trip long before another process can

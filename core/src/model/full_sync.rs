@@ -105,7 +105,7 @@ pub struct LastSeenPrimary {
     /// The number of planned failover requests that the node has received.
     pub hand_overs: u64,
     /// When `hand_overs` last changed, if that planned failover may still be in progress.
-    pub asked_at: Option<Moment>,
+    pub requested_at: Option<Moment>,
 }
 
 /// The full syncs that were requested from one primary.

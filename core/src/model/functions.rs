@@ -68,7 +68,7 @@ impl Functions {
 
     /// Returns the common state after this observation. For a library that differs, the earlier
     /// common state is kept.
-    pub fn agreement(&self) -> Libraries {
+    pub fn common_state(&self) -> Libraries {
         if self.by_node.is_empty() {
             return self.agreed.clone();
         }
@@ -158,7 +158,7 @@ mod tests {
     #[test]
     fn keeps_common_state_until_nodes_converge() {
         let common_state_after = |agreed, nodes: &[&str]| {
-            let pairs = functions(agreed, nodes).agreement().into_iter().map(|(n, d)| format!("{n}={d}"));
+            let pairs = functions(agreed, nodes).common_state().into_iter().map(|(n, d)| format!("{n}={d}"));
             pairs.collect::<Vec<_>>().join(" ")
         };
         assert_eq!(common_state_after("a=1", &["a=2 b=1", "a=1 b=1"]), "a=1 b=1");

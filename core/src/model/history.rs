@@ -299,7 +299,7 @@ impl ObservationHistory {
 
     /// Returns the dead primaries whose forced failover is so recent that the election may still be
     /// running.
-    pub fn just_forced(&self, now: Moment) -> impl Iterator<Item = &NodeId> {
+    pub fn recently_forced(&self, now: Moment) -> impl Iterator<Item = &NodeId> {
         let recent = self.role_changes.iter().filter(move |c| now < c.at.plus_ms(FORCED_FAILOVER_MS));
         recent.filter_map(|c| c.dead.as_ref())
     }
@@ -323,7 +323,8 @@ impl ObservationHistory {
     pub fn is_in_move_backoff(&self, now: Moment) -> bool {
         let refusals = self.refused_workers.values();
         let doublings = refusals.clone().map(|refused| refused.times).sum::<u32>().saturating_sub(1);
-        let delay_ms = doubled_delay(RefusedWorker::CLUSTER_BACKOFF_MS, doublings, RefusedWorker::MAX_BACKOFF_MS);
+        let delay_ms =
+            doubled_delay(RefusedWorker::CLUSTER_BACKOFF_MS, doublings, RefusedWorker::MAX_BACKOFF_MS);
         refusals.map(|refused| refused.since).max().is_some_and(|last| now < last.plus_ms(delay_ms))
     }
 
@@ -354,7 +355,7 @@ impl ObservationHistory {
     }
 
     /// Whether clients may still have an address for this Pod name in a DNS cache.
-    pub fn is_cached(&self, name: &PodName, now: Moment) -> bool {
+    pub fn may_be_in_dns_cache(&self, name: &PodName, now: Moment) -> bool {
         self.pod_names.get(name).is_some_and(|last| now.since(*last) < DNS_CACHE_MS)
     }
 

@@ -87,7 +87,7 @@ impl RunningFault {
 }
 
 /// Returns the release with the fix if slot statistics crash this version.
-pub fn statistics_crash_until(version: Version) -> Option<Version> {
+pub fn statistics_crash_fixed_in(version: Version) -> Option<Version> {
     STATISTICS_CRASH.fixed_in(version)
 }
 

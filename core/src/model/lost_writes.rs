@@ -46,7 +46,7 @@ pub enum LossExtent {
 impl WriteHistory {
     /// Returns the extent of this former primary's writes that `successor` is missing. `changes_before`
     /// is its change counter when it became unresponsive, if known.
-    pub fn lost_for(&self, successor: &Self, changes_before: Option<u64>) -> Option<LossExtent> {
+    pub fn missing_from(&self, successor: &Self, changes_before: Option<u64>) -> Option<LossExtent> {
         let has_written = self.changes != changes_before.unwrap_or(0);
         match self.bytes_beyond(successor) {
             Some(0) => None,
@@ -121,11 +121,11 @@ impl Absence {
         slots: &Slots,
         at: Moment,
     ) -> Option<LostWrites> {
-        self.conclude(own.lost_for(successor, self.changes)?, slots, at)
+        self.record_loss(own.missing_from(successor, self.changes)?, slots, at)
     }
 
     /// Records and returns the former primary's lost writes, unless they were already reported.
-    pub fn conclude(&mut self, extent: LossExtent, slots: &Slots, at: Moment) -> Option<LostWrites> {
+    pub fn record_loss(&mut self, extent: LossExtent, slots: &Slots, at: Moment) -> Option<LostWrites> {
         if self.is_compared {
             return None;
         }
@@ -167,7 +167,7 @@ mod tests {
     #[test]
     fn detects_writes_missing_from_successor() {
         let successor = history(("new", 9000), Some(("old", 5000)), 80);
-        let lost = |former: WriteHistory| former.lost_for(&successor, Some(70));
+        let lost = |former: WriteHistory| former.missing_from(&successor, Some(70));
         assert_eq!(lost(history(("old", 7000), None, 90)), Some(LossExtent::Bytes(2000)));
         assert_eq!(lost(history(("old", 5000), None, 75)), None, "the successor has all writes");
         assert_eq!(lost(history(("old", 5102), None, 70)), None, "only heartbeats");
@@ -182,6 +182,6 @@ mod tests {
         let (elected, primary) =
             (history(("new", 6000), Some(("old", 5000)), 9), history(("old", 9000), None, 9));
         assert!(elected.has_branched_from(&primary));
-        assert_eq!(elected.lost_for(&primary, None), Some(LossExtent::Bytes(1000)));
+        assert_eq!(elected.missing_from(&primary, None), Some(LossExtent::Bytes(1000)));
     }
 }

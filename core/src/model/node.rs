@@ -317,7 +317,7 @@ pub fn share_equal_peer_lists<'a>(observed: impl Iterator<Item = &'a mut Observe
     for observed in observed {
         let Observed::Reported(node) = observed else { continue };
         match lists.iter().find(|list| list.has_same_entries(&node.peers)) {
-            Some(list) => node.peers.lines = list.shared_lines(),
+            Some(list) => node.peers.lines = list.shared_entries(),
             None => lists.push(node.peers.clone()),
         }
     }

@@ -68,7 +68,12 @@ impl NodeSummary {
     /// the list or the node is not settled.
     ///
     /// `last` is the node's last full report, taken `elapsed_ms` milliseconds ago.
-    pub fn infer_report(&self, last: &NodeReport, elapsed_ms: i64, entries: &PeerEntries) -> Option<NodeReport> {
+    pub fn infer_report(
+        &self,
+        last: &NodeReport,
+        elapsed_ms: i64,
+        entries: &PeerEntries,
+    ) -> Option<NodeReport> {
         if last.id != self.id || self.has_sync_waiters {
             return None;
         }
@@ -78,8 +83,10 @@ impl NodeSummary {
         if std::mem::discriminant(&role) != std::mem::discriminant(&last.role) {
             return None;
         }
-        let aged =
-            |job: &SlotMigration| SlotMigration { age_ms: job.age_ms.saturating_add(elapsed_ms), ..job.clone() };
+        let aged = |job: &SlotMigration| SlotMigration {
+            age_ms: job.age_ms.saturating_add(elapsed_ms),
+            ..job.clone()
+        };
         let report = NodeReport {
             role,
             uptime_ms: last.uptime_ms.saturating_add(elapsed_ms),
@@ -100,8 +107,10 @@ impl NodeSummary {
     fn role(&self, listed: &Peer, entries: &PeerEntries) -> Option<Role> {
         match (&self.primary_link, &listed.replica_of) {
             (None, None) => (self.slots == listed.slots).then(|| Role::Primary { slots: self.slots.clone() }),
-            (Some((primary_ip, link)), Some(primary_id)) => (entries.get(primary_id)?.ip == Some(*primary_ip) && listed.slots.is_empty())
-                .then(|| Role::Replica { of: primary_id.clone(), link: *link }),
+            (Some((primary_ip, link)), Some(primary_id)) => {
+                (entries.get(primary_id)?.ip == Some(*primary_ip) && listed.slots.is_empty())
+                    .then(|| Role::Replica { of: primary_id.clone(), link: *link })
+            }
             (None, Some(_)) | (Some(_), None) => None,
         }
     }
@@ -150,7 +159,7 @@ fn common_peer(a: &Peer, b: &Peer) -> Peer {
 }
 
 /// Returns the entries with their failure flags cleared.
-pub fn without_suspicion(entries: &PeerEntries) -> PeerEntries {
+pub fn without_failure_flags(entries: &PeerEntries) -> PeerEntries {
     if entries.values().all(Peer::is_reached) {
         return Arc::clone(entries);
     }

@@ -380,7 +380,10 @@ impl Pacer {
         let can_copy_all_pages = usable.saturating_add(copied) >= server_bytes + limits.replica_buffer;
         let unreported = self.fork.as_ref().map_or(0, Fork::unreported_memory).min(server_bytes);
         let buffered = self.fork.as_ref().map_or(0, |fork| sample.written.saturating_sub(fork.start.written));
-        if can_copy_all_pages && !limits.cautious && self.buffer_has_headroom(buffered.max(sample.unread), limits) {
+        if can_copy_all_pages
+            && !limits.cautious
+            && self.buffer_has_headroom(buffered.max(sample.unread), limits)
+        {
             return Pace::Free;
         }
         let headroom = Headroom {
@@ -445,7 +448,7 @@ impl Pacer {
     /// assumed is treated as half done.
     ///
     /// Underestimating only spends the headroom early, after which writes stay paused. Overestimating
-    /// delays writes needlessly. `Writers::pause_ms` must be far more pessimistic.
+    /// delays writes needlessly. `WriteThrottle::pause_ms` must be far more pessimistic.
     fn remaining_ms(&self, sample: &ForkSample, limits: &ForkLimits) -> Option<u64> {
         let elapsed = sample.at_ms.saturating_sub(self.fork.as_ref()?.start.at_ms);
         let percent_done = sample.child?.percent_done.min(100);

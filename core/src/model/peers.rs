@@ -83,12 +83,12 @@ impl Peers {
     }
 
     /// Returns the entries for modification. A shared list is copied first.
-    pub fn lines_mut(&mut self) -> &mut BTreeMap<NodeId, Peer> {
+    pub fn entries_mut(&mut self) -> &mut BTreeMap<NodeId, Peer> {
         Arc::make_mut(&mut self.lines)
     }
 
     /// Returns the entries for sharing with another list.
-    pub fn shared_lines(&self) -> Arc<BTreeMap<NodeId, Peer>> {
+    pub fn shared_entries(&self) -> Arc<BTreeMap<NodeId, Peer>> {
         Arc::clone(&self.lines)
     }
 

@@ -66,7 +66,7 @@ impl Reason {
     ];
 
     /// Returns a user-facing description, without a trailing period.
-    pub fn words(self) -> &'static str {
+    pub fn description(self) -> &'static str {
         match self {
             Self::Form => "The cluster is being formed",
             Self::Repair => "Something failed or was lost",

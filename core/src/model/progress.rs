@@ -26,7 +26,9 @@ impl Progress {
     /// Records a plan for the given spec generation.
     pub fn record(&mut self, plan: &Plan, generation: i64, now: Moment) {
         let items: Vec<String> = pending_items(plan).collect();
-        if items.is_empty() || self.last.is_some_and(|(_, recorded_generation)| recorded_generation != generation) {
+        if items.is_empty()
+            || self.last.is_some_and(|(_, recorded_generation)| recorded_generation != generation)
+        {
             *self = Self::default();
         }
         self.items.retain(|_, seen| now.since(*seen) < RETENTION_MS);
@@ -39,8 +41,10 @@ impl Progress {
 
     /// Returns the milliseconds since the last progress, taking `plan` into account, or `None` if that
     /// is less than `min_ms`.
-    pub fn standstill_ms(&self, plan: &Plan, generation: i64, now: Moment, min_ms: i64) -> Option<i64> {
-        let (at, _) = self.last.filter(|(at, recorded_generation)| *recorded_generation == generation && now.since(*at) >= min_ms)?;
+    pub fn stall_ms(&self, plan: &Plan, generation: i64, now: Moment, min_ms: i64) -> Option<i64> {
+        let (at, _) = self.last.filter(|(at, recorded_generation)| {
+            *recorded_generation == generation && now.since(*at) >= min_ms
+        })?;
         let is_known = |item| self.items.get(&item).is_some_and(|seen| now.since(*seen) < RETENTION_MS);
         pending_items(plan).all(is_known).then(|| now.since(at))
     }
@@ -72,7 +76,7 @@ mod tests {
             if !wait.is_empty() {
                 plan.wait(None, Stage::Syncing, (*wait).to_owned());
             }
-            last = progress.standstill_ms(&plan, 1, now, 0);
+            last = progress.stall_ms(&plan, 1, now, 0);
             progress.record(&plan, 1, now);
         }
         last.map(|ms| ms / 1000)

@@ -50,7 +50,7 @@ impl Stalls {
     }
 
     /// Whether a migration from or to this shard has stalled.
-    pub fn involve(&self, shard: Shard) -> bool {
+    pub fn involve_shard(&self, shard: Shard) -> bool {
         let mut migrations = self.0.keys().filter(|(source, target)| *source == shard || *target == shard);
         migrations.any(|(source, target)| self.between(*source, *target).is_some())
     }

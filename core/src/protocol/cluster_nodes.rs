@@ -223,11 +223,13 @@ mod tests {
     use crate::protocol::testdata::{VERSIONS, recorded};
 
     fn read(version: &str, reply_name: &str) -> Vec<NodeLine> {
-        parse_cluster_nodes(&recorded(version, reply_name)).unwrap_or_else(|e| panic!("{version} {reply_name}: {e}"))
+        parse_cluster_nodes(&recorded(version, reply_name))
+            .unwrap_or_else(|e| panic!("{version} {reply_name}: {e}"))
     }
 
     fn by_host(nodes: &[NodeLine], last_octet: u8) -> &NodeLine {
-        let has_last_octet = |n: &&NodeLine| matches!(n.ip, Some(IpAddr::V4(ip)) if ip.octets()[3] == last_octet);
+        let has_last_octet =
+            |n: &&NodeLine| matches!(n.ip, Some(IpAddr::V4(ip)) if ip.octets()[3] == last_octet);
         nodes.iter().find(has_last_octet).unwrap()
     }
 

@@ -2,7 +2,7 @@
 //! They rely on Valkey discarding the commands queued behind a blocking command when the connection
 //! closes (measured on Valkey 8.0.1, 8.1.1 and 9.1.2).
 
-use super::guard_commands::{Burst, burst, switch_key_in, wait};
+use super::guard_commands::{Pipeline, pipeline, switch_key_in, wait};
 use crate::model::Slots;
 use crate::model::fence::{Fence, LAST_WAIT_MS, TRIPS_AFTER_MS, WriteCondition};
 use crate::model::writes::{MAX_LAG, MIN_REPLICAS};
@@ -10,15 +10,15 @@ use crate::model::writes::{MAX_LAG, MIN_REPLICAS};
 /// Returns the command that disarms a fence by killing its connection. If there is no fence yet, it is
 /// sent with an unused client ID, because the node's `CLIENT KILL` counter serves as evidence that
 /// fences are being renewed.
-pub fn disarm(client: Option<u64>) -> Burst {
-    burst(&format!("CLIENT KILL ID {}", client.unwrap_or(i64::MAX.unsigned_abs())))
+pub fn disarm(client: Option<u64>) -> Pipeline {
+    pipeline(&format!("CLIENT KILL ID {}", client.unwrap_or(i64::MAX.unsigned_abs())))
 }
 
 /// Returns the commands that trip the fence unless their connection is closed in time.
-pub fn arm(fence: &Fence) -> Burst {
+pub fn arm(fence: &Fence) -> Pipeline {
     let key = fence.replicated_slot.and_then(|slot| switch_key_in(&Slots::from_iter([slot])));
     let key = key.as_deref();
-    let mut commands = if key.is_some() { burst("READONLY") } else { Burst::new() };
+    let mut commands = if key.is_some() { pipeline("READONLY") } else { Pipeline::new() };
     commands.extend(wait(TRIPS_AFTER_MS - LAST_WAIT_MS, key));
     commands.extend(wait(LAST_WAIT_MS, key));
     commands.extend(set(fence.tripped));
@@ -30,10 +30,10 @@ pub fn arm(fence: &Fence) -> Burst {
 }
 
 /// Returns the command that resets the fence.
-pub fn open(fence: &Fence) -> Burst {
+pub fn open(fence: &Fence) -> Pipeline {
     set(fence.open)
 }
 
-fn set(condition: WriteCondition) -> Burst {
-    burst(&format!("CONFIG SET {MIN_REPLICAS} {} {MAX_LAG} {}", condition.replicas, condition.lag_s))
+fn set(condition: WriteCondition) -> Pipeline {
+    pipeline(&format!("CONFIG SET {MIN_REPLICAS} {} {MAX_LAG} {}", condition.replicas, condition.lag_s))
 }

@@ -7,13 +7,13 @@ use crate::model::slots::{Slots, slot_of};
 use crate::model::valkey_config::{COMPRESSION, GUARD_MARK, GUARDED, POSTPONE_SYNCS, SYNC_DELAY};
 
 /// A pipeline of commands, each given as a list of arguments.
-pub type Burst = Vec<Vec<String>>;
+pub type Pipeline = Vec<Vec<String>>;
 
 /// The `INFO` sections needed for a [`Reading`].
 pub const SECTIONS: [&str; 6] = ["clients", "cpu", "memory", "persistence", "replication", "stats"];
 
 /// The `INFO` field for [`Reading::sent`].
-pub const SENT: &str = "total_net_repl_output_bytes";
+pub const SENT_BYTES_FIELD: &str = "total_net_repl_output_bytes";
 
 /// The prefix of the nonexistent keys that a dead man's switch blocks on when it runs on a replica.
 const SWITCH_KEY_PREFIX: &str = "valkey-operator:switch:";
@@ -27,7 +27,7 @@ pub fn reading_from_info(primary: &Info, at_ms: u64) -> Reading {
     Reading {
         sample: primary.fork_sample(at_ms),
         syncs: primary.full_syncs(),
-        sent: primary.count(SENT),
+        sent: primary.count(SENT_BYTES_FIELD),
         is_primary: primary.get("role") == Some("master"),
         paused_ms: primary.count("paused_timeout_milliseconds"),
         ..Reading::default()
@@ -35,55 +35,59 @@ pub fn reading_from_info(primary: &Info, at_ms: u64) -> Reading {
 }
 
 /// Pauses writes for this many milliseconds. Reads continue, and an existing pause is never shortened.
-pub fn pause(ms: u64) -> Burst {
-    burst(&format!("CLIENT PAUSE {ms} WRITE"))
+pub fn pause(ms: u64) -> Pipeline {
+    pipeline(&format!("CLIENT PAUSE {ms} WRITE"))
 }
 
 /// Lifts the pause. This does not affect the pauses for planned failovers and slot migrations.
-pub fn lift() -> Burst {
-    burst("CLIENT UNPAUSE")
+pub fn lift() -> Pipeline {
+    pipeline("CLIENT UNPAUSE")
 }
 
 /// Unpauses writes for `admit_ms` (plus 1 to 2 ms), then pauses them again. The node does the timing,
 /// so a slow guard or network cannot extend the admission. `WAIT` fails on a node that has become a
 /// replica.
-pub fn admit(admit_ms: u64, pause_ms: u64) -> Burst {
-    [lift(), burst(&format!("{WAIT} {}", admit_ms.max(1))), pause(pause_ms)].concat()
+pub fn admit(admit_ms: u64, pause_ms: u64) -> Pipeline {
+    [lift(), pipeline(&format!("{WAIT} {}", admit_ms.max(1))), pause(pause_ms)].concat()
 }
 
 /// Allows or postpones the fork for a full sync.
-pub fn allow_sync(allows: bool) -> Burst {
-    burst(&format!("CONFIG SET {COMPRESSION} no {SYNC_DELAY} {}", if allows { "0" } else { POSTPONE_SYNCS }))
+pub fn allow_sync(allows: bool) -> Pipeline {
+    pipeline(&format!(
+        "CONFIG SET {COMPRESSION} no {SYNC_DELAY} {}",
+        if allows { "0" } else { POSTPONE_SYNCS }
+    ))
 }
 
 /// Records that the node's pause belongs to a guard, or removes the record.
-pub fn mark(is_guarded: bool) -> Burst {
-    burst(&format!("CONFIG SET {GUARD_MARK} {}", if is_guarded { GUARDED } else { "0" }))
+pub fn mark(is_guarded: bool) -> Pipeline {
+    pipeline(&format!("CONFIG SET {GUARD_MARK} {}", if is_guarded { GUARDED } else { "0" }))
 }
 
 /// Returns the operator's dead man's switch: it aborts the fork and unpauses writes, unless its
 /// connection is closed in time. Replicas that are in sync reconnect while writes are paused.
-pub fn operator_switch() -> Burst {
+pub fn operator_switch() -> Pipeline {
     let abort_fork =
-        burst(&format!("CLIENT KILL TYPE replica; CLUSTER CANCELSLOTMIGRATIONS; {WAIT} {CHILD_EXIT_MS}"));
-    [countdown(Owner::Operator, None), pause(2 * CHILD_EXIT_MS), allow_sync(false), abort_fork, lift()].concat()
+        pipeline(&format!("CLIENT KILL TYPE replica; CLUSTER CANCELSLOTMIGRATIONS; {WAIT} {CHILD_EXIT_MS}"));
+    [countdown(Owner::Operator, None), pause(2 * CHILD_EXIT_MS), allow_sync(false), abort_fork, lift()]
+        .concat()
 }
 
 /// Returns the dead man's switch for a backup that connects as `user`. It aborts the fork and lets the
 /// pause expire. Replicas reject `WAIT`, so there it blocks on a `key` in the shard instead.
-pub fn backup_switch(user: &str, key: Option<&str>) -> Burst {
+pub fn backup_switch(user: &str, key: Option<&str>) -> Pipeline {
     [
         countdown(Owner::Backup, key),
         allow_sync(false),
-        burst(&format!("CLIENT KILL TYPE replica USER {user}")),
+        pipeline(&format!("CLIENT KILL TYPE replica USER {user}")),
     ]
     .concat()
 }
 
 /// Returns the countdown for a dead man's switch. It waits one second at a time, so a long stall on the
 /// node only consumes one second of the countdown.
-fn countdown(owner: Owner, key: Option<&str>) -> Burst {
-    let mut commands = if key.is_some() { burst("READONLY") } else { Burst::new() };
+fn countdown(owner: Owner, key: Option<&str>) -> Pipeline {
+    let mut commands = if key.is_some() { pipeline("READONLY") } else { Pipeline::new() };
     for _ in 0..owner.switch_timeout_s() {
         commands.extend(wait(1000, key));
     }
@@ -91,10 +95,10 @@ fn countdown(owner: Owner, key: Option<&str>) -> Burst {
 }
 
 /// Blocks the connection for this many milliseconds; on a replica, by waiting for `key`.
-pub(super) fn wait(ms: u64, key: Option<&str>) -> Burst {
+pub(super) fn wait(ms: u64, key: Option<&str>) -> Pipeline {
     match key {
-        Some(key) => burst(&format!("XREAD BLOCK {ms} STREAMS {key} $")),
-        None => burst(&format!("{WAIT} {ms}")),
+        Some(key) => pipeline(&format!("XREAD BLOCK {ms} STREAMS {key} $")),
+        None => pipeline(&format!("{WAIT} {ms}")),
     }
 }
 
@@ -104,6 +108,6 @@ pub fn switch_key_in(slots: &Slots) -> Option<String> {
     keys.find(|key| slots.contains(slot_of(key.as_bytes())))
 }
 
-pub(super) fn burst(commands: &str) -> Burst {
+pub(super) fn pipeline(commands: &str) -> Pipeline {
     commands.split(';').map(|command| command.split_whitespace().map(str::to_owned).collect()).collect()
 }

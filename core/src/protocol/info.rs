@@ -266,7 +266,9 @@ mod tests {
     fn main_thread_time_excludes_spinning() {
         let old = "used_cpu_sys_main_thread:1.000005\r\nused_cpu_user_main_thread:20.500000\r\n";
         let new = format!("{old}used_active_time_main_thread:3.000250\r\n");
-        let times = |text: &str| [false, true].map(|has_io_threads| Info::parse(text).unwrap().main_thread_us(has_io_threads));
+        let times = |text: &str| {
+            [false, true].map(|has_io_threads| Info::parse(text).unwrap().main_thread_us(has_io_threads))
+        };
         assert_eq!(times(old), [Some(21_500_005), None]);
         assert_eq!(times(&new), [Some(21_500_005), Some(3_000_250)]);
         assert_eq!(times("used_cpu_sys_main_thread:1.000005\r\n"), [None, None]);

@@ -128,7 +128,8 @@ fn read_nested(from: &mut impl BufRead, depth_left: u32, available: u64) -> io::
             Value::Text(read_string(from, length)?)
         }
         Some((b'*', digits)) if depth_left > 0 => {
-            let items = (0..parse_number::<u64>(digits)?).map(|_| read_nested(from, depth_left - 1, available));
+            let items =
+                (0..parse_number::<u64>(digits)?).map(|_| read_nested(from, depth_left - 1, available));
             Value::List(items.collect::<io::Result<_>>()?)
         }
         _ => return Err(not_resp()),

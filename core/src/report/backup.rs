@@ -170,7 +170,9 @@ pub(super) fn backup_readiness(s: &Snapshot, status: &BackupStatus) -> (bool, &'
 fn missing_secret(s: &Snapshot) -> Option<String> {
     let required_secrets = s.desired.backup.as_ref()?.storage.secrets();
     let missing = required_secrets.iter().filter(|secret| s.secrets.missing_for_backup.contains(secret.name));
-    missing.map(|secret| missing_storage_secret(secret).to_string()).reduce(|all, next| format!("{all}; {next}"))
+    missing
+        .map(|secret| missing_storage_secret(secret).to_string())
+        .reduce(|all, next| format!("{all}; {next}"))
 }
 
 fn schedule_error(s: &Snapshot) -> Option<String> {
@@ -191,7 +193,9 @@ pub(super) fn backup_events(
 ) -> Vec<EventNote> {
     let event =
         |warning, reason: &str, note| EventNote { warning, reason: reason.to_owned(), note, pod: None };
-    let (Some(ended), Some(status)) = (ended_backup(s, step_results), &status.backup) else { return Vec::new() };
+    let (Some(ended), Some(status)) = (ended_backup(s, step_results), &status.backup) else {
+        return Vec::new();
+    };
     match ended.result {
         TransferResult::BackedUp(BackedUp { warning, .. }) => {
             let completed = status

@@ -23,9 +23,13 @@ pub(super) fn backup_notices(
         let chosen = status.held.iter().filter(|held| (held.reason == OTHER_CLUSTER) == is_foreign);
         joined(chosen.take(MAX_LISTED).map(|held| held.message.clone()))
     };
-    let blocks_restoring_latest = status.held.iter().any(|held| held.reason != LineageCause::Rewound.to_string());
-    let effect =
-        if blocks_restoring_latest { "and blocks restoring from latest" } else { "so that the rewind can be undone" };
+    let blocks_restoring_latest =
+        status.held.iter().any(|held| held.reason != LineageCause::Rewound.to_string());
+    let effect = if blocks_restoring_latest {
+        "and blocks restoring from latest"
+    } else {
+        "so that the rewind can be undone"
+    };
     let held_notice = held(false).map(|text| format!("{text}. It is held until you release it, {effect}"));
     let shared_path_notice = held(true)
         .map(|text| format!("{text}, which uses the same path. This would block restoring from latest"));

@@ -125,7 +125,12 @@ pub(super) fn unbalanced(
             (condition_reason::REPORT_ONLY, "; set spec.balance.mode to Automatic to move slots".to_owned())
         }
     };
-    Some(Unbalanced { reason: reason.to_owned(), message: summary + &advice, shard: Some(shard.0.into()), slot })
+    Some(Unbalanced {
+        reason: reason.to_owned(),
+        message: summary + &advice,
+        shard: Some(shard.0.into()),
+        slot,
+    })
 }
 
 /// Returns the remedy to report. A remedy that requires user action is kept until rebalancing would

@@ -14,7 +14,8 @@ pub(super) fn undone_changes(
     step_results: &[StepResult],
     previous: Option<&ValkeyClusterStatus>,
 ) -> Vec<Problem> {
-    let steps = || step_results.iter().filter(|result| result.outcome == Outcome::Done).map(|d| &d.proposal.step);
+    let steps =
+        || step_results.iter().filter(|result| result.outcome == Outcome::Done).map(|d| &d.proposal.step);
     let mut warnings = removed_passwords(v.snapshot, steps());
     warnings.extend(steps().filter_map(restored_slots));
     warnings.extend(previous.and_then(|previous| moved_slots(v, status, previous)));
@@ -51,7 +52,8 @@ fn allows_any_password(rules: &[String]) -> bool {
 /// password and either contain `nopass` or were already applied to this node, which rules out a
 /// password change in a Secret.
 fn removes_foreign_password(s: &Snapshot, on: &Target, user: &str, rules: &[String]) -> bool {
-    let acl_line = s.valkey.nodes.get(&on.uid).and_then(|observed| observed.reported()?.users.as_ref()?.get(user));
+    let acl_line =
+        s.valkey.nodes.get(&on.uid).and_then(|observed| observed.reported()?.users.as_ref()?.get(user));
     let is_kept = |hash: &str| rules.iter().any(|rule| rule.strip_prefix('#') == Some(hash));
     let last_set = s.valkey.applied.get(&(on.node.clone(), acl::applied_key(user)));
     acl_line.is_some_and(|line| !acl::password_digests(line).all(is_kept))

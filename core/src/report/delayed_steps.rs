@@ -39,7 +39,7 @@ pub(super) fn waiting_steps(plan: &Plan) -> Vec<DelayedStep> {
 /// Also returns the fixes that these entries suggest.
 pub(super) fn refused_steps(health: &Health<'_, '_>) -> (Vec<DelayedStep>, Vec<Remedy>) {
     let scheduling = &health.view.snapshot.desired.template.scheduling;
-    let failed = just_failed(health.done).map(backing_off);
+    let failed = just_failed(health.step_results).map(backing_off);
     let all = health.plan.blocked.iter().cloned().chain(failed).map(|b| {
         if let Some(problem) = persistent_problem(scheduling, &b) {
             return (

@@ -132,8 +132,8 @@ fn transition_events(
         all.extend((!is_repeated).then(|| warning_event(&StatusReason::UserRefused, note)));
     }
     all.extend(notice_events(status, previous));
-    if let Some(ready) =
-        find_condition(&status.conditions, condition_type::READY).filter(|c| has_changed(c, previous_conditions))
+    if let Some(ready) = find_condition(&status.conditions, condition_type::READY)
+        .filter(|c| has_changed(c, previous_conditions))
     {
         match (ready.status.as_str(), ready.reason.as_str()) {
             ("True", _) => all.push(normal_event(event_reason::CLUSTER_READY, ready.message.clone())),

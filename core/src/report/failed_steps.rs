@@ -5,9 +5,9 @@ use crate::api::StatusReason;
 use crate::model::{Outcome, Step, StepFailure, StepKind, StepResult};
 
 /// Returns the steps that have failed in this pass, except backups and optional Pods.
-pub(super) fn just_failed(done: &[StepResult]) -> impl Iterator<Item = StepFailure> {
+pub(super) fn just_failed(step_results: &[StepResult]) -> impl Iterator<Item = StepFailure> {
     let is_needed = |step: &Step| !step.is_for_backup() && !step.creates_optional_pod();
-    done.iter().filter(move |result| is_needed(&result.proposal.step)).filter_map(|result| {
+    step_results.iter().filter(move |result| is_needed(&result.proposal.step)).filter_map(|result| {
         match &result.outcome {
             Outcome::Failed(error) => Some(StepFailure::new(&result.proposal.step, error)),
             Outcome::Done | Outcome::Stale(_) => None,
@@ -19,7 +19,7 @@ pub(super) fn just_failed(done: &[StepResult]) -> impl Iterator<Item = StepFailu
 /// off.
 pub(super) fn failing_steps(health: &Health<'_, '_>) -> impl Iterator<Item = StepFailure> {
     let delayed = health.plan.blocked.iter().filter_map(|blocked| blocked.failure.clone());
-    delayed.chain(just_failed(health.done))
+    delayed.chain(just_failed(health.step_results))
 }
 
 /// Returns the status reason for a failure that needs immediate user action, such as a rejection by a

@@ -47,7 +47,7 @@ fn has_tripped(health: &Health<'_, '_>, member: &Member<'_>, node: &NodeReport) 
 }
 
 fn was_reset(health: &Health<'_, '_>, member: &Member<'_>) -> bool {
-    let mut succeeded = health.done.iter().filter(|result| result.outcome == Outcome::Done);
+    let mut succeeded = health.step_results.iter().filter(|result| result.outcome == Outcome::Done);
     succeeded.any(|result| match &result.proposal.step {
         Step::Node(NodeStep::KeepServing { on, settings }) => {
             on.uid == member.pod.uid && settings.contains_key(MIN_REPLICAS)

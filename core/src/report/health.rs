@@ -18,7 +18,7 @@ pub(super) struct Health<'v, 'a> {
     pub(super) view: &'v ClusterView<'a>,
     pub(super) plan: &'v Plan,
     /// The outcome of each step in this pass, including failed steps.
-    pub(super) done: &'v [StepResult],
+    pub(super) step_results: &'v [StepResult],
     /// Desired shards with a primary and all desired replicas in sync.
     pub(super) ready: Vec<Shard>,
     /// Desired shards with a responsive primary but too few in-sync replicas.
@@ -46,7 +46,7 @@ pub(super) struct Health<'v, 'a> {
 }
 
 impl<'v, 'a> Health<'v, 'a> {
-    pub(super) fn new(view: &'v ClusterView<'a>, plan: &'v Plan, done: &'v [StepResult]) -> Self {
+    pub(super) fn new(view: &'v ClusterView<'a>, plan: &'v Plan, step_results: &'v [StepResult]) -> Self {
         let desired_replicas = usize::from(view.snapshot.desired.replicas);
         let (with_primary, without_primary): (Vec<_>, Vec<_>) =
             view.snapshot.desired.shards().partition(|shard| view.primary(*shard).is_some());
@@ -75,7 +75,7 @@ impl<'v, 'a> Health<'v, 'a> {
             known_faults: Vec::new(),
             view,
             plan,
-            done,
+            step_results,
         }
     }
 

@@ -28,7 +28,11 @@ pub(super) struct Loss {
 }
 
 /// Returns the losses to report in this pass. `last` is the current `status.lastLoss`.
-pub(super) fn new_losses(v: &ClusterView<'_>, step_results: &[StepResult], last: Option<&DataLoss>) -> Vec<Loss> {
+pub(super) fn new_losses(
+    v: &ClusterView<'_>,
+    step_results: &[StepResult],
+    last: Option<&DataLoss>,
+) -> Vec<Loss> {
     let detected = v.snapshot.history.losses.found.iter().filter(|lost| !is_reported(lost, last));
     let succeeded = step_results.iter().filter(|result| result.outcome == Outcome::Done);
     let recorded =

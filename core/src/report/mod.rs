@@ -74,8 +74,8 @@ pub fn report(
     health.problems = problems::all_problems(&health);
     health.known_faults = notices::known_faults(&health);
     let continuous = journal::continuous_status(snapshot, step_results, previous);
-    let backup =
-        backup::backup_status(snapshot, step_results, previous).map(|status| BackupStatus { continuous, ..status });
+    let backup = backup::backup_status(snapshot, step_results, previous)
+        .map(|status| BackupStatus { continuous, ..status });
     let (restore, last_restore) = restore::restore_status(&health, previous);
     let last_rewind = previous.and_then(|previous| previous.rewind.as_ref());
     let rewind = rewind::rewind_status(&health, restore.is_none(), last_rewind);
@@ -126,7 +126,7 @@ pub fn report(
         last_verification,
         hand_over: hand_over_status(&view),
         gone: declared_dead_nodes(&view),
-        functions: snapshot.valkey.functions.agreement(),
+        functions: snapshot.valkey.functions.common_state(),
         generated_secrets: generated_secrets::to_record(snapshot),
         last_working_spec: previous.and_then(|previous| previous.last_working_spec.clone()),
         reported,
@@ -221,7 +221,10 @@ pub fn invalid_spec_status(cr: &ValkeyCluster, error: &str, now: Moment) -> Valk
 
 /// Returns the new data layout if this pass purged the keys.
 fn purged_layout(step_results: &[StepResult]) -> Option<DataLayout> {
-    let steps = step_results.iter().filter(|result| result.outcome == Outcome::Done).map(|result| &result.proposal.step);
+    let steps = step_results
+        .iter()
+        .filter(|result| result.outcome == Outcome::Done)
+        .map(|result| &result.proposal.step);
     steps
         .filter_map(|s| {
             if let Step::Api(ApiStep::PurgeKeys { shape, .. }) = s { Some(shape.clone()) } else { None }
@@ -230,7 +233,9 @@ fn purged_layout(step_results: &[StepResult]) -> Option<DataLayout> {
 }
 
 fn marked_formed(step_results: &[StepResult]) -> bool {
-    step_results.iter().any(|result| result.proposal.step == Step::Api(ApiStep::MarkFormed) && result.outcome == Outcome::Done)
+    step_results.iter().any(|result| {
+        result.proposal.step == Step::Api(ApiStep::MarkFormed) && result.outcome == Outcome::Done
+    })
 }
 
 /// Returns `status.reported`, which tells the next pass what the conditions have warned about.

@@ -70,7 +70,12 @@ fn paused_operation(health: &Health<'_, '_>, previous: Option<&ValkeyClusterStat
 
 /// Returns the progress in bytes. It is only recomputed when slots have moved, so client writes do not
 /// change the status.
-fn byte_progress(v: &ClusterView<'_>, before: Option<&Operation>, completed: i64, since: &Time) -> OperationBytes {
+fn byte_progress(
+    v: &ClusterView<'_>,
+    before: Option<&Operation>,
+    completed: i64,
+    since: &Time,
+) -> OperationBytes {
     let known = before.and_then(|b| Some((b.done, b.bytes?)));
     if let Some((_, bytes)) = known.filter(|(slots, _)| *slots == completed) {
         return bytes;
@@ -182,7 +187,9 @@ fn replacement_kind(
         {
             Some(kind)
         }
-        Some(OperationKind::Rebalancing) if any_stopping && health.without_primary.is_empty() => previous_kind,
+        Some(OperationKind::Rebalancing) if any_stopping && health.without_primary.is_empty() => {
+            previous_kind
+        }
         _ => (any_stopping && health.without_primary.is_empty()).then_some(OperationKind::Evacuating),
     }
 }

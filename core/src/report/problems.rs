@@ -61,7 +61,7 @@ pub(super) fn is_healthy(health: &Health<'_, '_>) -> bool {
     health.ready.len() == usize::from(health.view.snapshot.desired.shards)
         && health.view.snapshot.recorded.restore.is_none()
         && health.problems.iter().all(|t| t.is_mild(health.view))
-        && !health.done.iter().any(failed_to_keep_serving)
+        && !health.step_results.iter().any(failed_to_keep_serving)
         && (is_settled || is_only_rebalancing(health))
 }
 
@@ -87,7 +87,8 @@ fn is_only_rebalancing(health: &Health<'_, '_>) -> bool {
     let is_tolerated = |b: &Blocked| b.code == BlockReason::MigrationFailed || is_harmless(health.view, b);
     let s = health.view.snapshot;
     // The source may report a slot as gone before the target reports it as its own.
-    let is_transient = s.history.slots_unowned_since.is_none_or(|since| s.now.since(since) < UNOWNED_GRACE_MS);
+    let is_transient =
+        s.history.slots_unowned_since.is_none_or(|since| s.now.since(since) < UNOWNED_GRACE_MS);
     let is_rebalancing_stage = |stage| {
         matches!(stage, Stage::MovingSlots | Stage::Agreeing)
             || (stage == Stage::AssigningSlots && is_transient)
@@ -350,7 +351,10 @@ fn stuck_pods(view: &ClusterView<'_>) -> Vec<Problem> {
     };
     problems
         .into_iter()
-        .map(|(problem, extra_pods)| Problem { message: problem.message + &extra_pods_suffix(extra_pods), ..problem })
+        .map(|(problem, extra_pods)| Problem {
+            message: problem.message + &extra_pods_suffix(extra_pods),
+            ..problem
+        })
         .collect()
 }
 

@@ -3,7 +3,7 @@
 use super::types::{Problem, short_list};
 use crate::api::StatusReason;
 use crate::model::advice::Remedy;
-use crate::model::fence::LONGEST_HOLD_MS;
+use crate::model::fence::MAX_REPLICA_PAUSE_MS;
 use crate::model::pacing::LONGEST_PAUSE_MS;
 use crate::model::valkey_config::{MAXMEMORY, is_marked_by_guard};
 use crate::model::writes::{MIN_REPLICAS, WriteRefusal};
@@ -68,7 +68,8 @@ pub(super) fn refused_writes(v: &ClusterView<'_>) -> Vec<Problem> {
             None => members_by_cause.push((refusal, vec![member])),
         }
     }
-    let problems = members_by_cause.into_iter().map(|(refusal, members)| refusal_problem(v, refusal, &members));
+    let problems =
+        members_by_cause.into_iter().map(|(refusal, members)| refusal_problem(v, refusal, &members));
     problems.chain(memory_full(v)).collect()
 }
 
@@ -83,7 +84,9 @@ fn is_caused_by_operator(
     let s = v.snapshot;
     match refusal {
         WriteRefusal::Paused { .. } if is_marked_by_guard(&node.config) => true,
-        WriteRefusal::Paused { ms } if s.desired.failover.is_safe && ms <= LONGEST_HOLD_MS.unsigned_abs() => {
+        WriteRefusal::Paused { ms }
+            if s.desired.failover.is_safe && ms <= MAX_REPLICA_PAUSE_MS.unsigned_abs() =>
+        {
             true
         }
         WriteRefusal::Paused { ms } => {
@@ -94,7 +97,8 @@ fn is_caused_by_operator(
         }
         WriteRefusal::TooFewReplicas { .. } if is_tripped(v, node) => true,
         WriteRefusal::TooFewReplicas { wanted } => {
-            let is_failing_over = s.history.handing_over(s.now).any(|change| change.shard == member.pod.shard);
+            let is_failing_over =
+                s.history.handing_over(s.now).any(|change| change.shard == member.pod.shard);
             wanted <= u64::from(s.desired.replicas) && (is_failing_over || !s.recorded.formation_complete)
         }
         WriteRefusal::FailingAof | WriteRefusal::FailedSnapshot => false,

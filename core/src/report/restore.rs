@@ -134,7 +134,7 @@ fn record_end_of_run(health: &Health<'_, '_>, status: &mut RestoreStatus) -> Opt
     };
     let last = s.recorded.restore.as_ref()?.run.as_ref();
     let EndedRun { task, result, run } =
-        ended_run(s, health.done, |work| work.kind() == TransferKind::Restore, last)
+        ended_run(s, health.step_results, |work| work.kind() == TransferKind::Restore, last)
             .filter(|ended| ended.task.order.settings == load.settings)?;
     let mut layout = Vec::new();
     status.last_error = match result {
@@ -149,7 +149,7 @@ fn record_end_of_run(health: &Health<'_, '_>, status: &mut RestoreStatus) -> Opt
             None
         }
         TransferResult::NeedsLayout(encoded_layout) => {
-            let slot_sets = encoded_layout.parts(&task.slots).unwrap_or_default();
+            let slot_sets = encoded_layout.decode(&task.slots).unwrap_or_default();
             let entry =
                 |(shard, slots): (Shard, Slots)| ShardSlots { shard: shard.0.into(), slots: slots.into() };
             layout.extend(ClosedLayout::new(v)?.assign(&slot_sets).into_iter().map(entry));

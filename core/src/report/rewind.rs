@@ -56,7 +56,7 @@ fn next_record(health: &Health<'_, '_>, is_open: bool) -> Option<RewindRecord> {
             RewindPhase::Loading | RewindPhase::Done | RewindPhase::Refused(_) => {}
         }
         let is_loading = record.phase == RewindPhase::Loading || s.recorded.restore.is_some();
-        if !is_loading && has_backed_up_current_data(s, health.done) {
+        if !is_loading && has_backed_up_current_data(s, health.step_results) {
             record.refill_to = None;
         }
     }
@@ -73,7 +73,10 @@ fn next_record(health: &Health<'_, '_>, is_open: bool) -> Option<RewindRecord> {
 fn is_long_transfer_running(s: &Snapshot, record: &RewindRecord) -> bool {
     let Some(pod) = &s.kubernetes.transfers.backup else { return false };
     matches!(pod.state, TransferState::Running(_))
-        && pod.task.as_ref().is_some_and(|task| s.now.since(task.order.at.max(record.since)) > TIMEOUT_RESET_INTERVAL_MS)
+        && pod
+            .task
+            .as_ref()
+            .is_some_and(|task| s.now.since(task.order.at.max(record.since)) > TIMEOUT_RESET_INTERVAL_MS)
 }
 
 /// Whether a new request can replace the last one. It waits for a load in progress, because it cannot
@@ -129,7 +132,7 @@ fn after_checking(health: &Health<'_, '_>, record: &RewindRecord) -> RewindPhase
     let mut delay_reason = current_obstacle(health, record).map(str::to_owned);
     let is_overdue = s.now.since(record.since) > CHECK_TIMEOUT_MS;
     let inputs = required_check(s).map(|(_, inputs)| inputs);
-    let ended = ended_run(s, health.done, |work| matches!(work, Work::CheckRewind { .. }), None);
+    let ended = ended_run(s, health.step_results, |work| matches!(work, Work::CheckRewind { .. }), None);
     if let Some(ended) = ended.filter(|ended| Some(&ended.task.order.settings) == inputs.as_ref()) {
         match ended.result {
             TransferResult::RewindChecked(Ok(())) if delay_reason.is_none() && !is_overdue => {

@@ -55,15 +55,17 @@ pub(super) fn no_progress(health: &Health<'_, '_>) -> Option<Problem> {
 /// Returns the seconds since the last progress; `None` until [`FAILURE_GRACE_MS`] has passed.
 fn stalled_for_s(health: &Health<'_, '_>) -> Option<i64> {
     let s = health.view.snapshot;
-    let ms = s.history.progress.standstill_ms(health.plan, s.desired.generation, s.now, FAILURE_GRACE_MS)?;
+    let ms = s.history.progress.stall_ms(health.plan, s.desired.generation, s.now, FAILURE_GRACE_MS)?;
     Some(ms / 1000)
 }
 
 /// Returns the longest stall timeout among the current waits, in seconds.
 fn stall_timeout_s(health: &Health<'_, '_>) -> i64 {
     let v = health.view;
-    let largest_data_bytes = v.responding().filter_map(|(_, node)| node.memory).map(|memory| memory.data).max();
-    let transfer_s = i64::try_from(largest_data_bytes.unwrap_or(0) / MIN_BYTES_PER_SECOND).unwrap_or(i64::MAX);
+    let largest_data_bytes =
+        v.responding().filter_map(|(_, node)| node.memory).map(|memory| memory.data).max();
+    let transfer_s =
+        i64::try_from(largest_data_bytes.unwrap_or(0) / MIN_BYTES_PER_SECOND).unwrap_or(i64::MAX);
     let is_indexing = v.responding().any(|(_, node)| node.modules.is_indexing);
     let stage_timeout = |stage| match stage {
         Stage::Syncing | Stage::HandingOver if is_indexing => INDEXING_TIMEOUT_S,
@@ -95,7 +97,7 @@ fn stall_cause(health: &Health<'_, '_>) -> Option<String> {
 }
 
 fn describe_skipped_step(health: &Health<'_, '_>) -> Option<String> {
-    health.done.iter().find_map(|result| match &result.outcome {
+    health.step_results.iter().find_map(|result| match &result.outcome {
         Outcome::Stale(why) => Some(format!("{} is not possible: {why}", result.proposal.step.activity())),
         Outcome::Done | Outcome::Failed(_) => None,
     })
@@ -116,7 +118,7 @@ fn describe_delay(health: &Health<'_, '_>) -> Option<String> {
 
 fn describe_repeated_step(health: &Health<'_, '_>) -> Option<String> {
     let activity =
-        health.done.iter().find(|result| result.outcome == Outcome::Done)?.proposal.step.activity();
+        health.step_results.iter().find(|result| result.outcome == Outcome::Done)?.proposal.step.activity();
     Some(format!("{activity} has no lasting effect; stop the tool or client that is reverting it"))
 }
 

@@ -45,7 +45,12 @@ pub(super) fn formation_events(
     step_results: &[StepResult],
     previous: Option<&ValkeyClusterStatus>,
 ) -> impl Iterator<Item = Note> {
-    let steps = || step_results.iter().filter(|result| result.outcome == Outcome::Done).map(|result| &result.proposal.step);
+    let steps = || {
+        step_results
+            .iter()
+            .filter(|result| result.outcome == Outcome::Done)
+            .map(|result| &result.proposal.step)
+    };
     let count = |predicate: fn(&Step) -> bool| {
         steps().filter(|s| predicate(s)).filter_map(pod_of).collect::<BTreeSet<_>>().len()
     };
@@ -114,9 +119,12 @@ fn event_for_api_step(step: &ApiStep, proposal: &Proposal, is_new_cluster: bool)
         ApiStep::RotatePasswords => {
             (0, event_reason::PASSWORDS_RENEWED, "Updated the system users Secret:", proposal.note.clone())
         }
-        ApiStep::WriteUserSecret { user, .. } => {
-            (0, event_reason::USER_SECRET_WRITTEN, "Wrote the Secret for", format!("{user} ({})", proposal.note))
-        }
+        ApiStep::WriteUserSecret { user, .. } => (
+            0,
+            event_reason::USER_SECRET_WRITTEN,
+            "Wrote the Secret for",
+            format!("{user} ({})", proposal.note),
+        ),
         ApiStep::DropPreviousPassword => {
             (6, event_reason::PASSWORDS_SETTLED, "Completed password rotation:", proposal.note.clone())
         }
@@ -127,7 +135,9 @@ fn event_for_api_step(step: &ApiStep, proposal: &Proposal, is_new_cluster: bool)
             (8, event_reason::POD_DELETED, "Deleted", format!("{name} ({})", proposal.note))
         }
         ApiStep::StartTransfer(task) => match &task.work {
-            Work::Backup { .. } => (9, event_reason::BACKUP_STARTED, "Started a backup:", proposal.note.clone()),
+            Work::Backup { .. } => {
+                (9, event_reason::BACKUP_STARTED, "Started a backup:", proposal.note.clone())
+            }
             Work::Verify { name, .. } => {
                 (9, event_reason::VERIFICATION_STARTED, "Started verifying backup", name.clone())
             }
@@ -171,7 +181,9 @@ fn event_for_node_step(step: &NodeStep, proposal: &Proposal) -> Option<StepEvent
             "Started replication:",
             format!("{} in shard {}", on.pod, on.shard),
         ),
-        NodeStep::SwitchTlsMode { on, to } if proposal.why == Reason::Settings => tls_switch_event(on.len(), *to),
+        NodeStep::SwitchTlsMode { on, to } if proposal.why == Reason::Settings => {
+            tls_switch_event(on.len(), *to)
+        }
         NodeStep::Configure { on, settings, .. } if proposal.why == Reason::Settings => (
             5,
             event_reason::SETTINGS_APPLIED,
@@ -190,9 +202,12 @@ fn event_for_node_step(step: &NodeStep, proposal: &Proposal) -> Option<StepEvent
             "Planned failover:",
             format!("{} to {} ({})", from.pod, on.pod, proposal.note),
         ),
-        NodeStep::MarkStale { on, .. } => {
-            (1, event_reason::REPLICA_STALE, "Replacing stale replicas:", format!("{} ({})", on.pod, proposal.note))
-        }
+        NodeStep::MarkStale { on, .. } => (
+            1,
+            event_reason::REPLICA_STALE,
+            "Replacing stale replicas:",
+            format!("{} ({})", on.pod, proposal.note),
+        ),
         NodeStep::Shutdown { id, .. } => {
             (6, event_reason::PODLESS_NODE_STOPPED, "Shut down", format!("node {id}"))
         }
@@ -300,7 +315,8 @@ pub(super) fn failure_event(result: &StepResult) -> Option<Note> {
     let is_setting =
         matches!(step, Step::Node(NodeStep::Configure { .. })) && result.proposal.why == Reason::Settings;
     let is_user = matches!(step, Step::Node(NodeStep::SetUser { .. }));
-    let refused = is_setting.then_some(StatusReason::SettingFailed).or(is_user.then_some(StatusReason::UserFailed));
+    let refused =
+        is_setting.then_some(StatusReason::SettingFailed).or(is_user.then_some(StatusReason::UserFailed));
     let failure = StepFailure::new(step, error);
     let reason = reason_of(&failure).filter(|_| !step.creates_optional_pod()).or(refused)?;
     Some((warning_event(&reason, failure.to_string()).0, pod_of(step).cloned()))

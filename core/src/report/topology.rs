@@ -54,7 +54,11 @@ fn are_all_slots_owned(health: &Health<'_, '_>) -> bool {
     health.view.owned_slots().is_all()
 }
 
-fn shard_topology(health: &Health<'_, '_>, shard: Shard, previous_topology: &[ShardTopology]) -> ShardTopology {
+fn shard_topology(
+    health: &Health<'_, '_>,
+    shard: Shard,
+    previous_topology: &[ShardTopology],
+) -> ShardTopology {
     let ordinal = i32::from(shard.0);
     let last = previous_topology.iter().find(|t| t.shard == ordinal);
     let primary = health.view.primary(shard);

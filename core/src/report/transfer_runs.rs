@@ -26,13 +26,15 @@ pub(super) fn ended_run<'a>(
     is_relevant: fn(&Work) -> bool,
     last: Option<&LastRun>,
 ) -> Option<EndedRun<'a>> {
-    let creation_failure = step_results.iter().find_map(|result| match (&result.proposal.step, &result.outcome) {
-        (Step::Api(ApiStep::StartTransfer(task)), Outcome::Failed(error)) if is_relevant(&task.work) => {
-            let why = format!("its Pod cannot be created: {error}{}", refusal_hint(error, task.work.kind()));
-            Some((&**task, "", TransferResult::Failed(why)))
-        }
-        _ => None,
-    });
+    let creation_failure =
+        step_results.iter().find_map(|result| match (&result.proposal.step, &result.outcome) {
+            (Step::Api(ApiStep::StartTransfer(task)), Outcome::Failed(error)) if is_relevant(&task.work) => {
+                let why =
+                    format!("its Pod cannot be created: {error}{}", refusal_hint(error, task.work.kind()));
+                Some((&**task, "", TransferResult::Failed(why)))
+            }
+            _ => None,
+        });
     let (task, uid, result) = creation_failure.or_else(|| {
         s.kubernetes.transfers.all().filter(|pod| !is_recorded(pod, last)).find_map(|pod| {
             let task = pod.task.as_ref().filter(|task| is_relevant(&task.work))?;
@@ -40,7 +42,7 @@ pub(super) fn ended_run<'a>(
             Some((task, pod.uid.as_str(), result.clone()))
         })
     })?;
-    let run = task.order.ended(uid, has_failed(&result), last, s.now);
+    let run = task.order.to_last_run(uid, has_failed(&result), last, s.now);
     let run = TransferRun {
         pod_uid: run.pod,
         ended_at: api_time(run.ended),

@@ -19,8 +19,14 @@ pub(super) fn last_verification(
 
 /// Updates `status.backup.failedVerification`. A mistyped name or an old backup says nothing about the
 /// newest one, so it neither sets nor clears the failure.
-pub(super) fn record_failed_verification(s: &Snapshot, step_results: &[StepResult], status: &mut BackupStatus) {
-    let Some((ended, newest)) = ended_verification(s, step_results).zip(status.recent.first()) else { return };
+pub(super) fn record_failed_verification(
+    s: &Snapshot,
+    step_results: &[StepResult],
+    status: &mut BackupStatus,
+) {
+    let Some((ended, newest)) = ended_verification(s, step_results).zip(status.recent.first()) else {
+        return;
+    };
     if ended.backup == newest.name
         || ended.request.split_whitespace().next().is_none_or(|name| name == LATEST)
     {
@@ -30,7 +36,8 @@ pub(super) fn record_failed_verification(s: &Snapshot, step_results: &[StepResul
 
 fn ended_verification(s: &Snapshot, step_results: &[StepResult]) -> Option<LastVerification> {
     let is_verification = |work: &Work| matches!(work, Work::Verify { .. });
-    let ended = ended_run(s, step_results, is_verification, s.recorded.verification.as_ref().map(|last| &last.run));
+    let ended =
+        ended_run(s, step_results, is_verification, s.recorded.verification.as_ref().map(|last| &last.run));
     ended.and_then(outcome_of)
 }
 

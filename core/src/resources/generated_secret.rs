@@ -39,7 +39,12 @@ pub fn client_host(desired: &Desired) -> String {
 /// Returns the digests of all valid passwords, or `None` if the current one has been removed.
 pub fn valid_passwords(secret: &Secret) -> Option<Vec<Digest>> {
     digest_of(secret, PASSWORD).or_else(|| digest_of(secret, NEXT_PASSWORD))?;
-    Some([PREVIOUS_PASSWORD, PASSWORD, NEXT_PASSWORD].into_iter().filter_map(|key| digest_of(secret, key)).collect())
+    Some(
+        [PREVIOUS_PASSWORD, PASSWORD, NEXT_PASSWORD]
+            .into_iter()
+            .filter_map(|key| digest_of(secret, key))
+            .collect(),
+    )
 }
 
 fn digest_of(secret: &Secret, key: &str) -> Option<Digest> {

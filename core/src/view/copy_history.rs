@@ -118,7 +118,7 @@ fn record_unseen_failovers(history: &mut CopyHistory, nodes: &Nodes<'_>) {
         else {
             continue;
         };
-        let has_handed_over = before.hand_overs != node.hand_overs || before.asked_at.is_some();
+        let has_handed_over = before.hand_overs != node.hand_overs || before.requested_at.is_some();
         let branch = successor.write_history.branch.as_ref();
         let was_replaced = branch.is_some_and(|branch| branch.id == before.stream);
         if was_replaced && !has_handed_over && !pod.terminating {
@@ -133,16 +133,16 @@ fn record_current_primaries(history: &mut CopyHistory, nodes: &Nodes<'_>, now: M
         if node.slots().is_empty() {
             continue;
         }
-        let asked_at = match before {
+        let requested_at = match before {
             Some(before) if before.hand_overs == node.hand_overs => {
-                before.asked_at.filter(|at| now.since(*at) <= HAND_OVER_MS)
+                before.requested_at.filter(|at| now.since(*at) <= HAND_OVER_MS)
             }
             Some(_) | None => (node.hand_overs > 0).then_some(now),
         };
         let stream = node.write_history.end.id.clone();
         history
             .last_seen_primaries
-            .insert((*id).clone(), LastSeenPrimary { stream, hand_overs: node.hand_overs, asked_at });
+            .insert((*id).clone(), LastSeenPrimary { stream, hand_overs: node.hand_overs, requested_at });
     }
 }
 
@@ -176,7 +176,8 @@ fn record_unresponsive_owners(history: &mut CopyHistory, nodes: &Nodes<'_>, s: &
     // If no node responds, the owners are only known from earlier passes.
     let known = history.attempts.keys().filter(|id| !nodes.contains_key(id));
     let unresponsive: BTreeSet<&NodeId> = unresponsive.map(|(id, _)| id).chain(known).collect();
-    let is_responding = |id: &NodeId| s.valkey.podless_nodes.get(id).is_some_and(|observed| observed.reported().is_some());
+    let is_responding =
+        |id: &NodeId| s.valkey.podless_nodes.get(id).is_some_and(|observed| observed.reported().is_some());
     history.unresponsive_owners.extend(unresponsive.into_iter().filter(|id| !is_responding(id)).cloned());
 }
 

@@ -46,7 +46,7 @@ pub fn record_snapshot(history: &mut ObservationHistory, s: &Snapshot) {
     record_refused_workers(history, s);
     record_given_up_prestarts(history, s);
     record_pod_names(history, s);
-    history.repeats.observe(circumstances(s), s.now);
+    history.repeats.observe(circumstances_hash(s), s.now);
     template_history::record(&mut history.template_fallback, s);
     let retention_ms = HAND_OVER_MS.max(vote_cooldown_ms(s));
     history.role_changes.retain(|c| s.now < c.at.plus_ms(retention_ms));
@@ -274,7 +274,7 @@ pub fn shards_in_vote_cooldown(v: &ClusterView<'_>) -> BTreeSet<Shard> {
 }
 
 /// Returns a hash of the cluster state whose change justifies repeating a step.
-pub fn circumstances(s: &Snapshot) -> u64 {
+pub fn circumstances_hash(s: &Snapshot) -> u64 {
     let mut hasher = DefaultHasher::new();
     (s.desired.generation, s.kubernetes.transfers.backup.is_some(), s.recorded.restore.is_some())
         .hash(&mut hasher);

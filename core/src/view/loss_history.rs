@@ -79,7 +79,8 @@ fn record_unknown_podless(losses: &mut LossHistory, s: &Snapshot) {
     for shard in s.desired.shards() {
         let Some((primary, _)) = primary_of(s, shard) else { continue };
         for node in &podless {
-            if let Some(LossExtent::Bytes(_)) = node.write_history.lost_for(&primary.write_history, None) {
+            if let Some(LossExtent::Bytes(_)) = node.write_history.missing_from(&primary.write_history, None)
+            {
                 losses.absent.entry(node.id.clone()).or_insert(Absence {
                     pod: None,
                     shard,
@@ -102,7 +103,7 @@ fn record_locked_out(losses: &mut LossHistory, s: &Snapshot, lists: &[&NodeRepor
         let refuses = s.valkey.podless_nodes.get(id) == Some(&Observed::Unreachable(ProbeFailure::Auth));
         let is_back = lists.iter().any(|node| node.peers.get(id).is_some_and(Peer::is_reached));
         if refuses && is_back {
-            losses.found.extend(absence.conclude(LossExtent::Unknown, &Slots::none(), s.now));
+            losses.found.extend(absence.record_loss(LossExtent::Unknown, &Slots::none(), s.now));
         }
     }
 }
@@ -187,7 +188,7 @@ fn run_deferred_comparisons(losses: &mut LossHistory, s: &Snapshot) {
 fn writes_lost_to_returning_node(s: &Snapshot, shard: Shard, winner: &NodeReport) -> Option<LostWrites> {
     let pod = s.kubernetes.pods.values().find(|pod| pod.shard == shard && pod.is_labelled_primary())?;
     let loser = s.valkey.nodes.get(&pod.uid)?.reported().filter(|node| node.id != winner.id)?;
-    let extent = loser.write_history.lost_for(&winner.write_history, None)?;
+    let extent = loser.write_history.missing_from(&winner.write_history, None)?;
     Some(LostWrites { at: s.now, pod: Some(pod.name.clone()), shard, slots: winner.slots().clone(), extent })
 }
 

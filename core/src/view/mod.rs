@@ -215,7 +215,8 @@ impl<'a> ClusterView<'a> {
         let mut entries =
             self.lists.lines().filter(|(_, peer)| peer.ip.is_some() && peer.ip == member.pod.ip).peekable();
         let has_timed_out = *member.observed == Observed::Unreachable(ProbeFailure::Timeout);
-        let is_reached = has_timed_out && entries.peek().is_some() && entries.all(|(_, peer)| peer.is_reached());
+        let is_reached =
+            has_timed_out && entries.peek().is_some() && entries.all(|(_, peer)| peer.is_reached());
         let has_worker = self.snapshot.worker_of(member.pod).is_some_and(|worker| !worker.is_given_up());
         has_worker && (member.replies_with_error() || is_reached)
     }

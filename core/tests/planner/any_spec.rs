@@ -82,7 +82,10 @@ fn crash_fails_over_with_any_spec() {
             );
         }
     }
-    assert!((SPEC_COUNT / 5..SPEC_COUNT * 4 / 5).contains(&invalid), "{invalid} of {SPEC_COUNT} specs are invalid");
+    assert!(
+        (SPEC_COUNT / 5..SPEC_COUNT * 4 / 5).contains(&invalid),
+        "{invalid} of {SPEC_COUNT} specs are invalid"
+    );
 }
 
 #[test]

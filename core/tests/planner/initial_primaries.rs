@@ -63,7 +63,11 @@ fn sum_of_squares(primary_counts: &[usize]) -> usize {
 /// Returns a choice's worker imbalance, its zone imbalance and the number of primaries that it moves.
 fn cost(candidates: &Candidates, chosen: &Assignment, from: &Assignment) -> (usize, usize, usize) {
     let moved = chosen.iter().filter(|(shard, i)| from[shard] != **i).count();
-    (sum_of_squares(&primary_counts(candidates, chosen, worker)), sum_of_squares(&primary_counts(candidates, chosen, zone)), moved)
+    (
+        sum_of_squares(&primary_counts(candidates, chosen, worker)),
+        sum_of_squares(&primary_counts(candidates, chosen, zone)),
+        moved,
+    )
 }
 
 fn random_candidates(rng: &mut StdRng) -> Candidates {
@@ -81,17 +85,25 @@ fn spread_matches_exhaustive_search() {
     for seed in 0..3000 {
         let candidates = random_candidates(&mut StdRng::seed_from_u64(seed));
         let chosen = spread_evenly(&candidates, WORKERS_AND_ZONES);
-        let actual =
-            (imbalance(&primary_counts(&candidates, &chosen, worker)), imbalance(&primary_counts(&candidates, &chosen, zone)));
+        let actual = (
+            imbalance(&primary_counts(&candidates, &chosen, worker)),
+            imbalance(&primary_counts(&candidates, &chosen, zone)),
+        );
         let is_even = |c: &Assignment| {
-            imbalance(&primary_counts(&candidates, c, worker)) <= 1 && imbalance(&primary_counts(&candidates, c, zone)) <= 1
+            imbalance(&primary_counts(&candidates, c, worker)) <= 1
+                && imbalance(&primary_counts(&candidates, c, zone)) <= 1
         };
         if all_assignments(&candidates).any(|c| is_even(&c)) {
             assert!(actual.0 <= 1 && actual.1 <= 1, "seed {seed}: {actual:?} for {candidates:?}");
         }
-        let optimum =
-            all_assignments(&candidates).map(|c| imbalance(&primary_counts(&candidates, &c, worker))).min().unwrap();
-        assert!(actual.0 <= optimum.max(1), "seed {seed}: {actual:?} instead of {optimum} for {candidates:?}");
+        let optimum = all_assignments(&candidates)
+            .map(|c| imbalance(&primary_counts(&candidates, &c, worker)))
+            .min()
+            .unwrap();
+        assert!(
+            actual.0 <= optimum.max(1),
+            "seed {seed}: {actual:?} instead of {optimum} for {candidates:?}"
+        );
     }
 }
 
@@ -100,10 +112,15 @@ fn converges_with_fewest_failovers() {
     for seed in 0..2000 {
         let mut rng = StdRng::seed_from_u64(seed);
         let candidates = random_candidates(&mut rng);
-        let mut current: Assignment = candidates.iter().map(|(s, o)| (*s, rng.random_range(0..o.len()))).collect();
+        let mut current: Assignment =
+            candidates.iter().map(|(s, o)| (*s, rng.random_range(0..o.len()))).collect();
         let best = all_assignments(&candidates).map(|c| cost(&candidates, &c, &current)).min().unwrap();
         let desired = even_out(&candidates, &current, WORKERS_AND_ZONES);
-        assert_eq!(cost(&candidates, &desired, &current), best, "seed {seed}: {candidates:?} from {current:?}");
+        assert_eq!(
+            cost(&candidates, &desired, &current),
+            best,
+            "seed {seed}: {candidates:?} from {current:?}"
+        );
         // Replanning after each failover must not change the total number of failovers.
         for remaining in (0..best.2).rev() {
             let (shard, to) = even_out(&candidates, &current, WORKERS_AND_ZONES)
@@ -111,9 +128,17 @@ fn converges_with_fewest_failovers() {
                 .find(|(s, i)| current[s] != *i)
                 .expect("a failover should remain");
             current.insert(shard, to);
-            assert_eq!(cost(&candidates, &even_out(&candidates, &current, WORKERS_AND_ZONES), &current).2, remaining, "seed {seed}");
+            assert_eq!(
+                cost(&candidates, &even_out(&candidates, &current, WORKERS_AND_ZONES), &current).2,
+                remaining,
+                "seed {seed}"
+            );
         }
-        assert_eq!(even_out(&candidates, &current, WORKERS_AND_ZONES), current, "seed {seed}: no failover should remain");
+        assert_eq!(
+            even_out(&candidates, &current, WORKERS_AND_ZONES),
+            current,
+            "seed {seed}: no failover should remain"
+        );
     }
 }
 
@@ -122,7 +147,8 @@ fn empty_scope_moves_no_primaries() {
     for seed in 0..200 {
         let mut rng = StdRng::seed_from_u64(seed);
         let candidates = random_candidates(&mut rng);
-        let current: Assignment = candidates.iter().map(|(s, o)| (*s, rng.random_range(0..o.len()))).collect();
+        let current: Assignment =
+            candidates.iter().map(|(s, o)| (*s, rng.random_range(0..o.len()))).collect();
         assert_eq!(
             even_out(&candidates, &current, BalanceScope { workers: false, zones: false }),
             current,

@@ -124,7 +124,8 @@ impl History {
     /// Advances a migration by one step: starts it, moves the slot's key, or finishes it.
     fn migrate(&mut self) {
         let Some((slot, from, to)) = self.migration else {
-            let (slot, to) = (self.random.random_range(0..COUNTER_SLOTS), self.random.random_range(0..SHARDS));
+            let (slot, to) =
+                (self.random.random_range(0..COUNTER_SLOTS), self.random.random_range(0..SHARDS));
             self.migration = Some((slot, self.owner_of(slot), to)).filter(|(_, from, to)| from != to);
             return;
         };
@@ -152,7 +153,7 @@ impl History {
         let former = std::mem::replace(&mut shard.id, format!("{shard_index}.{epoch}"));
         shard.stream.truncate(shard.replicated);
         self.pod.links.remove(&former);
-        self.pod.recorder.note_unlinked(&former, self.now);
+        self.pod.recorder.note_disconnected(&former, self.now);
         (shard.epoch, shard.branch) =
             (epoch, Some(StreamPosition { id: former, offset: shard.replicated as u64 }));
     }
@@ -223,7 +224,8 @@ impl History {
     fn read(&mut self, shard_index: usize) {
         let shard = &self.shards[shard_index];
         let Some(read_offset) = self.pod.links.get_mut(&shard.id) else { return };
-        let (from, end) = (std::mem::replace(read_offset, shard.stream.len() as u64), shard.stream.len() as u64);
+        let (from, end) =
+            (std::mem::replace(read_offset, shard.stream.len() as u64), shard.stream.len() as u64);
         self.pod.recorder.note_read(&shard.id, (end, end), &[]);
         self.pod.chunks.push((
             Chunk { id: shard.id.clone(), from, length: end - from },
@@ -252,7 +254,9 @@ impl History {
     fn back_up(&mut self) {
         let Some((last, _)) = self.segments.last() else { return };
         let start = Start { bookmark: last.bookmark.clone(), is_extra: false };
-        let primaries = (0..SHARDS).map(|shard_index| (shard_index, self.primary(shard_index))).filter(|(_, primary)| !primary.is_empty);
+        let primaries = (0..SHARDS)
+            .map(|shard_index| (shard_index, self.primary(shard_index)))
+            .filter(|(_, primary)| !primary.is_empty);
         let snapshots: Vec<Snapshot> = primaries
             .map(|(shard, primary)| Snapshot {
                 shard,
@@ -280,8 +284,9 @@ impl History {
         let snapshot = leg.route.shard.filter(|_| leg.since <= leg.route.start());
         let (mut counters, mut next) =
             (snapshot.map(|at| snapshots[at].clone()).unwrap_or_default(), leg.route.start());
-        for (chunk, commands) in
-            self.segments[first_segment..].iter().flat_map(|(header, chunk_commands)| header.chunks.iter().zip(chunk_commands))
+        for (chunk, commands) in self.segments[first_segment..]
+            .iter()
+            .flat_map(|(header, chunk_commands)| header.chunks.iter().zip(chunk_commands))
         {
             let is_on_route = |at: u64| {
                 leg.route
@@ -345,8 +350,10 @@ impl History {
     fn catch_up(&mut self) {
         self.now = self.now.plus_ms(20);
         let primaries: Vec<Primary> = (0..SHARDS).map(|shard_index| self.primary(shard_index)).collect();
-        for primary in
-            primaries.iter().filter(|primary| !self.pod.links.contains_key(&primary.end.id)).collect::<Vec<_>>()
+        for primary in primaries
+            .iter()
+            .filter(|primary| !self.pod.links.contains_key(&primary.end.id))
+            .collect::<Vec<_>>()
         {
             let from = self.pod.recorder.resume(primary, self.now).unwrap();
             self.pod.links.insert(primary.end.id.clone(), from);
@@ -413,7 +420,7 @@ fn empty_shard_restart_requires_new_snapshot() {
         history.shards[1].stream.push((1, Some(7)));
         history.settle();
         history.pod.links.remove("1");
-        history.pod.recorder.note_unlinked("1", history.now);
+        history.pod.recorder.note_disconnected("1", history.now);
         if crashes {
             history.crash_pod();
         }

@@ -25,8 +25,15 @@ enum LoadPattern {
     Huge,
 }
 
-const PATTERNS: [LoadPattern; 7] =
-    [LoadPattern::Tenants, LoadPattern::Zipf, LoadPattern::HotKey, LoadPattern::Slope, LoadPattern::Sparse, LoadPattern::Zeros, LoadPattern::Huge];
+const PATTERNS: [LoadPattern; 7] = [
+    LoadPattern::Tenants,
+    LoadPattern::Zipf,
+    LoadPattern::HotKey,
+    LoadPattern::Slope,
+    LoadPattern::Sparse,
+    LoadPattern::Zeros,
+    LoadPattern::Huge,
+];
 
 fn weights(pattern: LoadPattern, rng: &mut StdRng) -> PerSlot {
     let base_weight = |slot: u16| match pattern {
@@ -84,7 +91,9 @@ fn limit_memory(facts: &mut LoadFacts, rng: &mut StdRng) {
 /// Returns clusters of all sizes under all kinds of load, with and without limits.
 fn generate_clusters(seed: u64) -> Vec<(String, LoadFacts)> {
     let (mut rng, mut clusters) = (StdRng::seed_from_u64(seed), Vec::new());
-    for (shards, pattern) in SHARD_COUNTS.into_iter().flat_map(|shards| PATTERNS.map(|pattern| (shards, pattern))) {
+    for (shards, pattern) in
+        SHARD_COUNTS.into_iter().flat_map(|shards| PATTERNS.map(|pattern| (shards, pattern)))
+    {
         let unlimited = facts(even_layout(shards), weights(pattern, &mut rng));
         let mut limited = unlimited.clone();
         limit_memory(&mut limited, &mut rng);
@@ -122,7 +131,8 @@ fn round_converges_within_memory_limits() {
         assert!(after < before && u128::from(after) * 10 <= u128::from(before) * 9, "{name}");
         let arrived = incoming_bytes(&facts, &layout);
         assert!(arrived.iter().all(|(shard, bytes)| *bytes <= facts.room[shard]), "{name}");
-        let headroom = facts.room.iter().map(|(shard, headroom)| (*shard, headroom - arrived[shard])).collect();
+        let headroom =
+            facts.room.iter().map(|(shard, headroom)| (*shard, headroom - arrived[shard])).collect();
         assert_eq!(round_layout(&LoadFacts { owners: layout, room: headroom, ..facts }), None, "{name}");
     }
     assert!(rounds >= 25, "only {rounds} loads led to a round");
@@ -131,7 +141,9 @@ fn round_converges_within_memory_limits() {
 #[test]
 fn unconstrained_round_is_near_optimal() {
     let mut rng = StdRng::seed_from_u64(2);
-    for (shards, pattern) in SHARD_COUNTS.into_iter().flat_map(|shards| PATTERNS[..4].iter().map(move |k| (shards, *k))) {
+    for (shards, pattern) in
+        SHARD_COUNTS.into_iter().flat_map(|shards| PATTERNS[..4].iter().map(move |k| (shards, *k)))
+    {
         let facts = facts(even_layout(shards), weights(pattern, &mut rng));
         let layout = round_layout(&facts).unwrap_or_else(|| facts.owners.clone());
         let lower_bound = facts.load.mean(shards.into()).max(facts.load.weights.ranked(&Slots::all())[0].1);
@@ -196,7 +208,8 @@ fn many_rounds_leave_few_ranges() {
     let mut rng = StdRng::seed_from_u64(5);
     let (mut owners, mut rounds) = (even_layout(6), 0);
     for iteration in 0..300 {
-        let pattern = [LoadPattern::Tenants, LoadPattern::Tenants, LoadPattern::Zipf, LoadPattern::HotKey][iteration % 4];
+        let pattern = [LoadPattern::Tenants, LoadPattern::Tenants, LoadPattern::Zipf, LoadPattern::HotKey]
+            [iteration % 4];
         if let Some(layout) = round_layout(&facts(owners.clone(), weights(pattern, &mut rng))) {
             (owners, rounds) = (layout, rounds + 1);
         }

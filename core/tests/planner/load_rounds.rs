@@ -121,7 +121,9 @@ impl Cluster {
     /// Returns six tenants in one shard that together generate half of the total load.
     fn tenants_in(&self, shard: u16, rng: &mut StdRng) -> Vec<Tenant> {
         let slots: Vec<u16> = self.owners[&Shard(shard)].iter().collect();
-        (0..6).map(|_| (slots[rng.random_range(0..slots.len())], BASELINE_TRAFFIC * u64::from(SLOTS) / 6)).collect()
+        (0..6)
+            .map(|_| (slots[rng.random_range(0..slots.len())], BASELINE_TRAFFIC * u64::from(SLOTS) / 6))
+            .collect()
     }
 }
 

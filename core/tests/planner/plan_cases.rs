@@ -69,7 +69,12 @@ fn is_harmless(step: &Step, snapshot: &Snapshot) -> bool {
         }
         Step::Node(NodeStep::Forget { id, .. }) => {
             let pod_uid = PodUid::new(id.as_str().replacen('n', "u", 1));
-            snapshot.valkey.nodes.get(&pod_uid).and_then(Observed::reported).is_some_and(|report| report.id != *id)
+            snapshot
+                .valkey
+                .nodes
+                .get(&pod_uid)
+                .and_then(Observed::reported)
+                .is_some_and(|report| report.id != *id)
         }
         _ => false,
     }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use valkey_cluster_core::model::memory_budget::MemoryBudget;
-use valkey_cluster_core::model::transfer::{NodeMemory, Order, Origin, Server, Task, TransferResult, Work};
+use valkey_cluster_core::model::transfer::{NodeMemory, Origin, Server, Task, TransferResult, Trigger, Work};
 use valkey_cluster_core::model::{ClusterKey, Slots};
 use valkey_cluster_core::plan::algorithms::restore_layout::{
     LayoutChoice, SourceData, TooLarge, choose_layout,
@@ -50,14 +50,14 @@ fn loaded_layout(shape: Shape, current: &[Slots], data: &SourceData) -> Result<V
         journal: None,
         following: None,
         work: Work::Import(Server::default()),
-        order: Order::default(),
+        order: Trigger::default(),
     };
     let layout = match choose_layout(&task, current, maxmemory, data) {
         LayoutChoice::Keep => current.to_vec(),
         LayoutChoice::TooLarge(why) => return Err(why),
         LayoutChoice::Change(encoded_layout) => {
             assert!(TransferResult::NeedsLayout(encoded_layout.clone()).into_message().len() < 4096);
-            encoded_layout.parts(&task.slots).unwrap()
+            encoded_layout.decode(&task.slots).unwrap()
         }
     };
     task.reshard_to = None;
@@ -144,9 +144,11 @@ fn either_remedy_makes_data_fit() {
         let before = Shape { maxmemory: (random_below(3) == 0).then_some(50 * MIB), ..shape(shards, 128) };
         let Err(too_large) = loaded_layout(before, &current, &source) else { continue };
         refusals += 1;
-        let (limit, maxmemory) = (too_large.limit.unwrap_or(before.limit), too_large.maxmemory.or(before.maxmemory));
-        let more =
-            too_large.more_shards.map(|more| Shape { shards: shards + u16::try_from(more).unwrap(), ..before });
+        let (limit, maxmemory) =
+            (too_large.limit.unwrap_or(before.limit), too_large.maxmemory.or(before.maxmemory));
+        let more = too_large
+            .more_shards
+            .map(|more| Shape { shards: shards + u16::try_from(more).unwrap(), ..before });
         for remedied in more.into_iter().chain([Shape { shards, limit, maxmemory }]) {
             assert!(
                 loaded_layout(remedied, &current, &source).is_ok(),

@@ -285,7 +285,9 @@ fn effects(spec: &Value) -> Result<String, String> {
             &EffectiveSpec::unadjusted(desired.clone()),
             &Credentials::new("a", "b", "c"),
         )),
-        serde_json::to_value(desired.budget.then(|| resources::disruption_budgets::build(&desired, Shard(0)))),
+        serde_json::to_value(
+            desired.budget.then(|| resources::disruption_budgets::build(&desired, Shard(0))),
+        ),
         serde_json::to_value(resources::build_network_policy(&desired)),
         serde_json::to_value(resources::build_transfer_policy(&desired)),
         serde_json::to_value(resources::build_pod(&desired, &revision, &pod)),

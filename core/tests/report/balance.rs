@@ -151,7 +151,10 @@ fn stays_ready_throughout_rebalancing() {
     assert!(c.is_ready() && c.status.balance.as_ref() == Some(&planned), "{:?}", c.status.conditions);
 
     c.change(&REBALANCED_NODES);
-    assert_eq!(balancing_notes(&c), ["BalancingCompleted: Rebalancing finished; all planned slots have moved"]);
+    assert_eq!(
+        balancing_notes(&c),
+        ["BalancingCompleted: Rebalancing finished; all planned slots have moved"]
+    );
     c.pass();
     assert!(c.is_ready());
     c.after(&[HOT_SLOTS]);
@@ -166,7 +169,10 @@ fn stays_ready_throughout_rebalancing() {
 fn reports_slots_skipped_for_capacity() {
     let mut c = cluster(&[HOT_SLOTS]);
     c.change(&[NEARLY_FULL_NODES, "load bytes 200,300=3000"]);
-    assert_eq!(balancing_notes(&c), ["BalancingCompleted: Rebalancing finished, but skipped slots that did not fit"]);
+    assert_eq!(
+        balancing_notes(&c),
+        ["BalancingCompleted: Rebalancing finished, but skipped slots that did not fit"]
+    );
     c.pass();
     c.after(&[LARGE_SLOTS]);
     assert_eq!(c.status.balance.as_ref().unwrap().layout, ["0-5460", "5461-10921", "10922-16383"]);

@@ -173,13 +173,13 @@ pub(crate) fn planned(s: &Snapshot) -> Plan {
     plan(s, &FailureBackoff::default())
 }
 
-pub(crate) fn done(plan: &Plan) -> Vec<StepResult> {
+pub(crate) fn successful_results(plan: &Plan) -> Vec<StepResult> {
     plan.steps.iter().map(|p| StepResult { proposal: p.clone(), outcome: Outcome::Done }).collect()
 }
 
 pub(crate) fn report_for(s: &Snapshot, previous: Option<&ValkeyClusterStatus>) -> Report {
     let plan = planned(s);
-    report(s, &plan, &done(&plan), previous)
+    report(s, &plan, &successful_results(&plan), previous)
 }
 
 pub(crate) fn healthy() -> ValkeyClusterStatus {

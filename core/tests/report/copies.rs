@@ -104,7 +104,7 @@ fn former_primary_is_stale_after_unplanned_failover() {
     let mut while_unresponsive = after.clone();
     while_unresponsive.valkey.nodes.insert(pod_uid(0, 1), Observed::Unreachable(ProbeFailure::Busy));
     change(&mut while_unresponsive, 1, 0, |n| {
-        n.peers.lines_mut().get_mut(&id(0, 1)).unwrap().slots = Slots::share(0, 3);
+        n.peers.entries_mut().get_mut(&id(0, 1)).unwrap().slots = Slots::share(0, 3);
     });
     record_and_advance(&mut while_unresponsive, 1000);
     assert!(marks_as_stale(&Snapshot { history: while_unresponsive.history, ..after.clone() }));
@@ -159,7 +159,7 @@ fn probes_forgotten_node_when_worker_returns() {
     record_and_advance(&mut s, 1000);
     for observed in s.valkey.nodes.values_mut() {
         if let Observed::Reported(node) = observed {
-            node.peers.lines_mut().remove(&id(0, 1));
+            node.peers.entries_mut().remove(&id(0, 1));
         }
     }
     record_and_advance(&mut s, 86_400_000);

@@ -5,7 +5,7 @@ use valkey_cluster_core::model::{Object, Outcome, Snapshot, StepKind, StepResult
 use valkey_cluster_core::report::report;
 use valkey_cluster_core::resources::disruption_budgets::{min_available, protected_shards};
 
-use super::clusters::{done, planned};
+use super::clusters::{planned, successful_results};
 
 const REFUSAL: &str = "pods \"valkey-c-0-1\" is forbidden: exceeded quota: pods";
 
@@ -16,7 +16,7 @@ fn world(lines: &[&str]) -> Snapshot {
 fn drain_notice(s: &Snapshot, creation: &Outcome) -> Option<String> {
     let plan = planned(s);
     let outcome = |kind| if kind == StepKind::CreatePod { creation.clone() } else { Outcome::Done };
-    let mut results: Vec<StepResult> = done(&plan);
+    let mut results: Vec<StepResult> = successful_results(&plan);
     for result in &mut results {
         result.outcome = outcome(result.proposal.step.kind());
     }

@@ -37,8 +37,11 @@ impl Namespace {
                 USER.to_owned(),
                 live.map_or(GeneratedSecret::Missing, |live| binding.state_of(live)),
             );
-            observed.user_passwords =
-                live.and_then(valid_passwords).map(|passwords| (USER.to_owned(), Ok(passwords))).into_iter().collect();
+            observed.user_passwords = live
+                .and_then(valid_passwords)
+                .map(|passwords| (USER.to_owned(), Ok(passwords)))
+                .into_iter()
+                .collect();
             for step in self.cluster.pass() {
                 if let Step::Api(ApiStep::WriteUserSecret { change, .. }) = step {
                     let request = &self.cluster.snapshot.requests.password_rotation;

@@ -5,7 +5,7 @@ use valkey_cluster_core::model::{NodeStep, Plan, Proposal, Reason};
 use valkey_cluster_core::report::report;
 use valkey_cluster_core::view::ClusterView;
 
-use super::clusters::{done, formed, healthy, id, report_for};
+use super::clusters::{formed, healthy, id, report_for, successful_results};
 
 /// Returns the status after `slots` are lost, `seconds` into the test.
 fn after_loss(slots: &str, seconds: i64, previous: &ValkeyClusterStatus) -> ValkeyClusterStatus {
@@ -14,7 +14,7 @@ fn after_loss(slots: &str, seconds: i64, previous: &ValkeyClusterStatus) -> Valk
     let on = ClusterView::new(&s).by_id(&id(0, 0)).unwrap().target().unwrap();
     let step = NodeStep::ReassignLostSlots { on, slots: slots.parse().unwrap() };
     let plan = Plan { steps: vec![Proposal::new(step, Reason::Repair, "")], ..Plan::default() };
-    report(&s, &plan, &done(&plan), Some(previous)).status
+    report(&s, &plan, &successful_results(&plan), Some(previous)).status
 }
 
 #[test]

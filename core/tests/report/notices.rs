@@ -32,7 +32,7 @@ fn briefly_busy_primary_is_not_lost() {
         assert!(early.status.conditions.iter().all(|c| c.type_ != "Degraded"), "{failure:?}");
     }
     let mut lost_by_peer = unresponsive(ProbeFailure::Timeout, 5_000);
-    change(&mut lost_by_peer, 0, 0, |n| n.peers.lines_mut().get_mut(&id(1, 0)).unwrap().answers = false);
+    change(&mut lost_by_peer, 0, 0, |n| n.peers.entries_mut().get_mut(&id(1, 0)).unwrap().answers = false);
     assert_eq!(report(&lost_by_peer).status.reason, "PrimaryLost");
     for (failure, reason) in [
         (ProbeFailure::Timeout, "NodeSilent"),
@@ -51,7 +51,7 @@ fn briefly_busy_primary_is_not_lost() {
     let mut suspected = unresponsive(ProbeFailure::Timeout, 2_000);
     for shard in [0, 2] {
         change(&mut suspected, shard, 0, |n| {
-            n.peers.lines_mut().get_mut(&id(1, 0)).unwrap().suspected = true;
+            n.peers.entries_mut().get_mut(&id(1, 0)).unwrap().suspected = true;
         });
     }
     assert_eq!(
@@ -126,7 +126,11 @@ fn reports_known_bugs_around_upgrade() {
     assert!(recorded_state(&healthy()).known_faults.is_empty());
     let first = report_for(&s, Some(&healthy()));
     let condition = fault(&first).unwrap();
-    assert!(condition.message.contains("valkey:9.1.2: Valkey 9.1.0 to 9.1.2 crashes"), "{}", condition.message);
+    assert!(
+        condition.message.contains("valkey:9.1.2: Valkey 9.1.0 to 9.1.2 crashes"),
+        "{}",
+        condition.message
+    );
     assert!(first.events.iter().any(|e| e.warning && e.reason == "KnownFault"));
     assert_eq!(recorded_state(&first.status).known_faults, ["valkey:9.1.2/stream-upgrade", "8.1.1/publish"]);
     assert!(

@@ -78,7 +78,7 @@ fn reports_joining_nodes() {
     for (shard, index) in member_positions(1) {
         change(&mut s, shard, index, |n| {
             n.state_ok = false;
-            n.peers.lines_mut().retain(|id, _| index == 0 && !id.as_str().ends_with('1'));
+            n.peers.entries_mut().retain(|id, _| index == 0 && !id.as_str().ends_with('1'));
             n.online_replicas.clear();
             if index > 0 {
                 n.role = Role::Primary { slots: Slots::none() };
@@ -386,7 +386,8 @@ fn formed_flag_never_resets() {
     let s = empty(1);
     let mark_formed = Proposal::new(ApiStep::MarkFormed, Reason::Form, "slots are about to be assigned");
     let latched =
-        report(&s, &Plan::default(), &[StepResult { proposal: mark_formed, outcome: Outcome::Done }], None).status;
+        report(&s, &Plan::default(), &[StepResult { proposal: mark_formed, outcome: Outcome::Done }], None)
+            .status;
     assert!(latched.formed);
     assert!(report_for(&s, Some(&latched)).status.formed);
     assert!(latched.topology.is_empty(), "the topology should be empty until formation completes");
@@ -403,7 +404,10 @@ fn counters_only_grow() {
         previous = report_for(&s, Some(&previous)).status;
         let Some(operation) = &previous.operation else { continue };
         let progress = (operation.done, operation.total);
-        assert!(progress.0 >= last.0 && progress.1 >= last.1, "progress went backwards from {last:?} to {progress:?}");
+        assert!(
+            progress.0 >= last.0 && progress.1 >= last.1,
+            "progress went backwards from {last:?} to {progress:?}"
+        );
         last = progress;
     }
 }
@@ -453,7 +457,7 @@ fn reports_verdict_per_declared_dead_node() {
     s.valkey.nodes.remove(&pod.uid);
     s.valkey.podless_nodes.insert(id(1, 0), Observed::Unreachable(ProbeFailure::Timeout));
     for (shard, index) in member_positions(1).filter(|at| *at != (1, 0)) {
-        change(&mut s, shard, index, |n| n.peers.lines_mut().get_mut(&id(1, 0)).unwrap().suspected = true);
+        change(&mut s, shard, index, |n| n.peers.entries_mut().get_mut(&id(1, 0)).unwrap().suspected = true);
     }
     let first = report_for(&s, None);
     golden("17-declared-dead", &first);

@@ -66,7 +66,13 @@ fn write_script(dir: &Path, name: &str, body: &str) {
 
 /// Runs the hook with fake `valkey-cli` and `timeout` scripts, and `nodes_conf` as `nodes.conf` (omitted if
 /// empty). Returns how long it ran, or `None` if it was still running after `limit`.
-fn hook_duration(name: &str, cli: &str, timeout: &str, nodes_conf: &str, limit: Duration) -> Option<Duration> {
+fn hook_duration(
+    name: &str,
+    cli: &str,
+    timeout: &str,
+    nodes_conf: &str,
+    limit: Duration,
+) -> Option<Duration> {
     run_modified_hook(name, cli, timeout, nodes_conf, limit, |script| script)
 }
 
@@ -134,10 +140,17 @@ fn waits_until_released() {
 fn exits_for_lone_node_without_slots() {
     let limit = Duration::from_secs(5);
     assert!(
-        hook_duration("alone", RESPONSIVE_CLI, COREUTILS_TIMEOUT, &myself_line("valkey-c-0-0", ""), limit).is_some()
+        hook_duration("alone", RESPONSIVE_CLI, COREUTILS_TIMEOUT, &myself_line("valkey-c-0-0", ""), limit)
+            .is_some()
     );
     assert_eq!(
-        hook_duration("sole", RESPONSIVE_CLI, COREUTILS_TIMEOUT, &myself_line("valkey-c-0-0", "0-16383"), limit),
+        hook_duration(
+            "sole",
+            RESPONSIVE_CLI,
+            COREUTILS_TIMEOUT,
+            &myself_line("valkey-c-0-0", "0-16383"),
+            limit
+        ),
         None,
         "the hook should wait for a lone node that owns slots"
     );
@@ -165,9 +178,15 @@ fn startup_wait_times_out() {
     };
     let partial_file = "vars currentEpoch 0 lastVoteEpoch 0\n";
     for (name, nodes_conf) in [("stuck-no-file", ""), ("stuck-partial-file", partial_file)] {
-        let took =
-            run_modified_hook(name, "exit 1", COREUTILS_TIMEOUT, nodes_conf, Duration::from_secs(15), shorten_timeout)
-                .unwrap();
+        let took = run_modified_hook(
+            name,
+            "exit 1",
+            COREUTILS_TIMEOUT,
+            nodes_conf,
+            Duration::from_secs(15),
+            shorten_timeout,
+        )
+        .unwrap();
         assert!(took >= Duration::from_secs(2), "{name}: gave up too early, after {took:?}");
     }
 }
@@ -221,7 +240,8 @@ fn exits_for_unresponsive_server() {
 #[test]
 fn exits_before_grace_period_expires() {
     let serving = format!("{}{PEER_LINE}", myself_line("valkey-c-0-0", "101-200"));
-    let took = hook_duration("end", RESPONSIVE_CLI, COREUTILS_TIMEOUT, &serving, Duration::from_mins(1)).unwrap();
+    let took =
+        hook_duration("end", RESPONSIVE_CLI, COREUTILS_TIMEOUT, &serving, Duration::from_mins(1)).unwrap();
     assert!(
         (HOOK_TIMEOUT_SECONDS - 2..=HOOK_TIMEOUT_SECONDS + 3)
             .contains(&i64::try_from(took.as_secs()).unwrap()),

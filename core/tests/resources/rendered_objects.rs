@@ -287,13 +287,15 @@ fn objects_have_recommended_labels() {
     let desired = full();
     let cluster_objects = [
         serde_json::to_value(resources::build_client_service(&desired)).unwrap(),
-        serde_json::to_value(resources::build_config_map(&EffectiveSpec::unadjusted(desired.clone()))).unwrap(),
+        serde_json::to_value(resources::build_config_map(&EffectiveSpec::unadjusted(desired.clone())))
+            .unwrap(),
         serde_json::to_value(resources::build_password_secret(
             &EffectiveSpec::unadjusted(desired.clone()),
             &credentials(),
         ))
         .unwrap(),
-        serde_json::to_value(resources::build_pod(&desired, &resources::pod_revision(&desired), &plan())).unwrap(),
+        serde_json::to_value(resources::build_pod(&desired, &resources::pod_revision(&desired), &plan()))
+            .unwrap(),
     ];
     for object in cluster_objects.iter().chain(&crate::installed_objects()) {
         let labels = &object["metadata"]["labels"];

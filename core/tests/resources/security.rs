@@ -90,7 +90,8 @@ fn allows_ingress(policy: &NetworkPolicy, from: &Peer<'_>, port: i32) -> bool {
     let own_namespace = policy.metadata.namespace.as_deref().unwrap();
     spec.ingress.iter().flatten().any(|rule| {
         let has_port = rule.ports.iter().flatten().any(|p| p.port == Some(IntOrString::Int(port)));
-        has_port && rule.from.as_ref().is_none_or(|peers| peers.iter().any(|p| is_peer(p, own_namespace, from)))
+        has_port
+            && rule.from.as_ref().is_none_or(|peers| peers.iter().any(|p| is_peer(p, own_namespace, from)))
     })
 }
 
@@ -245,7 +246,8 @@ fn egress_allows_members_dns_and_custom_rules() {
 #[test]
 fn operator_exposes_only_health_and_metrics() {
     let objects = crate::installed_objects();
-    let policy: NetworkPolicy = serde_json::from_value(of_kind(&objects, "NetworkPolicy")[0].clone()).unwrap();
+    let policy: NetworkPolicy =
+        serde_json::from_value(of_kind(&objects, "NetworkPolicy")[0].clone()).unwrap();
     assert!(allows_ingress(&policy, &APPLICATION, 8080));
     assert!(!allows_ingress(&policy, &APPLICATION, 443) && !allows_ingress(&policy, &MEMBER, 6379));
     let template = of_kind(&objects, "Deployment")[0]["spec"]["template"]["metadata"]["labels"].clone();

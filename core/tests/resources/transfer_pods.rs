@@ -72,7 +72,8 @@ fn mounts_secrets_without_operator_password() {
         let variables: Vec<&str> = container.env.iter().flatten().map(|env| env.name.as_str()).collect();
         assert!(variables == ["MALLOC_MMAP_THRESHOLD_"] && container.env_from.is_none(), "{name}");
         let mut secrets = spec.volumes.iter().flatten().filter_map(|volume| volume.secret.as_ref());
-        let system_secret = secrets.find(|secret| secret.secret_name == Some(labels::secret_name("c"))).unwrap();
+        let system_secret =
+            secrets.find(|secret| secret.secret_name == Some(labels::secret_name("c"))).unwrap();
         let keys: Vec<&str> = system_secret.items.iter().flatten().map(|item| item.key.as_str()).collect();
         assert_eq!(keys, ["_replication", "_exporter"], "{name}");
     }

@@ -15,7 +15,7 @@ use crate::harness::context::TestContext;
 use crate::harness::load::outage_report::{LIMIT, median};
 use crate::harness::load::pipelines::{Command, Pipelines};
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::clients::changes::{crash_primary, settled};
+use crate::scenarios::clients::changes::{crash_primary, wait_until_settled};
 use crate::scenarios::rollout::pod_template::run_planned_failover;
 
 pub(super) const MEASUREMENT: Measurement = Measurement {
@@ -65,7 +65,7 @@ async fn create(context: &TestContext, addresses: &str) -> Result<Cluster> {
     let cluster = context
         .cluster(json!({ "shards": 3, "replicas": 1, "networking": { "addresses": addresses } }))
         .await?;
-    settled(&cluster).await?;
+    wait_until_settled(&cluster).await?;
     Ok(cluster)
 }
 
@@ -79,7 +79,7 @@ async fn measure(context: &TestContext, cluster: &Cluster, workload: Workload) -
 
 async fn time_writes(cluster: &Cluster) -> Result<Duration> {
     let mut pipelines = Pipelines::new(cluster, LIMIT).await?;
-    let write = [Command { slot: key_slot("key"), words: vec!["SET", "key", "value"] }];
+    let write = [Command { slot: key_slot("key"), argv: vec!["SET", "key", "value"] }];
     let began = Instant::now();
     for _ in 0..WRITES {
         let replies = pipelines.send(&write).await?;

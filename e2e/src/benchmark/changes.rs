@@ -77,7 +77,9 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
     switch_operator(context, &current_program).await?;
     for addresses in ["Pod", "Service"] {
         let times = measure(context, &json!({ "addresses": addresses })).await?;
-        let row = |change, description| Row::new(format!("{description}, {addresses} addresses"), times.median(change));
+        let row = |change, description| {
+            Row::new(format!("{description}, {addresses} addresses"), times.median(change))
+        };
         for (change, description, max_ratio) in COMPARISONS {
             let name = format!("the operator of {:.7}", CHANGES_BASELINE.commit);
             table.add(

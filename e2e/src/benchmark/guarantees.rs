@@ -23,7 +23,7 @@ use crate::harness::load::pipelines::Pipelines;
 use crate::harness::operator::previous_release::{GUARANTEES_BASELINE, earlier_program};
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
-use crate::scenarios::clients::changes::{crash_primary, settled};
+use crate::scenarios::clients::changes::{crash_primary, wait_until_settled};
 use crate::scenarios::transfer::steps::{wait_for_journal, write_durably};
 
 pub(super) const MEASUREMENT: Measurement = Measurement {
@@ -49,16 +49,23 @@ struct Medians {
 async fn run(context: &TestContext, table: &Table) -> Result<()> {
     let previous_release = block_in_place(|| earlier_program(&GUARANTEES_BASELINE, None, &context.progress))?;
     let current = block_in_place(|| build_operator(Profile::Dev, &context.progress))?;
-    let (previous_release, current) = (measure_fast(context, &previous_release).await?, measure_fast(context, &current).await?);
+    let (previous_release, current) =
+        (measure_fast(context, &previous_release).await?, measure_fast(context, &current).await?);
     let in_ms = |time: Duration| Figure::new(time.as_secs_f64() * 1000.0, "ms");
     for (description, time, baseline) in [
-        ("gap of a crash in a 1×1 with `Fast` and a journal", current.one_shard_gap, previous_release.one_shard_gap),
+        (
+            "gap of a crash in a 1×1 with `Fast` and a journal",
+            current.one_shard_gap,
+            previous_release.one_shard_gap,
+        ),
         ("the same in a 3×1", current.three_shard_gap, previous_release.three_shard_gap),
         ("`SET` and `WAITAOF` in a 1×1", current.confirmation, previous_release.confirmation),
     ] {
         let name = format!("the operator of {:.7}", GUARANTEES_BASELINE.commit);
         table.add(
-            Row::new(description, in_ms(time)).against(name, in_ms(baseline)).with_goal(Goal::RatioAtMost(1.2)),
+            Row::new(description, in_ms(time))
+                .against(name, in_ms(baseline))
+                .with_goal(Goal::RatioAtMost(1.2)),
         );
     }
     measure_safe(context, table).await
@@ -77,7 +84,7 @@ async fn measure_fast(context: &TestContext, program: &Path) -> Result<Medians> 
     let (mut small_gaps, mut large_gaps, mut confirmations) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..FAST_ROUNDS {
         for cluster in [&small, &large] {
-            settled(cluster).await?;
+            wait_until_settled(cluster).await?;
             wait_for_journal(cluster).await?;
         }
         confirmations.extend(confirmation_times(&small).await?);
@@ -106,7 +113,7 @@ async fn confirmation_times(cluster: &Cluster) -> Result<Vec<Duration>> {
 async fn measure_safe(context: &TestContext, table: &Table) -> Result<()> {
     let spec = json!({ "shards": 1, "replicas": 1, "failoverPolicy": { "mode": "Safe" } });
     let cluster = context.cluster(spec).await?;
-    settled(&cluster).await?;
+    wait_until_settled(&cluster).await?;
     let (mut primary_stalls, mut replica_stalls) = (Vec::new(), Vec::new());
     for _ in 0..SAFE_ROUNDS {
         let primary = cluster.primary_of(0).await?;
@@ -134,5 +141,5 @@ async fn crash_and_recover(context: &TestContext, cluster: &Cluster, pod: &str) 
         Ok(())
     })
     .await?;
-    settled(cluster).await
+    wait_until_settled(cluster).await
 }

@@ -24,7 +24,7 @@ const SETTLE_TIME: Duration = Duration::from_secs(3);
 const SAMPLE_WINDOW: Duration = Duration::from_secs(30);
 
 async fn run(context: &TestContext, table: &Table) -> Result<()> {
-    let sandbox = context.sandbox("reads the operator's resource usage from the kernel")?;
+    let sandbox = context.require_sandbox("reads the operator's resource usage from the kernel")?;
     // Restart the operator, because it retains memory allocated during earlier measurements.
     operator_install::restart_operator(sandbox, &context.client).await?;
     let namespace = context.namespace().await?;
@@ -38,7 +38,8 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
         existing = clusters;
         tokio::time::sleep(SETTLE_TIME).await;
         let leader = leader_pod(&context.client).await?;
-        let leader_cpu_seconds = async || cpu_seconds(context).await?.remove(&leader).context("the operator is gone");
+        let leader_cpu_seconds =
+            async || cpu_seconds(context).await?.remove(&leader).context("the operator is gone");
         let (before, began) = (leader_cpu_seconds().await?, Instant::now());
         tokio::time::sleep(SAMPLE_WINDOW).await;
         let percent = 100.0 * (leader_cpu_seconds().await? - before) / began.elapsed().as_secs_f64();

@@ -9,7 +9,7 @@ use crate::harness::operator::operator_install::restart_operator;
 
 /// Deploys the given binary to the operator Pods and to any transfer Pods started later.
 pub(super) async fn switch_operator(context: &TestContext, program: &Path) -> Result<()> {
-    let sandbox = context.sandbox("loads an image")?;
+    let sandbox = context.require_sandbox("loads an image")?;
     if tokio::task::block_in_place(|| sandbox.load_operator(program))? > 0 {
         restart_operator(sandbox, &context.client).await?;
     }

@@ -14,7 +14,7 @@ use crate::harness::backup_storage::BackupStorage;
 use crate::harness::context::TestContext;
 use crate::harness::load::outage_report::LIMIT;
 use crate::harness::load::test_data::write_keys;
-use crate::scenarios::transfer::rewind::{annotate, now, wait_for_rewind, while_writing};
+use crate::scenarios::transfer::rewind::{now, request_rewind, wait_for_rewind, while_writing};
 use crate::scenarios::transfer::steps::{patch, wait_for_journal};
 
 pub(super) const MEASUREMENT: Measurement =
@@ -34,7 +34,7 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
 
     let (rewind_to, writes) = (now(), RefCell::default());
     let rewind = async {
-        annotate(&cluster, 1, rewind_to).await?;
+        request_rewind(&cluster, 1, rewind_to).await?;
         wait_for_rewind(&cluster, 1).await?;
         wait_for_journal(&cluster).await.map(drop)
     };

@@ -56,7 +56,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 async fn empty_slots(context: &TestContext, table: &Table) -> Result<()> {
-    let sandbox = context.sandbox("replaces the operator")?;
+    let sandbox = context.require_sandbox("replaces the operator")?;
     let program = tokio::task::block_in_place(|| earlier_program(&SLOTS_BASELINE, None, &context.progress))?;
     let scale_out = async || {
         let cluster = create_three_shards(context, json!({ "image": OLD_IMAGE }), (0, 0)).await?;
@@ -122,7 +122,11 @@ fn fraction_per_second(slots: u16, took: Duration) -> f64 {
 }
 
 /// Creates three shards with one replica each, and writes `keys` values of `bytes` bytes each.
-async fn create_three_shards(context: &TestContext, mut spec: Value, (keys, bytes): (u32, u32)) -> Result<Cluster> {
+async fn create_three_shards(
+    context: &TestContext,
+    mut spec: Value,
+    (keys, bytes): (u32, u32),
+) -> Result<Cluster> {
     let fields = spec.as_object_mut().context("the spec should be an object")?;
     fields.extend([("shards".to_owned(), json!(3)), ("replicas".to_owned(), json!(1))]);
     let cluster = context.cluster(spec).await?;
@@ -167,8 +171,12 @@ async fn scale(context: &TestContext, cluster: &Cluster, shards: u16) -> Result<
 /// Uses `valkey-cli` with default options to move slots to one shard from all the others.
 async fn reshard_with_cli(context: &TestContext, cluster: &Cluster) -> Result<(Duration, Duration)> {
     let mut monitor = MigrationMonitor::open(cluster).await?;
-    let target =
-        monitor.nodes().await?.into_iter().find(|node| !node.slots.is_empty()).context("no node owns slots")?;
+    let target = monitor
+        .nodes()
+        .await?
+        .into_iter()
+        .find(|node| !node.slots.is_empty())
+        .context("no node owns slots")?;
     let password = Credentials::from_secret(&cluster.secret().await?).map_err(anyhow::Error::msg)?.operator;
     let pod = cluster.primary_of(0).await?;
     // `valkey-cli` passes this address to the source nodes, so `localhost` would make them connect to

@@ -74,7 +74,8 @@ async fn upgrade_with_data(context: &TestContext, table: &Table) -> Result<()> {
         "unmanaged sync {sync:.2?}, Pod startups {first_start:.2?} and {second_start:.2?}"
     ));
     let baseline = 2 * sync + first_start + second_start;
-    let row = Row::new("upgrade of a 1×1 with 1 GB", time).against("two bare syncs and two Pod starts", baseline);
+    let row =
+        Row::new("upgrade of a 1×1 with 1 GB", time).against("two bare syncs and two Pod starts", baseline);
     table.add(row.with_goal(Goal::RatioAtMost(1.3)));
     Ok(())
 }

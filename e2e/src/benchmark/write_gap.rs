@@ -7,7 +7,7 @@ use ledger::{Options, WriteChecker};
 
 use crate::harness::load::write_load::light_options;
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::clients::changes::settled;
+use crate::scenarios::clients::changes::wait_until_settled;
 
 /// Writes per second on each connection, which gives a resolution of 5 ms.
 const WRITES_PER_SECOND: f64 = 200.0;
@@ -17,11 +17,12 @@ pub(super) async fn gap_during(
     cluster: &Cluster,
     change: impl Future<Output = Result<()>>,
 ) -> Result<Duration> {
-    let checker = WriteChecker::start(Options { rate: WRITES_PER_SECOND, ..light_options(cluster, 0).await? }).await?;
+    let checker =
+        WriteChecker::start(Options { rate: WRITES_PER_SECOND, ..light_options(cluster, 0).await? }).await?;
     checker.wait_flowing().await?;
     change.await?;
     checker.wait_flowing().await?;
     let gap = checker.stop().await?.longest_gap();
-    settled(cluster).await?;
+    wait_until_settled(cluster).await?;
     Ok(gap)
 }

@@ -61,7 +61,8 @@ impl ExternalCluster {
             )?,
         };
         let context = selected_context(&kubeconfig, options.context.as_deref())?;
-        let config_options = KubeConfigOptions { context: Some(context.clone()), ..KubeConfigOptions::default() };
+        let config_options =
+            KubeConfigOptions { context: Some(context.clone()), ..KubeConfigOptions::default() };
         let mut config = Config::from_custom_kubeconfig(kubeconfig, &config_options).await?;
         config.connect_timeout = Some(CONNECT_TIMEOUT);
         let client = Client::try_from(config)?;
@@ -121,7 +122,10 @@ impl ExternalCluster {
 
     /// Returns the connection settings for reaching the namespace's nodes by port forwarding.
     pub fn access(&self, namespace: &str) -> Access {
-        Access::through_api_server(port_forward::pod_connector(self.client.clone(), namespace), PORT_FORWARD_LATENCY)
+        Access::through_api_server(
+            port_forward::pod_connector(self.client.clone(), namespace),
+            PORT_FORWARD_LATENCY,
+        )
     }
 }
 

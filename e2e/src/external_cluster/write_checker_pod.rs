@@ -153,7 +153,8 @@ impl WriteCheckerPod {
         let request_id = self.next_request_id.fetch_add(1, Ordering::Relaxed);
         let mut stderr_lines = self.stderr_lines.lock().await;
         self.send(format!("flowing {request_id}"));
-        let (success_line, failure_prefix) = (format!("flowing {request_id}"), format!("not flowing {request_id}: "));
+        let (success_line, failure_prefix) =
+            (format!("flowing {request_id}"), format!("not flowing {request_id}: "));
         let read_reply = async {
             while let Some(line) = stderr_lines.recv().await {
                 if line == success_line {

@@ -39,7 +39,7 @@ impl BackupStorage {
     /// # Errors
     /// [`Skipped`], on a host that cannot download rclone.
     pub(crate) async fn bucket(context: &TestContext, namespace: &str) -> Result<Self> {
-        let sandbox = context.sandbox("runs an S3 server")?;
+        let sandbox = context.require_sandbox("runs an S3 server")?;
         let rclone = sandbox::servers::rclone_program(&Cache::open()?, &context.progress)?;
         let rclone = rclone.ok_or_else(|| Skipped("needs micromamba, which downloads rclone".to_owned()))?;
         let ca = Ca::new("storage")?;
@@ -72,7 +72,7 @@ impl BackupStorage {
         claim: &str,
         max_bytes: Option<u64>,
     ) -> Result<Self> {
-        let sandbox = context.sandbox("creates a local volume on a worker")?;
+        let sandbox = context.require_sandbox("creates a local volume on a worker")?;
         let worker = sandbox.workers().next().context("there is no worker")?;
         let name = format!("{namespace}-{claim}");
         let folder = empty_folder(sandbox, &format!("volumes/{name}"))?;

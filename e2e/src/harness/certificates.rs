@@ -142,7 +142,8 @@ impl Pki {
         let lines = issued.key.lines().filter(|line| !line.starts_with('-')).map(str::to_owned);
         self.keys.lock().map_err(|_| anyhow::anyhow!("poisoned"))?.extend(lines);
         self.write(client, json!({ "ca.crt": ca.pem, "tls.crt": issued.pem, "tls.key": issued.key })).await?;
-        *self.current_certificate.lock().map_err(|_| anyhow::anyhow!("poisoned"))? = Some(certificate(&issued.pem)?);
+        *self.current_certificate.lock().map_err(|_| anyhow::anyhow!("poisoned"))? =
+            Some(certificate(&issued.pem)?);
         Ok(())
     }
 

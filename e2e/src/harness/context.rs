@@ -90,7 +90,7 @@ impl TestContext {
     ///
     /// # Errors
     /// [`Skipped`], on an external cluster.
-    pub fn sandbox(&self, why: &str) -> Result<&Sandbox> {
+    pub fn require_sandbox(&self, why: &str) -> Result<&Sandbox> {
         Ok(self.kubernetes.sandbox().ok_or_else(|| Skipped(format!("needs the sandbox: it {why}")))?)
     }
 
@@ -281,13 +281,13 @@ impl TestContext {
             cluster.enable_tls().await?;
         }
         cluster.change(spec).await?;
-        self.note(&cluster);
+        self.register_cluster(&cluster);
         Ok(cluster)
     }
 
     /// Registers a cluster for the end-of-scenario checks. Call it again after changing the cluster's
     /// credentials.
-    pub(crate) fn note(&self, cluster: &Cluster) {
+    pub(crate) fn register_cluster(&self, cluster: &Cluster) {
         let mut clusters = lock(&self.clusters);
         clusters.retain(|known| (&known.namespace, &known.name) != (&cluster.namespace, &cluster.name));
         clusters.push(cluster.clone());
@@ -331,7 +331,8 @@ impl TestContext {
             return Ok(());
         }
         let all = Api::<Namespace>::all(self.client.clone()).list_metadata(&ListParams::default()).await?;
-        let remaining = all.items.iter().map(ResourceExt::name_any).filter(|name| name.starts_with(NAMESPACE_PREFIX));
+        let remaining =
+            all.items.iter().map(ResourceExt::name_any).filter(|name| name.starts_with(NAMESPACE_PREFIX));
         self.namespaces.lock().map_err(|_| anyhow::anyhow!("poisoned"))?.extend(remaining);
         self.remove_namespaces().await
     }

@@ -8,7 +8,7 @@ use ledger::resp::{Connection, Reply};
 use valkey_cluster_operator::resources::system_users::{OPERATOR_USER, SYSTEM_USERS};
 
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::wait::REPLY;
+use crate::harness::wait::DEFAULT_TIMEOUT;
 
 /// A user for reading the ACL log, which the operator's users cannot do. The operator ignores users
 /// whose name starts with an underscore.
@@ -47,10 +47,14 @@ pub(crate) async fn clear_acl_logs(cluster: &Cluster) -> Result<()> {
 
 async fn acl_log(cluster: &Cluster, node: SocketAddr, argument: &str) -> Result<Reply> {
     let access = cluster.access().await?;
-    let mut connection = Connection::open(&access, node, REPLY).await?;
+    let mut connection = Connection::open(&access, node, DEFAULT_TIMEOUT).await?;
     let create_user = ["ACL", "SETUSER", LOG_READER_USER, "on", "nopass", "+acl|log"];
-    let replies =
-        connection.pipeline(&[&create_user, &["AUTH", LOG_READER_USER, "none"], &["ACL", "LOG", argument]], REPLY).await?;
+    let replies = connection
+        .pipeline(
+            &[&create_user, &["AUTH", LOG_READER_USER, "none"], &["ACL", "LOG", argument]],
+            DEFAULT_TIMEOUT,
+        )
+        .await?;
     let last = replies.into_iter().next_back().context("no answer")?;
     ensure!(last.error().is_none(), "{:?}", last.error());
     Ok(last)
@@ -63,8 +67,12 @@ async fn acl_log(cluster: &Cluster, node: SocketAddr, argument: &str) -> Result<
 pub(crate) async fn ensure_no_failed_logins(cluster: &Cluster, user: &str) -> Result<()> {
     for (pod, node) in cluster.addresses().await? {
         let log = acl_log(cluster, node, ALL_ENTRIES).await.with_context(|| pod.clone())?;
-        let is_failed_login = |entry: &Reply| field(entry, "username") == Some(user) && is_auth_failure(entry);
-        ensure!(!log.items().unwrap_or_default().iter().any(is_failed_login), "{pod} logged a failed login for {user}");
+        let is_failed_login =
+            |entry: &Reply| field(entry, "username") == Some(user) && is_auth_failure(entry);
+        ensure!(
+            !log.items().unwrap_or_default().iter().any(is_failed_login),
+            "{pod} logged a failed login for {user}"
+        );
     }
     Ok(())
 }

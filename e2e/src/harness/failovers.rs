@@ -74,7 +74,8 @@ impl<'a> Failovers<'a> {
     pub(crate) async fn ensure_forced(&self, primary: &str) -> Result<()> {
         let shard = &self.nodes.get(primary).with_context(|| format!("{primary} was not a member"))?.shard;
         let ensure_requested = async |replica: &Node| {
-            let (before, now) = (replica.requests, FailoverCounts::read(self.cluster, replica.address).await?);
+            let (before, now) =
+                (replica.requests, FailoverCounts::read(self.cluster, replica.address).await?);
             ensure!(
                 now.forced > before.forced,
                 "the replica received no forced failover request: {before:?} before, {now:?} now"

@@ -228,7 +228,7 @@ pub(crate) fn block_port(
 /// If the server is not running, or [`crate::harness::results::Skipped`] outside the sandbox.
 pub(crate) async fn running_server(context: &TestContext, cluster: &Cluster, pod: &str) -> Result<Running> {
     let container = Container { namespace: &cluster.namespace, pod, name: "server" };
-    context.sandbox("kills processes on the workers")?.find(&container).await
+    context.require_sandbox("kills processes on the workers")?.find(&container).await
 }
 
 /// Kills a server (SIGKILL).
@@ -237,7 +237,7 @@ pub(crate) async fn running_server(context: &TestContext, cluster: &Cluster, pod
 /// If the server is not running, or [`crate::harness::results::Skipped`] outside the sandbox.
 pub(crate) async fn kill_server(context: &TestContext, cluster: &Cluster, pod: &str) -> Result<()> {
     let container = Container { namespace: &cluster.namespace, pod, name: "server" };
-    context.sandbox("kills processes on the workers")?.signal(&container, Signal::SIGKILL).await
+    context.require_sandbox("kills processes on the workers")?.signal(&container, Signal::SIGKILL).await
 }
 
 /// Kills an operator process (SIGKILL). It does not release its Lease, and the kubelet restarts it.
@@ -247,5 +247,5 @@ pub(crate) async fn kill_server(context: &TestContext, cluster: &Cluster, pod: &
 pub(crate) async fn kill_operator(context: &TestContext, pod: &str) -> Result<()> {
     let container =
         Container { namespace: operator_install::NAMESPACE, pod, name: operator_install::CONTAINER };
-    context.sandbox("kills processes on the workers")?.signal(&container, Signal::SIGKILL).await
+    context.require_sandbox("kills processes on the workers")?.signal(&container, Signal::SIGKILL).await
 }

@@ -244,7 +244,11 @@ fn list_in_manifest(name: &str, pointer: &str) -> Result<Vec<Value>> {
     let path = crate::root().join("manifests").join(name);
     let text = std::fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))?;
     let document: Value = serde_saphyr::from_str(text.rsplit("\n---\n").next().unwrap_or_default())?;
-    document.pointer(pointer).and_then(Value::as_array).cloned().with_context(|| format!("{name} has no {pointer}"))
+    document
+        .pointer(pointer)
+        .and_then(Value::as_array)
+        .cloned()
+        .with_context(|| format!("{name} has no {pointer}"))
 }
 
 /// Returns the alerts as a rule file, with all durations divided by `speed` to keep tests short.

@@ -7,7 +7,7 @@ use ledger::cluster_check::info_fields;
 use ledger::resp::{Connection, Reply};
 
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::wait::REPLY;
+use crate::harness::wait::DEFAULT_TIMEOUT;
 
 /// A connection that uses the application's credentials.
 pub(crate) struct Server {
@@ -18,7 +18,7 @@ pub(crate) struct Server {
 impl Server {
     /// Connects to the server at this address.
     pub(crate) async fn at(cluster: &Cluster, address: SocketAddr) -> Result<Self> {
-        let connection = Connection::open(&cluster.open_access(), address, REPLY).await;
+        let connection = Connection::open(&cluster.open_access(), address, DEFAULT_TIMEOUT).await;
         Ok(Self { address, connection: connection.with_context(|| format!("connect to {address}"))? })
     }
 
@@ -34,7 +34,7 @@ impl Server {
 
     /// Sends a command and returns its reply, which may be an error.
     pub(crate) async fn attempt(&mut self, args: &[&str]) -> Result<Reply> {
-        let reply = self.connection.call(args, REPLY).await;
+        let reply = self.connection.call(args, DEFAULT_TIMEOUT).await;
         reply.with_context(|| format!("{} on {}", command_name(args), self.address))
     }
 

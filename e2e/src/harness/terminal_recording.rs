@@ -21,7 +21,7 @@ const ROWS: u16 = 24;
 const CLEAR: &str = "\u{1b}[J";
 
 /// A program to record, which redraws its output in place.
-pub(crate) struct Recorded<'a> {
+pub(crate) struct RecordedCommand<'a> {
     /// Name of the rendered image.
     pub(crate) name: &'static str,
     /// The command as a user types it.
@@ -31,7 +31,7 @@ pub(crate) struct Recorded<'a> {
     pub(crate) namespace: &'a str,
 }
 
-impl Recorded<'_> {
+impl RecordedCommand<'_> {
     /// Awaits `work`. If the [`RECORDING_ENV_VAR`] variable is set, also runs and records the program meanwhile.
     ///
     /// # Errors

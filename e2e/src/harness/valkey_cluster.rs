@@ -24,7 +24,7 @@ use valkey_cluster_operator::resources::system_users::OPERATOR_USER;
 use crate::harness::certificates::Pki;
 use crate::harness::environment::{Application, ClusterAccess};
 use crate::harness::routes::Routes;
-use crate::harness::wait::{REPLY, eventually};
+use crate::harness::wait::{DEFAULT_TIMEOUT, eventually};
 
 /// Valkey's client port.
 pub(crate) const CLIENT_PORT: u16 = 6379;
@@ -276,7 +276,7 @@ impl Cluster {
     /// # Errors
     /// If a primary does not reply in time.
     pub(crate) async fn check_with_primaries(&self) -> Result<ClusterCheck> {
-        eventually("all primaries to reply", REPLY, async || {
+        eventually("all primaries to reply", DEFAULT_TIMEOUT, async || {
             let check = self.check().await?;
             let has_all = check.shards().iter().all(|shard| shard.primary_addr.is_some());
             ensure!(has_all && check.answered().next().is_some(), "{}", check.problems().join("; "));
@@ -291,7 +291,7 @@ impl Cluster {
     /// # Errors
     /// If the cluster's Secret cannot be read.
     pub(crate) async fn check_nodes_once(&self, nodes: &[SocketAddr]) -> Result<ClusterCheck> {
-        Ok(ClusterCheck { seen: Prober::new(self.access().await?, REPLY).ask(nodes).await })
+        Ok(ClusterCheck { seen: Prober::new(self.access().await?, DEFAULT_TIMEOUT).query_all(nodes).await })
     }
 
     /// Queries the given nodes over cached connections.
@@ -314,7 +314,7 @@ impl Cluster {
                 prober: Prober::with_default_timeout(access),
             },
         };
-        let check = ClusterCheck { seen: connections.prober.ask(nodes).await };
+        let check = ClusterCheck { seen: connections.prober.query_all(nodes).await };
         *cached = Some(connections);
         Ok(check)
     }
@@ -353,7 +353,7 @@ impl Cluster {
     /// # Errors
     /// On timeout.
     pub async fn primary_of(&self, shard: u16) -> Result<String> {
-        eventually("a primary to reply", REPLY, async || self.reported_primary(shard).await).await
+        eventually("a primary to reply", DEFAULT_TIMEOUT, async || self.reported_primary(shard).await).await
     }
 
     async fn reported_primary(&self, shard: u16) -> Result<String> {

@@ -12,7 +12,7 @@ const MAX_TICK: Duration = Duration::from_millis(500);
 
 /// Timeout for server replies whose latency is not under test. The machine may be busy, and writes may be
 /// paused.
-pub(crate) const REPLY: Duration = Duration::from_secs(30);
+pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Retries `attempt` until it succeeds or `limit` has elapsed.
 ///

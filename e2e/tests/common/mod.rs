@@ -28,10 +28,10 @@ use self::processes::Processes;
 use self::shape::Shape;
 
 /// Three shards with a replica each.
-pub(crate) const THREE: Shape = Shape { shards: 3, replicas: 1 };
+pub(crate) const THREE_SHARDS: Shape = Shape { shards: 3, replicas: 1 };
 
 /// Timeout for replies whose latency is not under test.
-pub(crate) const REPLY: Duration = Duration::from_secs(30);
+pub(crate) const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Serializes tests. Tests in one binary run in parallel by default, but timings are only valid on an
 /// idle machine.
@@ -59,8 +59,8 @@ pub(crate) async fn formed_cluster(shape: Shape) -> Processes {
 
 /// Sends one command to one node; an error reply fails the test.
 pub(crate) async fn call_node(addr: SocketAddr, command: &[&str]) -> Reply {
-    let mut connection = Connection::open(&Access::default(), addr, REPLY).await.unwrap();
-    let reply = connection.call(command, REPLY).await.unwrap();
+    let mut connection = Connection::open(&Access::default(), addr, REPLY_TIMEOUT).await.unwrap();
+    let reply = connection.call(command, REPLY_TIMEOUT).await.unwrap();
     assert_eq!(reply.error(), None, "{addr}: {}", command.join(" "));
     reply
 }
@@ -68,8 +68,8 @@ pub(crate) async fn call_node(addr: SocketAddr, command: &[&str]) -> Reply {
 /// Sums the counters in a write checker key, reading directly from the given node even if it is a
 /// replica.
 pub(crate) async fn counter_sum(addr: SocketAddr, key: &str) -> u64 {
-    let mut connection = Connection::open(&Access::default(), addr, REPLY).await.unwrap();
-    let replies = connection.pipeline(&[&["READONLY"], &["HVALS", key]], REPLY).await.unwrap();
+    let mut connection = Connection::open(&Access::default(), addr, REPLY_TIMEOUT).await.unwrap();
+    let replies = connection.pipeline(&[&["READONLY"], &["HVALS", key]], REPLY_TIMEOUT).await.unwrap();
     let values = replies[1].items().unwrap_or_else(|| panic!("{addr}: HVALS {key}: {:?}", replies[1]));
     values.iter().map(|value| u64::try_from(value.number().unwrap()).unwrap()).sum()
 }

@@ -84,7 +84,11 @@ impl ViewLine {
             myself: flags.contains(&"myself"),
             primary: flags.contains(&"master"),
             replica_of: (primary != "-").then(|| primary.to_owned()),
-            problem_flags: flags.iter().filter(|flag| known_problem_flags.contains(flag)).map(ToString::to_string).collect(),
+            problem_flags: flags
+                .iter()
+                .filter(|flag| known_problem_flags.contains(flag))
+                .map(ToString::to_string)
+                .collect(),
             epoch: epoch.parse().ok()?,
             linked: link_state == "connected",
             slots,

@@ -22,7 +22,7 @@ pub use crate::cluster_check::cluster_nodes::{View, ViewLine};
 pub use crate::cluster_check::info::info_fields;
 pub use crate::cluster_check::info::{ListedReplica, Replication};
 pub use crate::cluster_check::probe::{Answer, NodeFacts, Prober};
-pub use crate::cluster_check::redundancy_sampler::{History, Sample, Sampler, SamplerHandle, Second};
+pub use crate::cluster_check::redundancy_sampler::{History, Sample, Sampler, SamplerHandle, SecondSummary};
 pub use crate::cluster_check::verdict::{ClusterCheck, Expected, Replica, Shard};
 
 /// Per-node timeout in a single check.
@@ -35,7 +35,7 @@ const MAX_LISTED_PROBLEMS: usize = 12;
 impl ClusterCheck {
     /// Queries all nodes once, with a timeout of 500 ms plus [`Access::extra_latency`].
     pub async fn run(access: &Access, nodes: &[SocketAddr]) -> Self {
-        Self { seen: Prober::with_default_timeout(access.clone()).ask(nodes).await }
+        Self { seen: Prober::with_default_timeout(access.clone()).query_all(nodes).await }
     }
 
     /// Repeats the check until the cluster is healthy and matches `expected`. Also returns how long
@@ -52,7 +52,7 @@ impl ClusterCheck {
         let started_at = Instant::now();
         let mut prober = Prober::with_default_timeout(access.clone());
         loop {
-            let check = Self { seen: prober.ask(nodes).await };
+            let check = Self { seen: prober.query_all(nodes).await };
             let problems = check.problems_against(expected);
             if problems.is_empty() {
                 return Ok((check, started_at.elapsed()));

@@ -56,7 +56,7 @@ impl Prober {
     }
 
     /// Queries all nodes concurrently.
-    pub async fn ask(&mut self, nodes: &[SocketAddr]) -> BTreeMap<SocketAddr, Answer> {
+    pub async fn query_all(&mut self, nodes: &[SocketAddr]) -> BTreeMap<SocketAddr, Answer> {
         let mut cached = std::mem::take(&mut self.connections);
         let (access, limit) = (&self.access, self.limit);
         let queries = nodes.iter().map(|addr| {

@@ -51,7 +51,7 @@ pub struct History {
 
 /// The worst values sampled during one second.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Second {
+pub struct SecondSummary {
     /// Whole seconds since the start.
     pub second: u64,
     /// The lowest number of copies of each shard in this second.
@@ -148,7 +148,7 @@ impl SamplerTask {
         let nodes: Vec<_> = self.nodes().into_iter().collect();
         let pooled = self.idle_probers.lock().unwrap_or_else(PoisonError::into_inner).pop();
         let mut prober = pooled.unwrap_or_else(|| Prober::new(self.access.clone(), self.limit));
-        let check = ClusterCheck { seen: prober.ask(&nodes).await };
+        let check = ClusterCheck { seen: prober.query_all(&nodes).await };
         self.idle_probers.lock().unwrap_or_else(PoisonError::into_inner).push(prober);
         if self.insert_sample(Sample::of(&check, at)) {
             self.latest_check.send_replace(check);
@@ -274,12 +274,16 @@ impl History {
     }
 
     /// Aggregates the history per second, omitting seconds without a sample.
-    pub fn by_second(&self) -> Vec<Second> {
-        let mut seconds: BTreeMap<u64, Second> = BTreeMap::new();
+    pub fn by_second(&self) -> Vec<SecondSummary> {
+        let mut seconds: BTreeMap<u64, SecondSummary> = BTreeMap::new();
         for sample in &self.samples {
             let second = sample.at.as_secs();
-            let empty =
-                || Second { second, copies: BTreeMap::new(), covered: usize::from(SLOTS), formed: true };
+            let empty = || SecondSummary {
+                second,
+                copies: BTreeMap::new(),
+                covered: usize::from(SLOTS),
+                formed: true,
+            };
             let entry = seconds.entry(second).or_insert_with(empty);
             for (shard, copies) in &sample.copies {
                 let fewest = entry.copies.entry(shard.clone()).or_insert(*copies);
@@ -296,8 +300,9 @@ impl History {
         let mut builder = Builder::default();
         builder.push_record(["SECONDS", "FORMED", "SLOTS", "COPIES IN SYNC (fewest)"]);
         let seconds = self.by_second();
-        let same_values =
-            |a: &Second, b: &Second| (&a.copies, a.covered, a.formed) == (&b.copies, b.covered, b.formed);
+        let same_values = |a: &SecondSummary, b: &SecondSummary| {
+            (&a.copies, a.covered, a.formed) == (&b.copies, b.covered, b.formed)
+        };
         for run in seconds.chunk_by(same_values) {
             if let (Some(first), Some(last)) = (run.first(), run.last()) {
                 let copies: Vec<_> =

@@ -73,7 +73,8 @@ fn healthy_cluster_reports_topology_without_problems() {
     assert!(check.formed());
     assert_eq!(check.covered(), 16_384);
     let shards = check.shards();
-    let topology: Vec<_> = shards.iter().map(|s| (s.id.as_str(), s.primary_addr, s.slots, s.copies())).collect();
+    let topology: Vec<_> =
+        shards.iter().map(|s| (s.id.as_str(), s.primary_addr, s.slots, s.copies())).collect();
     assert_eq!(topology, [("shard1", Some(addr(1)), 8192, 2), ("shard2", Some(addr(2)), 8192, 2)]);
     assert_eq!(shards[0].replicas[0].addr, addr(3));
     let expected = Expected { shards: Some(2), replicas: Some(1), node_timeout_ms: Some(2000) };
@@ -89,7 +90,10 @@ fn detects_disagreements_between_nodes() {
     });
     assert_eq!(reported, ["127.0.1.4:7000 sees 127.0.1.1:7000 as fail?"]);
     let reported = problems(|nodes| edit_view(nodes, 4, "slave id1", "master -"));
-    assert_eq!(reported, ["127.0.1.4:7000 and 127.0.1.3:7000 disagree on the role or primary of 127.0.1.3:7000"]);
+    assert_eq!(
+        reported,
+        ["127.0.1.4:7000 and 127.0.1.3:7000 disagree on the role or primary of 127.0.1.3:7000"]
+    );
     let reported = problems(|nodes| edit_view(nodes, 3, " 8192-16383", " 8192-16000"));
     assert_eq!(reported, ["127.0.1.3:7000 sees 7809 slots at 127.0.1.2:7000, it owns 8192"]);
     let reported = problems(|nodes| edit_view(nodes, 2, "id4 127.0.1.4", "id9 127.0.1.9"));
@@ -99,9 +103,11 @@ fn detects_disagreements_between_nodes() {
 
 #[test]
 fn detects_unowned_contested_and_migrating_slots() {
-    let reported = problems(|nodes| (1..=4).for_each(|viewer| edit_view(nodes, viewer, " 8192-16383", " 8193-16383")));
+    let reported =
+        problems(|nodes| (1..=4).for_each(|viewer| edit_view(nodes, viewer, " 8192-16383", " 8193-16383")));
     assert_eq!(reported, ["1 slots have no responsive owner"]);
-    let reported = problems(|nodes| (1..=4).for_each(|viewer| edit_view(nodes, viewer, " 8192-16383", " 8191-16383")));
+    let reported =
+        problems(|nodes| (1..=4).for_each(|viewer| edit_view(nodes, viewer, " 8192-16383", " 8191-16383")));
     assert_eq!(reported, ["1 slots have several owners, e.g. 8191: [127.0.1.1:7000, 127.0.1.2:7000]"]);
     let reported = problems(|nodes| edit_view(nodes, 1, " 0-8191", " 0-8191 [7->-id2]"));
     assert_eq!(reported, ["127.0.1.1:7000 has migrating slots: [7->-id2]"]);
@@ -140,7 +146,8 @@ fn unresponsive_primary_leaves_zero_copies() {
     let mut nodes = healthy_nodes();
     nodes.remove(&1);
     let check = check(&nodes);
-    let topology: Vec<_> = check.shards().iter().map(|s| (s.id.clone(), s.primary_addr, s.copies())).collect();
+    let topology: Vec<_> =
+        check.shards().iter().map(|s| (s.id.clone(), s.primary_addr, s.copies())).collect();
     assert_eq!(topology, [("shard1".to_owned(), None, 0), ("shard2".to_owned(), Some(addr(2)), 2)]);
     assert!(!check.formed());
     assert_eq!(check.covered(), 8192);

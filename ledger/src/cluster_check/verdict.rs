@@ -200,7 +200,8 @@ impl ClusterCheck {
                     Some(line) => problems.extend(differences(viewer, *addr, line, me)),
                 }
             }
-            for unmatched in facts.view.lines.iter().filter(|line| !own_lines.contains_key(line.id.as_str())) {
+            for unmatched in facts.view.lines.iter().filter(|line| !own_lines.contains_key(line.id.as_str()))
+            {
                 let endpoint =
                     unmatched.endpoint.as_ref().map_or_else(|| "no address".to_owned(), Endpoint::to_string);
                 let (id, flags) = (short_id(&unmatched.id), unmatched.problem_flags.join(","));
@@ -288,7 +289,8 @@ fn differences(viewer: SocketAddr, addr: SocketAddr, line: &ViewLine, own_line: 
         ));
     }
     if line.primary && line.epoch != own_line.epoch {
-        differences.push(format!("{viewer} sees config epoch {} at {addr}, it has {}", line.epoch, own_line.epoch));
+        differences
+            .push(format!("{viewer} sees config epoch {} at {addr}, it has {}", line.epoch, own_line.epoch));
     }
     differences
 }

@@ -23,7 +23,7 @@ type Command<'a> = &'a (dyn Fn(u32) -> Vec<String> + Sync);
 
 /// State shared by all of a write checker's routers.
 #[derive(Clone)]
-pub(crate) struct Routes {
+pub(crate) struct RoutingContext {
     pub access: Access,
     pub resolver: Resolver,
     pub hints: Hints,
@@ -61,7 +61,7 @@ struct NumberedConnection {
 /// Routes the commands for one slot.
 pub(crate) struct Router {
     slot: u16,
-    routes: Routes,
+    routes: RoutingContext,
     /// The slot owner's address, if known.
     owner: Option<SocketAddr>,
     /// The connection to the owner.
@@ -81,7 +81,7 @@ pub(crate) struct Router {
 }
 
 impl Router {
-    pub(crate) fn new(slot: u16, routes: Routes) -> Self {
+    pub(crate) fn new(slot: u16, routes: RoutingContext) -> Self {
         Self {
             slot,
             routes,
@@ -146,8 +146,11 @@ impl Router {
         // During a planned failover, the primary pauses writes and then replies MOVED. Abandoning the
         // write early would leave its outcome unknown, so the first attempt waits for the full timeout,
         // as any client would.
-        let result =
-            if self.stall_guard.is_some() { self.unless_owner_changes(addr, request).await } else { request.await };
+        let result = if self.stall_guard.is_some() {
+            self.unless_owner_changes(addr, request).await
+        } else {
+            request.await
+        };
         match result {
             Ok(Reply::Error(text)) => {
                 let failure = self.handle_error_reply(addr, text).await;

@@ -25,8 +25,14 @@ impl Executor<'_> {
         known_address: KnownAddress,
     ) -> kube::Result<Outcome> {
         let snapshot = self.snapshot;
-        let publish_unready = services::publishes_unready(&snapshot.desired.key.name, &snapshot.kubernetes, target, kind_and_route.1);
-        let mut service = services::build_node_service(&snapshot.desired, target, kind_and_route, publish_unready);
+        let publish_unready = services::publishes_unready(
+            &snapshot.desired.key.name,
+            &snapshot.kubernetes,
+            target,
+            kind_and_route.1,
+        );
+        let mut service =
+            services::build_node_service(&snapshot.desired, target, kind_and_route, publish_unready);
         if let Some(existing) = snapshot.kubernetes.service(target) {
             service.metadata.resource_version.clone_from(&existing.version);
             service.metadata.uid.clone_from(&existing.uid);

@@ -45,7 +45,11 @@ impl Executor<'_> {
                     field_manager: Some(labels::OPERATOR.to_owned()),
                     ..PatchParams::default()
                 };
-                if api.patch_metadata(&name, &merge_params, &Patch::Merge(json!({ "spec": spec }))).await.is_err() {
+                if api
+                    .patch_metadata(&name, &merge_params, &Patch::Merge(json!({ "spec": spec })))
+                    .await
+                    .is_err()
+                {
                     return Err(kube::Error::Api(status));
                 }
                 api.patch_metadata(&name, &params, &Patch::Apply(object)).await

@@ -56,7 +56,8 @@ impl Executor<'_> {
         {
             let labels_to_restore = altered_labels(live);
             if !labels_to_restore.is_empty() {
-                self.merge_pod_metadata(name, json!({ "uid": live.uid(), "labels": labels_to_restore })).await?;
+                self.merge_pod_metadata(name, json!({ "uid": live.uid(), "labels": labels_to_restore }))
+                    .await?;
             }
             return Ok(Outcome::Stale(format!("{name} already exists")));
         }

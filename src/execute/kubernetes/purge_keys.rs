@@ -39,11 +39,13 @@ pub(crate) fn is_purge_requested(
     if is_fallback || requested.generation != planned_spec.generation {
         return Err("it was planned for an earlier spec".to_owned());
     }
-    let requested_layout = DataLayout { shards: requested.shards, revision: resources::pod_revision(planned_spec) };
+    let requested_layout =
+        DataLayout { shards: requested.shards, revision: resources::pod_revision(planned_spec) };
     if requested_layout != *layout {
         return Err(format!("the spec now requests {requested_layout}, not {layout}"));
     }
-    let is_already_purged = live.status.as_ref().and_then(|s| s.shape.as_deref()) == Some(layout.to_string().as_str());
+    let is_already_purged =
+        live.status.as_ref().and_then(|s| s.shape.as_deref()) == Some(layout.to_string().as_str());
     Ok((!is_already_purged).then_some(()))
 }
 
@@ -151,7 +153,8 @@ mod tests {
         assert!(requested.template.tls.is_some());
         let mut planned_spec = requested.clone();
         planned_spec.template.tls = None;
-        let layout_of = |desired: &Desired| DataLayout { shards: 4, revision: resources::pod_revision(desired) };
+        let layout_of =
+            |desired: &Desired| DataLayout { shards: 4, revision: resources::pod_revision(desired) };
         assert_eq!(is_purge_requested(&tls_cluster, &planned_spec, &layout_of(&planned_spec)), Ok(Some(())));
         assert_eq!(is_purge_requested(&tls_cluster, &requested, &layout_of(&requested)), Ok(Some(())));
         assert!(is_purge_requested(&tls_cluster, &requested, &layout_of(&planned_spec)).is_err());

@@ -28,7 +28,9 @@ impl Executor<'_> {
         let mut attempt =
             ResizeAttempt { to: self.desired_resources(), since: self.ctx.clock.now(), rejection: None };
         let resize_annotations = json!({ labels::RESOURCES: json!(previous).to_string(), labels::RESIZE: json!(attempt).to_string() });
-        let Some(live) = self.annotate_if_unchanged(&live, resize_annotations).await? else { return Ok(stale_outcome(pod)) };
+        let Some(live) = self.annotate_if_unchanged(&live, resize_annotations).await? else {
+            return Ok(stale_outcome(pod));
+        };
 
         let request = json!({
             "metadata": { "resourceVersion": live.resource_version() },
@@ -65,7 +67,10 @@ impl Executor<'_> {
             labels::RESOURCES: json!(desired).to_string(),
             labels::RESIZE: null,
         });
-        Ok(self.annotate_if_unchanged(&live, resize_annotations).await?.map_or_else(|| stale_outcome(pod), |_| Outcome::Done))
+        Ok(self
+            .annotate_if_unchanged(&live, resize_annotations)
+            .await?
+            .map_or_else(|| stale_outcome(pod), |_| Outcome::Done))
     }
 
     fn desired_resources(&self) -> Resources {

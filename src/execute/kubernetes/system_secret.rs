@@ -61,7 +61,9 @@ impl Executor<'_> {
         };
         let requested_rotation = self.snapshot.desired.rotation.as_ref();
         let last_rotation = live.annotations().get(labels::ROTATED);
-        let rotate_all = requested_rotation.is_some() && requested_rotation != last_rotation && current_credentials.former.is_none();
+        let rotate_all = requested_rotation.is_some()
+            && requested_rotation != last_rotation
+            && current_credentials.former.is_none();
         let rotate_exporter =
             rotate_all || current_credentials.missing.contains(resources::system_users::EXPORTER_USER);
         let mut secret = self.build_replacement(&live);

@@ -26,7 +26,8 @@ impl Executor<'_> {
         if kind == TransferKind::Restore && !self.has_closed_shards().await? {
             return Ok(Outcome::Stale("the shards are open".to_owned()));
         }
-        if matches!(task.work, Work::CheckRewind { .. }) && self.read_recorded_state().await?.rewind.is_none() {
+        if matches!(task.work, Work::CheckRewind { .. }) && self.read_recorded_state().await?.rewind.is_none()
+        {
             return Ok(Outcome::Failed(
                 "the installed CRD has no status.rewind; apply this release's CRD".to_owned(),
             ));

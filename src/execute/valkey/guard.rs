@@ -246,7 +246,10 @@ pub fn check_replicate(facts: &NodeFacts, primary: &NodeId) -> Result<Option<()>
     }
     match &facts.own.primary {
         None if facts.keys > 0 => Err(format!("it is a primary and holds {} keys", facts.keys)),
-        Some(current_primary) if facts.keys > 0 && facts.find_peer(current_primary).is_some_and(|node| !node.slots.is_empty()) => {
+        Some(current_primary)
+            if facts.keys > 0
+                && facts.find_peer(current_primary).is_some_and(|node| !node.slots.is_empty()) =>
+        {
             Err(format!("its current primary {current_primary} still owns slots"))
         }
         None | Some(_) => Ok(Some(())),

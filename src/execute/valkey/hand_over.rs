@@ -218,7 +218,8 @@ mod tests {
             interrupt: Arc::new(|| false),
             large_key_limit: Duration::MAX,
         });
-        let step = NodeStep::HandOver { on: target(&b, replica_server.addr), from: target(&a, primary_server.addr) };
+        let step =
+            NodeStep::HandOver { on: target(&b, replica_server.addr), from: target(&a, primary_server.addr) };
         let outcome = executor.run(&step).await;
         assert!(!primary_got_failover.load(Relaxed));
         (outcome, got_failover.load(Relaxed))

@@ -36,7 +36,7 @@ use crate::valkey::protocol::error::ValkeyError;
 const OPEN_TIME_LIMIT: Duration = Duration::from_millis(400);
 
 /// How long one call keeps working on its open slots. The rest stay open until the next pass.
-const WORK_LIMIT: Duration = Duration::from_millis(600);
+const WORK_TIME_LIMIT: Duration = Duration::from_millis(600);
 
 /// The polling interval for interrupts.
 const INTERRUPT_POLL: Duration = Duration::from_millis(10);
@@ -162,7 +162,7 @@ impl ValkeyExecutor {
             self.open_slots(&path, group).await?;
         }
         let mut has_advanced = !open.is_empty();
-        while !open.is_empty() && budget.is_within(WORK_LIMIT) {
+        while !open.is_empty() && budget.is_within(WORK_TIME_LIMIT) {
             let group = path.take_group(&mut open).await?;
             self.move_and_close(&path, group, budget).await?;
         }
@@ -215,7 +215,7 @@ impl ValkeyExecutor {
         mut open: Vec<u16>,
         budget: &TimeBudget,
     ) -> Done {
-        while budget.is_within(WORK_LIMIT) {
+        while budget.is_within(WORK_TIME_LIMIT) {
             let RemainingKeys { empty, database, keys } = path.remaining_keys(&open).await?;
             if !empty.is_empty() {
                 self.close_slots(path, &empty).await?;
@@ -249,7 +249,7 @@ impl ValkeyExecutor {
                     self.migrate_keys(node.as_ref(), database, &burst, BURST_TIMEOUT, to.member).await;
                 result.map_err(|e| refusal_error(member, &e))?;
                 has_sent = true;
-                if !budget.is_within(WORK_LIMIT) {
+                if !budget.is_within(WORK_TIME_LIMIT) {
                     return Ok(());
                 }
                 if measured_at.elapsed() >= SIZES_MAX_AGE {
@@ -284,10 +284,12 @@ impl ValkeyExecutor {
         let unlimited = [(CLIENT_MEMORY.to_owned(), "0".to_owned())].into();
         commands::config_set(to.node.as_ref(), &unlimited).await.map_err(|e| refusal_error(to.member, &e))?;
         let time_limit = shortest_timeout.max(BURST_TIMEOUT);
-        let limits = CommandTimeouts { long_reply: time_limit + Duration::from_secs(1), ..self.access.limits };
+        let limits =
+            CommandTimeouts { long_reply: time_limit + Duration::from_secs(1), ..self.access.limits };
         let connection = self.dedicated_connection(on.member, limits).await?;
-        let result =
-            self.migrate_keys(connection.as_ref(), database, &[vec![key.to_vec()]], time_limit, to.member).await;
+        let result = self
+            .migrate_keys(connection.as_ref(), database, &[vec![key.to_vec()]], time_limit, to.member)
+            .await;
         result.map_err(|e| refusal_error(on.member, &e))
     }
 
@@ -315,11 +317,13 @@ impl ValkeyExecutor {
         let user = self.access.user();
         let password = self.access.password.as_deref().unwrap_or_default();
         let result =
-            commands::migrate_keys(node, (&host, &port), (user, password), time_limit, (database, slots)).await;
+            commands::migrate_keys(node, (&host, &port), (user, password), time_limit, (database, slots))
+                .await;
         match (&result, &self.access.former) {
             // The target does not have the new password yet; no key was moved.
             (Err(ValkeyError::Server(text)), Some(former)) if text.contains("WRONGPASS") => {
-                commands::migrate_keys(node, (&host, &port), (user, former), time_limit, (database, slots)).await
+                commands::migrate_keys(node, (&host, &port), (user, former), time_limit, (database, slots))
+                    .await
             }
             _ => result,
         }
@@ -372,7 +376,8 @@ impl MigrationPath<'_> {
                 open.iter().copied().zip(listed.keys).partition(|(_, keys)| keys.is_empty());
             if !non_empty.is_empty() {
                 // Slots that are empty here may have keys in the databases that follow.
-                let empty = empty.into_iter().filter(|_| next_database.is_none()).map(|(slot, _)| slot).collect();
+                let empty =
+                    empty.into_iter().filter(|_| next_database.is_none()).map(|(slot, _)| slot).collect();
                 return Ok(RemainingKeys {
                     empty,
                     database,

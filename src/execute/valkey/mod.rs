@@ -36,7 +36,7 @@ use crate::model::{NodeId, NodeStep, Outcome, Slots, Target};
 use crate::util::mutex::lock;
 use crate::util::parallel;
 use crate::valkey::connection::{CommandTimeouts, ConnectOptions, Connection, Connector};
-use crate::valkey::fork_guard::Order;
+use crate::valkey::fork_guard::GuardRequest;
 use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::{ConnectionPool, ForkGuards, Interrupt, Ports, commands};
 use failover_guard::FailoverRequest;
@@ -47,7 +47,7 @@ pub use crate::model::acl::AppliedValues;
 pub(super) const PARALLEL: usize = 16;
 
 /// The setting that excludes a replica from elections.
-const RETIRED: &str = "cluster-replica-no-failover";
+const NO_FAILOVER_SETTING: &str = "cluster-replica-no-failover";
 
 /// The configuration of a [`ValkeyExecutor`] for one pass.
 pub struct ExecutorOptions {
@@ -163,9 +163,11 @@ impl ValkeyExecutor {
             NodeStep::Meet { on, with } => self.meet(on, with).await,
             NodeStep::Replicate { on, primary } => self.replicate(on, primary).await,
             NodeStep::GuardFork { on, limits, sync } => {
-                self.guard_fork(on, Order { limits: *limits, sync: sync.clone() }).await
+                self.guard_fork(on, GuardRequest { limits: *limits, sync: sync.clone() }).await
             }
-            NodeStep::MarkStale { on, primary, deposed: was_demoted } => self.mark_stale(on, primary, *was_demoted).await,
+            NodeStep::MarkStale { on, primary, deposed: was_demoted } => {
+                self.mark_stale(on, primary, *was_demoted).await
+            }
             NodeStep::AcceptStale { on } => self.accept_stale(on).await,
             NodeStep::Shutdown { id, at } => self.shut_down(id, *at).await,
             NodeStep::Retire { on } => self.retire(on).await,

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 use super::guard::{self, NodeFacts};
 use super::outcome::{Done, refusal_error, stale_error};
-use super::{RETIRED, ValkeyExecutor};
+use super::{NO_FAILOVER_SETTING, ValkeyExecutor};
 use crate::model::step::DeletionPrecondition;
 use crate::model::{NodeId, Target};
 use crate::valkey::commands;
@@ -16,13 +16,13 @@ impl ValkeyExecutor {
     pub(super) async fn retire(&self, target: &Target) -> Done {
         let (node, facts) = self.facts(target).await?;
         guard::check_retire(&facts).map_err(|why| stale_error(target, &why))?;
-        let settings = BTreeMap::from([(RETIRED.to_owned(), "yes".to_owned())]);
+        let settings = BTreeMap::from([(NO_FAILOVER_SETTING.to_owned(), "yes".to_owned())]);
         commands::config_set(node.as_ref(), &settings).await.map_err(|e| refusal_error(target, &e))
     }
 
     pub(super) async fn cancel_retirement(&self, target: &Target) -> Done {
         let node = self.connect_verified(target).await?;
-        let settings = BTreeMap::from([(RETIRED.to_owned(), "no".to_owned())]);
+        let settings = BTreeMap::from([(NO_FAILOVER_SETTING.to_owned(), "no".to_owned())]);
         commands::config_set(node.as_ref(), &settings).await.map_err(|e| refusal_error(target, &e))
     }
 

@@ -8,14 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::outcome::{Done, StepError, refusal_error, stale_error, unreachable_error};
-use super::{RETIRED, ValkeyExecutor, check_node_id, guard};
+use super::{NO_FAILOVER_SETTING, ValkeyExecutor, check_node_id, guard};
 use crate::model::node::{PRIMARY_USER, STALE_USER};
 use crate::model::valkey_config::{SERVE_STALE_DATA, SLOT_MIGRATION_SINCE};
 use crate::model::{NodeId, Target, Version};
 use crate::resources::system_users::{IMPORT_PERMISSION, IMPORT_PERMISSIONS, REPLICATION_USER};
 use crate::valkey::commands;
 use crate::valkey::connection::{CommandTimeouts, ConnectOptions, Connection};
-use crate::valkey::fork_guard::{Order, Primary, Refusal};
+use crate::valkey::fork_guard::{GuardRequest, Primary, Refusal};
 use crate::valkey::protocol::error::ValkeyError;
 
 /// Reply timeout for a fork guard's commands. A node is unresponsive while it forks, which takes
@@ -59,7 +59,7 @@ impl ValkeyExecutor {
     }
 
     /// Sends the request to this primary's fork guard, starting the guard if necessary.
-    pub(super) async fn guard_fork(&self, target: &Target, request: Order) -> Done {
+    pub(super) async fn guard_fork(&self, target: &Target, request: GuardRequest) -> Done {
         let mut result = self.guards.renew(&target.uid, request.clone()).await;
         if result == Err(Refusal::Ended) {
             let limits = CommandTimeouts {
@@ -135,7 +135,9 @@ impl ValkeyExecutor {
 
 /// Returns the settings that set or clear a replica's stale mark.
 fn stale_settings(user: &str, no_failover: &str) -> BTreeMap<String, String> {
-    [(PRIMARY_USER, user), (RETIRED, no_failover)].map(|(key, value)| (key.to_owned(), value.to_owned())).into()
+    [(PRIMARY_USER, user), (NO_FAILOVER_SETTING, no_failover)]
+        .map(|(key, value)| (key.to_owned(), value.to_owned()))
+        .into()
 }
 
 /// Whether the replication user is enabled, and may import slots if this version supports that.

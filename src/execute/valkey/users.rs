@@ -24,8 +24,7 @@ impl ValkeyExecutor {
             }
             Err(other) => return Err(refusal_error(target, &other)),
         }
-        let mut acl_users =
-            commands::acl_list(node.as_ref()).await.map_err(|e| refusal_error(target, &e))?;
+        let mut acl_users = commands::acl_list(node.as_ref()).await.map_err(|e| refusal_error(target, &e))?;
         let Some(line) = acl_users.remove(user) else {
             return Err(StepError::Failed(format!("{}: the user {user} was not created", target.pod)));
         };

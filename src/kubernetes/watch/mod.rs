@@ -147,18 +147,25 @@ pub fn start_watches(
     let (task_stores, task_triggers) = (stores.clone(), triggers.clone());
     let source = WatchFactory { client: client.clone(), metrics: metrics.clone() };
     let watch_task = async move {
-        let worker_watches = vec![source.watch(None, Api::all(source.client.clone()), watcher_config(), strip_worker)];
+        let worker_watches =
+            vec![source.watch(None, Api::all(source.client.clone()), watcher_config(), strip_worker)];
         let namespace_watch = is_cluster_wide
             .then(|| source.watch(None, Api::all(source.client.clone()), watcher_config(), strip_nothing));
         tokio::join!(
             task_stores.wait(),
-            clusters.follow(source.watches(&scopes, &watcher_config(), strip_nothing), |change| task_triggers
-                .on_cluster(&change, &task_stores.secrets)),
+            clusters
+                .follow(source.watches(&scopes, &watcher_config(), strip_nothing), |change| task_triggers
+                    .on_cluster(&change, &task_stores.secrets)),
             pods.follow(source.watches(&scopes, &managed_config, strip_nothing), |change| {
                 task_stores.worker_pods.update(&change);
                 task_triggers.on_pod(&change, &task_stores.clusters, &task_stores.secrets);
             }),
-            workers.follow(worker_watches, |change| task_triggers.on_worker(&change, &task_stores.clusters, &task_stores.pods, &task_stores.worker_pods)),
+            workers.follow(worker_watches, |change| task_triggers.on_worker(
+                &change,
+                &task_stores.clusters,
+                &task_stores.pods,
+                &task_stores.worker_pods
+            )),
             services.follow(source.watches(&scopes, &managed_config, strip_nothing), |change| {
                 task_stores.cluster_services.update(&change);
                 task_triggers.on_owned(&change);
@@ -167,12 +174,17 @@ pub fn start_watches(
                 task_stores.endpoint_slices.update(&change);
                 task_triggers.on_owned(&change);
             }),
-            config_maps.follow(source.watches(&scopes, &managed_config, strip_nothing), |change| task_triggers.on_owned(&change)),
-            budgets.follow(source.watches(&scopes, &managed_config, strip_nothing), |change| task_triggers.on_owned(&change)),
-            policies.follow(source.watches(&scopes, &managed_config, strip_nothing), |change| task_triggers.on_owned(&change)),
+            config_maps
+                .follow(source.watches(&scopes, &managed_config, strip_nothing), |change| task_triggers
+                    .on_owned(&change)),
+            budgets.follow(source.watches(&scopes, &managed_config, strip_nothing), |change| task_triggers
+                .on_owned(&change)),
+            policies.follow(source.watches(&scopes, &managed_config, strip_nothing), |change| task_triggers
+                .on_owned(&change)),
             secrets.follow(source.watches(&scopes, &watcher_config(), strip_secret), |change| task_triggers
                 .on_secret(&change, &task_stores.clusters)),
-            namespaces.follow(namespace_watch.into_iter().collect(), |change| task_triggers.on_namespace(&change, &task_stores.clusters)),
+            namespaces.follow(namespace_watch.into_iter().collect(), |change| task_triggers
+                .on_namespace(&change, &task_stores.clusters)),
         );
     };
     (stores, triggers, Box::pin(watch_task))

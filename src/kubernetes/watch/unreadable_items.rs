@@ -150,13 +150,15 @@ mod tests {
         });
         let (pod, parse_error) = read::<Pod>(json!({"metadata": metadata, "spec": {"containers": "none"}}));
         assert!(
-            parse_error.starts_with("metadata.creationTimestamp: ") || parse_error.starts_with("spec.containers: "),
+            parse_error.starts_with("metadata.creationTimestamp: ")
+                || parse_error.starts_with("spec.containers: "),
             "{parse_error}"
         );
         assert_eq!((pod.name_any(), pod.uid(), pod.spec), ("a".into(), Some("u".into()), None));
         assert_eq!(pod.metadata.labels.unwrap()["k"], "v");
         let taint = json!({"key": "k", "effect": "NoSchedule", "timeAdded": "9999-12-31T23:59:59Z"});
-        let (node, parse_error) = read::<Node>(json!({"metadata": {"name": "w"}, "spec": {"taints": [taint]}}));
+        let (node, parse_error) =
+            read::<Node>(json!({"metadata": {"name": "w"}, "spec": {"taints": [taint]}}));
         assert!(parse_error.starts_with("spec.taints[0].timeAdded: "), "{parse_error}");
         assert_eq!((node.name_any(), node.spec), ("w".to_owned(), None));
     }

@@ -73,8 +73,11 @@ impl Prober<'_> {
         let snapshot = self.view.snapshot;
         match probe {
             Probe::Route(service, node) => {
-                let count =
-                    if snapshot.history.clients.probes.has_regressed(probe) { CONNECTIONS_AFTER_FAULT } else { 1 };
+                let count = if snapshot.history.clients.probes.has_regressed(probe) {
+                    CONNECTIONS_AFTER_FAULT
+                } else {
+                    1
+                };
                 self.probe_route(*service, node, count).await
             }
             // Cluster DNS is not available outside a Pod.
@@ -115,7 +118,8 @@ impl Prober<'_> {
 
     async fn probe_hostname(&self, shard: Shard, index: u16) -> Option<bool> {
         let (snapshot, target) = (self.view.snapshot, ServiceTarget::Member(shard, index));
-        let host = format!("{}.{}.", service_name(&snapshot.desired.key.name, target), probe_domain(&self.view)?);
+        let host =
+            format!("{}.{}.", service_name(&snapshot.desired.key.name, target), probe_domain(&self.view)?);
         let addresses = self.resolve(&host).await?;
         if snapshot.desired.access.has_stable_addresses() {
             return Some(addresses.contains(&snapshot.kubernetes.service(target)?.ip?));
@@ -125,7 +129,8 @@ impl Prober<'_> {
 
     /// Returns the addresses of a host, or `None` if DNS does not answer.
     async fn resolve(&self, host: &str) -> Option<Vec<IpAddr>> {
-        let dns_works = || async { look_up(API_SERVICE).await.is_some_and(|addresses| !addresses.is_empty()) };
+        let dns_works =
+            || async { look_up(API_SERVICE).await.is_some_and(|addresses| !addresses.is_empty()) };
         if *self.has_dns.get_or_init(dns_works).await { look_up(host).await } else { None }
     }
 

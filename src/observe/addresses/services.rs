@@ -62,6 +62,9 @@ pub(crate) async fn add_missing_services(ctx: &Ctx, snapshot: &mut Snapshot) {
             ownership::other_cluster_conflict("Service", &live.metadata, &key.name)
                 .or_else(|| ownership::ownership_conflict("Service", &live.metadata, &key.uid))
         });
-        snapshot.kubernetes.services.insert(target, conflict.map_or(ServiceState::Absent, ServiceState::Foreign));
+        snapshot
+            .kubernetes
+            .services
+            .insert(target, conflict.map_or(ServiceState::Absent, ServiceState::Foreign));
     }
 }

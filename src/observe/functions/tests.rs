@@ -20,7 +20,7 @@ struct TwoPrimaries {
     servers: [Server; 2],
     _subnet: Subnet,
     access: ConnectOptions,
-    cache: LibraryWatch,
+    cache: LibraryCache,
     agreed: Libraries,
 }
 
@@ -35,7 +35,7 @@ impl TwoPrimaries {
             servers,
             _subnet: subnet,
             access,
-            cache: LibraryWatch::default(),
+            cache: LibraryCache::default(),
             agreed: Libraries::new(),
         };
         let start_time = Instant::now();
@@ -75,7 +75,7 @@ impl TwoPrimaries {
             OwnerAccess { access: &self.access, connector: &FredConnector, port: REAL_PORTS.client };
         let functions =
             observe_libraries(&owners, self.agreed.clone(), Moment(ms), &options, &mut self.cache).await;
-        self.agreed = functions.agreement();
+        self.agreed = functions.common_state();
         functions
     }
 
@@ -128,9 +128,12 @@ async fn detects_library_changes_on_real_servers() {
             );
         }
         // A restarted operator waits again, and knows from the status which library is newer.
-        pair.cache = LibraryWatch::default();
+        pair.cache = LibraryCache::default();
         let observed = pair.observe_at(60_000).await;
-        assert_eq!((mismatches(&observed), observed.settled), (vec![("lib", NewestLibrary::Is(&two))], false));
+        assert_eq!(
+            (mismatches(&observed), observed.settled),
+            (vec![("lib", NewestLibrary::Is(&two))], false)
+        );
 
         // The client updates the second node, then deletes the library from it.
         pair.load(1, "two").await;

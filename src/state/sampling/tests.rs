@@ -186,7 +186,8 @@ fn only_unknown_counters_need_full_report() {
     // seen before.
     cluster.lines.remove(&id(59));
     cluster.shared_counters.known_nodes = 59;
-    cluster.lagging = BTreeMap::from([(30, before), (34, before), (38, ClusterCounters { size: 3, ..before })]);
+    cluster.lagging =
+        BTreeMap::from([(30, before), (34, before), (38, ClusterCounters { size: 3, ..before })]);
     cluster.silent.insert(59);
     let (first, follow_up, reports) = cluster.observe(false);
     assert!(!first.contains(&uid(30)) && !first.contains(&uid(38)), "{first:?}");

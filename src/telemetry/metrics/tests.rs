@@ -107,7 +107,7 @@ fn follows_prometheus_conventions() {
     let metrics = Metrics::new().unwrap();
     metrics.reconciled(Duration::from_millis(3), None);
     metrics.reconciled(Duration::from_millis(3), Some("api_conflict"));
-    metrics.phase_timer().finish(Part::Plan);
+    metrics.phase_timer().finish(PassPhase::Plan);
     metrics.step("Meet", "join", "done");
     metrics.link_lost();
     metrics.set_leader(true);

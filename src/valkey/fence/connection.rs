@@ -16,7 +16,7 @@ use crate::model::fence::{Fence, TRIPS_AFTER_MS};
 use crate::valkey::connection::ConnectOptions;
 use crate::valkey::login::{self, Login};
 use crate::valkey::protocol::fence_commands;
-use crate::valkey::protocol::guard_commands::Burst;
+use crate::valkey::protocol::guard_commands::Pipeline;
 use crate::valkey::protocol::resp::encode;
 use crate::valkey::socket::Socket;
 use crate::valkey::{Tls, ValkeyError};
@@ -90,7 +90,7 @@ impl FenceConnection {
         // The old fence may have tripped since the last pass. Reset it now, because the next pass may
         // be seconds away and clients would be blocked until then.
         let is_late = self.armed.as_ref().is_some_and(|old| old.opened_at.elapsed() >= LATE_RENEWAL_AGE);
-        let reset_commands = if is_late { fence_commands::open(&renewal.fence) } else { Burst::new() };
+        let reset_commands = if is_late { fence_commands::open(&renewal.fence) } else { Pipeline::new() };
         let mut packet = encode(disarm_commands.iter().chain(&reset_commands));
         packet.extend(&arm_commands);
         self.commands = Some((renewal.fence, arm_commands));

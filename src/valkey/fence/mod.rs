@@ -51,7 +51,8 @@ impl Fences {
             if let Some(task) = self.0.get(&pod) {
                 // A changed fence wakes the task immediately. Other changes wait for the next renewal.
                 task.renewal.send_if_modified(|current| {
-                    let has_changed = current.as_ref().map(|r| r.fence) != requested.as_ref().map(|r| r.fence);
+                    let has_changed =
+                        current.as_ref().map(|r| r.fence) != requested.as_ref().map(|r| r.fence);
                     *current = requested;
                     has_changed
                 });

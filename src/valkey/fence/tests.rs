@@ -157,7 +157,8 @@ async fn tripped_fence_requires_responsive_replica() {
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn expiring_fence_resets_itself() {
     on_each_version(async |primary, _replica| {
-        let mut fences = primary.arm(Fence { expires_after_ms: Some(2000), ..fence() }, always_permitted()).await;
+        let mut fences =
+            primary.arm(Fence { expires_after_ms: Some(2000), ..fence() }, always_permitted()).await;
         fences.update([(pod(), None)].into());
         let has_tripped_and_reset = async || {
             primary.info().await.get("cmdstat_config|set").is_some_and(|s| s.starts_with("calls=2,"))

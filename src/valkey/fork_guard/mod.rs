@@ -20,7 +20,7 @@ use crate::model::{PodUid, Target};
 use crate::util::mutex::lock;
 use task::{Request, Shared};
 
-pub use crate::model::fork_guard::Order;
+pub use crate::model::fork_guard::GuardRequest;
 pub use task::Primary;
 
 /// How long a guard's failure is remembered. This exceeds the maximum backoff for creating a
@@ -61,7 +61,7 @@ impl ForkGuards {
     ///
     /// # Errors
     /// If no guard is running, or there is not enough memory for the fork.
-    pub async fn renew(&self, target: &PodUid, request: Order) -> Result<(), Refusal> {
+    pub async fn renew(&self, target: &PodUid, request: GuardRequest) -> Result<(), Refusal> {
         let (reply, response) = oneshot::channel();
         let requests = lock(&self.0).get(target).map(|guard| guard.requests.clone()).ok_or(Refusal::Ended)?;
         requests.send((request, reply)).map_err(|_| Refusal::Ended)?;
@@ -72,7 +72,12 @@ impl ForkGuards {
     ///
     /// # Errors
     /// If the node is unresponsive or not a primary, or there is not enough memory for the fork.
-    pub async fn start(&self, target: &Target, primary: Primary, request: Order) -> Result<(), Refusal> {
+    pub async fn start(
+        &self,
+        target: &Target,
+        primary: Primary,
+        request: GuardRequest,
+    ) -> Result<(), Refusal> {
         let (requests, inbox) = mpsc::unbounded_channel();
         let (reply, response) = oneshot::channel();
         // Keep reporting the last failure until a fork completes successfully.

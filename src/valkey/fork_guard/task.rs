@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::model::PodName;
-use crate::model::fork_guard::{Action, ForkGuard, Order, Owner, Reading};
+use crate::model::fork_guard::{Action, ForkGuard, GuardRequest, Owner, Reading};
 use crate::model::full_sync::GuardState;
 use crate::model::pacing::GuardFailure;
 use crate::model::valkey_config::{GUARD_MARK, is_marked_by_guard};
@@ -39,7 +39,7 @@ pub struct Primary {
 }
 
 /// A guard request, and the channel for confirming that it has taken effect.
-pub(super) type Request = (Order, oneshot::Sender<Result<(), GuardFailure>>);
+pub(super) type Request = (GuardRequest, oneshot::Sender<Result<(), GuardFailure>>);
 
 /// State shared between a guard task and the reconcile passes.
 #[derive(Debug)]
@@ -138,7 +138,7 @@ impl Task {
     /// Runs until nothing is left to guard.
     async fn guard(&mut self, inbox: &mut mpsc::UnboundedReceiver<Request>) -> Result<(), ValkeyError> {
         while !self.guard.has_ended() {
-            if self.guard.takes_orders()
+            if self.guard.accepts_requests()
                 && let Ok((request, reply)) = inbox.try_recv()
             {
                 self.guard.renew(request);
@@ -152,7 +152,7 @@ impl Task {
             }
             self.shared.update(|state| {
                 state.slows_writers = self.guard.delayed_ms() > 0;
-                if self.guard.has_copied() {
+                if self.guard.has_completed_fork() {
                     state.failure = None;
                 }
             });
@@ -166,10 +166,10 @@ impl Task {
         let info = commands::info(node, &SECTIONS).await?;
         let at_ms = u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX);
         let mut reading = guard_commands::reading_from_info(&info, at_ms);
-        if self.guard.asks_for_exports(at_ms) {
+        if self.guard.needs_export_state(at_ms) {
             reading.is_exporting = commands::is_exporting_slots(node).await?;
         }
-        if self.guard.asks_for_queues() {
+        if self.guard.needs_queued_bytes() {
             reading.queued = pause::queued_bytes(node).await?;
         }
         Ok(reading)
@@ -245,7 +245,8 @@ impl Task {
         let node = node
             .inspect_err(|error| tracing::debug!(%addr, %error, "failed to arm the dead man's switch"))
             .ok()?;
-        let hold_switch = async move { drop(pause::send(node.as_ref(), &guard_commands::operator_switch()).await) };
+        let hold_switch =
+            async move { drop(pause::send(node.as_ref(), &guard_commands::operator_switch()).await) };
         Some(AbortOnDropHandle::new(tokio::spawn(hold_switch)))
     }
 }

@@ -133,7 +133,8 @@ impl LatencyWindow {
         self.slow = (self.slow << 1 | u16::from(slow)) & ((1 << Self::WINDOW_SIZE) - 1);
         let was_slow = self.is_slow;
         let slow_count = self.slow.count_ones();
-        self.is_slow = slow_count >= Self::SLOW_THRESHOLD || was_slow && slow_count > Self::RECOVERY_THRESHOLD;
+        self.is_slow =
+            slow_count >= Self::SLOW_THRESHOLD || was_slow && slow_count > Self::RECOVERY_THRESHOLD;
         (self.is_slow != was_slow).then_some(self.is_slow)
     }
 }
@@ -261,8 +262,12 @@ mod tests {
     #[test]
     fn reconnect_backoff_has_two_caps() {
         let settings = MonitorSettings::default();
-        let delay_ms = |attempt, trying_s| settings.retry_delay(attempt, Duration::from_secs(trying_s)).as_millis();
-        assert_eq!([delay_ms(0, 0), delay_ms(1, 0), delay_ms(2, 0), delay_ms(3, 0), delay_ms(40, 1)], [20, 40, 80, 100, 100]);
+        let delay_ms =
+            |attempt, trying_s| settings.retry_delay(attempt, Duration::from_secs(trying_s)).as_millis();
+        assert_eq!(
+            [delay_ms(0, 0), delay_ms(1, 0), delay_ms(2, 0), delay_ms(3, 0), delay_ms(40, 1)],
+            [20, 40, 80, 100, 100]
+        );
         assert_eq!([delay_ms(5, 20), delay_ms(7, 20), delay_ms(4_000_000_000, 60)], [640, 2000, 2000]);
     }
 

@@ -158,7 +158,8 @@ where
     where
         C: Sync,
     {
-        let (losses, cluster, initial_losses) = (Arc::clone(&self.losses), cluster.clone(), self.losses(cluster));
+        let (losses, cluster, initial_losses) =
+            (Arc::clone(&self.losses), cluster.clone(), self.losses(cluster));
         Arc::new(move || lock(&losses).get(&cluster).copied().unwrap_or(0) != initial_losses)
     }
 
@@ -193,7 +194,8 @@ where
     /// acknowledging packets.
     pub fn interrupt_on_new_host_loss(&self, cluster: &C, known: &BTreeSet<M>) -> Interrupt {
         let clusters = lock(&self.handles);
-        let others = clusters.get(cluster).into_iter().flatten().filter(|(member, _)| !known.contains(member));
+        let others =
+            clusters.get(cluster).into_iter().flatten().filter(|(member, _)| !known.contains(member));
         let states: Vec<_> = others.map(|(_, handle)| Arc::clone(&handle.state)).collect();
         Arc::new(move || states.iter().any(|state| *lock(state) == State::Unacknowledged))
     }
@@ -201,7 +203,8 @@ where
     /// Returns the last monitored state of each disconnected member.
     pub fn last_contacts(&self, cluster: &C) -> BTreeMap<M, LastContact> {
         let clusters = lock(&self.handles);
-        let lost = clusters.get(cluster).into_iter().flatten().filter(|(_, handle)| !lock(&handle.state).is_up());
+        let lost =
+            clusters.get(cluster).into_iter().flatten().filter(|(_, handle)| !lock(&handle.state).is_up());
         lost.filter_map(|(member, handle)| Some((member.clone(), lock(&handle.contact).last?))).collect()
     }
 

@@ -74,7 +74,10 @@ async fn unresponsive_node_is_lost_after_timeout() {
     assert_eq!(lost.change, Change::Lost(ValkeyError::Timeout));
     assert!(monitors.unacknowledged(&"a").is_empty(), "a hung node's host should not count as lost");
     let detection_time = lost.at - stuck;
-    assert!(detection_time >= Duration::from_millis(150) && detection_time < Duration::from_secs(1), "{detection_time:?}");
+    assert!(
+        detection_time >= Duration::from_millis(150) && detection_time < Duration::from_secs(1),
+        "{detection_time:?}"
+    );
 }
 
 #[tokio::test]

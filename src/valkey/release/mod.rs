@@ -17,7 +17,7 @@
 use std::net::SocketAddr;
 
 use super::commands;
-use super::connection::{ConnectOptions, Connection, Connector, words};
+use super::connection::{ConnectOptions, Connection, Connector, byte_args};
 use super::held_burst::{BurstConnection, HOLD, HeldBurst};
 use super::protocol::error::ValkeyError;
 
@@ -59,13 +59,13 @@ impl Releaser {
         let (pauser_id, unpauser_id) = (self.pauser.id().to_owned(), self.unpauser.id().to_owned());
         let pause_ms = pause_ms.to_string();
         let pauser = self.pauser.hold(vec![
-            words(&["CLIENT", "UNBLOCK", &unpauser_id]),
-            words(&HOLD),
-            words(&["CLIENT", "PAUSE", &pause_ms, "WRITE"]),
+            byte_args(&["CLIENT", "UNBLOCK", &unpauser_id]),
+            byte_args(&HOLD),
+            byte_args(&["CLIENT", "PAUSE", &pause_ms, "WRITE"]),
         ]);
         let unpauser = self
             .unpauser
-            .hold(vec![words(&["CLIENT", "UNPAUSE"]), words(&["CLIENT", "UNBLOCK", &pauser_id])]);
+            .hold(vec![byte_args(&["CLIENT", "UNPAUSE"]), byte_args(&["CLIENT", "UNBLOCK", &pauser_id])]);
         let start_release = async {
             tokio::try_join!(wait_until_received(&pauser, node), wait_until_received(&unpauser, node))?;
             pauser.unblock(node).await

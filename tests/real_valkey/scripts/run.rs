@@ -50,8 +50,13 @@ async fn apply_events(world: &mut World, script: &Script, simulated: &RunResult)
         world.apply_event(action).await?;
         (previous_tick, last_event_at) = (*tick, Instant::now());
     }
-    wait_for_final_state(world, last_event_at, &final_state::describe_simulated(script, &simulated.world), script)
-        .await
+    wait_for_final_state(
+        world,
+        last_event_at,
+        &final_state::describe_simulated(script, &simulated.world),
+        script,
+    )
+    .await
 }
 
 /// Waits until the real cluster matches the simulation's final state and the operators are idle.
@@ -67,7 +72,8 @@ async fn wait_for_final_state(
         if actual == expected && (world.user.paused || world.is_idle(since)) {
             return Ok(());
         }
-        let describe_mismatch = |why| format!("{why}\nreal final state:\n{actual}simulated final state:\n{expected}");
+        let describe_mismatch =
+            |why| format!("{why}\nreal final state:\n{actual}simulated final state:\n{expected}");
         world.check_progress(began).map_err(describe_mismatch)?;
         for _ in 0..8 {
             world.tick().await;

@@ -23,7 +23,7 @@ use crate::world::operator_faults::{FaultyConnector, PendingFaults, Process};
 
 /// A record of the latest reconciliation.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Pass {
+pub(crate) struct LastPass {
     /// Start time of the reconciliation.
     began: Option<Instant>,
     /// When the operator became idle, with no steps to run and nothing to wait for.
@@ -39,7 +39,7 @@ pub(crate) type Log = Arc<Mutex<Vec<(Instant, String)>>>;
 pub(crate) struct Operator {
     runtime: Option<Runtime>,
     process: Arc<Process>,
-    pass: Arc<Mutex<Pass>>,
+    pass: Arc<Mutex<LastPass>>,
 }
 
 impl Operator {
@@ -102,7 +102,7 @@ async fn run_operator(
     endpoint: ApiServer,
     process: Arc<Process>,
     sampled: bool,
-    last_pass: Arc<Mutex<Pass>>,
+    last_pass: Arc<Mutex<LastPass>>,
     log: Log,
 ) {
     let client = endpoint.client(super::NAMESPACE);
@@ -128,7 +128,7 @@ async fn reconcile_and_log(
     cluster: Arc<valkey_cluster_operator::api::ValkeyCluster>,
     ctx: Arc<Ctx>,
     process: Arc<Process>,
-    last_pass: Arc<Mutex<Pass>>,
+    last_pass: Arc<Mutex<LastPass>>,
     log: Log,
 ) -> valkey_cluster_operator::error::Result<kube::runtime::controller::Action> {
     let began = Instant::now();

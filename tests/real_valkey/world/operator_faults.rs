@@ -238,8 +238,7 @@ impl FaultyConnection {
     /// Translates container paths to host paths in a command argument. Non-UTF-8 arguments, such as
     /// binary keys, are unchanged.
     fn with_host_paths(&self, arg: &[u8]) -> Vec<u8> {
-        std::str::from_utf8(arg)
-            .map_or_else(|_| arg.to_vec(), |w| with_host_paths(&self.dir, w).into_bytes())
+        std::str::from_utf8(arg).map_or_else(|_| arg.to_vec(), |w| with_host_paths(&self.dir, w).into_bytes())
     }
 
     /// Translates host paths in a reply back to container paths.
@@ -286,7 +285,12 @@ impl Connection for FaultyConnection {
                 host_commands.iter().map(|argv| argv.iter().map(Vec::as_slice).collect()).collect();
             let replies = self
                 .process
-                .send_with_faults(self.node_ip, has_effect, self.node.call_many_bytes(&host_commands), fail_all)
+                .send_with_faults(
+                    self.node_ip,
+                    has_effect,
+                    self.node.call_many_bytes(&host_commands),
+                    fail_all,
+                )
                 .await;
             replies.into_iter().map(|r| r.map(|r| self.with_container_paths(r))).collect()
         })

@@ -14,9 +14,9 @@ pub const MAX_WORKERS: u8 = 50;
 pub const API_PORT: u16 = 6443;
 
 /// The address of clients outside Kubernetes, on the workers' subnet.
-pub const OUTSIDE: Ipv4Addr = Ipv4Addr::new(10, 200, 0, 250);
+pub const EXTERNAL_CLIENT_IP: Ipv4Addr = Ipv4Addr::new(10, 200, 0, 250);
 /// The /24 subnet from which scenarios assign `LoadBalancer` Service addresses.
-pub const BALANCERS: Ipv4Addr = Ipv4Addr::new(10, 203, 0, 0);
+pub const LOAD_BALANCER_SUBNET: Ipv4Addr = Ipv4Addr::new(10, 203, 0, 0);
 
 /// The address families of a sandbox.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]

@@ -71,7 +71,9 @@ impl Instance {
     /// dashes.
     pub fn named(name: &str) -> Result<Self> {
         let has_valid_length = (1..=MAX_NAME_LENGTH).contains(&name.len());
-        if !has_valid_length || !name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-') {
+        if !has_valid_length
+            || !name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-')
+        {
             bail!(
                 "`{name}` is not a valid name: use 1 to {MAX_NAME_LENGTH} lowercase letters, digits and dashes"
             );

@@ -157,7 +157,11 @@ impl Step {
             spinners.remove(bar);
         }
         let colon = if detail.is_empty() { "" } else { ": " };
-        self.progress.line(format_args!("{symbol} {}{colon}{detail}  {:.1} s", self.name, took.as_secs_f64()));
+        self.progress.line(format_args!(
+            "{symbol} {}{colon}{detail}  {:.1} s",
+            self.name,
+            took.as_secs_f64()
+        ));
     }
 }
 

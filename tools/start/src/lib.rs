@@ -20,7 +20,11 @@ pub fn root() -> PathBuf {
     let compile_time_dir = env!("CARGO_MANIFEST_DIR");
     let package_dir = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| compile_time_dir.into());
     let package_path = Path::new(&package_dir);
-    package_path.ancestors().find(|folder| folder.join("Cargo.lock").is_file()).unwrap_or(package_path).to_owned()
+    package_path
+        .ancestors()
+        .find(|folder| folder.join("Cargo.lock").is_file())
+        .unwrap_or(package_path)
+        .to_owned()
 }
 
 /// Environment variable that makes [`cargo`] optimise this repository's packages. It is set for

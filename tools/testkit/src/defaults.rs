@@ -42,7 +42,7 @@ pub fn desired(shards: u16, replicas: u16) -> Desired {
 
 /// Reduces a node's full report to a summary. `address_of` looks up a peer's address in the node's peer
 /// list.
-pub fn brief(
+pub fn summarize_report(
     report: NodeReport,
     cluster_counters: ClusterCounters,
     address_of: impl Fn(&NodeId) -> Option<IpAddr>,

@@ -36,7 +36,8 @@ pub(crate) fn compare(file: &Path, text: &str) -> Result<(), String> {
 /// Describes the first mismatch, including the title of the test case that contains it.
 fn difference(actual: &str, golden: &str) -> String {
     let equal_lines = actual.lines().zip(golden.lines()).take_while(|(a, b)| a == b).count();
-    let title = actual.lines().take(equal_lines).filter(|line| line.starts_with("case ")).last().unwrap_or_default();
+    let title =
+        actual.lines().take(equal_lines).filter(|line| line.starts_with("case ")).last().unwrap_or_default();
     let excerpt = |text: &str| text.lines().skip(equal_lines).take(DIFF_LINES).collect::<Vec<_>>().join("\n");
     format!("line {}, {title}\nactual:\n{}\nexpected:\n{}", equal_lines + 1, excerpt(actual), excerpt(golden))
 }

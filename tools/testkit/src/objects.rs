@@ -90,7 +90,10 @@ impl Generator<'_> {
             Some("object") if schema["additionalProperties"].is_object() => {
                 let entries = (self.choose)(3);
                 let entry = |generator: &mut Self| {
-                    (generator.pick(&SAMPLE_STRINGS).to_owned(), generator.value(&schema["additionalProperties"]))
+                    (
+                        generator.pick(&SAMPLE_STRINGS).to_owned(),
+                        generator.value(&schema["additionalProperties"]),
+                    )
                 };
                 Value::Object((0..entries).map(|_| entry(self)).collect())
             }

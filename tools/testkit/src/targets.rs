@@ -254,7 +254,9 @@ fn writes(text: &str) {
                     assert_eq!(rewritten.get(1), args.get(1), "rewriting should keep the key");
                 }
                 Effect::PerKey(commands) => {
-                    assert!(commands.iter().all(|command| command.get(1).is_some_and(|key| args.contains(key))));
+                    assert!(
+                        commands.iter().all(|command| command.get(1).is_some_and(|key| args.contains(key)))
+                    );
                     assert!(
                         commands.iter().map(Vec::len).sum::<usize>() <= 5 * args.len(),
                         "the rewritten command is too long"
@@ -312,7 +314,11 @@ fn spec(text: &str) {
         files.values().flat_map(|f| f.lines()).filter(|l| l.split(' ').next() == Some(key)).count()
     };
     // A value with a line break could open a port or load other users.
-    assert_eq!((count_lines("port"), count_lines("aclfile"), count_lines("unixsocket")), (1, 1, 1), "{files:?}");
+    assert_eq!(
+        (count_lines("port"), count_lines("aclfile"), count_lines("unixsocket")),
+        (1, 1, 1),
+        "{files:?}"
+    );
     for (name, user) in &desired.users {
         assert!(!name.starts_with('_') && !name.contains(char::is_whitespace), "{name:?}");
         let is_unsafe_rule =

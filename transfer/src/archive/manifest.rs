@@ -126,7 +126,8 @@ impl Manifest {
         struct Versioned {
             format: u32,
         }
-        let damaged = |reason: &dyn std::fmt::Display| Error::Damaged(format!("its manifest is damaged: {reason}"));
+        let damaged =
+            |reason: &dyn std::fmt::Display| Error::Damaged(format!("its manifest is damaged: {reason}"));
         let Versioned { format } = serde_json::from_slice(json).map_err(|error| damaged(&error))?;
         if format > Self::FORMAT {
             return Err(Error::Refused(format!(

@@ -46,7 +46,13 @@ impl<'a> Folder<'a> {
         tracing::info!(lineage = lineage.id, cause = %lineage.cause, "writing the manifest");
         (manifest.lineage, manifest.ledger) = (Some(lineage), ledger);
         let storage_time = archive.write_manifest(name, &manifest)?;
-        Ok(Self { archive, task, retention, catalog, now: Clocks { pod: pod_time, operator: task.order.at, storage: storage_time } })
+        Ok(Self {
+            archive,
+            task,
+            retention,
+            catalog,
+            now: Clocks { pod: pod_time, operator: task.order.at, storage: storage_time },
+        })
     }
 
     /// Deletes the backups that have expired, and returns the state of the directory.
@@ -115,7 +121,8 @@ impl<'a> Folder<'a> {
     }
 
     fn missing_key(&self) -> Option<String> {
-        let mut own_backups = self.catalog.newest_first().filter(|backup| backup.cluster == self.task.cluster);
+        let mut own_backups =
+            self.catalog.newest_first().filter(|backup| backup.cluster == self.task.cluster);
         let name = &own_backups.find(|backup| !self.archive.has_key_for(backup))?.name;
         Some(format!(
             "backup {name} is encrypted with a key that is missing from the storage.encryption Secret; add \

@@ -11,12 +11,14 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use valkey_cluster_core::model::Slots;
-use valkey_cluster_core::model::fork_guard::{Action, ForkGuard, Order, Owner, Reading};
+use valkey_cluster_core::model::fork_guard::{Action, ForkGuard, GuardRequest, Owner, Reading};
 use valkey_cluster_core::model::full_sync::SyncPermission;
 use valkey_cluster_core::model::pacing::ForkLimits;
 use valkey_cluster_core::model::transfer::NodeMemory;
 use valkey_cluster_core::protocol::client_list::parse_queued_bytes;
-use valkey_cluster_core::protocol::guard_commands::{self, Burst, SECTIONS, SENT, switch_key_in};
+use valkey_cluster_core::protocol::guard_commands::{
+    self, Pipeline, SECTIONS, SENT_BYTES_FIELD, switch_key_in,
+};
 
 use crate::error::{Error, Result};
 use crate::node::{Access, Connection};
@@ -35,7 +37,7 @@ pub(super) struct GuardedNodes {
     stream: TcpStream,
     /// The dead man's switch. Dropping it closes its connection, which disarms it.
     dead_man_switch: Option<Connection>,
-    switch_commands: Burst,
+    switch_commands: Pipeline,
     access: Access,
     guard: ForkGuard,
     /// Whether the nodes have a memory limit. Full syncs only wait for a fork guard if they do.
@@ -71,7 +73,7 @@ impl GuardedNodes {
             copy: size,
             cautious: false,
         };
-        let order = Order { limits, sync: SyncPermission::AllowOne { excluded: BTreeSet::new() } };
+        let order = GuardRequest { limits, sync: SyncPermission::AllowOne { excluded: BTreeSet::new() } };
         let user = access.login.as_ref().map_or("default", |login| &login.user);
         let key = if replica.is_some() { switch_key_in(slots) } else { None };
         let mut this = Self {
@@ -87,7 +89,7 @@ impl GuardedNodes {
             has_competing_fork: false,
             began: Instant::now(),
         };
-        while !this.guard.takes_orders() {
+        while !this.guard.accepts_requests() {
             this.step()?;
         }
         Ok(this)
@@ -121,7 +123,7 @@ impl GuardedNodes {
     /// Whether writers have been throttled for several seconds longer than the snapshot's progress
     /// justifies.
     pub(super) fn has_throttled_excessively(&self) -> bool {
-        self.guard.is_behind()
+        self.guard.has_excess_delay()
     }
 
     fn step(&mut self) -> Result<()> {
@@ -151,19 +153,19 @@ impl GuardedNodes {
         } else {
             syncs.is_forked || !syncs.receivers.is_empty()
         };
-        if self.has_competing_fork && (reads_from_primary || self.guard.paces_writers()) {
+        if self.has_competing_fork && (reads_from_primary || self.guard.is_throttling()) {
             return Err(Error::Interrupted("a full sync or slot migration takes priority".to_owned()));
         }
         if let Some(replica) = &mut self.replica {
             let info = replica.info(&SECTIONS)?;
             reading.sample = reading.sample.with_fork_of(&info.fork_sample(at_ms));
             reading.syncs = info.full_syncs();
-            reading.sent = info.count(SENT);
+            reading.sent = info.count(SENT_BYTES_FIELD);
         }
         if reading.syncs.is_forked && !self.is_requested {
             return Err(Error::Interrupted("it has already forked for another snapshot".to_owned()));
         }
-        if self.guard.asks_for_queues() {
+        if self.guard.needs_queued_bytes() {
             reading.queued =
                 parse_queued_bytes(&self.primary.call(&["CLIENT", "LIST", "TYPE", "normal"])?.text());
         }
@@ -229,7 +231,7 @@ impl Drop for GuardedNodes {
 }
 
 /// Sends commands in a pipeline. Only the last command has to succeed.
-fn send(node: &mut Connection, burst: &Burst) -> Result<()> {
+fn send(node: &mut Connection, burst: &Pipeline) -> Result<()> {
     node.send_all(burst.iter().map(Vec::as_slice))?;
     for _ in 1..burst.len() {
         node.receive()?;

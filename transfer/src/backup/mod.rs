@@ -172,17 +172,17 @@ impl Run<'_> {
     /// Stores a snapshot while its fork is guarded.
     fn store(&self, shard: usize, snapshot: Snapshot, window: Window, stop: &Stop) -> Result<ShardFile> {
         let Snapshot { mut stream, mut guard, mut file } = snapshot;
-        let (socket, snapshot_read, address) = (stream.handle()?, Stop::default(), stream.address().to_owned());
+        let (socket, snapshot_read, address) =
+            (stream.handle()?, Stop::default(), stream.address().to_owned());
         let (stored, (guard_result, has_throttled_excessively)) = std::thread::scope(|scope| {
             let snapshot_read = &snapshot_read;
             let guard_thread = scope.spawn(move || {
                 let watch_result = guard.watch(snapshot_read);
                 (watch_result, guard.has_throttled_excessively())
             });
-            let stored = self
-                .archive
-                .create_parts(self.name, shard, window)
-                .and_then(|parts| parts.store(|copy| self.copy_and_measure(&mut stream, copy, &mut file, stop)));
+            let stored = self.archive.create_parts(self.name, shard, window).and_then(|parts| {
+                parts.store(|copy| self.copy_and_measure(&mut stream, copy, &mut file, stop))
+            });
             // The node kills its fork when the last reader disconnects.
             drop(socket.shutdown(Shutdown::Both));
             snapshot_read.request();

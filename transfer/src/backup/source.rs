@@ -128,7 +128,8 @@ pub(super) fn take_cluster_wide_snapshots(mut sources: Vec<Source>) -> Result<(V
     }
     sources.iter_mut().try_for_each(|source| source.guard.end_snapshot_pause())?;
     let pause = began.elapsed();
-    let snapshots = sources.into_iter().zip(positions).map(|(source, position)| source.into_snapshot(position));
+    let snapshots =
+        sources.into_iter().zip(positions).map(|(source, position)| source.into_snapshot(position));
     Ok((snapshots.collect::<Result<_>>()?, pause))
 }
 

@@ -54,8 +54,10 @@ pub(super) fn survey_shards(task: &Task, access: &Access) -> Result<Vec<Surveyed
         for open in source.open_slots_with(Direction::Migrating) {
             if shards.iter().all(|shard| shard.nodes.id != open.other) {
                 let mut source_primary = Connection::open(&source.nodes.primary, access)?;
-                shards
-                    .push(SurveyedShard::read(find_shard_without_slots(&mut source_primary, &open.other)?, access)?);
+                shards.push(SurveyedShard::read(
+                    find_shard_without_slots(&mut source_primary, &open.other)?,
+                    access,
+                )?);
             }
         }
     }

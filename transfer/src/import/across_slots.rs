@@ -4,7 +4,7 @@
 //! The time this takes is proportional to the size of the keys.
 
 use valkey_cluster_core::model::slots::slot_of;
-use valkey_cluster_core::protocol::writes::{Words, is_one_of};
+use valkey_cluster_core::protocol::writes::{Args, is_one_of};
 
 use crate::error::Result;
 use crate::load::Writer;
@@ -25,7 +25,7 @@ pub(super) fn replay_across_slots(
         let Value::Text(element) = call(from, &[pop, from])? else { return Ok(()) };
         return call(to, &[push, to, &element]).map(drop);
     }
-    let mut keys: Words<'_> = key_positions.iter().filter_map(|index| args.get(*index).copied()).collect();
+    let mut keys: Args<'_> = key_positions.iter().filter_map(|index| args.get(*index).copied()).collect();
     keys.sort_unstable();
     keys.dedup();
     let copies: Vec<Vec<u8>> = keys.iter().map(|key| [COPY_PREFIX.as_bytes(), key].concat()).collect();
@@ -38,7 +38,8 @@ pub(super) fn replay_across_slots(
             }
         }
     }
-    call(COPY_PREFIX.as_bytes(), &renamed).map_err(|error| error.map_message(|why| why.replace(COPY_PREFIX, "")))?;
+    call(COPY_PREFIX.as_bytes(), &renamed)
+        .map_err(|error| error.map_message(|why| why.replace(COPY_PREFIX, "")))?;
     for (key, copy) in keys.iter().zip(&copies) {
         copy_key(copy, key, &mut call)?;
         call(copy, &[b"UNLINK", copy])?;

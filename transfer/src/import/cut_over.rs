@@ -157,7 +157,7 @@ impl<'a> CutOver<'a> {
     fn compare(&mut self, monitor: &mut SourceMonitor<'_>) -> Result<Outcome> {
         let mut sampler = Sampler::new(self.sources, self.targets);
         let all_sources_reply = monitor.poll()?.iter().all(|observed| observed.state.is_some());
-        let sample = if all_sources_reply { sampler.draw() } else { Ok(Sample::default()) };
+        let sample = if all_sources_reply { sampler.compare_sample() } else { Ok(Sample::default()) };
         let observations = self.catch_up(monitor)?;
         let warning = self.sources.check_unchanged()?;
         let problem = observations.iter().find_map(|observed| observed.problem.clone()).or(warning);

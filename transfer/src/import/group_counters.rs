@@ -56,10 +56,18 @@ impl GroupCounters {
                 continue;
             };
             let last_delivered = group_info.field("last-delivered-id").text();
-            let entries_read =
-                (entries_added - count_entries_after((slot, database), &key, last_delivered.clone(), writer)?).to_string();
-            let args =
-                [&b"XGROUP"[..], b"SETID", &key, &group, last_delivered.as_bytes(), b"ENTRIESREAD", entries_read.as_bytes()];
+            let entries_read = (entries_added
+                - count_entries_after((slot, database), &key, last_delivered.clone(), writer)?)
+            .to_string();
+            let args = [
+                &b"XGROUP"[..],
+                b"SETID",
+                &key,
+                &group,
+                last_delivered.as_bytes(),
+                b"ENTRIESREAD",
+                entries_read.as_bytes(),
+            ];
             writer.send(slot, database, &args)?;
         }
         Ok(())

@@ -82,7 +82,7 @@ impl Replayer<'_> {
             }
             _ => {}
         }
-        self.readiness.note(name, &included, write.lacking);
+        self.readiness.note(name, &included, write.unsupported);
         self.groups.note(name, args, database);
         let is_application_write = match write.effect {
             Effect::Nothing | Effect::Begin | Effect::Commit => false,
@@ -159,13 +159,7 @@ impl Replayer<'_> {
 
     /// Whether the command deletes an expired key or field, which also happens after the writers have
     /// stopped. This costs a query to a target, so it is only checked during a cutover.
-    fn is_expiry(
-        &self,
-        name: &[u8],
-        args: &[&[u8]],
-        database: u64,
-        writer: &mut Writer<'_>,
-    ) -> Result<bool> {
+    fn is_expiry(&self, name: &[u8], args: &[&[u8]], database: u64, writer: &mut Writer<'_>) -> Result<bool> {
         if !self.is_cutting_over.load(SeqCst) {
             return Ok(false);
         }
@@ -182,6 +176,8 @@ impl Replayer<'_> {
         let expired_before = if self.has_relative_times { i64::MAX } else { now + CLOCK_SKEW_MS };
         // A missing key counts too, because Valkey also deletes a hash that is already gone after its
         // last field expired.
-        Ok(matches!(expiry_times.items(), [Value::Number(ms)] if *ms == MISSING_EXPIRY || (0..expired_before).contains(ms)))
+        Ok(
+            matches!(expiry_times.items(), [Value::Number(ms)] if *ms == MISSING_EXPIRY || (0..expired_before).contains(ms)),
+        )
     }
 }

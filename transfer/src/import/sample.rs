@@ -56,19 +56,21 @@ impl<'a> Sampler<'a> {
     }
 
     /// Compares random keys. A recently written key may differ just because of replication lag.
-    pub(super) fn draw(&mut self) -> Result<Sample> {
+    pub(super) fn compare_sample(&mut self) -> Result<Sample> {
         let mut sample = Sample::default();
         let source_count = self.sources.all.len();
         for (index, source) in self.sources.all.iter().enumerate() {
             let deadline = Instant::now() + TIME_BUDGET / u32::try_from(source_count).unwrap_or(u32::MAX);
             let mut server = Connection::open(&source.address, self.sources.access)?;
-            let sampled =
-                self.sample_keys(&mut server, (index, source), (SAMPLE_SIZE / source_count).max(MIN_KEYS_PER_SOURCE));
+            let sampled = self.sample_keys(
+                &mut server,
+                (index, source),
+                (SAMPLE_SIZE / source_count).max(MIN_KEYS_PER_SOURCE),
+            );
             let result = sampled.and_then(|keys| {
-                let within_budget = keys
-                    .into_iter()
-                    .enumerate()
-                    .take_while(|(index_in_sample, _)| *index_in_sample < MIN_KEYS_PER_SOURCE || Instant::now() < deadline);
+                let within_budget = keys.into_iter().enumerate().take_while(|(index_in_sample, _)| {
+                    *index_in_sample < MIN_KEYS_PER_SOURCE || Instant::now() < deadline
+                });
                 self.compare_all(&mut server, within_budget.map(|(_, key)| key), &mut sample)
             });
             match result {
@@ -85,7 +87,8 @@ impl<'a> Sampler<'a> {
     pub(super) fn compare_again(&mut self, keys: &BTreeSet<SampledKey>) -> Result<BTreeSet<SampledKey>> {
         let mut sample = Sample::default();
         for (index, source) in self.sources.all.iter().enumerate() {
-            let source_keys: Vec<SampledKey> = keys.iter().filter(|key| key.source == index).cloned().collect();
+            let source_keys: Vec<SampledKey> =
+                keys.iter().filter(|key| key.source == index).cloned().collect();
             if !source_keys.is_empty() {
                 let mut server = Connection::open(&source.address, self.sources.access)?;
                 self.compare_all(&mut server, source_keys.into_iter(), &mut sample)?;
@@ -103,7 +106,8 @@ impl<'a> Sampler<'a> {
     ) -> Result<Vec<SampledKey>> {
         let filter = self.sources.filter;
         let used_databases = server.info(&["keyspace"])?.used_databases().into_iter().map(u64::from);
-        let databases: Vec<u64> = used_databases.filter(|number| filter.target_of(*number).is_some()).collect();
+        let databases: Vec<u64> =
+            used_databases.filter(|number| filter.target_of(*number).is_some()).collect();
         let mut ranked_keys = Vec::new();
         for database in &databases {
             select(server, *database)?;
@@ -111,16 +115,22 @@ impl<'a> Sampler<'a> {
             for scan in 0..SCAN_CURSORS {
                 let cursor = (u64::from(scan).wrapping_mul(CURSOR_STRIDE) >> 16).to_string();
                 let page = server.call(&["SCAN", &cursor, "COUNT", &page_size])?;
-                for (position_in_page, name) in page.items().last().into_iter().flat_map(Value::texts).enumerate() {
-                    ranked_keys
-                        .push((position_in_page, SampledKey { source: index, database: *database, name: name.to_vec() }));
+                for (position_in_page, name) in
+                    page.items().last().into_iter().flat_map(Value::texts).enumerate()
+                {
+                    ranked_keys.push((
+                        position_in_page,
+                        SampledKey { source: index, database: *database, name: name.to_vec() },
+                    ));
                 }
             }
         }
         ranked_keys.sort_by_key(|(position_in_page, _)| *position_in_page);
         let mut seen = BTreeSet::new();
-        let keys =
-            ranked_keys.into_iter().map(|(_, key)| key).filter(|key| source.slots.contains(slot_of(&key.name)));
+        let keys = ranked_keys
+            .into_iter()
+            .map(|(_, key)| key)
+            .filter(|key| source.slots.contains(slot_of(&key.name)));
         Ok(keys.filter(|key| seen.insert(key.clone())).collect())
     }
 
@@ -180,10 +190,12 @@ fn comparison_queries(server: &mut Connection, key: &[u8], kind: &str) -> Result
         [name.as_bytes(), key].into_iter().chain(arguments).map(<[u8]>::to_vec).collect()
     };
     // Sets and hashes have no order, so the source picks the elements.
-    let mut query_random_elements = |sample_command: &str, lookup_command: &str| -> Result<Option<Vec<Vec<u8>>>> {
-        let elements: Vec<Vec<u8>> = server.call(&query(sample_command, "100"))?.texts().map(<[u8]>::to_vec).collect();
-        Ok((!elements.is_empty()).then(|| [query(lookup_command, ""), elements].concat()))
-    };
+    let mut query_random_elements =
+        |sample_command: &str, lookup_command: &str| -> Result<Option<Vec<Vec<u8>>>> {
+            let elements: Vec<Vec<u8>> =
+                server.call(&query(sample_command, "100"))?.texts().map(<[u8]>::to_vec).collect();
+            Ok((!elements.is_empty()).then(|| [query(lookup_command, ""), elements].concat()))
+        };
     let (size_command, contents_query) = match kind {
         "string" => ("STRLEN", Some(query("GETRANGE", "0 65535"))),
         "list" => ("LLEN", Some(query("LRANGE", "-100 -1"))),
@@ -193,7 +205,10 @@ fn comparison_queries(server: &mut Connection, key: &[u8], kind: &str) -> Result
         "hash" => ("HLEN", query_random_elements("HRANDFIELD", "HMGET")?),
         _ => ("EXISTS", None),
     };
-    Ok([query("TYPE", ""), query("PEXPIRETIME", ""), query(size_command, "")].into_iter().chain(contents_query).collect())
+    Ok([query("TYPE", ""), query("PEXPIRETIME", ""), query(size_command, "")]
+        .into_iter()
+        .chain(contents_query)
+        .collect())
 }
 
 /// Compares two replies about a key of this type.

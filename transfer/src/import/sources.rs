@@ -12,7 +12,7 @@ use crate::node::{Access, Connection, PSYNC, ShardNodes, Value, own_line, shards
 use crate::parallel::map_parallel;
 
 /// Maximum number of servers to query concurrently.
-pub(super) const PARALLEL: usize = 16;
+pub(super) const MAX_PARALLEL: usize = 16;
 
 pub(super) struct Sources<'a> {
     pub(super) access: &'a Access,
@@ -48,7 +48,7 @@ impl<'a> Sources<'a> {
             vec![None]
         };
         let modules = SourceModules::named(seed.modules()?);
-        let all = map_parallel(shards, PARALLEL, |shard, _| {
+        let all = map_parallel(shards, MAX_PARALLEL, |shard, _| {
             let (address, slots) =
                 shard.as_ref().map_or((&address, Slots::all()), |s| (&s.primary, s.slots.clone()));
             let mut primary = Connection::open(address, access)?;
@@ -69,7 +69,7 @@ impl<'a> Sources<'a> {
 
     /// Returns the source if it is a standalone server without Sentinel, where nothing reports a
     /// failover.
-    pub(super) fn unmanaged(&self) -> Option<&Source> {
+    pub(super) fn sole_standalone(&self) -> Option<&Source> {
         self.all.first().filter(|source| source.shard.is_none() && self.sentinel.is_none())
     }
 
@@ -86,7 +86,7 @@ impl<'a> Sources<'a> {
     pub(super) fn check_fit(&self, task: &Task, targets: &Targets<'_>) -> Result<()> {
         let infos = || self.all.iter().map(|source| &source.info);
         // With a filter, the size of the selected keys is unknown until they arrive.
-        let by_slot = self.all.iter().filter(|_| self.filter.takes_all()).flat_map(|source| {
+        let by_slot = self.all.iter().filter(|_| self.filter.includes_all()).flat_map(|source| {
             let average = source.info.count("used_memory_dataset") / u64::from(source.slots.len().max(1));
             source.slots.iter().map(move |slot| (slot, average))
         });
@@ -115,7 +115,7 @@ impl<'a> Sources<'a> {
             };
         }
         let shards: Vec<&ShardNodes> = self.all.iter().filter_map(|source| source.shard.as_ref()).collect();
-        map_parallel(shards, PARALLEL, |shard, _| check_shard(shard, self.access))?;
+        map_parallel(shards, MAX_PARALLEL, |shard, _| check_shard(shard, self.access))?;
         Ok(None)
     }
 }
@@ -142,8 +142,10 @@ fn check_shard(shard: &ShardNodes, access: &Access) -> Result<()> {
             Err(error) => Err(error),
         };
     }
-    let owners_per_replica =
-        shard.replicas.iter().find_map(|replica| shards_listed_by(&mut connect_if_serving(replica)?, &shard.slots).ok());
+    let owners_per_replica = shard
+        .replicas
+        .iter()
+        .find_map(|replica| shards_listed_by(&mut connect_if_serving(replica)?, &shard.slots).ok());
     if owners_per_replica.is_some_and(|owners| owners.iter().any(|owner| owner.id != shard.id)) {
         return Err(failed_over());
     }

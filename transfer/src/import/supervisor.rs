@@ -88,7 +88,9 @@ impl Supervisor<'_> {
                 self.progress.follow(self.lag_bytes(&observations));
             }
             let verdict = match &mut cut_over {
-                Some(cut_over) => cut_over.decide(&observations, follow == Follow::ForcedOff, &mut monitor)?,
+                Some(cut_over) => {
+                    cut_over.decide(&observations, follow == Follow::ForcedOff, &mut monitor)?
+                }
                 None => Verdict::Undecided,
             };
             let refusal = match verdict {

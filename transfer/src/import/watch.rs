@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use valkey_cluster_core::model::transfer::Findings;
 
 use super::server::QUERY_TIMEOUT;
-use super::sources::{PARALLEL, Source, Sources};
+use super::sources::{MAX_PARALLEL, Source, Sources};
 use crate::error::{Error, Result};
 use crate::node::ReusableConnection;
 use crate::parallel::map_parallel;
@@ -55,7 +55,7 @@ impl<'a> SourceMonitor<'a> {
 
     /// Syncs the highest replica count with the findings, which outlive this attempt.
     pub(super) fn sync_replica_count(&mut self, findings: &mut Findings) {
-        let (Some(source), [monitored]) = (self.sources.unmanaged(), &mut self.all[..]) else { return };
+        let (Some(source), [monitored]) = (self.sources.sole_standalone(), &mut self.all[..]) else { return };
         monitored.max_replicas =
             monitored.max_replicas.max(findings.replicas.get(&source.address).copied().unwrap_or(0));
         findings.replicas = [(source.address.clone(), monitored.max_replicas)].into();
@@ -64,7 +64,7 @@ impl<'a> SourceMonitor<'a> {
     /// Polls all sources and returns the results in order.
     pub(super) fn poll(&mut self) -> Result<Vec<ObservedSource>> {
         let sources = self.sources;
-        map_parallel(&mut self.all, PARALLEL, |monitored, _| Ok(monitored.poll(sources)))
+        map_parallel(&mut self.all, MAX_PARALLEL, |monitored, _| Ok(monitored.poll(sources)))
     }
 }
 

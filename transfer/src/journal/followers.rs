@@ -102,7 +102,8 @@ impl WaitaofDetector {
             return true;
         }
         let fence_clients = u64::from(is_within(self.renewal_at, FENCE_BLOCK_TIME));
-        let may_guess = self.last.blocked > fence_clients && !is_within(self.guessed_at, Duration::from_secs(1));
+        let may_guess =
+            self.last.blocked > fence_clients && !is_within(self.guessed_at, Duration::from_secs(1));
         if may_guess {
             self.guessed_at = Some(now);
         }
@@ -126,7 +127,7 @@ impl Followers {
     }
 
     /// Records that a reader has stopped. Call this after processing all its pieces.
-    pub(super) fn note_unlinked(&mut self, id: &str) {
+    pub(super) fn note_disconnected(&mut self, id: &str) {
         if let Some(follower) = self.all.get_mut(id) {
             (follower.link, follower.is_connected, follower.last_ack) = (None, false, (0, None));
         }
@@ -140,7 +141,7 @@ impl Followers {
     /// Starts, updates or stops a primary's reader, based on a fresh observation.
     pub(super) fn update(&mut self, observed: &ObservedPrimary, recorder: &mut Recorder, at: Moment) {
         let (now, primary) = (Instant::now(), &observed.primary);
-        let is_newcomer = primary.slots.is_empty() && !recorder.knows(primary);
+        let is_newcomer = primary.slots.is_empty() && !recorder.knows_stream_of(primary);
         let first_try = if is_newcomer { now + NEW_PRIMARY_DELAY } else { now };
         let follower = self.all.entry(primary.end.id.clone()).or_insert_with(|| Follower::new(first_try));
         (follower.seen_at, follower.may_acknowledge) = (now, observed.replicas.allow_acknowledgement());
@@ -284,10 +285,13 @@ impl Follower {
 
     fn track_ack_request(&mut self, observed: &ObservedPrimary, now: Instant) {
         self.confirmable = observed.primary.confirmable;
-        if let Some(write_offset) = self.requested_offset.take().filter(|write_offset| *write_offset > self.closed_offset)
+        if let Some(write_offset) =
+            self.requested_offset.take().filter(|write_offset| *write_offset > self.closed_offset)
             && self.detector.is_waitaof_request(now)
         {
-            self.awaited.get_or_insert(AwaitedWrites { first: write_offset, last: write_offset, since: now }).last = write_offset;
+            self.awaited
+                .get_or_insert(AwaitedWrites { first: write_offset, last: write_offset, since: now })
+                .last = write_offset;
         }
     }
 

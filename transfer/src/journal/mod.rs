@@ -154,7 +154,10 @@ impl JournalLoop {
             pieces: piece_sender,
             events: event_sender.clone(),
             buffered_bytes: AtomicUsize::new(0),
-            limit: (archive.memory_limit / 4).clamp(BUFFER_BOUNDS.0, BUFFER_BOUNDS.1).try_into().unwrap_or(usize::MAX),
+            limit: (archive.memory_limit / 4)
+                .clamp(BUFFER_BOUNDS.0, BUFFER_BOUNDS.1)
+                .try_into()
+                .unwrap_or(usize::MAX),
         });
         let expectations = Arc::new(Expectations::default());
         let watcher = StorageWatcher {
@@ -234,8 +237,8 @@ impl JournalLoop {
                 self.nodes.dialed(&address, connection);
             }
             Event::Disconnected(id) => {
-                self.followers.note_unlinked(&id);
-                self.recorder.note_unlinked(&id, self.clock.now());
+                self.followers.note_disconnected(&id);
+                self.recorder.note_disconnected(&id, self.clock.now());
                 // The shard may be lost, so store its last writes now for the refill.
                 self.wants_segment |= self.outbox.first_queued_write().is_some();
                 (self.times.search, self.wants_round) = (Instant::now(), true);
@@ -352,7 +355,7 @@ impl JournalLoop {
                 self.times.start.elapsed() > STARTUP_TIMEOUT && self.recorder.followed().next().is_some();
             return !self.is_searching() || has_waited || self.outbox.is_full();
         }
-        let (waited, has_writes) = (self.times.segment.elapsed(), self.recorder.has_open_writes());
+        let (waited, has_writes) = (self.times.segment.elapsed(), self.recorder.has_unclaimed_writes());
         let has_state_change =
             self.wants_segment || (self.recorder.has_unsettled_stream() && waited >= ROUND_INTERVAL);
         has_state_change
@@ -376,7 +379,8 @@ impl JournalLoop {
         let importers = self.nodes.poll_again(&migration_targets(&observations));
         let (at, followers) = (self.clock.now(), &self.followers);
         let followed = |polled: &[ObservedPrimary]| -> Vec<Primary> {
-            polled.iter()
+            polled
+                .iter()
                 .filter(|observed| followers.is_connected(observed))
                 .map(|observed| observed.primary.clone())
                 .collect()
@@ -423,7 +427,9 @@ impl JournalLoop {
         let deadline = Instant::now() + CATCH_UP_TIMEOUT;
         while !primaries.iter().all(|primary| self.recorder.has_read(primary)) {
             let remaining = deadline.checked_duration_since(Instant::now());
-            let Some(piece) = remaining.and_then(|remaining| self.pieces.recv_timeout(remaining).ok()) else { break };
+            let Some(piece) = remaining.and_then(|remaining| self.pieces.recv_timeout(remaining).ok()) else {
+                break;
+            };
             self.take_piece(piece);
         }
         let is_complete = primaries.len() >= self.recorder.followed().count();

@@ -75,7 +75,7 @@ pub(super) fn read_reply(node: &mut Connection, storage: &Fingerprint) -> Result
             .map(|line| Replica { ip: line.ip, offset: line.offset, lag_s: line.lag.max(0).unsigned_abs() })
             .collect(),
         listed: lines.iter().filter(|line| line.primary.as_ref() == Some(&myself.id)).count(),
-        terms: ConfirmationPolicy::in_settings(&settings),
+        confirm_policy: ConfirmationPolicy::in_settings(&settings),
         condition: WriteCondition::in_settings(&settings).ok_or_else(incomplete)?,
     };
     let observed = ObservedPrimary {
@@ -93,7 +93,12 @@ pub(super) fn read_reply(node: &mut Connection, storage: &Fingerprint) -> Result
     Ok(Reply { id: myself.id.clone(), listed, observed: Some(observed) })
 }
 
-fn parse_primary(myself: &NodeLine, info: &Info, replicas: &Replicas, storage: &Fingerprint) -> Result<Primary> {
+fn parse_primary(
+    myself: &NodeLine,
+    info: &Info,
+    replicas: &Replicas,
+    storage: &Fingerprint,
+) -> Result<Primary> {
     let (mut outgoing, mut incoming) = (BTreeMap::<NodeId, Vec<u16>>::new(), Vec::new());
     for open in &myself.open_slots {
         match open.direction {
@@ -117,7 +122,7 @@ fn parse_primary(myself: &NodeLine, info: &Info, replicas: &Replicas, storage: &
         maxmemory: info.count("maxmemory"),
         used_memory: info.count("used_memory").saturating_sub(info.count("mem_not_counted_for_evict")),
         confirmable: replicas.confirmable(storage),
-        waived: replicas.terms.as_ref().and_then(|terms| terms.waived.clone()),
+        waived: replicas.confirm_policy.as_ref().and_then(|confirm_policy| confirm_policy.waived.clone()),
         slots: myself.slots.clone(),
         outgoing: outgoing.into_iter().map(|(target, slots)| (target, Slots::from_iter(slots))).collect(),
         incoming: incoming.into_iter().collect(),

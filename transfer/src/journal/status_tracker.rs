@@ -77,12 +77,19 @@ impl StatusTracker {
                 .oldest_write()
                 .map_or(0, |arrived| arrived.elapsed().as_millis().try_into().unwrap_or(u64::MAX))
         } else {
-            now.since(timeline.and_then(|stored_timeline| stored_timeline.complete_until).unwrap_or(self.started_at))
-                .max(0)
-                .unsigned_abs()
+            now.since(
+                timeline
+                    .and_then(|stored_timeline| stored_timeline.complete_until)
+                    .unwrap_or(self.started_at),
+            )
+            .max(0)
+            .unsigned_abs()
         };
         let is_in_window = |before: Moment| windows.iter().any(|window: &Span| window.contains(before));
-        let flushes = timeline.iter().flat_map(|stored_timeline| &stored_timeline.flushes).filter(|flush| is_in_window(flush.before));
+        let flushes = timeline
+            .iter()
+            .flat_map(|stored_timeline| &stored_timeline.flushes)
+            .filter(|flush| is_in_window(flush.before));
         let newest =
             self.backup_summary.as_ref().and_then(|summary| summary.catalog.made_by(&self.cluster).next());
         JournalReport {

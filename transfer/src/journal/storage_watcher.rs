@@ -79,7 +79,8 @@ impl StorageWatcher {
             let has_begun = expects(&self.expectations.has_begun);
             let has_other_reader = expects(&self.expectations.has_other_reader);
             if backups.is_due(expects(&self.expectations.backup) || !has_read_catalog) {
-                has_read_catalog |= self.attempt(|archive| self.look_for_backups(archive, &mut known_backups));
+                has_read_catalog |=
+                    self.attempt(|archive| self.look_for_backups(archive, &mut known_backups));
             }
             if has_begun && !has_taken_over {
                 let has_waited = begun_at.get_or_insert_with(Instant::now).elapsed() > TAKEOVER_TIMEOUT;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use valkey_cluster_core::protocol::writes::Words;
+use valkey_cluster_core::protocol::writes::Args;
 
 use crate::error::{Error, Result};
 use crate::node::{Access, IO_TIMEOUT, ReusableConnection, Value, error_replies};
@@ -32,7 +32,7 @@ impl<'a> CommandKeys<'a> {
     }
 
     /// Returns a command's keys, or `None` if the server does not know the command.
-    pub(crate) fn keys_of<'w>(&mut self, args: &[&'w [u8]]) -> Result<Option<Words<'w>>> {
+    pub(crate) fn keys_of<'w>(&mut self, args: &[&'w [u8]]) -> Result<Option<Args<'w>>> {
         let name = args.first().copied().unwrap_or_default();
         let layout = match (self.key_layout(name)?, args.get(1)) {
             (KeyLayout::BySubcommand, Some(subcommand)) => {
@@ -60,7 +60,7 @@ impl<'a> CommandKeys<'a> {
         const KEY_MARKER: &[u8] = b"\0valkey-operator: is this a key?";
         let mut positions = Vec::new();
         for (index, _) in args.iter().enumerate().skip(1).filter(|(_, arg)| keys.contains(arg)) {
-            let marked: Words<'_> = args
+            let marked: Args<'_> = args
                 .iter()
                 .enumerate()
                 .map(|(position, arg)| if position == index { KEY_MARKER } else { arg })
@@ -75,7 +75,7 @@ impl<'a> CommandKeys<'a> {
         Ok(positions)
     }
 
-    fn query_keys<'w>(&mut self, args: &[&'w [u8]]) -> Result<Words<'w>> {
+    fn query_keys<'w>(&mut self, args: &[&'w [u8]]) -> Result<Args<'w>> {
         let reply = self.query(&[&[&b"COMMAND"[..], b"GETKEYS"], args].concat())?;
         Ok(reply.texts().filter_map(|key| args.iter().copied().find(|arg| *arg == key)).collect())
     }

@@ -6,7 +6,7 @@
 use valkey_cluster_core::model::Version;
 use valkey_cluster_core::model::slots::slot_of;
 use valkey_cluster_core::protocol::rdb::{convert_libraries, convert_payload, quoted_key};
-use valkey_cluster_core::protocol::writes::{Effect, Words, Write, is_one_of};
+use valkey_cluster_core::protocol::writes::{Args, Effect, Write, is_one_of};
 
 use super::command_keys::CommandKeys;
 use super::selection::Selection;
@@ -56,7 +56,7 @@ impl<'a> Router<'a> {
     }
 
     /// Returns the keys of a write; `None` if the targets do not have its command.
-    pub(crate) fn keys_of<'w>(&mut self, write: &Write<'w>) -> Result<Option<Words<'w>>> {
+    pub(crate) fn keys_of<'w>(&mut self, write: &Write<'w>) -> Result<Option<Args<'w>>> {
         Ok(Some(match &write.effect {
             Effect::Command(args) => return self.commands.keys_of(args),
             Effect::PerKey(per_key) => per_key.iter().filter_map(|args| args.get(1).copied()).collect(),
@@ -119,7 +119,7 @@ impl<'a> Router<'a> {
                 return Err(Error::Refused(format!(
                     "{} was changed by {}, which the Valkey version in spec.image does not support",
                     quoted_key(key),
-                    write.lacking.unwrap_or("a command")
+                    write.unsupported.unwrap_or("a command")
                 )));
             }
             Effect::Command(args) => {

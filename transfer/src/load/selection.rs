@@ -29,8 +29,10 @@ pub(crate) struct Selection<'a> {
 impl Selection<'_> {
     /// Returns the key's slot if the key is selected. The key validator may still exclude it.
     pub(super) fn slot_if_selected(&self, database: u64, key: &[u8]) -> Option<u16> {
-        let is_protected =
-            self.protected_keys.and_then(|by_database| by_database.get(&database)).is_some_and(|names| names.contains(key));
+        let is_protected = self
+            .protected_keys
+            .and_then(|by_database| by_database.get(&database))
+            .is_some_and(|names| names.contains(key));
         Some(slot_of(key)).filter(|slot| self.slots.contains(*slot) && !is_protected)
     }
 

@@ -22,7 +22,8 @@ impl Targets<'_> {
                 for slot in target.shard.slots.and(slots).iter() {
                     let keys =
                         node.call(&["CLUSTER", "GETKEYSINSLOT", &slot.to_string(), &i32::MAX.to_string()])?;
-                    node_keys.push((u64::from(database), keys.texts().map(<[u8]>::to_vec).collect::<Vec<_>>()));
+                    node_keys
+                        .push((u64::from(database), keys.texts().map(<[u8]>::to_vec).collect::<Vec<_>>()));
                 }
             }
             Ok(node_keys)

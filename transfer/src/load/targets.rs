@@ -151,7 +151,11 @@ impl<'a> Targets<'a> {
     }
 
     /// Like [`Self::check`], but changes nothing. Returns the slot layout if the data needs a different one.
-    pub(crate) fn layout_for(&self, task: &Task, requirements: &Requirements) -> Result<Option<EncodedLayout>> {
+    pub(crate) fn layout_for(
+        &self,
+        task: &Task,
+        requirements: &Requirements,
+    ) -> Result<Option<EncodedLayout>> {
         self.on_each(|target, node| {
             check_version(target.version, requirements.version)?;
             check_databases(node, requirements.databases)?;

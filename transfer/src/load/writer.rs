@@ -48,7 +48,8 @@ impl<'a> Writer<'a> {
             .memory
             .map_or(MAX_UNCONFIRMED_BYTES, |memory| (memory.replica_buffer / 2).min(MAX_UNCONFIRMED_BYTES));
         let limits = Limits {
-            batch: (TOTAL_BATCH_BYTES / targets.all.len().max(1)).clamp(*BATCH_BYTES.start(), *BATCH_BYTES.end()),
+            batch: (TOTAL_BATCH_BYTES / targets.all.len().max(1))
+                .clamp(*BATCH_BYTES.start(), *BATCH_BYTES.end()),
             unconfirmed: max_lag / streams.max(1) as u64,
         };
         let pipes = targets.all.iter().map(|_| None).collect();

@@ -132,7 +132,8 @@ impl Connection {
     pub(crate) fn open_with_timeout(address: &str, access: &Access, timeout: Duration) -> Result<Self> {
         let socket = open_socket(address, access.tls.as_ref())
             .map_err(|error| Error::from(error).with_context(address))?;
-        let mut this = Self { address: address.to_owned(), stream: BufReader::with_capacity(READ_BUFFER_BYTES, socket) };
+        let mut this =
+            Self { address: address.to_owned(), stream: BufReader::with_capacity(READ_BUFFER_BYTES, socket) };
         this.set_reply_timeout(LOGIN_TIMEOUT.min(timeout))?;
         if let Some(Login { user, password }) = &access.login {
             this.send(&["AUTH", user, password])?;

@@ -24,7 +24,8 @@ pub(crate) struct ShardNodes {
 pub(crate) fn find_shards(seeds: &[SocketAddr], access: &Access, slots: &Slots) -> Result<Vec<ShardNodes>> {
     let mut result = Err(Error::Refused("the task does not specify any nodes".to_owned()));
     for seed in seeds {
-        result = result.or_else(|_| shards_listed_by(&mut Connection::open(&seed.to_string(), access)?, slots));
+        result =
+            result.or_else(|_| shards_listed_by(&mut Connection::open(&seed.to_string(), access)?, slots));
     }
     result
 }

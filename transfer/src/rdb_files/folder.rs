@@ -38,8 +38,11 @@ pub(super) fn find_files(storage: &ObjectStorage, requested: &RdbFiles) -> Resul
         if !files.iter().any(|file| is_match(&file)) {
             let suggestions: Vec<&str> =
                 files.iter().take(MAX_SUGGESTIONS).map(|file| file.path.as_ref()).collect();
-            let suggestions =
-                if suggestions.is_empty() { String::new() } else { format!(" (it has {})", suggestions.join(", ")) };
+            let suggestions = if suggestions.is_empty() {
+                String::new()
+            } else {
+                format!(" (it has {})", suggestions.join(", "))
+            };
             return Err(Error::Refused(format!(
                 "{} has no file that matches {entry:?}{suggestions}; correct spec.restore.rdb.files or storage.path",
                 requested.storage

@@ -54,7 +54,8 @@ impl Survey {
             this.largest_value = this.largest_value.max(payload.len() as u64);
         }
         let min_memory = reader.position() + all_keys * KEY_OVERHEAD;
-        let memory = reader.properties().used_memory.unwrap_or(0).clamp(min_memory, min_memory * MAX_EXPANSION);
+        let memory =
+            reader.properties().used_memory.unwrap_or(0).clamp(min_memory, min_memory * MAX_EXPANSION);
         let used_slots = (0..).zip(sizes).filter(|(_, size)| *size > 0);
         this.memory = used_slots.map(|(slot, size)| (slot, mul_div(memory, size, min_memory))).collect();
         this.version = reader.properties().valkey_version;

@@ -140,7 +140,9 @@ fn refill_from<'a>(shards: ClosedShards<'_>, sources: Sources<'a>, backup: &'a B
     };
     let source = sources.best_from(backup, extent)?;
     let journal_state = task.journal.clone().unwrap_or_default();
-    let damage = source.damage(journal_state.stored_until).or_else(|| source.missing(journal_state.last_segment.as_ref()?));
+    let damage = source
+        .damage(journal_state.stored_until)
+        .or_else(|| source.missing(journal_state.last_segment.as_ref()?));
     let damage = damage.map(|why| format!("the last writes were not replayed ({why})"));
     let unjournaled = (task.journal.is_some() && (!is_own || source.scan.is_none())).then(|| {
         format!("the writes after backup {} are lost because the journal had no base backup", backup.name)

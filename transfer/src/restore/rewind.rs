@@ -57,7 +57,10 @@ fn check_fit(task: &Task, access: &Access, source: &Source<'_>) -> Result<()> {
     let new_layout =
         targets.layout_for(task, &load_requirements(&files, source.scan.as_ref(), &task.slots)?)?;
     if let Some(scan) = &source.scan {
-        targets.check_peak(&scan.peak_memory, new_layout.and_then(|encoded_layout| encoded_layout.parts(&task.slots)))?;
+        targets.check_peak(
+            &scan.peak_memory,
+            new_layout.and_then(|encoded_layout| encoded_layout.decode(&task.slots)),
+        )?;
     }
     check_modules(&files, &targets)
 }

@@ -133,8 +133,12 @@ impl Run<'_> {
             let owners = self.selection(slots, self.loads_libraries());
             keyless.extend(self.load_legs(&targets, (scan, &scan.replay.owners), owners)?);
             // In a partially migrated slot, the owner's copy of a key wins, as it does for clients.
-            let open_slots =
-                scan.replay.importers.iter().fold(Slots::none(), |union, leg| union.or(&leg.slots)).and(slots);
+            let open_slots = scan
+                .replay
+                .importers
+                .iter()
+                .fold(Slots::none(), |union, leg| union.or(&leg.slots))
+                .and(slots);
             let owner_keys = targets.list_keys(&open_slots)?;
             let importers = Selection { protected_keys: Some(&owner_keys), ..self.selection(slots, false) };
             keyless.extend(self.load_legs(&targets, (scan, &scan.replay.importers), importers)?);
@@ -155,7 +159,8 @@ impl Run<'_> {
     ) -> Result<()> {
         let slots_by_file: Vec<Slots> = files.iter().map(|file| select_slots(file)).collect();
         let selections = files.iter().zip(&slots_by_file).filter(|(_, slots)| !slots.is_empty());
-        let selections = selections.map(|(file, slots)| (*file, self.selection(slots, self.loads_libraries())));
+        let selections =
+            selections.map(|(file, slots)| (*file, self.selection(slots, self.loads_libraries())));
         self.load_files(targets, &selections.collect::<Vec<_>>()).map(drop)
     }
 
@@ -190,7 +195,12 @@ impl Run<'_> {
             let database = file.and_then(|_| databases.next()).unwrap_or(0);
             replayers.push(LegReplayer::new(leg, Router::new(targets, selection, database)));
         }
-        replay((&self.archive.cluster_journal(&self.manifest.cluster), scan), replayers, targets, self.progress)
+        replay(
+            (&self.archive.cluster_journal(&self.manifest.cluster), scan),
+            replayers,
+            targets,
+            self.progress,
+        )
     }
 
     fn selection<'s>(&'s self, slots: &'s Slots, libraries: bool) -> Selection<'s> {

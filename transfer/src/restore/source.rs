@@ -121,8 +121,10 @@ impl<'a> Sources<'a> {
             matches_by_cluster.push(backups);
         }
         if matches_by_cluster.len() > 1 {
-            let names: Vec<&str> =
-                matches_by_cluster.iter().filter_map(|backups| Some(backups.first()?.name.as_str())).collect();
+            let names: Vec<&str> = matches_by_cluster
+                .iter()
+                .filter_map(|backups| Some(backups.first()?.name.as_str()))
+                .collect();
             return Err(Error::Refused(format!(
                 "several clusters in {} have data for {}; set spec.restore.backup.name to one of {}",
                 self.archive.folder,
@@ -176,7 +178,8 @@ impl Source<'_> {
         let unreached_time = required.filter(|required| reached < Some(*required));
         scan.damage
             .clone()
-            .or(unreached_time.map(|time| format!("the last segments before {} are missing", time.rfc_3339())))
+            .or(unreached_time
+                .map(|time| format!("the last segments before {} are missing", time.rfc_3339())))
     }
 
     /// Returns an error message if this previously stored segment is needed but missing.

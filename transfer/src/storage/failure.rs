@@ -176,7 +176,8 @@ impl Failure {
         let description = match &self {
             Self::Refused(refusal) => {
                 let details = [refusal.status.to_string(), quoted(&refusal.code), quoted(&refusal.message)];
-                let details: Vec<String> = details.into_iter().filter(|details| !details.is_empty()).collect();
+                let details: Vec<String> =
+                    details.into_iter().filter(|details| !details.is_empty()).collect();
                 let request_purpose = if refusal.is_from_storage {
                     format!("to {verb} {object}")
                 } else {
@@ -208,11 +209,17 @@ impl Failure {
                 )
             }
             Self::OnVolume { kind, cause } => {
-                format!("the Pod cannot {verb} {object} on the volume ({cause}); {}", advice_for_volume(*kind))
+                format!(
+                    "the Pod cannot {verb} {object} on the volume ({cause}); {}",
+                    advice_for_volume(*kind)
+                )
             }
             Self::Missing => format!("the Pod cannot {verb} {object} because its directory does not exist"),
             Self::Other(cause) => {
-                format!("the Pod cannot {verb} {object} ({}); check the endpoint and the Secret", quoted(cause))
+                format!(
+                    "the Pod cannot {verb} {object} ({}); check the endpoint and the Secret",
+                    quoted(cause)
+                )
             }
         };
         let is_from_gateway = self.is_missing_file() && !self.is_from_storage();

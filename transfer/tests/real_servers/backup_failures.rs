@@ -83,7 +83,11 @@ fn failed_backup_leaves_storage_unchanged() {
     }
     let remove_first_part =
         || std::fs::remove_file(folder.path().join(&folder.names()[1]).join("0/000000.zst")).unwrap();
-    let lost = folder.interrupt((1, "/0/000001.zst"), |to| back_up(&task, to, Consistency::Shard), remove_first_part);
+    let lost = folder.interrupt(
+        (1, "/0/000001.zst"),
+        |to| back_up(&task, to, Consistency::Shard),
+        remove_first_part,
+    );
     assert_refused(lost, "0/000000.zst is missing");
     assert_clean();
 

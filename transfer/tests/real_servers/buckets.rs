@@ -108,7 +108,12 @@ fn corrupt_upload_fails_and_keeps_older_backups() {
         *corrupt_suffix.lock().unwrap() = file;
         assert_refused(take_backup(), "could not be read back intact");
         let catalog = bucket.archive().catalog().unwrap();
-        assert!(catalog.newest_first().map(|backup| &backup.name).eq(intact_backups.iter().map(|backup| &backup.name)));
+        assert!(
+            catalog
+                .newest_first()
+                .map(|backup| &backup.name)
+                .eq(intact_backups.iter().map(|backup| &backup.name))
+        );
         assert_eq!(bucket.count_objects(), 4);
     }
 }
@@ -281,10 +286,16 @@ fn rejects_invalid_settings_before_any_request() {
     let (server, requests) = recording_bucket();
     let valid_bucket = || s3_bucket(&server.endpoint);
     for (bucket, message) in [
-        (transfer::Bucket { name: "my bucket".to_owned(), ..valid_bucket() }, "storage.s3.bucket \"my bucket\""),
+        (
+            transfer::Bucket { name: "my bucket".to_owned(), ..valid_bucket() },
+            "storage.s3.bucket \"my bucket\"",
+        ),
         (transfer::Bucket { name: "s3://b".to_owned(), ..valid_bucket() }, "storage.s3.bucket"),
         (transfer::Bucket { region: Some("eu\n".to_owned()), ..valid_bucket() }, "storage.s3.region"),
-        (transfer::Bucket { is_virtual_hosted: true, ..valid_bucket() }, "set storage.s3.addressingStyle to Path"),
+        (
+            transfer::Bucket { is_virtual_hosted: true, ..valid_bucket() },
+            "set storage.s3.addressingStyle to Path",
+        ),
         (s3_bucket("http://127.0.0.1:99999"), "is not a valid URL"),
     ] {
         assert_refused(s3_login().open(&s3_storage(bucket)).map(drop), message);

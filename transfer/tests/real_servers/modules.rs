@@ -78,7 +78,8 @@ fn restore_fails_early_without_module() {
     let modules = Modules::compile();
     for line in ["8.0", "8.1", "9."] {
         let start = |config: &str| Cluster::start(&valkey(line), (1, 0), config);
-        let [source, no_module, other_module] = clusters([start(&modules.note), start(""), start(&modules.search)]);
+        let [source, no_module, other_module] =
+            clusters([start(&modules.note), start(""), start(&modules.search)]);
         write_notes(&source, 0..3);
         let folder = Folder::new();
         back_up(&source.task(), &folder.plain(), Shard).unwrap();

@@ -149,7 +149,8 @@ fn retries_failed_range_requests() {
     });
     bucket.archive().storage.put("dump.rdb", save_rdb(&source.primaries[0])).unwrap();
     let bucket_root = Storage { path: String::new(), ..s3_storage(s3_bucket(&bucket.endpoint)) };
-    let loaded = s3_login().load_files(&target, bucket_root, &["shop/cache/*.rdb"], KeyFilter::default()).unwrap();
+    let loaded =
+        s3_login().load_files(&target, bucket_root, &["shop/cache/*.rdb"], KeyFilter::default()).unwrap();
     assert_eq!(loaded.source, "shop/cache/dump.rdb");
     assert_equal(&target, &contents(&source));
 }

@@ -59,7 +59,11 @@ fn rejects_damaged_backup_without_fallback() {
             assert_rejects(&part, &|_| None, "is missing");
             assert_rejects(&part, &flip, "is damaged");
             assert_rejects(&part, &truncate, "is damaged");
-            assert_rejects(&part, &|_| fs::read(backup.join(format!("0/000000.zst{suffix}"))).ok(), "is damaged");
+            assert_rejects(
+                &part,
+                &|_| fs::read(backup.join(format!("0/000000.zst{suffix}"))).ok(),
+                "is damaged",
+            );
         }
         assert_rejects("manifest.json", &truncate, "manifest is damaged");
         let salt = archive.keys.as_ref().map(|_| ("\"salt\":\"", "\"salt\":\"0", "is damaged"));
@@ -114,7 +118,8 @@ fn rejects_oversized_data_with_advice() {
         call(node, &format!("CONFIG SET {setting} {large}"));
     }
     let assert_fails_after = |command, message| {
-        let result = folder.interrupt(THIRD_PART, |archive| restore(&task, archive), || drop(call(node, command)));
+        let result =
+            folder.interrupt(THIRD_PART, |archive| restore(&task, archive), || drop(call(node, command)));
         assert_refused(result, message);
     };
     assert_fails_after("CONFIG SET maxmemory 20mb", "OOM command not allowed");
@@ -134,7 +139,8 @@ fn assert_survives(shape: (u16, u16), fault: impl FnOnce(&mut Cluster)) {
     let [source, mut target] = source_and_target(shape);
     let (folder, task) = (Folder::new(), target.task());
     back_up(&source.task(), &folder.plain(), Shard).unwrap();
-    let loaded = folder.interrupt(THIRD_PART, |archive| restore(&task, archive), || fault(&mut target)).unwrap();
+    let loaded =
+        folder.interrupt(THIRD_PART, |archive| restore(&task, archive), || fault(&mut target)).unwrap();
     let expected = contents(&source);
     assert_equal(&target, &expected);
     assert_eq!(loaded.keys, expected.len() as u64 - 1);

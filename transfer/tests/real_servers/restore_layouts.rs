@@ -19,7 +19,7 @@ fn requested_layout(target: &Cluster, task: &Task, folder: &Folder) -> Vec<Slots
     let result = restore(task, &folder.plain());
     let Err(Error::NeedsLayout(encoded_layout)) = result else { panic!("{result:?}") };
     assert!(target.primaries.iter().all(|primary| call(primary, "RANDOMKEY").text().is_empty()));
-    encoded_layout.parts(&task.slots).unwrap()
+    encoded_layout.decode(&task.slots).unwrap()
 }
 
 /// Assigns these slots to empty primaries, as the operator would.

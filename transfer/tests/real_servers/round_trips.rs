@@ -94,18 +94,24 @@ fn retention_spares_other_clusters() {
         cluster.client().run("INCR backups");
         back_up_retaining(task, archive, (&Retention::new(last, days), Shard)).unwrap()
     };
-    let new_backup_name = |task: &Task, last, days| take_backup(task, &folder.plain(), last, days).recent.remove(0).name;
+    let new_backup_name =
+        |task: &Task, last, days| take_backup(task, &folder.plain(), last, days).recent.remove(0).name;
     // A Pod that is killed leaves parts without a manifest.
     fs::create_dir_all(folder.path().join("20200101T000000Z-0123abcd/0")).unwrap();
     let own_task = cluster.task();
-    let names = [new_backup_name(&own_task, 1, 1), new_backup_name(&other_task, 1, 0), new_backup_name(&own_task, 1, 1), new_backup_name(&own_task, 1, 1)];
+    let names = [
+        new_backup_name(&own_task, 1, 1),
+        new_backup_name(&other_task, 1, 0),
+        new_backup_name(&own_task, 1, 1),
+        new_backup_name(&own_task, 1, 1),
+    ];
     assert_eq!(folder.names(), names);
     let newest = new_backup_name(&own_task, 2, 0);
     assert_eq!(folder.names(), [&*names[1], &names[3], &newest]);
 
     let is_forbidden = |request: &str| request.starts_with("delete") && !request.ends_with("/0");
-    let locked =
-        folder.with_hook(move |r| if is_forbidden(r) { Err(Error::Refused("locked".into())) } else { Ok(()) });
+    let locked = folder
+        .with_hook(move |r| if is_forbidden(r) { Err(Error::Refused("locked".into())) } else { Ok(()) });
     let backup = take_backup(&own_task, &locked, 1, 0);
     assert_eq!((backup.recent.len(), backup.warning.as_deref()), (4, Some("locked")));
 

@@ -89,7 +89,8 @@ pub fn render_chart(namespace: &str, options: &[&str]) -> Result<Vec<Value>> {
 
 /// Looks up the template that Helm names in the document's `# Source:` comment.
 fn apply_position(document: &str) -> usize {
-    let position = APPLY_ORDER.iter().position(|name| document.contains(&format!("/templates/{name}.yaml\n")));
+    let position =
+        APPLY_ORDER.iter().position(|name| document.contains(&format!("/templates/{name}.yaml\n")));
     position.unwrap_or(APPLY_ORDER.len())
 }
 

@@ -152,7 +152,8 @@ pub(crate) fn run_quick_tests(progress: &Progress) -> Result<Count> {
 
 /// Runs the first few random runs of the simulation.
 pub(crate) fn run_short_simulation(progress: &Progress) -> Result<Count> {
-    let mut command = cargo_command(["test", "--workspace", "--locked", "--test", SIMULATION_BINARY, RANDOM_RUNS_TEST]);
+    let mut command =
+        cargo_command(["test", "--workspace", "--locked", "--test", SIMULATION_BINARY, RANDOM_RUNS_TEST]);
     command.env("RUNS", QUICK_RUN_COUNT);
     run_test_programs("simulated runs", command, progress)
 }

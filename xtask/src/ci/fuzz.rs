@@ -52,8 +52,10 @@ pub(crate) fn run_fuzzers(background: &Background, progress: &Progress) -> Resul
         let step = progress
             .step(&format!("fuzzers {}", batch.iter().map(|t| t.name).collect::<Vec<_>>().join(" and ")));
         let report: Vec<Result<String>> = std::thread::scope(|scope| {
-            let running: Vec<_> =
-                batch.iter().map(|t| scope.spawn(|| run_fuzzer(background, &program, t, &corpus_root))).collect();
+            let running: Vec<_> = batch
+                .iter()
+                .map(|t| scope.spawn(|| run_fuzzer(background, &program, t, &corpus_root)))
+                .collect();
             let joined = running
                 .into_iter()
                 .map(|r| r.join().unwrap_or_else(|_| anyhow::bail!("the thread panicked")));
@@ -89,7 +91,12 @@ fn build_fuzzer(background: &Background, progress: &Progress) -> Result<PathBuf>
 }
 
 /// Runs a target on its seeds and the corpus from earlier runs, and returns its final statistics.
-fn run_fuzzer(background: &Background, program: &Path, target: &Target, corpus_root: &Path) -> Result<String> {
+fn run_fuzzer(
+    background: &Background,
+    program: &Path,
+    target: &Target,
+    corpus_root: &Path,
+) -> Result<String> {
     let corpus = corpus_root.join(target.name);
     fs::create_dir_all(&corpus)?;
     let seeds: Vec<String> =

@@ -77,7 +77,9 @@ fn runnable_commands(program: &Command) -> Vec<(String, &str, &Command)> {
     let mut commands = Vec::new();
     for group in subcommands(program) {
         let (group_name, name) = (group.get_name(), format!("{} {}", program.get_name(), group.get_name()));
-        commands.extend(subcommands(group).map(|inner| (format!("{name} {}", inner.get_name()), group_name, inner)));
+        commands.extend(
+            subcommands(group).map(|inner| (format!("{name} {}", inner.get_name()), group_name, inner)),
+        );
         commands.extend((!group.has_subcommands()).then_some((name, group_name, group)));
     }
     commands

@@ -77,10 +77,10 @@ fn add_step_labels(page: &mut Page) {
     page.text("These values appear in the `step` label of `valkey_operator_steps_total` and in the log.");
     let mut kinds = StepKind::ALL.to_vec();
     kinds.sort_by_key(|kind| kind.label());
-    page.list(kinds.iter().map(|kind| format!("`{}`: {}.", kind.label(), kind.words())));
+    page.list(kinds.iter().map(|kind| format!("`{}`: {}.", kind.label(), kind.description())));
     page.heading(2, "Step reasons");
     page.text("The `why` label of `valkey_operator_steps_total` shows why a step was planned.");
-    page.list(Reason::ALL.iter().map(|reason| format!("`{reason}`: {}.", reason.words())));
+    page.list(Reason::ALL.iter().map(|reason| format!("`{reason}`: {}.", reason.description())));
 }
 
 fn add_node_metrics(page: &mut Page) {

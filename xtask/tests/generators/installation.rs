@@ -34,7 +34,8 @@ fn role_permissions(role: &Value) -> BTreeSet<String> {
     for rule in role["rules"].as_array().unwrap() {
         for group in list(&rule["apiGroups"]) {
             for resource in list(&rule["resources"]) {
-                permissions.extend(list(&rule["verbs"]).iter().map(|verb| format!("{verb} {group}/{resource}")));
+                permissions
+                    .extend(list(&rule["verbs"]).iter().map(|verb| format!("{verb} {group}/{resource}")));
             }
         }
     }
@@ -74,7 +75,9 @@ fn limits_permissions_to_watched_namespaces() {
 #[test]
 fn grants_no_wildcard_or_escalating_permissions() {
     for objects in [installed_objects(&[]), installed_objects(&["a".into()])] {
-        for role in filter_by_kind(&objects, "ClusterRole").into_iter().chain(filter_by_kind(&objects, "Role")) {
+        for role in
+            filter_by_kind(&objects, "ClusterRole").into_iter().chain(filter_by_kind(&objects, "Role"))
+        {
             for permission in role_permissions(role) {
                 for forbidden in
                     ["*", "escalate", "bind", "impersonate", "pods/exec", "deletecollection", "roles"]

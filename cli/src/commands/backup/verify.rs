@@ -42,7 +42,8 @@ pub(super) async fn verify_backup(
             cluster.status.as_ref()?.last_verification.clone().filter(|last| last.request == request);
         verification.as_ref().map(|_| true)
     };
-    follow_until(connection, &args.name, "the backup verification", Some(args.wait.timeout), check_done).await?;
+    follow_until(connection, &args.name, "the backup verification", Some(args.wait.timeout), check_done)
+        .await?;
     match verification {
         Some(last) if last.result == VerificationResult::Intact => {
             print_sentence(&last.message);

@@ -245,7 +245,7 @@ async fn read_canary_images(
 async fn try_settings(nodes: &Nodes, old: &ValkeyCluster, new: &ValkeyCluster, forecast: &mut Forecast) {
     let pod = first_primary(old).filter(|_| old.spec.image == new.spec.image);
     for key in new.spec.config.keys().filter(|key| !old.spec.config.contains_key(*key)) {
-        let reply = async { nodes.ask(pod?, &["config", "get", key]).await.ok() };
+        let reply = async { nodes.query(pod?, &["config", "get", key]).await.ok() };
         match reply.await {
             Some(reply) if reply.trim().is_empty() => {
                 forecast

@@ -433,7 +433,10 @@ fn managed_settings_rule(class: &ManagedClass) -> Placed {
     let rule = ValidationRule {
         rule: format!("!self.exists(k, {is_managed})"),
         message: Some(format!("config: this {} setting {}", class.name, class.why)),
-        message_expression: Some(format!("'config: ' + self.filter(k, {is_managed})[0] + \" {}\"", class.why)),
+        message_expression: Some(format!(
+            "'config: ' + self.filter(k, {is_managed})[0] + \" {}\"",
+            class.why
+        )),
         ..Default::default()
     };
     Placed { id: format!("managed-{}", class.name), path: CONFIG, rule }

@@ -53,7 +53,8 @@ pub(super) fn quantity_expressions(field: &str, resource: &str) -> (String, Stri
 /// as in `self.s3.bucket`.
 pub(super) fn is_absent(path: &str) -> String {
     let prefix_ends = path.match_indices('.').map(|(at, _)| at).skip(1).chain([path.len()]);
-    let absent: Vec<String> = prefix_ends.filter_map(|end| Some(format!("!has({})", path.get(..end)?))).collect();
+    let absent: Vec<String> =
+        prefix_ends.filter_map(|end| Some(format!("!has({})", path.get(..end)?))).collect();
     absent.join(" || ")
 }
 

@@ -29,8 +29,9 @@ const MISTAKES: [&str; 4] = [
 const ALLOWED_WORDS: &str = "l|w|sun|mon|tue|wed|thu|fri|sat|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec";
 
 pub(super) fn schedule_values() -> Placed {
-    let in_field =
-        |(field_index, numbers)| format!(r"^\\s*([^@\\s]+\\s+){{{field_index}}}(\\S*[,-])?0*({numbers})([^0-9]|$)");
+    let in_field = |(field_index, numbers)| {
+        format!(r"^\\s*([^@\\s]+\\s+){{{field_index}}}(\\S*[,-])?0*({numbers})([^0-9]|$)")
+    };
     let mistakes = OUT_OF_RANGE.into_iter().enumerate().map(in_field).chain(MISTAKES.map(str::to_owned));
     let checks: Vec<String> = mistakes.map(|mistake| format!("!self.matches('(?i){mistake}')")).collect();
     rule_at(

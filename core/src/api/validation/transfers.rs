@@ -49,8 +49,8 @@ fn storage_rules(id: &str, path: Path) -> [Placed; 11] {
     let folder = "[A-Za-z0-9_][-A-Za-z0-9_.]*";
     let url = &format!(r"https?://([^@?#\\s/:,]+|[\\[][0-9A-Fa-f:.]+[\\]])(:{PORT})?(/[^@?#\\s]*)?");
     let name_checks = NAME_FIELDS.map(|(object, field)| matches(object, field, OBJECT_NAME));
-    let backend_counts =
-        ["s3", "gcs", "azure", "persistentVolumeClaim"].map(|backend| format!("(has(self.{backend}) ? 1 : 0)"));
+    let backend_counts = ["s3", "gcs", "azure", "persistentVolumeClaim"]
+        .map(|backend| format!("(has(self.{backend}) ? 1 : 0)"));
     [
         rule("place", &format!("{} == 1", backend_counts.join(" + ")), storage::ONE_BACKEND),
         rule(
@@ -73,7 +73,9 @@ fn storage_rules(id: &str, path: Path) -> [Placed; 11] {
         ),
         rule(
             "bucket",
-            &["s3", "gcs"].map(|backend| matches(backend, "bucket", "[A-Za-z0-9][-A-Za-z0-9_.]*")).join(" && "),
+            &["s3", "gcs"]
+                .map(|backend| matches(backend, "bucket", "[A-Za-z0-9][-A-Za-z0-9_.]*"))
+                .join(" && "),
             "bucket must be a plain bucket name, such as backups, without s3:// or slashes; use storage.path \
              for a prefix",
         ),
@@ -158,7 +160,11 @@ fn backup_rules() -> [Placed; 6] {
         rule_at(
             "backup-identity",
             &["spec", "backup"],
-            &format!("has(self.serviceAccountName) || ({} && {})", has_credentials("s3"), has_credentials("azure")),
+            &format!(
+                "has(self.serviceAccountName) || ({} && {})",
+                has_credentials("s3"),
+                has_credentials("azure")
+            ),
             "backup requires bucket credentials: set secretName in storage.s3 or storage.azure, or set \
              serviceAccountName",
         ),

@@ -16,7 +16,7 @@ use crate::model::ids::{Moment, NodeId};
 pub const SERVICE_TIMEOUT_MS: i64 = 20_000;
 
 /// How long a node's clients are monitored closely after a Service stops selecting it, in milliseconds.
-pub const WATCH_MS: i64 = 60_000;
+pub const CLIENT_WATCH_MS: i64 = 60_000;
 
 /// Earlier observations of addresses and client connections.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

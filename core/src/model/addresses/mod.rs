@@ -81,7 +81,7 @@ impl PodAddresses {
         if self.0.is_empty() {
             return;
         }
-        for (id, peer) in peers.lines_mut() {
+        for (id, peer) in peers.entries_mut() {
             if let Some(listed) = peer.ip.filter(|listed| self.locate(id, *listed) != *listed) {
                 (peer.ip, peer.announced) = (Some(self.locate(id, listed)), Some(listed));
             }

@@ -62,7 +62,10 @@ impl Reading {
         let keys = self.slots.iter().map(|s| s.keys).fold(0, u64::saturating_add);
         let mean_key_size = mul_div(self.data, 1, keys);
         let size = |slot| Some(key_sizes.of(slot)).filter(|size| *size > 0).unwrap_or(mean_key_size);
-        apportion(self.data, self.slots.iter().map(|s| (s.slot, s.keys.saturating_mul(size(s.slot)))).collect())
+        apportion(
+            self.data,
+            self.slots.iter().map(|s| (s.slot, s.keys.saturating_mul(size(s.slot)))).collect(),
+        )
     }
 }
 
@@ -134,8 +137,14 @@ impl LoadWindow {
         }
         self.intervals.push_back(weights);
         let samples = self.intervals.iter().map(|weights| weights.by_shard(&owners)).collect();
-        self.load =
-            Some(Arc::new(Load { by: self.by, weights: self.mean_weights(), bytes, keys, owners, looks: samples }));
+        self.load = Some(Arc::new(Load {
+            by: self.by,
+            weights: self.mean_weights(),
+            bytes,
+            keys,
+            owners,
+            looks: samples,
+        }));
     }
 
     fn restart(&mut self) {
@@ -163,7 +172,12 @@ impl LoadWindow {
                 Measure::Memory => Some(now.slots.iter().map(|s| (s.slot, bytes.of(s.slot))).collect()),
                 Measure::Traffic => {
                     let per_second = |(slot, bytes)| (slot, mul_div(bytes, 1_000_000, elapsed_us));
-                    Some(counter_deltas(before, now, |s| s.network_bytes)?.into_iter().map(per_second).collect())
+                    Some(
+                        counter_deltas(before, now, |s| s.network_bytes)?
+                            .into_iter()
+                            .map(per_second)
+                            .collect(),
+                    )
                 }
                 // The slot counters exclude I/O, which accounts for up to 95% of the time. They are
                 // therefore only comparable within a shard.
@@ -195,7 +209,8 @@ fn command_times(before: &Reading, now: &Reading) -> Option<Vec<(u16, u64)>> {
     let attributed = counter_deltas(before, now, |s| s.cpu_us)?;
     let all_us = now.commands.all_us.checked_sub(before.commands.all_us)?;
     let scripts_us = now.commands.scripts_us.checked_sub(before.commands.scripts_us)?;
-    let unattributed = attributed.iter().fold(all_us, |left, (_, us)| left.saturating_sub(*us)).min(scripts_us);
+    let unattributed =
+        attributed.iter().fold(all_us, |left, (_, us)| left.saturating_sub(*us)).min(scripts_us);
     let shares = apportion(unattributed, counter_deltas(before, now, |s| s.network_bytes)?);
     Some(
         attributed

@@ -53,7 +53,7 @@ use std::net::IpAddr;
 
 use super::full_sync::{FullSyncs, SyncPermission};
 use super::pacing::{ForkLimits, ForkSample, GuardFailure};
-use writers::{POLL_MS, Writers};
+use writers::{POLL_MS, WriteThrottle};
 
 pub use action::{Action, Owner, Reading};
 
@@ -74,7 +74,7 @@ const RENEWAL_MS: u64 = 500;
 
 /// A request to guard a fork.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Order {
+pub struct GuardRequest {
     /// The memory limits that the fork must stay within.
     pub limits: ForkLimits,
     /// Whether the guard also allows a full sync.
@@ -85,13 +85,13 @@ pub struct Order {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ForkGuard {
     owner: Owner,
-    order: Order,
+    request: GuardRequest,
     /// Number of samples since the request arrived; `None` once it is confirmed.
     unconfirmed_samples: Option<u32>,
-    writers: Writers,
+    writers: WriteThrottle,
     /// `None` if no fork is running or expected.
     fork: Option<Fork>,
-    has_copied: bool,
+    has_completed_fork: bool,
     allows_sync: bool,
     /// The replicas that the last [`SyncPermission::AllowOne`] excluded. That permission can outlive its request.
     excluded: BTreeSet<IpAddr>,
@@ -130,14 +130,14 @@ enum Phase {
 
 impl ForkGuard {
     /// Creates a guard. If the node `is_marked`, it takes over the pause of an earlier guard.
-    pub fn new(owner: Owner, order: Order, is_marked: bool) -> Self {
+    pub fn new(owner: Owner, request: GuardRequest, is_marked: bool) -> Self {
         Self {
             owner,
-            order,
+            request,
             unconfirmed_samples: Some(0),
-            writers: Writers::new(owner, is_marked),
+            writers: WriteThrottle::new(owner, is_marked),
             fork: None,
-            has_copied: false,
+            has_completed_fork: false,
             allows_sync: false,
             excluded: BTreeSet::new(),
             armed_at_ms: None,
@@ -148,8 +148,8 @@ impl ForkGuard {
     }
 
     /// Replaces the request. [`Action::Confirm`] signals that the new request has taken effect.
-    pub fn renew(&mut self, order: Order) {
-        self.order = order;
+    pub fn renew(&mut self, request: GuardRequest) {
+        self.request = request;
         self.unconfirmed_samples = Some(0);
     }
 
@@ -168,7 +168,7 @@ impl ForkGuard {
     /// aborted, and any other fork continues.
     pub fn stop(&mut self) -> Vec<Action> {
         match self.phase {
-            Phase::Guarding if self.fork.is_some() && self.writers.are_paced() => self.begin_abort(),
+            Phase::Guarding if self.fork.is_some() && self.writers.is_active() => self.begin_abort(),
             Phase::Guarding => self.leave(),
             Phase::Aborting | Phase::AwaitingChildExit { .. } | Phase::Ended => Vec::new(),
         }
@@ -195,28 +195,28 @@ impl ForkGuard {
         if self.allows_sync {
             actions.push(Action::AllowSync(true));
         }
-        actions.push(self.writers.pause_for_snapshot(at_ms, &self.order.limits));
+        actions.push(self.writers.pause_for_snapshot(at_ms, &self.request.limits));
         actions
     }
 
     /// Lifts the pause of [`Self::pause_for_snapshot`], unless the fork needs it.
     pub fn end_snapshot_pause(&mut self) -> Vec<Action> {
-        self.writers.lift_if_free().into_iter().collect()
+        self.writers.lift_if_unthrottled().into_iter().collect()
     }
 
     /// Whether the next reading needs [`Reading::queued`], which is costly with many clients.
-    pub fn asks_for_queues(&self) -> bool {
-        self.writers.asks_for_queues()
+    pub fn needs_queued_bytes(&self) -> bool {
+        self.writers.needs_queued_bytes()
     }
 
     /// Whether the reading at this time needs [`Reading::is_exporting`].
-    pub fn asks_for_exports(&self, now_ms: u64) -> bool {
+    pub fn needs_export_state(&self, now_ms: u64) -> bool {
         let Some(Fork::Expected { announced_at_ms, .. }) = self.fork else { return false };
         now_ms >= announced_at_ms + LINGER_MS || self.phase != Phase::Guarding
     }
 
     /// Whether the guard can accept another request.
-    pub fn takes_orders(&self) -> bool {
+    pub fn accepts_requests(&self) -> bool {
         self.unconfirmed_samples.is_none() && self.phase == Phase::Guarding
     }
 
@@ -241,13 +241,13 @@ impl ForkGuard {
     }
 
     /// Whether a fork has finished without being aborted by this guard.
-    pub fn has_copied(&self) -> bool {
-        self.has_copied
+    pub fn has_completed_fork(&self) -> bool {
+        self.has_completed_fork
     }
 
     /// Whether writes are being throttled.
-    pub fn paces_writers(&self) -> bool {
-        self.writers.are_paced()
+    pub fn is_throttling(&self) -> bool {
+        self.writers.is_active()
     }
 
     /// Returns the total time for which writes were delayed, in milliseconds.
@@ -256,8 +256,8 @@ impl ForkGuard {
     }
 
     /// Whether writes were delayed several seconds longer than the fork's progress justifies.
-    pub fn is_behind(&self) -> bool {
-        self.writers.is_behind()
+    pub fn has_excess_delay(&self) -> bool {
+        self.writers.has_excess_delay()
     }
 
     /// Handles one reading in [`Phase::Guarding`].
@@ -277,12 +277,12 @@ impl ForkGuard {
                 return if reading.syncs.is_forked { self.abort_fork(reading) } else { self.begin_abort() };
             }
         };
-        if let SyncPermission::AllowOne { excluded } = &self.order.sync {
+        if let SyncPermission::AllowOne { excluded } = &self.request.sync {
             self.excluded.clone_from(excluded);
         }
         let is_newly_confirmed = self.advance_confirmation();
         // A request grants its sync once. After that, the permission can only be kept or withdrawn.
-        let grants_sync = is_newly_confirmed && self.order.sync.allows_one();
+        let grants_sync = is_newly_confirmed && self.request.sync.allows_one();
         let may_sync = (grants_sync || self.allows_sync) && !self.must_forbid_sync(&reading.syncs);
 
         // The order matters: a sync is forbidden first, but allowed only after the switch and the pause.
@@ -316,7 +316,7 @@ impl ForkGuard {
         let mut adjusted = reading.clone();
         adjusted.sample.is_replication_only = self.fork.is_none();
         let delayed_before_ms = self.writers.delayed_ms();
-        let actions = self.writers.pace(&adjusted, &self.order.limits)?;
+        let actions = self.writers.pace(&adjusted, &self.request.limits)?;
         if self.writers.delayed_ms() > delayed_before_ms {
             self.linger_until_ms = reading.sample.at_ms + THROTTLED_LINGER_MS;
         }
@@ -347,7 +347,7 @@ impl ForkGuard {
             // The node has forked, and the child has exited.
             Some(Fork::Expected { .. } | Fork::Running) => {
                 self.linger_until_ms = self.linger_until_ms.max(now_ms + LINGER_MS);
-                self.has_copied = true;
+                self.has_completed_fork = true;
                 self.fork = None;
             }
             None => {}
@@ -358,7 +358,7 @@ impl ForkGuard {
     fn advance_confirmation(&mut self) -> bool {
         let Some(samples) = &mut self.unconfirmed_samples else { return false };
         *samples += 1;
-        if self.writers.are_paced() && *samples < FIRST_SAMPLES {
+        if self.writers.is_active() && *samples < FIRST_SAMPLES {
             return false;
         }
         self.unconfirmed_samples = None;

@@ -10,7 +10,7 @@ fn new_guard(owner: Owner, is_marked: bool) -> ForkGuard {
     let limits = ForkLimits { memory: 128 * MIB, replica_buffer: 15 * MIB, copy: 83 * MIB, cautious: false };
     ForkGuard::new(
         owner,
-        Order { limits, sync: SyncPermission::AllowOne { excluded: BTreeSet::new() } },
+        GuardRequest { limits, sync: SyncPermission::AllowOne { excluded: BTreeSet::new() } },
         is_marked,
     )
 }
@@ -78,7 +78,7 @@ fn stop_leaves_unthrottled_fork_running() {
 #[test]
 fn failure_cancels_queued_migration_before_unpausing() {
     let mut guard = new_guard(Owner::Operator, false);
-    guard.renew(Order { sync: SyncPermission::GuardOnly, ..guard.order.clone() });
+    guard.renew(GuardRequest { sync: SyncPermission::GuardOnly, ..guard.request.clone() });
     guard.next_actions(&full_memory(0, None));
     assert!(guard.next_actions(&full_memory(5, None)).contains(&Action::Confirm));
 
@@ -86,7 +86,7 @@ fn failure_cancels_queued_migration_before_unpausing() {
     for at_ms in [10, 15, 20] {
         let mut no_room = full_memory(at_ms, None);
         no_room.sample.allocated = 127 * MIB;
-        no_room.is_exporting = guard.asks_for_exports(at_ms) && !actions.contains(&Action::AbortFork);
+        no_room.is_exporting = guard.needs_export_state(at_ms) && !actions.contains(&Action::AbortFork);
         actions.extend(guard.next_actions(&no_room));
     }
     assert_eq!(guard.failure(), Some(GuardFailure::NoRoom));
@@ -100,11 +100,11 @@ fn failure_cancels_queued_migration_before_unpausing() {
 fn renewal_keeps_replica_excluded() {
     let replica = [10, 0, 0, 2].into();
     let mut guard = new_guard(Owner::Operator, false);
-    let limits = guard.order.limits;
-    guard.renew(Order { limits, sync: SyncPermission::AllowOne { excluded: [replica].into() } });
+    let limits = guard.request.limits;
+    guard.renew(GuardRequest { limits, sync: SyncPermission::AllowOne { excluded: [replica].into() } });
     guard.next_actions(&full_memory(0, None));
     guard.next_actions(&full_memory(5, None));
-    guard.renew(Order { limits, sync: SyncPermission::GuardOnly });
+    guard.renew(GuardRequest { limits, sync: SyncPermission::GuardOnly });
     assert!(guard.next_actions(&full_memory(10, None)).contains(&Action::AllowSync(true)));
 
     let mut waiting = full_memory(15, None);
@@ -127,8 +127,14 @@ fn lifts_long_pause_only_when_marked() {
 /// Returns when the guard aborts a backup that takes `copy_ms` under heavy writes. `reports_progress` is whether
 /// the child reports its progress, which it never does on a shard with only a few large keys.
 fn backup_fails_at_ms(data_bytes: u64, copy_ms: u64, reports_progress: bool) -> Option<u64> {
-    let limits = ForkLimits { memory: data_bytes / 65 * 100, replica_buffer: data_bytes / 5, copy: data_bytes, cautious: false };
-    let mut guard = ForkGuard::new(Owner::Backup, Order { limits, sync: SyncPermission::GuardOnly }, false);
+    let limits = ForkLimits {
+        memory: data_bytes / 65 * 100,
+        replica_buffer: data_bytes / 5,
+        copy: data_bytes,
+        cautious: false,
+    };
+    let mut guard =
+        ForkGuard::new(Owner::Backup, GuardRequest { limits, sync: SyncPermission::GuardOnly }, false);
     let (mut at_ms, mut changes) = (0, 0);
     while at_ms < copy_ms {
         let mut reading = full_memory(at_ms, Some(if reports_progress { at_ms * 100 / copy_ms } else { 0 }));

@@ -44,7 +44,7 @@ const MAX_EXCESS_DELAY_MS: u64 = 5000;
 
 /// The write throttling state for one primary.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Writers {
+pub(super) struct WriteThrottle {
     owner: Owner,
     pacer: Pacer,
     pace: Pace,
@@ -84,7 +84,7 @@ struct Pause {
     ms: u64,
 }
 
-impl Writers {
+impl WriteThrottle {
     pub(super) fn new(owner: Owner, is_marked: bool) -> Self {
         Self {
             owner,
@@ -103,7 +103,7 @@ impl Writers {
         }
     }
 
-    pub(super) fn are_paced(&self) -> bool {
+    pub(super) fn is_active(&self) -> bool {
         self.pace != Pace::Free
     }
 
@@ -111,7 +111,7 @@ impl Writers {
         self.pause.is_some()
     }
 
-    pub(super) fn asks_for_queues(&self) -> bool {
+    pub(super) fn needs_queued_bytes(&self) -> bool {
         self.next_reading == NextReading::ChecksQueues
     }
 
@@ -119,7 +119,7 @@ impl Writers {
         self.delayed_ms
     }
 
-    pub(super) fn is_behind(&self) -> bool {
+    pub(super) fn has_excess_delay(&self) -> bool {
         self.delayed_ms > self.justified_delay_ms + MAX_EXCESS_DELAY_MS
     }
 
@@ -127,7 +127,11 @@ impl Writers {
     ///
     /// # Errors
     /// If the fork must be aborted.
-    pub(super) fn pace(&mut self, reading: &Reading, limits: &ForkLimits) -> Result<Vec<Action>, GuardFailure> {
+    pub(super) fn pace(
+        &mut self,
+        reading: &Reading,
+        limits: &ForkLimits,
+    ) -> Result<Vec<Action>, GuardFailure> {
         self.record_progress(reading, limits);
         self.detect_foreign_pause(reading, limits);
         match self.next_reading {
@@ -171,7 +175,11 @@ impl Writers {
     }
 
     /// Lifts, keeps or renews the pause as the current pace requires. Fails if the fork must be aborted.
-    fn update_pause(&mut self, sample: &ForkSample, limits: &ForkLimits) -> Result<Vec<Action>, GuardFailure> {
+    fn update_pause(
+        &mut self,
+        sample: &ForkSample,
+        limits: &ForkLimits,
+    ) -> Result<Vec<Action>, GuardFailure> {
         let mut actions = Vec::new();
         match self.pace {
             Pace::Abort(failure) => return Err(failure),
@@ -195,13 +203,13 @@ impl Writers {
     /// Returns the pause that lasts until the node has forked.
     pub(super) fn pause_for_snapshot(&mut self, at_ms: u64, limits: &ForkLimits) -> Action {
         let ms =
-            if self.are_paced() { self.backup_pause_ms(limits) } else { SNAPSHOT_PAUSE_MS + fork_ms(limits) };
+            if self.is_active() { self.backup_pause_ms(limits) } else { SNAPSHOT_PAUSE_MS + fork_ms(limits) };
         self.pause = Some(Pause { at_ms, ms });
         Action::Pause(ms)
     }
 
-    pub(super) fn lift_if_free(&mut self) -> Option<Action> {
-        if self.are_paced() { None } else { self.lift() }
+    pub(super) fn lift_if_unthrottled(&mut self) -> Option<Action> {
+        if self.is_active() { None } else { self.lift() }
     }
 
     /// Unpauses writes, then removes the mark.

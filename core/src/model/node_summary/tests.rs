@@ -30,7 +30,11 @@ fn peer_entry(n: u8, slots: &str, primary: Option<u8>) -> (NodeId, Peer) {
 
 /// Node 1 owns slots, node 2 is its replica, and node 3 owns the other slots.
 fn entries() -> BTreeMap<NodeId, Peer> {
-    BTreeMap::from([peer_entry(1, "0-99", None), peer_entry(2, "", Some(1)), peer_entry(3, "100-16383", None)])
+    BTreeMap::from([
+        peer_entry(1, "0-99", None),
+        peer_entry(2, "", Some(1)),
+        peer_entry(3, "100-16383", None),
+    ])
 }
 
 const UP: ReplicationLink = ReplicationLink { up: true, syncing: false, offset: 50, idle_seconds: 0 };
@@ -80,7 +84,9 @@ fn infers_report_from_summary_and_shared_list() {
 fn rejects_summary_contradicting_peer_list() {
     let entries = Arc::new(entries());
     let is_rejected = |summary: NodeSummary| {
-        summary.infer_report(&last_report(u8::from(summary.primary_link.is_some()) + 1), 0, &entries).is_none()
+        summary
+            .infer_report(&last_report(u8::from(summary.primary_link.is_some()) + 1), 0, &entries)
+            .is_none()
     };
     assert!(!is_rejected(summary(1, "0-99", None)) && !is_rejected(summary(2, "", Some(1))));
     assert!(is_rejected(summary(1, "0-98", None)), "should reject different slots");
@@ -139,10 +145,10 @@ fn conflicting_entries_become_unknown() {
 #[test]
 fn inferred_lists_have_no_failure_flags() {
     let clean = Arc::new(entries());
-    assert!(Arc::ptr_eq(&without_suspicion(&clean), &clean));
+    assert!(Arc::ptr_eq(&without_failure_flags(&clean), &clean));
     let mut entries = entries();
     for peer in entries.values_mut() {
         (peer.suspected, peer.failed, peer.connected) = (true, true, false);
     }
-    assert_eq!(without_suspicion(&Arc::new(entries)), clean);
+    assert_eq!(without_failure_flags(&Arc::new(entries)), clean);
 }

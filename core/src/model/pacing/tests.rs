@@ -78,8 +78,15 @@ fn copy(load: Load) -> Run {
     run
 }
 
-const FULL_MEMORY: Load =
-    Load { limit: 1024 * MIB, fill_percent: 100, value_bytes: 100, writes: 200, queued: 0, speed: 50_000, cautious: false };
+const FULL_MEMORY: Load = Load {
+    limit: 1024 * MIB,
+    fill_percent: 100,
+    value_bytes: 100,
+    writes: 200,
+    queued: 0,
+    speed: 50_000,
+    cautious: false,
+};
 
 #[test]
 fn bounds_memory_buffer_and_write_latency() {

@@ -308,7 +308,8 @@ impl fmt::Display for ApiStep {
             Self::PublishUnready { name, publish, .. } => write!(f, "publish unready in {name} {publish}"),
             Self::DeleteService { name } => write!(f, "delete Service {name}"),
             Self::PublishCertificates(added) => {
-                let authorities: Vec<&str> = added.current.authorities.iter().map(Fingerprint::as_str).collect();
+                let authorities: Vec<&str> =
+                    added.current.authorities.iter().map(Fingerprint::as_str).collect();
                 let kept = if added.previous.is_some() { ", former files stay" } else { "" };
                 write!(f, "publish certificate {} by {}{kept}", added.current.leaf, authorities.join(" "))
             }

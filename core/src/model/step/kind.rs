@@ -24,7 +24,7 @@ macro_rules! step_kinds {
             }
 
             /// Returns a short description, such as "Deletes a Pod".
-            pub fn words(self) -> &'static str {
+            pub fn description(self) -> &'static str {
                 match self {
                     $($(Self::$kind => $words,)+)+
                 }

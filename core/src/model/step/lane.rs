@@ -74,7 +74,7 @@ impl Step {
     ///
     /// `GuardFork` qualifies only for full syncs. Without a guard, a full sync waits, but a slot
     /// migration would fork anyway.
-    pub fn may_fail_alone(&self) -> bool {
+    pub fn lane_continues_on_failure(&self) -> bool {
         matches!(
             self,
             Step::Api(

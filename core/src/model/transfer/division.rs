@@ -34,7 +34,7 @@ impl EncodedLayout {
     }
 
     /// Returns each shard's share of `slots`, or `None` if the slot count does not match or a shard would be empty.
-    pub fn parts(&self, slots: &Slots) -> Option<Vec<Slots>> {
+    pub fn decode(&self, slots: &Slots) -> Option<Vec<Slots>> {
         let (mut remaining, mut layout, mut next_shard) = (slots.iter(), Vec::<Slots>::new(), 0_u16);
         for run in self.0.split(' ') {
             let (length, shard): (usize, u16) = match run.split_once(':') {
@@ -45,7 +45,8 @@ impl EncodedLayout {
             layout.resize(layout.len().max(next_shard.into()), Slots::none());
             let run_slots = Some(remaining.by_ref().take(length).collect::<Slots>());
             let shard_slots = layout.get_mut(usize::from(shard))?;
-            *shard_slots = shard_slots.or(&run_slots.filter(|run_slots| usize::from(run_slots.len()) == length)?);
+            *shard_slots =
+                shard_slots.or(&run_slots.filter(|run_slots| usize::from(run_slots.len()) == length)?);
         }
         (remaining.next().is_none() && !layout.iter().any(Slots::is_empty)).then_some(layout)
     }
@@ -60,19 +61,19 @@ mod tests {
         let layout: Vec<Slots> = ["5-9 20-24 40", "0-4 30", "25-29"].map(|text| text.parse().unwrap()).into();
         let (encoded, all) = (EncodedLayout::of(&layout).unwrap(), "0-9 20-30 40".parse().unwrap());
         assert_eq!(encoded.0, "5:1 10:0 5:2 1:1 1:0");
-        assert_eq!(encoded.parts(&all), Some(layout));
+        assert_eq!(encoded.decode(&all), Some(layout));
         for other in ["0-9 20-30", "0-9 20-30 40-41"] {
-            assert_eq!(encoded.parts(&other.parse().unwrap()), None);
+            assert_eq!(encoded.decode(&other.parse().unwrap()), None);
         }
         for text in ["", "22:1", "x", "22:65535", "11 11:x"] {
-            assert_eq!(EncodedLayout(text.to_owned()).parts(&all), None, "{text}");
+            assert_eq!(EncodedLayout(text.to_owned()).decode(&all), None, "{text}");
         }
     }
 
     #[test]
     fn largest_cluster_fits_unless_fragmented() {
         let shares: Vec<Slots> = (0..1000).map(|shard| Slots::share(shard, 1000)).collect();
-        assert_eq!(EncodedLayout::of(&shares).unwrap().parts(&Slots::all()), Some(shares));
+        assert_eq!(EncodedLayout::of(&shares).unwrap().decode(&Slots::all()), Some(shares));
         let scattered = [0, 1].map(|first| (first..16384).step_by(2).collect());
         assert_eq!(EncodedLayout::of(&scattered), None);
     }

@@ -18,7 +18,7 @@ pub struct KeyFilter {
 
 impl KeyFilter {
     /// Whether the filter has no effect.
-    pub fn takes_all(&self) -> bool {
+    pub fn includes_all(&self) -> bool {
         self.excluded.is_empty() && self.databases.is_empty()
     }
 

@@ -36,5 +36,6 @@ pub use storage::{
     Storage, secret_keys,
 };
 pub use task::{
-    JournalLink, NodeMemory, Order, Task, TransferPhase, TransferProgress, fingerprint_of, owners_fingerprint,
+    JournalLink, NodeMemory, Task, TransferPhase, TransferProgress, Trigger, fingerprint_of,
+    owners_fingerprint,
 };

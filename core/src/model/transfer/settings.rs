@@ -270,7 +270,7 @@ pub struct Server {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub psync_commands: Vec<String>,
     /// Which keys are loaded.
-    #[serde(default, skip_serializing_if = "KeyFilter::takes_all")]
+    #[serde(default, skip_serializing_if = "KeyFilter::includes_all")]
     pub filter: KeyFilter,
 }
 

@@ -51,7 +51,7 @@ pub struct Task {
     /// What to do.
     pub work: Work,
     /// Why and when the Pod was created.
-    pub order: Order,
+    pub order: Trigger,
 }
 
 /// The operator's view of a cluster's journal.
@@ -85,7 +85,7 @@ pub struct NodeMemory {
 /// What triggered a transfer, and the cluster's state at that time.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Order {
+pub struct Trigger {
     /// A fingerprint of the relevant settings. If it changes, the transfer is obsolete.
     pub settings: Fingerprint,
     /// The generation of the spec.
@@ -103,11 +103,12 @@ pub struct Order {
     pub required_backup: Option<String>,
 }
 
-impl Order {
+impl Trigger {
     /// Returns the status record for a run that has just finished. `pod` is the Pod UID, or empty if the Pod
     /// could not be created.
-    pub fn ended(&self, pod: &str, has_failed: bool, before: Option<&LastRun>, now: Moment) -> LastRun {
-        let earlier_failures = before.filter(|run| run.generation == self.generation).map_or(0, |run| run.failures);
+    pub fn to_last_run(&self, pod: &str, has_failed: bool, before: Option<&LastRun>, now: Moment) -> LastRun {
+        let earlier_failures =
+            before.filter(|run| run.generation == self.generation).map_or(0, |run| run.failures);
         let failures = if has_failed { earlier_failures.saturating_add(1) } else { 0 };
         LastRun { pod: pod.to_owned(), ended: now, failures, generation: self.generation }
     }

@@ -76,5 +76,6 @@ fn has_just_handed_over(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeRep
     let former_primary = v.snapshot.history.clients.primaries.get(&node.id);
     v.snapshot.recorded.formation_complete
         && member.link().is_some()
-        && former_primary.is_some_and(|former_primary| !has_disconnected_clients_since(v, &node.id, former_primary.until))
+        && former_primary
+            .is_some_and(|former_primary| !has_disconnected_clients_since(v, &node.id, former_primary.until))
 }

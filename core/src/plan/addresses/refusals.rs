@@ -3,7 +3,7 @@
 //! A primary readmits them immediately, which also cleans up after an interrupted failover. A demoted
 //! node would redirect them, so it waits until they stop connecting.
 
-use crate::model::addresses::history::WATCH_MS;
+use crate::model::addresses::history::CLIENT_WATCH_MS;
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason, Stage};
 use crate::plan::analysis::addresses::connections::is_being_demoted;
 use crate::view::ClusterView;
@@ -37,6 +37,6 @@ fn may_get_clients(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let now = v.snapshot.now;
     v.snapshot.history.clients.activity.get(&node.id).is_some_and(|activity| {
         now.since(activity.rejected_after.unwrap_or(activity.since)) < QUIET_MS
-            && now.since(activity.since) < WATCH_MS
+            && now.since(activity.since) < CLIENT_WATCH_MS
     })
 }

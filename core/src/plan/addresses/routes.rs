@@ -240,7 +240,8 @@ fn member_of_other_shard<'v, 'a>(
     if !v.snapshot.recorded.formation_complete || has_slots(v, shard) {
         return None;
     }
-    let is_usable_current = |m: &&Member<'_>| m.pod.place() == current && current.0 != shard && can_serve(v, m);
+    let is_usable_current =
+        |m: &&Member<'_>| m.pod.place() == current && current.0 != shard && can_serve(v, m);
     let with_primary = (0..v.snapshot.desired.shards).map(Shard).filter(|other| v.primary(*other).is_some());
     v.members(current.0).iter().find(is_usable_current).or_else(|| {
         let other = with_primary.cycle().nth(shard.0.into())?;

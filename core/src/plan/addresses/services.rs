@@ -155,7 +155,11 @@ fn wait_for_addresses(v: &ClusterView<'_>, desired: &DesiredServices, plan: &mut
     // A member joining an exposed cluster counts as being added until its Service has an address.
     let awaits_external_address =
         |(m, node)| external::external_endpoint(v, node).is_none() && !external::is_reached(v, m);
-    let stage = if v.responding().any(awaits_external_address) { Stage::AddingPods } else { Stage::SwitchingEndpoints };
+    let stage = if v.responding().any(awaits_external_address) {
+        Stage::AddingPods
+    } else {
+        Stage::SwitchingEndpoints
+    };
     plan.wait(None, stage, format!("Waiting for an address to be assigned to Service {name}{others_suffix}"));
 }
 

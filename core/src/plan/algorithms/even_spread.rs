@@ -184,7 +184,8 @@ impl<'c, 'a> Flow<'c, 'a> {
 
 /// Returns the moves along a cycle in the predecessor graph, if there is one.
 fn predecessor_cycle(predecessors: &[Option<usize>], edges: &[Edge]) -> Option<Vec<Move>> {
-    let incoming_edge = |vertex: usize| predecessors.get(vertex).copied().flatten().and_then(|e| edges.get(e));
+    let incoming_edge =
+        |vertex: usize| predecessors.get(vertex).copied().flatten().and_then(|e| edges.get(e));
     let mut visited: Vec<Option<usize>> = vec![None; predecessors.len()];
     for start in 0..predecessors.len() {
         let mut vertex = start;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::room::Room;
+use super::room::Headroom;
 use super::slot_moves::{SlotMove, balancing_moves, layout_after};
 use crate::model::balance::Layout;
 use crate::model::{Shard, Slots};
@@ -11,8 +11,8 @@ use crate::model::{Shard, Slots};
 /// returns a slot's size.
 ///
 /// Removed shards give up all their slots, and each new shard gets at least one. The result may
-/// therefore still not fit, so check it with [`Room::shortage`].
-pub fn fitted_layout(owners: &Layout, headroom: &Room, bytes: impl Fn(u16) -> u64) -> Layout {
+/// therefore still not fit, so check it with [`Headroom::shortage`].
+pub fn fitted_layout(owners: &Layout, headroom: &Headroom, bytes: impl Fn(u16) -> u64) -> Layout {
     let mut free_bytes: BTreeMap<Shard, u64> =
         (0..headroom.shards).map(Shard).map(|s| (s, headroom.bytes_that_fit(s))).collect();
     let mut even_moves = balancing_moves(owners, headroom.shards);

@@ -137,9 +137,10 @@ impl CapacityCheck<'_> {
         if self.fits(&even, TARGET_FILL_PERCENT) {
             return even;
         }
-        let is_encodable = |layout: &Vec<Slots>| layout.len() == shard_count && EncodedLayout::of(layout).is_some();
-        let size_layouts =
-            HEAVY_SLOT_COUNTS.map(|heavy| move || spread_by_size(&self.data.bytes, self.slots, shard_count, heavy));
+        let is_encodable =
+            |layout: &Vec<Slots>| layout.len() == shard_count && EncodedLayout::of(layout).is_some();
+        let size_layouts = HEAVY_SLOT_COUNTS
+            .map(|heavy| move || spread_by_size(&self.data.bytes, self.slots, shard_count, heavy));
         let spread = size_layouts.into_iter().map(|spread| spread()).find(is_encodable).unwrap_or_default();
         let source_layout = self.data.shards.iter().map(|slots| slots.and(self.slots));
         let source_layout: Vec<Slots> = source_layout.filter(|slots| !slots.is_empty()).collect();
@@ -150,7 +151,8 @@ impl CapacityCheck<'_> {
     fn remedies(&self, best: &[Slots]) -> TooLarge {
         let (needed, effective_maxmemory) = (self.fullest_shard_bytes(best), self.room().unwrap_or(0));
         let needed_maxmemory = needed.saturating_mul(100) / TARGET_FILL_PERCENT;
-        let limit = MemoryBudget::limit_for(needed_maxmemory).max(needed_maxmemory.saturating_add(self.loading_bytes()));
+        let limit = MemoryBudget::limit_for(needed_maxmemory)
+            .max(needed_maxmemory.saturating_add(self.loading_bytes()));
         // The operator raises a closed member's `maxmemory` above the default, unless the spec sets it.
         let is_from_spec =
             self.maxmemory > 0 && self.memory.is_none_or(|memory| self.maxmemory <= memory.data);
@@ -159,7 +161,8 @@ impl CapacityCheck<'_> {
             room: effective_maxmemory,
             large_value: (needed <= effective_maxmemory).then_some(self.data.largest_value),
             limit: self.memory.filter(|memory| memory.limit < limit).map(|_| limit.next_multiple_of(MIB)),
-            maxmemory: (is_from_spec && effective_maxmemory < needed_maxmemory).then(|| needed_maxmemory.next_multiple_of(MIB)),
+            maxmemory: (is_from_spec && effective_maxmemory < needed_maxmemory)
+                .then(|| needed_maxmemory.next_multiple_of(MIB)),
             more_shards: self.enough_shards(best.len()).map(|enough| enough - best.len()),
         }
     }
@@ -170,7 +173,8 @@ impl CapacityCheck<'_> {
         let largest_slot =
             self.slots.iter().map(|slot| bytes.of(slot)).max().filter(|size| *size <= capacity)?;
         let bytes_per_shard = percent_of(capacity, TARGET_FILL_PERCENT).max(largest_slot).max(1);
-        let min_count = usize::try_from(bytes.sum(self.slots).div_ceil(bytes_per_shard)).ok()?.max(current + 1);
+        let min_count =
+            usize::try_from(bytes.sum(self.slots).div_ceil(bytes_per_shard)).ok()?.max(current + 1);
         let counts = std::iter::successors(Some(min_count), |count| Some(count + count.div_ceil(8)));
         let max_count = MAX_SHARDS.min(self.slots.len().into());
         counts.take_while(|count| *count <= max_count).find(|count| self.fits(&self.best_layout(*count), 100))

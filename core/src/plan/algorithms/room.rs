@@ -46,7 +46,7 @@ pub fn first_shortage(
 
 /// The memory available for a new layout in a running cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Room {
+pub struct Headroom {
     /// The memory usage of each shard's primary. Shards without an entry or without `maxmemory` are not
     /// checked.
     pub memory: BTreeMap<Shard, Memory>,
@@ -58,7 +58,7 @@ pub struct Room {
     pub is_disabling_balance: bool,
 }
 
-impl Room {
+impl Headroom {
     /// Returns the first shard that cannot hold its incoming slots. `move_bytes` returns the size of a move.
     /// Outgoing slots do not count as free memory, so the moves fit in any order.
     pub fn shortage(&self, moves: &[SlotMove], move_bytes: impl Fn(&SlotMove) -> u64) -> Option<Shortage> {
@@ -68,7 +68,9 @@ impl Room {
         let mut bytes_by_move: BTreeMap<u16, u64> = BTreeMap::new();
         for m in moves {
             let memory_pair = self.memory.get(&m.from).zip(self.memory.get(&m.to));
-            let Some(((source, target), first_slot)) = memory_pair.zip(m.slots.iter().next()) else { continue };
+            let Some(((source, target), first_slot)) = memory_pair.zip(m.slots.iter().next()) else {
+                continue;
+            };
             let moved_bytes = move_bytes(m);
             let unevictable = unevictable_bytes(moved_bytes, source, target);
             let retained_bytes = if may_evict { unevictable } else { moved_bytes };
@@ -85,7 +87,8 @@ impl Room {
             *slots = slots.or(&m.slots);
         }
         let size = |slots: &Slots| {
-            let move_sizes = slots.ranges().iter().flat_map(|range| bytes_by_move.range(range.first..=range.last));
+            let move_sizes =
+                slots.ranges().iter().flat_map(|range| bytes_by_move.range(range.first..=range.last));
             move_sizes.map(|(_, move_bytes)| *move_bytes).fold(0, u64::saturating_add)
         };
         first_shortage(&incoming, size, |shard| free_bytes(self.memory.get(&shard)?, may_evict))
@@ -95,7 +98,8 @@ impl Room {
     pub fn bytes_that_fit(&self, shard: Shard) -> u64 {
         // A shard that has no node yet is assumed to be empty and to have the cluster's lowest
         // `maxmemory`.
-        let lowest_limit = || self.memory.values().map(|memory| memory.limit).filter(|lowest_limit| *lowest_limit > 0).min();
+        let lowest_limit =
+            || self.memory.values().map(|memory| memory.limit).filter(|lowest_limit| *lowest_limit > 0).min();
         let assumed_memory = || Memory { limit: lowest_limit().unwrap_or(0), ..Memory::default() };
         let memory = self.memory.get(&shard).copied().unwrap_or_else(assumed_memory);
         free_bytes(&memory, self.may_evict()).map_or(u64::MAX, |free| free / HEADROOM_PERCENT * 100)

@@ -147,7 +147,8 @@ impl<'f> LoadShifter<'f> {
                     return None;
                 }
                 max_free_bytes = Some(free_bytes);
-                let heavy = self.heaviest_slot(source, percent_of(load_gap, MAX_LOAD_GAP_PERCENT), free_bytes);
+                let heavy =
+                    self.heaviest_slot(source, percent_of(load_gap, MAX_LOAD_GAP_PERCENT), free_bytes);
                 Some((
                     *to,
                     heavy.map(|slot| vec![slot]).or_else(|| {
@@ -185,7 +186,8 @@ impl<'f> LoadShifter<'f> {
 
     fn move_slots(&mut self, slots: &[u16], from: Shard, to: Shard) {
         let load = &self.facts.load;
-        let sum = |per_slot: &PerSlot| slots.iter().map(|slot| per_slot.of(*slot)).fold(0, u64::saturating_add);
+        let sum =
+            |per_slot: &PerSlot| slots.iter().map(|slot| per_slot.of(*slot)).fold(0, u64::saturating_add);
         let (weight, bytes) = (sum(&load.weights), sum(&load.bytes));
         for slot in slots {
             if let Some(owner) = self.owners.get_mut(usize::from(*slot)) {

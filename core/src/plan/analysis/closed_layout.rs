@@ -70,7 +70,8 @@ impl ClosedLayout {
                 layout.insert(shard, part.clone());
             }
         }
-        let unassigned_shards: Vec<Shard> = self.receivers.iter().copied().filter(|s| !layout.contains_key(s)).collect();
+        let unassigned_shards: Vec<Shard> =
+            self.receivers.iter().copied().filter(|s| !layout.contains_key(s)).collect();
         layout.extend(unassigned_shards.into_iter().zip(unassigned.into_iter().cloned()));
         layout
     }

@@ -32,7 +32,10 @@ pub(crate) fn initial_primaries<'v, 'a>(v: &'v ClusterView<'a>) -> BTreeMap<Shar
 pub(crate) fn balance_scope(v: &ClusterView<'_>) -> BalanceScope {
     let scheduling = &v.snapshot.desired.template.scheduling;
     let is_enabled = |mode: SpreadMode| mode != SpreadMode::Disabled;
-    BalanceScope { workers: is_enabled(scheduling.node.primaries), zones: is_enabled(scheduling.zone.primaries) }
+    BalanceScope {
+        workers: is_enabled(scheduling.node.primaries),
+        zones: is_enabled(scheduling.zone.primaries),
+    }
 }
 
 /// Returns the member's location. An unscheduled member is treated as having a worker to itself.

@@ -1,10 +1,10 @@
-//! Runs the [`Room`] capacity check with the cluster's measured sizes, and builds its rejection messages.
+//! Runs the [`Headroom`] capacity check with the cluster's measured sizes, and builds its rejection messages.
 
 use crate::model::advice::Remedy;
 use crate::model::balance::Layout;
 use crate::model::{BlockReason, Blocked, Memory, Shard, Slots};
 use crate::plan::algorithms::fitted_layout::fitted_layout;
-use crate::plan::algorithms::room::{Room, Shortage};
+use crate::plan::algorithms::room::{Headroom, Shortage};
 use crate::plan::algorithms::slot_moves::{SlotMove, balancing_moves, layout_after, moves_between};
 use crate::plan::analysis::shards::{
     awaits_layout_for, balance_record, count_shards_with_slots, has_slots, moves_for_shards,
@@ -14,7 +14,7 @@ use crate::plan::analysis::slot_sizes::{estimated_slot_sizes, max_bytes_in};
 use crate::view::ClusterView;
 
 /// Returns the memory available for a layout with the given shard count.
-pub(crate) fn room_for(v: &ClusterView<'_>, shards: u16) -> Room {
+pub(crate) fn headroom_for(v: &ClusterView<'_>, shards: u16) -> Headroom {
     let s = v.snapshot;
     let is_scale_in = shards < count_shards_with_slots(v) && !s.desired.purge;
     // A scale-in deletes Pods, so a shard with unknown memory usage is assumed to be full.
@@ -24,7 +24,7 @@ pub(crate) fn room_for(v: &ClusterView<'_>, shards: u16) -> Room {
         None => (is_scale_in && has_slots(v, shard)).then_some(full),
     };
     let former_layout = s.recorded.balance.as_ref().filter(|_| s.desired.balance.is_none());
-    Room {
+    Headroom {
         memory: v.shards().filter_map(|(shard, _)| Some((shard, memory(shard)?))).collect(),
         shards,
         is_scale_in,
@@ -33,13 +33,13 @@ pub(crate) fn room_for(v: &ClusterView<'_>, shards: u16) -> Room {
 }
 
 /// Returns the first shard that cannot hold its incoming slots.
-pub(crate) fn shortage(v: &ClusterView<'_>, headroom: &Room, moves: &[SlotMove]) -> Option<Shortage> {
+pub(crate) fn shortage(v: &ClusterView<'_>, headroom: &Headroom, moves: &[SlotMove]) -> Option<Shortage> {
     headroom.shortage(moves, |m| v.primary(m.from).map_or(0, |(_, node)| max_bytes_in(v, node, &m.slots)))
 }
 
 /// Returns a layout for the shards of `headroom` that ignores load: equal slot counts if they fit, and otherwise
 /// as close to equal as the sizes allow.
-pub(crate) fn layout_by_sizes(v: &ClusterView<'_>, headroom: &Room, owners: &Layout) -> Layout {
+pub(crate) fn layout_by_sizes(v: &ClusterView<'_>, headroom: &Headroom, owners: &Layout) -> Layout {
     let even = balancing_moves(owners, headroom.shards);
     if shortage(v, headroom, &even).is_none() {
         return layout_after(owners, &even);
@@ -64,7 +64,7 @@ pub(crate) fn scale_in_shortage(v: &ClusterView<'_>) -> Option<Shortage> {
     if v.snapshot.desired.purge || count_shards_with_slots(v) <= desired {
         return None;
     }
-    let (headroom, owners) = (room_for(v, desired), current_owners(v));
+    let (headroom, owners) = (headroom_for(v, desired), current_owners(v));
     let moves = if awaits_layout_for(v, desired) {
         moves_between(&owners, &layout_by_sizes(v, &headroom, &owners))
     } else {

@@ -2,7 +2,7 @@
 
 use crate::model::Shard;
 use crate::model::balance::{LoadFacts, Measure, covers_all_slots_once};
-use crate::plan::analysis::layout_check::room_for;
+use crate::plan::analysis::layout_check::headroom_for;
 use crate::plan::analysis::slot_ownership::owners_after_migration;
 use crate::resources::quantity::parse_thousandths;
 use crate::view::ClusterView;
@@ -27,7 +27,7 @@ pub fn load_facts(v: &ClusterView<'_>) -> Option<LoadFacts> {
     }
     let memory = |shard: &Shard| v.primary(*shard).and_then(|(_, node)| node.memory);
     let maxmemory = owners.keys().filter_map(memory).map(|m| m.limit).filter(|limit| *limit > 0).min();
-    let room = room_for(v, v.snapshot.desired.shards);
+    let room = headroom_for(v, v.snapshot.desired.shards);
     Some(LoadFacts {
         settings,
         load: load.clone(),

@@ -7,7 +7,7 @@ use crate::model::valkey_config::SLOT_MIGRATION_SINCE;
 use crate::model::{MigrationState, NodeReport, Shard, SlotRange, Slots};
 use crate::plan::algorithms::room::Shortage;
 use crate::plan::algorithms::slot_moves::{SlotMove, balancing_moves};
-use crate::plan::analysis::layout_check::{room_for, shortage, target_shard_count};
+use crate::plan::analysis::layout_check::{headroom_for, shortage, target_shard_count};
 use crate::plan::analysis::purge::is_purge_pending;
 use crate::plan::analysis::shards::{self, count_shards_with_slots, has_slots};
 use crate::plan::analysis::slot_sizes::{awaits_sizes, bytes_in};
@@ -19,8 +19,9 @@ use crate::view::{ClusterView, Member};
 /// Stalled key-by-key migrations do not count, because a promoted replica inherits the partly migrated
 /// slots.
 pub fn is_migrating_slots(v: &ClusterView<'_>, shard: Shard) -> bool {
-    let has_stalled = v.snapshot.history.stalls.involve(shard);
-    let is_progressing = |node: &NodeReport| node.runs_slot_migration() || (node.is_moving_slots() && !has_stalled);
+    let has_stalled = v.snapshot.history.stalls.involve_shard(shard);
+    let is_progressing =
+        |node: &NodeReport| node.runs_slot_migration() || (node.is_moving_slots() && !has_stalled);
     v.members(shard).iter().filter_map(Member::node).any(is_progressing)
 }
 
@@ -164,7 +165,8 @@ pub(crate) fn checked_moves(v: &ClusterView<'_>) -> Result<Vec<SlotMove>, Shorta
     let mut moves = shards::moves_for_shards(v, &owners, shard_count);
     moves.retain(|m| !has_duplicate_owners(m.from) && !has_duplicate_owners(m.to));
     if !moves.is_empty() && !awaits_sizes(v) && !shards::awaits_layout_for(v, shard_count) {
-        let (headroom, is_recorded) = (room_for(v, shard_count), shards::recorded_layout(v, shard_count).is_some());
+        let (headroom, is_recorded) =
+            (headroom_for(v, shard_count), shards::recorded_layout(v, shard_count).is_some());
         let is_optional = |m: &SlotMove| is_recorded && m.from.0 < shard_count && owners.contains_key(&m.to);
         while let Some(deficit) = shortage(v, &headroom, &moves) {
             let dropped =

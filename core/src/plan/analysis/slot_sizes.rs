@@ -67,7 +67,7 @@ pub(crate) fn sole_source_migration_bytes<'a>(
     let larger = default_bytes.saturating_mul(MIGRATIONS_IN_BUFFER).min(bytes_worth_a_fork(data_size(node)));
     let is_unthrottled = member_budget(source, &v.snapshot.desired)
         .is_none_or(|budget| node.memory.is_some_and(|memory| budget.fits_twice(memory.used)));
-    if is_unthrottled && has_room(target_node, node, larger) { larger } else { default_bytes }
+    if is_unthrottled && has_headroom(target_node, node, larger) { larger } else { default_bytes }
 }
 
 /// Estimates the bytes in some of a node's slots by applying their measured share to its current data
@@ -110,18 +110,22 @@ pub(crate) fn first_slots_within(v: &ClusterView<'_>, node: &NodeReport, slots: 
     let count_within = |limit: u64, amount: u64, measured: &PerSlot| {
         let (share, total) = shares_of(measured, node);
         let allowed = if amount == 0 { u64::MAX } else { mul_div(total, limit, amount) };
-        let deduct_share = |budget: &mut u64, slot| budget.checked_sub(share(slot)).map(|rest| *budget = rest);
+        let deduct_share =
+            |budget: &mut u64, slot| budget.checked_sub(share(slot)).map(|rest| *budget = rest);
         slots.iter().scan(allowed, deduct_share).count()
     };
     let max_keys = KEY_LIMIT * (bytes / KEY_LIMIT_UNIT_BYTES).max(1);
-    let count =
-        count_within(bytes, data_size(node), &sizes.bytes).min(count_within(max_keys, node.keys, &sizes.keys));
+    let count = count_within(bytes, data_size(node), &sizes.bytes).min(count_within(
+        max_keys,
+        node.keys,
+        &sizes.keys,
+    ));
     slots.iter().take(count.max(1)).collect()
 }
 
 /// Whether the target can currently accept this many bytes from the source. Clients may have filled it
 /// since the layout change began.
-pub(crate) fn has_room(target: &NodeReport, source: &NodeReport, bytes: u64) -> bool {
+pub(crate) fn has_headroom(target: &NodeReport, source: &NodeReport, bytes: u64) -> bool {
     source
         .memory
         .zip(target.memory)

@@ -1,7 +1,7 @@
 //! Slot statistics: on which nodes `spec.balance` enables them, and what can prevent that.
 
 use crate::model::balance::Measure;
-use crate::model::known_faults::statistics_crash_until;
+use crate::model::known_faults::statistics_crash_fixed_in;
 use crate::model::setting_values::is_same_value;
 use crate::model::valkey_config::SLOT_STATISTICS;
 use crate::model::{Desired, NodeReport, Version};
@@ -17,7 +17,7 @@ const MEASUREMENT_TIMEOUT_MS: i64 = 30_000;
 pub(crate) fn wants_statistics(desired: &Desired, node: &NodeReport) -> bool {
     desired.balance.is_some_and(|settings| settings.by.needs_statistics())
         && !desired.config.contains_key(SLOT_STATISTICS)
-        && statistics_crash_until(node.version).is_none()
+        && statistics_crash_fixed_in(node.version).is_none()
 }
 
 /// Returns why the load cannot be measured, and how to fix it.
@@ -35,7 +35,7 @@ pub(crate) fn why_not_measurable(v: &ClusterView<'_>) -> Option<String> {
         Some(_) => {}
         None => {
             if let Some((version, fixed_in)) =
-                versions().filter_map(|running| Some((running, statistics_crash_until(running)?))).min()
+                versions().filter_map(|running| Some((running, statistics_crash_fixed_in(running)?))).min()
             {
                 return Some(format!(
                     "Slot statistics would crash Valkey {version} after a failover; set spec.image to \

@@ -48,7 +48,13 @@ pub(crate) fn surviving_replicas<'v, 'a>(
             Some(synced) if link.offset >= synced && !member.is_stale() => Some(synced),
             _ => None,
         };
-        candidates.push(Candidate { member, node, is_link_up: link.up, offset: link.offset, last_synced_offset });
+        candidates.push(Candidate {
+            member,
+            node,
+            is_link_up: link.up,
+            offset: link.offset,
+            last_synced_offset,
+        });
     }
     candidates
 }

@@ -55,7 +55,8 @@ pub(crate) fn decide_takeover<'a>(
     };
     // With `Safe`, the timeout must have expired for all lost primaries, because one takeover lets
     // Valkey replace the rest.
-    let latest_loss = domains.missing().iter().filter_map(|other| s.history.lost_primaries.get(other.id)).max();
+    let latest_loss =
+        domains.missing().iter().filter_map(|other| s.history.lost_primaries.get(other.id)).max();
     let since = latest_loss.copied().filter(|_| s.desired.failover.is_safe).unwrap_or(since);
     if s.now.since(since) < stops_after_ms {
         return Takeover::Later("waiting until it has stopped accepting writes");

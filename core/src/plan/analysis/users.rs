@@ -55,7 +55,8 @@ impl<'v, 'a> UserRules<'v, 'a> {
         let rules: BTreeMap<_, _> =
             users.map(|user| (user, desired_rules(v, user).map(AclRules::new))).collect();
         let deny_file_commands = |rules: &AclRules| with_more_rules(rules, &FILE_COMMANDS);
-        let without_files = rules.iter().map(|(user, rules)| (*user, rules.as_ref().map(deny_file_commands))).collect();
+        let without_files =
+            rules.iter().map(|(user, rules)| (*user, rules.as_ref().map(deny_file_commands))).collect();
         Self { v, rules, without_files, closed: closed_shards(v) }
     }
 
@@ -129,7 +130,12 @@ impl<'v, 'a> UserRules<'v, 'a> {
 
     /// Falls back to the existing members' rules for a user that cannot be applied. In-service members
     /// keep their current rules, and new members get a copy.
-    fn copy_from_existing_member(&self, node: &NodeReport, current_acl: Option<&String>, user: &str) -> UserChange {
+    fn copy_from_existing_member(
+        &self,
+        node: &NodeReport,
+        current_acl: Option<&String>,
+        user: &str,
+    ) -> UserChange {
         if current_acl.is_some() && self.v.by_id(&node.id).is_some_and(Member::is_in_service) {
             return UserChange::InEffect;
         }
@@ -139,8 +145,12 @@ impl<'v, 'a> UserRules<'v, 'a> {
             .filter(|(.., acl_line)| !must_stay_closed || !is_open(acl_line))
             .filter(|(_, n, _)| !self.is_closed(n) && !n.refuses_clients())
             .min_by_key(|(m, n, _)| (!m.is_in_service(), n.keys == 0, m.pod.created, &m.pod.name));
-        match established.map(|(.., acl_line)| self.rules_on_node(node, &rules_from_line(acl_line)).into_owned()) {
-            Some(rules) if !is_in_effect(&node.id, user, current_acl, &rules, &self.v.snapshot.valkey.applied) => {
+        match established
+            .map(|(.., acl_line)| self.rules_on_node(node, &rules_from_line(acl_line)).into_owned())
+        {
+            Some(rules)
+                if !is_in_effect(&node.id, user, current_acl, &rules, &self.v.snapshot.valkey.applied) =>
+            {
                 UserChange::Set(rules.words)
             }
             Some(_) | None => UserChange::InEffect,
@@ -201,7 +211,8 @@ pub(crate) fn desired_rules(v: &ClusterView<'_>, user: &str) -> Option<Vec<Strin
 fn passwords_before_rewind(v: &ClusterView<'_>, user: &str) -> Option<Vec<Digest>> {
     v.snapshot.rewind()?;
     let mut acl_lines = v.responding().filter_map(|(_, node)| node.users.as_ref()?.get(user));
-    let closed_acl = acl_lines.find(|acl_line| LISTING_COMMANDS.iter().all(|rule| acl_line.contains(rule)))?;
+    let closed_acl =
+        acl_lines.find(|acl_line| LISTING_COMMANDS.iter().all(|rule| acl_line.contains(rule)))?;
     Some(password_digests(closed_acl).map(str::to_owned).collect())
 }
 

@@ -46,7 +46,8 @@ pub(super) fn rotate_passwords(v: &ClusterView<'_>, accounts: &SystemUserHashes,
     // previous files.
     let starting = v.all_members().find(|m| m.pod.phase == Phase::Pending);
     let running_count = |shard| v.members(shard).iter().filter(|m| m.pod.phase == Phase::Running).count();
-    let all_running = v.snapshot.desired.shards().all(|shard| running_count(shard) >= v.snapshot.desired.copies());
+    let all_running =
+        v.snapshot.desired.shards().all(|shard| running_count(shard) >= v.snapshot.desired.copies());
     if all_running
         && starting.is_none()
         && all_nodes_reply(v)

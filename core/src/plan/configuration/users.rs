@@ -191,7 +191,11 @@ fn desired_system_user<'a>(
 
 /// Returns a system user's ACL rules.
 pub fn system_rules(user: &str, is_enabled: bool, imports: bool, digests: &[&str]) -> Vec<String> {
-    login_rules(is_enabled, digests, user_permissions(user).chain(IMPORT_PERMISSIONS.into_iter().filter(|_| imports)))
+    login_rules(
+        is_enabled,
+        digests,
+        user_permissions(user).chain(IMPORT_PERMISSIONS.into_iter().filter(|_| imports)),
+    )
 }
 
 /// Returns the rules of a user that has exactly these passwords and permissions.

@@ -75,7 +75,8 @@ pub(crate) fn force_failovers(v: &ClusterView<'_>) -> Plan {
                 }
                 // A lost worker's primaries are replaced concurrently, because these takeovers need no
                 // votes.
-                let may_start = matches!(by, FailoverBasis::WithoutMajority(_)) || next_primary == Some(primary.id);
+                let may_start =
+                    matches!(by, FailoverBasis::WithoutMajority(_)) || next_primary == Some(primary.id);
                 if is_electing || !may_start {
                     plan.waiting.push(waiting_for_election(&primary, "waiting for another failover"));
                     continue;
@@ -97,7 +98,7 @@ pub(crate) fn force_failovers(v: &ClusterView<'_>) -> Plan {
 
 /// Whether a failover was just forced, and some node still lists slots for the dead primary.
 fn is_forced_election_running(v: &ClusterView<'_>) -> bool {
-    v.snapshot.history.just_forced(v.snapshot.now).any(|dead| !v.listed_slots(dead).is_empty())
+    v.snapshot.history.recently_forced(v.snapshot.now).any(|dead| !v.listed_slots(dead).is_empty())
 }
 
 /// Returns the primary to replace next: the one whose failover was attempted least recently.
@@ -174,7 +175,8 @@ fn decide_failover<'a>(
     let mut candidates = surviving_replicas(v, primary);
     // A replica whose link is up may still receive writes. Stronger evidence overrides this, because
     // the link to a worker that lost power stays open until it times out.
-    let ignore_links = majority_evidence.is_some() || proof.is_some_and(|proof| proof != DeathEvidence::Refused);
+    let ignore_links =
+        majority_evidence.is_some() || proof.is_some_and(|proof| proof != DeathEvidence::Refused);
     if !ignore_links {
         candidates.retain(|candidate| !candidate.is_link_up);
     }

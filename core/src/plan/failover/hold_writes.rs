@@ -4,7 +4,7 @@
 //! ping. The election can therefore end a fraction of a second before the primary stops. To cover that
 //! window, its replicas get a write pause that expires automatically.
 
-use crate::model::fence::LONGEST_HOLD_MS;
+use crate::model::fence::MAX_REPLICA_PAUSE_MS;
 use crate::model::{Moment, NodeId, NodeStep, Plan, Proposal, Reason, Slots};
 use crate::plan::analysis::missing_primaries::evidence_about;
 use crate::plan::analysis::safe_fences::{lacks_replicas, remaining_in_minority_ms};
@@ -31,7 +31,7 @@ pub(crate) fn pause_writes_on_candidates(v: &ClusterView<'_>) -> Plan {
 /// Returns how long this primary's replicas must pause writes, in milliseconds.
 fn pause_ms<'a>(v: &ClusterView<'a>, primary: &'a NodeId, contested_since: Moment) -> Option<u64> {
     let s = v.snapshot;
-    if s.now.since(contested_since) < s.desired.minority_stops_after_ms() - LONGEST_HOLD_MS {
+    if s.now.since(contested_since) < s.desired.minority_stops_after_ms() - MAX_REPLICA_PAUSE_MS {
         return None;
     }
     let missing = v.by_id(primary).is_none().then(|| evidence_about(v, primary, Slots::none()));
@@ -40,7 +40,7 @@ fn pause_ms<'a>(v: &ClusterView<'a>, primary: &'a NodeId, contested_since: Momen
     }
     match remaining_in_minority_ms(s, primary) {
         Some(..=0) => None,
-        Some(ms) => Some(ms.min(LONGEST_HOLD_MS).unsigned_abs()),
-        None => Some(LONGEST_HOLD_MS.unsigned_abs()),
+        Some(ms) => Some(ms.min(MAX_REPLICA_PAUSE_MS).unsigned_abs()),
+        None => Some(MAX_REPLICA_PAUSE_MS.unsigned_abs()),
     }
 }

@@ -4,7 +4,7 @@
 use super::review::{Review, Verdict};
 use crate::model::{BlockReason, Blocked, Step, StepFailure};
 use crate::view::ClusterView;
-use crate::view::history::circumstances;
+use crate::view::history::circumstances_hash;
 
 pub(super) fn delay_failed_steps(v: &ClusterView<'_>, review: &mut Review<'_>) {
     let now = v.snapshot.now;
@@ -23,11 +23,11 @@ pub(super) fn delay_failed_steps(v: &ClusterView<'_>, review: &mut Review<'_>) {
 
 pub(super) fn delay_undone_steps(v: &ClusterView<'_>, review: &mut Review<'_>) {
     let s = v.snapshot;
-    let circumstances = circumstances(s);
+    let circumstances_hash = circumstances_hash(s);
     let plan = &mut review.plan;
     let is_needed = |step: &Step| plan.steps.iter().any(|later| step.is_needed_by(&later.step));
     let repeated =
-        plan.steps.iter().filter(|proposal| s.history.repeats.delays(proposal, circumstances, s.now));
+        plan.steps.iter().filter(|proposal| s.history.repeats.delays(proposal, circumstances_hash, s.now));
     let delayed: Vec<Step> =
         repeated.map(|proposal| &proposal.step).filter(|step| !is_needed(step)).cloned().collect();
     plan.steps.retain(|proposal| !delayed.contains(&proposal.step));

@@ -103,7 +103,11 @@ impl ClosedShards<'_, '_> {
 
     fn allows_migration(&self, source: &Target, target: &Target) -> bool {
         let sets = &self.view.snapshot.recorded.in_sync;
-        if [source, target].iter().filter_map(|participant| sets.get(&participant.shard)).any(InSyncSet::is_in_doubt) {
+        if [source, target]
+            .iter()
+            .filter_map(|participant| sets.get(&participant.shard))
+            .any(InSyncSet::is_in_doubt)
+        {
             return false;
         }
         let is_source_closed = self.recorded.contains(&source.shard);

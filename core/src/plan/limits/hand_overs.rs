@@ -11,7 +11,7 @@ use crate::view::history::shards_in_vote_cooldown;
 
 pub(super) fn allow_one_at_a_time(v: &ClusterView<'_>, review: &mut Review<'_>) {
     let mut in_progress = shard_handing_over(v);
-    let was_just_forced = v.snapshot.history.just_forced(v.snapshot.now).next().is_some();
+    let was_just_forced = v.snapshot.history.recently_forced(v.snapshot.now).next().is_some();
     // Valkey 8.0 does not vote again for a shard whose primary has just changed.
     let in_cooldown = shards_in_vote_cooldown(v);
     review.judge_steps(|proposal| {

@@ -22,8 +22,7 @@ pub(crate) fn create_missing_members(v: &ClusterView<'_>) -> Plan {
         for shard in
             (0..shards_that_get_pods(v)).map(Shard).filter(|s| round < copies_to_fill(v, *s, target_shards))
         {
-            let current_count =
-                members::expected_members(v, shard).count() + count_in_backoff(v, shard);
+            let current_count = members::expected_members(v, shard).count() + count_in_backoff(v, shard);
             if current_count <= round {
                 let (reason, note) = creation_reason(v, shard);
                 plan.steps.extend(create_step(v, shard, round - current_count, reason, note));

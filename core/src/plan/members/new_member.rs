@@ -60,12 +60,12 @@ struct Indexes<'v, 'a> {
 struct IndexRank {
     has_no_service_address: bool,
     /// Clients may still have the hostname in their DNS caches.
-    is_cached: bool,
+    may_be_in_dns_cache: bool,
 }
 
 impl Indexes<'_, '_> {
     fn unused(&self) -> impl Iterator<Item = u16> {
-        (0..=u16::MAX).filter(|&index| self.is_free(index) && !self.is_cached(index))
+        (0..=u16::MAX).filter(|&index| self.is_free(index) && !self.may_be_in_dns_cache(index))
     }
 
     /// Chooses an index when clients connect through Services that select Pods by name. A planned
@@ -76,13 +76,13 @@ impl Indexes<'_, '_> {
         let mut baseline: Vec<u16> = range.clone().filter(|&index| self.is_free(index)).collect();
         baseline.sort_by_key(|&index| IndexRank {
             has_no_service_address: !self.has_service_address(index),
-            is_cached: self.is_cached(index),
+            may_be_in_dns_cache: self.may_be_in_dns_cache(index),
         });
         if matches!(reason, Reason::Upgrade | Reason::Evacuate | Reason::Placement) {
             baseline.retain(|&index| self.has_service_address(index));
             // A gateway may still find the Pods by their internal names.
             if !has_external_services(&v.snapshot.kubernetes) {
-                baseline.retain(|&index| !self.is_cached(index));
+                baseline.retain(|&index| !self.may_be_in_dns_cache(index));
             }
             // A failed Pod keeps its name until it has a replacement, so waiting would not free it.
             let failed_pod_holds_index = v
@@ -107,11 +107,11 @@ impl Indexes<'_, '_> {
 
     /// Whether clients may still resolve this index's hostname to a Pod that has just left. They would
     /// connect to the old address, which may belong to another cluster by now.
-    fn is_cached(&self, index: u16) -> bool {
+    fn may_be_in_dns_cache(&self, index: u16) -> bool {
         let s = self.view.snapshot;
         !self.wants_stable_addresses
             && s.desired.host_names.is_some()
-            && s.history.is_cached(&pod_name(&s.desired.key.name, self.shard, index), s.now)
+            && s.history.may_be_in_dns_cache(&pod_name(&s.desired.key.name, self.shard, index), s.now)
     }
 
     /// Whether a stable address still selects this index, or a member still announces its name while

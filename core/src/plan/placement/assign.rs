@@ -18,7 +18,8 @@ use crate::view::{ClusterView, Member};
 /// Pod to be scheduled.
 pub(crate) fn assign_workers(v: &ClusterView<'_>, plan: &mut Plan) {
     plan.blocked.extend(violated_constraints(v));
-    let creates_pods = plan.steps.iter().any(|proposal| matches!(proposal.step, Step::Api(ApiStep::CreatePod { .. })));
+    let creates_pods =
+        plan.steps.iter().any(|proposal| matches!(proposal.step, Step::Api(ApiStep::CreatePod { .. })));
     if !creates_pods && v.all_members().all(|m| m.pod.worker.is_some()) {
         plan.blocked.sort();
         return;

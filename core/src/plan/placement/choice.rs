@@ -56,7 +56,8 @@ pub(crate) fn placement_constraints(
     if constraints.skips_anti_affinity && scheduling.zone.shard == SpreadMode::Required {
         let min_copies =
             occupancy.schedulable_zones().map(|z| occupancy.copies_in_zone(shard, z)).min().unwrap_or(0);
-        let fuller_zones = occupancy.schedulable_zones().filter(|z| occupancy.copies_in_zone(shard, *z) > min_copies);
+        let fuller_zones =
+            occupancy.schedulable_zones().filter(|z| occupancy.copies_in_zone(shard, *z) > min_copies);
         constraints.excluded_zones = occupancy.names_of(fuller_zones).cloned().collect();
     }
     constraints
@@ -68,7 +69,7 @@ pub(crate) fn pinned_zone(v: &ClusterView<'_>, occupancy: &Occupancy<'_>, shard:
     let zones = v.snapshot.desired.template.scheduling.zones_of(shard, v.snapshot.desired.copies());
     let desired = |zone: &Zone| zones.iter().filter(|z| **z == zone).count();
     let underfilled =
-        zones.iter().find(|z| occupancy.copies_in_zone(shard, occupancy.zone_number(z)) < desired(z));
+        zones.iter().find(|z| occupancy.copies_in_zone(shard, occupancy.zone_index_of(z)) < desired(z));
     underfilled.or(zones.first()).map(|z| (*z).clone())
 }
 
@@ -103,8 +104,9 @@ fn best_worker_among(
     is_eligible: impl Fn(&Worker) -> bool,
 ) -> Option<WorkerName> {
     let candidates = occupancy.available.iter().enumerate().filter(|(_, worker)| is_eligible(worker));
-    let candidates = candidates
-        .filter(|(worker_index, worker)| is_worker_allowed(v, occupancy, shard, constraints, *worker_index, worker));
+    let candidates = candidates.filter(|(worker_index, worker)| {
+        is_worker_allowed(v, occupancy, shard, constraints, *worker_index, worker)
+    });
     let primary_worker = current_or_next_primary(v, shard).and_then(|m| m.pod.worker.as_ref());
     candidates
         .min_by_key(|(worker_index, worker)| {

@@ -181,7 +181,7 @@ impl<'a> Occupancy<'a> {
 
     /// Removes a member, as if it did not exist.
     pub(crate) fn remove(&mut self, shard: Shard, worker: &WorkerName) {
-        let worker = self.worker_number(worker);
+        let worker = self.worker_index_of(worker);
         self.on_worker.remove(shard, worker);
         if let Some(zone) = self.zone_of(worker) {
             self.in_zone.remove(shard, zone);
@@ -189,12 +189,12 @@ impl<'a> Occupancy<'a> {
     }
 
     /// Returns a worker's index.
-    pub(crate) fn worker_number(&self, worker: &WorkerName) -> usize {
+    pub(crate) fn worker_index_of(&self, worker: &WorkerName) -> usize {
         self.workers.index_of(worker)
     }
 
     /// Returns a zone's index.
-    pub(crate) fn zone_number(&self, zone: &Zone) -> usize {
+    pub(crate) fn zone_index_of(&self, zone: &Zone) -> usize {
         self.zones.index_of(zone)
     }
 

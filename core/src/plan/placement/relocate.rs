@@ -178,7 +178,7 @@ fn relocation_of(
     let current_worker = v.snapshot.worker_of(m.pod)?;
     let constraints = placement_constraints(v, occupancy, shard);
     let in_wrong_zone = constraints.zone.is_some() && current_worker.zone != constraints.zone;
-    let before = colocation_counts(v, occupancy, shard, occupancy.worker_number(&current_worker.name));
+    let before = colocation_counts(v, occupancy, shard, occupancy.worker_index_of(&current_worker.name));
     let min_copies =
         occupancy.schedulable_zones().map(|z| occupancy.copies_in_zone(shard, z)).min().unwrap_or(0);
     let is_well_placed = before.shard_on_worker == 0
@@ -213,8 +213,8 @@ fn spread_improvement(
     to: &WorkerName,
 ) -> SpreadImprovement {
     let pinned = pinned_zone(v, occupancy, shard);
-    let before = colocation_counts(v, occupancy, shard, occupancy.worker_number(&current_worker.name));
-    let after = colocation_counts(v, occupancy, shard, occupancy.worker_number(to));
+    let before = colocation_counts(v, occupancy, shard, occupancy.worker_index_of(&current_worker.name));
+    let after = colocation_counts(v, occupancy, shard, occupancy.worker_index_of(to));
     let reduction = |a: usize, b: usize| i64::try_from(a).unwrap_or(0) - i64::try_from(b).unwrap_or(0);
     SpreadImprovement {
         in_wrong_zone: pinned.is_some() && current_worker.zone != pinned,

@@ -153,12 +153,12 @@ fn unsatisfiable_violation(
             }
         }
         _ if scheduling.node.shard == SpreadMode::Required
-            && occupancy.copies_on_worker(shard, occupancy.worker_number(current_worker)) > 0 =>
+            && occupancy.copies_on_worker(shard, occupancy.worker_index_of(current_worker)) > 0 =>
         {
             Violation::Colocated("node.spread.shard")
         }
         _ if scheduling.zone.shard == SpreadMode::Required => {
-            let zone_index = current_zone.map(|zone| occupancy.zone_number(zone))?;
+            let zone_index = current_zone.map(|zone| occupancy.zone_index_of(zone))?;
             let min_copies =
                 occupancy.schedulable_zones().map(|zone| occupancy.copies_in_zone(shard, zone)).min()?;
             (occupancy.copies_in_zone(shard, zone_index) > min_copies)

@@ -5,7 +5,7 @@ use crate::model::balance::{BalanceRecord, Layout, LayoutPurpose, covers_all_slo
 use crate::model::{Plan, Shard, Stage};
 use crate::plan::algorithms::balance::{BalanceRemedy, imbalance, scaled_layout};
 use crate::plan::algorithms::slot_moves::moves_between;
-use crate::plan::analysis::layout_check::{layout_by_sizes, room_for, shortage, target_shard_count};
+use crate::plan::analysis::layout_check::{headroom_for, layout_by_sizes, shortage, target_shard_count};
 use crate::plan::analysis::load::load_facts;
 use crate::plan::analysis::slot_ownership::{awaits_layout, checked_moves, owners_after_migration};
 use crate::plan::analysis::slot_sizes::awaits_sizes;
@@ -51,7 +51,7 @@ fn layout_for_scaling(v: &ClusterView<'_>) -> Option<Layout> {
     if awaits_sizes(v) || (facts.is_none() && awaits_first_measurements(v)) {
         return None;
     }
-    let (owners, headroom) = (owners_after_migration(v)?, room_for(v, target_shard_count(v)));
+    let (owners, headroom) = (owners_after_migration(v)?, headroom_for(v, target_shard_count(v)));
     let fits = |layout: &Layout| shortage(v, &headroom, &moves_between(&owners, layout)).is_none();
     let weighted = facts.map(|facts| scaled_layout(&facts, headroom.shards)).filter(fits);
     Some(weighted.unwrap_or_else(|| layout_by_sizes(v, &headroom, &owners))).filter(covers_all_slots_once)
@@ -59,7 +59,8 @@ fn layout_for_scaling(v: &ClusterView<'_>) -> Option<Layout> {
 
 /// Returns the owners if no slot is left to move, and all nodes agree on them.
 fn settled_owners(v: &ClusterView<'_>) -> Option<Layout> {
-    let has_duplicate_owners = v.shards().any(|(shard, _)| shards::duplicate_owners(v, shard).next().is_some());
+    let has_duplicate_owners =
+        v.shards().any(|(shard, _)| shards::duplicate_owners(v, shard).next().is_some());
     let is_moving = v.responding().any(|(_, node)| node.is_moving_slots());
     owners_after_migration(v).filter(|_| {
         !has_duplicate_owners

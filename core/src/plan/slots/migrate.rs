@@ -47,7 +47,9 @@ pub(crate) fn propose_moves(v: &ClusterView<'_>, desired_moves: &[SlotMove], not
         let rotated_moves = moves.iter().cycle().skip(start).take(moves.len());
         let Some((source, owner)) = v.primary(from) else { continue };
         let mut capacity = if source.is_staying() { migration_capacity(source, owner) } else { 0 };
-        for m in rotated_moves.filter(|m| !awaiting_cleanup.contains(&m.from) && !awaiting_cleanup.contains(&m.to)) {
+        for m in
+            rotated_moves.filter(|m| !awaiting_cleanup.contains(&m.from) && !awaiting_cleanup.contains(&m.to))
+        {
             if capacity == 0 {
                 break;
             }

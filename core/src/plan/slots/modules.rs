@@ -39,7 +39,10 @@ pub(super) fn check_target(
         None if uses_coordinator(&v.snapshot.desired.template.modules) => {
             format!("it has {target_indexes} of {source_indexes} search indexes")
         }
-        None => format!("it has {target_indexes} of {source_indexes} search indexes; create them on {}", target.pod.name),
+        None => format!(
+            "it has {target_indexes} of {source_indexes} search indexes; create them on {}",
+            target.pod.name
+        ),
     };
     let message = format!("Shard {shard} cannot receive slots yet: {why}");
     let entry = Waiting { shard: Some(shard), stage: Stage::MovingSlots, message };

@@ -12,7 +12,7 @@ use crate::model::{
 use crate::plan::algorithms::room::may_evict_for;
 use crate::plan::analysis::slot_ownership::{can_import_from, running_migrations};
 use crate::plan::analysis::slot_sizes::{
-    bytes_in, data_size, first_slots_within, has_room, max_bytes_in, migration_bytes,
+    bytes_in, data_size, first_slots_within, has_headroom, max_bytes_in, migration_bytes,
     sole_source_migration_bytes,
 };
 use crate::plan::steps::fork_guard::{self, GuardPurpose};
@@ -74,7 +74,7 @@ pub(crate) fn propose_migrations(
     };
     let next_slots = first_slots_within(v, node, m.slots, bytes);
     let size = bytes_in(v, node, &next_slots);
-    if !has_room(receiver, node, size) {
+    if !has_headroom(receiver, node, size) {
         plan.blocked.push(no_capacity_problem(&to));
         return 0;
     }
@@ -99,7 +99,9 @@ pub(crate) fn propose_migrations(
         return 0;
     }
     let incoming_bytes = if serializes_sources { bytes_from_others(v, plan, &on, &to) } else { 0 };
-    if incoming_bytes > 0 && incoming_bytes.saturating_add(size) > default_bytes.saturating_mul(MIGRATIONS_IN_BUFFER) {
+    if incoming_bytes > 0
+        && incoming_bytes.saturating_add(size) > default_bytes.saturating_mul(MIGRATIONS_IN_BUFFER)
+    {
         return 0;
     }
     let budget = match failures.first() {
@@ -158,7 +160,8 @@ fn bytes_from_others(v: &ClusterView<'_>, plan: &Plan, source: &Target, target: 
 fn must_migrate_by_key(source: &NodeReport, target: &NodeReport, bytes: u64) -> bool {
     let evicts =
         source.memory.is_some() && target.memory.is_some_and(|receiver| may_evict_for(&receiver, bytes));
-    evicts || [source, target].iter().any(|node| node.version < SLOT_MIGRATION_SINCE || !node.modules.is_empty())
+    evicts
+        || [source, target].iter().any(|node| node.version < SLOT_MIGRATION_SINCE || !node.modules.is_empty())
 }
 
 fn no_capacity_problem(to: &Target) -> Blocked {

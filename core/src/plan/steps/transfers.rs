@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use crate::model::setting_values::{parse_bytes, without_quotes};
 use crate::model::transfer::{
-    Findings, Follow, JournalLink, LastRun, NodeMemory, Order, Task, TransferKind, Work,
+    Findings, Follow, JournalLink, LastRun, NodeMemory, Task, TransferKind, Trigger, Work,
 };
 use crate::model::{ApiStep, Fingerprint, Proposal, Reason, Shard, Slots, Snapshot, Worker};
 use crate::plan::analysis::backups::FOR_JOURNAL;
@@ -59,7 +59,7 @@ pub(crate) fn start_step(
             .collect(),
         journal,
         following: findings_to_continue(s, &work),
-        order: Order {
+        order: Trigger {
             settings,
             generation: s.desired.generation,
             request: request.clone(),
@@ -88,7 +88,11 @@ fn owns_any(v: &ClusterView<'_>, shard: Shard, slots: &Slots) -> bool {
 fn seed_addresses(v: &ClusterView<'_>, slots: &Slots, port: u16) -> Vec<SocketAddr> {
     let has_no_owner = v.responding_owners().next().is_none();
     let members = v.responding().filter(|(member, _)| has_no_owner || owns_any(v, member.pod.shard, slots));
-    members.filter_map(|(member, _)| member.pod.ip).map(|ip| SocketAddr::new(ip, port)).take(MAX_SEEDS).collect()
+    members
+        .filter_map(|(member, _)| member.pod.ip)
+        .map(|ip| SocketAddr::new(ip, port))
+        .take(MAX_SEEDS)
+        .collect()
 }
 
 /// Returns the smallest memory budget among the members that hold these slots.

@@ -120,7 +120,8 @@ fn assign_slots(v: &ClusterView<'_>, unowned: &Slots) -> Vec<Proposal> {
 fn assign_epochs(v: &ClusterView<'_>) -> Vec<Proposal> {
     let listed = v.peer_lists().lines().map(|(_, p)| p.epoch);
     let known = listed.chain(v.responding().map(|(_, n)| n.epoch));
-    let mut without_epoch: Vec<_> = forming_nodes(v).filter(|(_, n)| n.is_isolated() && n.epoch == 0).collect();
+    let mut without_epoch: Vec<_> =
+        forming_nodes(v).filter(|(_, n)| n.is_isolated() && n.epoch == 0).collect();
     let primaries = initial_primaries(v);
     without_epoch.sort_by_key(|(m, _)| {
         primaries.get(&m.pod.shard).is_some_and(|primary| primary.pod.uid == m.pod.uid)

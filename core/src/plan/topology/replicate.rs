@@ -22,8 +22,9 @@ pub(crate) fn attach_replicas(v: &ClusterView<'_>) -> Plan {
                 let replicate_steps: Vec<Proposal> =
                     members.iter().filter_map(|m| replicate_step(v, m, primary, uses_host_names)).collect();
                 // A pre-approved sync forks immediately; otherwise it can wait up to a second.
-                plan.steps
-                    .extend(replicate_steps.first().and_then(|p| fork_guard::allow_sync_step(v, source, p.why)));
+                plan.steps.extend(
+                    replicate_steps.first().and_then(|p| fork_guard::allow_sync_step(v, source, p.why)),
+                );
                 plan.steps.extend(replicate_steps);
                 plan.waiting.extend(waiting_for_sync(v, shard, primary));
             }

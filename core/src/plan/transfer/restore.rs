@@ -126,7 +126,11 @@ fn move_empty_slots(v: &ClusterView<'_>, layout: &Layout, plan: &mut Plan) {
         }
         may_begin
     });
-    plan.wait(None, Stage::MovingSlots, format!("Moving empty slots so that the data fits: {remaining_slots} left"));
+    plan.wait(
+        None,
+        Stage::MovingSlots,
+        format!("Moving empty slots so that the data fits: {remaining_slots} left"),
+    );
     migrate::propose_moves(v, &moves, "the data to be loaded requires this layout", plan);
 }
 

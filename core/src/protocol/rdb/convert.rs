@@ -113,7 +113,9 @@ pub(super) fn convert_stream(value: &[u8], type_number: u8) -> Result<Option<Vec
     }
     let mut stream = [&[type_number.min(LAST_COMMON)], entries].concat();
     write_length(&mut stream, length);
-    stream.extend_from_slice(original.raw_bytes(|input| input.skip_lengths(counters_after_length(type_number)))?);
+    stream.extend_from_slice(
+        original.raw_bytes(|input| input.skip_lengths(counters_after_length(type_number)))?,
+    );
     let groups = original.input.length()?;
     write_length(&mut stream, groups);
     for _ in 0..groups {
@@ -125,7 +127,8 @@ pub(super) fn convert_stream(value: &[u8], type_number: u8) -> Result<Option<Vec
 fn convert_group(original: &mut Original<'_>, type_number: u8, stream: &mut Vec<u8>) -> Result<()> {
     stream.extend_from_slice(original.raw_bytes(|input| skip_group_header(input, type_number))?);
     let count = original.input.length()?;
-    let consumers = original.raw_bytes(|input| (0..count).try_for_each(|_| skip_consumer(input, type_number)))?;
+    let consumers =
+        original.raw_bytes(|input| (0..count).try_for_each(|_| skip_consumer(input, type_number)))?;
     let released = if type_number >= 27 { original.input.length()? } else { 0 };
     write_length(stream, count + u64::from(released > 0));
     stream.extend_from_slice(consumers);
@@ -134,7 +137,9 @@ fn convert_group(original: &mut Original<'_>, type_number: u8, stream: &mut Vec<
         stream.extend(0_i64.to_le_bytes());
         stream.extend(NEVER.to_le_bytes());
         write_length(stream, released);
-        stream.extend_from_slice(original.raw_bytes(|input| input.skip(released.saturating_mul(ENTRY_ID_BYTES)))?);
+        stream.extend_from_slice(
+            original.raw_bytes(|input| input.skip(released.saturating_mul(ENTRY_ID_BYTES)))?,
+        );
     }
     Ok(())
 }

@@ -109,7 +109,9 @@ impl<R: BufRead, W: Write> Input<R, W> {
     pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N]> {
         let mut bytes = [0; N];
         let mut targets = bytes.iter_mut();
-        self.read(N as u64, |chunk| chunk.iter().zip(&mut targets).for_each(|(byte, target)| *target = *byte))?;
+        self.read(N as u64, |chunk| {
+            chunk.iter().zip(&mut targets).for_each(|(byte, target)| *target = *byte)
+        })?;
         Ok(bytes)
     }
 

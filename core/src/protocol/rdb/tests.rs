@@ -29,7 +29,10 @@ fn decodes_key_names_and_attributes() {
         ..Key::default()
     };
     let compressed = Key { name: vec![b'a'; 21], database: 2, ..Key::default() };
-    assert_eq!(entries(&snapshot("REDIS0011", body)).unwrap(), [Entry::Key(integer_key), Entry::Key(compressed)]);
+    assert_eq!(
+        entries(&snapshot("REDIS0011", body)).unwrap(),
+        [Entry::Key(integer_key), Entry::Key(compressed)]
+    );
 }
 
 #[test]

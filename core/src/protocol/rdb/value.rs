@@ -121,7 +121,10 @@ pub(super) fn counters_after_length(type_number: u8) -> u64 {
 }
 
 /// Skips a consumer group's name, stream position and pending entries.
-pub(super) fn skip_group_header<R: BufRead, W: Write>(input: &mut Input<R, W>, type_number: u8) -> Result<()> {
+pub(super) fn skip_group_header<R: BufRead, W: Write>(
+    input: &mut Input<R, W>,
+    type_number: u8,
+) -> Result<()> {
     input.skip_string()?;
     input.skip_lengths(if type_number >= 19 { 3 } else { 2 })?;
     skip_items(input, |input| {

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 /// A command's name and arguments.
-pub type Words<'a> = Vec<&'a [u8]>;
+pub type Args<'a> = Vec<&'a [u8]>;
 
 /// A parsed command from a replication stream.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -12,16 +12,16 @@ pub struct Write<'a> {
     pub effect: Effect<'a>,
     /// The command or option that Valkey does not support, if any. The application will not be able to
     /// use it on the cluster.
-    pub lacking: Option<&'static str>,
+    pub unsupported: Option<&'static str>,
 }
 
 impl<'a> Write<'a> {
     pub(super) fn unchanged(args: &'a [&'a [u8]]) -> Self {
-        Self { effect: Effect::Command(args.into()), lacking: None }
+        Self { effect: Effect::Command(args.into()), unsupported: None }
     }
 
-    pub(super) fn lacking(feature: &'static str, effect: Effect<'a>) -> Self {
-        Self { effect, lacking: Some(feature) }
+    pub(super) fn unsupported(feature: &'static str, effect: Effect<'a>) -> Self {
+        Self { effect, unsupported: Some(feature) }
     }
 }
 
@@ -43,7 +43,7 @@ pub enum Effect<'a> {
     /// Deletes all keys.
     FlushAll,
     /// Equivalent to these single-key commands, each with the key as its first argument.
-    PerKey(Vec<Words<'a>>),
+    PerKey(Vec<Args<'a>>),
     /// Creates a key from a payload, which may need conversion.
     Restore {
         /// The key.

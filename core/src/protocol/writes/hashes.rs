@@ -20,14 +20,17 @@ pub(super) fn parse_expiry<'a>(name: &[u8], args: &'a [&'a [u8]], target: Versio
     // Redis 8 replicates every `HINCRBYFLOAT` as `HSETEX`, even if the field has no expiry.
     if target < Version::EXPIRING_FIELDS && sets_values && !has_expiry {
         let set = [&[&b"HSET"[..], key], fields].concat();
-        return Write { effect: Effect::Command(set.into()), lacking: None };
+        return Write { effect: Effect::Command(set.into()), unsupported: None };
     }
     if target < Version::EXPIRING_FIELDS {
-        return Write::lacking("a command for expiring hash fields (Valkey 9.0)", Effect::Impossible(key));
+        return Write::unsupported(
+            "a command for expiring hash fields (Valkey 9.0)",
+            Effect::Impossible(key),
+        );
     }
     if after.is_empty() {
         return Write::unchanged(args);
     }
     let ordered = [&[*command, key], before, after, &[keyword, count], fields].concat();
-    Write::lacking("options after FIELDS", Effect::Command(ordered.into()))
+    Write::unsupported("options after FIELDS", Effect::Command(ordered.into()))
 }

@@ -9,7 +9,7 @@ mod hashes;
 mod streams;
 mod words;
 
-pub use effect::{Effect, EntryDeletion, References, Words, Write};
+pub use effect::{Args, Effect, EntryDeletion, References, Write};
 use words::split_counted;
 pub use words::{is_one_of, parse_number};
 
@@ -46,23 +46,25 @@ impl<'a> Write<'a> {
             (b"HSETEX" | b"HPEXPIREAT", _) => return hashes::parse_expiry(name, args, target),
             (b"XADD" | b"XTRIM", [_, _, ..]) => return streams::parse_trimming(args),
             (b"XACKDEL" | b"XDELEX", _) => return streams::parse_deletion(name, args),
-            (b"DELEX", [key, ..]) => return Self::lacking("DELEX", Effect::PerKey(vec![vec![b"DEL", key]])),
-            (b"XNACK", [key, ..]) => return Self::lacking("XNACK", Effect::Impossible(key)),
+            (b"DELEX", [key, ..]) => {
+                return Self::unsupported("DELEX", Effect::PerKey(vec![vec![b"DEL", key]]));
+            }
+            (b"XNACK", [key, ..]) => return Self::unsupported("XNACK", Effect::Impossible(key)),
             // Valkey does not track producer IDs for idempotency.
-            (b"XCFGSET", _) => return Self::lacking("XCFGSET", Effect::Nothing),
+            (b"XCFGSET", _) => return Self::unsupported("XCFGSET", Effect::Nothing),
             (b"BITOP", [operation, key, ..]) if !is_one_of(operation, &["AND", "OR", "XOR", "NOT"]) => {
-                return Self::lacking("BITOP with DIFF, DIFF1, ANDOR or ONE", Effect::Impossible(key));
+                return Self::unsupported("BITOP with DIFF, DIFF1, ANDOR or ONE", Effect::Impossible(key));
             }
             _ => Effect::Command(args.into()),
         };
-        Self { effect, lacking: None }
+        Self { effect, unsupported: None }
     }
 }
 
 /// Returns one `SET` for each key and value.
 fn set_each<'a>(pairs: &[&'a [u8]], options: &[&'a [u8]]) -> Effect<'a> {
     // The remaining options are `KEEPTTL`, or an expiry option and its time.
-    let expiry: Words<'a> =
+    let expiry: Args<'a> =
         options.iter().copied().filter(|arg| !is_one_of(arg, &["NX", "XX"])).take(2).collect();
     let set = |pair: &[&'a [u8]; 2]| [&[&b"SET"[..]], &pair[..], &expiry].concat();
     Effect::PerKey(pairs.as_chunks::<2>().0.iter().map(set).collect())
@@ -75,8 +77,8 @@ fn set_without_comparison<'a>(args: &'a [&'a [u8]]) -> Write<'a> {
         return Write::unchanged(args);
     };
     let translated = args.iter().take(at).chain(args.iter().skip(at + 2)).copied().collect();
-    let lacking = if is_one_of(option, &["IFEQ"]) { None } else { Some("SET with IFNE, IFDEQ or IFDNE") };
-    Write { effect: Effect::Command(translated), lacking }
+    let unsupported = if is_one_of(option, &["IFEQ"]) { None } else { Some("SET with IFNE, IFDEQ or IFDNE") };
+    Write { effect: Effect::Command(translated), unsupported }
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ fn parse_references(arg: &[u8]) -> Option<References> {
 pub(super) fn parse_trimming<'a>(args: &'a [&'a [u8]]) -> Write<'a> {
     let [command, key, options @ ..] = args else { return Write::unchanged(args) };
     let (mut translated, mut rest) = (vec![*command, key], options);
-    let (mut lacking, mut references, mut trims) = (None, References::Keep, false);
+    let (mut unsupported, mut references, mut trims) = (None, References::Keep, false);
     loop {
         let length = match rest {
             [arg, ..] if is_one_of(arg, &["NOMKSTREAM"]) => {
@@ -29,12 +29,12 @@ pub(super) fn parse_trimming<'a>(args: &'a [&'a [u8]]) -> Write<'a> {
             // from a primary.
             [arg, ..] if is_one_of(arg, &["LIMIT"]) => 2,
             [arg, ..] if is_one_of(arg, &["IDMP", "IDMPAUTO"]) => {
-                lacking = Some("XADD with IDMP or IDMPAUTO");
+                unsupported = Some("XADD with IDMP or IDMPAUTO");
                 if is_one_of(arg, &["IDMP"]) { 3 } else { 2 }
             }
             [arg, ..] => {
                 let Some(chosen) = parse_references(arg) else { break };
-                (references, lacking) = (chosen, Some("trimming with KEEPREF, DELREF or ACKED"));
+                (references, unsupported) = (chosen, Some("trimming with KEEPREF, DELREF or ACKED"));
                 1
             }
             [] => break,
@@ -42,15 +42,15 @@ pub(super) fn parse_trimming<'a>(args: &'a [&'a [u8]]) -> Write<'a> {
         rest = rest.get(length..).unwrap_or_default();
     }
     if trims && references != References::Keep {
-        return Write::lacking("trimming with DELREF or ACKED", Effect::Impossible(key));
+        return Write::unsupported("trimming with DELREF or ACKED", Effect::Impossible(key));
     }
     translated.extend(rest);
-    Write { effect: Effect::Command(translated.into()), lacking }
+    Write { effect: Effect::Command(translated.into()), unsupported }
 }
 
 /// Reads an `XACKDEL` or `XDELEX`.
 pub(super) fn parse_deletion<'a>(name: &[u8], args: &'a [&'a [u8]]) -> Write<'a> {
-    let (lacking, key, group, mut rest) = match (name, args) {
+    let (unsupported, key, group, mut rest) = match (name, args) {
         (b"XACKDEL", [_, key, group, rest @ ..]) => ("XACKDEL", *key, Some(*group), rest),
         (b"XDELEX", [_, key, rest @ ..]) => ("XDELEX", *key, None, rest),
         _ => return Write::unchanged(args),
@@ -63,9 +63,9 @@ pub(super) fn parse_deletion<'a>(name: &[u8], args: &'a [&'a [u8]]) -> Write<'a>
         }
         let list = after.split_first().filter(|_| is_one_of(arg, &["IDS"]));
         let Some(split) = list.and_then(|(count, after)| split_counted(count, 1, after)) else {
-            return Write::lacking(lacking, Effect::Impossible(key));
+            return Write::unsupported(unsupported, Effect::Impossible(key));
         };
         (deletion.ids, rest) = split;
     }
-    Write::lacking(lacking, Effect::DeleteEntries(deletion))
+    Write::unsupported(unsupported, Effect::DeleteEntries(deletion))
 }

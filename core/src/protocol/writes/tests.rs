@@ -4,7 +4,7 @@ use super::*;
 
 /// Returns the commands that replay a write, and whether the original uses a feature that Valkey lacks.
 fn translate(command: &str, major: u16) -> (String, bool) {
-    let args: Words<'_> = command.split(' ').map(str::as_bytes).collect();
+    let args: Args<'_> = command.split(' ').map(str::as_bytes).collect();
     let write = Write::parse(&args[0].to_ascii_uppercase(), &args, Version::new(major, 1, 0));
     let text = |args: &[&[u8]]| String::from_utf8(args.join(&b' ')).unwrap();
     let commands = match write.effect {
@@ -14,7 +14,7 @@ fn translate(command: &str, major: u16) -> (String, bool) {
         Effect::Impossible(key) => format!("impossible for {}", text(&[key])),
         other => format!("{other:?}"),
     };
-    (commands, write.lacking.is_some())
+    (commands, write.unsupported.is_some())
 }
 
 #[test]

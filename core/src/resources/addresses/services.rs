@@ -267,7 +267,8 @@ fn node_port(live: &Service) -> Option<u16> {
 
 fn has_balancer_address(live: &Service) -> bool {
     let ingresses = live.status.as_ref().and_then(|status| status.load_balancer.as_ref()?.ingress.as_ref());
-    let mut addresses = ingresses.into_iter().flatten().flat_map(|ingress| ingress.ip.iter().chain(&ingress.hostname));
+    let mut addresses =
+        ingresses.into_iter().flatten().flat_map(|ingress| ingress.ip.iter().chain(&ingress.hostname));
     addresses.any(|address| !address.is_empty())
 }
 

@@ -25,7 +25,7 @@ use super::{
     pod_revision,
 };
 use crate::model::addresses::external::{ServiceKind, ServiceTarget};
-use crate::model::transfer::{BackupSettings, JournalTurn, Order, Origin, PodSettings, Task, Work};
+use crate::model::transfer::{BackupSettings, JournalTurn, Origin, PodSettings, Task, Trigger, Work};
 use crate::model::{Desired, PlacementConstraints, Shard, Slots};
 
 /// A member index that real clusters never use.
@@ -161,7 +161,7 @@ fn sample_task(desired: &Desired, work: Work) -> Task {
         journal: None,
         following: None,
         work,
-        order: Order::default(),
+        order: Trigger::default(),
     }
 }
 

@@ -47,15 +47,15 @@ pub struct Reference {
     /// Required data keys. The object must contain at least one key from each inner list.
     pub keys: Vec<Vec<String>>,
     /// The message for users if the object does not exist.
-    pub absence: Advice,
+    pub advice_if_missing: Advice,
     /// Whether the Pod may start without the object, such as a pull secret for a public image.
     pub is_optional: bool,
 }
 
 impl Reference {
     fn new(kind: ReferenceKind, name: &str) -> Self {
-        let absence = Advice::new(format!("the {kind} {name} does not exist"), "create it");
-        Self { kind, name: name.to_owned(), keys: Vec::new(), absence, is_optional: false }
+        let advice_if_missing = Advice::new(format!("the {kind} {name} does not exist"), "create it");
+        Self { kind, name: name.to_owned(), keys: Vec::new(), advice_if_missing, is_optional: false }
     }
 
     fn with_keys(self, keys: &[impl AsRef<str>]) -> Self {
@@ -111,10 +111,12 @@ fn env_references(container: &Container) -> Vec<Reference> {
     let mut references = Vec::new();
     for source in container.env.iter().flatten().filter_map(|variable| variable.value_from.as_ref()) {
         if let Some(key) = &source.secret_key_ref {
-            references.push(Reference::new(Secret, &key.name).with_keys(&[&key.key]).optional_if(key.optional));
+            references
+                .push(Reference::new(Secret, &key.name).with_keys(&[&key.key]).optional_if(key.optional));
         }
         if let Some(key) = &source.config_map_key_ref {
-            references.push(Reference::new(ConfigMap, &key.name).with_keys(&[&key.key]).optional_if(key.optional));
+            references
+                .push(Reference::new(ConfigMap, &key.name).with_keys(&[&key.key]).optional_if(key.optional));
         }
     }
     for source in container.env_from.iter().flatten() {
@@ -132,11 +134,17 @@ fn env_references(container: &Container) -> Vec<Reference> {
 /// Secrets.
 pub(super) fn with_transfer_keys(mut references: Vec<Reference>, work: &Work) -> Vec<Reference> {
     for required in work.secrets() {
-        let is_same = |other: &&mut Reference| other.kind == ReferenceKind::Secret && other.name == required.name;
+        let is_same =
+            |other: &&mut Reference| other.kind == ReferenceKind::Secret && other.name == required.name;
         for reference in references.iter_mut().filter(is_same) {
-            reference.keys.extend(required.keys.iter().map(|alternatives| alternatives.iter().map(ToString::to_string).collect()));
+            reference.keys.extend(
+                required
+                    .keys
+                    .iter()
+                    .map(|alternatives| alternatives.iter().map(ToString::to_string).collect()),
+            );
             if work.storage().is_some() {
-                reference.absence = missing_storage_secret(&required);
+                reference.advice_if_missing = missing_storage_secret(&required);
             }
         }
     }

@@ -58,7 +58,8 @@ pub(crate) fn pod_affinity(desired: &Desired, plan: &PodPlan) -> Affinity {
     }
     if let Some(hostname) = &plan.worker_hostname {
         let node_affinity = affinity.node_affinity.get_or_insert_with(NodeAffinity::default);
-        let preferred = node_affinity.preferred_during_scheduling_ignored_during_execution.get_or_insert_default();
+        let preferred =
+            node_affinity.preferred_during_scheduling_ignored_during_execution.get_or_insert_default();
         preferred.push(PreferredSchedulingTerm {
             weight: CHOSEN_WORKER_WEIGHT,
             preference: NodeSelectorTerm {
@@ -102,7 +103,8 @@ fn add_anti_affinity(desired: &Desired, plan: &PodPlan, anti_affinity: &mut PodA
         ..PodAffinityTerm::default()
     };
     let mut prefer = |weight: i32, key: &str| {
-        let terms = anti_affinity.preferred_during_scheduling_ignored_during_execution.get_or_insert_default();
+        let terms =
+            anti_affinity.preferred_during_scheduling_ignored_during_execution.get_or_insert_default();
         terms.push(WeightedPodAffinityTerm {
             weight,
             pod_affinity_term: term(key, shard_labels(desired, plan)),

@@ -53,9 +53,9 @@ pub(crate) fn sidecar_containers(desired: &Desired) -> Vec<Container> {
 }
 
 fn exporter_container(desired: &Desired, config: &Exporter) -> Container {
-    let literal = |name: &str, literal: &str| EnvVar {
+    let env_var = |name: &str, value: &str| EnvVar {
         name: name.to_owned(),
-        value: Some(literal.to_owned()),
+        value: Some(value.to_owned()),
         value_from: None,
     };
     let password = SecretKeySelector {
@@ -74,10 +74,10 @@ fn exporter_container(desired: &Desired, config: &Exporter) -> Container {
     let tls = desired.template.tls.is_some();
     let scheme = if tls { "rediss" } else { "redis" };
     // The exporter connects over loopback, which the certificate does not cover.
-    let skip_verification = tls.then(|| literal("REDIS_EXPORTER_SKIP_TLS_VERIFICATION", "true"));
+    let skip_verification = tls.then(|| env_var("REDIS_EXPORTER_SKIP_TLS_VERIFICATION", "true"));
     let env = vec![
-        literal("REDIS_ADDR", &format!("{scheme}://127.0.0.1:{CLIENT_PORT}")),
-        literal("REDIS_USER", EXPORTER_USER),
+        env_var("REDIS_ADDR", &format!("{scheme}://127.0.0.1:{CLIENT_PORT}")),
+        env_var("REDIS_USER", EXPORTER_USER),
         EnvVar {
             name: "REDIS_PASSWORD".to_owned(),
             value: None,

@@ -232,7 +232,8 @@ fn check_certificates(
         ));
     }
     // Intermediate certificates may be in either `tls.crt` or `ca.crt`.
-    let ca_certificates = cert_set.authorities.iter().filter_map(|id| store.authorities.get(id)).map(|a| &a.der);
+    let ca_certificates =
+        cert_set.authorities.iter().filter_map(|id| store.authorities.get(id)).map(|a| &a.der);
     let intermediates = leaf.chain.iter().skip(1).chain(ca_certificates.filter(|der| !is_self_signed(der)));
     let intermediates: Vec<CertificateDer<'static>> = intermediates.cloned().collect();
     let at = UnixTime::since_unix_epoch(Duration::from_millis(u64::try_from(now.0).unwrap_or_default()));

@@ -131,7 +131,7 @@ fn parse_files(secret: &Secret) -> Result<(CertificateStore, PublishedCertificat
         authorities: other_ca.unwrap_or_else(|| current.authorities.clone()),
         leaf: other_leaf.unwrap_or_else(|| current.leaf.clone()),
     });
-    Ok((store, PublishedCertificates { current: current, previous: previous }))
+    Ok((store, PublishedCertificates { current, previous }))
 }
 
 fn file_text(data: &BTreeMap<String, ByteString>, file: &str) -> Result<String, String> {

@@ -64,7 +64,8 @@ pub fn worker_from_node(n: &Node, template: &Template) -> Worker {
         draining: cordoned || spec.taints.iter().flatten().any(|t| DRAINING_TAINTS.contains(&t.key.as_str())),
         ready_since: changed_at.filter(|_| ready),
         unreachable_since: unknown_condition.map(|_| changed_at.unwrap_or_default()),
-        avoid: spec.taints.iter().flatten().any(|t| AVOIDED_TAINTS.contains(&t.key.as_str())) || has_soft_taint,
+        avoid: spec.taints.iter().flatten().any(|t| AVOIDED_TAINTS.contains(&t.key.as_str()))
+            || has_soft_taint,
         is_karpenter_managed: labels.contains_key(NODE_POOL),
         capacity: fit::member_capacity(n, &template.resources),
         out_of_service: spec.taints.iter().flatten().any(|t| t.key == OUT_OF_SERVICE),
@@ -83,7 +84,8 @@ fn tolerates_taint(toleration: &Toleration, taint: &Taint) -> bool {
         pattern.as_deref().is_none_or(|g| g.is_empty() || g == actual)
     };
     let exists = toleration.operator.as_deref() == Some("Exists");
-    let value_matches = toleration.value.as_deref().unwrap_or_default() == taint.value.as_deref().unwrap_or_default();
+    let value_matches =
+        toleration.value.as_deref().unwrap_or_default() == taint.value.as_deref().unwrap_or_default();
     let has_key = toleration.key.as_deref().is_some_and(|k| !k.is_empty());
     (has_key || exists)
         && field_matches(&toleration.key, &taint.key)

@@ -49,8 +49,10 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
                 .await?;
         let [baseline, default, long] = times[..] else { anyhow::bail!("expected one result per cluster") };
         for (timeout, figure) in [("default node timeout", default), ("node timeout 15 s", long)] {
-            let work =
-                format!("a primary that {activity} for {} s keeps its role, {timeout}", BUSY_DURATION.as_secs());
+            let work = format!(
+                "a primary that {activity} for {} s keeps its role, {timeout}",
+                BUSY_DURATION.as_secs()
+            );
             let row = Row::new(work, figure).against("node timeout 2 s", baseline);
             table.add(row.with_goal(Goal::AtLeast(BUSY_DURATION.as_secs_f64())));
         }
@@ -81,7 +83,7 @@ async fn keep_busy(context: &TestContext, cluster: &Cluster, pod: &str, cause: B
     match cause {
         BusyCause::Stopped => {
             let server = running_server(context, cluster, pod).await?;
-            let suspension = suspend_server(context.sandbox("suspends a process")?, server)?;
+            let suspension = suspend_server(context.require_sandbox("suspends a process")?, server)?;
             tokio::time::sleep(BUSY_DURATION).await;
             suspension.repair()
         }

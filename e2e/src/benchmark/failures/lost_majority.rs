@@ -12,7 +12,7 @@ use crate::benchmark::table::{Figure, Goal, Row, Table};
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::WorkerLoss;
 use crate::scenarios::failures::lost_majority::round::{Outcome, Round, Shape};
-use crate::scenarios::failures::lost_majority::{GAP, GAP_WITH_LEADER, OVERLAP, SHAPES};
+use crate::scenarios::failures::lost_majority::{MAX_GAP_WITH_LEADER, MAX_OVERLAP, MAX_WRITE_GAP, SHAPES};
 
 pub(in crate::benchmark) const WITHOUT_LEADER: Measurement = Measurement {
     name: "lost_majority",
@@ -70,13 +70,13 @@ fn add_rows(table: &Table, round: Round, outcome: &Outcome) -> Result<()> {
     let at_most = |time: Duration| Goal::AtMost(time.as_secs_f64());
     let row = Row::new(format!("{shape}, {round}: longest gap"), *gap);
     table.add(match (round.with_leader, shape.is_safe) {
-        (true, _) => row.with_goal(at_most(GAP_WITH_LEADER)),
-        (false, false) => row.with_goal(at_most(GAP)),
+        (true, _) => row.with_goal(at_most(MAX_GAP_WITH_LEADER)),
+        (false, false) => row.with_goal(at_most(MAX_WRITE_GAP)),
         (false, true) => row,
     });
     if round.loss == WorkerLoss::Network {
         let overlap = Row::new(format!("{shape}, {round}: two nodes accept writes"), findings.overlap);
-        table.add(overlap.with_goal(at_most(if shape.is_safe { Duration::ZERO } else { OVERLAP })));
+        table.add(overlap.with_goal(at_most(if shape.is_safe { Duration::ZERO } else { MAX_OVERLAP })));
         let lost = Figure::new(f64::from(u32::try_from(findings.lost)?), "writes");
         table.add(Row::new(format!("{shape}, {round}: lost on the partitioned side"), lost));
     }

@@ -49,7 +49,8 @@ async fn with_operator(context: &TestContext, table: &Table) -> Result<()> {
                 .against("Valkey's election, node timeout 2 s", baseline.gap)
                 .with_goal(Goal::RatioAtMost(0.5)),
         );
-        let description = format!("a worker loses its {lost_resource}: all copies in sync again, small nodes");
+        let description =
+            format!("a worker loses its {lost_resource}: all copies in sync again, small nodes");
         table.add(Row::new(description, candidate.recovery_time).with_goal(Goal::AtMost(8.0)));
     }
     Ok(())
@@ -68,7 +69,9 @@ async fn node_timeout_cost(context: &TestContext, table: &Table) -> Result<()> {
         ),
     ] {
         table.add(
-            Row::new(description, figure).against("node timeout 2 s", baseline).with_goal(Goal::RatioAtMost(3.0)),
+            Row::new(description, figure)
+                .against("node timeout 2 s", baseline)
+                .with_goal(Goal::RatioAtMost(3.0)),
         );
     }
     Ok(())
@@ -117,11 +120,16 @@ async fn lose_worker(
         Victim::prepare(context, candidate, &worker),
         Victim::prepare(context, BASELINE, &worker)
     )?;
-    let checkers = tokio::try_join!(start_writes(&candidate_victim.cluster, 0), start_writes(&baseline_victim.cluster, 0))?;
+    let checkers = tokio::try_join!(
+        start_writes(&candidate_victim.cluster, 0),
+        start_writes(&baseline_victim.cluster, 0)
+    )?;
     let lost_at = Instant::now();
-    let fault = loss.cause(context.sandbox("powers off and partitions workers")?, &worker)?;
-    let outcomes =
-        tokio::try_join!(candidate_victim.observe(checkers.0, loss, lost_at), baseline_victim.observe(checkers.1, loss, lost_at));
+    let fault = loss.cause(context.require_sandbox("powers off and partitions workers")?, &worker)?;
+    let outcomes = tokio::try_join!(
+        candidate_victim.observe(checkers.0, loss, lost_at),
+        baseline_victim.observe(checkers.1, loss, lost_at)
+    );
     fault.repair()?;
     wait_for_worker(context, &worker).await?;
     outcomes
@@ -143,7 +151,8 @@ impl<'a> Victim<'a> {
         let cluster = variant.create(context).await?;
         let (shard, primary, _) = primary_on(&cluster, |w| w == worker).await?;
         let slot = Slots::share(shard, SHARDS).iter().next().context("the shard has no slots")?;
-        let connector = worker_connector(context.sandbox("connects from a worker")?, parse_worker(worker)?);
+        let connector =
+            worker_connector(context.require_sandbox("connects from a worker")?, parse_worker(worker)?);
         let address = cluster.address(&primary).await?;
         let local_client = Connection::open(&Access::through(connector), address, REPLY_TIMEOUT).await?;
         Ok(Self { cluster, is_paused: variant.is_paused, worker, local_client, key: tag_for(slot) })
@@ -179,8 +188,9 @@ impl<'a> Victim<'a> {
 async fn wait_for_copies_elsewhere(cluster: &Cluster, lost_worker: &str) -> Result<()> {
     eventually("copies on the other workers", LIMIT, async || {
         let (workers, addresses) = tokio::try_join!(cluster.workers(), cluster.addresses())?;
-        let elsewhere =
-            addresses.into_iter().filter(|(pod, _)| workers.get(pod).is_some_and(|worker| worker != lost_worker));
+        let elsewhere = addresses
+            .into_iter()
+            .filter(|(pod, _)| workers.get(pod).is_some_and(|worker| worker != lost_worker));
         let nodes: Vec<SocketAddr> = elsewhere.map(|(_, address)| address).collect();
         let copies: Vec<usize> =
             cluster.check_nodes(&nodes).await?.shards().iter().map(Shard::copies).collect();

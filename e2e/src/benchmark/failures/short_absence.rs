@@ -41,7 +41,7 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
     let [before] = full_syncs().await?;
     let checker = start_writes(&cluster, 1).await?;
 
-    let partition = partition_worker(context.sandbox("partitions workers")?, &worker)?;
+    let partition = partition_worker(context.require_sandbox("partitions workers")?, &worker)?;
     tokio::time::sleep(PARTITION_DURATION).await;
     partition.repair()?;
     wait_for_worker(context, &worker).await?;
@@ -64,7 +64,8 @@ async fn replica_not_on(cluster: &Cluster, excluded: &str) -> Result<(u16, Strin
     let mut placement = None;
     for shard in 0..SHARDS {
         let replica = cluster.replica_of(shard, &cluster.primary_of(shard).await?).await?;
-        placement = placement.or(workers.remove(&replica).filter(|worker| worker != excluded).map(|worker| (shard, worker)));
+        placement = placement
+            .or(workers.remove(&replica).filter(|worker| worker != excluded).map(|worker| (shard, worker)));
     }
     placement.with_context(|| format!("all replicas are on {excluded}"))
 }

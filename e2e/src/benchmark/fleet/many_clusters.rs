@@ -161,7 +161,10 @@ async fn wait_for_ready_shard(
         let ready = api.find(namespace, CLUSTER_NAME).filter(is_ready).context("the cluster is not Ready")?;
         let topology = ready.status.context("the cluster has no status")?.topology;
         let mut primaries = topology.iter().filter_map(|shard| shard.primary.as_ref());
-        ensure!(primaries.all(|primary| Some(primary.pod.as_str()) != dead_primary), "the status is outdated");
+        ensure!(
+            primaries.all(|primary| Some(primary.pod.as_str()) != dead_primary),
+            "the status is outdated"
+        );
         let shard = topology.into_iter().nth(shard);
         let pair = shard.and_then(|shard| Some((shard.primary?.pod, shard.replicas.into_iter().next()?.pod)));
         pair.context("the shard is incomplete")
@@ -190,7 +193,8 @@ async fn median_failover(api: &ApiServer, kubelet: &mut Kubelet, relabel_count: 
     let (mut times, mut dead_primary) = (Vec::new(), None::<String>);
     // Rotate through the shards, because repeated crashes in one shard delay its replacement Pod.
     for shard in (0..SHARDS).cycle().take(CRASHES) {
-        let (primary, replica) = wait_for_ready_shard(api, VICTIM_NAMESPACE, kubelet, shard, dead_primary.as_deref()).await?;
+        let (primary, replica) =
+            wait_for_ready_shard(api, VICTIM_NAMESPACE, kubelet, shard, dead_primary.as_deref()).await?;
         relabel(api, 0..relabel_count / 2).await?;
         let second_half = relabel(api, relabel_count / 2..relabel_count);
         let killed_at = Timestamp::now();

@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result};
 use k8s_openapi::api::core::v1::Service;
 use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Api, Client, ResourceExt};
-use sandbox::address::BALANCERS;
+use sandbox::address::LOAD_BALANCER_SUBNET;
 use serde_json::json;
 use tokio::task::JoinSet;
 
@@ -73,13 +73,15 @@ impl Cloud {
         // The Services of an earlier scenario keep their addresses until its namespace is gone.
         let all = Api::<Service>::all(self.client.clone()).list(&ListParams::default()).await?.items;
         let taken: BTreeSet<Ipv4Addr> = all.iter().filter_map(address_of).collect();
-        let mut free =
-            (1..255).map(|n| Ipv4Addr::from(u32::from(BALANCERS) + n)).filter(|ip| !taken.contains(ip));
+        let mut free = (1..255)
+            .map(|n| Ipv4Addr::from(u32::from(LOAD_BALANCER_SUBNET) + n))
+            .filter(|ip| !taken.contains(ip));
         let balancers = all.iter().filter(|service| {
             let kind = service.spec.as_ref().and_then(|spec| spec.type_.as_deref());
             service.metadata.namespace.as_ref() == Some(&self.namespace) && kind == Some("LoadBalancer")
         });
-        let (assigned, waiting): (Vec<_>, Vec<_>) = balancers.partition(|service| address_of(service).is_some());
+        let (assigned, waiting): (Vec<_>, Vec<_>) =
+            balancers.partition(|service| address_of(service).is_some());
         let mut records: Records =
             assigned.iter().filter_map(|service| record(service, address_of(service)?)).collect();
         self.zone.publish(records.clone());

@@ -30,14 +30,14 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 const WAIT_TIMEOUT_MS: &str = "200";
 
 /// The checker's running clients, which stop on drop.
-pub(crate) struct BothSides {
+pub(crate) struct SplitBrainChecker {
     clients: JoinSet<Client>,
     stop: CancellationToken,
 }
 
 /// The combined results of all clients.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Findings {
+pub(crate) struct SplitBrainReport {
     /// The longest time for which two nodes of a shard both accepted writes.
     pub(crate) overlap: Duration,
     /// The number of acknowledged writes.
@@ -69,10 +69,10 @@ struct Write {
     is_confirmed: bool,
 }
 
-impl BothSides {
+impl SplitBrainChecker {
     /// Starts clients for the current members.
     pub(crate) async fn start(context: &TestContext, cluster: &Cluster) -> Result<Self> {
-        let sandbox = context.sandbox("connects from the workers")?;
+        let sandbox = context.require_sandbox("connects from the workers")?;
         let (spec, workers) = (cluster.get().await?.spec, cluster.workers().await?);
         let (pods, mut clients, stop) = (cluster.pods().await?, JoinSet::new(), CancellationToken::new());
         for (pod, address) in cluster.addresses().await? {
@@ -103,13 +103,13 @@ impl BothSides {
 
     /// Stops the clients and compares their writes with the stored data. The cluster must have
     /// recovered.
-    pub(crate) async fn finish(self, cluster: &Cluster) -> Result<Findings> {
+    pub(crate) async fn finish(self, cluster: &Cluster) -> Result<SplitBrainReport> {
         self.stop.cancel();
         let mut shards: BTreeMap<(u16, String), Vec<Client>> = BTreeMap::new();
         for client in self.clients.join_all().await {
             shards.entry((client.shard, client.key.clone())).or_default().push(client);
         }
-        let mut findings = Findings::default();
+        let mut findings = SplitBrainReport::default();
         for ((shard, key), clients) in shards {
             let stored = Server::primary(cluster, shard).await?.call(&["SMEMBERS", &key]).await?;
             let stored: BTreeSet<&str> =

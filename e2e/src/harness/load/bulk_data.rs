@@ -147,7 +147,7 @@ impl BulkData {
     pub(crate) async fn shrink_to(&mut self, cluster: &Cluster, count: usize) -> Result<()> {
         let mut pipelines = Pipelines::new(cluster, REPLY_TIMEOUT).await?;
         for keys in self.keys(count..self.count).chunks(PIPELINE_KEYS) {
-            let deletions = keys.iter().map(|(slot, name)| Command { slot: *slot, words: vec!["DEL", name] });
+            let deletions = keys.iter().map(|(slot, name)| Command { slot: *slot, argv: vec!["DEL", name] });
             let replies = pipelines.send(&deletions.collect::<Vec<_>>()).await?;
             let unexpected = replies.iter().find(|reply| reply.number() != Some(1));
             ensure!(unexpected.is_none(), "deleting an existing key returned {unexpected:?}");
@@ -178,7 +178,7 @@ impl BulkData {
         let keys = self.keys(numbers);
         let mut commands = Vec::with_capacity(keys.len());
         for (slot, name) in &keys {
-            let mut push = |words| commands.push(Command { slot: *slot, words });
+            let mut push = |argv| commands.push(Command { slot: *slot, argv });
             match self.values {
                 Values::Strings(bytes) if self.has_ttl => {
                     push(vec!["SET", name, random_text(bytes), "EX", TTL]);

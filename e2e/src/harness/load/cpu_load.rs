@@ -53,7 +53,12 @@ impl CpuLoad {
         let first = *primaries(cluster).await?.first().context("there is no primary")?;
         let steps_per_cpu_second = steps_per_second(&access, first).await?;
         let millicores = Arc::new(AtomicU32::new(0));
-        let task = tokio::spawn(generate_load(cluster.clone(), access, steps_per_cpu_second, Arc::clone(&millicores)));
+        let task = tokio::spawn(generate_load(
+            cluster.clone(),
+            access,
+            steps_per_cpu_second,
+            Arc::clone(&millicores),
+        ));
         Ok(Self { millicores, task })
     }
 
@@ -91,14 +96,20 @@ async fn run(connection: &mut Connection, steps: u64) -> Result<()> {
     Ok(())
 }
 
-async fn generate_load(cluster: Cluster, access: Access, steps_per_cpu_second: f64, millicores: Arc<AtomicU32>) {
+async fn generate_load(
+    cluster: Cluster,
+    access: Access,
+    steps_per_cpu_second: f64,
+    millicores: Arc<AtomicU32>,
+) {
     let mut ticker = interval(PERIOD);
     ticker.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let mut connections: Vec<(SocketAddr, Connection)> = Vec::new();
     let mut script_cores = 0.0;
     loop {
         let target_cores = f64::from(millicores.load(Ordering::Relaxed)) / 1000.0;
-        let (began, count, before) = (Instant::now(), connections.len(), total_cpu_seconds(&mut connections).await);
+        let (began, count, before) =
+            (Instant::now(), connections.len(), total_cpu_seconds(&mut connections).await);
         for _ in 0..10 {
             ticker.tick().await;
             run_on_primaries(&mut connections, script_cores * steps_per_cpu_second).await;

@@ -28,7 +28,7 @@ pub(crate) struct Contents(BTreeMap<String, String>);
 pub(crate) async fn write_every_type(pipelines: &mut Pipelines) -> Result<()> {
     for number in 0..KEYS_PER_TYPE {
         let (prefix, size) = (format!("typed:{{{number}}}"), if number % 20 == 0 { "700" } else { "5" });
-        let write = Command { slot: key_slot(&prefix), words: vec!["EVAL", WRITE_SCRIPT, "1", &prefix, size] };
+        let write = Command { slot: key_slot(&prefix), argv: vec!["EVAL", WRITE_SCRIPT, "1", &prefix, size] };
         ensure_no_errors(&pipelines.send(&[write]).await?)?;
     }
     Ok(())
@@ -37,7 +37,7 @@ pub(crate) async fn write_every_type(pipelines: &mut Pipelines) -> Result<()> {
 /// Writes a single list of the given size.
 pub(crate) async fn write_large_key(pipelines: &mut Pipelines, megabytes: usize) -> Result<()> {
     for _ in 0..megabytes {
-        let push = Command { slot: key_slot("large"), words: vec!["RPUSH", "large", random_text(1_000_000)] };
+        let push = Command { slot: key_slot("large"), argv: vec!["RPUSH", "large", random_text(1_000_000)] };
         ensure_no_errors(&pipelines.send(&[push]).await?)?;
     }
     Ok(())
@@ -117,7 +117,7 @@ impl Contents {
     }
 
     /// Checks that `other` has exactly these keys with the same content.
-    pub(crate) fn equal(&self, other: &Self) -> Result<()> {
+    pub(crate) fn ensure_equal(&self, other: &Self) -> Result<()> {
         self.ensure_subset_of(other)?;
         other.ensure_subset_of(self).context("there are more keys than before")
     }

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use ledger::resp::{Connection, Reply, tag_for};
 
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::wait::{REPLY, TICK};
+use crate::harness::wait::{DEFAULT_TIMEOUT, TICK};
 
 /// How long the `PFCOUNT` client waits for a primary before moving on to the next.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -24,7 +24,7 @@ async fn connections(cluster: &Cluster) -> Result<Vec<Connection>> {
     let mut open = Vec::new();
     for primary in cluster.primaries().await? {
         let address = *addresses.get(&primary).with_context(|| format!("{primary} has no address"))?;
-        open.push(Connection::open(&access, address, REPLY).await?);
+        open.push(Connection::open(&access, address, DEFAULT_TIMEOUT).await?);
     }
     Ok(open)
 }
@@ -33,7 +33,7 @@ async fn connections(cluster: &Cluster) -> Result<Vec<Connection>> {
 async fn call_all_primaries(cluster: &Cluster, command: &[&str]) -> Result<Vec<Reply>> {
     let mut replies = Vec::new();
     for mut primary in connections(cluster).await? {
-        replies.push(primary.call(command, REPLY).await?);
+        replies.push(primary.call(command, DEFAULT_TIMEOUT).await?);
     }
     Ok(replies)
 }
@@ -55,10 +55,10 @@ pub(crate) async fn ensure_function_on_all_primaries(cluster: &Cluster) -> Resul
 /// Writes keys across the slots of the non-default database, and returns the key count.
 pub(crate) async fn write_to_other_database(cluster: &Cluster) -> Result<i64> {
     for mut primary in connections(cluster).await? {
-        primary.call(&["SELECT", DATABASE], REPLY).await?;
+        primary.call(&["SELECT", DATABASE], DEFAULT_TIMEOUT).await?;
         for slot in (0..valkey_cluster_operator::model::SLOTS).step_by(SLOT_STRIDE) {
             // Ignore the redirects for slots owned by other primaries.
-            primary.call(&["SET", &format!("{{{}}}aside", tag_for(slot)), "x"], REPLY).await?;
+            primary.call(&["SET", &format!("{{{}}}aside", tag_for(slot)), "x"], DEFAULT_TIMEOUT).await?;
         }
     }
     keys_in_other_database(cluster).await
@@ -68,8 +68,12 @@ pub(crate) async fn write_to_other_database(cluster: &Cluster) -> Result<i64> {
 pub(crate) async fn keys_in_other_database(cluster: &Cluster) -> Result<i64> {
     let mut keys = 0;
     for mut primary in connections(cluster).await? {
-        primary.call(&["SELECT", DATABASE], REPLY).await?;
-        keys += primary.call(&["DBSIZE"], REPLY).await?.number().context("DBSIZE should return a number")?;
+        primary.call(&["SELECT", DATABASE], DEFAULT_TIMEOUT).await?;
+        keys += primary
+            .call(&["DBSIZE"], DEFAULT_TIMEOUT)
+            .await?
+            .number()
+            .context("DBSIZE should return a number")?;
     }
     Ok(keys)
 }

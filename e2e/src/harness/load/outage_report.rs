@@ -40,7 +40,7 @@ impl OutageReport {
     ///
     /// # Errors
     /// If an acknowledged write is lost.
-    pub(crate) fn nothing_lost(&self) -> Result<()> {
+    pub(crate) fn ensure_nothing_lost(&self) -> Result<()> {
         ensure!(self.report.lost() == 0, "acknowledged writes are lost: {}", self.report.summary());
         Ok(())
     }
@@ -55,9 +55,13 @@ impl OutageReport {
     ///
     /// # Errors
     /// If a lane lost more than one write.
-    pub(crate) fn nothing_lost_but_last_writes(&self) -> Result<()> {
+    pub(crate) fn ensure_only_last_writes_lost(&self) -> Result<()> {
         let lost_several = self.report.lanes.iter().any(|lane| lane.lost > 1);
-        ensure!(!lost_several, "a lane lost more than its last acknowledged write: {}", self.report.summary());
+        ensure!(
+            !lost_several,
+            "a lane lost more than its last acknowledged write: {}",
+            self.report.summary()
+        );
         Ok(())
     }
 }
@@ -100,10 +104,10 @@ pub(crate) async fn measure_fault_under(
     load.mark(what);
     let began = Instant::now();
     inject_fault(&load).await?;
-    load.follow(cluster).await?;
+    load.refresh_nodes(cluster).await?;
     cluster.wait_healthy(shards, replicas, LIMIT).await.with_context(|| what.to_owned())?;
     let recovery_time = began.elapsed();
-    load.follow(cluster).await?;
+    load.refresh_nodes(cluster).await?;
     load.flowing().await?;
     let ready = cluster.ready(began, LIMIT).await?;
     let (report, history) = load.end(context, what).await?;

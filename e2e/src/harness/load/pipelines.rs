@@ -15,7 +15,7 @@ use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
 /// A command and the slot of its key.
 pub(crate) struct Command<'a> {
     pub(crate) slot: u16,
-    pub(crate) words: Vec<&'a str>,
+    pub(crate) argv: Vec<&'a str>,
 }
 
 /// A snapshot of the slot map, with connections to the owners. It does not follow redirects, so
@@ -63,9 +63,9 @@ impl Pipelines {
     /// Sends one pipeline per owner and returns the replies, grouped by owner.
     pub(crate) async fn send(&mut self, commands: &[Command<'_>]) -> Result<Vec<Reply>> {
         let mut by_owner: BTreeMap<SocketAddr, Vec<&[&str]>> = BTreeMap::new();
-        for Command { slot, words } in commands {
+        for Command { slot, argv } in commands {
             let owner = self.owner(*slot).with_context(|| format!("slot {slot} has no owner"))?;
-            by_owner.entry(owner).or_default().push(words);
+            by_owner.entry(owner).or_default().push(argv);
         }
         let mut replies = Vec::with_capacity(commands.len());
         for (owner, commands) in by_owner {

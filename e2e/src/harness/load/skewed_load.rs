@@ -97,7 +97,8 @@ async fn send_until_slots_move(
     loop {
         pace.tick().await;
         let (skew, pipelines_sent) = (*skew_updates.borrow(), *counter.borrow() / PIPELINE_SIZE);
-        let commands: Vec<_> = slots_of(skew, pipelines_sent).map(|slot| command(requests, slot, pipelines_sent)).collect();
+        let commands: Vec<_> =
+            slots_of(skew, pipelines_sent).map(|slot| command(requests, slot, pipelines_sent)).collect();
         let replies = pipelines.send(&commands).await?;
         let error = replies.iter().filter_map(Reply::error).find(|error| !error.starts_with("ASK"));
         ensure!(error.is_none(), "{error:?}");
@@ -110,8 +111,9 @@ fn slots_of(skew: Skew, pipelines_sent: usize) -> impl Iterator<Item = u16> {
     let hot = PIPELINE_SIZE * skew.percent / 100;
     // The step is coprime with the number of cold slots, so it visits them all, and large enough for
     // each pipeline to reach every shard.
-    let cold =
-        (0..PIPELINE_SIZE - hot).map(move |n| (pipelines_sent * (PIPELINE_SIZE - hot) + n) * 197 % usize::from(SLOTS / COLD_SLOT_STRIDE));
+    let cold = (0..PIPELINE_SIZE - hot).map(move |n| {
+        (pipelines_sent * (PIPELINE_SIZE - hot) + n) * 197 % usize::from(SLOTS / COLD_SLOT_STRIDE)
+    });
     let cold = cold.filter_map(|n| u16::try_from(n).ok()).map(|n| n * COLD_SLOT_STRIDE);
     skew.slots.iter().copied().cycle().take(hot).chain(cold)
 }
@@ -128,12 +130,12 @@ fn key_in(slot: u16) -> &'static str {
 /// pipeline writes.
 fn command(requests: Requests, slot: u16, pipelines_sent: usize) -> Command<'static> {
     let key = key_in(slot);
-    let words = match requests {
+    let argv = match requests {
         Requests::Scripts => vec!["EVAL", SCRIPT, "1", key],
         Requests::Values if pipelines_sent < 20 || pipelines_sent.is_multiple_of(10) => {
             vec!["SET", key, random_text(VALUE_BYTES)]
         }
         Requests::Values => vec!["GET", key],
     };
-    Command { slot, words }
+    Command { slot, argv }
 }

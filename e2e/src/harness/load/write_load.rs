@@ -22,7 +22,7 @@ use crate::harness::routes::Routes;
 use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
 
 /// The longest write gap allowed during a planned failover.
-pub(crate) const GAP: Duration = Duration::from_millis(250);
+pub(crate) const MAX_WRITE_GAP: Duration = Duration::from_millis(250);
 
 /// How long a shard may appear to be missing a copy. After a planned failover, the old primary
 /// reconnects with a partial sync (15 to 103 ms, measured on 8.0.1, 8.1.1 and 9.1.2). It has all the
@@ -73,12 +73,12 @@ impl Load {
     ///
     /// # Errors
     /// If a lane is stalled.
-    pub(crate) async fn confirmed(context: &TestContext, cluster: &Cluster) -> Result<Self> {
+    pub(crate) async fn start_confirmed(context: &TestContext, cluster: &Cluster) -> Result<Self> {
         Self::start_with(context, cluster, cluster.access().await?, 1, context.shares_machine).await
     }
 
     /// Like [`Load::start`], at a rate that uses little CPU on the nodes.
-    pub(crate) async fn light(context: &TestContext, cluster: &Cluster) -> Result<Self> {
+    pub(crate) async fn start_light(context: &TestContext, cluster: &Cluster) -> Result<Self> {
         Self::start_with(context, cluster, cluster.access().await?, 0, true).await
     }
 
@@ -126,7 +126,7 @@ impl Load {
     ///
     /// # Errors
     /// If they cannot be listed.
-    pub(crate) async fn follow(&self, cluster: &Cluster) -> Result<()> {
+    pub(crate) async fn refresh_nodes(&self, cluster: &Cluster) -> Result<()> {
         self.sampler.set_nodes(cluster.addresses().await?.into_values().collect());
         Ok(())
     }

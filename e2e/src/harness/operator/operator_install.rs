@@ -68,10 +68,7 @@ pub(crate) async fn install_on(external: &ExternalCluster, progress: &Progress) 
         }
         (requested, _) => {
             let crds: Api<CustomResourceDefinition> = Api::all(client.clone());
-            check_crd_ownership(
-                crds.get_opt(ValkeyCluster::crd_name()).await?.as_ref(),
-                external.context(),
-            )?;
+            check_crd_ownership(crds.get_opt(ValkeyCluster::crd_name()).await?.as_ref(), external.context())?;
             let mut manifest = std::fs::read_to_string(crate::root().join(MANIFEST))?;
             if is_sandbox(&client).await {
                 manifest = manifest.replace(DEFAULT_IMAGE, SANDBOX_IMAGE);

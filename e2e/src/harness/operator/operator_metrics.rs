@@ -14,7 +14,7 @@ use valkey_cluster_operator::installation::HTTP_PORT;
 use crate::harness::context::TestContext;
 use crate::harness::operator::operator_install;
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::wait::{REPLY, eventually};
+use crate::harness::wait::{DEFAULT_TIMEOUT, eventually};
 
 /// Timeout for reading an HTTP response.
 const READ_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
@@ -49,8 +49,8 @@ async fn counts_by_pod(context: &TestContext, patterns: &[&str]) -> Result<BTree
 pub(crate) async fn wait_until_observed(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let series = ["valkey_operator_reconcile_part_duration_seconds_count", r#"part="observe""#];
     let counts = async || counts_by_pod(context, &series).await;
-    let before = eventually("the operator's metrics", REPLY, counts).await?;
-    eventually("every operator Pod to observe the cluster", REPLY, async || {
+    let before = eventually("the operator's metrics", DEFAULT_TIMEOUT, counts).await?;
+    eventually("every operator Pod to observe the cluster", DEFAULT_TIMEOUT, async || {
         let trigger = json!({ "metadata": { "annotations": { "e2e": rand::random::<u64>().to_string() } } });
         cluster.api().patch(&cluster.name, &PatchParams::default(), &Patch::Merge(trigger)).await?;
         for (pod, count) in counts().await? {
@@ -116,7 +116,8 @@ impl Failures {
 /// excluded, because it only means that the Pod is on standby.
 fn failure_series(line: &str) -> Option<(&str, u64)> {
     let (series, count) = line.rsplit_once(' ')?;
-    let is_failed_step = series.starts_with("valkey_operator_steps_total{") && series.contains(r#"outcome="failed""#);
+    let is_failed_step =
+        series.starts_with("valkey_operator_steps_total{") && series.contains(r#"outcome="failed""#);
     let is_reconcile_error = series.starts_with("valkey_operator_reconcile_errors_total{")
         && !series.contains(r#"reason="not_leading""#);
     (is_failed_step || is_reconcile_error).then_some((series, count.trim().parse().ok()?))

@@ -62,7 +62,7 @@ pub(crate) async fn with_killable_operator(
     why: &str,
     scenario: impl AsyncFnOnce(&mut RestartingOperator<'_>) -> Result<()>,
 ) -> Result<()> {
-    let sandbox = context.sandbox(why)?;
+    let sandbox = context.require_sandbox(why)?;
     let seed = context.seed()?;
     operator_install::scale_operator(&context.client, 0).await?;
     let result = async { scenario(&mut RestartingOperator::start(sandbox, seed)?).await }.await;

@@ -15,7 +15,7 @@ const SKIP_REASON: &str = "reads the operator's resource usage from the kernel";
 
 /// Returns each operator Pod's CPU time in seconds, keyed by Pod name.
 pub(crate) async fn cpu_seconds(context: &TestContext) -> Result<BTreeMap<String, f64>> {
-    let sandbox = context.sandbox(SKIP_REASON)?;
+    let sandbox = context.require_sandbox(SKIP_REASON)?;
     let mut used = BTreeMap::new();
     for pod in operator_pods(&context.client).await? {
         let (name, uid) = (pod.name_any(), pod.uid().unwrap_or_default());
@@ -28,7 +28,7 @@ pub(crate) async fn cpu_seconds(context: &TestContext) -> Result<BTreeMap<String
 
 /// Returns an operator Pod's resident memory in MiB, including the binary's mapped pages.
 pub(crate) async fn resident_mebibytes(context: &TestContext, pod: &str) -> Result<f64> {
-    let sandbox = context.sandbox(SKIP_REASON)?;
+    let sandbox = context.require_sandbox(SKIP_REASON)?;
     let operator = sandbox.find(&Container { namespace: NAMESPACE, pod, name: CONTAINER }).await?;
     Ok(f64::from(operator.resident_kibibytes()?) / 1024.0)
 }

@@ -93,7 +93,8 @@ pub(crate) fn earlier_program(
     let commit = earlier.commit;
     let mut find_commit = git(&["cat-file", "-e", commit]);
     if !succeeds_within(&mut find_commit, GIT_TIMEOUT) {
-        let why = format!("commit {commit} is not in the Git history: set {PREBUILT_ENV_VAR} to a prebuilt binary");
+        let why =
+            format!("commit {commit} is not in the Git history: set {PREBUILT_ENV_VAR} to a prebuilt binary");
         return Err(Skipped(why).into());
     }
     let built =
@@ -117,7 +118,8 @@ fn build(
     let tar_stream = archive.stdout.take().context("git has no output")?;
     // Touch the sources, so that cargo rebuilds the workspace crates instead of reusing the copied
     // artifacts.
-    let unpacked = Command::new("tar").args(["-x", "--touch"]).current_dir(&source).stdin(tar_stream).status()?;
+    let unpacked =
+        Command::new("tar").args(["-x", "--touch"]).current_dir(&source).stdin(tar_stream).status()?;
     ensure!(archive.wait()?.success() && unpacked.success(), "the sources of {commit} cannot be unpacked");
     // The optimised profile of `cargo ci` would take minutes longer.
     let mut compile = sandbox::cargo_for(false);

@@ -28,7 +28,7 @@ const HOT_KEY: Skew = Skew { slots: &[HOT_SLOT], percent: 90 };
 const EVEN: Skew = Skew { slots: &[], percent: 0 };
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("reads the metrics of the operator's Pods")?;
+    let sandbox = context.require_sandbox("reads the metrics of the operator's Pods")?;
     let balanced = BalancedCluster::new(context, Measure::Traffic, json!({ "memory": "256Mi" })).await?;
     let plugin = Plugin::new(context, sandbox, &balanced.cluster.namespace).await?;
     let client = SkewedLoad::start(&balanced.cluster, Requests::Values, HOT_KEY);

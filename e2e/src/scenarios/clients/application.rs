@@ -181,7 +181,7 @@ impl Application {
 pub(super) async fn write_constants(cluster: &Cluster) -> Result<()> {
     let keys: Vec<(u16, String)> = (0..LANES).map(|lane| (slot(lane), key(CONSTANT, lane))).collect();
     let commands: Vec<Command<'_>> =
-        keys.iter().map(|(slot, key)| Command { slot: *slot, words: vec!["SET", key, CONSTANT] }).collect();
+        keys.iter().map(|(slot, key)| Command { slot: *slot, argv: vec!["SET", key, CONSTANT] }).collect();
     let mut pipelines = Pipelines::new(cluster, START_TIMEOUT).await?;
     let replies = pipelines.send(&commands).await?;
     ensure!(replies.iter().all(|reply| reply.error().is_none()), "the replies are {replies:?}");
@@ -273,7 +273,8 @@ impl Pipes {
 /// Parses a line into a request ID and a reply. Returns `None` for a library's log output.
 fn parse_reply(line: &str) -> Option<(u64, Reply)> {
     let mut fields = line.splitn(3, ' ');
-    let (id, outcome, rest) = (fields.next()?.parse().ok()?, fields.next()?, fields.next().unwrap_or_default());
+    let (id, outcome, rest) =
+        (fields.next()?.parse().ok()?, fields.next()?, fields.next().unwrap_or_default());
     match outcome {
         "ok" => Some((id, Ok(rest.to_owned()))),
         "error" => Some((id, Err(rest.to_owned()))),

@@ -73,7 +73,7 @@ impl Change {
             Self::Restart => patch(cluster, json!({ "restartedAt": Timestamp::now().to_string() })).await?,
             Self::Failover => request_failover(context, cluster).await?,
             Self::LateRoute => {
-                let _proxy = suspend_proxy(context.sandbox("suspends kube-proxy")?, CLIENT_WORKER)?;
+                let _proxy = suspend_proxy(context.require_sandbox("suspends kube-proxy")?, CLIENT_WORKER)?;
                 request_failover(context, cluster).await?;
                 tokio::time::sleep(ROUTE_DELAY).await;
             }
@@ -84,7 +84,7 @@ impl Change {
             Self::Drain => fault = Some(drain(context, cluster).await?),
             Self::LostWorker => return lose_worker(context, cluster).await.map(Some),
         }
-        settled(cluster).await.context(self.name())?;
+        wait_until_settled(cluster).await.context(self.name())?;
         Ok(fault)
     }
 }
@@ -97,7 +97,7 @@ pub(crate) async fn patch(cluster: &Cluster, spec: Value) -> Result<()> {
 }
 
 /// Waits until the status and the nodes match the spec and all old Pods are gone.
-pub(crate) async fn settled(cluster: &Cluster) -> Result<()> {
+pub(crate) async fn wait_until_settled(cluster: &Cluster) -> Result<()> {
     let spec = cluster.get().await?.spec;
     let (shards, replicas) = (spec.shards.try_into()?, spec.replicas.try_into()?);
     cluster.ready(Instant::now(), LIMIT).await?;
@@ -171,7 +171,7 @@ async fn lose_worker(context: &TestContext, cluster: &Cluster) -> Result<FaultGu
     let worker = worker_to_lose(context).await?;
     let primary_on_worker = async || primary_on(cluster, |other| other == worker).await;
     let (shard, primary, _) = eventually("a primary on that worker", LIMIT, primary_on_worker).await?;
-    let fault = power_off(context.sandbox("powers off a worker")?, &worker)?;
+    let fault = power_off(context.require_sandbox("powers off a worker")?, &worker)?;
     eventually("a replica to take over", LIMIT, async || {
         ensure!(cluster.primary_of(shard).await? != primary, "{primary} is still the primary");
         Ok(())

@@ -14,7 +14,7 @@ use sandbox::build_cache::Cache;
 use serde_json::json;
 
 use super::application::{Application, write_constants};
-use super::changes::{Change, LIMIT, settled, worker_to_lose};
+use super::changes::{Change, LIMIT, wait_until_settled, worker_to_lose};
 use super::libraries::LIBRARIES;
 use super::topology::{announced_hosts, ensure_announces};
 use crate::harness::backup_storage::write_secret;
@@ -81,7 +81,7 @@ impl Participant {
 }
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("runs applications in a worker's network")?;
+    let sandbox = context.require_sandbox("runs applications in a worker's network")?;
     let changes: &[Change] = match context.suite {
         Suite::Ci => &[Change::Restart, Change::DeletedPrimary],
         Suite::Full => &Change::ALL,
@@ -114,7 +114,7 @@ async fn run(context: &TestContext) -> Result<()> {
             if change == Change::Drain {
                 wait_for_even_spread(&cluster).await?;
             }
-            settled(&cluster).await?;
+            wait_until_settled(&cluster).await?;
         }
         if matches!(change, Change::Restart | Change::DeletedPrimary) {
             ensure_announces(&cluster, &hosts, &format!("after a {}", change.name())).await?;
@@ -143,13 +143,13 @@ async fn create_cluster(context: &TestContext) -> Result<Cluster> {
     write_secret(context, &namespace, "users", json!({ "app": password })).await?;
     let mut cluster = Cluster::existing(context.kubernetes(), &context.client, &namespace, "demo");
     cluster.login = Credentials { user: Some("app".to_owned()), password: Some(password) };
-    context.note(&cluster);
+    context.register_cluster(&cluster);
     let app = json!({ "name": "app", "commands": { "allow": ["@all"], "deny": ["@dangerous"] },
         "permissions": "+info", "keys": { "readWrite": ["*"] }, "channels": { "patterns": ["*"] },
         "passwordSecret": { "name": "users", "keys": ["app"] } });
     let users = json!([app, { "name": "default", "enabled": false }]);
     cluster.change(json!({ "shards": 3, "replicas": 1, "users": users })).await?;
-    settled(&cluster).await?;
+    wait_until_settled(&cluster).await?;
     Ok(cluster)
 }
 

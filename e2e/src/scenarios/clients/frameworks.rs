@@ -80,7 +80,7 @@ impl Jobs {
 impl Framework {
     /// Starts a program, and waits until it has run a job.
     pub(crate) async fn start(context: &TestContext, cluster: &Cluster, library: &Library) -> Result<Self> {
-        let sandbox = context.sandbox("runs applications in a worker's network")?;
+        let sandbox = context.require_sandbox("runs applications in a worker's network")?;
         let program = tokio::task::block_in_place(|| library.program(&Cache::open()?, &context.progress))?;
         let mut shell = sandbox.command_in_worker(parse_worker(CLIENT_WORKER)?, "sh")?;
         shell.env("HOST", format!("valkey-{}-primary.{}.svc.cluster.local", cluster.name, cluster.namespace));

@@ -9,7 +9,7 @@ use futures::future::try_join_all;
 use ledger::resp::Credentials;
 use serde_json::json;
 
-use super::changes::{Change, settled};
+use super::changes::{Change, wait_until_settled};
 use super::frameworks::{FRAMEWORKS, Framework};
 use crate::harness::backup_storage::write_secret;
 use crate::harness::context::{Suite, TestContext};
@@ -55,12 +55,12 @@ impl Queues {
             users.push(json!({ "name": "default", "permissions": "+@all ~* &*" }));
             cluster.login = Credentials { user: Some("default".to_owned()), password: Some(password) };
         }
-        context.note(&cluster);
+        context.register_cluster(&cluster);
         let networking = json!({ "clientMode": "Standalone" });
         cluster
             .change(json!({ "shards": 1, "replicas": 1, "users": users, "networking": networking }))
             .await?;
-        settled(&cluster).await?;
+        wait_until_settled(&cluster).await?;
         let starts =
             FRAMEWORKS.iter().take(count).map(|library| Framework::start(context, &cluster, library));
         let frameworks = try_join_all(starts).await?;

@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use futures::FutureExt;
 use serde_json::json;
 
-use super::changes::{Change, LIMIT, patch, settled};
+use super::changes::{Change, LIMIT, patch, wait_until_settled};
 use super::topology::{announced_hosts, ensure_announces, service_address};
 use crate::harness::context::TestContext;
 use crate::harness::server::Server;
@@ -23,9 +23,9 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 async fn run(context: &TestContext) -> Result<()> {
-    context.sandbox("connects to Services")?;
+    context.require_sandbox("connects to Services")?;
     let cluster = context.cluster(json!({ "shards": 1, "replicas": 1 })).await?;
-    settled(&cluster).await?;
+    wait_until_settled(&cluster).await?;
     let service = service_address(context, &cluster, "valkey-demo-primary").await?;
 
     let mut writer = increment_counter(&cluster, service, 1).await?;
@@ -37,7 +37,7 @@ async fn run(context: &TestContext) -> Result<()> {
     increment_counter(&cluster, service, 2).await?;
 
     patch(&cluster, json!({ "replicas": 0 })).await?;
-    settled(&cluster).await?;
+    wait_until_settled(&cluster).await?;
     let hosts = announced_hosts(&cluster).await?;
     Change::Restart.make(context, &cluster).await?;
     ensure_announces(&cluster, &hosts, "after a restart without replicas").await?;

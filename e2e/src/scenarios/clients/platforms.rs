@@ -8,7 +8,7 @@ use futures::FutureExt;
 use sandbox::{Platform, Sandbox};
 use serde_json::json;
 
-use super::changes::{CLIENT_WORKER, Change, LIMIT, settled};
+use super::changes::{CLIENT_WORKER, Change, LIMIT, wait_until_settled};
 use super::topology::{announced_hosts, ensure_all_serve, ensure_announces};
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::{imitate, parse_worker};
@@ -32,11 +32,13 @@ const PLATFORMS: [(Platform, u32); 5] = [
 ];
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("changes kube-proxy, DNS and admission")?;
+    let sandbox = context.require_sandbox("changes kube-proxy, DNS and admission")?;
     let minor: u32 = context.client.apiserver_version().await?.minor.trim_end_matches('+').parse()?;
     for (platform, min_minor) in PLATFORMS.into_iter().take(context.times(1, PLATFORMS.len())) {
         let name = format!("{platform:?}");
-        if let Some(why) = platform.obstacle().or((minor < min_minor).then_some("Kubernetes is too old")) {
+        if let Some(why) =
+            platform.unsupported_reason().or((minor < min_minor).then_some("Kubernetes is too old"))
+        {
             context.skip_part(&name, &anyhow!(why));
             continue;
         }
@@ -54,11 +56,11 @@ async fn run(context: &TestContext) -> Result<()> {
 
 async fn restart_and_crash(context: &TestContext, platform: &str) -> Result<()> {
     let cluster = context.cluster(json!({ "shards": context.times(1, 2), "replicas": 1 })).await?;
-    settled(&cluster).await?;
+    wait_until_settled(&cluster).await?;
     context.say(format_args!("{platform}, creation: {:.0?}", cluster.applied.elapsed()));
     let hosts = announced_hosts(&cluster).await?;
     ensure_all_serve(&cluster, &hosts).await?;
-    let load = Load::confirmed(context, &cluster).await?;
+    let load = Load::start_confirmed(context, &cluster).await?;
     for change in [Change::Restart, Change::Crash] {
         let began = Instant::now();
         load.mark(change.name());
@@ -82,7 +84,7 @@ async fn fall_back_to_pod_hostnames(context: &TestContext, sandbox: &Sandbox) ->
         if is_restarted {
             Change::Restart.make(context, &cluster).await?;
         }
-        settled(&cluster).await?;
+        wait_until_settled(&cluster).await?;
         eventually("clients to get the hostnames of Pods", LIMIT, async || {
             let conditions = cluster.get().await?.status.unwrap_or_default().conditions;
             ensure!(conditions.iter().any(|c| c.reason == "AddressUnusable"), "{conditions:?}");

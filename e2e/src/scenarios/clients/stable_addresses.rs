@@ -7,11 +7,11 @@ use anyhow::{Context as _, Result, ensure};
 use futures::FutureExt;
 use serde_json::{Value, json};
 
-use super::changes::{Change, LIMIT, settled};
+use super::changes::{Change, LIMIT, wait_until_settled};
 use super::topology::{announced_hosts, ensure_all_serve, ensure_announces, service_address};
 use crate::harness::context::{Suite, TestContext};
 use crate::harness::fault_guard::kill_server;
-use crate::harness::load::write_load::{GAP, Load};
+use crate::harness::load::write_load::{Load, MAX_WRITE_GAP};
 use crate::harness::operator::operator_install::scale_operator;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
@@ -24,10 +24,10 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 async fn run(context: &TestContext) -> Result<()> {
-    context.sandbox("connects to Services")?;
+    context.require_sandbox("connects to Services")?;
     let spec = json!({ "shards": 3, "replicas": 1, "config": { "cluster-node-timeout": "2000" } });
     let cluster = context.cluster(spec).await?;
-    settled(&cluster).await?;
+    wait_until_settled(&cluster).await?;
     let hosts = announced_hosts(&cluster).await?;
 
     let load = Load::start(context, &cluster).await?;
@@ -37,10 +37,10 @@ async fn run(context: &TestContext) -> Result<()> {
     for change in [Change::Restart, Change::Drain].into_iter().filter(|_| context.suite == Suite::Full) {
         load.mark(change.name());
         drop(change.make(context, &cluster).await?);
-        settled(&cluster).await?;
+        wait_until_settled(&cluster).await?;
         ensure_announces(&cluster, &hosts, &format!("after a {}", change.name())).await?;
     }
-    load.stop_and_check(context, "planned changes", 2, GAP).await?;
+    load.stop_and_check(context, "planned changes", 2, MAX_WRITE_GAP).await?;
 
     delete_services(context, &cluster, &hosts).await.context("deleted Services")?;
     lose_primary_without_operator(context, &cluster, &hosts).await.context("without an operator")?;
@@ -58,8 +58,12 @@ async fn delete_primary(context: &TestContext, cluster: &Cluster) -> Result<()> 
     let replaced = pods.difference(&cluster.uids().await?).count();
     ensure!(replaced == 1, "{replaced} Pods were replaced");
     let workers = cluster.workers().await?;
-    let primary_workers: BTreeSet<_> = cluster.primaries().await?.iter().map(|pod| workers.get(pod)).collect();
-    ensure!(primary_workers.len() == 3, "the primaries are on {primary_workers:?}, so another failover is due");
+    let primary_workers: BTreeSet<_> =
+        cluster.primaries().await?.iter().map(|pod| workers.get(pod)).collect();
+    ensure!(
+        primary_workers.len() == 3,
+        "the primaries are on {primary_workers:?}, so another failover is due"
+    );
     Ok(())
 }
 
@@ -98,7 +102,7 @@ async fn delete_services(context: &TestContext, cluster: &Cluster, hosts: &BTree
     // A node may have used the spare address meanwhile.
     let check_announced = async || ensure_announces(cluster, hosts, "after its Services were deleted").await;
     eventually("the nodes to announce their addresses", LIMIT, check_announced).await?;
-    settled(cluster).await?;
+    wait_until_settled(cluster).await?;
     check_announced().await
 }
 
@@ -109,7 +113,7 @@ async fn lose_primary_without_operator(
     cluster: &Cluster,
     hosts: &BTreeSet<String>,
 ) -> Result<()> {
-    let (primary, load) = (cluster.primary_of(0).await?, Load::confirmed(context, cluster).await?);
+    let (primary, load) = (cluster.primary_of(0).await?, Load::start_confirmed(context, cluster).await?);
     scale_operator(&context.client, 0).await?;
     let result = async {
         kill_server(context, cluster, &primary).await?;
@@ -128,7 +132,7 @@ async fn lose_primary_without_operator(
     .await;
     scale_operator(&context.client, 2).await?;
     result?;
-    settled(cluster).await?;
+    wait_until_settled(cluster).await?;
     let (report, _) = load.end(context, "without an operator").await?;
     ensure!(report.lost() == 0, "confirmed writes were lost: {}", report.summary());
     ensure_announces(cluster, hosts, "after Valkey's own election").await

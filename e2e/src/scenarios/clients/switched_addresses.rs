@@ -10,10 +10,10 @@ use futures::FutureExt;
 use serde_json::json;
 use valkey_cluster_operator::api::ValkeyCluster;
 
-use super::changes::{Change, LIMIT, patch, settled};
+use super::changes::{Change, LIMIT, patch, wait_until_settled};
 use super::topology::{announced_hosts, ensure_announces};
 use crate::harness::context::TestContext;
-use crate::harness::load::write_load::{GAP, Load};
+use crate::harness::load::write_load::{Load, MAX_WRITE_GAP};
 use crate::harness::quota;
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::scenario::Scenario;
@@ -25,7 +25,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 async fn run(context: &TestContext) -> Result<()> {
-    context.sandbox("connects to Services")?;
+    context.require_sandbox("connects to Services")?;
     with_addresses(context).await?;
     context.clean().await?;
     with_host_names(context).await
@@ -34,7 +34,7 @@ async fn run(context: &TestContext) -> Result<()> {
 async fn with_addresses(context: &TestContext) -> Result<()> {
     let cluster =
         context.cluster(json!({ "shards": 2, "replicas": 1, "networking": { "addresses": "Pod" } })).await?;
-    settled(&cluster).await?;
+    wait_until_settled(&cluster).await?;
     let (uids, load) = (cluster.uids().await?, Load::start(context, &cluster).await?);
     let pods: BTreeSet<String> = cluster.addresses().await?.values().map(|at| at.ip().to_string()).collect();
     ensure_announces(&cluster, &pods, "at first").await?;
@@ -54,7 +54,7 @@ async fn with_addresses(context: &TestContext) -> Result<()> {
     switch(&cluster, "Pod").await?;
     ensure_announces(&cluster, &pods, "after the switch back").await?;
     ensure!(cluster.uids().await? == uids, "Pods were replaced");
-    load.stop_and_check(context, "switching addresses and back", 2, GAP).await
+    load.stop_and_check(context, "switching addresses and back", 2, MAX_WRITE_GAP).await
 }
 
 /// Switches with hostnames. The Pods start with their own hostnames and lose them in the restart after
@@ -64,7 +64,7 @@ async fn with_host_names(context: &TestContext) -> Result<()> {
         context.apply_tls(&context.namespace().await?, "demo", json!({ "shards": 2, "replicas": 1 })).await?;
     let by_name = json!({ "addresses": "Pod", "discovery": { "preferredEndpointType": "Hostname" } });
     patch(&cluster, json!({ "networking": by_name })).await?;
-    settled(&cluster).await?;
+    wait_until_settled(&cluster).await?;
     drop(Change::Restart.make(context, &cluster).await?);
     let routes = cluster.routes().await?;
     cluster.address_map = Some(Arc::new(move |at| Some(SocketAddr::new(routes.resolve(&at.host)?, at.port))));
@@ -77,7 +77,7 @@ async fn with_host_names(context: &TestContext) -> Result<()> {
     let uids = cluster.uids().await?;
     switch(&cluster, "Pod").await?;
     ensure!(cluster.uids().await? == uids, "Pods were replaced");
-    load.stop_and_check(context, "with host names", 2, GAP).await
+    load.stop_and_check(context, "with host names", 2, MAX_WRITE_GAP).await
 }
 
 async fn switch(cluster: &Cluster, addresses: &str) -> Result<()> {
@@ -89,5 +89,5 @@ async fn switch(cluster: &Cluster, addresses: &str) -> Result<()> {
         })
     };
     cluster.wait_for_status("the switch to end", LIMIT, has_switched).await?;
-    settled(cluster).await
+    wait_until_settled(cluster).await
 }

@@ -75,7 +75,7 @@ const EXPECTED_ALERTS: [(&str, &str); 6] = [
 ];
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("runs Prometheus next to the control plane")?;
+    let sandbox = context.require_sandbox("runs Prometheus next to the control plane")?;
     let namespace = context.namespace().await?;
     let starved = context.apply(&namespace, STARVED_CLUSTER, json!({ "shards": 3 })).await?;
     let full = context.apply(&namespace, FULL_CLUSTER, spec_with_maxmemory("32mb")).await?;
@@ -259,9 +259,14 @@ async fn check_scaling_queries(
             let (expected_value, tolerance) =
                 reported.get(query.metric.as_str()).context("an unknown metric")?;
             let actual = prometheus.value(&query.expression, RATE_SPEEDUP).await?;
-            let comparison =
-                format!("{} of {} is {actual:.3}; INFO gives {expected_value:.3}", query.metric, query.sender);
-            ensure!(actual > 0.0 && (actual - expected_value).abs() <= expected_value * tolerance, "{comparison}");
+            let comparison = format!(
+                "{} of {} is {actual:.3}; INFO gives {expected_value:.3}",
+                query.metric, query.sender
+            );
+            ensure!(
+                actual > 0.0 && (actual - expected_value).abs() <= expected_value * tolerance,
+                "{comparison}"
+            );
             comparisons.push(comparison);
         }
         Ok(comparisons)

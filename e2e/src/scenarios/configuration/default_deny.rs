@@ -35,7 +35,7 @@ const METRICS_PORT: u16 = 9121;
 const DEFAULT_CLIENTS_ENV_VAR: &str = "VALKEY_OPERATOR_DEFAULT_ALLOWED_CLIENTS";
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("runs a policy controller on the workers")?;
+    let sandbox = context.require_sandbox("runs a policy controller on the workers")?;
     let _enforcer = tokio::task::block_in_place(|| sandbox.enforce_policies(&context.progress))?;
     let result = under_default_deny(context, sandbox).await;
     set_operator_variable(context, &format!("{DEFAULT_CLIENTS_ENV_VAR}-")).await?;

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use valkey_cluster_operator::resources::pod::sidecars::METRICS_PORT;
 
 use crate::harness::context::TestContext;
-use crate::harness::load::write_load::{GAP, Load};
+use crate::harness::load::write_load::{Load, MAX_WRITE_GAP};
 use crate::harness::operator::operator_metrics;
 use crate::harness::operator::operator_metrics::http_get;
 use crate::harness::valkey_cluster::Cluster;
@@ -138,7 +138,7 @@ async fn check_node_metrics(context: &TestContext, cluster: &Cluster, down: Opti
 
 /// Briefly suspends a replica and checks that the metrics report it as down.
 async fn check_suspended_replica(context: &TestContext, cluster: &Cluster) -> Result<()> {
-    let sandbox = match context.sandbox("suspends a server") {
+    let sandbox = match context.require_sandbox("suspends a server") {
         Ok(sandbox) => sandbox,
         Err(why) => {
             context.skip_part("metrics of a server that does not respond", &why);
@@ -165,7 +165,8 @@ async fn check_every_exporter(cluster: &Cluster) -> Result<Duration> {
                 .with_context(|| format!("{pod}: no {command}: {text}"))?;
             let reply = reply.split("\n# ").next().unwrap_or_default();
             // `INFO` section headers also start with `#`, so search the whole text.
-            let has_expected_text = if command == "INFO" { text.contains(expected) } else { reply.contains(expected) };
+            let has_expected_text =
+                if command == "INFO" { text.contains(expected) } else { reply.contains(expected) };
             let has_expected_access = reply.contains("NOPERM") == (expected == REFUSED);
             ensure!(has_expected_text && has_expected_access, "{pod}: {command} answers {reply:?}");
         }
@@ -211,7 +212,7 @@ async fn check_unpullable_image(context: &TestContext, cluster: &Cluster) -> Res
     );
     cluster.change(spec(&json!({ "enabled": false }))).await?;
     cluster.ready(corrected, LIMIT * 2).await?;
-    load.stop_and_check(context, "exporter corrected", 1, GAP).await?;
+    load.stop_and_check(context, "exporter corrected", 1, MAX_WRITE_GAP).await?;
     context.say(format_args!(
         "missing image reported after {:.1} s; all Pods replaced {:.1} s after the correction",
         reported_after.as_secs_f64(),

@@ -168,7 +168,10 @@ async fn check_correction_heals(context: &TestContext, spec: Value, keywords: &[
         status.reason,
         status.message
     ));
-    ensure!(took < detected_after + REPORT_TIMEOUT, "reported {report_delay:.1} s after Kubernetes detected it");
+    ensure!(
+        took < detected_after + REPORT_TIMEOUT,
+        "reported {report_delay:.1} s after Kubernetes detected it"
+    );
     let corrected = Instant::now();
     cluster.change(json!({ "shards": 1 })).await?;
     let healed = cluster.ready(corrected, LIMIT).await?;

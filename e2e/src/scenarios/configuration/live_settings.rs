@@ -19,7 +19,7 @@ use crate::harness::context::TestContext;
 use crate::harness::load::test_data::write_keys;
 use crate::harness::memory_watch::MemoryWatch;
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::wait::{REPLY, eventually};
+use crate::harness::wait::{DEFAULT_TIMEOUT, eventually};
 use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -103,12 +103,15 @@ async fn check_refused_settings(context: &TestContext, cluster: &Cluster) -> Res
     let config = json!({ "notify-keyspace-events": "xe", "maxmemory-policy": "lru", "maxmemory": "100Mi", "hz": "abc",
         "no-such-thing": "1" });
     cluster.change(json!({ "shards": 3, "replicas": 1, "config": config })).await?;
-    let expected_messages = ["must be one of the following", "use 100mb", "hz \"abc\"", "no setting \"no-such-thing\""];
+    let expected_messages =
+        ["must be one of the following", "use 100mb", "hz \"abc\"", "no setting \"no-such-thing\""];
     let took = cluster
         .wait_for_status("all refused settings in the status", context.bound(REPORT_TIMEOUT), |cr| {
             let status = cr.status.clone().unwrap_or_default();
             let ready = status.conditions.iter().any(|c| c.type_ == "Ready" && c.status == "True");
-            ready && status.reason == "SettingRefused" && expected_messages.iter().all(|w| status.message.contains(w))
+            ready
+                && status.reason == "SettingRefused"
+                && expected_messages.iter().all(|w| status.message.contains(w))
         })
         .await?;
     context.say(format_args!("four refused settings reported after {:.2} s", took.as_secs_f64()));
@@ -159,8 +162,8 @@ async fn setting_on_every_node(cluster: &Cluster, key: &str) -> Result<BTreeMap<
     let access = cluster.access().await?;
     let mut values = BTreeMap::new();
     for (pod, addr) in cluster.addresses().await? {
-        let mut node = Connection::open(&access, addr, REPLY).await?;
-        let reply = node.call(&["CONFIG", "GET", key], REPLY).await?;
+        let mut node = Connection::open(&access, addr, DEFAULT_TIMEOUT).await?;
+        let reply = node.call(&["CONFIG", "GET", key], DEFAULT_TIMEOUT).await?;
         let value = reply.items().and_then(|items| items.get(1)).and_then(Reply::text).unwrap_or_default();
         values.insert(pod, value.to_owned());
     }

@@ -37,7 +37,7 @@ const UNINSTALL_PAGE: &str = "docs/operate/uninstall.md";
 const FAILURE_PREFIXES: [&str; 6] = ["ERR", "MOVED", "CLUSTERDOWN", "NOAUTH", "NOPERM", "exit code"];
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("applies the manifests of the operator")?;
+    let sandbox = context.require_sandbox("applies the manifests of the operator")?;
     let namespace = context.namespace().await?;
     // The manual's client Pod assumes a namespace without Pod Security enforcement.
     context.kubectl(&["label", "namespace", &namespace, "pod-security.kubernetes.io/enforce-"]).await?;
@@ -163,7 +163,10 @@ fn scripts_with_output(page: &str) -> Vec<(&str, &str)> {
 }
 
 fn failures_in(output: &str) -> Vec<&'static str> {
-    output.lines().filter_map(|line| FAILURE_PREFIXES.into_iter().find(|start| line.starts_with(start))).collect()
+    output
+        .lines()
+        .filter_map(|line| FAILURE_PREFIXES.into_iter().find(|start| line.starts_with(start)))
+        .collect()
 }
 
 #[cfg(test)]

@@ -33,8 +33,10 @@ const ALLOWED_LABEL: (&str, &str) = ("team", "shop");
 
 async fn run(context: &TestContext) -> Result<()> {
     let other_namespace = context.namespace().await?;
-    let (allowed_pod, denied_pod) =
-        (Outsider::new(context, &other_namespace, "friend"), Outsider::new(context, &other_namespace, "stranger"));
+    let (allowed_pod, denied_pod) = (
+        Outsider::new(context, &other_namespace, "friend"),
+        Outsider::new(context, &other_namespace, "stranger"),
+    );
     // Create the policy before its Pod, so that a network that enforces it never admits a
     // connection.
     deny_ingress(context, &other_namespace, "friend").await?;

@@ -18,10 +18,10 @@ use valkey_cluster_operator::resources::{Credentials, labels};
 
 use crate::harness::context::TestContext;
 use crate::harness::denied_commands;
-use crate::harness::load::write_load::{GAP, Load};
+use crate::harness::load::write_load::{Load, MAX_WRITE_GAP};
 use crate::harness::operator::operator_metrics::Failures;
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::wait::{REPLY, eventually};
+use crate::harness::wait::{DEFAULT_TIMEOUT, eventually};
 use crate::scenarios::operator::secrets;
 use crate::scenarios::scenario::Scenario;
 
@@ -64,7 +64,7 @@ async fn run(context: &TestContext) -> Result<()> {
     check_reconnection(&cluster).await?;
     ensure!(cluster.uids().await? == uids, "Pods were replaced");
     cluster.ready(cluster.applied, LIMIT).await?;
-    load.stop_and_check(context, "rotation under load", 1, GAP).await?;
+    load.stop_and_check(context, "rotation under load", 1, MAX_WRITE_GAP).await?;
     let passwords = history
         .into_iter()
         .flat_map(|credentials| [credentials.operator, credentials.replication, credentials.exporter]);
@@ -126,7 +126,7 @@ async fn wait_for_new_password(
         ensure!(now.former.is_none(), "the Secret still holds the former password");
         for (pod, addr) in cluster.addresses().await? {
             let access = cluster.access_as(OPERATOR_USER, &now.operator);
-            let opened = Connection::open(&access, addr, REPLY).await;
+            let opened = Connection::open(&access, addr, DEFAULT_TIMEOUT).await;
             ensure!(opened.is_ok(), "{pod} rejects the new password: {:?}", opened.err());
         }
         Ok(now)
@@ -144,7 +144,7 @@ async fn check_old_passwords_refused(cluster: &Cluster, old: &Credentials) -> Re
     for (user, password) in logins {
         let access = cluster.access_as(user, password);
         for (pod, addr) in cluster.addresses().await? {
-            let opened = Connection::open(&access, addr, REPLY).await;
+            let opened = Connection::open(&access, addr, DEFAULT_TIMEOUT).await;
             let fault = opened.err();
             ensure!(
                 matches!(fault, Some(Fault::Denied(_))),
@@ -161,8 +161,8 @@ async fn sync_counts(cluster: &Cluster) -> Result<BTreeMap<String, Vec<String>>>
     let access = cluster.open_access();
     let mut counts_by_pod = BTreeMap::new();
     for (pod, addr) in cluster.addresses().await? {
-        let mut node = Connection::open(&access, addr, REPLY).await?;
-        let info = node.call(&["INFO", "stats", "replication"], REPLY).await?;
+        let mut node = Connection::open(&access, addr, DEFAULT_TIMEOUT).await?;
+        let info = node.call(&["INFO", "stats", "replication"], DEFAULT_TIMEOUT).await?;
         let text = info.text().unwrap_or_default().to_owned();
         let is_counter = |line: &&str| counters.iter().any(|c| line.starts_with(&format!("{c}:")));
         counts_by_pod.insert(pod, text.lines().filter(is_counter).map(str::to_owned).collect());
@@ -179,8 +179,8 @@ async fn check_reconnection(cluster: &Cluster) -> Result<()> {
     };
     let before = full_syncs(&sync_counts(cluster).await?);
     for addr in cluster.addresses().await?.into_values() {
-        let mut node = Connection::open(&access, addr, REPLY).await?;
-        let killed = node.call(&["CLIENT", "KILL", "TYPE", "REPLICA"], REPLY).await?;
+        let mut node = Connection::open(&access, addr, DEFAULT_TIMEOUT).await?;
+        let killed = node.call(&["CLIENT", "KILL", "TYPE", "REPLICA"], DEFAULT_TIMEOUT).await?;
         ensure!(matches!(killed, Reply::Integer(_)), "CLIENT KILL answers {killed:?}");
     }
     cluster.wait_healthy(3, 1, LIMIT).await?;

@@ -15,10 +15,10 @@ use serde_json::{Value, json};
 use valkey_cluster_operator::api::ValkeyCluster;
 
 use crate::harness::context::TestContext;
-use crate::harness::load::write_load::{GAP, Load};
+use crate::harness::load::write_load::{Load, MAX_WRITE_GAP};
 use crate::harness::operator::operator_metrics::Failures;
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::wait::{REPLY, eventually};
+use crate::harness::wait::{DEFAULT_TIMEOUT, eventually};
 use crate::scenarios::operator::secrets;
 use crate::scenarios::scenario::Scenario;
 
@@ -97,7 +97,7 @@ async fn under_load(context: &TestContext) -> Result<()> {
     cluster.change(spec(&json!([]))).await?;
     timings.push(("user removed", wait_for_password(context, &cluster, THIRD_PASSWORD, false).await?));
     cluster.ready(corrected, LIMIT).await?;
-    load.stop_and_check(context, "users under load", 1, GAP).await?;
+    load.stop_and_check(context, "users under load", 1, MAX_WRITE_GAP).await?;
     let texts: Vec<String> =
         timings.iter().map(|(what, took)| format!("{what} {:.2} s", took.as_secs_f64())).collect();
     context.say(format_args!("on six nodes: {}", texts.join(", ")));
@@ -195,7 +195,8 @@ async fn no_anonymous_access(context: &TestContext) -> Result<()> {
     cluster.ready(began, LIMIT).await?;
     let keys: i64 = count(&cluster).await?;
     ensure!(keys == 2 * KEY_COUNT, "{keys} keys instead of {} are left", 2 * KEY_COUNT);
-    context.say(format_args!("default user disabled: {KEY_COUNT} keys survived scaling and a deleted primary"));
+    context
+        .say(format_args!("default user disabled: {KEY_COUNT} keys survived scaling and a deleted primary"));
     Ok(())
 }
 
@@ -205,9 +206,9 @@ async fn fill(cluster: &Cluster) -> Result<()> {
     let access = cluster.access_as("app", "any");
     let primary = cluster.primary_of(0).await?;
     let addr = cluster.address(&primary).await?;
-    let mut node = Connection::open(&access, addr, REPLY).await?;
+    let mut node = Connection::open(&access, addr, DEFAULT_TIMEOUT).await?;
     for i in 0..KEY_COUNT {
-        let reply = node.call(&["SET", &format!("key:{i}"), "v"], REPLY).await?;
+        let reply = node.call(&["SET", &format!("key:{i}"), "v"], DEFAULT_TIMEOUT).await?;
         ensure!(reply.text() == Some("OK"), "SET answers {reply:?}");
     }
     Ok(())
@@ -230,7 +231,7 @@ async fn wait_for_password(
     let access = cluster.access_as("app", password);
     eventually("every node to apply the password change", context.bound(APPLY_TIMEOUT), async || {
         for (pod, addr) in cluster.addresses().await? {
-            let opened = Connection::open(&access, addr, REPLY).await;
+            let opened = Connection::open(&access, addr, DEFAULT_TIMEOUT).await;
             let is_accepted = match opened {
                 Ok(_) => true,
                 Err(Fault::Denied(_)) => false,
@@ -260,8 +261,8 @@ async fn call_every_node(
 ) -> Result<BTreeMap<String, String>> {
     let mut replies = BTreeMap::new();
     for (pod, addr) in cluster.addresses().await? {
-        let answer = match Connection::open(access, addr, REPLY).await {
-            Ok(mut node) => match node.call(command, REPLY).await {
+        let answer = match Connection::open(access, addr, DEFAULT_TIMEOUT).await {
+            Ok(mut node) => match node.call(command, DEFAULT_TIMEOUT).await {
                 Ok(Reply::Integer(n)) => n.to_string(),
                 Ok(reply) => format!("{reply:?}"),
                 Err(fault) => format!("{fault:?}"),

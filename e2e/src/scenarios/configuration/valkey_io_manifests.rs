@@ -82,7 +82,8 @@ async fn run(context: &TestContext) -> Result<()> {
     cluster.wait_for_status("all nodes to have the users", LIMIT, has_users).await?;
     let accounts = cluster.pods().await?.into_values().map(|pod| pod.spec?.service_account_name);
     ensure!(accounts.flatten().all(|name| name == "valkey-sa"), "a Pod has the wrong ServiceAccount");
-    context.say(format_args!("Ready after {:.1} s; {sample_count} samples applied twice", ready.as_secs_f64()));
+    context
+        .say(format_args!("Ready after {:.1} s; {sample_count} samples applied twice", ready.as_secs_f64()));
     Ok(std::fs::remove_file(&manifests.file)?)
 }
 

@@ -61,7 +61,7 @@ async fn drain(exposed: &ExposedCluster<'_>) -> Result<()> {
         with_primary.max_by_key(|worker| with_gateway.contains(*worker)).context("no primary is running")?;
     let cordon = cordon_worker(context, worker).await?;
     context.kubectl(&["drain", worker, "--ignore-daemonsets", "--timeout=230s"]).await?;
-    exposed.settled().await?;
+    exposed.wait_until_settled().await?;
     ensure!(cluster.workers().await?.values().all(|other| other != worker), "members are left on {worker}");
     if with_gateway.contains(worker) {
         context.say(format_args!("{worker} hosted a primary and a gateway Pod"));

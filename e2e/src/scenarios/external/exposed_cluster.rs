@@ -46,7 +46,7 @@ impl<'a> ExposedCluster<'a> {
     /// Creates a namespace and the `app` user's password Secret. The cluster itself is created by the
     /// first change, and needs a certificate.
     pub(super) async fn prepare(context: &'a TestContext) -> Result<Self> {
-        let sandbox = context.sandbox("runs a client in a network without a route to Pods")?;
+        let sandbox = context.require_sandbox("runs a client in a network without a route to Pods")?;
         if sandbox.shape().ip_family == IpFamily::Ipv6 {
             bail!(Skipped("needs IPv4, because the external network has no IPv6".to_owned()));
         }
@@ -58,7 +58,7 @@ impl<'a> ExposedCluster<'a> {
         let mut cluster = Cluster::existing(context.kubernetes(), &context.client, &namespace, NAME);
         cluster.pki = Some(Arc::clone(&pki));
         cluster.login = Credentials { user: Some("app".to_owned()), password: Some(password) };
-        context.note(&cluster);
+        context.register_cluster(&cluster);
         let client =
             ExternalClient::new(network.clone(), zone.clone(), cluster.pki.clone(), cluster.login.clone());
         Ok(Self { context, cluster, pki, network, zone, client, spec: sample_spec()? })
@@ -67,7 +67,7 @@ impl<'a> ExposedCluster<'a> {
     /// Disables TLS for the cluster and its client. Must be called before the cluster is created.
     pub(super) fn without_tls(mut self) -> Self {
         self.cluster.pki = None;
-        self.context.note(&self.cluster);
+        self.context.register_cluster(&self.cluster);
         merge(&mut self.spec, json!({ "networking": { "tls": null } }));
         let (network, zone) = (self.network.clone(), self.zone.clone());
         Self { client: ExternalClient::new(network, zone, None, self.cluster.login.clone()), ..self }
@@ -87,11 +87,11 @@ impl<'a> ExposedCluster<'a> {
     /// Merges `patch` into the spec, applies it, and waits for the change to complete.
     pub(super) async fn change(&mut self, patch: Value) -> Result<()> {
         self.apply(patch).await?;
-        self.settled().await
+        self.wait_until_settled().await
     }
 
     /// Waits until the status and the nodes match the spec.
-    pub(super) async fn settled(&self) -> Result<()> {
+    pub(super) async fn wait_until_settled(&self) -> Result<()> {
         self.cluster.ready(Instant::now(), LIMIT).await?;
         let shards = self.spec.get("shards").and_then(Value::as_u64).context("the spec has no shards")?;
         self.cluster.wait_healthy(shards.try_into()?, 1, LIMIT).await.map(drop)
@@ -181,7 +181,10 @@ pub(super) async fn ensure_internal_only(cluster: &Cluster) -> Result<()> {
         let listed = endpoints_in(&SlotMap::read(&slots, "").map_err(anyhow::Error::msg)?);
         let is_internal =
             |endpoint: &Endpoint| !endpoint.host.ends_with(DOMAIN) && endpoint.port == address.port();
-        ensure!(!listed.is_empty() && listed.iter().all(is_internal), "{pod} redirects clients to {listed:?}");
+        ensure!(
+            !listed.is_empty() && listed.iter().all(is_internal),
+            "{pod} redirects clients to {listed:?}"
+        );
     }
     Ok(())
 }

@@ -22,7 +22,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 async fn run(context: &TestContext) -> Result<()> {
     let mut exposed = ExposedCluster::prepare(context).await?;
-    let sandbox = context.sandbox("runs applications outside Kubernetes")?;
+    let sandbox = context.require_sandbox("runs applications outside Kubernetes")?;
     let cache = Cache::open()?;
     let mut programs = Vec::new();
     for library in &LIBRARIES {

@@ -19,7 +19,7 @@ use crate::harness::context::TestContext;
 use crate::harness::environment::worker_connector;
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
-use crate::harness::wait::{REPLY, eventually};
+use crate::harness::wait::{DEFAULT_TIMEOUT, eventually};
 use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -38,7 +38,7 @@ async fn run(context: &TestContext) -> Result<()> {
     exposed.pki.issue(&context.client, exposed.pki.first()).await?;
     exposed.apply(json!({ "image": VALKEY_8, "networking": { "external": null } })).await?;
     ensure_authentication_required(context, &namespace).await?;
-    exposed.settled().await?;
+    exposed.wait_until_settled().await?;
     wait_for_gateway(context, &namespace).await?;
 
     enable_external_access(&mut exposed).await?;
@@ -106,7 +106,7 @@ async fn enable_external_access(exposed: &mut ExposedCluster<'_>) -> Result<()> 
     let took = published.await?.as_secs_f64();
     exposed.context.say(format_args!("status.endpoints is {endpoints:?} {took:.1} s after the certificate"));
     exposed.ensure_reachable().await?;
-    exposed.settled().await?;
+    exposed.wait_until_settled().await?;
     exposed.ensure_no_service_is_exposed().await?;
     load.verify(exposed, "external access enabled").await
 }
@@ -137,7 +137,7 @@ async fn move_to_port_443(exposed: &mut ExposedCluster<'_>) -> Result<()> {
 async fn add_per_node_services(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     exposed.change(json!({ "networking": { "perNodeServices": {} } })).await?;
     let (cluster, services) = (&exposed.cluster, exposed.services().await?);
-    let sandbox = exposed.context.sandbox("connects to Services from a worker")?;
+    let sandbox = exposed.context.require_sandbox("connects to Services from a worker")?;
     let mut access = cluster.open_access();
     let worker = sandbox.workers().next().context("there is no worker")?;
     access.connector = exposed.pki.connector(worker_connector(sandbox, worker));
@@ -151,7 +151,7 @@ async fn add_per_node_services(exposed: &mut ExposedCluster<'_>) -> Result<()> {
         let opened = eventually("the per-node Service to respond", LIMIT, async || {
             Ok(Connection::open(&access, service, TIMEOUT).await?)
         });
-        let actual = opened.await?.call(&["CLUSTER", "MYID"], REPLY).await?;
+        let actual = opened.await?.call(&["CLUSTER", "MYID"], DEFAULT_TIMEOUT).await?;
         let expected = Server::at(cluster, address).await?.call(&["CLUSTER", "MYID"]).await?;
         ensure!(actual == expected, "{pod}'s Service routes to another Pod");
     }

@@ -35,9 +35,11 @@ const CLIENT_CIDR: &str = "10.200.0.250/32";
 
 async fn run(context: &TestContext) -> Result<()> {
     let mut exposed = ExposedCluster::prepare(context).await?;
-    let balancers = Balancers::start(&context.client, &exposed.cluster.namespace, &exposed.zone, ASSIGNMENT_DELAY);
+    let balancers =
+        Balancers::start(&context.client, &exposed.cluster.namespace, &exposed.zone, ASSIGNMENT_DELAY);
     exposed.certify_domain().await?;
-    let internal_only = json!({ "image": VALKEY_8, "networking": { "external": null, "allowedClients": null } });
+    let internal_only =
+        json!({ "image": VALKEY_8, "networking": { "external": null, "allowedClients": null } });
     exposed.change(internal_only).await?;
     enable_external_access(&mut exposed, &balancers).await?;
 
@@ -66,7 +68,7 @@ async fn enable_external_access(exposed: &mut ExposedCluster<'_>, balancers: &Ba
     check_repeatedly(async || ensure_internal_only(&exposed.cluster).await).await?;
     ensure_reports_waiting(exposed).await?;
     balancers.set_quota(SERVICE_COUNT);
-    exposed.settled().await?;
+    exposed.wait_until_settled().await?;
     for (name, service) in exposed.services().await? {
         let scheme = service.metadata.annotations.unwrap_or_default().remove("example.com/scheme");
         let ranges = service.spec.and_then(|spec| spec.load_balancer_source_ranges).unwrap_or_default();
@@ -96,7 +98,7 @@ async fn scale_out(exposed: &mut ExposedCluster<'_>, balancers: &Balancers) -> R
     .await?;
     ensure_reports_waiting(exposed).await?;
     balancers.set_quota(SERVICE_COUNT + 3);
-    exposed.settled().await
+    exposed.wait_until_settled().await
 }
 
 /// Removes the added shard, and checks that its load balancers, which cost money, are deleted.

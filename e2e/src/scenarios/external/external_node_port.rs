@@ -45,7 +45,7 @@ async fn in_plain_text(context: &TestContext) -> Result<()> {
 }
 
 fn point_domain_at_workers(exposed: &ExposedCluster<'_>) -> Result<()> {
-    let workers = exposed.context.sandbox("connects to its workers")?.workers();
+    let workers = exposed.context.require_sandbox("connects to its workers")?.workers();
     let addresses = workers.filter_map(|worker| match IpFamily::Ipv4.primary().worker(worker) {
         IpAddr::V4(address) => Some(address),
         IpAddr::V6(_) => None,
@@ -57,10 +57,11 @@ fn point_domain_at_workers(exposed: &ExposedCluster<'_>) -> Result<()> {
 async fn with_tls(context: &TestContext) -> Result<()> {
     let mut exposed = ExposedCluster::prepare(context).await?;
     let plugin =
-        Plugin::new(context, context.sandbox("runs the plugin")?, &exposed.cluster.namespace).await?;
+        Plugin::new(context, context.require_sandbox("runs the plugin")?, &exposed.cluster.namespace).await?;
     point_domain_at_workers(&exposed)?;
     exposed.certify_domain().await?;
-    let internal_only = json!({ "networking": { "external": null, "discovery": null, "allowedClients": null } });
+    let internal_only =
+        json!({ "networking": { "external": null, "discovery": null, "allowedClients": null } });
     exposed.change(internal_only.clone()).await?;
 
     let load = InternalLoad::start(&exposed).await?;

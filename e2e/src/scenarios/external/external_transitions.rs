@@ -49,7 +49,7 @@ async fn create_with_service_conflict(exposed: &mut ExposedCluster<'_>) -> Resul
         kubectl(exposed, &["get", "service", &conflicting_name, "-ojsonpath={.spec.ports[*].port}"]).await?;
     ensure!(port.trim() == "80", "the foreign Service now has the ports {port}");
     kubectl(exposed, &["delete", "service", &conflicting_name]).await?;
-    exposed.settled().await?;
+    exposed.wait_until_settled().await?;
     ensure_services(exposed, "NodePort", 4).await
 }
 

@@ -31,7 +31,7 @@ pub(super) fn sample_spec() -> Result<Value> {
 /// Applies the gateway, and returns the fake load balancer controller that gives it an address and a
 /// hostname.
 pub(super) async fn apply_gateway(context: &TestContext, namespace: &str, zone: &Zone) -> Result<Balancers> {
-    let sandbox = context.sandbox("builds an HAProxy image")?;
+    let sandbox = context.require_sandbox("builds an HAProxy image")?;
     tokio::task::block_in_place(|| sandbox.load_haproxy(&context.progress))?;
     let file = tempfile::NamedTempFile::new()?;
     std::fs::write(&file, manifests()?.1)?;

@@ -33,7 +33,7 @@ const REJECTED_METRIC: &str = "apiserver_flowcontrol_rejected_requests_total";
 const LIMIT: Duration = Duration::from_mins(2);
 
 async fn run(context: &TestContext) -> Result<()> {
-    context.sandbox("throttles the API server")?;
+    context.require_sandbox("throttles the API server")?;
     remove_flow_control(&context.client).await?;
     let leader = operator_install::leader_pod(&context.client).await?;
     let result = async {

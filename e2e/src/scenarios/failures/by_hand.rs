@@ -115,7 +115,9 @@ async fn check_data_loss(cluster: &Cluster) -> Result<()> {
     ensure!(reply.is_err(), "the server should have exited, but replied {reply:?}");
     let records_loss = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
         let healthy_status = cr.status.as_ref().filter(|status| status.reason == "ClusterHealthy");
-        healthy_status.and_then(|status| status.last_loss.as_ref()).is_some_and(|loss| loss.slots == "8192-16383")
+        healthy_status
+            .and_then(|status| status.last_loss.as_ref())
+            .is_some_and(|loss| loss.slots == "8192-16383")
     };
     cluster.wait_for_status("a healthy status that records the loss", LIMIT, records_loss).await.map(drop)
 }
@@ -131,7 +133,7 @@ async fn check_missing_secret(context: &TestContext) -> Result<()> {
     let spec = |restart: &str| json!({ "shards": 1, "replicas": 1, "users": [user], "restartedAt": restart });
     let mut cluster = context.apply(&namespace, "demo", spec("first")).await?;
     cluster.login = Credentials { user: None, password: Some("alpha".to_owned()) };
-    context.note(&cluster);
+    context.register_cluster(&cluster);
     cluster.ready(cluster.applied, LIMIT).await?;
     let (before, began) = (cluster.uids().await?, Instant::now());
     context.kubectl(&["delete", "secret", "logins", "-n", &namespace]).await?;

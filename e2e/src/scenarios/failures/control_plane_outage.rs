@@ -28,7 +28,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// The maximum write gap, the same as for any crash.
-const GAP: Duration = Duration::from_millis(250);
+const MAX_WRITE_GAP: Duration = Duration::from_millis(250);
 /// The maximum write gap if the standby has to act. It first gives the leader 0.3 s.
 const MAX_STANDBY_GAP: Duration = Duration::from_millis(700);
 /// The maximum write gap with Valkey's own election, which starts after the node timeout.
@@ -43,7 +43,7 @@ const ETCD_STALL: Duration = Duration::from_millis(700);
 const ETCD_STALL_COUNT: usize = 20;
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("stops parts of the control plane")?;
+    let sandbox = context.require_sandbox("stops parts of the control plane")?;
     let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     api_server_outage(context, sandbox, &cluster).await.context("the API server hangs")?;
@@ -87,7 +87,7 @@ async fn api_server_outage(context: &TestContext, sandbox: &Sandbox, cluster: &C
         })
         .await?;
     let gap = report.gap();
-    ensure!(gap <= context.bound(GAP), "writes stalled for {gap:?}");
+    ensure!(gap <= context.bound(MAX_WRITE_GAP), "writes stalled for {gap:?}");
     Ok(())
 }
 
@@ -125,7 +125,7 @@ async fn slow_etcd(context: &TestContext, sandbox: &Sandbox, cluster: &Cluster) 
     })
     .await?;
     let gap = report.gap();
-    ensure!(gap <= context.bound(GAP), "writes stalled for {gap:?}");
+    ensure!(gap <= context.bound(MAX_WRITE_GAP), "writes stalled for {gap:?}");
     Ok(())
 }
 

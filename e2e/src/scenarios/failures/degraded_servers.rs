@@ -21,7 +21,7 @@ use crate::harness::denied_commands;
 use crate::harness::fault_guard::{BUS_PORT, block_port, running_server, suspend_server};
 use crate::harness::load::outage_report::LIMIT;
 use crate::harness::load::test_data::write_keys;
-use crate::harness::load::write_load::{GAP, Load, gap_outside};
+use crate::harness::load::write_load::{Load, MAX_WRITE_GAP, gap_outside};
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::scenario::Scenario;
 
@@ -51,7 +51,7 @@ const KEY_LOAD_DELAY: &str = "600";
 const SLOW_SHARD: u16 = 0;
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("makes a server slow")?;
+    let sandbox = context.require_sandbox("makes a server slow")?;
     let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     let slow = cluster.primary_of(SLOW_SHARD).await?;
@@ -101,7 +101,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let gap = gap_outside(&report, &Slots::share(SLOW_SHARD, 3));
     context.say(format_args!("longest gap of the other shards: {} ms", gap.as_millis()));
     ensure!(
-        gap < context.bound(GAP),
+        gap < context.bound(MAX_WRITE_GAP),
         "a shard with a healthy primary had a write gap of {gap:?}: {}",
         report.summary()
     );
@@ -132,7 +132,7 @@ async fn check_loading_replicas(context: &TestContext, cluster: &Cluster) -> Res
     let after = cluster.uids().await?;
     ensure!(before.iter().all(|uid| after.contains(uid)), "Pods were replaced: {before:?}, now {after:?}");
     ensure!(after.len() == before.len() + 3, "expected exactly three new Pods: {before:?}, now {after:?}");
-    load.stop_and_check(context, "loading replicas", 2, GAP).await
+    load.stop_and_check(context, "loading replicas", 2, MAX_WRITE_GAP).await
 }
 
 /// Tests a replica that has lost the cluster bus. It rejects client commands but keeps replicating.
@@ -188,8 +188,12 @@ async fn disable_operator_user(cluster: &Cluster, pod: &str) -> Result<Connectio
     let create_user = ["ACL", "SETUSER", RESCUE_USER, "on", "nopass", "+acl|setuser", "+client|kill"];
     // Otherwise the operator would use an open connection to re-enable its user.
     let disconnect = ["CLIENT", "KILL", "USER", OPERATOR_USER];
-    let commands: [&[&str]; 4] =
-        [&create_user, &["AUTH", RESCUE_USER, "none"], &["ACL", "SETUSER", OPERATOR_USER, "off"], &disconnect];
+    let commands: [&[&str]; 4] = [
+        &create_user,
+        &["AUTH", RESCUE_USER, "none"],
+        &["ACL", "SETUSER", OPERATOR_USER, "off"],
+        &disconnect,
+    ];
     for answer in connection.pipeline(&commands, REPLY_TIMEOUT).await? {
         ensure!(answer.error().is_none(), "{pod}: {:?}", answer.error());
     }

@@ -41,7 +41,8 @@ async fn run(context: &TestContext) -> Result<()> {
     cluster.ready(cluster.applied, LIMIT).await?;
     let mut failures = Vec::new();
     for loss in [Loss::ReplicaDeleted, Loss::PrimaryDeleted, Loss::ReplicaKilled, Loss::PrimaryKilled] {
-        if let (Loss::ReplicaKilled | Loss::PrimaryKilled, Err(why)) = (loss, context.sandbox(SANDBOX_REASON))
+        if let (Loss::ReplicaKilled | Loss::PrimaryKilled, Err(why)) =
+            (loss, context.require_sandbox(SANDBOX_REASON))
         {
             context.skip_part(&format!("recovery from {loss:?}"), &why);
             continue;
@@ -86,6 +87,6 @@ async fn lose(context: &TestContext, cluster: &Cluster, loss: Loss) -> Result<()
     match loss {
         // Writes that a killed primary had not replicated are lost; their number is reported above.
         Loss::PrimaryKilled => Ok(()),
-        Loss::ReplicaDeleted | Loss::PrimaryDeleted | Loss::ReplicaKilled => report.nothing_lost(),
+        Loss::ReplicaDeleted | Loss::PrimaryDeleted | Loss::ReplicaKilled => report.ensure_nothing_lost(),
     }
 }

@@ -32,7 +32,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// The maximum time between acknowledged writes on any of the write checker's connections.
-const GAP: Duration = Duration::from_millis(250);
+const MAX_WRITE_GAP: Duration = Duration::from_millis(250);
 /// Timeout for a healthy server's reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Gives the server a new epoch, which makes it rewrite `nodes.conf`.
@@ -68,7 +68,7 @@ async fn check_every_failure(context: &TestContext, replicas: usize) -> Result<(
     }
     check_confirmed_writes(context, &cluster, Failure::Killed).await?;
     let gap = fail_primary(context, &cluster, 0, Failure::DiskFull).await.context("full disk")?;
-    ensure!(gap <= context.bound(GAP), "full disk: writes stalled for {gap:?}");
+    ensure!(gap <= context.bound(MAX_WRITE_GAP), "full disk: writes stalled for {gap:?}");
     kill_shard(context, &cluster).await.context("a whole shard")?;
     kill_all_primaries(context, &cluster).await.context("all primaries")?;
     kill_all_pods(context, &cluster).await.context("all Pods")?;
@@ -123,7 +123,10 @@ async fn repeat_failure(context: &TestContext, cluster: &TestCluster, failure: F
     let median = median(gaps);
     let replica_count = cluster.replicas;
     context.say(format_args!("{failure:?}, 3x{replica_count}: median of the longest gaps {median:?}"));
-    ensure!(median <= context.bound(GAP), "{failure:?}, 3x{replica_count}: writes stalled for {median:?}");
+    ensure!(
+        median <= context.bound(MAX_WRITE_GAP),
+        "{failure:?}, 3x{replica_count}: writes stalled for {median:?}"
+    );
     Ok(())
 }
 
@@ -138,7 +141,7 @@ async fn fail_primary(
     let report = crash(context, fixture, load, shard, failure, "").await?;
     if failure == Failure::ForceDeleted {
         // The server kept running long enough for a planned failover.
-        report.nothing_lost()?;
+        report.ensure_nothing_lost()?;
     }
     Ok(report.gap())
 }
@@ -150,10 +153,10 @@ async fn check_confirmed_writes(
     failure: Failure,
 ) -> Result<()> {
     for round in 0..context.times(1, 3) {
-        let load = Load::confirmed(context, &fixture.cluster).await?;
+        let load = Load::start_confirmed(context, &fixture.cluster).await?;
         let report =
             crash(context, fixture, load, u16::try_from(round)?, failure, ", writes with WAIT 1").await?;
-        report.nothing_lost().with_context(|| format!("{failure:?}, with WAIT 1"))?;
+        report.ensure_nothing_lost().with_context(|| format!("{failure:?}, with WAIT 1"))?;
     }
     Ok(())
 }
@@ -213,7 +216,10 @@ async fn fill_disk(context: &TestContext, cluster: &Cluster, (shard, name): (u16
     );
     // The server already has the highest epoch, so bump another node's epoch to make it save the file.
     let other = cluster.address(&cluster.primary_of((shard + 1) % 3).await?).await?;
-    Connection::open(&cluster.open_access(), other, REPLY_TIMEOUT).await?.call(&BUMP_EPOCH, REPLY_TIMEOUT).await?;
+    Connection::open(&cluster.open_access(), other, REPLY_TIMEOUT)
+        .await?
+        .call(&BUMP_EPOCH, REPLY_TIMEOUT)
+        .await?;
     eventually("the server with the full disk to exit", LIMIT, async || {
         let reply = connection.call(&["PING"], REPLY_TIMEOUT).await;
         ensure!(reply.is_err(), "{name} answers {reply:?}");

@@ -37,7 +37,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 /// The maximum write gap. The operator needs about a second, whereas Valkey's own election takes longer
 /// than the node timeout.
-const GAP: Duration = Duration::from_secs(3);
+const MAX_WRITE_GAP: Duration = Duration::from_secs(3);
 /// The maximum time until every shard is fully replicated again: 2 s before a small shard's member is
 /// replaced, plus 15 s for new Pods to start and sync.
 ///
@@ -56,14 +56,14 @@ const MAJORITY_OUTAGE: Duration = Duration::from_secs(20);
 const WATCH_DURATION: Duration = Duration::from_secs(10);
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("powers off and partitions workers")?;
+    let sandbox = context.require_sandbox("powers off and partitions workers")?;
     if let Some(times) = returns::requested_count()? {
         return returns::check_returns(context, sandbox, times).await;
     }
     let (gap, degraded) = lose_worker(context, sandbox, 1, (WorkerLoss::Power, true))
         .await
         .context("with the operator leader")?;
-    ensure!(gap <= context.bound(GAP), "with the operator leader: writes stalled for {gap:?}");
+    ensure!(gap <= context.bound(MAX_WRITE_GAP), "with the operator leader: writes stalled for {gap:?}");
     ensure!(
         degraded <= context.bound(MAX_DEGRADED_TIME_AFTER_LEADER_LOSS),
         "with the operator leader: a copy was missing for {degraded:?}"
@@ -92,7 +92,7 @@ async fn check_loss(
     let what = format!("{loss:?}, 3x{replicas}");
     let (gap, degraded) =
         lose_worker(context, sandbox, replicas, (loss, false)).await.with_context(|| what.clone())?;
-    ensure!(gap <= context.bound(GAP), "{what}: writes stalled for {gap:?}");
+    ensure!(gap <= context.bound(MAX_WRITE_GAP), "{what}: writes stalled for {gap:?}");
     ensure!(degraded <= context.bound(MAX_DEGRADED_TIME), "{what}: a copy was missing for {degraded:?}");
     Ok(())
 }
@@ -125,7 +125,7 @@ async fn lose_worker(
         failovers.ensure_forced(&primary).await
     })
     .await?;
-    outage.nothing_lost_but_last_writes()?;
+    outage.ensure_only_last_writes_lost()?;
     let before = active_pods(&cluster).await?;
     fault.context("the fault was never injected")?.repair()?;
     wait_for_worker(context, &worker).await?;
@@ -141,7 +141,7 @@ async fn lose_worker(
 /// Creates a cluster whose node timeout is at least the allowed write gap, so that a failover that
 /// waits for the timeout fails the test. In the full suite, the default timeout is long enough.
 async fn cluster_with_late_election(context: &TestContext, replicas: usize) -> Result<Cluster> {
-    let timeout_ms = context.bound(GAP).as_millis().max(NODE_TIMEOUT_MS.into());
+    let timeout_ms = context.bound(MAX_WRITE_GAP).as_millis().max(NODE_TIMEOUT_MS.into());
     let config = json!({ "cluster-node-timeout": timeout_ms.to_string() });
     let cluster = context.cluster(json!({ "shards": 3, "replicas": replicas, "config": config })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
@@ -186,11 +186,11 @@ async fn partition_briefly(context: &TestContext, sandbox: &Sandbox) -> Result<(
         Ok(())
     })
     .await?;
-    outage.nothing_lost_but_last_writes()?;
+    outage.ensure_only_last_writes_lost()?;
     let gap = returns::gap_since_return(&outage.report)?;
     context.say(format_args!("{what}: longest gap {gap:?} after the worker returned"));
     ensure!(
-        gap <= context.bound(write_load::GAP),
+        gap <= context.bound(write_load::MAX_WRITE_GAP),
         "{what}: writes stalled for {gap:?} after the worker returned"
     );
     context.clean().await

@@ -26,10 +26,10 @@ pub(super) async fn slow_replica(trial: &Trial<'_>) -> Result<()> {
     let name = cluster.primary_of(0).await?;
     let mut primary = Server::of_pod(&cluster, &name).await?;
     let replica = running_server(trial.context, &cluster, &cluster.replica_of(0, &name).await?).await?;
-    let stopped = suspend_server(trial.context.sandbox("suspends a process")?, replica)?;
+    let stopped = suspend_server(trial.context.require_sandbox("suspends a process")?, replica)?;
     flood(&mut primary, "SET").await?;
     stopped.repair()?;
-    trial.ends_with_keys(&cluster, before + 1).await
+    trial.ensure_recovers_with_keys(&cluster, before + 1).await
 }
 
 /// Publishes to subscribers that read nothing.
@@ -50,7 +50,7 @@ pub(super) async fn slow_subscribers(trial: &Trial<'_>, version: &str) -> Result
     flood(&mut publisher, "PUBLISH").await?;
     let left = publisher.number(&["PUBLISH", "flood", "last"]).await?;
     ensure!(left == 0, "{left} of {} subscribers are still connected", subscribers.len());
-    trial.ends_with_keys(&cluster, before).await
+    trial.ensure_recovers_with_keys(&cluster, before).await
 }
 
 /// Writes while a `MONITOR` client reads nothing. Rejecting `MONITOR` is also acceptable.
@@ -60,7 +60,7 @@ pub(super) async fn slow_monitor(trial: &Trial<'_>) -> Result<()> {
     monitor.attempt(&["MONITOR"]).await?;
     flood(&mut Server::primary(&cluster, 0).await?, "SET").await?;
     drop(monitor);
-    trial.ends_with_keys(&cluster, before + 1).await
+    trial.ensure_recovers_with_keys(&cluster, before + 1).await
 }
 
 /// Creates a non-evicting cluster filled to 60 % of `maxmemory`, and returns it with its key count.

@@ -101,7 +101,7 @@ async fn run_and_report(context: &TestContext, case: &impl Case) -> Result<()> {
     let (name, began) = (case.name(), Instant::now());
     let trial = Trial::begin(context, case.limit()).await?;
     let mut result = run_watched(&trial, case).await;
-    trial.note(format_args!("{:.0} s in total", began.elapsed().as_secs_f64()));
+    trial.record_measurement(format_args!("{:.0} s in total", began.elapsed().as_secs_f64()));
     match &result {
         Ok(()) => context.say(format_args!("{name} ok: {}", trial.measurements())),
         Err(why) if why.is::<Skipped>() => {
@@ -121,7 +121,7 @@ async fn run_watched(trial: &Trial<'_>, case: &impl Case) -> Result<()> {
     let mut memory = MemoryWatch::new(trial.context, &trial.namespace);
     let result = memory.during(case.run(trial)).await;
     if let Some(percent) = memory.peak_percent {
-        trial.note(format_args!("peak {percent} % of the limit"));
+        trial.record_measurement(format_args!("peak {percent} % of the limit"));
     }
     result.and(ensure_no_shard_lost(trial).await)
 }

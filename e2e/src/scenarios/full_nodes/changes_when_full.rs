@@ -34,7 +34,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const WRITE_CHECKER_RATE: f64 = 50.0;
 
 async fn run(context: &TestContext) -> Result<()> {
-    context.sandbox("writes gigabytes at full speed")?;
+    context.require_sandbox("writes gigabytes at full speed")?;
     run_selected(context, &[PAIRWISE.as_slice(), &[HUGE]].concat()).await
 }
 
@@ -63,13 +63,13 @@ impl Case for Row {
         }
         let (overwrites, began) = (Overwrites::start(&cluster, &data.bulk).await?, Instant::now());
         apply_change(trial, &cluster, self, &target).await?;
-        trial.note(format_args!("recovered after {:.1} s", began.elapsed().as_secs_f64()));
-        trial.note(format_args!("{} overwrites/s", overwrites.stop().await?));
+        trial.record_measurement(format_args!("recovered after {:.1} s", began.elapsed().as_secs_f64()));
+        trial.record_measurement(format_args!("{} overwrites/s", overwrites.stop().await?));
         check_writes(trial, checker, self.change).await?;
         match (self.usage, self.change) {
-            (Usage::Store, _) => trial.ends_with_keys(&cluster, data.keys).await,
-            (Usage::Cache, Change::ScaleIn) => trial.ends_as_cache(&cluster, data.keys / 2).await,
-            (Usage::Cache, _) => trial.ends_as_cache(&cluster, data.keys).await,
+            (Usage::Store, _) => trial.ensure_recovers_with_keys(&cluster, data.keys).await,
+            (Usage::Cache, Change::ScaleIn) => trial.ensure_cache_recovers(&cluster, data.keys / 2).await,
+            (Usage::Cache, _) => trial.ensure_cache_recovers(&cluster, data.keys).await,
         }
     }
 }
@@ -138,7 +138,7 @@ async fn fill_cluster(trial: &Trial<'_>, cluster: &Cluster, row: &Row, shard: u1
         bulk.count += bulk.count / 4;
     }
     let keys = count_keys(cluster).await?;
-    trial.note(format_args!("{keys} keys in {:.1} s", began.elapsed().as_secs_f64()));
+    trial.record_measurement(format_args!("{keys} keys in {:.1} s", began.elapsed().as_secs_f64()));
     Ok(FillData { bulk, keys })
 }
 
@@ -158,7 +158,7 @@ pub(super) async fn start_write_checker(
 async fn check_writes(trial: &Trial<'_>, checker: Box<dyn RunningChecker>, change: Change) -> Result<()> {
     checker.flowing().await?;
     let report = checker.stop().await?;
-    trial.note(format_args!("longest gap {} ms", report.longest_gap().as_millis()));
+    trial.record_measurement(format_args!("longest gap {} ms", report.longest_gap().as_millis()));
     if change.is_planned() {
         let is_complete = report.lost() == 0 && report.judged.unread == 0;
         ensure!(is_complete, "acknowledged writes were lost or cannot be read: {}", report.summary());
@@ -203,7 +203,7 @@ async fn drain(trial: &Trial<'_>, worker: &str) -> Result<()> {
 
 /// Partitions a worker until every shard has two copies on the other workers.
 async fn partition_until_replaced(trial: &Trial<'_>, cluster: &Cluster, target: &Target) -> Result<()> {
-    let partition = partition_worker(trial.context.sandbox("partitions a worker")?, &target.worker)?;
+    let partition = partition_worker(trial.context.require_sandbox("partitions a worker")?, &target.worker)?;
     wait_for_new_primary(cluster, target.shard, &target.pod).await?;
     eventually("copies on the other workers", trial.limit, async || {
         let copies: Vec<usize> = cluster.check().await?.shards().iter().map(Shard::copies).collect();

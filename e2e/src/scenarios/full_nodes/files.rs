@@ -32,7 +32,7 @@ pub(super) async fn save_by_hand(trial: &Trial<'_>) -> Result<()> {
         .await?;
     }
     let data = data.fill(&cluster, Level::Percent(95)).await?;
-    trial.ends_with_keys(&cluster, i64::try_from(data.count)?).await
+    trial.ensure_recovers_with_keys(&cluster, i64::try_from(data.count)?).await
 }
 
 /// Enables persistence manually under write load. The change must be rejected or reverted, and writes
@@ -60,7 +60,7 @@ pub(super) async fn append_only_by_hand(trial: &Trial<'_>) -> Result<()> {
     })
     .await?;
     overwrites.stop().await?;
-    trial.ends_with_keys(&cluster, before).await?;
+    trial.ensure_recovers_with_keys(&cluster, before).await?;
     // Write more data than would fit in a persistence file.
     data.fill(&cluster, Level::Bytes(90_000_000)).await.map(drop)
 }

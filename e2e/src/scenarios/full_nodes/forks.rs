@@ -19,7 +19,7 @@ pub(super) async fn restart_at_maxmemory(trial: &Trial<'_>) -> Result<()> {
     BulkData::of(Values::Strings(10_000)).fill(&cluster, Level::Full).await?;
     let (before, former) = (count_keys(&cluster).await?, cluster.primary_of(0).await?);
     cluster.change(with_field(&spec, "restartedAt", "now")).await?;
-    trial.ends_with_keys(&cluster, before).await?;
+    trial.ensure_recovers_with_keys(&cluster, before).await?;
     ensure!(cluster.primary_of(0).await? != former, "{former} was not replaced");
     Ok(())
 }
@@ -34,8 +34,8 @@ pub(super) async fn replica_for_busy_cache(trial: &Trial<'_>) -> Result<()> {
     let overwrites = Overwrites::start(&cluster, &data).await?;
     cluster.change(with_field(&spec, "replicas", 1)).await?;
     trial.wait_until_healthy(&cluster).await?;
-    trial.note(format_args!("{} overwrites/s", overwrites.stop().await?));
-    trial.ends_as_cache(&cluster, before).await
+    trial.record_measurement(format_args!("{} overwrites/s", overwrites.stop().await?));
+    trial.ensure_cache_recovers(&cluster, before).await
 }
 
 /// Disconnects a replica that holds 100 MB, and overflows the backlog before it can reconnect.
@@ -50,7 +50,7 @@ pub(super) async fn second_full_sync(trial: &Trial<'_>) -> Result<()> {
     primary.call(&["CLIENT", "KILL", "TYPE", "replica"]).await?;
     primary.call(&["EVAL", BURST, "1", "burst", &backlog]).await?;
     primary.call(&["EXEC"]).await?;
-    trial.ends_with_keys(&cluster, before + 1).await
+    trial.ensure_recovers_with_keys(&cluster, before + 1).await
 }
 
 /// Aborts every sync of a new replica until the status reports the failures, then lets the sync finish.
@@ -73,11 +73,11 @@ pub(super) async fn failing_sync(trial: &Trial<'_>) -> Result<()> {
     })
     .await?;
     let [syncs] = primary.info(["total_forks"]).await?;
-    trial.note(format_args!("reported after {syncs} forks"));
+    trial.record_measurement(format_args!("reported after {syncs} forks"));
     primary.call(&["CONFIG", "SET", "rdb-key-save-delay", "0"]).await?;
     // A running child process keeps the old delay, so restart the sync.
     primary.call(&["CLIENT", "KILL", "TYPE", "replica"]).await?;
-    trial.ends_with_keys(&cluster, before).await
+    trial.ensure_recovers_with_keys(&cluster, before).await
 }
 
 fn degraded_reason(cr: &ValkeyCluster) -> Option<&str> {

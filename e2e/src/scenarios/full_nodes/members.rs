@@ -41,12 +41,12 @@ pub(super) async fn two_evictions(trial: &Trial<'_>) -> Result<()> {
     evict(trial, &cluster, &replica).await?;
     let began = Instant::now();
     evict(trial, &cluster, &primary).await?;
-    trial.note(format_args!("second eviction after {:.1} s", began.elapsed().as_secs_f64()));
+    trial.record_measurement(format_args!("second eviction after {:.1} s", began.elapsed().as_secs_f64()));
     ensure!(
         has_surviving_copy(&cluster, before).await?,
         "both copies were evicted before another one existed"
     );
-    trial.ends_with_keys(&cluster, before).await
+    trial.ensure_recovers_with_keys(&cluster, before).await
 }
 
 /// Retries a Pod's eviction until it is allowed, as `kubectl drain` does.
@@ -83,7 +83,7 @@ pub(super) async fn unwitnessed_death(trial: &Trial<'_>) -> Result<()> {
     if let Ok(reply) = primary.attempt(&["SHUTDOWN", "NOSAVE", "NOW", "FORCE"]).await {
         bail!("{name} answers SHUTDOWN with {reply:?}");
     }
-    trial.ends_with_keys(&cluster, before).await
+    trial.ensure_recovers_with_keys(&cluster, before).await
 }
 
 /// Runs a script that writes, blocks its primary for longer than the node timeout, and writes
@@ -104,7 +104,7 @@ pub(super) async fn long_script(trial: &Trial<'_>) -> Result<()> {
     let before = count_keys(&cluster).await?;
     // If the primary is demoted in the meantime, it returns an error or closes the connection.
     let reply = primary.attempt(&["EVAL", SCRIPT, "1", KEY]).await;
-    trial.ends_with_keys(&cluster, before).await?;
+    trial.ensure_recovers_with_keys(&cluster, before).await?;
     // Retry, because the primary may still move to balance the workers.
     let value = eventually("the value of the key", trial.limit, async || {
         Server::primary(&cluster, 0).await?.number(&["GET", KEY]).await
@@ -117,7 +117,7 @@ pub(super) async fn long_script(trial: &Trial<'_>) -> Result<()> {
 /// Partitions a worker for two minutes. When it returns, the servers of its deleted Pods must exit
 /// promptly.
 pub(super) async fn long_partition(trial: &Trial<'_>) -> Result<()> {
-    let (context, sandbox) = (trial.context, trial.context.sandbox("partitions a worker")?);
+    let (context, sandbox) = (trial.context, trial.context.require_sandbox("partitions a worker")?);
     let cluster = trial.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
     let leader = leader_worker(context).await?;
     let (shard, _, worker) = primary_on(&cluster, |worker| worker != leader).await?;
@@ -138,6 +138,6 @@ pub(super) async fn long_partition(trial: &Trial<'_>) -> Result<()> {
     .await;
     // The next case needs the worker, whatever the result.
     wait_for_worker(context, &worker).await.context("after the partition")?;
-    trial.note(format_args!("servers exited after {:.1} s", exit_time?.as_secs_f64()));
-    trial.ends_with_keys(&cluster, before).await
+    trial.record_measurement(format_args!("servers exited after {:.1} s", exit_time?.as_secs_f64()));
+    trial.ensure_recovers_with_keys(&cluster, before).await
 }

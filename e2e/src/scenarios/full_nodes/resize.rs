@@ -24,7 +24,7 @@ use crate::harness::operator::operator_process::with_killable_operator;
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
-use crate::scenarios::clients::changes::{patch, settled};
+use crate::scenarios::clients::changes::{patch, wait_until_settled};
 use crate::scenarios::plugin::program::Plugin;
 use crate::scenarios::scenario::Scenario;
 
@@ -49,7 +49,7 @@ const LEFT_ON_WORKER: u64 = 1200 << 20;
 /// which.
 async fn as_planned(trial: &Trial<'_>) -> Result<()> {
     let context = trial.context;
-    let plugin = Plugin::new(context, context.sandbox("runs the plugin")?, &trial.namespace).await?;
+    let plugin = Plugin::new(context, context.require_sandbox("runs the plugin")?, &trial.namespace).await?;
     let (cluster, data) = full_cache(trial).await?;
     let plan = plugin.run(&["plan", "demo", "--set", "resources.limits.memory=1Gi", "-o", "json"])?;
     let plan: Forecast = serde_json::from_str(&plan)?;
@@ -67,7 +67,10 @@ async fn operator_killed(trial: &Trial<'_>) -> Result<()> {
         async |operator| {
             let (cluster, data) = full_cache(trial).await?;
             let kill = async || {
-                operator.kill_repeatedly(3, Duration::from_secs(2)).await.map(|kill_times| trial.note(kill_times))
+                operator
+                    .kill_repeatedly(3, Duration::from_secs(2))
+                    .await
+                    .map(|kill_times| trial.record_measurement(kill_times))
             };
             grow(trial, &cluster, &data, 0, kill).await
         },
@@ -109,18 +112,21 @@ async fn grow(
     let began = Instant::now();
     patch(cluster, json!({ "resources": { "limits": { "memory": "1Gi" } } })).await?;
     meanwhile().await?;
-    trial.note(format_args!("Ready after {:.1?}", cluster.ready(began, trial.limit).await?));
+    trial.record_measurement(format_args!("Ready after {:.1?}", cluster.ready(began, trial.limit).await?));
     overwrites.stop().await?;
     let report = checker.stop().await?;
-    trial.note(format_args!("longest gap {} ms", report.longest_gap().as_millis()));
+    trial.record_measurement(format_args!("longest gap {} ms", report.longest_gap().as_millis()));
     ensure!(report.lost() == 0, "acknowledged writes were lost: {}", report.summary());
 
-    settled(cluster).await?;
+    wait_until_settled(cluster).await?;
     let gone: BTreeSet<String> = &pods - &cluster.uids().await?;
     ensure!(gone.len() == replaced, "{} Pods were replaced instead of {replaced}", gone.len());
     for pod in cluster.addresses().await?.into_keys() {
         let memory_info = Server::of_pod(cluster, &pod).await?.info(["maxmemory", "evicted_keys"]).await?;
-        ensure!(memory_info == [NEW_MAXMEMORY, 0], "{pod} has unexpected maxmemory or evicted_keys: {memory_info:?}");
+        ensure!(
+            memory_info == [NEW_MAXMEMORY, 0],
+            "{pod} has unexpected maxmemory or evicted_keys: {memory_info:?}"
+        );
     }
     let left = count_keys(cluster).await?;
     ensure!(left >= keys, "{left} of {keys} keys are left");
@@ -129,8 +135,9 @@ async fn grow(
         return Ok(());
     }
     let events = ["get", "events", "-n", &trial.namespace, "--field-selector=reason=ResizeFailed"];
-    let failure_message = trial.context.kubectl(&[&events[..], &["-o=jsonpath={.items[0].message}"]].concat()).await?;
-    trial.note(failure_message);
+    let failure_message =
+        trial.context.kubectl(&[&events[..], &["-o=jsonpath={.items[0].message}"]].concat()).await?;
+    trial.record_measurement(failure_message);
     Ok(())
 }
 

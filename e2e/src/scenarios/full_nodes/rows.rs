@@ -131,7 +131,8 @@ impl Row {
             Cache => "cache",
             Store => "store",
         };
-        let minor_version = self.version.rsplit_once('.').map_or(self.version, |(minor_version, _)| minor_version);
+        let minor_version =
+            self.version.rsplit_once('.').map_or(self.version, |(minor_version, _)| minor_version);
         [change, self.limit, &values, usage, minor_version].map(str::to_owned)
     }
 }

@@ -17,7 +17,7 @@ pub(super) async fn without_ttl(trial: &Trial<'_>, version: &str) -> Result<()> 
     cluster.change(with_field(&spec, "shards", 1)).await?;
     trial.wait_for_refusal(&cluster).await?;
     cluster.change(spec).await?;
-    trial.ends_with_keys(&cluster, before).await
+    trial.ensure_recovers_with_keys(&cluster, before).await
 }
 
 /// Scales in to one nearly full and one empty shard. There is enough room in total, but the full shard
@@ -35,10 +35,10 @@ pub(super) async fn uneven_targets(trial: &Trial<'_>) -> Result<()> {
         |cr: &ValkeyCluster| would_not_fit(cr) || cr.status.as_ref().is_some_and(|s| s.shards == 2);
     cluster.wait_for_status("the scale-in to be refused or done", trial.limit, is_decided).await?;
     if would_not_fit(&cluster.get().await?) {
-        trial.note("refused");
+        trial.record_measurement("refused");
         cluster.change(spec).await?;
     }
-    trial.ends_with_keys(&cluster, before).await
+    trial.ensure_recovers_with_keys(&cluster, before).await
 }
 
 /// Scales a full cache in by one shard, to `shards`. Its `maxmemory` is below 64 MiB.
@@ -51,5 +51,5 @@ pub(super) async fn full_cache(trial: &Trial<'_>, shards: u16) -> Result<()> {
     BulkData::of(Values::Strings(25_000)).fill(&cluster, Level::Full).await?;
     let capacity = count_keys(&cluster).await? * i64::from(shards) / i64::from(shards + 1);
     cluster.change(with_field(&spec, "shards", shards)).await?;
-    trial.ends_as_cache(&cluster, capacity).await
+    trial.ensure_cache_recovers(&cluster, capacity).await
 }

@@ -32,7 +32,7 @@ impl<'a> Trial<'a> {
     }
 
     /// Adds a measurement to the case's summary line.
-    pub(crate) fn note(&self, measurement: impl Display) {
+    pub(crate) fn record_measurement(&self, measurement: impl Display) {
         self.measurements.borrow_mut().push(measurement.to_string());
     }
 
@@ -70,7 +70,7 @@ impl<'a> Trial<'a> {
     }
 
     /// Checks that the cluster fully recovers, with identical copies and exactly `expected` keys.
-    pub(super) async fn ends_with_keys(&self, cluster: &Cluster, expected: i64) -> Result<()> {
+    pub(super) async fn ensure_recovers_with_keys(&self, cluster: &Cluster, expected: i64) -> Result<()> {
         let keys = self.settled_keys(cluster).await?;
         ensure!(keys == expected, "expected {expected} keys, found {keys}");
         Ok(())
@@ -78,7 +78,7 @@ impl<'a> Trial<'a> {
 
     /// Checks that a cache fully recovers with identical copies and was not emptied. It must hold at
     /// least half of `capacity`, which is given in keys.
-    pub(super) async fn ends_as_cache(&self, cluster: &Cluster, capacity: i64) -> Result<()> {
+    pub(super) async fn ensure_cache_recovers(&self, cluster: &Cluster, capacity: i64) -> Result<()> {
         let keys = self.settled_keys(cluster).await?;
         ensure!(keys >= capacity / 2, "the cache holds only {keys} keys but can fit {capacity}");
         Ok(())

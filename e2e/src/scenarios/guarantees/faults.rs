@@ -95,7 +95,7 @@ impl<'a> Targets<'a> {
         clusters: &'a [Cluster],
         mut random: StdRng,
     ) -> Result<Self> {
-        let sandbox = context.sandbox("causes faults on the workers")?;
+        let sandbox = context.require_sandbox("causes faults on the workers")?;
         let (mut primaries, mut replicas, mut journals) = (Vec::new(), Vec::new(), Vec::new());
         for cluster in clusters {
             let shard = random.random_range(0..u16::try_from(cluster.get().await?.spec.shards)?);

@@ -42,7 +42,8 @@ impl History {
             for (new, new_writes) in terms.iter().skip(index + 1) {
                 let late = count_late_writes(old_writes, new_writes);
                 if late > 0 {
-                    violations.push(format!("{} acknowledged {late} writes after {} took over", old.pod, new.pod));
+                    violations
+                        .push(format!("{} acknowledged {late} writes after {} took over", old.pod, new.pod));
                 }
             }
         }

@@ -60,14 +60,16 @@ async fn run(context: &TestContext) -> Result<()> {
         }
     }
     for safe_cluster in &safe_clusters {
-        context.note(&safe_cluster.cluster);
+        context.register_cluster(&safe_cluster.cluster);
     }
     scale_operator(&context.client, 2).await
 }
 
 fn duration() -> Result<Duration> {
     let Ok(text) = std::env::var(MINUTES_ENV_VAR) else { return Ok(Duration::from_mins(DEFAULT_MINUTES)) };
-    text.parse().map(Duration::from_mins).with_context(|| format!("{MINUTES_ENV_VAR}={text} is not a whole number"))
+    text.parse()
+        .map(Duration::from_mins)
+        .with_context(|| format!("{MINUTES_ENV_VAR}={text} is not a whole number"))
 }
 
 /// Runs one round, and returns a summary line with the faults and the write counts.
@@ -78,7 +80,7 @@ async fn run_round(
     pair: (Fault, Fault),
     random: &mut StdRng,
 ) -> Result<String> {
-    let sandbox = context.sandbox("connects from the workers")?;
+    let sandbox = context.require_sandbox("connects from the workers")?;
     try_join_all(safe_clusters.iter_mut().map(|safe_cluster| safe_cluster.start_writers(context, sandbox)))
         .await?;
     let clusters: Vec<_> = safe_clusters.iter().map(|safe_cluster| safe_cluster.cluster.clone()).collect();

@@ -26,7 +26,7 @@ const FAILOVER_TIMEOUT: Duration = Duration::from_secs(12);
 const WATCH_DURATION: Duration = Duration::from_secs(10);
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("changes the firewall of a worker")?;
+    let sandbox = context.require_sandbox("changes the firewall of a worker")?;
     let namespace = context.namespace().await?;
     let bucket = BackupStorage::bucket(context, &namespace).await?;
     // A leader on the primary's side of the firewall would have no reason for a failover.

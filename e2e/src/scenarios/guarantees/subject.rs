@@ -17,7 +17,7 @@ use crate::harness::backup_storage::BackupStorage;
 use crate::harness::context::TestContext;
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::wait::{REPLY, eventually};
+use crate::harness::wait::{DEFAULT_TIMEOUT, eventually};
 use crate::scenarios::transfer::steps::{condition, patch};
 
 /// Timeout for recovery, which may include a refill and a new backup on a busy machine.
@@ -86,7 +86,8 @@ impl SafeCluster {
             let cr = self.cluster.get().await?;
             self.consent_to_refill(context, &cr).await?;
             for name in ["Ready", CONTINUOUS_BACKUP_READY] {
-                let current = condition(&cr, name).with_context(|| format!("{name} is missing or outdated"))?;
+                let current =
+                    condition(&cr, name).with_context(|| format!("{name} is missing or outdated"))?;
                 ensure!(current.status == "True", "{name} is {}: {}", current.status, current.message);
             }
             for (shard, writers) in self.writers.iter().enumerate() {
@@ -100,7 +101,9 @@ impl SafeCluster {
     /// Sets the annotation that the status suggests, as a user would.
     async fn consent_to_refill(&self, context: &TestContext, cr: &ValkeyCluster) -> Result<()> {
         let Some(status) = &cr.status else { return Ok(()) };
-        let Some((_, rest)) = status.message.split_once(&format!("{REFILL_ANNOTATION}=")) else { return Ok(()) };
+        let Some((_, rest)) = status.message.split_once(&format!("{REFILL_ANNOTATION}=")) else {
+            return Ok(());
+        };
         let node: String = rest.chars().take_while(char::is_ascii_hexdigit).collect();
         if cr.annotations().get(REFILL_ANNOTATION) == Some(&node) {
             return Ok(());
@@ -134,7 +137,7 @@ impl SafeCluster {
 impl ConfirmedSet {
     async fn count_missing(&self, cluster: &Cluster, shard: u16) -> Result<usize> {
         let read = async || Server::primary(cluster, shard).await?.call(&["SMEMBERS", &self.key]).await;
-        let stored = eventually("the primary to list its values", REPLY, read).await?;
+        let stored = eventually("the primary to list its values", DEFAULT_TIMEOUT, read).await?;
         let stored: BTreeSet<&str> =
             stored.items().unwrap_or_default().iter().filter_map(Reply::text).collect();
         Ok(self.values.iter().filter(|value| !stored.contains(value.as_str())).count())

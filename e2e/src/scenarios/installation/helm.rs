@@ -11,9 +11,9 @@ use sandbox::command::{run_for_output, run_for_stdout};
 use sandbox::progress::Progress;
 
 /// The operator chart.
-pub(super) const OPERATOR: &str = "manifests/charts/valkey-cluster-operator";
+pub(super) const OPERATOR_CHART: &str = "manifests/charts/valkey-cluster-operator";
 /// The cluster chart.
-pub(super) const CLUSTER: &str = "manifests/charts/valkey-cluster";
+pub(super) const CLUSTER_CHART: &str = "manifests/charts/valkey-cluster";
 /// Timeout for one command, including the wait for Pods to become Ready.
 const LIMIT: Duration = Duration::from_mins(2);
 

@@ -33,7 +33,8 @@ const LIMIT: Duration = Duration::from_mins(2);
 const CRDGEN_TIMEOUT: Duration = Duration::from_mins(10);
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("removes most of the operator's permissions, and reads the audit log")?;
+    let sandbox =
+        context.require_sandbox("removes most of the operator's permissions, and reads the audit log")?;
     let (watched_namespace, other_namespace) = (context.namespace().await?, context.namespace().await?);
     // Stop the cluster-wide operator first, because the narrower permissions would deny its requests.
     operator_install::scale_operator(&context.client, 0).await?;
@@ -113,7 +114,7 @@ fn install(sandbox: &Sandbox, namespace: &str) -> Result<()> {
 /// Checks that the audited requests stayed within the granted permissions and namespaces.
 fn check_requests(context: &TestContext, audited: &AuditedRequests, watched_namespace: &str) -> Result<()> {
     ensure!(audited.used.contains("watch /pods"), "the operator's watches are missing from the audit log");
-    audited.within(&permissions::permission_names(
+    audited.ensure_within(&permissions::permission_names(
         &[rbac::NAMESPACED, rbac::CLUSTER_SCOPED, rbac::OPERATOR_NAMESPACE].concat(),
     ))?;
     let allowed: BTreeSet<String> =

@@ -36,7 +36,7 @@ const POLICY: &str = "scenario-neighbours";
 const WINDOWS_WORKER: &str = "scenario-windows";
 
 async fn run(context: &TestContext) -> Result<()> {
-    context.sandbox("adds a worker and drains another")?;
+    context.require_sandbox("adds a worker and drains another")?;
     let workers = context.workers().await?;
     let draining = workers.first().context("there is no worker")?;
     let namespace = context.namespace().await?;
@@ -46,7 +46,10 @@ async fn run(context: &TestContext) -> Result<()> {
         add_windows_worker(context).await?;
         let cluster = create_over_restored_service(context, &namespace).await?;
         for (name, pod) in cluster.pods().await? {
-            ensure!(!json!(pod.spec).to_string().contains(WINDOWS_WORKER), "{name}'s spec mentions {WINDOWS_WORKER}");
+            ensure!(
+                !json!(pod.spec).to_string().contains(WINDOWS_WORKER),
+                "{name}'s spec mentions {WINDOWS_WORKER}"
+            );
         }
         check_compatibility(&cluster).await.context("after the creation")?;
         remove_windows_worker(context).await?;

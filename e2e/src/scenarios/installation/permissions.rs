@@ -38,7 +38,7 @@ const RARELY_USED: [(&str, &str); 1] =
 const LIMIT: Duration = Duration::from_mins(2);
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("reads the audit log")?;
+    let sandbox = context.require_sandbox("reads the audit log")?;
     // Create and delete a cluster, so that there are requests even if no other scenario ran. This also
     // covers deleting the disruption budget and a network policy, which no other scenario needs to do.
     let spec = |mode: &str| {
@@ -72,7 +72,7 @@ async fn run(context: &TestContext) -> Result<()> {
         audited.read(log, |_| true)?;
     }
     let granted = granted();
-    audited.within(&granted)?;
+    audited.ensure_within(&granted)?;
     let never_audited: BTreeSet<String> = NEVER_AUDITED.map(str::to_owned).into();
     let rare: BTreeSet<String> = RARELY_USED.map(|(permission, _)| permission.to_owned()).into();
     ensure!(
@@ -149,7 +149,7 @@ impl AuditedRequests {
     ///
     /// # Errors
     /// If either check fails. The error lists the offending permissions.
-    pub(crate) fn within(&self, granted: &BTreeSet<String>) -> Result<()> {
+    pub(crate) fn ensure_within(&self, granted: &BTreeSet<String>) -> Result<()> {
         ensure!(
             self.refused.is_empty(),
             "operator requests were denied: {}",

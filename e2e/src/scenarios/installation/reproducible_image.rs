@@ -17,7 +17,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 async fn run(context: &TestContext) -> Result<()> {
-    context.sandbox("tests the locally built image")?;
+    context.require_sandbox("tests the locally built image")?;
     let (full, progress) = (context.suite == Suite::Full, context.progress.clone());
     let (first, second) = tokio::task::spawn_blocking(move || build_twice(full, &progress)).await??;
     ensure!(first == second, "the same sources gave different digests: {first} and {second}");

@@ -30,7 +30,7 @@ const SECTION: &str = "## Create a production cluster";
 const MAX_COMMANDS: usize = 4;
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("runs cert-manager")?;
+    let sandbox = context.require_sandbox("runs cert-manager")?;
     let namespace = context.namespace().await?;
     let plugin = Plugin::new(context, sandbox, &namespace).await?;
     let bucket = BackupStorage::bucket(context, &namespace).await?;
@@ -73,7 +73,7 @@ async fn start_cert_manager(context: &TestContext, sandbox: &Sandbox, plugin: &P
     context.kubectl(&["apply", "--server-side", "-f", &crds]).await?;
     context.kubectl(&["wait", "--for=condition=Established", "-f", &crds]).await?;
     let server = HostServer::start(sandbox, &program, 9403, |command, address, _| {
-        command.arg(&plugin.administrator).arg(address.to_string());
+        command.arg(&plugin.admin_kubeconfig).arg(address.to_string());
         Ok(())
     })
     .await?;

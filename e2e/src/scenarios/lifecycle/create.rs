@@ -21,7 +21,7 @@ use crate::harness::load::outage_report;
 use crate::harness::results::Skipped;
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::wait::{REPLY, TICK, eventually};
+use crate::harness::wait::{DEFAULT_TIMEOUT, TICK, eventually};
 use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -171,7 +171,13 @@ async fn measure_formation(cluster: &Cluster, shards: usize, replicas: usize) ->
                 let formed = cluster.applied.elapsed();
                 let started = last_start(cluster).await?.min(last_reply);
                 let met_directly = introduced_pairs(cluster).await? >= u64::try_from(members)?;
-                return Ok(Formation { started, answered: last_reply, formed, had_low_timeout, met_directly });
+                return Ok(Formation {
+                    started,
+                    answered: last_reply,
+                    formed,
+                    had_low_timeout,
+                    met_directly,
+                });
             }
         }
         tokio::time::sleep(TICK / 2).await;
@@ -194,8 +200,8 @@ async fn last_start(cluster: &Cluster) -> Result<Duration> {
     let access = cluster.access().await?;
     let mut last = Duration::ZERO;
     for (pod, addr) in cluster.addresses().await? {
-        let mut node = Connection::open(&access, addr, REPLY).await?;
-        let info = node.call(&["INFO", "server"], REPLY).await?;
+        let mut node = Connection::open(&access, addr, DEFAULT_TIMEOUT).await?;
+        let info = node.call(&["INFO", "server"], DEFAULT_TIMEOUT).await?;
         let uptime = parse_uptime(info.text().unwrap_or_default())
             .with_context(|| format!("{pod} reports no uptime"))?;
         last = last.max(cluster.applied.elapsed().saturating_sub(uptime));
@@ -284,8 +290,10 @@ async fn check_spread(context: &TestContext, cluster: &Cluster, check: &ClusterC
             *primaries_by_worker.entry(worker).or_default() += 1;
         }
     }
-    let (most, least) =
-        (primaries_by_worker.values().max().copied().unwrap_or(0), primaries_by_worker.values().min().copied().unwrap_or(0));
+    let (most, least) = (
+        primaries_by_worker.values().max().copied().unwrap_or(0),
+        primaries_by_worker.values().min().copied().unwrap_or(0),
+    );
     ensure!(most - least <= 1, "primaries are spread unevenly over the workers: {primaries_by_worker:?}");
     let all = Api::<Node>::all(context.client.clone()).list(&ListParams::default()).await?.items;
     let is_schedulable = |node: &Node| {
@@ -305,7 +313,10 @@ async fn check_spread(context: &TestContext, cluster: &Cluster, check: &ClusterC
     let mut placements = BTreeSet::new();
     for (name, pod) in &pods {
         let placement = (shard(pod), workers.get(name));
-        ensure!(placements.insert(placement.clone()), "two copies of a shard are on one worker: {placement:?}");
+        ensure!(
+            placements.insert(placement.clone()),
+            "two copies of a shard are on one worker: {placement:?}"
+        );
     }
     Ok(())
 }

@@ -260,7 +260,7 @@ async fn delete_namespace(context: &TestContext, name: &str) -> Result<Duration>
 
 /// Checks that a hung server is removed even though it responds to neither the operator nor SIGTERM.
 async fn check_hung_server(context: &TestContext) -> Result<()> {
-    let sandbox = match context.sandbox("suspends a server") {
+    let sandbox = match context.require_sandbox("suspends a server") {
         Ok(sandbox) => sandbox,
         Err(why) => {
             context.skip_part("deleting a namespace with a hung server", &why);

@@ -41,7 +41,7 @@ const SCRAPE_INTERVAL: Duration = Duration::from_secs(15);
 const MAX_CPU_SHARE: f64 = 0.01;
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("reads the audit log and the kernel's CPU accounting")?;
+    let sandbox = context.require_sandbox("reads the audit log and the kernel's CPU accounting")?;
     let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, Duration::from_mins(2)).await?;
     wait_for_budgets(context, &cluster).await?;
@@ -118,9 +118,14 @@ async fn resource_versions(context: &TestContext, cluster: &Cluster) -> Result<B
     let kinds = "vkc,pods,services,configmaps,secrets,serviceaccounts,poddisruptionbudgets,networkpolicies";
     let text = context.kubectl(&["get", kinds, "-n", &cluster.namespace, format]).await?;
     let lines = text.lines().filter_map(|line| line.split_once(' '));
-    let versions: BTreeMap<_, _> = lines.map(|(name, version)| (name.to_owned(), version.to_owned())).collect();
+    let versions: BTreeMap<_, _> =
+        lines.map(|(name, version)| (name.to_owned(), version.to_owned())).collect();
     for kind in ["PodDisruptionBudget/", "NetworkPolicy/"] {
-        ensure!(versions.keys().any(|name| name.starts_with(kind)), "there is no {kind}: {:?}", versions.keys());
+        ensure!(
+            versions.keys().any(|name| name.starts_with(kind)),
+            "there is no {kind}: {:?}",
+            versions.keys()
+        );
     }
     Ok(versions)
 }

@@ -16,7 +16,7 @@ use crate::harness::context::{Suite, TestContext};
 use crate::harness::load::test_data::application_access;
 use crate::harness::load::write_load::Load;
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::wait::{REPLY, eventually};
+use crate::harness::wait::{DEFAULT_TIMEOUT, eventually};
 use crate::scenarios::scenario::Scenario;
 use ledger::cluster_check::ClusterCheck;
 use ledger::resp::{Connection, Credentials};
@@ -31,7 +31,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 /// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(2);
 /// The maximum write gap while every replica of two clusters is replaced eight times.
-const GAP: Duration = Duration::from_millis(500);
+const MAX_WRITE_GAP: Duration = Duration::from_millis(500);
 /// The pause between isolation checks, each of which lists the Pods and connects to twelve nodes. A
 /// foreign node would stay listed for much longer than this.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -55,7 +55,8 @@ async fn run(context: &TestContext) -> Result<()> {
         second.wait_healthy(3, 1, LIMIT),
         same_name.wait_healthy(3, 1, LIMIT)
     )?;
-    let known: Vec<BTreeSet<String>> = [&checks.0, &checks.1, &checks.2].into_iter().map(listed_node_ids).collect();
+    let known: Vec<BTreeSet<String>> =
+        [&checks.0, &checks.1, &checks.2].into_iter().map(listed_node_ids).collect();
     for (i, node_ids) in known.iter().enumerate() {
         ensure!(node_ids.len() == 6, "cluster {i} lists {} ids", node_ids.len());
         for other in known.iter().skip(i + 1) {
@@ -78,7 +79,7 @@ async fn run(context: &TestContext) -> Result<()> {
     if context.suite == Suite::Ci {
         return Ok(());
     }
-    match context.sandbox("controls Pod IP assignment") {
+    match context.require_sandbox("controls Pod IP assignment") {
         Ok(sandbox) => check_address_reuse(context, sandbox, &first, &same_name).await,
         Err(why) => {
             context.skip_part("isolation with reused addresses", &why);
@@ -94,7 +95,7 @@ async fn apply(context: &TestContext, namespace: &str, name: &str) -> Result<Clu
         "passwordSecret": { "name": LOGIN_SECRET, "keys": [USER] } }] });
     let mut cluster = context.apply(namespace, name, spec).await?;
     cluster.login = Credentials { user: Some(USER.to_owned()), password: Some(password(namespace)) };
-    context.note(&cluster);
+    context.register_cluster(&cluster);
     Ok(cluster)
 }
 
@@ -144,7 +145,7 @@ async fn check_address_reuse(
         let (report, _) = load.end(context, &format!("reused addresses, {}", cluster.namespace)).await?;
         ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
         let gap = report.longest_gap();
-        ensure!(gap < context.bound(GAP), "no write for {gap:?}: {}", report.summary());
+        ensure!(gap < context.bound(MAX_WRITE_GAP), "no write for {gap:?}: {}", report.summary());
         // Retry, because a replica that is being moved to another worker temporarily adds a third copy.
         eventually("two copies of each key", LIMIT, async || {
             ensure_only_own_keys(cluster, &report.run).await
@@ -208,7 +209,8 @@ async fn check_separation(first: &Cluster, other: &Cluster) -> Result<()> {
 /// other cluster.
 async fn check_replication(cluster: &Cluster, check: &ClusterCheck, other: &Cluster) -> Result<()> {
     let (own_addresses, other_addresses) = tokio::try_join!(cluster.addresses(), other.addresses())?;
-    let contains_ip = |all: &BTreeMap<String, SocketAddr>, ip: IpAddr| all.values().any(|address| address.ip() == ip);
+    let contains_ip =
+        |all: &BTreeMap<String, SocketAddr>, ip: IpAddr| all.values().any(|address| address.ip() == ip);
     let owner = &cluster.namespace;
     for (address, facts, _) in check.answered() {
         let primary_ip = facts.replication.primary_host.as_ref().and_then(|host| host.parse::<IpAddr>().ok());
@@ -232,9 +234,9 @@ async fn write(cluster: &Cluster) -> Result<()> {
         (0..100).map(|n| ["SET".to_owned(), format!("{name}:{n}"), name.clone()]).collect();
     let (access, mut accepted) = (application_access(cluster).await?, 0);
     for address in cluster.addresses().await?.into_values() {
-        let mut node = Connection::open(&access, address, REPLY).await?;
+        let mut node = Connection::open(&access, address, DEFAULT_TIMEOUT).await?;
         for set in &sets {
-            accepted += usize::from(node.call(set, REPLY).await?.error().is_none());
+            accepted += usize::from(node.call(set, DEFAULT_TIMEOUT).await?.error().is_none());
         }
     }
     ensure!(accepted == sets.len(), "only {accepted} of {} writes were accepted", sets.len());
@@ -247,11 +249,12 @@ async fn write(cluster: &Cluster) -> Result<()> {
 /// The cluster's own write checker keys are allowed, because the replicas may not have deleted them
 /// yet.
 async fn ensure_only_own_keys(cluster: &Cluster, run_id: &str) -> Result<()> {
-    let (own_prefix, checker_prefix) = (format!("{}:", cluster.namespace), format!("valkey-ledger:{run_id}:"));
+    let (own_prefix, checker_prefix) =
+        (format!("{}:", cluster.namespace), format!("valkey-ledger:{run_id}:"));
     let (access, mut own_keys) = (application_access(cluster).await?, 0);
     for (pod, address) in cluster.addresses().await? {
-        let mut node = Connection::open(&access, address, REPLY).await?;
-        let keys = node.call(&["KEYS", "*"], REPLY).await?;
+        let mut node = Connection::open(&access, address, DEFAULT_TIMEOUT).await?;
+        let keys = node.call(&["KEYS", "*"], DEFAULT_TIMEOUT).await?;
         for key in keys.items().with_context(|| format!("{pod}: {keys:?}"))? {
             let key = key.text().unwrap_or_default();
             let is_own = key.starts_with(&own_prefix);

@@ -82,7 +82,8 @@ async fn time_clusters(context: &TestContext) -> Result<(Duration, Duration)> {
     let names: Vec<String> = (0..CLUSTERS).map(|number| format!("c{number}")).collect();
     let began = Instant::now();
     let spec = json!({ "shards": 3, "replicas": 1 });
-    let clusters = try_join_all(names.iter().map(|name| context.apply(&namespace, name, spec.clone()))).await?;
+    let clusters =
+        try_join_all(names.iter().map(|name| context.apply(&namespace, name, spec.clone()))).await?;
     // Not `status.formed`, which is set when the formation begins.
     let is_formed = |cluster: &ValkeyCluster| {
         let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);

@@ -29,7 +29,7 @@ const MAX_SLOWDOWN: u32 = 2;
 const NOISE_FLOOR: Duration = Duration::from_millis(200);
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("suspends, isolates and kills servers")?;
+    let sandbox = context.require_sandbox("suspends, isolates and kills servers")?;
     let names: Vec<String> = (0..context.times(5, 19)).map(|n| format!("c{n}")).collect();
     let namespace = context.namespace().await?;
     let applied = names.iter().map(|name| context.apply(&namespace, name, spec("noeviction")));

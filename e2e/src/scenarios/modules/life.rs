@@ -11,7 +11,7 @@ use valkey_cluster_operator::api::ValkeyCluster;
 use valkey_cluster_operator::resources::labels;
 
 use super::removal::attempt_removal;
-use super::subject::{LABEL, Modules, SETTING, Subject, load_image};
+use super::subject::{LABEL, ModuleCluster, Modules, SETTING, load_image};
 use crate::harness::backup_storage::BackupStorage;
 use crate::harness::fault_guard::kill_server;
 use crate::harness::load::outage_report::wait_for_new_primary;
@@ -50,7 +50,7 @@ impl Lifecycle {
             json!({ "shards": 2, "replicas": 1 })
         };
         let spec = with_field(&spec, "backup", json!({ "storage": volume.spec }));
-        let mut subject = Subject::create(trial, self.version, &spec).await?;
+        let mut subject = ModuleCluster::create(trial, self.version, &spec).await?;
         ensure!(search_peers(&subject).await?.is_empty(), "port {SEARCH_PORT} is open without modules");
 
         // The writer does not wait for Ready, so a replica without the module may get notes.
@@ -101,7 +101,7 @@ async fn ensure_configured(cluster: &Cluster) -> Result<()> {
 }
 
 /// Returns the peers of each network policy rule that opens the search port.
-async fn search_peers(subject: &Subject<'_>) -> Result<Vec<Value>> {
+async fn search_peers(subject: &ModuleCluster<'_>) -> Result<Vec<Value>> {
     let Cluster { namespace, name, .. } = &subject.cluster;
     let policies = Api::<NetworkPolicy>::namespaced(subject.trial.context.client.clone(), namespace);
     let rules = policies.get(&labels::common_name(name)).await?.spec.and_then(|spec| spec.ingress);
@@ -113,7 +113,7 @@ async fn search_peers(subject: &Subject<'_>) -> Result<Vec<Value>> {
 }
 
 /// Checks that the policy opens the search port only to members.
-async fn ensure_search_port(subject: &Subject<'_>) -> Result<()> {
+async fn ensure_search_port(subject: &ModuleCluster<'_>) -> Result<()> {
     let uid = subject.cluster.get().await?.uid();
     let members = json!([{ "podSelector": { "matchLabels": { labels::CLUSTER_UID: uid } } }]);
     let peers = search_peers(subject).await?;
@@ -122,7 +122,7 @@ async fn ensure_search_port(subject: &Subject<'_>) -> Result<()> {
 }
 
 /// Checks that a planned failover waits until the target replica has finished building its indexes.
-async fn check_failover_waits_for_indexes(subject: &Subject<'_>) -> Result<()> {
+async fn check_failover_waits_for_indexes(subject: &ModuleCluster<'_>) -> Result<()> {
     let (cluster, limit) = (&subject.cluster, subject.trial.limit);
     cluster.wait_healthy(2, 1, limit).await?;
     let primary = cluster.primary_of(0).await?;
@@ -147,7 +147,7 @@ async fn check_failover_waits_for_indexes(subject: &Subject<'_>) -> Result<()> {
 
 /// Creates an index on both shards, then adds a third shard, which must not get slots until it has the
 /// index.
-async fn scale_out(subject: &mut Subject<'_>) -> Result<()> {
+async fn scale_out(subject: &mut ModuleCluster<'_>) -> Result<()> {
     for shard in 0..2 {
         Server::primary(&subject.cluster, shard).await?.call(&["FT.CREATE", "products"]).await?;
     }
@@ -191,7 +191,7 @@ fn waits_for_indexes(cr: &ValkeyCluster) -> bool {
 }
 
 /// Restores a backup into three shards: first without the module, which must fail, then with it.
-async fn back_up_and_restore(subject: &Subject<'_>, volume: &BackupStorage) -> Result<()> {
+async fn back_up_and_restore(subject: &ModuleCluster<'_>, volume: &BackupStorage) -> Result<()> {
     let Trial { context, namespace, limit, .. } = subject.trial;
     back_up(&subject.cluster).await?;
     delete_cluster(context, &subject.cluster).await?;

@@ -21,7 +21,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const LIMIT: Duration = Duration::from_mins(2);
 
 async fn run(context: &TestContext) -> Result<()> {
-    context.sandbox("loads a module image onto the workers")?;
+    context.require_sandbox("loads a module image onto the workers")?;
     Lifecycle { version: "9.1", upgrade: None, is_full: false }
         .run(&Trial::begin(context, LIMIT).await?)
         .await

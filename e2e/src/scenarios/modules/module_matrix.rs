@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::life::Lifecycle;
 use super::removal;
-use super::subject::{Modules, Subject};
+use super::subject::{ModuleCluster, Modules};
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::{running_server, suspend_server};
 use crate::harness::load::pipelines::Pipelines;
@@ -43,7 +43,7 @@ struct Row {
 }
 
 async fn run(context: &TestContext) -> Result<()> {
-    context.sandbox("loads a module image onto the workers")?;
+    context.require_sandbox("loads a module image onto the workers")?;
     let lifecycles = [false, true].map(|is_full| Kind::Lifecycle { is_full });
     let syncs = [true, false].map(|has_limit| Kind::SecondSync { has_limit });
     let kinds = lifecycles.into_iter().chain([Kind::NoReplicas, Kind::LateKeys, Kind::NoKeys]).chain(syncs);
@@ -97,13 +97,13 @@ async fn second_sync(trial: &Trial<'_>, version: &str, has_limit: bool) -> Resul
     let spec =
         if has_limit { spec_with_memory_limit(1, 1, "256Mi") } else { json!({ "shards": 1, "replicas": 1 }) };
     let spec = Modules::Note.in_spec(&spec);
-    let Subject { cluster, mut notes, .. } = Subject::create(trial, version, &spec).await?;
+    let ModuleCluster { cluster, mut notes, .. } = ModuleCluster::create(trial, version, &spec).await?;
     let mut pipelines = Pipelines::new(&cluster, trial.limit).await?;
     notes.write_batch(&mut pipelines, 1).await?;
     let name = cluster.primary_of(0).await?;
     let mut primary = Server::of_pod(&cluster, &name).await?;
     let replica = running_server(trial.context, &cluster, &cluster.replica_of(0, &name).await?).await?;
-    let suspended = suspend_server(trial.context.sandbox("suspends a server")?, replica)?;
+    let suspended = suspend_server(trial.context.require_sandbox("suspends a server")?, replica)?;
     primary.call(&["CLIENT", "KILL", "TYPE", "replica"]).await?;
     let [replica_offset, syncs] = primary.info(["master_repl_offset", "sync_full"]).await?;
     while primary.info(["repl_backlog_first_byte_offset"]).await? <= [replica_offset + 1] {
@@ -114,6 +114,6 @@ async fn second_sync(trial: &Trial<'_>, version: &str, has_limit: bool) -> Resul
     notes.ensure_on_all_copies(&cluster).await?;
     let [after] = primary.info(["sync_full"]).await?;
     ensure!(after > syncs, "there was no full sync");
-    trial.note(format_args!("{} notes after {} full syncs", notes.count(), after - syncs));
+    trial.record_measurement(format_args!("{} notes after {} full syncs", notes.count(), after - syncs));
     Ok(())
 }

@@ -82,7 +82,7 @@ impl Notes {
         let pairs: Vec<_> = notes.iter().map(|note| (note.key(), note.text())).collect();
         let commands: Vec<_> = pairs
             .iter()
-            .map(|(key, text)| Command { slot: key_slot(key), words: vec!["NOTE.SET", key, text] })
+            .map(|(key, text)| Command { slot: key_slot(key), argv: vec!["NOTE.SET", key, text] })
             .collect();
         if let Some(error) = pipelines.send(&commands).await?.iter().find_map(Reply::error) {
             bail!("a write was rejected after {} notes: {error}", self.count());
@@ -183,7 +183,8 @@ impl Client<'_> {
                     new.insert(Connection::open(&self.cluster.open_access(), node, WRITE_TIMEOUT).await?)
                 }
             };
-            let replies = connection.pipeline(&[&[preamble], &["NOTE.SET", &key, &text]], WRITE_TIMEOUT).await?;
+            let replies =
+                connection.pipeline(&[&[preamble], &["NOTE.SET", &key, &text]], WRITE_TIMEOUT).await?;
             let Some(error) = replies.last().context("there is no reply")?.error() else {
                 if copies > 0 {
                     let confirmed = connection.call(&["WAIT", &copies_text, "500"], WRITE_TIMEOUT).await?;

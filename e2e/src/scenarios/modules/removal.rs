@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::json;
 use valkey_cluster_operator::api::ValkeyClusterStatus;
 
-use super::subject::{Modules, Subject};
+use super::subject::{ModuleCluster, Modules};
 use crate::harness::load::test_data::count_keys;
 use crate::harness::load::write_load::Load;
 use crate::harness::quota;
@@ -20,7 +20,10 @@ use crate::scenarios::full_nodes::trial::Trial;
 const RETRY_PERIOD: Duration = Duration::from_secs(2);
 
 /// Removes the note module from the spec, leaving only `remaining_modules`, and then adds it back.
-pub(super) async fn attempt_removal(subject: &mut Subject<'_>, remaining_modules: Modules) -> Result<()> {
+pub(super) async fn attempt_removal(
+    subject: &mut ModuleCluster<'_>,
+    remaining_modules: Modules,
+) -> Result<()> {
     let (reduced_spec, trial) = (remaining_modules.in_spec(&subject.spec), subject.trial);
     let remove = async |cluster: &Cluster| {
         cluster.change(reduced_spec).await?;
@@ -44,14 +47,14 @@ async fn wait_for_refusal(trial: &Trial<'_>, cluster: &Cluster) -> Result<()> {
 
 /// Checks that the notes are still served while the removal is blocked, and that reverting the spec
 /// restores the cluster.
-async fn restore_module(subject: &mut Subject<'_>) -> Result<()> {
+async fn restore_module(subject: &mut ModuleCluster<'_>) -> Result<()> {
     subject.notes.ensure_served(&subject.cluster).await.context("while the module is not in the spec")?;
     subject.change("putting the module back", subject.spec.clone()).await
 }
 
 /// Checks that a blocked removal keeps the only node of a shard without replicas.
 pub(super) async fn without_replicas(trial: &Trial<'_>, version: &str) -> Result<()> {
-    let mut subject = Subject::create(trial, version, &json!({ "shards": 2, "replicas": 0 })).await?;
+    let mut subject = ModuleCluster::create(trial, version, &json!({ "shards": 2, "replicas": 0 })).await?;
     subject.change("adding the module", Modules::Note.in_spec(&subject.spec)).await?;
     attempt_removal(&mut subject, Modules::None).await
 }
@@ -59,7 +62,7 @@ pub(super) async fn without_replicas(trial: &Trial<'_>, version: &str) -> Result
 /// Checks that a module can be removed once all its keys are deleted.
 pub(super) async fn without_keys(trial: &Trial<'_>, version: &str) -> Result<()> {
     let spec = Modules::Note.in_spec(&json!({ "shards": 1, "replicas": 1 }));
-    let Subject { cluster, spec, .. } = Subject::create(trial, version, &spec).await?;
+    let ModuleCluster { cluster, spec, .. } = ModuleCluster::create(trial, version, &spec).await?;
     let mut primary = Server::primary(&cluster, 0).await?;
     primary.call(&["NOTE.SET", "brief", "text"]).await?;
     primary.call(&["DEL", "brief"]).await?;
@@ -80,7 +83,7 @@ pub(super) async fn without_keys(trial: &Trial<'_>, version: &str) -> Result<()>
 /// acknowledge the writes without storing them.
 pub(super) async fn with_late_keys(trial: &Trial<'_>, version: &str) -> Result<()> {
     let spec = Modules::Note.in_spec(&json!({ "shards": 1, "replicas": 1 }));
-    let mut subject = Subject::create(trial, version, &spec).await?;
+    let mut subject = ModuleCluster::create(trial, version, &spec).await?;
     let (cluster, limit) = (&subject.cluster, trial.limit);
     Server::primary(cluster, 0).await?.call(&["SET", "plain", "text"]).await?;
 

@@ -51,7 +51,7 @@ impl Modules {
 /// Loads an image with the given Valkey minor version and both modules onto the workers, and returns
 /// its name.
 pub(super) fn load_image(context: &TestContext, version: &str) -> Result<String> {
-    let sandbox = context.sandbox("loads a module image onto the workers")?;
+    let sandbox = context.require_sandbox("loads a module image onto the workers")?;
     tokio::task::block_in_place(|| {
         let folder = tempfile::tempdir()?;
         let path = folder.path().join("module.so");
@@ -63,14 +63,14 @@ pub(super) fn load_image(context: &TestContext, version: &str) -> Result<String>
 }
 
 /// The cluster under test, its current spec, and the notes that it must contain.
-pub(super) struct Subject<'a> {
+pub(super) struct ModuleCluster<'a> {
     pub(super) trial: &'a Trial<'a>,
     pub(super) cluster: Cluster,
     pub(super) spec: Value,
     pub(super) notes: Notes,
 }
 
-impl<'a> Subject<'a> {
+impl<'a> ModuleCluster<'a> {
     /// Creates a cluster with the given Valkey minor version, and waits until it is fully replicated.
     pub(super) async fn create(trial: &'a Trial<'a>, version: &str, spec: &Value) -> Result<Self> {
         let spec = with_field(spec, "image", load_image(trial.context, version)?);
@@ -116,7 +116,7 @@ impl<'a> Subject<'a> {
         let (context, cluster, before) = (self.trial.context, &self.cluster, self.notes.count());
         let load = match copies {
             0 => Load::start(context, cluster).await?,
-            _ => Load::confirmed(context, cluster).await?,
+            _ => Load::start_confirmed(context, cluster).await?,
         };
         let (began, keep_writing) = (Instant::now(), Cell::new(true));
         let acting = async {

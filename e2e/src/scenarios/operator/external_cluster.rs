@@ -30,7 +30,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(30);
 const MISSING_IMAGE: &str = "localhost/no-such-ledger:1";
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("treats the sandbox as an external cluster")?;
+    let sandbox = context.require_sandbox("treats the sandbox as an external cluster")?;
     let options = ClusterOptions { kubeconfig: Some(sandbox.kubeconfig()), ..ClusterOptions::default() };
     let external = ExternalCluster::open(options.clone(), &context.progress).await?;
     let without_image = ExternalCluster::open(
@@ -52,7 +52,7 @@ async fn run(context: &TestContext) -> Result<()> {
 
 async fn check(external_context: &TestContext, without_image: &ExternalCluster) -> Result<()> {
     ensure!(
-        external_context.sandbox("checks that the sandbox is unavailable").is_err(),
+        external_context.require_sandbox("checks that the sandbox is unavailable").is_err(),
         "an external context should have no sandbox"
     );
     create::create_and_check(external_context, 3, 1).await.context("creating a cluster")?;
@@ -75,7 +75,7 @@ async fn check_replica_replacement(external_context: &TestContext) -> Result<()>
         Ok(())
     })
     .await?;
-    load.follow(&cluster).await?;
+    load.refresh_nodes(&cluster).await?;
     cluster.wait_healthy(3, 1, LIMIT).await?;
     load.flowing().await?;
     let (report, history) = load.end(external_context, "a replica replaced, write checker as a Pod").await?;

@@ -8,7 +8,7 @@ use futures::FutureExt;
 use serde_json::{Value, json};
 
 use crate::harness::context::TestContext;
-use crate::harness::load::write_load::{GAP, Load};
+use crate::harness::load::write_load::{Load, MAX_WRITE_GAP};
 use crate::harness::operator::operator_process::{RestartingOperator, with_killable_operator};
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
@@ -53,7 +53,7 @@ async fn upgrade_and_drain(context: &TestContext, operator: &mut RestartingOpera
         cluster.wait_healthy(3, 1, LIMIT).await?;
         context.say(format_args!("round {round}: drained {worker}, {kill_summary}"));
     }
-    load.stop_and_check(context, "operator killed during upgrades and drains", 2, GAP).await
+    load.stop_and_check(context, "operator killed during upgrades and drains", 2, MAX_WRITE_GAP).await
 }
 
 fn spec(image: &str) -> Value {

@@ -13,7 +13,7 @@ use crate::harness::load::write_load::Load;
 use crate::harness::operator::operator_process::{RestartingOperator, with_killable_operator};
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::scaling::migration_interrupted;
-use crate::scenarios::scaling::migration_interrupted::End;
+use crate::scenarios::scaling::migration_interrupted::MigrationSide;
 use crate::scenarios::scaling::scale_shards::kubectl_scale;
 use crate::scenarios::scaling::scale_shards::{LIMIT, OLD_IMAGE, check_even_slots};
 use crate::scenarios::scenario::Scenario;
@@ -85,9 +85,10 @@ impl FilledCluster {
     /// Kills the source of one slot migration, then the target of another.
     async fn kill_source_and_target(&self, context: &TestContext) -> Result<()> {
         let cluster = &self.cluster;
-        for (side, what) in
-            [(End::Source, "migration source killed"), (End::Target, "migration target killed")]
-        {
+        for (side, what) in [
+            (MigrationSide::Source, "migration source killed"),
+            (MigrationSide::Target, "migration target killed"),
+        ] {
             // Start from three shards, whatever the previous rounds have left.
             kubectl_scale(context, cluster, 3).await?;
             cluster.wait_healthy(3, 1, LIMIT).await?;
@@ -112,7 +113,7 @@ impl FilledCluster {
     ) -> Result<()> {
         let (cluster, began) = (&self.cluster, Instant::now());
         cluster.wait_healthy(usize::from(shards), 1, LIMIT).await.with_context(|| what.to_owned())?;
-        load.follow(cluster).await?;
+        load.refresh_nodes(cluster).await?;
         load.flowing().await?;
         cluster.ready(began, LIMIT).await.with_context(|| what.to_owned())?;
         check_even_slots(cluster, shards).await.with_context(|| what.to_owned())?;

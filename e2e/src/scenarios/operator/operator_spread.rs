@@ -23,7 +23,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const LIMIT: Duration = Duration::from_mins(2);
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("restarts the operator")?;
+    let sandbox = context.require_sandbox("restarts the operator")?;
     let mut cordons = Vec::new();
     for worker in context.workers().await?.iter().skip(1) {
         cordons.push(cordon_worker(context, worker).await?);

@@ -21,7 +21,7 @@ use valkey_cluster_operator::resources::system_users::OPERATOR_USER;
 use crate::harness::context::{Suite, TestContext};
 use crate::harness::load::bulk_data::{BulkData, Level, Values};
 use crate::harness::load::test_data::count_keys;
-use crate::harness::load::write_load::{GAP, Load};
+use crate::harness::load::write_load::{Load, MAX_WRITE_GAP};
 use crate::harness::operator::operator_process::OperatorProcess;
 use crate::harness::operator::{operator_install, previous_release};
 use crate::harness::valkey_cluster::Cluster;
@@ -47,7 +47,7 @@ const OLD_CONFIG_LINE: &str = "# An earlier operator wrote this line.\n";
 const NEW_PERMISSION: &str = "client|kill";
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("replaces the operator, which affects every cluster it manages")?;
+    let sandbox = context.require_sandbox("replaces the operator, which affects every cluster it manages")?;
     let mut has_upgraded = false;
     for earlier in previous_release::upgrade_sources(context.suite) {
         let what = format!("the upgrade from {:.8}", earlier.commit);
@@ -91,7 +91,7 @@ async fn upgrade_from_simulated_release(context: &TestContext, sandbox: &Sandbox
         "operator replaced twice in {:.1} s: all resources migrated, no Pod replaced",
         began.elapsed().as_secs_f64()
     ));
-    load.stop_and_check(context, "operator replaced", 2, GAP).await
+    load.stop_and_check(context, "operator replaced", 2, MAX_WRITE_GAP).await
 }
 
 /// Creates a cluster with an old release, then starts the current version. The Pods must stay the same,
@@ -125,8 +125,8 @@ async fn upgrade_from_release(
     cluster.wait_healthy(4, 1, LIMIT).await?;
     cluster.ready(began, LIMIT).await?;
     check_even_slots(&cluster, 4).await?;
-    load.follow(&cluster).await?;
-    load.stop_and_check(context, "operator upgrade followed by a scale-out", 2, GAP).await
+    load.refresh_nodes(&cluster).await?;
+    load.stop_and_check(context, "operator upgrade followed by a scale-out", 2, MAX_WRITE_GAP).await
 }
 
 /// Fills a cache created by an old release, then starts the current version. The nodes must get the

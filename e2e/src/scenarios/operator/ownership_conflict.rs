@@ -29,7 +29,7 @@ async fn run(context: &TestContext) -> Result<()> {
     check_foreign_service(context).await.context("another manager's Service")?;
     check_foreign_config_map(context).await.context("a ConfigMap without a label or an owner")?;
     check_edited_objects(context).await.context("edits to the operator's own objects")?;
-    match context.sandbox("uses an image that only the sandbox has") {
+    match context.require_sandbox("uses an image that only the sandbox has") {
         Ok(_) => check_foreign_pod(context).await.context("another manager's Pod"),
         Err(why) => {
             context.skip_part("foreign Pod", &why);

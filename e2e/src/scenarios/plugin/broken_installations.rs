@@ -54,7 +54,7 @@ const BREAKING_COMMANDS: [(&[&str], &str); 5] = [
 ];
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("breaks the operator installation")?;
+    let sandbox = context.require_sandbox("breaks the operator installation")?;
     let namespace = context.namespace().await?;
     let cluster = context.apply_tls(&namespace, "demo", spec("32mb")).await?;
     let plugin = Plugin::new(context, sandbox, &namespace).await?;
@@ -62,7 +62,10 @@ async fn run(context: &TestContext) -> Result<()> {
     let is_expected = |f: &Finding| f.level == "ok" || WARNINGS.iter().any(|text| f.text.contains(text));
     eventually("Kubernetes to count the members as Ready", TIMEOUT, async || {
         let reported = findings(&plugin)?;
-        ensure!(reported.iter().all(is_expected), "unexpected findings for a healthy installation: {reported:?}");
+        ensure!(
+            reported.iter().all(is_expected),
+            "unexpected findings for a healthy installation: {reported:?}"
+        );
         ensure!(
             reported.iter().any(|f| f.text.ends_with("follow a redirect")),
             "the client connection check did not run: {reported:?}"

@@ -40,7 +40,7 @@ pub(super) async fn check_forecasts(context: &TestContext, plugin: &Plugin, clus
         let began = Instant::now();
         let applying = forecast_and_apply(plugin, &cluster, &mut spec, change, (shards, replicas));
         let (predicted, actual) = if change.starts_with("image=") {
-            plugin.upgrade().during(context, applying).await?
+            plugin.upgrade_recording().during(context, applying).await?
         } else {
             applying.await?
         };
@@ -95,7 +95,11 @@ async fn forecast_and_apply(
     let (pods_deleted, pods_created) = (pods.difference(&now).count(), now.difference(&pods).count());
     Ok((
         predicted,
-        Cost { pods_deleted, pods_created, slots_moved: moved_slots(&slots, &slots_by_shard(cluster).await?) },
+        Cost {
+            pods_deleted,
+            pods_created,
+            slots_moved: moved_slots(&slots, &slots_by_shard(cluster).await?),
+        },
     ))
 }
 

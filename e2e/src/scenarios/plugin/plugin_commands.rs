@@ -17,7 +17,7 @@ use crate::harness::load::outage_report::LIMIT;
 use crate::harness::operator::operator_install;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
-use crate::scenarios::clients::changes::settled;
+use crate::scenarios::clients::changes::wait_until_settled;
 use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -48,7 +48,7 @@ const COMMANDS: [(&str, &[&str], i32); 14] = [
 ];
 
 async fn run_all(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("runs kubectl with another account")?;
+    let sandbox = context.require_sandbox("runs kubectl with another account")?;
     let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
     let plugin = Plugin::new(context, sandbox, &cluster.namespace).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
@@ -58,7 +58,7 @@ async fn run_all(context: &TestContext) -> Result<()> {
     }
     context.say(format_args!("{} commands in {:.1} s", COMMANDS.len(), began.elapsed().as_secs_f64()));
     // Pods from before the restart must not count as the cost of a later change.
-    settled(&cluster).await?;
+    wait_until_settled(&cluster).await?;
     check_typo_suggestions(&plugin)?;
     check_kubectl_conventions(&plugin)?;
     probe_during_flush(context, &plugin)?;

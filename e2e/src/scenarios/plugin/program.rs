@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use crate::harness::context::TestContext;
 use crate::harness::load::outage_report::LIMIT;
-use crate::harness::terminal_recording::Recorded;
+use crate::harness::terminal_recording::RecordedCommand;
 
 /// The name of the restricted service account and its Role.
 pub(super) const ACCOUNT: &str = "visitor";
@@ -26,7 +26,7 @@ pub(crate) struct Plugin {
     path: String,
     pub(super) namespace: String,
     /// The administrator's kubeconfig.
-    pub(crate) administrator: PathBuf,
+    pub(crate) admin_kubeconfig: PathBuf,
     restricted_kubeconfig: PathBuf,
 }
 
@@ -67,8 +67,8 @@ impl Plugin {
         let mut config: Value = serde_json::from_str(&config)?;
         let context = config.pointer_mut("/contexts/0/context").and_then(Value::as_object_mut);
         context.context("a kubeconfig without a context")?.insert("namespace".to_owned(), json!(namespace));
-        let administrator = sandbox.instance().path(format!("{namespace}-admin.kubeconfig"));
-        sandbox::instance::write_atomically(&administrator, &serde_json::to_vec(&config)?)?;
+        let admin_kubeconfig = sandbox.instance().path(format!("{namespace}-admin.kubeconfig"));
+        sandbox::instance::write_atomically(&admin_kubeconfig, &serde_json::to_vec(&config)?)?;
         let user = config.pointer_mut("/users/0/user").context("a kubeconfig without a user")?;
         *user = json!({ "token": token.trim() });
         let restricted_kubeconfig = sandbox.instance().path(format!("{namespace}.kubeconfig"));
@@ -77,7 +77,7 @@ impl Plugin {
             sandbox: Sandbox::open(sandbox.instance().name())?,
             path,
             namespace: namespace.to_owned(),
-            administrator,
+            admin_kubeconfig,
             restricted_kubeconfig,
         })
     }
@@ -103,9 +103,9 @@ impl Plugin {
     }
 
     /// Returns the command whose output is recorded during an upgrade for the documentation.
-    pub(super) fn upgrade(&self) -> Recorded<'_> {
+    pub(super) fn upgrade_recording(&self) -> RecordedCommand<'_> {
         let args = ["status", "demo", "-w"];
-        Recorded {
+        RecordedCommand {
             name: "status-upgrade",
             typed: format!("kubectl valkey {}", args.join(" ")),
             command: self.command(&args),
@@ -127,7 +127,7 @@ impl Plugin {
     pub(crate) fn shell(&self, script: &str) -> Result<String> {
         let mut command = self.sandbox.command_in_control("bash");
         command.args(["-e", "-o", "pipefail", "-c", script]).current_dir(crate::root());
-        command.env("PATH", &self.path).env("KUBECONFIG", &self.administrator);
+        command.env("PATH", &self.path).env("KUBECONFIG", &self.admin_kubeconfig);
         tokio::task::block_in_place(|| run_for_stdout(&mut command, LIMIT))
     }
 }

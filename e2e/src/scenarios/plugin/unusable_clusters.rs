@@ -58,7 +58,7 @@ fn mistakes() -> Vec<(Value, &'static [&'static str])> {
 }
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("runs the plugin")?;
+    let sandbox = context.require_sandbox("runs the plugin")?;
     let namespace = context.namespace().await?;
     context
         .kubectl(&["create", "secret", "generic", "demo-users", "--from-literal=app=first", "-n", &namespace])

@@ -16,7 +16,7 @@ use crate::harness::load::write_load::Load;
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
-use crate::scenarios::clients::changes::{Change, patch, settled};
+use crate::scenarios::clients::changes::{Change, patch, wait_until_settled};
 use crate::scenarios::plugin::program::Plugin;
 use crate::scenarios::scenario::Scenario;
 
@@ -33,9 +33,9 @@ const NEW_IMAGE: &str = "docker.io/valkey/valkey:8.1";
 const LIMIT: Duration = Duration::from_mins(2);
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("runs the plugin")?;
+    let sandbox = context.require_sandbox("runs the plugin")?;
     let cluster = context.cluster(json!({ "shards": 3, "replicas": 1, "image": OLD_IMAGE })).await?;
-    settled(&cluster).await?;
+    wait_until_settled(&cluster).await?;
     let plugin = Plugin::new(context, sandbox, &cluster.namespace).await?;
     let load = Load::start(context, &cluster).await?;
     update(&plugin, &cluster, NEW_IMAGE, Some(0), [OLD_IMAGE, OLD_IMAGE, OLD_IMAGE]).await?;
@@ -70,7 +70,7 @@ async fn update(
         serde_json::from_str(&plugin.run(&["plan", "demo", "--set", &change, "-o", "json"])?)?;
     let before = cluster.uids().await?;
     patch(cluster, json!({ "image": image, "canaryShards": canary_shards })).await?;
-    settled(cluster).await?;
+    wait_until_settled(cluster).await?;
     let replaced = before.difference(&cluster.uids().await?).count();
     ensure!(
         replaced == plan.replaced,
@@ -94,7 +94,7 @@ async fn ensure_images(cluster: &Cluster, expected: [&str; 3]) -> Result<()> {
 /// annotation.
 async fn lose_shard(context: &TestContext, cluster: &Cluster, shard: u16) -> Result<()> {
     patch(cluster, json!({ "paused": true })).await?;
-    settled(cluster).await?;
+    wait_until_settled(cluster).await?;
     let primary = cluster.primary_of(shard).await?;
     let mut ids = Vec::new();
     for pod in [cluster.replica_of(shard, &primary).await?, primary] {
@@ -111,5 +111,5 @@ async fn lose_shard(context: &TestContext, cluster: &Cluster, shard: u16) -> Res
     let gone = format!("valkey.io/gone={}", ids.join(","));
     context.kubectl(&["annotate", "-n", &cluster.namespace, "vkc", &cluster.name, &gone]).await?;
     patch(cluster, json!({ "paused": false })).await?;
-    settled(cluster).await
+    wait_until_settled(cluster).await
 }

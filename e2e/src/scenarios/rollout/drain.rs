@@ -11,7 +11,7 @@ use serde_json::json;
 use crate::harness::context::TestContext;
 use crate::harness::failovers::Failovers;
 use crate::harness::load::bulk_data::fill_one_shard;
-use crate::harness::load::write_load::{GAP, Load};
+use crate::harness::load::write_load::{Load, MAX_WRITE_GAP};
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 use crate::scenarios::scenario::Scenario;
@@ -29,7 +29,7 @@ const REBALANCE_TIMEOUT: Duration = Duration::from_secs(30);
 
 async fn run(context: &TestContext) -> Result<()> {
     if !std::env::var("DRAIN_WORKERS").is_ok_and(|consent| consent == "yes") {
-        context.sandbox(
+        context.require_sandbox(
             "drains every worker, including unrelated workloads; set DRAIN_WORKERS=yes to allow that",
         )?;
     }
@@ -84,7 +84,7 @@ async fn drain_two_workers(context: &TestContext, cluster: &Cluster, all_workers
         drained.as_secs_f64()
     ));
     failovers.ensure_planned(context).await?;
-    load.stop_and_check(context, "two workers drained at once", 2, GAP).await
+    load.stop_and_check(context, "two workers drained at once", 2, MAX_WRITE_GAP).await
 }
 
 async fn drain(context: &TestContext, cluster: &Cluster, worker: &str, all_workers: &[String]) -> Result<()> {
@@ -116,7 +116,7 @@ async fn drain(context: &TestContext, cluster: &Cluster, worker: &str, all_worke
         balanced_after.as_secs_f64()
     ));
     failovers.ensure_planned(context).await?;
-    load.stop_and_check(context, &format!("drain {worker}"), 2, GAP).await
+    load.stop_and_check(context, &format!("drain {worker}"), 2, MAX_WRITE_GAP).await
 }
 
 /// Returns the number of primaries on each of these workers.

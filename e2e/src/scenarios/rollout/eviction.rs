@@ -12,7 +12,7 @@ use serde_json::json;
 use crate::harness::context::TestContext;
 use crate::harness::failovers::Failovers;
 use crate::harness::load::bulk_data::fill_one_shard;
-use crate::harness::load::write_load::{GAP, Load};
+use crate::harness::load::write_load::{Load, MAX_WRITE_GAP};
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 use crate::scenarios::scenario::Scenario;
@@ -78,5 +78,5 @@ async fn lose_primary(
     let pods = cluster.addresses().await?.len();
     ensure!(pods == shards * (replicas + 1), "{pods} Pods for {shards}x{replicas}");
     failovers.ensure_planned(context).await?;
-    load.stop_and_check(context, &what, replicas + 1, GAP).await
+    load.stop_and_check(context, &what, replicas + 1, MAX_WRITE_GAP).await
 }

@@ -13,9 +13,9 @@ use valkey_cluster_operator::api::status::HandOverState;
 use valkey_cluster_operator::resources::labels;
 
 use crate::harness::context::TestContext;
-use crate::harness::load::write_load::{GAP, Load};
+use crate::harness::load::write_load::{Load, MAX_WRITE_GAP};
 use crate::harness::valkey_cluster::Cluster;
-use crate::harness::wait::{REPLY, eventually};
+use crate::harness::wait::{DEFAULT_TIMEOUT, eventually};
 use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -42,10 +42,10 @@ async fn run(context: &TestContext) -> Result<()> {
     let load = Load::start(context, &cluster).await?;
     check_metadata_change(context, &cluster).await?;
     check_container_change(context, &cluster).await?;
-    load.follow(&cluster).await?;
+    load.refresh_nodes(&cluster).await?;
     run_planned_failover(context, &cluster).await?;
-    load.stop_and_check(context, "template changes and a requested failover", 2, GAP).await?;
-    match context.sandbox("labels workers with zones") {
+    load.stop_and_check(context, "template changes and a requested failover", 2, MAX_WRITE_GAP).await?;
+    match context.require_sandbox("labels workers with zones") {
         Ok(_) => in_zones(context).await,
         Err(why) => {
             context.skip_part("pinned zones", &why);
@@ -111,8 +111,8 @@ async fn check_metadata_change(context: &TestContext, cluster: &Cluster) -> Resu
 async fn check_maxmemory(cluster: &Cluster, limit: u64) -> Result<()> {
     let access = cluster.access().await?;
     for (pod, addr) in cluster.addresses().await? {
-        let mut node = Connection::open(&access, addr, REPLY).await?;
-        let reply = node.call(&["CONFIG", "GET", "maxmemory"], REPLY).await?;
+        let mut node = Connection::open(&access, addr, DEFAULT_TIMEOUT).await?;
+        let reply = node.call(&["CONFIG", "GET", "maxmemory"], DEFAULT_TIMEOUT).await?;
         let actual = reply.items().and_then(|pair| pair.last()?.text()?.parse::<u64>().ok());
         ensure!(
             actual == Some(limit * MAXMEMORY_PERCENT / 100),

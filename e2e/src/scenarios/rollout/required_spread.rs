@@ -14,7 +14,7 @@ use valkey_cluster_operator::api::ValkeyCluster;
 use valkey_cluster_operator::resources::labels;
 
 use crate::harness::context::TestContext;
-use crate::harness::load::write_load::{GAP, Load};
+use crate::harness::load::write_load::{Load, MAX_WRITE_GAP};
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 use crate::scenarios::scenario::Scenario;
@@ -69,9 +69,9 @@ async fn run(context: &TestContext) -> Result<()> {
     cluster.wait_healthy(3, 2, LIMIT).await?;
     check_spread(&cluster).await?;
     context.say(format_args!("upgrade of 3x2 on three workers: {:.1} s", began.elapsed().as_secs_f64()));
-    if let Err(why) = context.sandbox("drains a worker, including unrelated workloads") {
+    if let Err(why) = context.require_sandbox("drains a worker, including unrelated workloads") {
         context.skip_part("draining without a spare worker", &why);
-        return load.stop_and_check(context, "spread", 3, GAP).await;
+        return load.stop_and_check(context, "spread", 3, MAX_WRITE_GAP).await;
     }
     let Some(worker) = workers.first() else { return Ok(()) };
     load.mark("cordoned without a spare worker");
@@ -83,7 +83,7 @@ async fn run(context: &TestContext) -> Result<()> {
     cluster.ready(uncordoned_at, LIMIT).await?;
     cluster.wait_healthy(3, 2, LIMIT).await?;
     check_spread(&cluster).await?;
-    load.stop_and_check(context, "spread", 3, GAP).await?;
+    load.stop_and_check(context, "spread", 3, MAX_WRITE_GAP).await?;
     drain_without_spare(context, &cluster, worker).await.context("drained without a spare worker")
 }
 
@@ -142,8 +142,8 @@ async fn drain_without_spare(context: &TestContext, cluster: &Cluster, worker: &
         took.as_secs_f64(),
         uncordoned_at.elapsed().as_secs_f64()
     ));
-    load.follow(cluster).await?;
-    load.stop_and_check(context, "drained without a spare worker", 2, GAP).await
+    load.refresh_nodes(cluster).await?;
+    load.stop_and_check(context, "drained without a spare worker", 2, MAX_WRITE_GAP).await
 }
 
 /// Checks that the worker is empty, every shard is missing a copy, and the status reports that the
@@ -197,7 +197,8 @@ async fn check_spread(cluster: &Cluster) -> Result<BTreeSet<String>> {
     for (name, pod) in pods.iter().filter(|(_, p)| p.metadata.deletion_timestamp.is_none()) {
         let shard = pod.metadata.labels.as_ref().and_then(|l| l.get("valkey.io/shard-index")).cloned();
         let worker = pod.spec.as_ref().and_then(|s| s.node_name.clone()).unwrap_or_default();
-        let is_first_on_worker = by_shard.entry(shard.unwrap_or_default()).or_default().insert(worker.clone());
+        let is_first_on_worker =
+            by_shard.entry(shard.unwrap_or_default()).or_default().insert(worker.clone());
         ensure!(is_first_on_worker, "{name} shares worker {worker} with another copy of its shard");
     }
     Ok(by_shard.into_values().flatten().collect())

@@ -13,7 +13,7 @@ use crate::harness::context::TestContext;
 use crate::harness::fault_guard::{FaultGuard, power_off, taint_worker};
 use crate::harness::load::outage_report;
 use crate::harness::load::outage_report::{LIMIT, wait_for_new_primary};
-use crate::harness::load::write_load::{GAP, Load};
+use crate::harness::load::write_load::{Load, MAX_WRITE_GAP};
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 use crate::scenarios::failures::workers::{leader_worker, primary_on, wait_for_worker};
@@ -41,7 +41,8 @@ const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service=nodeshutdown:NoE
 const MAX_RECOVERY_TIME: Duration = Duration::from_secs(20);
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("taints and powers off workers, which affects unrelated workloads")?;
+    let sandbox =
+        context.require_sandbox("taints and powers off workers, which affects unrelated workloads")?;
     let cluster = context.cluster(json!({ "shards": 2, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     check_removal_candidate(context, &cluster).await.context("removal candidate")?;
@@ -92,7 +93,7 @@ async fn check_removal(context: &TestContext, cluster: &Cluster) -> Result<()> {
     cluster.wait_healthy(3, 1, LIMIT).await?;
     cluster.ready(began, LIMIT).await?;
     tainted.repair()?;
-    load.stop_and_check(context, "worker removal by an autoscaler", 2, GAP).await
+    load.stop_and_check(context, "worker removal by an autoscaler", 2, MAX_WRITE_GAP).await
 }
 
 /// Removes the taint as soon as the first replacement exists. Members that have no replacement yet must
@@ -132,7 +133,7 @@ async fn check_cancelled_removal(context: &TestContext, cluster: &Cluster) -> Re
         "removal of {worker} cancelled: {stayed} of its {} members stayed",
         original_members.len()
     ));
-    load.stop_and_check(context, "cancelled worker removal", 2, GAP).await
+    load.stop_and_check(context, "cancelled worker removal", 2, MAX_WRITE_GAP).await
 }
 
 /// Powers off a worker and taints it out of service. Unlike unresponsiveness, the taint proves that its

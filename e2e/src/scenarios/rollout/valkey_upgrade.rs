@@ -16,7 +16,7 @@ use crate::harness::context::{Suite, TestContext};
 use crate::harness::failovers::Failovers;
 use crate::harness::load::bulk_data::fill_one_shard;
 use crate::harness::load::outage_report;
-use crate::harness::load::write_load::{GAP, Load};
+use crate::harness::load::write_load::{Load, MAX_WRITE_GAP};
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::{TICK, eventually};
@@ -86,7 +86,7 @@ async fn upgrades(
         median.as_millis()
     ));
     // Allow a longer gap when three servers start at once, since all shards share the same cores.
-    let gap = if max_disrupted > 1 { 2 * GAP } else { GAP };
+    let gap = if max_disrupted > 1 { 2 * MAX_WRITE_GAP } else { MAX_WRITE_GAP };
     ensure!(median < context.bound(gap), "the median longest gap is {median:?}");
     Ok(())
 }
@@ -162,7 +162,7 @@ async fn check_bad_image(context: &TestContext) -> Result<()> {
         cluster.wait_for_status("the status to report the bad image", LIMIT, is_reported).await?;
     let pods = cluster.pods().await?.len();
     ensure!(pods == 7, "expected six members and one pending replacement, found {pods} Pods");
-    match context.sandbox("uses an image without a shell") {
+    match context.require_sandbox("uses an image without a shell") {
         Ok(_) => check_image_without_shell(context, &cluster).await?,
         Err(why) => context.skip_part("an image whose containers cannot be started", &why),
     }
@@ -175,7 +175,7 @@ async fn check_bad_image(context: &TestContext) -> Result<()> {
         reported_after.as_secs_f64(),
         began.elapsed().as_secs_f64()
     ));
-    load.stop_and_check(context, "wrong image", 2, GAP).await
+    load.stop_and_check(context, "wrong image", 2, MAX_WRITE_GAP).await
 }
 
 /// Checks that servers do not start from an image that has no shell for the preStop hook. Only one
@@ -250,5 +250,5 @@ async fn check_downgrade(context: &TestContext) -> Result<()> {
         reported_after.as_secs_f64(),
         began.elapsed().as_secs_f64()
     ));
-    load.stop_and_check(context, "upgrades and downgrades", 2, GAP).await
+    load.stop_and_check(context, "upgrades and downgrades", 2, MAX_WRITE_GAP).await
 }

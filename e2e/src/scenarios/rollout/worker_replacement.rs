@@ -11,7 +11,7 @@ use kube::api::DeleteParams;
 use serde_json::json;
 
 use crate::harness::context::TestContext;
-use crate::harness::load::write_load::{GAP, Load};
+use crate::harness::load::write_load::{Load, MAX_WRITE_GAP};
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::scenario::Scenario;
 use sandbox::{Sandbox, Worker};
@@ -26,7 +26,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const LIMIT: Duration = Duration::from_mins(3);
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("powers off and removes workers")?;
+    let sandbox = context.require_sandbox("powers off and removes workers")?;
     let workers = context.workers().await?;
     let [old, .., new] = workers.as_slice() else { return Err(anyhow::anyhow!("fewer than two workers")) };
     let machine = |name: &str| sandbox.workers().find(|w| w.to_string() == *name).context("no such machine");
@@ -37,7 +37,8 @@ async fn run(context: &TestContext) -> Result<()> {
     };
     let result = result.await;
     // Restore and uncordon all workers for the next scenario, whatever the result.
-    let restarts = [old, new].map(|(_, m)| tokio::task::block_in_place(|| sandbox.start(m, &context.progress)));
+    let restarts =
+        [old, new].map(|(_, m)| tokio::task::block_in_place(|| sandbox.start(m, &context.progress)));
     context.kubectl(&["uncordon", old.0, new.0]).await?;
     restarts.into_iter().collect::<Result<()>>()?;
     result
@@ -81,7 +82,7 @@ async fn replace_worker(
         removed.as_secs_f64(),
         new.0
     ));
-    load.stop_and_check(context, "worker upgrade", 2, GAP).await
+    load.stop_and_check(context, "worker upgrade", 2, MAX_WRITE_GAP).await
 }
 
 /// Returns the number of members on a worker.

@@ -50,17 +50,17 @@ const DECISION_TIMEOUT: Duration = Duration::from_mins(4);
 /// How long the load continues after the scale-out: twelve autoscaler cycles.
 const STEADY_PERIOD: Duration = Duration::from_mins(1);
 /// The longest time without an acknowledged write to a key.
-const GAP: Duration = Duration::from_millis(500);
+const MAX_WRITE_GAP: Duration = Duration::from_millis(500);
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("installs a metrics server")?.clone();
+    let sandbox = context.require_sandbox("installs a metrics server")?.clone();
     let progress = context.progress.clone();
     tokio::task::spawn_blocking(move || sandbox.install_metrics(&progress)).await??;
     let cluster = context.cluster(spec()).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     check_scale_selector(&cluster, MIN_SHARDS).await?;
     let watching = KubectlWatch::start(context, &cluster)?;
-    let load = Load::light(context, &cluster).await?;
+    let load = Load::start_light(context, &cluster).await?;
     let idle = mean_primary_cpu(context, &cluster).await?;
     context.say(format_args!("{idle:.0} millicores for each primary before the load"));
     autoscale(context, &cluster).await?;
@@ -75,7 +75,11 @@ async fn run(context: &TestContext) -> Result<()> {
         context.say(line);
     }
     ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
-    ensure!(report.longest_gap() < context.bound(GAP), "the longest gap is {:?}", report.longest_gap());
+    ensure!(
+        report.longest_gap() < context.bound(MAX_WRITE_GAP),
+        "the longest gap is {:?}",
+        report.longest_gap()
+    );
     Ok(())
 }
 
@@ -142,7 +146,7 @@ async fn wait_until_scaled(
     began: Instant,
 ) -> Result<()> {
     cluster.wait_healthy(usize::from(shards), 1, LIMIT).await?;
-    load.follow(cluster).await?;
+    load.refresh_nodes(cluster).await?;
     load.flowing().await?;
     cluster.ready(began, LIMIT).await?;
     check_even_slots(cluster, shards).await?;

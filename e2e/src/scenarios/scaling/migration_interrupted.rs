@@ -25,7 +25,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One side of a slot migration.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum End {
+pub(crate) enum MigrationSide {
     /// The primary that exports slots.
     Source,
     /// The primary that imports slots.
@@ -40,14 +40,14 @@ pub(crate) async fn kill_during_migration(
     context: &TestContext,
     cluster: &Cluster,
     (from, to): (u16, u16),
-    side: End,
+    side: MigrationSide,
 ) -> Result<()> {
-    let sandbox = context.sandbox("kills processes on workers")?;
+    let sandbox = context.require_sandbox("kills processes on workers")?;
     let source = cluster.primary_of(from).await?;
     let target =
         eventually("the new shard to have a server", LIMIT, async || new_shard_primary(cluster, to).await)
             .await?;
-    let victim = if side == End::Source { &source } else { &target };
+    let victim = if side == MigrationSide::Source { &source } else { &target };
     let victim = eventually("the victim's container to run", LIMIT, async || {
         running_server(context, cluster, victim).await
     })

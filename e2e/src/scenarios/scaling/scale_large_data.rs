@@ -32,7 +32,7 @@ const FULL_SUITE_KEYS: usize = 125_000;
 /// The size of each value, in bytes.
 const VALUE_BYTES: usize = 4096;
 /// The longest time without an acknowledged write to a key.
-const GAP: Duration = Duration::from_millis(500);
+const MAX_WRITE_GAP: Duration = Duration::from_millis(500);
 
 async fn run(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
@@ -118,12 +118,16 @@ async fn scale_under_load(context: &TestContext, cluster: &Cluster, shards: u16)
     let scaled = Instant::now();
     kubectl_scale(context, cluster, shards).await?;
     cluster.wait_healthy(usize::from(shards), 1, LIMIT).await?;
-    load.follow(cluster).await?;
+    load.refresh_nodes(cluster).await?;
     load.flowing().await?;
     cluster.ready(scaled, LIMIT).await?;
     check_even_slots(cluster, shards).await?;
     let (report, _) = load.end(context, &format!("scaling to {shards} shards")).await?;
     ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
-    ensure!(report.longest_gap() < context.bound(GAP), "the longest gap is {:?}", report.longest_gap());
+    ensure!(
+        report.longest_gap() < context.bound(MAX_WRITE_GAP),
+        "the longest gap is {:?}",
+        report.longest_gap()
+    );
     Ok(())
 }

@@ -19,7 +19,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 /// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(2);
 /// The maximum write gap. No failover is involved, so writes should never pause.
-const GAP: Duration = Duration::from_millis(500);
+const MAX_WRITE_GAP: Duration = Duration::from_millis(500);
 
 async fn run(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
@@ -38,6 +38,10 @@ async fn run(context: &TestContext) -> Result<()> {
     }
     let (report, _) = load.end(context, "3x1 to 3x2 to 3x0 to 3x1").await?;
     ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
-    ensure!(report.longest_gap() < context.bound(GAP), "the longest gap is {:?}", report.longest_gap());
+    ensure!(
+        report.longest_gap() < context.bound(MAX_WRITE_GAP),
+        "the longest gap is {:?}",
+        report.longest_gap()
+    );
     Ok(())
 }

@@ -28,7 +28,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 pub(crate) const LIMIT: Duration = Duration::from_mins(3);
 
 /// The maximum time between acknowledged writes to a key.
-const GAP: Duration = Duration::from_millis(500);
+const MAX_WRITE_GAP: Duration = Duration::from_millis(500);
 
 /// A Valkey version that predates atomic slot migration.
 pub(crate) const OLD_IMAGE: &str = "docker.io/valkey/valkey:8.1.1";
@@ -91,7 +91,7 @@ async fn change_shards(
             counted = increment_forever(&cluster) => counted?,
         }
         let healthy = began.elapsed();
-        load.follow(&cluster).await?;
+        load.refresh_nodes(&cluster).await?;
         load.flowing().await?;
         let ready = cluster.ready(began, LIMIT).await?;
         let (report, history) = load.end(context, &format!("{method}, to {shards} shards")).await?;
@@ -105,7 +105,7 @@ async fn change_shards(
         context.say(history.summary());
         ensure!(report.lost() == 0, "{} acknowledged writes are lost: {}", report.lost(), report.summary());
         let gap = report.longest_gap();
-        ensure!(gap < context.bound(GAP), "no write for {gap:?}: {}", report.summary());
+        ensure!(gap < context.bound(MAX_WRITE_GAP), "no write for {gap:?}: {}", report.summary());
         check_even_slots(&cluster, shards).await?;
         check_scale_selector(&cluster, shards).await?;
         functions_and_databases::ensure_function_on_all_primaries(&cluster).await?;

@@ -24,7 +24,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// The longest time without an acknowledged write to a key.
-const GAP: Duration = Duration::from_millis(500);
+const MAX_WRITE_GAP: Duration = Duration::from_millis(500);
 
 async fn run(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(spec(1, 1)).await?;
@@ -46,7 +46,11 @@ async fn run(context: &TestContext) -> Result<()> {
         context.say(line);
     }
     ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
-    ensure!(report.longest_gap() < context.bound(GAP), "the longest gap is {:?}", report.longest_gap());
+    ensure!(
+        report.longest_gap() < context.bound(MAX_WRITE_GAP),
+        "the longest gap is {:?}",
+        report.longest_gap()
+    );
     Ok(())
 }
 
@@ -75,7 +79,7 @@ async fn wait_until_scaled(
         .await
         .with_context(|| format!("scaling to {shards}x{replicas}"))?;
     let healthy = began.elapsed();
-    load.follow(cluster).await?;
+    load.refresh_nodes(cluster).await?;
     load.flowing().await?;
     let ready = cluster.ready(began, LIMIT).await?;
     check_even_slots(cluster, shards).await?;

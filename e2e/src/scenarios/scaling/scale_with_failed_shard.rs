@@ -27,7 +27,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// The maximum write gap on the healthy shards, the same as for any scaling operation.
-const GAP: Duration = Duration::from_millis(500);
+const MAX_WRITE_GAP: Duration = Duration::from_millis(500);
 /// The shard whose only server hangs. No other node can take over, and nothing proves that its data
 /// is gone.
 const HUNG_SHARD: u16 = 1;
@@ -35,7 +35,7 @@ const HUNG_SHARD: u16 = 1;
 const SLOTS_PER_SHARD: usize = 4096;
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("suspends a server")?;
+    let sandbox = context.require_sandbox("suspends a server")?;
     let config = json!({ "cluster-node-timeout": "2000" });
     let cluster = context.cluster(json!({ "shards": 3, "replicas": 0, "config": config })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
@@ -55,7 +55,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let resumed_at = Instant::now();
     stopped.repair()?;
     cluster.wait_healthy(4, 0, LIMIT).await.context("after the server resumed")?;
-    load.follow(&cluster).await?;
+    load.refresh_nodes(&cluster).await?;
     load.flowing().await?;
     cluster.ready(resumed_at, LIMIT).await?;
     check_even_slots(&cluster, 4).await?;
@@ -70,7 +70,11 @@ async fn run(context: &TestContext) -> Result<()> {
     ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
     let gap = gap_outside(&report, &Slots::share(HUNG_SHARD, 3));
     context.say(format_args!("longest gap of the other shards: {} ms", gap.as_millis()));
-    ensure!(gap < context.bound(GAP), "a healthy shard accepted no writes for {gap:?}: {}", report.summary());
+    ensure!(
+        gap < context.bound(MAX_WRITE_GAP),
+        "a healthy shard accepted no writes for {gap:?}: {}",
+        report.summary()
+    );
     Ok(())
 }
 

@@ -79,7 +79,8 @@ async fn half_migrate_slot(cluster: &Cluster, small: &str, heavy: &str) -> Resul
     };
     cluster.wait_for_status("the pause", LIMIT, is_paused).await?;
     let (mut source, mut target) = (Server::primary(cluster, 0).await?, Server::primary(cluster, 1).await?);
-    let (slot, from, to) = (SLOT.to_string(), cluster_nodes_line(&mut source).await?, cluster_nodes_line(&mut target).await?);
+    let (slot, from, to) =
+        (SLOT.to_string(), cluster_nodes_line(&mut source).await?, cluster_nodes_line(&mut target).await?);
     target.call(&["CLUSTER", "SETSLOT", &slot, "IMPORTING", &from[..40]]).await?;
     source.call(&["CLUSTER", "SETSLOT", &slot, "MIGRATING", &to[..40]]).await?;
     target.call(&["ASKING"]).await?;

@@ -32,7 +32,7 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 const WRITES: u64 = 200;
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("runs applications in a worker's network")?;
+    let sandbox = context.require_sandbox("runs applications in a worker's network")?;
     let cache = Cache::open()?;
     let mut programs = Vec::new();
     for library in &LIBRARIES {
@@ -43,7 +43,7 @@ async fn run(context: &TestContext) -> Result<()> {
     pki.issue(&context.client, pki.first()).await?;
     let mut cluster = Cluster::existing(context.kubernetes(), &context.client, &namespace, "demo");
     cluster.pki = Some(Arc::clone(&pki));
-    context.note(&cluster);
+    context.register_cluster(&cluster);
     apply_and_wait(&cluster, &pki, 3, "no").await?;
 
     let host = format!("valkey-demo.{namespace}.svc.cluster.local");

@@ -15,7 +15,7 @@ use valkey_cluster_operator::resources::labels;
 
 use crate::harness::certificates::Pki;
 use crate::harness::context::{Suite, TestContext};
-use crate::harness::load::write_load::{GAP, Load};
+use crate::harness::load::write_load::{Load, MAX_WRITE_GAP};
 use crate::harness::operator::operator_metrics::Failures;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
@@ -41,7 +41,7 @@ fn spec(shards: u16, image: &str, pki: &Pki) -> Value {
 }
 
 async fn run(context: &TestContext) -> Result<()> {
-    context.sandbox("connects to nodes over TLS from outside Kubernetes")?;
+    context.require_sandbox("connects to nodes over TLS from outside Kubernetes")?;
     let namespace = context.namespace().await?;
     let pki = Arc::new(Pki::new(&namespace, "demo")?);
     let mut cluster = Cluster::existing(context.kubernetes(), &context.client, &namespace, "demo");
@@ -64,10 +64,10 @@ async fn run(context: &TestContext) -> Result<()> {
         cluster.change(spec(shards, image, &pki)).await?;
         cluster.ready(began, LIMIT).await?;
         cluster.wait_healthy(usize::from(shards), 1, LIMIT).await?;
-        load.follow(&cluster).await?;
+        load.refresh_nodes(&cluster).await?;
         context.say(format_args!("{what}: {:.1} s", began.elapsed().as_secs_f64()));
     }
-    load.stop_and_check(context, "changes with TLS enabled", 2, GAP).await?;
+    load.stop_and_check(context, "changes with TLS enabled", 2, MAX_WRITE_GAP).await?;
     check_primary_crash(context, &cluster).await?;
     secrets::check_no_secret_leaks(context, &cluster, &pki.keys()?).await
 }
@@ -131,7 +131,7 @@ async fn rotation(context: &TestContext, cluster: &Cluster, pki: &Pki) -> Result
     // These failures are expected. A node rejects the new files until the kubelet has mounted them, and
     // the operator retries to find out when that has happened.
     failures.ensure_none_since(context, what, Some(r#"step="Configure""#)).await?;
-    load.stop_and_check(context, what, 2, GAP).await
+    load.stop_and_check(context, what, 2, MAX_WRITE_GAP).await
 }
 
 /// Returns the Secret that the operator gives to the nodes.
@@ -273,7 +273,7 @@ pub(super) async fn replace_primary(context: &TestContext, cluster: &Cluster, lo
     })
     .await?;
     cluster.wait_healthy(3, 1, LIMIT).await?;
-    load.follow(cluster).await?;
+    load.refresh_nodes(cluster).await?;
     load.flowing().await?;
     context.say(format_args!("a primary's Pod replaced in {:.1} s", began.elapsed().as_secs_f64()));
     Ok(())
@@ -282,7 +282,7 @@ pub(super) async fn replace_primary(context: &TestContext, cluster: &Cluster, lo
 async fn check_primary_crash(context: &TestContext, cluster: &Cluster) -> Result<()> {
     // Replication is asynchronous, so a kill can lose an acknowledged write. Count only the writes that
     // a replica has confirmed.
-    let load = Load::confirmed(context, cluster).await?;
+    let load = Load::start_confirmed(context, cluster).await?;
     let primary = cluster.primary_of(0).await?;
     crate::harness::fault_guard::kill_server(context, cluster, &primary).await?;
     let began = Instant::now();

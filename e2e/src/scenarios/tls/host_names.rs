@@ -23,7 +23,7 @@ use tokio::sync::watch;
 use super::encryption::replace_primary;
 use crate::harness::certificates::Pki;
 use crate::harness::context::TestContext;
-use crate::harness::load::write_load::{GAP, Load};
+use crate::harness::load::write_load::{Load, MAX_WRITE_GAP};
 use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
 use crate::harness::wait::eventually;
 use crate::scenarios::plugin::program::Plugin;
@@ -45,7 +45,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 const WRITE_INTERVAL: Duration = Duration::from_millis(20);
 
 async fn run(context: &TestContext) -> Result<()> {
-    context.sandbox("queries the cluster DNS server from outside Kubernetes")?;
+    context.require_sandbox("queries the cluster DNS server from outside Kubernetes")?;
     let namespace = context.namespace().await?;
     let pki = Arc::new(Pki::new(&namespace, "demo")?);
     pki.issue(&context.client, pki.first()).await?;
@@ -63,7 +63,8 @@ async fn switch_to_hostnames_and_back(
     pki: &Arc<Pki>,
 ) -> Result<()> {
     cluster.change(spec(pki, "IP")).await?;
-    let plugin = Plugin::new(context, context.sandbox("runs the plugin")?, &cluster.namespace).await?;
+    let plugin =
+        Plugin::new(context, context.require_sandbox("runs the plugin")?, &cluster.namespace).await?;
     cluster.ready(Instant::now(), LIMIT).await?;
     cluster.wait_healthy(3, 1, LIMIT).await?;
     let names: BTreeSet<String> = cluster.addresses().await?.into_keys().collect();
@@ -99,7 +100,7 @@ async fn switch_to_hostnames_and_back(
     ensure!(probed.contains("  0 lost  "), "{probed}");
     load.mark("addresses");
     switch_endpoint_type(context, cluster, pki, "IP").await?;
-    load.stop_and_check(context, "switching to host names and back", 2, GAP).await
+    load.stop_and_check(context, "switching to host names and back", 2, MAX_WRITE_GAP).await
 }
 
 fn spec(pki: &Pki, endpoint_type: &str) -> Value {

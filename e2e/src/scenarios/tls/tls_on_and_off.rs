@@ -48,7 +48,7 @@ const KEYS: u16 = 60;
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 async fn run(context: &TestContext) -> Result<()> {
-    context.sandbox("connects to nodes over TLS from outside Kubernetes")?;
+    context.require_sandbox("connects to nodes over TLS from outside Kubernetes")?;
     let namespace = context.namespace().await?;
     let plain = Cluster::existing(context.kubernetes(), &context.client, &namespace, "demo");
     let pki = Arc::new(Pki::new(&namespace, "demo")?);
@@ -260,7 +260,8 @@ impl Writer {
         let owner = self.map.as_ref()?.of(slot)?.primary.clone();
         let address = SocketAddr::new(owner.host.parse().ok()?, owner.port);
         if !self.open.contains_key(&address) {
-            let opened = Connection::open(self.transports.get(self.transport)?, address, TIMEOUT).await.ok()?;
+            let opened =
+                Connection::open(self.transports.get(self.transport)?, address, TIMEOUT).await.ok()?;
             self.open.insert(address, opened);
         }
         self.open.get_mut(&address)?.call(command, TIMEOUT).await.ok()

@@ -27,7 +27,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 async fn run(context: &TestContext) -> Result<()> {
     let namespace = context.namespace().await?;
     let bucket = BackupStorage::bucket(context, &namespace).await?;
-    let plugin = Plugin::new(context, context.sandbox("runs the plugin")?, &namespace).await?;
+    let plugin = Plugin::new(context, context.require_sandbox("runs the plugin")?, &namespace).await?;
     let spec = json!({ "shards": 1, "backup": { "storage": bucket.spec, "keep": { "last": 1 } },
         "restore": { "backup": { "name": "latest", "ifMissing": "StartEmpty" } } });
     let cluster = filled_cluster(context, &namespace, spec.clone()).await?;
@@ -51,7 +51,7 @@ async fn run(context: &TestContext) -> Result<()> {
     cluster.wait_for_status("the restore of `latest` to be blocked", LIMIT, mentions_both).await?;
     context.say(plugin.run(&["status", "demo"])?);
     patch(&cluster, json!({ "spec": { "restore": { "backup": { "name": good } } } })).await?;
-    before.equal(&contents_when_ready(&cluster).await?)?;
+    before.ensure_equal(&contents_when_ready(&cluster).await?)?;
     back_up(&cluster).await?;
     expect_output(&plugin, &["check", "demo"], &format!("newer backups up to {damaged} were skipped"))?;
     expect_output(&plugin, &["backup", "release", "demo", &damaged], "is released")?;

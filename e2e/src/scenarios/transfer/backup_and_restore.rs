@@ -29,7 +29,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const OLDEST_IMAGE: &str = "docker.io/valkey/valkey:8.0";
 
 async fn run(context: &TestContext) -> Result<()> {
-    context.sandbox("runs an S3 server and creates a local volume")?;
+    context.require_sandbox("runs an S3 server and creates a local volume")?;
     let namespace = context.namespace().await?;
     let bucket = context.unless_skipped("the bucket", BackupStorage::bucket(context, &namespace).await)?;
     if let Some(bucket) = &bucket {
@@ -87,7 +87,8 @@ async fn back_up_under_writes(
     cluster: &Cluster,
     storage: &BackupStorage,
 ) -> Result<()> {
-    let plugin = Plugin::new(context, context.sandbox("runs the plugin")?, &cluster.namespace).await?;
+    let plugin =
+        Plugin::new(context, context.require_sandbox("runs the plugin")?, &cluster.namespace).await?;
     let (pods, load) = (cluster.uids().await?, Load::start(context, cluster).await?);
     let backup_output = plugin.run(&["backup", "now", &cluster.name])?;
     load.stop_and_check_data(context, "a backup", 2).await?;

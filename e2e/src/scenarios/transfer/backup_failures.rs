@@ -44,7 +44,7 @@ async fn run(context: &TestContext) -> Result<()> {
     back_up(&cluster).await?;
     interruptions(context, &cluster).await?;
     let restored = context.apply(&namespace, "restored", restoring_spec(1, 0, &bucket)).await?;
-    before.equal(&contents_when_ready(&restored).await?)?;
+    before.ensure_equal(&contents_when_ready(&restored).await?)?;
     schedule_and_retention(&cluster, &bucket).await?;
     ensure_no_secret_leaks(context, &namespace).await
 }

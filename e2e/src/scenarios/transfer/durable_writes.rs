@@ -70,7 +70,7 @@ const LONG_WAIT: Duration = Duration::from_secs(10);
 const SHORT_WAIT: Duration = Duration::from_secs(1);
 
 async fn run(context: &TestContext) -> Result<()> {
-    let (sandbox, cache) = (context.sandbox("runs clients on a worker")?, Cache::open()?);
+    let (sandbox, cache) = (context.require_sandbox("runs clients on a worker")?, Cache::open()?);
     let programs = LIBRARIES.iter().map(|library| library.program(&cache, &context.progress));
     let programs = programs.collect::<Result<Vec<_>>>()?;
     let namespace = context.namespace().await?;
@@ -153,7 +153,12 @@ async fn expect_timeouts(recipes: &mut [RecipeProgram], key: &str) -> Result<()>
 }
 
 /// Closes the recipes' connections while all of them are blocked in `WAITAOF`.
-async fn interrupt_writes(recipes: &mut [RecipeProgram], cluster: &Cluster, shard: u16, key: &str) -> Result<()> {
+async fn interrupt_writes(
+    recipes: &mut [RecipeProgram],
+    cluster: &Cluster,
+    shard: u16,
+    key: &str,
+) -> Result<()> {
     let mut primary = Server::primary(cluster, shard).await?;
     let [already_blocked] = primary.info(["blocked_clients"]).await?;
     let expected = already_blocked + u64::try_from(recipes.len())?;

@@ -75,7 +75,7 @@ async fn freeze_both(context: &TestContext, namespace: &str) -> Result<()> {
 /// Freezes a process once the primary has forked, and keeps it frozen until the fork ends and writes
 /// resume.
 async fn freeze_during_fork(context: &TestContext, cluster: &Cluster, guard: &Container<'_>) -> Result<()> {
-    let sandbox = context.sandbox("freezes processes")?;
+    let sandbox = context.require_sandbox("freezes processes")?;
     let state = async || {
         Server::primary(cluster, 0)
             .await?

@@ -61,7 +61,7 @@ async fn run(context: &TestContext) -> Result<()> {
 
 /// Starts Debian's `redis-server` with a password, as a cluster if `count` is more than one.
 async fn redis(context: &TestContext, count: u16) -> Result<Source> {
-    let sandbox = context.sandbox("runs Redis")?;
+    let sandbox = context.require_sandbox("runs Redis")?;
     let root = sandbox::servers::redis_root(&Cache::open()?, &context.progress)?;
     let libraries = root.join(format!("usr/lib/{}-linux-gnu", std::env::consts::ARCH));
     let mut servers = Vec::new();
@@ -121,7 +121,8 @@ async fn valkey(context: &TestContext) -> Result<Source> {
 
 async fn import(context: &TestContext, mut source: Source) -> Result<()> {
     let namespace = context.namespace().await?;
-    let plugin = Arc::new(Plugin::new(context, context.sandbox("runs the plugin")?, &namespace).await?);
+    let plugin =
+        Arc::new(Plugin::new(context, context.require_sandbox("runs the plugin")?, &namespace).await?);
     write_every_type(&mut source.writer).await?;
     write_secret(context, &namespace, "source", json!({ "password": PASSWORD })).await?;
     let secret = source.access.credentials.password.as_ref().map(|_| "source");
@@ -156,7 +157,7 @@ async fn import(context: &TestContext, mut source: Source) -> Result<()> {
     );
     let without_writes = stopped.elapsed().as_secs_f64();
     let expected = Contents::at(&source.access, source.primaries.clone()).await?;
-    expected.equal(&contents_when_ready(&cluster).await?).context(source.name)?;
+    expected.ensure_equal(&contents_when_ready(&cluster).await?).context(source.name)?;
     context.say(format_args!(
         "{}: {} keys match after {writes} writes during the import; writes were stopped for \
          {without_writes:.1} s",
@@ -191,7 +192,7 @@ async fn load_files(
     let restore = json!({ "rdb": { "files": ["export-*.rdb"], "storage": location } });
     let cluster =
         context.apply(namespace, "files", json!({ "shards": 1, "replicas": 0, "restore": restore })).await?;
-    expected.equal(&contents_when_ready(&cluster).await?).context("after loading the RDB files")
+    expected.ensure_equal(&contents_when_ready(&cluster).await?).context("after loading the RDB files")
 }
 
 /// Runs `check` and `import cut` while the source is being written to.
@@ -211,7 +212,7 @@ fn ensure_cutover_rejected(plugin: &Plugin) -> Result<()> {
 async fn write_counters(writer: &mut Pipelines) -> Result<usize> {
     let keys: Vec<String> = (0..100).map(|number| format!("counter:{number}")).collect();
     let commands: Vec<Command<'_>> =
-        keys.iter().map(|key| Command { slot: key_slot(key), words: vec!["INCR", key] }).collect();
+        keys.iter().map(|key| Command { slot: key_slot(key), argv: vec!["INCR", key] }).collect();
     let replies = writer.send(&commands).await?;
     ensure!(replies.iter().all(|reply| reply.number().is_some()), "INCR: {replies:?}");
     Ok(replies.len())

@@ -145,8 +145,8 @@ async fn change(context: &TestContext, cluster: &Cluster, image: &str) -> Result
 fn step(number: usize, expiry: Moment) -> (Vec<String>, String) {
     let keys = KEY_NAMES.map(|name| format!("{{{}}}{name}", number % TAGS));
     let start = ["FCALL".to_owned(), "step".to_owned(), keys.len().to_string()];
-    let words = start.into_iter().chain(keys.clone()).chain([(number + 1).to_string(), expiry.0.to_string()]);
-    (words.collect(), format!("{{{}}}", number % TAGS))
+    let argv = start.into_iter().chain(keys.clone()).chain([(number + 1).to_string(), expiry.0.to_string()]);
+    (argv.collect(), format!("{{{}}}", number % TAGS))
 }
 
 /// Writes one step after another, each in a transaction, while `keep_writing` is true.
@@ -154,10 +154,10 @@ async fn write_history(cluster: &Cluster, keep_writing: &Cell<bool>) -> Result<V
     let mut periods = Vec::new();
     while keep_writing.get() {
         eventually("a step to be confirmed", LIMIT, async || {
-            let (words, key) = step(periods.len(), now().plus_ms(20_000));
-            let words: Vec<&str> = words.iter().map(String::as_str).collect();
+            let (argv, key) = step(periods.len(), now().plus_ms(20_000));
+            let argv: Vec<&str> = argv.iter().map(String::as_str).collect();
             let mut pipelines = Pipelines::new(cluster, Duration::from_secs(15)).await?;
-            write_durably(&mut pipelines, &key, &[&["MULTI"], &words, &["EXEC"]]).await
+            write_durably(&mut pipelines, &key, &[&["MULTI"], &argv, &["EXEC"]]).await
         })
         .await?;
         let from = now();
@@ -194,7 +194,8 @@ async fn undo_flush(
     let flush = |cr: &ValkeyCluster| continuous_status(cr)?.flushes.pop();
     cluster.wait_for_status("the flush to be listed", LIMIT, |cr| flush(cr).is_some()).await?;
     let time = flush(&cluster.get().await?).context("the status no longer lists the flush")?.before;
-    let plugin = Plugin::new(context, context.sandbox("runs the plugin")?, &cluster.namespace).await?;
+    let plugin =
+        Plugin::new(context, context.require_sandbox("runs the plugin")?, &cluster.namespace).await?;
     let (list, verified) =
         (plugin.run(&["backup", "list", "demo"])?, plugin.run(&["backup", "verify", "demo"])?);
     ensure!(list.contains(&time) && verified.contains("journal segments are intact"), "{list}\n{verified}");
@@ -207,7 +208,7 @@ async fn undo_flush(
     };
     restored.wait_for_status("the status to list the restorable time ranges", LIMIT, lists_windows).await?;
     patch(&restored, json!({ "spec": { "restore": { "backup": { "pointInTime": time } } } })).await?;
-    before.equal(&contents_when_ready(&restored).await?)?;
+    before.ensure_equal(&contents_when_ready(&restored).await?)?;
     delete_cluster(context, &restored).await
 }
 
@@ -223,16 +224,16 @@ async fn compare_random_times(
     let chosen: Vec<&Period> = periods.choose_multiple(&mut random, 10).collect();
     ensure!(chosen.len() == 10, "the history has only {} steps", periods.len());
     for (number, period) in periods.iter().enumerate() {
-        let (words, key) = step(number, now().plus_ms(20_000));
+        let (argv, key) = step(number, now().plus_ms(20_000));
         pipelines
-            .send(&[Command { slot: key_slot(&key), words: words.iter().map(String::as_str).collect() }])
+            .send(&[Command { slot: key_slot(&key), argv: argv.iter().map(String::as_str).collect() }])
             .await?;
         if chosen.contains(&period) {
             let time = Moment(random.random_range(period.0.0..=period.1.0)).rfc_3339();
             let restored = restore(context, source, random.random_range(1..=3), &time).await?;
             Contents::of(&model)
                 .await?
-                .equal(&contents_when_ready(&restored).await?)
+                .ensure_equal(&contents_when_ready(&restored).await?)
                 .with_context(|| format!("at {time}"))?;
             Server::primary(&restored, 0).await?.call(&["FUNCTION", "DELETE", "history"]).await?;
             delete_cluster(context, &restored).await?;

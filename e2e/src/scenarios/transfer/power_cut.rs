@@ -59,7 +59,7 @@ async fn run_power_outage(
     cluster: &Cluster,
     is_durable_until_outage: bool,
 ) -> Result<()> {
-    let (sandbox, workers) = (context.sandbox("powers off all workers")?, context.workers().await?);
+    let (sandbox, workers) = (context.require_sandbox("powers off all workers")?, context.workers().await?);
     let last_restore = |cr: &ValkeyCluster| cr.status.as_ref()?.last_restore.clone();
     let before = last_restore(&cluster.get().await?);
     let counters: Vec<(String, bool, Acknowledged)> = (TAGS
@@ -109,14 +109,19 @@ async fn run_power_outage(
 
 /// Increments a counter until its node is gone. If `max_durable_writes` is `Some(n)`, uses `WAITAOF` and stops
 /// after `n` writes.
-async fn count_up(cluster: &Cluster, key: &str, max_durable_writes: Option<usize>, acks: &Acknowledged) -> Result<()> {
+async fn count_up(
+    cluster: &Cluster,
+    key: &str,
+    max_durable_writes: Option<usize>,
+    acks: &Acknowledged,
+) -> Result<()> {
     let mut pipelines = Pipelines::new(cluster, REPLY_TIMEOUT).await?;
     while max_durable_writes.is_none_or(|max_writes| acks.borrow().len() < max_writes) {
         let replies = if max_durable_writes.is_some() {
             write_durably(&mut pipelines, key, &[&["INCR", key]]).await?
         } else {
             tokio::time::sleep(Duration::from_millis(10)).await;
-            pipelines.send(&[Command { slot: key_slot(key), words: vec!["INCR", key] }]).await?
+            pipelines.send(&[Command { slot: key_slot(key), argv: vec!["INCR", key] }]).await?
         };
         acks.borrow_mut()
             .push((replies.first().and_then(Reply::number).context("INCR was rejected")?, Instant::now()));
@@ -126,10 +131,13 @@ async fn count_up(cluster: &Cluster, key: &str, max_durable_writes: Option<usize
 
 /// Checks that no confirmed write was lost. Returns the number of confirmed writes, and the longest
 /// window of unconfirmed writes that any counter lost.
-async fn check_counters(cluster: &Cluster, counters: &[(String, bool, Acknowledged)]) -> Result<(usize, Duration)> {
+async fn check_counters(
+    cluster: &Cluster,
+    counters: &[(String, bool, Acknowledged)],
+) -> Result<(usize, Duration)> {
     let (mut pipelines, mut confirmed, mut lost) = (Pipelines::new(cluster, LIMIT).await?, 0, Duration::ZERO);
     for (key, is_durable, acks) in counters {
-        let replies = pipelines.send(&[Command { slot: key_slot(key), words: vec!["GET", key] }]).await?;
+        let replies = pipelines.send(&[Command { slot: key_slot(key), argv: vec!["GET", key] }]).await?;
         let value: i64 =
             replies.first().and_then(Reply::text).with_context(|| format!("{key} is gone"))?.parse()?;
         let acks = acks.borrow();

@@ -25,7 +25,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("kills processes on the workers")?;
+    let sandbox = context.require_sandbox("kills processes on the workers")?;
     for replicas in [1, 0] {
         let namespace = context.namespace().await?;
         let volume = BackupStorage::volume(context, &namespace, "backups", None).await?;
@@ -55,7 +55,7 @@ async fn run(context: &TestContext) -> Result<()> {
             |cr: &ValkeyCluster| cr.status.as_ref().is_some_and(|status| status.last_restore.is_some());
         cluster.wait_for_status("the refill to end", LIMIT, is_refilled).await?;
         let took = began.elapsed().as_secs_f64();
-        before.equal(&contents_when_ready(&cluster).await?)?;
+        before.ensure_equal(&contents_when_ready(&cluster).await?)?;
         context.say(format_args!("3×{replicas}: the shard is refilled {took:.1} s after its loss"));
         context.clean().await?;
     }

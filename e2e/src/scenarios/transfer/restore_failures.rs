@@ -63,7 +63,7 @@ async fn run(context: &TestContext) -> Result<()> {
             _ => kill_operator(context, &leader_pod(&context.client).await?).await?,
         }
         before
-            .equal(&contents_when_ready(&restored).await?)
+            .ensure_equal(&contents_when_ready(&restored).await?)
             .with_context(|| format!("after killing {victim}"))?;
         context.say(format_args!("after killing {victim}, all {} keys match", before.count()));
         delete_cluster(context, &restored).await?;

@@ -29,7 +29,7 @@ async fn run(context: &TestContext) -> Result<()> {
 
 /// Refills two shards of a scaled-out cluster. Their combined keys would not fit in one shard.
 async fn refill_after_scaling(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("kills processes on the workers")?;
+    let sandbox = context.require_sandbox("kills processes on the workers")?;
     let namespace = context.namespace().await?;
     let volume = BackupStorage::volume(context, &namespace, "backups", None).await?;
     let backup = json!({ "storage": volume.spec, "onShardLoss": "Refill" });
@@ -51,7 +51,7 @@ async fn refill_after_scaling(context: &TestContext) -> Result<()> {
     let is_refilled =
         |cr: &ValkeyCluster| cr.status.as_ref().is_some_and(|status| status.last_restore.is_some());
     cluster.wait_for_status("the refill to end", LIMIT, is_refilled).await?;
-    before.equal(&contents_when_ready(&cluster).await?)
+    before.ensure_equal(&contents_when_ready(&cluster).await?)
 }
 
 /// Restores a balanced cluster whose hash tags are all in the first half of the slots, and together
@@ -81,7 +81,7 @@ async fn restore_after_balancing(context: &TestContext) -> Result<()> {
     delete_cluster(context, &cluster).await?;
 
     let same = context.apply(&namespace, "demo", manifest(2, true)).await?;
-    before.equal(&contents_when_ready(&same).await?)?;
+    before.ensure_equal(&contents_when_ready(&same).await?)?;
     delete_cluster(context, &same).await?;
 
     let small = context.apply(&namespace, "demo", manifest(1, true)).await?;
@@ -90,5 +90,5 @@ async fn restore_after_balancing(context: &TestContext) -> Result<()> {
     };
     small.wait_for_status("the status to advise another shard", LIMIT, advises).await?;
     patch(&small, json!({ "spec": { "shards": 2 } })).await?;
-    before.equal(&contents_when_ready(&small).await?)
+    before.ensure_equal(&contents_when_ready(&small).await?)
 }

@@ -78,9 +78,10 @@ async fn run(context: &TestContext) -> Result<()> {
             write_large_key(&mut Pipelines::new(&cluster, LIMIT).await?, 50).await?;
         }
         wait_for_journal(&cluster).await?;
-        let plugin = Plugin::new(context, context.sandbox("runs the plugin")?, &namespace).await?;
+        let plugin = Plugin::new(context, context.require_sandbox("runs the plugin")?, &namespace).await?;
         let (members, contents) = (cluster.uids().await?, Contents::of(&cluster).await?);
-        let trial = RewindTest { context, cluster: &cluster, plugin, victim: *victim, writes: RefCell::default() };
+        let trial =
+            RewindTest { context, cluster: &cluster, plugin, victim: *victim, writes: RefCell::default() };
         while_writing(&cluster, &trial.writes, trial.flush_rewind_and_undo(&contents))
             .await
             .with_context(|| format!("with {victim:?} killed"))?;
@@ -102,7 +103,7 @@ pub(crate) async fn while_writing(
         for number in (0_u64..=u64::MAX).take_while(|_| !is_done.get()) {
             let (key, sent) = (format!("order:{number}"), now());
             let replies =
-                pipelines.send(&[Command { slot: key_slot(&key), words: vec!["SET", &key, "1"] }]).await?;
+                pipelines.send(&[Command { slot: key_slot(&key), argv: vec!["SET", &key, "1"] }]).await?;
             match replies.first().context("there is no reply")?.error() {
                 None => writes.borrow_mut().push(Write { key, sent, acknowledged: now() }),
                 Some(error) => ensure!(error.starts_with("NOPERM"), "the application got {error}"),
@@ -131,7 +132,7 @@ pub(crate) async fn wait_for_rewind(cluster: &Cluster, number: i64) -> Result<Mo
 }
 
 /// Requests a rewind by setting the annotation directly, without the plugin.
-pub(crate) async fn annotate(cluster: &Cluster, number: i64, to: Moment) -> Result<()> {
+pub(crate) async fn request_rewind(cluster: &Cluster, number: i64, to: Moment) -> Result<()> {
     let request = RewindRequest { uid: cluster.get().await?.metadata.uid.unwrap_or_default(), number, to };
     patch(cluster, json!({ "metadata": { "annotations": { REWIND: request.to_string() } } })).await
 }
@@ -173,7 +174,7 @@ impl RewindTest<'_> {
         .await?;
 
         // Simulate a Git revert that brings back the first request.
-        annotate(cluster, 1, before).await?;
+        request_rewind(cluster, 1, before).await?;
         cluster
             .wait_for_status("the old request to be ignored", LIMIT, |cr| {
                 condition(cr, "RestoreIgnored").is_some()
@@ -203,7 +204,7 @@ impl RewindTest<'_> {
             let container = Container { namespace: &cluster.namespace, pod: &pod, name: "transfer" };
             match victim {
                 Victim::RestorePod => {
-                    context.sandbox("kills a process")?.signal(&container, Signal::SIGKILL).await?;
+                    context.require_sandbox("kills a process")?.signal(&container, Signal::SIGKILL).await?;
                 }
                 Victim::Operator => kill_operator(context, &leader_pod(&context.client).await?).await?,
             }
@@ -220,7 +221,7 @@ impl RewindTest<'_> {
         ensure!(!chosen.is_empty(), "the application wrote nothing in that period");
         let commands: Vec<_> = chosen
             .iter()
-            .map(|write| Command { slot: key_slot(&write.key), words: vec!["EXISTS", &write.key] })
+            .map(|write| Command { slot: key_slot(&write.key), argv: vec!["EXISTS", &write.key] })
             .collect();
         let replies = Pipelines::new(self.cluster, LIMIT).await?.send(&commands).await?;
         for (write, reply) in chosen.iter().zip(replies) {

@@ -86,7 +86,7 @@ pub(crate) async fn write_durably(
 ) -> Result<Vec<Reply>> {
     let batch = commands.iter().copied().chain([&["WAITAOF", "0", "1", "10000"][..]]);
     let batch: Vec<Command<'_>> =
-        batch.map(|words| Command { slot: key_slot(key), words: words.to_vec() }).collect();
+        batch.map(|argv| Command { slot: key_slot(key), argv: argv.to_vec() }).collect();
     let mut replies = pipelines.send(&batch).await?;
     let copies = replies.pop().and_then(|reply| reply.items()?.last()?.number());
     let mut nested = replies.iter().flat_map(|reply| reply.items().unwrap_or(std::slice::from_ref(reply)));
@@ -138,7 +138,7 @@ pub(super) async fn contents_when_ready(cluster: &Cluster) -> Result<Contents> {
     cluster.ready(Instant::now(), LIMIT).await?;
     let contents = Contents::of(cluster).await?;
     if cluster.get().await?.spec.replicas > 0 {
-        contents.equal(&Contents::of_replicas(cluster).await?).context("on the replicas")?;
+        contents.ensure_equal(&Contents::of_replicas(cluster).await?).context("on the replicas")?;
     }
     Ok(contents)
 }

@@ -34,19 +34,28 @@ const SIBLING: &[&str] = &["c3 slave:a", "a1 master 0-9 !"];
 #[test]
 fn refused_connection_needs_second_witness() {
     let dead = id('a');
-    let check =
-        |evidence: &FailoverFacts| check_forced_failover(evidence, request(&dead, FailoverBasis::ConnectionRefused));
+    let check = |evidence: &FailoverFacts| {
+        check_forced_failover(evidence, request(&dead, FailoverBasis::ConnectionRefused))
+    };
     assert_eq!(check(&failover_facts(&[(SEES_LINK_DOWN, None)])), Ok(Some(())));
-    assert!(check(&failover_facts(&[(SEES_PRIMARY_ALIVE, None)])).unwrap_err().starts_with("no other node has lost"));
+    assert!(
+        check(&failover_facts(&[(SEES_PRIMARY_ALIVE, None)]))
+            .unwrap_err()
+            .starts_with("no other node has lost")
+    );
     assert_eq!(check(&failover_facts(&[(SEES_PRIMARY_ALIVE, None), (SUSPECTS_PRIMARY, None)])), Ok(Some(())));
-    assert_eq!(check(&failover_facts(&[(SEES_PRIMARY_ALIVE, None), (SIBLING, Some(LINK_DOWN))])), Ok(Some(())));
+    assert_eq!(
+        check(&failover_facts(&[(SEES_PRIMARY_ALIVE, None), (SIBLING, Some(LINK_DOWN))])),
+        Ok(Some(()))
+    );
 }
 
 #[test]
 fn timed_out_witnesses_do_not_count() {
     let dead = id('a');
-    let check =
-        |evidence: &FailoverFacts| check_forced_failover(evidence, request(&dead, FailoverBasis::ConnectionRefused));
+    let check = |evidence: &FailoverFacts| {
+        check_forced_failover(evidence, request(&dead, FailoverBasis::ConnectionRefused))
+    };
     let two_nodes = FailoverFacts { queried: 0, ..failover_facts(&[]) };
     assert_eq!(check(&two_nodes), Ok(Some(())), "a two-node cluster should need no witness");
     let timed_out = FailoverFacts { queried: 2, ..failover_facts(&[]) };
@@ -62,7 +71,10 @@ fn connected_peer_overrides_user_declaration() {
     ] {
         let check = |evidence: &FailoverFacts| check_forced_failover(evidence, request(&dead, by));
         assert_eq!(
-            check(&FailoverFacts { candidate: facts(0, CANDIDATE), ..failover_facts(&[(SUSPECTS_PRIMARY, None)]) }),
+            check(&FailoverFacts {
+                candidate: facts(0, CANDIDATE),
+                ..failover_facts(&[(SUSPECTS_PRIMARY, None)])
+            }),
             Ok(Some(()))
         );
         assert!(
@@ -76,7 +88,8 @@ fn connected_peer_overrides_user_declaration() {
 #[test]
 fn keeps_responsive_or_connected_primary() {
     let dead = id('a');
-    let rejection = |evidence: &FailoverFacts, by| check_forced_failover(evidence, request(&dead, by)).unwrap_err();
+    let rejection =
+        |evidence: &FailoverFacts, by| check_forced_failover(evidence, request(&dead, by)).unwrap_err();
     let valid = failover_facts(&[(SEES_LINK_DOWN, None), (SIBLING, Some(LINK_DOWN))]);
     for by in [
         FailoverBasis::ConnectionRefused,
@@ -89,10 +102,14 @@ fn keeps_responsive_or_connected_primary() {
         assert!(rejection(&unclear, by).starts_with("an unknown process responds"));
     }
     let candidate_connected = FailoverFacts { link: Some(LINK_UP), ..valid.clone() };
-    assert!(rejection(&candidate_connected, FailoverBasis::ConnectionRefused).starts_with("a replica is still connected"));
+    assert!(
+        rejection(&candidate_connected, FailoverBasis::ConnectionRefused)
+            .starts_with("a replica is still connected")
+    );
     let sibling_connected = failover_facts(&[(SEES_LINK_DOWN, None), (SIBLING, Some(LINK_UP))]);
     assert!(
-        rejection(&sibling_connected, FailoverBasis::ConnectionRefused).starts_with("a replica is still connected")
+        rejection(&sibling_connected, FailoverBasis::ConnectionRefused)
+            .starts_with("a replica is still connected")
     );
     assert!(
         rejection(&sibling_connected, FailoverBasis::WithoutVotes(DeathEvidence::Refused))
@@ -130,28 +147,44 @@ fn promotes_only_in_sync_replica() {
 #[test]
 fn unreachable_primary_needs_majority_suspicion() {
     let dead = id('a');
-    let check = |evidence: &FailoverFacts| check_forced_failover(evidence, request(&dead, FailoverBasis::MajoritySuspects));
+    let check = |evidence: &FailoverFacts| {
+        check_forced_failover(evidence, request(&dead, FailoverBasis::MajoritySuspects))
+    };
     let e_suspects: &[&str] = &["e5 master 20-29", "a1 master,fail? 0-9"];
     assert!(
-        check(&failover_facts(&[(SUSPECTS_PRIMARY, None), (SEES_PRIMARY_ALIVE, None)])).unwrap_err().starts_with("1 slot owners")
+        check(&failover_facts(&[(SUSPECTS_PRIMARY, None), (SEES_PRIMARY_ALIVE, None)]))
+            .unwrap_err()
+            .starts_with("1 slot owners")
     );
     assert_eq!(check(&failover_facts(&[(SUSPECTS_PRIMARY, None), (e_suspects, None)])), Ok(Some(())));
     // A replica's suspicion does not count, and neither does a broken link without a failure flag.
     let replica: &[&str] = &["c3 slave:a", "a1 master,fail? 0-9"];
-    assert!(check(&failover_facts(&[(SUSPECTS_PRIMARY, None), (replica, Some(LINK_DOWN)), (SEES_LINK_DOWN, None)])).is_err());
+    assert!(
+        check(&failover_facts(&[
+            (SUSPECTS_PRIMARY, None),
+            (replica, Some(LINK_DOWN)),
+            (SEES_LINK_DOWN, None)
+        ]))
+        .is_err()
+    );
 }
 
 #[test]
 fn unreachable_host_needs_unanswered_pings() {
     let dead = id('a');
-    let check = |evidence: &FailoverFacts| check_forced_failover(evidence, request(&dead, FailoverBasis::HostUnreachable));
+    let check = |evidence: &FailoverFacts| {
+        check_forced_failover(evidence, request(&dead, FailoverBasis::HostUnreachable))
+    };
     let with_pending_ping = |view: &[&str], ms: i64| {
         let mut facts = NodeFacts { now_ms: 1 + ms, ..facts(9, view) };
         facts.others[0].ping_sent = 1;
         facts
     };
     let with_ping_ages = |[candidate, sibling, d, e]: [i64; 4]| FailoverFacts {
-        candidate: with_pending_ping(&["b2 slave:a", "a1 master 0-9", "d4 master 10-19", "e5 master 20-29"], candidate),
+        candidate: with_pending_ping(
+            &["b2 slave:a", "a1 master 0-9", "d4 master 10-19", "e5 master 20-29"],
+            candidate,
+        ),
         link: Some(LINK_UP),
         others: vec![
             (with_pending_ping(&["c3 slave:a", "a1 master 0-9"], sibling), Some(LINK_UP)),
@@ -161,8 +194,12 @@ fn unreachable_host_needs_unanswered_pings() {
         ..failover_facts(&[])
     };
     assert_eq!(check(&with_ping_ages([500; 4])), Ok(Some(())));
-    assert!(check(&with_ping_ages([5, 500, 500, 500])).unwrap_err().contains("still responds to its replica b"));
-    assert!(check(&with_ping_ages([500, 5, 500, 500])).unwrap_err().contains("still responds to its replica c"));
+    assert!(
+        check(&with_ping_ages([5, 500, 500, 500])).unwrap_err().contains("still responds to its replica b")
+    );
+    assert!(
+        check(&with_ping_ages([500, 5, 500, 500])).unwrap_err().contains("still responds to its replica c")
+    );
     assert!(check(&with_ping_ages([500, 500, 5, 500])).unwrap_err().starts_with("1 slot owners are waiting"));
     let mut migrating = with_ping_ages([500; 4]);
     let open = OpenSlot { slot: 10, direction: Direction::Migrating, other: dead.clone() };

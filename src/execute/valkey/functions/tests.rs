@@ -49,7 +49,12 @@ async fn add_empty_server(cluster: &mut TestCluster, peers: &[usize]) -> usize {
     let nodes = cluster.wait_until("the new node responds", |_| true).await;
     cluster.ids.push(nodes.iter().find(|n| !cluster.ids.contains(&n.id)).unwrap().id.clone());
     cluster.run_ok(NodeStep::EnableReplication { on: cluster.target(new) }).await;
-    cluster.run_ok(NodeStep::Meet { on: cluster.target(new), with: peers.iter().map(|i| cluster.target(*i)).collect() }).await;
+    cluster
+        .run_ok(NodeStep::Meet {
+            on: cluster.target(new),
+            with: peers.iter().map(|i| cluster.target(*i)).collect(),
+        })
+        .await;
     let peer_count = peers.len();
     let knows_all_peers =
         |n: &crate::model::NodeReport| n.peers.len() == peer_count && n.peers.values().all(|p| !p.handshake);
@@ -84,7 +89,8 @@ async fn functions_load_before_slots_on_real_servers() {
             NodeStep::MigrateSlotsByKey { on, to, slots }
         };
         cluster.run_ok(step).await;
-        cluster.wait_until("the slot has moved", |n| !n[new].slots().is_empty() && n[0].slots().len() == 16383)
+        cluster
+            .wait_until("the slot has moved", |n| !n[new].slots().is_empty() && n[0].slots().len() == 16383)
             .await;
         assert_eq!(call_function(&cluster, new, KEYS[0]).await, "one", "{program}");
         let remaining = functions::list_libraries(client(&cluster, new).await.as_ref()).await.unwrap();
@@ -98,12 +104,20 @@ async fn functions_load_before_slots_on_real_servers() {
 /// Replaces and deletes a library on one primary, and then on the other.
 async fn check_changed_library(cluster: &TestCluster, new: usize) {
     let old_digest = Some(library_digest(library("one").as_bytes()));
-    let step = |old_digest, from| NodeStep::Library { on: cluster.target(0), name: "lib".to_owned(), was: old_digest, from };
+    let step = |old_digest, from| NodeStep::Library {
+        on: cluster.target(0),
+        name: "lib".to_owned(),
+        was: old_digest,
+        from,
+    };
     client(cluster, new).await.call(&["FUNCTION", "LOAD", "REPLACE", &library("two")]).await.unwrap();
     cluster.run_ok(step(old_digest.clone(), Some(cluster.target(new)))).await;
     assert_eq!(call_function(cluster, 0, KEYS[1]).await, "two");
     // A step planned before the change must not overwrite the newer library.
-    assert!(matches!(cluster.executor.run(&step(old_digest, Some(cluster.target(new)))).await, Outcome::Stale(_)));
+    assert!(matches!(
+        cluster.executor.run(&step(old_digest, Some(cluster.target(new)))).await,
+        Outcome::Stale(_)
+    ));
     let new_digest = Some(library_digest(library("two").as_bytes()));
     cluster.run_ok(step(new_digest, None)).await;
     assert!(call_function(cluster, 0, KEYS[1]).await.contains("not found"));
@@ -119,12 +133,13 @@ async fn check_lost_shard(cluster: &mut TestCluster, survivor: usize) {
     cluster.servers[1].kill();
     let dead_ips = [cluster.servers[0].ip, cluster.servers[1].ip];
     cluster.run_ok(NodeStep::Forget { id: dead[1].clone(), on: [cluster.target(survivor)].into() }).await;
-    cluster.run_ok(NodeStep::ForgetLostPrimary {
-        id: dead[0].clone(),
-        at: Some(dead_ips[0]),
-        on: vec![cluster.target(survivor)],
-    })
-    .await;
+    cluster
+        .run_ok(NodeStep::ForgetLostPrimary {
+            id: dead[0].clone(),
+            at: Some(dead_ips[0]),
+            on: vec![cluster.target(survivor)],
+        })
+        .await;
     let new = add_empty_server(cluster, &[survivor]).await;
     cluster.run_ok(NodeStep::ReassignLostSlots { on: cluster.target(new), slots }).await;
     assert_eq!(call_function(cluster, new, KEYS[1]).await, "two");

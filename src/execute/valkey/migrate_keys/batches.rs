@@ -59,7 +59,10 @@ pub(super) fn into_bursts(slots: Vec<Vec<Key>>, sizes: &[u64]) -> Vec<Burst> {
     let (mut count, mut bytes, mut last_slot) = (0, 0, None);
     for ((slot, key), size) in keys.zip(sizes).filter(|(_, size)| **size <= BURST_BYTES) {
         let starts_new_slot = last_slot.replace(slot) != Some(slot);
-        if count == BURST_KEYS || bytes + size > BURST_BYTES || (starts_new_slot && burst.len() == BURST_SLOTS) {
+        if count == BURST_KEYS
+            || bytes + size > BURST_BYTES
+            || (starts_new_slot && burst.len() == BURST_SLOTS)
+        {
             bursts.push(std::mem::take(&mut burst));
             (count, bytes) = (0, 0);
         }

@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 
 use futures::future::{ok, try_join_all};
 
-use super::{MigrationPath, WORK_LIMIT};
+use super::{MigrationPath, WORK_TIME_LIMIT};
 use crate::execute::valkey::outcome::{Done, StepError, refusal_error, stale_error};
 use crate::execute::valkey::{CommandTimeouts, Target, ValkeyExecutor};
 use crate::model::Slots;
 use crate::model::valkey_config::MAXMEMORY;
 use crate::valkey::commands::{self, Key, SlotState};
-use crate::valkey::connection::{Connection, words};
+use crate::valkey::connection::{Connection, byte_args};
 use crate::valkey::held_burst::run_atomically;
 use crate::valkey::pause;
 use crate::valkey::protocol::client_list::client_field;
@@ -67,7 +67,7 @@ impl ValkeyExecutor {
         let start_time = Instant::now();
         self.set_rollback_permissions(&path, '+').await?;
         let mut result = Ok(());
-        for slot in remaining.open.into_iter().take_while(|_| start_time.elapsed() < WORK_LIMIT) {
+        for slot in remaining.open.into_iter().take_while(|_| start_time.elapsed() < WORK_TIME_LIMIT) {
             result = result.and(self.roll_back_slot(&path, slot, max_bytes).await);
         }
         result.and(self.set_rollback_permissions(&path, '-').await)
@@ -95,7 +95,8 @@ impl ValkeyExecutor {
         if copied_back.is_err() {
             // Reopen the slot: it may be closed on the target, which may have the only copy of the
             // migrated keys.
-            let unpaused = pause::lift_pause(to.node.as_ref()).await.map_err(|e| refusal_error(to.member, &e));
+            let unpaused =
+                pause::lift_pause(to.node.as_ref()).await.map_err(|e| refusal_error(to.member, &e));
             self.open_slots(path, &[slot]).await.and(unpaused)?;
         }
         let keys = copied_back.map_err(|e| refusal_error(on.member, &e))?;
@@ -125,9 +126,15 @@ async fn count_keys(path: &MigrationPath<'_>, slot: u16, max_bytes: u64) -> Resu
     let mut bytes = 0;
     for chunk in keys.chunks(KEYS_PER_READER) {
         let size_queries = chunk.iter().flat_map(|(database, key)| {
-            [words(&["SELECT", database]), words(&["ASKING"]), vec![b"MEMORY", b"USAGE", key.as_slice()]]
+            [
+                byte_args(&["SELECT", database]),
+                byte_args(&["ASKING"]),
+                vec![b"MEMORY", b"USAGE", key.as_slice()],
+            ]
         });
-        let replies = node.call_many_bytes(&size_queries.chain([words(&["SELECT", "0"])]).collect::<Vec<_>>()).await;
+        let replies = node
+            .call_many_bytes(&size_queries.chain([byte_args(&["SELECT", "0"])]).collect::<Vec<_>>())
+            .await;
         for size in replies.into_iter().skip(2).step_by(3) {
             // A deleted key has no size.
             bytes += size.map_err(to_step_error)?.int().map_or(0, i64::unsigned_abs);
@@ -158,15 +165,15 @@ async fn copy_keys_back(
     let keys = dump_and_watch(target, &readers, slot).await?;
 
     let slot_arg = slot.to_string();
-    let close_command = words(&["CLUSTER", "SETSLOT", &slot_arg, "STABLE"]);
+    let close_command = byte_args(&["CLUSTER", "SETSLOT", &slot_arg, "STABLE"]);
     // Lift `maxmemory`, because clients may have used up the memory that the migration freed.
-    let mut pipeline = vec![close_command.clone(), words(&["CONFIG", "SET", MAXMEMORY, "0"])];
+    let mut pipeline = vec![close_command.clone(), byte_args(&["CONFIG", "SET", MAXMEMORY, "0"])];
     for MovedKey { database, name, expires_at, payload } in &keys {
-        pipeline.push(words(&["SELECT", database]));
+        pipeline.push(byte_args(&["SELECT", database]));
         pipeline.push(vec![b"RESTORE-ASKING", name, expires_at.as_bytes(), payload, b"ABSTTL"]);
     }
     // The second `SETSLOT` waits until the replicas have the keys.
-    pipeline.extend([words(&["CONFIG", "SET", MAXMEMORY, maxmemory]), close_command]);
+    pipeline.extend([byte_args(&["CONFIG", "SET", MAXMEMORY, maxmemory]), close_command]);
     let keep_paused = || pause::pause_writes(target, PAUSE_MS);
     let closing = close_target(path, slot, &readers, &keys);
     let mut replies = run_atomically(writer, source, pipeline, keep_paused, closing).await?;
@@ -207,12 +214,12 @@ async fn dump_and_watch(
         pause::pause_writes(target, PAUSE_MS).await?;
         let mut pipeline = Vec::new();
         for (database, key) in chunk {
-            pipeline.push(words(&["SELECT", database]));
+            pipeline.push(byte_args(&["SELECT", database]));
             for command in ["WATCH", "PEXPIRETIME", "DUMP"] {
-                pipeline.extend([words(&["ASKING"]), vec![command.as_bytes(), key]]);
+                pipeline.extend([byte_args(&["ASKING"]), vec![command.as_bytes(), key]]);
             }
         }
-        pipeline.push(words(&["SELECT", "0"]));
+        pipeline.push(byte_args(&["SELECT", "0"]));
         let replies: Vec<_> =
             reader.call_many_bytes(&pipeline).await.into_iter().collect::<Result<_, _>>()?;
         for ((database, name), [_, _, _, _, expiry, _, dump]) in
@@ -242,9 +249,12 @@ async fn close_target(
     closed.and(commands::set_slots(target, &[slot], SlotState::Node(&path.on.member.node)).await)?;
 
     let dumped_keys: BTreeSet<_> = keys.iter().map(|key| (&key.database, &key.name)).collect();
-    let has_new_keys =
-        list_slot_keys(target, slot).await?.iter().any(|(database, key)| !dumped_keys.contains(&(database, key)));
-    let modified_per_reader = try_join_all(readers.iter().map(|reader| has_modified_keys(reader.as_ref()))).await?;
+    let has_new_keys = list_slot_keys(target, slot)
+        .await?
+        .iter()
+        .any(|(database, key)| !dumped_keys.contains(&(database, key)));
+    let modified_per_reader =
+        try_join_all(readers.iter().map(|reader| has_modified_keys(reader.as_ref()))).await?;
     if has_new_keys || modified_per_reader.contains(&true) {
         return Err(ValkeyError::Server(format!("the keys in slot {slot} changed while being read")));
     }
@@ -270,11 +280,12 @@ async fn delete_copies(
     writer: Box<dyn Connection>,
 ) -> Result<(), ValkeyError> {
     let slot_arg = slot.to_string();
-    let mut pipeline = vec![words(&["CLUSTER", "SETSLOT", &slot_arg, "IMPORTING", on.member.node.as_str()])];
+    let mut pipeline =
+        vec![byte_args(&["CLUSTER", "SETSLOT", &slot_arg, "IMPORTING", on.member.node.as_str()])];
     for MovedKey { database, name, .. } in keys {
-        pipeline.extend([words(&["SELECT", database]), words(&["ASKING"]), vec![b"UNLINK", name]]);
+        pipeline.extend([byte_args(&["SELECT", database]), byte_args(&["ASKING"]), vec![b"UNLINK", name]]);
     }
-    pipeline.push(words(&["CLUSTER", "SETSLOT", &slot_arg, "STABLE"]));
+    pipeline.push(byte_args(&["CLUSTER", "SETSLOT", &slot_arg, "STABLE"]));
     let replies = run_atomically(writer, to.node.as_ref(), pipeline, || ok(()), ok(())).await?;
     replies.into_iter().try_for_each(|reply| reply.map(drop))
 }

@@ -39,7 +39,9 @@ async fn slots_move_on_real_servers() {
             .await;
         assert!(nodes.iter().all(|n| n.open_slots.is_empty()), "{nodes:#?}");
         assert!(nodes[1].keys >= KEYS as u64, "{} keys arrived", nodes[1].keys);
-        cluster.wait_until("the replicas catch up", |n| n[3].keys == n[1].keys && n[2].keys == n[0].keys).await;
+        cluster
+            .wait_until("the replicas catch up", |n| n[3].keys == n[1].keys && n[2].keys == n[0].keys)
+            .await;
         // Repeating a completed step is a no-op.
         cluster.run_ok(step(&cluster, &slots, is_atomic)).await;
         check_rejections(&cluster, is_atomic).await;
@@ -109,11 +111,16 @@ async fn check_slot_open_on_replica(cluster: &TestCluster) {
         timeout(Duration::from_secs(20), both).await.expect("SETSLOT should block on the replica");
     assert_eq!(reply, Err(ValkeyError::Reset));
     cluster.servers[3].signal("CONT");
-    let observations =
-        cluster.wait_until("the replica opens the slot", |n| n.len() == 4 && !n[3].open_slots.is_empty()).await;
+    let observations = cluster
+        .wait_until("the replica opens the slot", |n| n.len() == 4 && !n[3].open_slots.is_empty())
+        .await;
     assert!(observations[1].open_slots.is_empty(), "{observations:#?}");
     let slots: Slots = "200".parse().unwrap();
-    match cluster.executor.run(&NodeStep::ClearMigrationState { on: cluster.target(3), slots: slots.clone() }).await {
+    match cluster
+        .executor
+        .run(&NodeStep::ClearMigrationState { on: cluster.target(3), slots: slots.clone() })
+        .await
+    {
         Outcome::Stale(why) if why.contains("become a replica") => {}
         other => panic!("{other:?}"),
     }
@@ -165,7 +172,8 @@ async fn move_all(cluster: &TestCluster, slots: &Slots, is_atomic: bool) {
                 && n[0].slot_migrations.iter().all(|migration| migration.state != MigrationState::Running)
         };
         let nodes = cluster.wait_until("both migrations have ended", have_both_ended).await;
-        let migrations: Vec<_> = nodes[0].slot_migrations.iter().map(|migration| (&migration.slots, migration.state)).collect();
+        let migrations: Vec<_> =
+            nodes[0].slot_migrations.iter().map(|migration| (&migration.slots, migration.state)).collect();
         assert_eq!(
             migrations,
             [(&second, MigrationState::Done), (&first, MigrationState::Done)],
@@ -175,7 +183,8 @@ async fn move_all(cluster: &TestCluster, slots: &Slots, is_atomic: bool) {
         return;
     }
     // Simulate an operator crash that left the slot open on the target only.
-    let target_node = FredConnector.connect(cluster.servers[1].addr(), &cluster.executor.access).await.unwrap();
+    let target_node =
+        FredConnector.connect(cluster.servers[1].addr(), &cluster.executor.access).await.unwrap();
     let set_importing = ["CLUSTER", "SETSLOT", "3300", "IMPORTING", cluster.ids[0].as_str()];
     target_node.call(&set_importing).await.unwrap().ok().unwrap();
     let observations = cluster.wait_until("the target opens the slot", |n| !n[1].open_slots.is_empty()).await;

@@ -47,8 +47,12 @@ async fn setting_comparison_matches_real_servers() {
     for program in server_binaries() {
         let mut cluster = TestCluster::new(&program);
         cluster.add(1);
-        cluster.ids =
-            cluster.wait_until("the node responds", |n| n.len() == 1).await.iter().map(|n| n.id.clone()).collect();
+        cluster.ids = cluster
+            .wait_until("the node responds", |n| n.len() == 1)
+            .await
+            .iter()
+            .map(|n| n.id.clone())
+            .collect();
         for (key, value) in ACCEPTED.iter().flat_map(|(key, values)| values.iter().map(move |v| (*key, *v))) {
             assert_eq!(set(&cluster, key, value).await, Outcome::Done, "{key} {value:?}");
             let node = report_with(&cluster, &[key]).await;
@@ -59,7 +63,8 @@ async fn setting_comparison_matches_real_servers() {
         for (key, value, expected_error) in REJECTED {
             let outcome = set(&cluster, key, value).await;
             assert!(matches!(outcome, Outcome::Failed(_)), "{key} {value:?}: {outcome:?}");
-            let (node, applied) = (report_with(&cluster, &[key]).await, cluster.executor.applied.lock().unwrap().clone());
+            let (node, applied) =
+                (report_with(&cluster, &[key]).await, cluster.executor.applied.lock().unwrap().clone());
             let refusal = stored_refusal(&node, key, value, &applied).unwrap_or_default();
             assert!(
                 refusal.contains(expected_error) && !is_in_effect(&node, key, value, &applied),
@@ -110,7 +115,8 @@ async fn check_uppercase_values(cluster: &TestCluster) {
 async fn check_startup_only_settings(cluster: &TestCluster) {
     for (key, value) in [("databases", "4"), ("io-threads", "2"), (CLUSTER_DATABASES, "4")] {
         let outcome = set(cluster, key, value).await;
-        let (node, applied) = (report_with(cluster, &[key]).await, cluster.executor.applied.lock().unwrap().clone());
+        let (node, applied) =
+            (report_with(cluster, &[key]).await, cluster.executor.applied.lock().unwrap().clone());
         assert_eq!(outcome == Outcome::Done, is_live_on(key, node.version), "{key}: {outcome:?}");
         let is_known = key != CLUSTER_DATABASES || node.version >= Version::new(9, 0, 0);
         assert_eq!(node.config.contains_key(key), is_known, "{key}");

@@ -36,10 +36,10 @@ pub(super) async fn assert_sampled_matches_full(cluster: &TestCluster) {
     let (mut sampler, pool) = (ReportSampler::default(), ConnectionPool::default());
     let options = ProbeOptions {
         pod_addresses: &PodAddresses::default(),
-        settings: &["cluster-node-timeout".to_owned(), RETIRED.to_owned()],
+        settings: &["cluster-node-timeout".to_owned(), NO_FAILOVER_SETTING.to_owned()],
         access: &cluster.executor.access,
         connector: cluster.executor.connector.as_ref(),
-        kept: &pool,
+        connection_pool: &pool,
         probe_limits: ProbeLimits::default(),
         sampling: Sampling { node_threshold: 1, owners: 1, others: 0 },
     };
@@ -51,7 +51,8 @@ pub(super) async fn assert_sampled_matches_full(cluster: &TestCluster) {
     let start_time = Instant::now();
     loop {
         let observations = observe_sampled(&probes, &mut sampler, &context, &options).await;
-        let sampled: Vec<NodeReport> = observations.into_values().filter_map(|s| s.reported().cloned()).collect();
+        let sampled: Vec<NodeReport> =
+            observations.into_values().filter_map(|s| s.reported().cloned()).collect();
         let full = cluster.wait_until("all nodes respond", |n| n.len() == probes.len()).await;
         let inferred = sampled.iter().filter(|n| n.peers.is_inferred()).count();
         let reports_match = sampled.iter().map(comparable).eq(full.iter().map(comparable));
@@ -60,7 +61,10 @@ pub(super) async fn assert_sampled_matches_full(cluster: &TestCluster) {
             return;
         }
         // Gossip may still be in transit.
-        assert!(start_time.elapsed() < Duration::from_secs(20), "{inferred} inferred, {sampled:#?} {full:#?}");
+        assert!(
+            start_time.elapsed() < Duration::from_secs(20),
+            "{inferred} inferred, {sampled:#?} {full:#?}"
+        );
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }

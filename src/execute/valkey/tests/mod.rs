@@ -89,11 +89,16 @@ impl TestCluster {
             .enumerate()
             .map(|(i, s)| Probe { uid: uid(i), addr: s.addr(), silent: false })
             .collect();
-        let setting_names = ["cluster-node-timeout".to_owned(), RETIRED.to_owned()];
+        let setting_names = ["cluster-node-timeout".to_owned(), NO_FAILOVER_SETTING.to_owned()];
         let executor = &self.executor;
-        let observations =
-            observe_nodes(&probes, &setting_names, &executor.access, executor.connector.as_ref(), &ProbeLimits::default())
-                .await;
+        let observations = observe_nodes(
+            &probes,
+            &setting_names,
+            &executor.access,
+            executor.connector.as_ref(),
+            &ProbeLimits::default(),
+        )
+        .await;
         (0..probes.len()).map(|i| observations[&uid(i)].clone()).collect()
     }
 
@@ -107,8 +112,10 @@ impl TestCluster {
         let start_time = Instant::now();
         loop {
             let observations = self.observe().await;
-            let reports: Vec<NodeReport> = observations.iter().filter_map(Observed::reported).cloned().collect();
-            if reports.len() == self.servers.iter().filter(|s| !s.has_ended()).count() && condition(&reports) {
+            let reports: Vec<NodeReport> =
+                observations.iter().filter_map(Observed::reported).cloned().collect();
+            if reports.len() == self.servers.iter().filter(|s| !s.has_ended()).count() && condition(&reports)
+            {
                 return reports;
             }
             assert!(
@@ -181,32 +188,42 @@ pub(in crate::execute) async fn form(cluster: &TestCluster, primaries: usize) {
     let shares: Vec<Slots> = (0..shard_count).map(|i| Slots::share(i, shard_count)).collect();
     for _ in 0..2 {
         join_all((0..all).map(|i| cluster.run_ok(cluster.timeout(i, "500")))).await;
-        join_all((0..all).map(|i| cluster.run_ok(NodeStep::EnableReplication { on: cluster.target(i) }))).await;
+        join_all((0..all).map(|i| cluster.run_ok(NodeStep::EnableReplication { on: cluster.target(i) })))
+            .await;
+        join_all((0..primaries).map(|i| {
+            cluster.run_ok(NodeStep::AssignSlots { on: cluster.target(i), slots: shares[i].clone() })
+        }))
+        .await;
         join_all(
-            (0..primaries)
-                .map(|i| cluster.run_ok(NodeStep::AssignSlots { on: cluster.target(i), slots: shares[i].clone() })),
+            (0..all)
+                .map(|i| cluster.run_ok(NodeStep::SetEpoch { on: cluster.target(i), epoch: i as u64 + 1 })),
         )
         .await;
-        join_all((0..all).map(|i| cluster.run_ok(NodeStep::SetEpoch { on: cluster.target(i), epoch: i as u64 + 1 })))
-            .await;
     }
     for _ in 0..2 {
-        let meet =
-            |i: usize| NodeStep::Meet { on: cluster.target(i), with: (i + 1..all).map(|j| cluster.target(j)).collect() };
+        let meet = |i: usize| NodeStep::Meet {
+            on: cluster.target(i),
+            with: (i + 1..all).map(|j| cluster.target(j)).collect(),
+        };
         join_all((0..all - 1).map(|i| cluster.run_ok(meet(i)))).await;
     }
-    cluster.wait_until("all nodes know each other", |n| {
-        n.iter().all(|n| n.peers.len() == all - 1 && n.peers.values().all(|p| !p.handshake))
-    })
-    .await;
+    cluster
+        .wait_until("all nodes know each other", |n| {
+            n.iter().all(|n| n.peers.len() == all - 1 && n.peers.values().all(|p| !p.handshake))
+        })
+        .await;
     for _ in 0..2 {
         join_all((primaries..all).map(|i| {
-            cluster.run_ok(NodeStep::Replicate { on: cluster.target(i), primary: cluster.ids[i - primaries].clone() })
+            cluster.run_ok(NodeStep::Replicate {
+                on: cluster.target(i),
+                primary: cluster.ids[i - primaries].clone(),
+            })
         }))
         .await;
     }
     let in_sync = |n: &NodeReport| matches!(n.role, Role::Replica { link, .. } if link.in_sync());
-    let known_slots = |n: &NodeReport| n.peers.values().fold(n.slots().clone(), |all, peer| all.or(&peer.slots));
+    let known_slots =
+        |n: &NodeReport| n.peers.values().fold(n.slots().clone(), |all, peer| all.or(&peer.slots));
     // A primary only replicates `CLUSTER SETSLOT` after it has learned of its replica over the cluster
     // bus.
     let knows_roles = |n: &NodeReport| {
@@ -229,8 +246,9 @@ pub(in crate::execute) async fn form(cluster: &TestCluster, primaries: usize) {
         })
         .await;
     assert!(nodes.iter().all(|n| n.replication_enabled));
-    let recorded_value =
-        cluster.executor.applied.lock().unwrap()[&(cluster.ids[0].clone(), "cluster-node-timeout".to_owned())].clone();
+    let recorded_value = cluster.executor.applied.lock().unwrap()
+        [&(cluster.ids[0].clone(), "cluster-node-timeout".to_owned())]
+        .clone();
     assert_eq!(recorded_value, ("2000".to_owned(), "2000".to_owned()));
 }
 
@@ -239,23 +257,43 @@ async fn check_rejects_unsafe_steps(cluster: &mut TestCluster) {
     cluster.wait_until("the replica has the keys", |n| n[2].keys == 10).await;
     let mut wrong_id = cluster.target(0);
     wrong_id.node = cluster.ids[1].clone();
-    cluster.assert_stale(NodeStep::EnableReplication { on: wrong_id.clone() }, "a different node responds").await;
-    cluster.assert_stale(
-        NodeStep::Replicate { on: wrong_id, primary: cluster.ids[1].clone() },
-        "a different node responds",
-    )
-    .await;
-    cluster.assert_stale(NodeStep::Replicate { on: cluster.target(0), primary: cluster.ids[1].clone() }, "owns slots").await;
-    cluster.assert_stale(NodeStep::Replicate { on: cluster.target(2), primary: cluster.ids[1].clone() }, "still owns slots")
+    cluster
+        .assert_stale(NodeStep::EnableReplication { on: wrong_id.clone() }, "a different node responds")
         .await;
-    cluster.assert_stale(NodeStep::AssignSlots { on: cluster.target(0), slots: Slots::all() }, "holds 10 keys").await;
-    cluster.assert_stale(NodeStep::AssignSlots { on: cluster.target(1), slots: Slots::all() }, "lists slots").await;
+    cluster
+        .assert_stale(
+            NodeStep::Replicate { on: wrong_id, primary: cluster.ids[1].clone() },
+            "a different node responds",
+        )
+        .await;
+    cluster
+        .assert_stale(
+            NodeStep::Replicate { on: cluster.target(0), primary: cluster.ids[1].clone() },
+            "owns slots",
+        )
+        .await;
+    cluster
+        .assert_stale(
+            NodeStep::Replicate { on: cluster.target(2), primary: cluster.ids[1].clone() },
+            "still owns slots",
+        )
+        .await;
+    cluster
+        .assert_stale(NodeStep::AssignSlots { on: cluster.target(0), slots: Slots::all() }, "holds 10 keys")
+        .await;
+    cluster
+        .assert_stale(NodeStep::AssignSlots { on: cluster.target(1), slots: Slots::all() }, "lists slots")
+        .await;
     cluster.assert_stale(NodeStep::Retire { on: cluster.target(0) }, "has become a primary").await;
-    cluster.assert_stale(
-        NodeStep::Forget { id: cluster.ids[2].clone(), on: [cluster.target(0), cluster.target(1), cluster.target(3)].into() },
-        "it is alive",
-    )
-    .await;
+    cluster
+        .assert_stale(
+            NodeStep::Forget {
+                id: cluster.ids[2].clone(),
+                on: [cluster.target(0), cluster.target(1), cluster.target(3)].into(),
+            },
+            "it is alive",
+        )
+        .await;
     let failover_from_live_primary = NodeStep::ForceFailover {
         on: cluster.target(2),
         dead: cluster.ids[0].clone(),
@@ -266,52 +304,85 @@ async fn check_rejects_unsafe_steps(cluster: &mut TestCluster) {
     };
     cluster.assert_stale(failover_from_live_primary, "it is alive").await;
     let invalid_settings = BTreeMap::from([("maxmemory".to_owned(), "plenty".to_owned())]);
-    let outcome =
-        cluster.executor.run(&NodeStep::Configure { on: cluster.target(0), settings: invalid_settings, only_empty: false }).await;
+    let outcome = cluster
+        .executor
+        .run(&NodeStep::Configure { on: cluster.target(0), settings: invalid_settings, only_empty: false })
+        .await;
     assert!(
         matches!(&outcome, Outcome::Failed(why) if why.contains("must be a memory value")),
         "{outcome:?}"
     );
-    assert!(cluster.executor.check_removable(cluster.servers[0].ip, DeletionPrecondition::Unused).await.is_err());
     assert!(
-        cluster.executor
+        cluster.executor.check_removable(cluster.servers[0].ip, DeletionPrecondition::Unused).await.is_err()
+    );
+    assert!(
+        cluster
+            .executor
             .check_removable(cluster.servers[0].ip, DeletionPrecondition::Retired { others: 0 })
             .await
             .is_err()
     );
-    assert!(cluster.executor.check_removable(cluster.servers[0].ip, DeletionPrecondition::NotRunning).await.is_err());
+    assert!(
+        cluster
+            .executor
+            .check_removable(cluster.servers[0].ip, DeletionPrecondition::NotRunning)
+            .await
+            .is_err()
+    );
 
     // Simulate a node from another cluster, which owns slots and holds a key.
     cluster.add(1);
     let nodes = cluster.wait_until("five nodes respond", |n| n.len() == 5).await;
     cluster.ids.push(nodes[4].id.clone());
-    assert_eq!(cluster.executor.check_removable(cluster.servers[4].ip, DeletionPrecondition::Unused).await, Ok(()));
+    assert_eq!(
+        cluster.executor.check_removable(cluster.servers[4].ip, DeletionPrecondition::Unused).await,
+        Ok(())
+    );
     cluster.run_ok(NodeStep::AssignSlots { on: cluster.target(4), slots: Slots::all() }).await;
-    cluster.assert_stale(NodeStep::Meet { on: cluster.target(4), with: vec![cluster.target(0)] }, "would have two owners")
+    cluster
+        .assert_stale(
+            NodeStep::Meet { on: cluster.target(4), with: vec![cluster.target(0)] },
+            "would have two owners",
+        )
         .await;
-    cluster.assert_stale(NodeStep::Meet { on: cluster.target(0), with: vec![cluster.target(4)] }, "would have two owners")
+    cluster
+        .assert_stale(
+            NodeStep::Meet { on: cluster.target(0), with: vec![cluster.target(4)] },
+            "would have two owners",
+        )
         .await;
     cluster.wait_until("the isolated node's cluster state is ok", |n| n[4].state_ok).await;
     cluster.write(4, 1).await;
-    cluster.assert_stale(NodeStep::Meet { on: cluster.target(4), with: vec![cluster.target(0)] }, "could merge two clusters")
+    cluster
+        .assert_stale(
+            NodeStep::Meet { on: cluster.target(4), with: vec![cluster.target(0)] },
+            "could merge two clusters",
+        )
         .await;
     let nodes = cluster.wait_until("five nodes respond", |n| n.len() == 5).await;
     assert!(nodes[4].is_isolated() && nodes.iter().take(4).all(|n| n.peers.len() == 3));
-    assert!(cluster.executor.check_removable(cluster.servers[4].ip, DeletionPrecondition::Unused).await.is_err());
+    assert!(
+        cluster.executor.check_removable(cluster.servers[4].ip, DeletionPrecondition::Unused).await.is_err()
+    );
     cluster.servers.pop();
     cluster.ids.pop();
 }
 
 async fn check_replica_loss(cluster: &mut TestCluster) {
     let check_retired = async |cluster: &TestCluster| {
-        cluster.executor.check_removable(cluster.servers[2].ip, DeletionPrecondition::Retired { others: 0 }).await
+        cluster
+            .executor
+            .check_removable(cluster.servers[2].ip, DeletionPrecondition::Retired { others: 0 })
+            .await
     };
     assert!(check_retired(cluster).await.unwrap_err().contains("is not retired"));
     cluster.run_ok(NodeStep::Retire { on: cluster.target(2) }).await;
     cluster.wait_until("the node is retired", |n| n[2].is_retiring()).await;
     assert_eq!(check_retired(cluster).await, Ok(()));
-    let others =
-        cluster.executor.check_removable(cluster.servers[2].ip, DeletionPrecondition::Retired { others: 1 }).await;
+    let others = cluster
+        .executor
+        .check_removable(cluster.servers[2].ip, DeletionPrecondition::Retired { others: 1 })
+        .await;
     assert!(others.unwrap_err().contains("1 must remain"));
     cluster.run_ok(NodeStep::CancelRetirement { on: cluster.target(2) }).await;
     cluster.wait_until("the retirement is cancelled", |n| !n[2].is_retiring()).await;
@@ -319,11 +390,13 @@ async fn check_replica_loss(cluster: &mut TestCluster) {
     // Run a planned failover, and then kill the old primary.
     let node = cluster.executor.node(cluster.servers[2].ip).await.unwrap();
     commands::cluster_failover(node.as_ref(), Failover::Planned).await.unwrap();
-    cluster.wait_until("the roles have swapped", |n| {
-        !n[2].slots().is_empty() && matches!(n[0].role, Role::Replica { .. })
-    })
-    .await;
-    cluster.wait_until("the old primary counts the failover", |n| n[0].hand_overs == 1 && n[2].hand_overs == 0)
+    cluster
+        .wait_until("the roles have swapped", |n| {
+            !n[2].slots().is_empty() && matches!(n[0].role, Role::Replica { .. })
+        })
+        .await;
+    cluster
+        .wait_until("the old primary counts the failover", |n| n[0].hand_overs == 1 && n[2].hand_overs == 0)
         .await;
     let (events, mut changes) = tokio::sync::mpsc::unbounded_channel();
     let never = Duration::from_hours(1);
@@ -334,14 +407,22 @@ async fn check_replica_loss(cluster: &mut TestCluster) {
     cluster.servers[0].kill();
     let lost = tokio::time::timeout(Duration::from_secs(20), changes.recv()).await.unwrap().unwrap();
     assert_eq!(lost.change, Change::Lost(ValkeyError::Reset));
-    assert_eq!(cluster.executor.check_removable(cluster.servers[0].ip, DeletionPrecondition::NotRunning).await, Ok(()));
+    assert_eq!(
+        cluster.executor.check_removable(cluster.servers[0].ip, DeletionPrecondition::NotRunning).await,
+        Ok(())
+    );
     let dead_id = cluster.ids[0].clone();
     let others = || [cluster.target(1), cluster.target(2), cluster.target(3)].into();
     cluster.run_ok(NodeStep::Forget { id: dead_id.clone(), on: others() }).await;
-    cluster.wait_until("the dead node is forgotten", |n| n.iter().all(|n| !n.peers.contains_key(&dead_id))).await;
+    cluster
+        .wait_until("the dead node is forgotten", |n| n.iter().all(|n| !n.peers.contains_key(&dead_id)))
+        .await;
     cluster.run_ok(NodeStep::Forget { id: dead_id.clone(), on: others() }).await;
     cluster.assert_stale(NodeStep::EnableReplication { on: cluster.target(0) }, "could not be queried").await;
-    let outcome = cluster.executor.run(&NodeStep::Forget { id: dead_id, on: [cluster.target(0), cluster.target(1)].into() }).await;
+    let outcome = cluster
+        .executor
+        .run(&NodeStep::Forget { id: dead_id, on: [cluster.target(0), cluster.target(1)].into() })
+        .await;
     assert!(matches!(&outcome, Outcome::Failed(why) if why.contains("pod-0")), "{outcome:?}");
     let nodes = cluster.wait_until("three nodes respond", |n| n.len() == 3).await;
     assert_eq!(nodes.iter().map(|n| n.keys).max(), Some(10));

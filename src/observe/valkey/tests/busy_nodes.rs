@@ -70,7 +70,9 @@ async fn observes_dumping_and_loading_nodes_on_real_servers() {
         while !admin.call(&["INFO", "replication"]).await.unwrap().text().unwrap().contains("slave0:") {
             assert!(start_time.elapsed() < Duration::from_secs(5), "the client is not listed");
         }
-        assert!(wait_until(&dumping_server, "the server responds", |_| true).await.online_replicas.is_empty());
+        assert!(
+            wait_until(&dumping_server, "the server responds", |_| true).await.online_replicas.is_empty()
+        );
 
         let primary = start_server(&program, &mut subnet, &credentials(), &[]);
         let replica = start_server(&program, &mut subnet, &credentials(), &SLOW_LOADING_ARGS);
@@ -125,7 +127,8 @@ async fn replicates_over_ipv6_on_real_servers() {
         commands::cluster_replicate(replica_client.as_ref(), &id).await.unwrap();
         let in_sync = |n: &NodeReport| matches!(n.role, Role::Replica { link, .. } if link.in_sync());
         wait_until(&replica, "the replica is in sync", in_sync).await;
-        let lists_replica = |n: &NodeReport| n.peers.get(&replica_id).is_some_and(|p| p.replica_of.as_ref() == Some(&id));
+        let lists_replica =
+            |n: &NodeReport| n.peers.get(&replica_id).is_some_and(|p| p.replica_of.as_ref() == Some(&id));
         let synced = wait_until(&primary, "the primary lists the replica", |n| {
             lists_replica(n) && !n.online_replicas.is_empty()
         });

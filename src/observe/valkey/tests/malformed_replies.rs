@@ -174,8 +174,7 @@ async fn isolates_incorrect_replies() {
     let baseline = observe_all(&[probe(&good_uid, good.addr)]).await.remove(&good_uid);
     let own_id = baseline.as_ref().and_then(Observed::reported).unwrap().id.clone();
     for (what, edits, (keeps_own_id, slots, epoch, failed)) in CASES {
-        let altered_reply =
-            |what| edits.iter().fold(reply(what), |text, (from, to)| text.replace(from, to));
+        let altered_reply = |what| edits.iter().fold(reply(what), |text, (from, to)| text.replace(from, to));
         let (nodes, info) = (altered_reply("nodes-formed"), altered_reply("cluster-info-formed"));
         let fallback = correct_script();
         let bad = MockServer::start(move |argv| match argv.join(" ").as_str() {

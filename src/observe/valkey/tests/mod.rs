@@ -55,9 +55,13 @@ fn report_of<'a>(reports: &'a BTreeMap<PodUid, Observed<NodeReport>>, uid: &str)
 #[tokio::test]
 async fn parses_recorded_primary() {
     for version in VERSIONS {
-        let primary =
-            MockServer::start(recorded_server(version, "nodes-formed", "cluster-info-formed", "info-primary"))
-                .await;
+        let primary = MockServer::start(recorded_server(
+            version,
+            "nodes-formed",
+            "cluster-info-formed",
+            "info-primary",
+        ))
+        .await;
         let reports = observe(&[("p", primary.addr)]).await;
         let p = report_of(&reports, "p");
         assert_eq!(p.slots().to_string(), "0-5460", "{version}");

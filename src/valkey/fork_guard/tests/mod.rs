@@ -70,7 +70,7 @@ impl Primary {
         let (pod, uid, node) = (PodName::new("p"), PodUid::new("u"), NodeId::new("n"));
         let on = Target { pod, uid, shard: Shard(0), node, ip: self.server.addr.ip() };
         let limits = ForkLimits { memory: 128 * MIB, replica_buffer: 15 * MIB, copy: 0, cautious: false };
-        let request = Order {
+        let request = GuardRequest {
             limits,
             sync: SyncPermission::AllowOne { excluded: except.iter().copied().map(IpAddr::from).collect() },
         };

@@ -67,7 +67,7 @@ fn start_proxy(to: SocketAddr) -> (SocketAddr, Process) {
     (addr, Process::start(forward))
 }
 
-fn start_operator(guards: ForkGuards, addr: SocketAddr, request: Order) -> Process {
+fn start_operator(guards: ForkGuards, addr: SocketAddr, request: GuardRequest) -> Process {
     Process::start(async move {
         let timeout = Duration::from_secs(10);
         let access = ConnectOptions {
@@ -137,7 +137,7 @@ fn assert_survives(program: &str, fault: Fault) {
     let first_operator = start_operator(
         guards.clone(),
         addr,
-        Order { limits, sync: SyncPermission::AllowOne { excluded: BTreeSet::new() } },
+        GuardRequest { limits, sync: SyncPermission::AllowOne { excluded: BTreeSet::new() } },
     );
     wait_until("the primary forks", || writes_and_fork().1);
     let writes_at_fork = writes_and_fork().0;
@@ -154,12 +154,16 @@ fn assert_survives(program: &str, fault: Fault) {
     wait_until("the fork ends", || {
         let (writes, is_forked) = writes_and_fork();
         // Allow for one release that was already in flight.
-        assert!(!is_forked || writes <= writes_at_fault + 1, "{program}, {fault:?}: unpaused during the fork");
+        assert!(
+            !is_forked || writes <= writes_at_fault + 1,
+            "{program}, {fault:?}: unpaused during the fork"
+        );
         !is_forked
     });
     let (fork_ended, writes_at_end) = (fault_time.elapsed(), writes_and_fork().0);
-    let request = Order { limits, sync: SyncPermission::GuardOnly };
-    let _next_operator = (fault == Fault::Killed).then(|| start_operator(ForkGuards::default(), server.addr(), request));
+    let request = GuardRequest { limits, sync: SyncPermission::GuardOnly };
+    let _next_operator =
+        (fault == Fault::Killed).then(|| start_operator(ForkGuards::default(), server.addr(), request));
     wait_until("writes resume", || writes_and_fork().0 > writes_at_end + 10);
     println!(
         "{program}, {fault:?}: fork ended after {fork_ended:.1?}, writes after {:.1?}",

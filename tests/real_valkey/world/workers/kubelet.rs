@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use simulation::pod_server::{PodServer, status_patch, volume_files};
 
 use crate::world::NAMESPACE;
-use crate::world::workers::{Machines, SHUTDOWN};
+use crate::world::workers::{Machines, SHUTDOWN_GRACE_PERIOD};
 
 /// Delay between binding a Pod and starting its server, in milliseconds. Matches the simulation.
 const START_DELAY_MS: std::ops::RangeInclusive<u64> = 300..=1200;
@@ -87,7 +87,7 @@ impl Machines {
             let grace = u64::try_from(pod.metadata.deletion_grace_period_seconds.unwrap_or(30)).unwrap_or(0);
             bound.terminate(pod, Duration::from_secs(grace));
         } else if shuts_down && bound.server.is_some() {
-            bound.terminate(pod, SHUTDOWN);
+            bound.terminate(pod, SHUTDOWN_GRACE_PERIOD);
         } else if shuts_down && !bound.ended {
             self.report_exit(pod, &uid, true).await;
         } else if bound.server.is_none() && !bound.ended && Instant::now() >= bound.starts_at {

@@ -28,7 +28,7 @@ use crate::world::workers::scheduler::Candidate;
 /// A worker becomes `NotReady` after this long without a kubelet heartbeat.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(4);
 /// The grace period that Pods get when their worker shuts down.
-pub(super) const SHUTDOWN: Duration = Duration::from_secs(20);
+pub(super) const SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_secs(20);
 /// Default Pod capacity of a worker, which is enough for any test.
 const DEFAULT_CAPACITY: usize = 100;
 /// Interval between two updates of mounted files. A real kubelet takes up to 90 s.
@@ -116,11 +116,16 @@ impl Machines {
 
     /// Returns the UIDs and addresses of all reachable servers.
     pub(crate) fn running(&self) -> Vec<(String, SocketAddr)> {
-        let is_reachable = |bound_pod: &&BoundPod| self.workers[&bound_pod.worker].unreachable_since.is_none();
+        let is_reachable =
+            |bound_pod: &&BoundPod| self.workers[&bound_pod.worker].unreachable_since.is_none();
         let uid_and_addr = |(uid, bound_pod): (&String, &BoundPod)| {
             bound_pod.server.as_ref().map(|s| (uid.clone(), s.process.addr()))
         };
-        self.bound_pods.iter().filter(|(_, bound_pod)| is_reachable(bound_pod)).filter_map(uid_and_addr).collect()
+        self.bound_pods
+            .iter()
+            .filter(|(_, bound_pod)| is_reachable(bound_pod))
+            .filter_map(uid_and_addr)
+            .collect()
     }
 
     /// Sends SIGKILL to these Pods' servers simultaneously.
@@ -211,15 +216,21 @@ impl Machines {
         };
         let has_shut_down = |(name, machine): &(&String, &Machine)| {
             let since = machine.shutdown.filter(|_| !machine.powered_off);
-            since.is_some_and(|since| !has_running_server(&self.bound_pods, name) || since.elapsed() > SHUTDOWN)
+            since.is_some_and(|since| {
+                !has_running_server(&self.bound_pods, name) || since.elapsed() > SHUTDOWN_GRACE_PERIOD
+            })
         };
         let to_power_off: Vec<String> =
             self.workers.iter().filter(has_shut_down).map(|(name, _)| name.clone()).collect();
         for name in to_power_off {
             self.make_unreachable(&name, true);
         }
-        let to_boot: Vec<String> =
-            self.workers.iter().filter(|(_, m)| m.powered_off && m.boots_after_shutdown).map(|(n, _)| n.clone()).collect();
+        let to_boot: Vec<String> = self
+            .workers
+            .iter()
+            .filter(|(_, m)| m.powered_off && m.boots_after_shutdown)
+            .map(|(n, _)| n.clone())
+            .collect();
         for name in to_boot {
             self.boot(&name);
         }
@@ -227,7 +238,8 @@ impl Machines {
 
     fn publish_workers(&mut self) {
         for (name, machine) in &mut self.workers {
-            let is_heartbeat_lost = machine.unreachable_since.is_some_and(|since| since.elapsed() >= HEARTBEAT_TIMEOUT);
+            let is_heartbeat_lost =
+                machine.unreachable_since.is_some_and(|since| since.elapsed() >= HEARTBEAT_TIMEOUT);
             let (status, message) = match (is_heartbeat_lost, machine.shutdown.is_some()) {
                 (true, _) => ("Unknown", "Kubelet stopped posting node status."),
                 (false, true) => ("False", "node is shutting down"),

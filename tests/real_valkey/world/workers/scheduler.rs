@@ -122,7 +122,8 @@ fn satisfies_spread(
     let mut counts: BTreeMap<&str, i32> =
         schedulable.iter().filter_map(|p| Some((p.label(key)?, 0))).collect();
     let selector = constraint.label_selector.as_ref();
-    let counted = |p: &&Pod| matches(selector, p) && p.metadata.deletion_timestamp.is_none() && !is_terminated(p);
+    let counted =
+        |p: &&Pod| matches(selector, p) && p.metadata.deletion_timestamp.is_none() && !is_terminated(p);
     for other in pods.iter().filter(counted) {
         let domain =
             schedulable.iter().find(|p| bound_worker(other) == Some(&p.name)).and_then(|p| p.label(key));

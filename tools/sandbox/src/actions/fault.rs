@@ -130,7 +130,8 @@ pub(crate) fn signal_container(container: &Running, signal: Signal) -> Result<()
 pub(crate) fn set_suspended(instance: &Instance, component: &str, suspend: bool) -> Result<()> {
     let netns = instance.netns_path(Machine::Control);
     let control_pids = procfs::in_netns([netns.as_path()]);
-    let component_pids: Vec<i32> = control_pids.into_iter().filter(|pid| procfs::program_name(*pid) == component).collect();
+    let component_pids: Vec<i32> =
+        control_pids.into_iter().filter(|pid| procfs::program_name(*pid) == component).collect();
     ensure!(!component_pids.is_empty(), "{component} is not running on the control plane");
     for pid in component_pids {
         let signal = if suspend { Signal::SIGSTOP } else { Signal::SIGCONT };

@@ -29,7 +29,7 @@ pub(crate) fn imitate(
     platform: Platform,
     progress: &Progress,
 ) -> Result<()> {
-    if let Some(reason) = platform.obstacle() {
+    if let Some(reason) = platform.unsupported_reason() {
         bail!("{reason}");
     }
     if platform == Platform::Nftables && !Path::new("/usr/sbin/nft").exists() {

@@ -98,7 +98,13 @@ impl fmt::Display for Status {
             ComponentState::Running => "running",
             ComponentState::Down => "down",
         };
-        writeln!(f, "sandbox {}: API server {}, relay {}", self.name, label(self.control), label(self.relay))?;
+        writeln!(
+            f,
+            "sandbox {}: API server {}, relay {}",
+            self.name,
+            label(self.control),
+            label(self.relay)
+        )?;
         writeln!(f, "Kubernetes {}", self.shape.kubernetes)?;
         writeln!(f, "kubeconfig {} (https://127.0.0.1:{})", self.kubeconfig, self.shape.port)?;
         let mut table = Builder::default();

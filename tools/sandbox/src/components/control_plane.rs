@@ -35,7 +35,12 @@ pub(crate) fn machine_config(instance: &Instance, family: IpFamily) -> MachineCo
     let service = |name: &str, required_files, flags: Vec<String>| {
         let mut command = vec![instance.path(format!("bin/{name}")).display().to_string()];
         command.extend(flags);
-        Service { name: name.to_owned(), command, log: instance.log(Machine::Control, name), when: required_files }
+        Service {
+            name: name.to_owned(),
+            command,
+            log: instance.log(Machine::Control, name),
+            when: required_files,
+        }
     };
     let after_api_ready = || vec![instance.api_ready()];
     let services = vec![

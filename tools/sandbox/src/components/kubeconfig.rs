@@ -66,7 +66,8 @@ pub(crate) fn write_all(instance: &Instance, shape: &Shape) -> Result<()> {
     let internal_url = format!("https://{}", shape.ip_family.primary().api());
     let components = ["admin", "controller-manager", "scheduler", "proxy"].map(str::to_owned);
     for name in components.into_iter().chain(Worker::first(shape.workers).map(|worker| worker.to_string())) {
-        let config = with_certificate_paths("sandbox", &internal_url, &authority, &identity_files(instance, &name));
+        let config =
+            with_certificate_paths("sandbox", &internal_url, &authority, &identity_files(instance, &name));
         write_atomically(&kubeconfig_path(instance, &name), &serde_json::to_vec_pretty(&config)?)?;
     }
     let admin = identity_files(instance, "admin");

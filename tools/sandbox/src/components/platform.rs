@@ -31,7 +31,7 @@ impl Platform {
     }
 
     /// Returns why the host cannot imitate this platform, if it cannot.
-    pub fn obstacle(self) -> Option<&'static str> {
+    pub fn unsupported_reason(self) -> Option<&'static str> {
         let lacks_ipvs = self == Self::Ipvs && !Path::new("/proc/net/ip_vs").exists();
         lacks_ipvs.then_some("the kernel has no IPVS: try modprobe ip_vs")
     }

@@ -52,8 +52,9 @@ pub(crate) fn is_running(instance: &Instance) -> bool {
 /// # Errors
 /// If it survives SIGKILL.
 pub(crate) fn stop_relay(instance: &Instance) -> Result<()> {
-    let find =
-        || procfs::marked_processes(&instance.mark(MARKER_NAME)).into_iter().map(|process| process.pid).collect();
+    let find = || {
+        procfs::marked_processes(&instance.mark(MARKER_NAME)).into_iter().map(|process| process.pid).collect()
+    };
     procfs::kill_all("the relay", START_TIMEOUT, find).map(drop)
 }
 
@@ -110,7 +111,8 @@ pub(crate) async fn connect_inside(
     let create = if address.is_ipv4() { TcpSocket::new_v4 } else { TcpSocket::new_v6 };
     let create_in_netns = move || network::on_thread_inside(&instance, machine, create);
     let socket = tokio::task::spawn_blocking(create_in_netns).await???;
-    let stream =
-        tokio::time::timeout(limit, socket.connect(address)).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
+    let stream = tokio::time::timeout(limit, socket.connect(address))
+        .await
+        .unwrap_or_else(|elapsed| Err(elapsed.into()));
     stream.with_context(|| format!("cannot connect to {address} from inside the sandbox"))
 }

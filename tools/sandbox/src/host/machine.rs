@@ -53,11 +53,7 @@ pub(crate) fn is_running(instance: &Instance, machine: Machine) -> bool {
 ///
 /// # Errors
 /// If its init process does not start.
-pub(crate) fn start_machine(
-    instance: &Instance,
-    machine: Machine,
-    config: &MachineConfig,
-) -> Result<()> {
+pub(crate) fn start_machine(instance: &Instance, machine: Machine, config: &MachineConfig) -> Result<()> {
     let file = instance.path(format!("{machine}.json"));
     write_atomically(&file, &serde_json::to_vec_pretty(config)?)?;
     let log = instance.log(machine, "init");

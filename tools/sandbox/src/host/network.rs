@@ -15,7 +15,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use nix::sched::{CloneFlags, setns};
 
-use crate::address::{BALANCERS, IpFamily, OUTSIDE, Worker};
+use crate::address::{EXTERNAL_CLIENT_IP, IpFamily, LOAD_BALANCER_SUBNET, Worker};
 use crate::command::run_for_stdout;
 use crate::host::machine::search_path;
 use crate::instance::{Instance, Machine, Shape, netns_dir, write_atomically};
@@ -92,10 +92,12 @@ pub(crate) fn ensure_outside(instance: &Instance) -> Result<()> {
         run_ip_batch(instance, Machine::Control, &script)?;
     }
     let addresses = IpFamily::Ipv4.primary();
-    let mut script =
-        format!("link set lo up\nlink set eth0 up\naddr replace {OUTSIDE}/{} dev eth0\n", addresses.prefix);
+    let mut script = format!(
+        "link set lo up\nlink set eth0 up\naddr replace {EXTERNAL_CLIENT_IP}/{} dev eth0\n",
+        addresses.prefix
+    );
     for worker in Worker::first(1) {
-        let _ = writeln!(script, "route replace {BALANCERS}/24 via {}", addresses.worker(worker));
+        let _ = writeln!(script, "route replace {LOAD_BALANCER_SUBNET}/24 via {}", addresses.worker(worker));
     }
     run_ip_batch(instance, Machine::Outside, &script)
 }

@@ -203,7 +203,8 @@ impl Target {
             ("DELETE", _) => "delete",
             _ => "other",
         };
-        let resource = subresource.map_or_else(|| plural.to_owned(), |subresource| format!("{plural}/{subresource}"));
+        let resource =
+            subresource.map_or_else(|| plural.to_owned(), |subresource| format!("{plural}/{subresource}"));
         let part = if subresource == Some("status") { Part::Status } else { Part::Main };
         Self {
             call: Call {

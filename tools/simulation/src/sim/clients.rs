@@ -166,7 +166,9 @@ impl Clients {
     pub(crate) fn lost_write(&self, valkey: &Valkey) -> Option<(u16, u64, u64)> {
         self.acknowledged
             .iter()
-            .map(|(slot, acknowledged)| (*slot, *acknowledged, best_copy(valkey, *slot, &BTreeSet::new(), false)))
+            .map(|(slot, acknowledged)| {
+                (*slot, *acknowledged, best_copy(valkey, *slot, &BTreeSet::new(), false))
+            })
             .find(|(_, acknowledged, surviving)| surviving < acknowledged)
     }
 
@@ -225,8 +227,7 @@ fn owns_or_imports(node: &Node, slot: u16) -> bool {
 /// are about to lose the data, because their primary has migrated the keys away, or because they are
 /// partitioned and do not replicate from the slot's newest owner.
 fn best_copy(valkey: &Valkey, slot: u16, except: &BTreeSet<NodeId>, durable_only: bool) -> u64 {
-    let owners =
-        valkey.nodes.values().filter(|n| n.cluster == 0 && n.owns_slots() && n.slots.contains(slot));
+    let owners = valkey.nodes.values().filter(|n| n.cluster == 0 && n.owns_slots() && n.slots.contains(slot));
     let newest_owner = if durable_only { owners.max_by_key(|n| n.epoch).map(|n| &n.id) } else { None };
     let is_durable = |n: &Node| {
         let primary = n.replica_of.as_ref().and_then(|of| valkey.nodes.get(of));

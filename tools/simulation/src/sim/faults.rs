@@ -95,7 +95,7 @@ impl World {
             }
             Action::OverflowBacklog(target_pod) => {
                 if let Some(id) = self.process_mut(target_pod).map(|node| node.id.clone()) {
-                    self.valkey.burst(&id, self.now);
+                    self.valkey.overflow_backlog(&id, self.now);
                 }
             }
             Action::ManualCommand(shard, command) => {
@@ -342,7 +342,8 @@ impl World {
                 .filter(|(_, e)| !e.slots.is_empty())
                 .map(|(i, _)| i),
         );
-        let is_surviving_owner = |id: &&NodeId| self.valkey.nodes.get(*id).is_some_and(Node::owns_slots) && !is_lost(id);
+        let is_surviving_owner =
+            |id: &&NodeId| self.valkey.nodes.get(*id).is_some_and(Node::owns_slots) && !is_lost(id);
         let survivors = owners.iter().filter(|id| is_surviving_owner(id)).count();
         let has_successor = |id: &NodeId| {
             let is_linked = |n: &&&Node| n.repl.up && n.repl.partner.as_ref() == Some(id);

@@ -246,7 +246,8 @@ impl Kubernetes {
             object.pod.terminating = true;
             object.pod.grace_ends = Some(Moment(now * TICK_MS + self.grace_seconds * 1000));
             let is_running = object.pod.phase == Phase::Running;
-            object.stops_at = is_running.then(|| object.stops_at.map_or(hook_deadline, |at| at.min(hook_deadline)));
+            object.stops_at =
+                is_running.then(|| object.stops_at.map_or(hook_deadline, |at| at.min(hook_deadline)));
             object.gone_at = (!is_running).then(|| now + rng.random_range(1..=5));
         }
     }
@@ -301,12 +302,16 @@ impl Kubernetes {
             if self.unreachable {
                 continue;
             }
-            let is_timed_out = object.offline_since.is_some_and(|since| now - since >= ticks(HEARTBEAT_TIMEOUT_MS));
+            let is_timed_out =
+                object.offline_since.is_some_and(|since| now - since >= ticks(HEARTBEAT_TIMEOUT_MS));
             if !is_timed_out && object.worker.unreachable_since.is_some() {
                 object.worker.ready_since = Some(Moment(now * TICK_MS));
             }
-            object.worker.unreachable_since =
-                if is_timed_out { object.worker.unreachable_since.or(Some(Moment(now * TICK_MS))) } else { None };
+            object.worker.unreachable_since = if is_timed_out {
+                object.worker.unreachable_since.or(Some(Moment(now * TICK_MS)))
+            } else {
+                None
+            };
             let is_free = object.is_schedulable() && !offline && object.capacity >= AMPLE_CAPACITY;
             object.free_since = if is_free { object.free_since.or(Some(now)) } else { None };
         }
@@ -439,8 +444,9 @@ impl Kubernetes {
                     && self.satisfies_constraints(&self.pods[&name], &w.worker)
             });
             let preferred_worker = self.pods[&name].preferred_worker.clone();
-            let best = eligible
-                .min_by_key(|w| (Some(&w.worker.name) != preferred_worker.as_ref(), pod_count(&w.worker.name)));
+            let best = eligible.min_by_key(|w| {
+                (Some(&w.worker.name) != preferred_worker.as_ref(), pod_count(&w.worker.name))
+            });
             let chosen = best.map(|w| w.worker.name.clone());
             let Some(object) = self.pods.get_mut(&name) else { continue };
             match chosen {

@@ -81,7 +81,8 @@ impl World {
     ) -> Result<(), String> {
         let observed_version =
             snapshot.kubernetes.services.get(&target).and_then(|state| state.present()?.version.clone());
-        let live = self.services.all.get(&target).filter(|live| Some(live.version.to_string()) == observed_version);
+        let live =
+            self.services.all.get(&target).filter(|live| Some(live.version.to_string()) == observed_version);
         let live = live.ok_or("the Service has just changed")?;
         let (former, ip) = (live.selected(self.now), live.ip);
         let previous_node = self.node_behind(ip).filter(|_| route.as_ref().map(|route| route.to) != former);

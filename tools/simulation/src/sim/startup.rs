@@ -155,7 +155,8 @@ impl World {
         let uses_old_value = |key: &str| {
             self.mutant.omits_setting(key) || (load.has_old_pods && !self.resource.formation_complete)
         };
-        let chosen = EARLIER_SETTINGS.map(|(key, old)| (key, if uses_old_value(key) { old } else { in_file(key) }));
+        let chosen =
+            EARLIER_SETTINGS.map(|(key, old)| (key, if uses_old_value(key) { old } else { in_file(key) }));
         let policy = if load.is_cache { "allkeys-lru" } else { "noeviction" };
         let others =
             [(MAXMEMORY, in_file(MAXMEMORY)), (BACKLOG, in_file(BACKLOG)), ("maxmemory-policy", policy)];

@@ -24,7 +24,7 @@ impl World {
             self.valkey.clock_ms = self.moment().0;
             return;
         };
-        self.valkey.feed_replicas(self.now);
+        self.valkey.update_replica_links(self.now);
         let ids: Vec<NodeId> = self.valkey.nodes.keys().cloned().collect();
         // A fork can exhaust free memory within one tick, so use 1 ms steps while a fork guard is
         // running.
@@ -34,7 +34,7 @@ impl World {
         while self.valkey.clock_ms < end_ms {
             self.run_guards();
             for id in &ids {
-                self.write_slice(id, load, slice_ms);
+                self.run_writes_for(id, load, slice_ms);
             }
             self.valkey.clock_ms += slice_ms;
         }
@@ -52,7 +52,7 @@ impl World {
     }
 
     /// Simulates `ms` milliseconds of client writes to a node, if it is accepting writes.
-    pub(crate) fn write_slice(&mut self, id: &NodeId, load: Load, ms: i64) {
+    pub(crate) fn run_writes_for(&mut self, id: &NodeId, load: Load, ms: i64) {
         let node = &self.valkey.nodes[id];
         if node.state_ok
             && !node.is_blocked()
@@ -113,8 +113,11 @@ impl Node {
     /// Buffers the messages of one tick for subscribers that do not read.
     fn publish(&mut self, load: Load, now: i64) {
         let added_bytes = load.limit() * TICK_MS.unsigned_abs() / FILL_MS;
-        let unread =
-            if now < self.memory.subscribers_resume_at { self.memory.subscriber_buffers + added_bytes } else { 0 };
+        let unread = if now < self.memory.subscribers_resume_at {
+            self.memory.subscriber_buffers + added_bytes
+        } else {
+            0
+        };
         self.memory.subscriber_buffers = unread.min(self.client_buffer_limit());
     }
 }

@@ -143,10 +143,13 @@ pub(super) fn apply_clients(s: &mut Snapshot, address: &str, word: &str) -> Pars
         }
         ("closed", ms) => drop(history.closed_at.insert(id, ago(ms)?)),
         ("led", ms) => {
-            history.primaries
+            history
+                .primaries
                 .insert(id, PrimaryRecord { until: ago(ms)?, redirects: 0, redirected_at: ago(ms)? });
         }
-        ("redirected", ms) => history.primaries.get_mut(&id).ok_or("put led= first")?.redirected_at = ago(ms)?,
+        ("redirected", ms) => {
+            history.primaries.get_mut(&id).ok_or("put led= first")?.redirected_at = ago(ms)?
+        }
         ("through", route_use) => {
             let (service, route_use) = match route_use.split_once(':') {
                 Some((service, ms)) => (service, RouteUse::Ended(ago(ms)?)),

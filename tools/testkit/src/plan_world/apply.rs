@@ -129,7 +129,7 @@ pub(super) fn apply_line(s: &mut Snapshot, line: &str) -> ParseResult {
             let id = node_id(shard, index);
             s.valkey.nodes.values_mut().for_each(|observed| {
                 if let Observed::Reported(n) = observed {
-                    n.peers.lines_mut().remove(&id);
+                    n.peers.entries_mut().remove(&id);
                 }
             });
             Ok(())
@@ -288,7 +288,8 @@ fn apply_peer(s: &mut Snapshot, observer: (Shard, u16), peer: (Shard, u16), word
         .get(&PodUid::new(format!("u{}-{}", peer.0, peer.1)))
         .and_then(Observed::reported)
         .cloned();
-    let Some(Observed::Reported(n)) = s.valkey.nodes.get_mut(&PodUid::new(format!("u{}-{}", observer.0, observer.1)))
+    let Some(Observed::Reported(n)) =
+        s.valkey.nodes.get_mut(&PodUid::new(format!("u{}-{}", observer.0, observer.1)))
     else {
         return Err("the first node is unreachable".to_owned());
     };
@@ -297,14 +298,14 @@ fn apply_peer(s: &mut Snapshot, observer: (Shard, u16), peer: (Shard, u16), word
         let (key, value) = split_pair(word);
         if key == "listed" {
             let report = report.as_ref().ok_or("the second node is unreachable")?;
-            n.peers.lines_mut().insert(id.clone(), peer_entry(ip(peer.0, peer.1), report));
+            n.peers.entries_mut().insert(id.clone(), peer_entry(ip(peer.0, peer.1), report));
             continue;
         }
         if key == "absent" {
-            n.peers.lines_mut().remove(&id);
+            n.peers.entries_mut().remove(&id);
             continue;
         }
-        let p = n.peers.lines_mut().get_mut(&id).ok_or("the peer is not listed")?;
+        let p = n.peers.entries_mut().get_mut(&id).ok_or("the peer is not listed")?;
         match key {
             "handshake" => p.handshake = true,
             "failed" => p.failed = true,
@@ -343,7 +344,7 @@ fn kill_node(s: &mut Snapshot, member: (Shard, u16), failure: &str) -> ParseResu
     s.valkey.podless_nodes.insert(id.clone(), Observed::Unreachable(parse_probe_failure(failure)?));
     for observed in s.valkey.nodes.values_mut() {
         let Observed::Reported(n) = observed else { continue };
-        if let Some(p) = n.peers.lines_mut().get_mut(&id) {
+        if let Some(p) = n.peers.entries_mut().get_mut(&id) {
             p.connected = failure != "Refused";
         }
         if let Role::Replica { of, link } = &mut n.role
@@ -376,7 +377,9 @@ fn add_podless_node(s: &mut Snapshot, id: &str, words: &[&str]) -> ParseResult {
             "ip" => p.ip = Some(parse(value)?),
             "slots" => p.slots = value.replace(',', " ").parse()?,
             "epoch" => p.epoch = parse(value)?,
-            "by" => listing_members = Some(value.split(',').map(parse_member).collect::<Result<Vec<_>, _>>()?),
+            "by" => {
+                listing_members = Some(value.split(',').map(parse_member).collect::<Result<Vec<_>, _>>()?)
+            }
             "seen" => seen = Some(value.to_owned()),
             _ => return Err(format!("unknown word {key:?}")),
         }
@@ -391,7 +394,7 @@ fn add_podless_node(s: &mut Snapshot, id: &str, words: &[&str]) -> ParseResult {
         if let Observed::Reported(n) = seen
             && listed_by(uid)
         {
-            n.peers.lines_mut().insert(id.clone(), p.clone());
+            n.peers.entries_mut().insert(id.clone(), p.clone());
         }
     }
     match seen.as_deref() {

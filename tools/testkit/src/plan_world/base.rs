@@ -113,8 +113,12 @@ pub(super) fn acl_list(generations: &[&str], version: Version, replication_enabl
         let can_import_slots =
             user == "replication" && replication_enabled && version >= valkey_config::SLOT_MIGRATION_SINCE;
         let user = format!("_{user}");
-        let rules =
-            users::system_rules(&user, user != "_replication" || replication_enabled, can_import_slots, &digests);
+        let rules = users::system_rules(
+            &user,
+            user != "_replication" || replication_enabled,
+            can_import_slots,
+            &digests,
+        );
         acl_users.insert(user, expected_line(&rules).unwrap());
     }
     acl_users

@@ -49,7 +49,8 @@ pub(super) fn apply_tls(s: &mut Snapshot, word: &str) -> ParseResult {
             uids.iter().try_for_each(|uid| apply_node(s, uid, &format!("tls={value}")))?;
         }
         ("before", value) => {
-            certificates.published.as_mut().ok_or("put given= first")?.previous = Some(parse_certificate_set(value)?);
+            certificates.published.as_mut().ok_or("put given= first")?.previous =
+                Some(parse_certificate_set(value)?);
         }
         ("missing", "") => certificates.missing = true,
         // While a plaintext cluster's first certificate is invalid, the planner sees a spec without
@@ -57,7 +58,8 @@ pub(super) fn apply_tls(s: &mut Snapshot, word: &str) -> ParseResult {
         ("asis", "") => s.desired.template.tls = None,
         ("off", "") => {
             s.desired.template.tls = None;
-            certificates.wanted = Ok(certificates.published.as_ref().ok_or("put given= first")?.current.clone());
+            certificates.wanted =
+                Ok(certificates.published.as_ref().ok_or("put given= first")?.current.clone());
         }
         ("auth", "required") => {
             if let Some(tls) = &mut s.desired.template.tls {

@@ -131,7 +131,11 @@ fn announce_everywhere(s: &mut Snapshot, is_external: bool) -> ParseResult {
             }
             Some(ExternalMode::LoadBalancer) | None => Some(6379),
         };
-        let host = format!("{}.{}", pod.name, external.as_ref().map_or(&internal_domain, |external| &external.domain));
+        let host = format!(
+            "{}.{}",
+            pod.name,
+            external.as_ref().map_or(&internal_domain, |external| &external.domain)
+        );
         let endpoint = Endpoint { host, port: port.ok_or("no port")? };
         if let Some(Observed::Reported(node)) = s.valkey.nodes.get_mut(&pod.uid) {
             let supported = endpoint.settings().into_iter().filter(|(key, _)| node.config.contains_key(*key));
@@ -146,7 +150,8 @@ fn announce_everywhere(s: &mut Snapshot, is_external: bool) -> ParseResult {
 /// Applies one word of a `service` line.
 pub(super) fn apply_service(s: &mut Snapshot, member_name: &str, word: &str) -> ParseResult {
     let member = |(shard, index)| ServiceTarget::Member(shard, index);
-    let target = if member_name == "external" { ServiceTarget::AnyMember } else { member(parse_member(member_name)?) };
+    let target =
+        if member_name == "external" { ServiceTarget::AnyMember } else { member(parse_member(member_name)?) };
     let kind = s.desired.access.external.as_ref().and_then(|external| external.mode.service_kind());
     let base = existing_service(target, kind.unwrap_or(ServiceKind::ClusterIp));
     let state = match split_pair(word) {

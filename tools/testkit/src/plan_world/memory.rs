@@ -114,7 +114,7 @@ pub(super) fn change_peer_entries(s: &mut Snapshot, (shard, index): (Shard, u16)
     let id = node_id(shard, index);
     for observed in s.valkey.nodes.values_mut() {
         if let Observed::Reported(n) = observed
-            && let Some(p) = n.peers.lines_mut().get_mut(&id)
+            && let Some(p) = n.peers.entries_mut().get_mut(&id)
         {
             change(p);
         }
@@ -130,7 +130,9 @@ fn record_stall(s: &mut Snapshot, source: (Shard, u16), target: (Shard, u16)) {
         node: node_id(shard, index),
         ip: ip(shard, index),
     };
-    let step = NodeStep::MigrateSlotsByKey { on: to_target(source), to: to_target(target), slots: Slots::none() }.into();
+    let step =
+        NodeStep::MigrateSlotsByKey { on: to_target(source), to: to_target(target), slots: Slots::none() }
+            .into();
     for at in [NOW - 60_000, NOW] {
         s.history.stalls.record(&step, &Outcome::Failed("a key is too large".to_owned()), Moment(at));
     }

@@ -79,7 +79,7 @@ pub(super) fn apply_node(s: &mut Snapshot, uid: &PodUid, word: &str) -> ParseRes
         "indexes" => n.modules.search_indexes = parse(value)?,
         "indexing" => n.modules.is_indexing = true,
         "keys" => n.keys = parse(value)?,
-        "isolated" => n.peers.lines_mut().clear(),
+        "isolated" => n.peers.entries_mut().clear(),
         "admitted" => {
             n.replication_enabled = parse(value)?;
             n.users = Some(super::base::acl_list(&["old"], n.version, n.replication_enabled));

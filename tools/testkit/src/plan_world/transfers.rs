@@ -282,7 +282,8 @@ pub fn execute(s: &mut Snapshot, step: &Step) -> bool {
         Step::Node(NodeStep::SetUser { on, user, rules }) => {
             let without_selectors: Vec<String> =
                 rules.iter().filter(|rule| *rule != "clearselectors").cloned().collect();
-            let acl_line = acl::expected_line(&without_selectors).unwrap_or_else(|| without_selectors[1..].join(" "));
+            let acl_line =
+                acl::expected_line(&without_selectors).unwrap_or_else(|| without_selectors[1..].join(" "));
             let key = (on.node.clone(), acl::applied_key(user));
             s.valkey.applied.insert(key, (acl::rules_text(rules), acl_line.clone()));
             node_of(s, on).users.get_or_insert_default().insert(user.clone(), acl_line);

@@ -33,7 +33,8 @@ impl Subnet {
 
     fn try_claim(number: u16, port: u16) -> Option<Self> {
         let claim = TcpListener::bind((ip_in(number, CLAIM_SOCKET.0), CLAIM_SOCKET.1)).ok()?;
-        let is_free = (1..=CHECKED_ADDRESSES).all(|last_octet| TcpListener::bind((ip_in(number, last_octet), port)).is_ok());
+        let is_free = (1..=CHECKED_ADDRESSES)
+            .all(|last_octet| TcpListener::bind((ip_in(number, last_octet), port)).is_ok());
         is_free.then_some(Self { number, used: 0, _claim: claim })
     }
 

@@ -219,8 +219,10 @@ fn try_all_commands(program: &str, target: Cluster) -> [String; 2] {
 
 #[track_caller]
 fn assert_subset(actual: &str, expected: &str) {
-    let unexpected: Vec<&str> =
-        actual.split_whitespace().filter(|name| !expected.split(' ').any(|allowed| allowed == *name)).collect();
+    let unexpected: Vec<&str> = actual
+        .split_whitespace()
+        .filter(|name| !expected.split(' ').any(|allowed| allowed == *name))
+        .collect();
     assert!(unexpected.is_empty(), "unexpected commands: {unexpected:?}");
 }
 

@@ -208,7 +208,10 @@ fn unsupported_import_fails_with_advice() {
     import_into(&old).unwrap();
     assert_equal(&old, &contents(&source));
     let write_to_database_1 = |_: &Import| drop(client.run("SELECT 1; SET other 1"));
-    assert_refused(follow(&target.task(), &source_at(server), write_to_database_1), "spec.restore.sourceDatabases");
+    assert_refused(
+        follow(&target.task(), &source_at(server), write_to_database_1),
+        "spec.restore.sourceDatabases",
+    );
     assert_refused(import_into(&target), "keys in database 1");
     client.run("CONFIG SET requirepass secret");
     assert_refused(import_into(&target), "NOAUTH");

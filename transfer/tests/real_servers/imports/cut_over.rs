@@ -48,7 +48,8 @@ fn cutover_waits_for_writers_but_ignores_expiry() {
         });
     };
     let loaded =
-        follow_with_idle_time(&target.task(), &source_at(&source.primaries[0]), IDLE_TIME, meanwhile).unwrap();
+        follow_with_idle_time(&target.task(), &source_at(&source.primaries[0]), IDLE_TIME, meanwhile)
+            .unwrap();
     assert_eq!(loaded.warning, None);
     assert_eq!(target.client().run("LLEN jobs"), source.client().run("LLEN jobs"));
     let keys = loaded.keys;
@@ -143,7 +144,8 @@ fn unresponsive_source_requires_forced_cutover() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS and REDIS_7"]
 fn lag_is_unknown_while_source_loads() {
-    let slow_load_config = "key-load-delay 100000\nloading-process-events-interval-bytes 1024\nrdbcompression no";
+    let slow_load_config =
+        "key-load-delay 100000\nloading-process-events-interval-bytes 1024\nrdbcompression no";
     let [mut source, target] =
         clusters([Cluster::start(&redis(7), (1, 0), slow_load_config), start_target("9.", (1, 0))]);
     (0..900).for_each(|i| drop(source.client().run(&format!("SETRANGE {i} 1024 x"))));

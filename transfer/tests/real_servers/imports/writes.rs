@@ -80,7 +80,10 @@ fn maps_selected_database_to_0() {
     assert_eq!(["GET a", "GET b"].map(|read| target.client().run(read).text()), ["mine"; 2]);
 
     let rename_excluded_key = |_: &Import| drop(source.client().run("SELECT 2; RENAME tmp:2 d"));
-    assert_refused(follow(&target.task(), &imported, rename_excluded_key), r#"both "d" and the excluded key "tmp:2""#);
+    assert_refused(
+        follow(&target.task(), &imported, rename_excluded_key),
+        r#"both "d" and the excluded key "tmp:2""#,
+    );
     imported.settings.filter = filter(&[], &[2, 5]);
     assert_refused(
         import_once(&target.task(), &imported),
@@ -95,7 +98,8 @@ fn pattern_matching_agrees_with_keys_command() {
     let mut random_text = |alphabet: &[u8], max_len| -> Vec<u8> {
         (0..rng.random_range(1..=max_len)).map(|_| alphabet[rng.random_range(0..alphabet.len())]).collect()
     };
-    let (mut client, keys) = (server.client(), (0..300).map(|_| random_text(br"abc-]\*", 3)).collect::<Vec<_>>());
+    let (mut client, keys) =
+        (server.client(), (0..300).map(|_| random_text(br"abc-]\*", 3)).collect::<Vec<_>>());
     for key in &keys {
         client.call(&[b"SET", &key[..], b"1"]);
     }

@@ -41,8 +41,10 @@ impl Process {
         command
             .envs([RETURN_BUFFERS])
             .env("JOURNAL", serde_json::to_string(&(cluster.task(), folder)).unwrap());
-        let command =
-            command.args([TEST_NAME, "--ignored", "--nocapture"]).stdout(Stdio::null()).stderr(Stdio::piped());
+        let command = command
+            .args([TEST_NAME, "--ignored", "--nocapture"])
+            .stdout(Stdio::null())
+            .stderr(Stdio::piped());
         let mut child = command.spawn().unwrap();
         BufReader::new(child.stderr.take().unwrap()).read_line(&mut String::new()).unwrap();
         cluster.wait_for_forks();

@@ -43,8 +43,10 @@ impl History {
             let mut node = connect(server.addr());
             node.call(&["ASKING"]).and_then(|_| node.call(&["EXISTS", key])).ok().map(|_| node)
         };
-        let mut nodes =
-            [self.source.primaries.iter().find_map(connect_if_serving).unwrap(), connect(self.model.primaries[0].addr())];
+        let mut nodes = [
+            self.source.primaries.iter().find_map(connect_if_serving).unwrap(),
+            connect(self.model.primaries[0].addr()),
+        ];
         for command in commands.split(';') {
             let args: Vec<&str> = command.split_whitespace().collect();
             if !commands.starts_with("MULTI") {

@@ -139,7 +139,9 @@ fn restore_into_stall_uses_last_complete_round() {
     call(stalling, "INCR b");
     call(other, "INCR a");
     let missed_rounds = count(stalling, "acl_access_denied_cmd");
-    wait_until("the second write is observed", || count(stalling, "acl_access_denied_cmd") > missed_rounds + 1);
+    wait_until("the second write is observed", || {
+        count(stalling, "acl_access_denied_cmd") > missed_rounds + 1
+    });
     let during_stall = now();
     wait_until("the clock advances", || now() > during_stall);
     call(stalling, "ACL SETUSER _journal +info");
@@ -149,6 +151,7 @@ fn restore_into_stall_uses_last_complete_round() {
     assert_eq!(["GET b", "GET a"].map(|command| target.client().run(command).text()), ["", ""]);
     let reached = loaded.replayed_until.unwrap();
     assert!(
-        reached < during_stall && loaded.warning.unwrap().starts_with(&format!("restored {}", reached.rfc_3339()))
+        reached < during_stall
+            && loaded.warning.unwrap().starts_with(&format!("restored {}", reached.rfc_3339()))
     );
 }

@@ -127,7 +127,7 @@ fn serve(stream: TcpStream, objects: &Mutex<Objects>, injector: &FaultInjector) 
     let mut stream = BufReader::new(stream);
     loop {
         let (request, mut body) = read_request(&mut stream)?;
-        let fault = rule(&request);
+        let fault = injector(&request);
         if let Some(Fault::ChangedByte) = fault {
             body[5] ^= 1;
         }
@@ -198,9 +198,9 @@ fn handle_request(request: &Request, body: Vec<u8>, objects: &mut Objects) -> (u
         }
         "DELETE" => (objects.remove(&key).map_or(404, |_| 204), Arc::default(), now),
         _ if key.is_empty() => (200, Arc::new(listing(request, objects).into_bytes()), now),
-        _ => {
-            objects.get(&key).map_or((404, Arc::default(), now), |(bytes, modified_at)| (200, Arc::clone(bytes), *modified_at))
-        }
+        _ => objects.get(&key).map_or((404, Arc::default(), now), |(bytes, modified_at)| {
+            (200, Arc::clone(bytes), *modified_at)
+        }),
     }
 }
 

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::process::Command;
 
 use testkit::valkey::{Config, PORT, Server, Subnet, binaries_by_version, start_formation};
-use valkey_cluster_core::model::transfer::{self, Order, Origin, Task, Work};
+use valkey_cluster_core::model::transfer::{self, Origin, Task, Trigger, Work};
 use valkey_cluster_core::model::{ClusterKey, Slots};
 use valkey_cluster_core::resources::system_users::{
     BACKUP_USER, JOURNAL_USER, RESTORE_USER, transfer_permissions,
@@ -24,7 +24,8 @@ const SETTINGS: &str =
 /// Returns the Valkey binary for a version prefix such as "8.1".
 pub(crate) fn valkey(line: &str) -> String {
     let mut binaries = binaries_by_version().into_iter();
-    binaries.find(|(version, _)| version.to_string().starts_with(line))
+    binaries
+        .find(|(version, _)| version.to_string().starts_with(line))
         .expect("VALKEY_SERVERS should include this version")
         .1
 }
@@ -197,7 +198,7 @@ impl Cluster {
             journal: None,
             following: None,
             work: Work::Import(transfer::Server::default()),
-            order: Order::default(),
+            order: Trigger::default(),
         }
     }
 

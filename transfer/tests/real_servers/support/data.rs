@@ -119,8 +119,8 @@ fn describe(node: &mut Connection, key: &[u8]) -> String {
             let (count, names) = (fields.len().to_string(), fields.iter().map(Vec::as_slice));
             let listed: Vec<&[u8]> = [b"FIELDS", count.as_bytes()].into_iter().chain(names).collect();
             // Fields do not expire on a server without this command.
-            let times =
-                query("HPEXPIRETIME", &listed).map_or(vec![b"-1".to_vec(); fields.len()], |t| flatten_reply(&t));
+            let times = query("HPEXPIRETIME", &listed)
+                .map_or(vec![b"-1".to_vec(); fields.len()], |t| flatten_reply(&t));
             content = [flatten_reply(&query("HMGET", &listed[2..]).unwrap()), times, fields.clone()].concat();
         }
         "stream" => {

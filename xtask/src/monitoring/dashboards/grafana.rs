@@ -105,7 +105,8 @@ impl Dashboard {
 
     fn template_variables(&self) -> Value {
         let query = |name: &str, text: &str| {
-            let initial_value = if self.multi_select { json!({ "text": "All", "value": "$__all" }) } else { json!({}) };
+            let initial_value =
+                if self.multi_select { json!({ "text": "All", "value": "$__all" }) } else { json!({}) };
             json!({
                 "type": "query",
                 "name": name,

@@ -21,9 +21,11 @@ impl Catalog {
             candidates = self.lineage_ends();
         }
         let candidate_list = || self.describe_candidates(&candidates, cluster);
-        let may_affect_choice = |name: &str| candidates.first().is_none_or(|newest| may_take_precedence(name, newest));
+        let may_affect_choice =
+            |name: &str| candidates.first().is_none_or(|newest| may_take_precedence(name, newest));
         if let Some((name, error)) = self.unreadable.iter().rfind(|(name, _)| may_affect_choice(name)) {
-            let others = if candidates.is_empty() { String::new() } else { format!(", such as {}", candidate_list()) };
+            let others =
+                if candidates.is_empty() { String::new() } else { format!(", such as {}", candidate_list()) };
             return Err(format!(
                 "backup {name} cannot be read ({error}); delete its directory, or {NAME_BACKUP_HINT}{others}"
             ));

@@ -140,17 +140,27 @@ impl Catalog {
     /// continued their lineage.
     pub fn held(&self, cluster: &ClusterKey) -> Vec<HeldBackup> {
         let current = self.newest_made_by(cluster);
-        let is_held =
-            |lineage_end: &&Backup| !self.is_released(lineage_end) && (lineage_end.is_made_by(cluster) || !self.is_continued(lineage_end));
-        let others = self.lineage_ends().into_iter().filter(is_held).filter(|lineage_end| Some(*lineage_end) != current);
+        let is_held = |lineage_end: &&Backup| {
+            !self.is_released(lineage_end)
+                && (lineage_end.is_made_by(cluster) || !self.is_continued(lineage_end))
+        };
+        let others = self
+            .lineage_ends()
+            .into_iter()
+            .filter(is_held)
+            .filter(|lineage_end| Some(*lineage_end) != current);
         others
-            .map(|lineage_end| HeldBackup { backup: lineage_end.entry(cluster), reason: self.hold_reason(lineage_end, cluster) })
+            .map(|lineage_end| HeldBackup {
+                backup: lineage_end.entry(cluster),
+                reason: self.hold_reason(lineage_end, cluster),
+            })
             .collect()
     }
 
     fn hold_reason(&self, lineage_end: &Backup, cluster: &ClusterKey) -> HoldReason {
         let is_before_end = |own: &Backup| {
-            own.position() < lineage_end.position() || own.lineage.first_sequence < lineage_end.lineage.sequence
+            own.position() < lineage_end.position()
+                || own.lineage.first_sequence < lineage_end.lineage.sequence
         };
         let is_from_concurrent_cluster = !lineage_end.is_made_by(cluster)
             && self.backups.iter().find(|backup| backup.is_made_by(cluster)).is_some_and(is_before_end);
@@ -167,7 +177,8 @@ impl Catalog {
             backup.has_recorded_lineage() && self.ledger.assigned.contains_key(&backup.name)
         };
         let mut later = self.backups.iter().skip_while(|backup| backup.name != lineage_end.name).skip(1);
-        let next = later.find(|next| next.is_from_cluster_named(&lineage_end.cluster) && !overlapped_loss(next))?;
+        let next =
+            later.find(|next| next.is_from_cluster_named(&lineage_end.cluster) && !overlapped_loss(next))?;
         let last = self.newest_first().find(|last| last.lineage.id == next.lineage.id)?;
         Some(last.lineage.cause)
     }

@@ -112,7 +112,9 @@ impl Catalog {
             return;
         }
         let lineage_backups = || self.backups.iter().filter(|backup| backup.lineage.id == newest.lineage.id);
-        let Some(last_good) = lineage_backups().rfind(|backup| !self.is_after_loss(backup, origin)) else { return };
+        let Some(last_good) = lineage_backups().rfind(|backup| !self.is_after_loss(backup, origin)) else {
+            return;
+        };
         let after_loss = lineage_backups().filter(|backup| backup.position() > last_good.position());
         let after_loss: Vec<String> = after_loss.map(|backup| backup.name.clone()).collect();
         let Some(id) = after_loss.first() else { return };

@@ -55,7 +55,7 @@ pub struct Replicas {
     /// The number of replicas in the primary's `CLUSTER NODES`, including failed replicas.
     pub listed: usize,
     /// The operator's confirmation policy, which names the replicas that may be promoted.
-    pub terms: Option<ConfirmationPolicy>,
+    pub confirm_policy: Option<ConfirmationPolicy>,
     /// The replicas that the primary needs to accept writes, as set by `spec.config` or its fence.
     pub condition: WriteCondition,
 }
@@ -96,9 +96,11 @@ impl Replicas {
     /// offset among the promotable replicas. Until the operator has set a policy, every listed replica
     /// counts as promotable.
     pub fn confirmable(&self, storage: &Fingerprint) -> u64 {
-        let are_all_online = match &self.terms {
+        let are_all_online = match &self.confirm_policy {
             Some(policy) if policy.storage != *storage => return 0,
-            Some(policy) => policy.in_sync.iter().all(|ip| self.online.iter().any(|replica| replica.ip == *ip)),
+            Some(policy) => {
+                policy.in_sync.iter().all(|ip| self.online.iter().any(|replica| replica.ip == *ip))
+            }
             None => self.online.len() >= self.listed,
         };
         if !are_all_online {
@@ -108,7 +110,7 @@ impl Replicas {
     }
 
     fn promotable(&self) -> impl Iterator<Item = &Replica> {
-        let policy = self.terms.as_ref();
+        let policy = self.confirm_policy.as_ref();
         self.online
             .iter()
             .filter(move |replica| policy.is_none_or(|policy| policy.in_sync.contains(&replica.ip)))
@@ -131,7 +133,7 @@ mod tests {
                 .map(|(n, &(offset, lag_s))| Replica { ip: ip(n), offset, lag_s })
                 .collect(),
             listed: 2,
-            terms: Some(ConfirmationPolicy {
+            confirm_policy: Some(ConfirmationPolicy {
                 in_sync: in_sync.iter().copied().map(ip).collect(),
                 ..ConfirmationPolicy::default()
             }),
@@ -149,7 +151,10 @@ mod tests {
             0,
             "a disconnected in-sync replica should block confirmation"
         );
-        assert_eq!(Replicas { terms: None, ..replicas(&[(100, 0)], &[], 0) }.confirmable(storage), 0);
+        assert_eq!(
+            Replicas { confirm_policy: None, ..replicas(&[(100, 0)], &[], 0) }.confirmable(storage),
+            0
+        );
     }
 
     #[test]

@@ -183,7 +183,7 @@ impl Recorder {
     }
 
     /// Whether this primary's stream is already in the journal, or descends from a stream that is.
-    pub fn knows(&self, primary: &Primary) -> bool {
+    pub fn knows_stream_of(&self, primary: &Primary) -> bool {
         self.resumable_stream(primary).is_some()
     }
 
@@ -199,8 +199,9 @@ impl Recorder {
     /// the backlog no longer covers that offset, recording restarts at the stream's current end.
     pub fn resume(&mut self, primary: &Primary, now: Moment) -> Option<u64> {
         let backlog_from = primary.backlog_from?;
-        let resumable =
-            self.resumable_stream(primary).filter(|resumable| resumable.read >= backlog_from.max(resumable.track.since));
+        let resumable = self
+            .resumable_stream(primary)
+            .filter(|resumable| resumable.read >= backlog_from.max(resumable.track.since));
         let stream = resumable.unwrap_or_else(|| {
             let mut track = Track::beginning_at(&primary.end, now);
             // It is unknown when these slots started migrating in, so the whole stream is relevant.
@@ -211,7 +212,8 @@ impl Recorder {
         });
         let from = stream.read;
         self.pending.retain(|observation| {
-            observation.primary.end.id != primary.end.id || observation.primary.end.offset >= stream.track.since
+            observation.primary.end.id != primary.end.id
+                || observation.primary.end.offset >= stream.track.since
         });
         self.streams.insert(primary.end.id.clone(), Stream { needed_at: now, ..stream });
         Some(from)
@@ -243,14 +245,14 @@ impl Recorder {
     }
 
     /// Records that a stream's reader has disconnected.
-    pub fn note_unlinked(&mut self, id: &str, now: Moment) {
+    pub fn note_disconnected(&mut self, id: &str, now: Moment) {
         if let Some(stream) = self.streams.get_mut(id) {
             (stream.primary, stream.needed_at) = (None, now);
         }
     }
 
     /// Whether a stream with a reader has writes that no closed segment claims.
-    pub fn has_open_writes(&self) -> bool {
+    pub fn has_unclaimed_writes(&self) -> bool {
         self.connected_streams().any(|(stream, _)| stream.last_write > stream.track.end)
     }
 
@@ -277,7 +279,7 @@ impl Recorder {
                 stream.closed = stream.closed.max(Some(chunk.end()));
             }
         }
-        let claims = self.release_claims(bookmark.at);
+        let claims = self.emit_claims(bookmark.at);
         if self.replayable.slots_where(|_| true).is_all() {
             self.timeline.complete_until =
                 self.replayable.within(&Slots::all()).map(|(_, latest)| latest.at).min();
@@ -381,7 +383,8 @@ impl Recorder {
     /// Whether the cluster has been scaled in since its newest snapshot, so that the snapshot may no
     /// longer fit.
     pub fn has_shrunk(&self) -> bool {
-        self.is_whole() && self.base.as_ref().is_some_and(|base| self.serving_tracks().count() < base.shards.len())
+        self.is_whole()
+            && self.base.as_ref().is_some_and(|base| self.serving_tracks().count() < base.shards.len())
     }
 
     /// Whether a stream's start has yet to be recorded, so that a segment is needed even without

@@ -154,13 +154,17 @@ impl Routes {
         for owner in snapshots {
             in_snapshot.set(&owner.slots, SlotState { owner: route(owner), importer: None, claim: None });
             for target in snapshots {
-                let state = SlotState { owner: route(owner), importer: Some((route(target), 0)), claim: None };
+                let state =
+                    SlotState { owner: route(owner), importer: Some((route(target), 0)), claim: None };
                 in_snapshot.set(&owner.slots.and(&target.imported_slots), state);
             }
         }
         Self {
             until,
-            longest_routes: snapshots.iter().map(|source| (source.position.id.clone(), route(source))).collect(),
+            longest_routes: snapshots
+                .iter()
+                .map(|source| (source.position.id.clone(), route(source)))
+                .collect(),
             states: in_snapshot.clone(),
             in_snapshot,
             behind: Slots::none(),
@@ -176,7 +180,8 @@ impl Routes {
         for track in &header.tracks {
             let Some(empty) = track.empty else { continue };
             if self.longest_routes.get(&track.id).is_none_or(|route| route.end() < empty.offset) {
-                self.longest_routes.insert(track.id.clone(), Route::beginning_at(None, &track.id, empty.offset));
+                self.longest_routes
+                    .insert(track.id.clone(), Route::beginning_at(None, &track.id, empty.offset));
             }
         }
         // Repeat for the routes that were just added.
@@ -269,7 +274,8 @@ impl Routes {
         if positions.iter().flatten().any(is_in_snapshot) {
             return Reachability::Outdated;
         }
-        let route_to = |position: &StreamPosition| self.longest_routes.get(&position.id)?.up_to(position.offset);
+        let route_to =
+            |position: &StreamPosition| self.longest_routes.get(&position.id)?.up_to(position.offset);
         let Some(owner) = route_to(&claim.owner) else { return Reachability::Unreachable };
         let importer = match &claim.importer {
             None => None,

@@ -4,7 +4,7 @@
 //! already connected to reuses that connection, and would be redirected forever.
 
 use crate::model::addresses::external::ServiceTarget;
-use crate::model::addresses::history::{RouteUse, SERVICE_TIMEOUT_MS, WATCH_MS};
+use crate::model::addresses::history::{CLIENT_WATCH_MS, RouteUse, SERVICE_TIMEOUT_MS};
 use crate::model::{Moment, NodeId, NodeReport, Shard, Snapshot};
 use crate::plan::analysis::addresses;
 use crate::plan::analysis::members::is_retired;
@@ -41,7 +41,14 @@ pub(crate) fn visits<'a>(
     v: &ClusterView<'a>,
     node: &NodeId,
 ) -> impl Iterator<Item = (ServiceTarget, RouteUse)> + use<'a> {
-    v.snapshot.history.clients.visits.get(node).into_iter().flatten().map(|(target, route_use)| (*target, *route_use))
+    v.snapshot
+        .history
+        .clients
+        .visits
+        .get(node)
+        .into_iter()
+        .flatten()
+        .map(|(target, route_use)| (*target, *route_use))
 }
 
 /// Returns when a new route should have propagated to all workers, given that it started working for
@@ -64,7 +71,7 @@ pub(crate) fn rerouted_services(
         // The new route may reach the clients' workers before the operator's.
         let (RouteUse::Open(at) | RouteUse::Ended(at)) = route_use;
         let has_ended = route_use == RouteUse::Ended(at);
-        let is_recent = target == ServiceTarget::Primary || v.snapshot.now.since(at) < WATCH_MS;
+        let is_recent = target == ServiceTarget::Primary || v.snapshot.now.since(at) < CLIENT_WATCH_MS;
         let has_other_primary =
             primary_behind(v, target).is_some_and(|primary| primary.pod.uid != member.pod.uid);
         if is_recent && (has_other_primary || (has_ended && is_departing(member))) {
@@ -82,7 +89,8 @@ pub fn is_departing(member: &Member<'_>) -> bool {
 /// Whether a route has changed so recently that stuck clients must be noticed quickly.
 pub fn is_watching_clients(s: &Snapshot) -> bool {
     let history = &s.history.clients;
-    let is_recent = |route_use: &RouteUse| matches!(route_use, RouteUse::Ended(at) if s.now.since(*at) < WATCH_MS);
+    let is_recent =
+        |route_use: &RouteUse| matches!(route_use, RouteUse::Ended(at) if s.now.since(*at) < CLIENT_WATCH_MS);
     history
         .activity
         .keys()
@@ -129,7 +137,8 @@ pub(crate) fn is_still_redirecting(v: &ClusterView<'_>, node: &NodeReport) -> bo
     let s = v.snapshot;
     let Some(former_primary) = s.history.clients.primaries.get(&node.id) else { return false };
     let has_had_clients = node.keys > 0 || node.redirects > 0;
-    let is_used = node.redirects != former_primary.redirects || s.now.since(former_primary.redirected_at) < QUIET_MS;
+    let is_used =
+        node.redirects != former_primary.redirects || s.now.since(former_primary.redirected_at) < QUIET_MS;
     node.slots().is_empty()
         && node.announced_ip().is_none()
         && has_had_clients

@@ -116,7 +116,11 @@ impl<'a> DesiredEndpoints<'a> {
 
 /// Returns the name of the member's Service if that resolves, and otherwise its Pod's hostname. Returns
 /// `None` until that is known.
-fn first_dns_label(v: &ClusterView<'_>, member: &Member<'_>, target: Option<ServiceTarget>) -> Option<String> {
+fn first_dns_label(
+    v: &ClusterView<'_>,
+    member: &Member<'_>,
+    target: Option<ServiceTarget>,
+) -> Option<String> {
     match target.map(|target| (target, host_names::name_verdict(v, target))) {
         Some((target, Verdict::Works)) => Some(services::service_name(&v.snapshot.desired.key.name, target)),
         Some((_, Verdict::Pending)) => None,

@@ -105,7 +105,8 @@ pub(crate) fn desired_for<'a>(v: &ClusterView<'a>, member: &Member<'_>) -> Optio
 /// until each member holds the address named after its Pod. That way no name moves to another node, which
 /// would misdirect clients until their DNS caches expire.
 pub(crate) fn are_needed(v: &ClusterView<'_>, shard: Shard) -> bool {
-    are_enabled(v) || (uses_host_names(v, shard) && v.members(shard).iter().any(|m| has_mismatched_index(v, m)))
+    are_enabled(v)
+        || (uses_host_names(v, shard) && v.members(shard).iter().any(|m| has_mismatched_index(v, m)))
 }
 
 /// Whether the member announces an address whose index differs from its Pod's.

@@ -67,7 +67,8 @@ fn accepts_intermediates_in_either_file() {
     let error = read_desired_certificates(&secret(&intermediate.pem, &issued.pem, &issued.key), None, NOW)
         .unwrap_err();
     assert!(error.contains("add the root"), "{error}");
-    let error = read_desired_certificates(&secret(&root.pem, &issued.pem, &issued.key), None, NOW).unwrap_err();
+    let error =
+        read_desired_certificates(&secret(&root.pem, &issued.pem, &issued.key), None, NOW).unwrap_err();
     assert!(error.contains("was not signed by a CA in ca.crt"), "{error}");
 }
 
@@ -120,7 +121,10 @@ fn rejects_invalid_certificates_with_remedy() {
         (&old.pem, &from_expired_ca.pem, &from_expired_ca.key, "no self-signed CA that is still valid"),
     ] {
         let error = read_desired_certificates(&secret(ca_crt, crt, key), None, NOW).unwrap_err();
-        assert!(error.starts_with("the Secret certs cannot be used for TLS: ") && error.contains(expected), "{error}");
+        assert!(
+            error.starts_with("the Secret certs cannot be used for TLS: ") && error.contains(expected),
+            "{error}"
+        );
     }
 }
 

@@ -170,7 +170,7 @@ async fn run_shapes(context: &TestContext, options: ChaosOptions) -> Result<()> 
 
 /// Runs rounds on one cluster until time is up.
 async fn run_rounds(context: &TestContext, namespace: &str, options: ChaosOptions) -> Result<()> {
-    let sandbox = context.sandbox("powers off and partitions workers")?;
+    let sandbox = context.require_sandbox("powers off and partitions workers")?;
     context.say(format_args!("to reproduce: {options}"));
     let cluster = context.apply(namespace, "demo", initial_spec(context, namespace, options).await?).await?;
     cluster.ready(cluster.applied, RECOVERY_TIMEOUT).await?;

@@ -245,8 +245,8 @@ impl Iterator for Schedule {
         self.number += 1;
         // A single planned change is known to be safe, so always combine several.
         let minimum = if self.mix == Mix::PlannedWork { 2 } else { 1 };
-        let faults =
-            (0..self.rng.random_range(minimum..=MAX_FAULTS)).map(|_| (self.random_duration(0, 6), self.fault()));
+        let faults = (0..self.rng.random_range(minimum..=MAX_FAULTS))
+            .map(|_| (self.random_duration(0, 6), self.fault()));
         let faults = faults.collect();
         Some(Round { number: self.number, faults, size: self.size })
     }

@@ -94,7 +94,9 @@ mod tests {
         let myself = if n == viewer { "myself," } else { "" };
         let prefix = format!("id{n} 127.0.1.{n}:7000@17000 {myself}");
         match n.checked_sub(10) {
-            Some(primary_number) => format!("{prefix}slave id{primary_number} 0 0 {primary_number} connected\n"),
+            Some(primary_number) => {
+                format!("{prefix}slave id{primary_number} 0 0 {primary_number} connected\n")
+            }
             None => format!("{prefix}master - 0 0 {n} connected {}-{}\n", n * 1000, n * 1000 + 999),
         }
     }

@@ -15,7 +15,7 @@ use valkey_cluster_operator::api::ValkeyCluster;
 
 use crate::harness::context::{Suite, TestContext};
 use crate::harness::fault_guard::{WorkerLoss, kill_server, partition_worker, suspend_server};
-use crate::harness::load::both_sides::BothSides;
+use crate::harness::load::both_sides::SplitBrainChecker;
 use crate::harness::load::outage_report::LIMIT;
 use crate::harness::operator::operator_install;
 use crate::harness::server::Server;
@@ -36,13 +36,13 @@ pub(crate) const SHAPES: [Shape; 5] =
     [Shape::fast(1, 1), Shape::fast(1, 2), Shape::fast(2, 1), Shape::fast(4, 1), Shape::fast(3, 1)];
 
 /// The maximum write gap if the operator leader survives.
-pub(crate) const GAP: Duration = Duration::from_secs(5);
-/// Like [`GAP`], but for `Safe` mode, which may wait for the node timeout.
+pub(crate) const MAX_WRITE_GAP: Duration = Duration::from_secs(5);
+/// Like [`MAX_WRITE_GAP`], but for `Safe` mode, which may wait for the node timeout.
 const MAX_SAFE_GAP: Duration = Duration::from_secs(10);
 /// The maximum write gap if the leader is lost too, so that its Lease must expire first.
-pub(crate) const GAP_WITH_LEADER: Duration = Duration::from_secs(20);
+pub(crate) const MAX_GAP_WITH_LEADER: Duration = Duration::from_secs(20);
 /// The maximum time for which two nodes may accept writes to the same slot in `Fast` mode.
-pub(crate) const OVERLAP: Duration = Duration::from_secs(3);
+pub(crate) const MAX_OVERLAP: Duration = Duration::from_secs(3);
 /// Longer than the node timeout, after which nodes without a majority would answer `CLUSTERDOWN`.
 const PAST_NODE_TIMEOUT: Duration = Duration::from_secs(9);
 /// How long the cache waits before giving up on a lost shard.
@@ -83,12 +83,12 @@ async fn check_round(context: &TestContext, round: Round, shapes: &[Shape]) -> R
 fn check_outcome(context: &TestContext, round: Round, outcome: &Outcome) -> Result<()> {
     let Outcome { shape, gap, findings, reported } = outcome;
     let max_gap = match (round.with_leader, shape.is_safe) {
-        (true, _) => GAP_WITH_LEADER,
+        (true, _) => MAX_GAP_WITH_LEADER,
         (false, true) => MAX_SAFE_GAP,
-        (false, false) => GAP,
+        (false, false) => MAX_WRITE_GAP,
     };
     ensure!(*gap <= context.bound(max_gap), "writes stalled for {gap:?}");
-    let max_overlap = if shape.is_safe { Duration::ZERO } else { context.bound(OVERLAP) };
+    let max_overlap = if shape.is_safe { Duration::ZERO } else { context.bound(MAX_OVERLAP) };
     ensure!(findings.overlap <= max_overlap, "two nodes accepted writes for {:?}", findings.overlap);
     ensure!(findings.lost_although_confirmed == 0, "fully replicated writes were lost: {findings:?}");
     if round.loss == WorkerLoss::Network && round.with_most_primaries {
@@ -124,10 +124,10 @@ async fn check_unreplicated_shards(context: &TestContext) -> Result<()> {
     let (_, survivor, _) = primary_on(&store, |worker| worker == surviving_worker).await?;
     let (abandoned_shard, ..) = primary_on(&cache, |worker| worker == lost_worker).await?;
     let mut survivor = Server::of_pod(&store, &survivor).await?;
-    let (writes, pods) = (Box::pin(BothSides::start(context, &store)).await?, store.uids().await?);
+    let (writes, pods) = (Box::pin(SplitBrainChecker::start(context, &store)).await?, store.uids().await?);
 
     let (partition, partitioned_at) =
-        (partition_worker(context.sandbox("partitions workers")?, &lost_worker)?, Instant::now());
+        (partition_worker(context.require_sandbox("partitions workers")?, &lost_worker)?, Instant::now());
     let has_lost_shard = |cr: &ValkeyCluster| {
         let status = cr.status.as_ref().filter(|status| status.shards == 2);
         status.and_then(|status| status.last_loss.as_ref()).is_some_and(|loss| loss.reason == "ShardLost")
@@ -165,12 +165,12 @@ async fn check_unreplicated_shards(context: &TestContext) -> Result<()> {
 
 /// Freezes the leader until the fence trips, and later kills the replica. No write may be rejected.
 async fn frozen_operator_and_dead_replica(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("stops the operator")?;
+    let sandbox = context.require_sandbox("stops the operator")?;
     let [first, second] = two_workers(context).await?;
     let cluster = context.cluster(spec_on([&first, &second], 1, 1, &json!({}))).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     wait_for_fences(&cluster).await?;
-    let writes = Box::pin(BothSides::start(context, &cluster)).await?;
+    let writes = Box::pin(SplitBrainChecker::start(context, &cluster)).await?;
 
     let pod = operator_install::leader_pod(&context.client).await?;
     let leader =

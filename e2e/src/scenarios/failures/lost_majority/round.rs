@@ -13,7 +13,7 @@ use valkey_cluster_operator::api::status::DataLoss;
 use crate::harness::context::TestContext;
 use crate::harness::failovers::Failovers;
 use crate::harness::fault_guard::WorkerLoss;
-use crate::harness::load::both_sides::{BothSides, Findings};
+use crate::harness::load::both_sides::{SplitBrainChecker, SplitBrainReport};
 use crate::harness::load::bulk_data::{BulkData, Level, Values};
 use crate::harness::load::outage_report::LIMIT;
 use crate::harness::load::overwrites::Overwrites;
@@ -81,7 +81,7 @@ pub(crate) struct Outcome {
     /// The longest time without an acknowledged write, for a cluster client on the API server's side of
     /// the partition.
     pub(crate) gap: Duration,
-    pub(crate) findings: Findings,
+    pub(crate) findings: SplitBrainReport,
     /// `status.lastLoss` after the worker returns.
     pub(crate) reported: Option<DataLoss>,
 }
@@ -118,7 +118,7 @@ impl Round {
     /// Creates the clusters, takes the worker down until they all accept writes again, then restores
     /// the worker and deletes the clusters.
     pub(crate) async fn run(self, context: &TestContext, shapes: &[Shape]) -> Result<Vec<Outcome>> {
-        let sandbox = context.sandbox("powers off and partitions workers")?;
+        let sandbox = context.require_sandbox("powers off and partitions workers")?;
         let mut others = workers_without_leader(context).await?;
         let surviving_worker = others.pop().context("at least two workers are needed")?;
         let lost_worker = if self.with_leader { Some(leader_worker(context).await?) } else { others.pop() };
@@ -231,13 +231,13 @@ async fn move_most_primaries(
 /// The clients of one cluster.
 struct Clients {
     checker: WriteCheckerHandle,
-    both_sides: BothSides,
+    both_sides: SplitBrainChecker,
     overwrites: Option<Overwrites>,
 }
 
 impl Clients {
     async fn start(context: &TestContext, cluster: &Cluster, data: Option<&BulkData>) -> Result<Self> {
-        let both_sides = Box::pin(BothSides::start(context, cluster)).await?;
+        let both_sides = Box::pin(SplitBrainChecker::start(context, cluster)).await?;
         let checker = WriteChecker::start(light_options(cluster, 0).await?).await?;
         checker.wait_flowing().await?;
         let overwrites = match data {

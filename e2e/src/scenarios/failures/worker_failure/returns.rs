@@ -10,7 +10,7 @@ use crate::harness::context::TestContext;
 use crate::harness::environment::RunningChecker;
 use crate::harness::fault_guard::partition_worker;
 use crate::harness::load::outage_report::{LIMIT, median};
-use crate::harness::load::write_load::GAP;
+use crate::harness::load::write_load::MAX_WRITE_GAP;
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::failures::workers::{
     formed_cluster, primary_on, wait_for_worker, workers_without_leader,
@@ -56,12 +56,15 @@ pub(crate) async fn check_returns(context: &TestContext, sandbox: &Sandbox, time
         }
     }
     let (longest, count) = (gaps.iter().max().copied().unwrap_or_default(), gaps.len());
-    let long_gaps = gaps.iter().filter(|gap| **gap > GAP).count();
+    let long_gaps = gaps.iter().filter(|gap| **gap > MAX_WRITE_GAP).count();
     context.say(format_args!(
-        "longest gaps in {count} worker returns: median {:?}, maximum {longest:?}, {long_gaps} above {GAP:?}",
+        "longest gaps in {count} worker returns: median {:?}, maximum {longest:?}, {long_gaps} above {MAX_WRITE_GAP:?}",
         median(gaps)
     ));
-    ensure!(longest <= context.bound(GAP), "writes stalled for {longest:?} after a worker returned");
+    ensure!(
+        longest <= context.bound(MAX_WRITE_GAP),
+        "writes stalled for {longest:?} after a worker returned"
+    );
     context.clean().await
 }
 

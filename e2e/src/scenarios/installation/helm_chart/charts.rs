@@ -11,24 +11,28 @@ use serde_json::Value;
 use valkey_cluster_operator::resources::labels::MANAGED_BY;
 
 use crate::harness::operator::operator_install::NAMESPACE;
-use crate::scenarios::installation::helm::{CLUSTER, Helm, OPERATOR};
+use crate::scenarios::installation::helm::{CLUSTER_CHART, Helm, OPERATOR_CHART};
 
 /// Tells `helm template` that admission policies are available, as they are since Kubernetes 1.30.
 const WITH_POLICIES: &str = "--api-versions=admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy";
 /// Options that must be rejected: the chart, the option, and a substring of the error.
 const REJECTED_OPTIONS: [[&str; 3]; 7] = [
-    [OPERATOR, "--set=replicaCount=1", "'replicaCount' not allowed"],
-    [CLUSTER, "--set=spec.replicaCount=1", "'replicaCount' not allowed"],
-    [CLUSTER, "--set=spec.shards=0", "/spec/shards"],
-    [OPERATOR, "--set=monitoring.alerts.ValkeyShardGone.enabled=false", "'ValkeyShardGone' not allowed"],
-    [OPERATOR, "--set=monitoring.alerts.ValkeyShardDown.for=soon", "does not match pattern"],
+    [OPERATOR_CHART, "--set=replicaCount=1", "'replicaCount' not allowed"],
+    [CLUSTER_CHART, "--set=spec.replicaCount=1", "'replicaCount' not allowed"],
+    [CLUSTER_CHART, "--set=spec.shards=0", "/spec/shards"],
     [
-        OPERATOR,
+        OPERATOR_CHART,
+        "--set=monitoring.alerts.ValkeyShardGone.enabled=false",
+        "'ValkeyShardGone' not allowed",
+    ],
+    [OPERATOR_CHART, "--set=monitoring.alerts.ValkeyShardDown.for=soon", "does not match pattern"],
+    [
+        OPERATOR_CHART,
         "--set=monitoring.rules=true,monitoring.alerts.ValkeyShardDown.threshold=1",
         "has no threshold",
     ],
     // Argo CD passes this option when the valkey-io operator is installed.
-    [OPERATOR, "--api-versions=valkey.io/v1alpha1/ValkeyNode", "belongs to another operator"],
+    [OPERATOR_CHART, "--api-versions=valkey.io/v1alpha1/ValkeyNode", "belongs to another operator"],
 ];
 
 /// Checks both charts.
@@ -36,15 +40,15 @@ const REJECTED_OPTIONS: [[&str; 3]; 7] = [
 /// # Errors
 /// If a check fails.
 pub(super) fn check_charts(helm: &Helm) -> Result<()> {
-    helm.run(&["lint", OPERATOR, CLUSTER])?;
-    for chart in [OPERATOR, CLUSTER] {
+    helm.run(&["lint", OPERATOR_CHART, CLUSTER_CHART])?;
+    for chart in [OPERATOR_CHART, CLUSTER_CHART] {
         ensure!(helm.run(&["show", "readme", chart])?.contains("helm install"), "{chart} has no README");
     }
     for [chart, option, expected_error] in REJECTED_OPTIONS {
         helm.expect_failure(&["template", "a", chart, option], expected_error)?;
     }
     let unprotected =
-        helm.run(&["template", "a", OPERATOR, WITH_POLICIES, "--set=deletionProtection=false"])?;
+        helm.run(&["template", "a", OPERATOR_CHART, WITH_POLICIES, "--set=deletionProtection=false"])?;
     ensure!(!unprotected.contains("kind: ValidatingAdmissionPolicy"), "deletionProtection=false is ignored");
     check_monitoring(helm)
 }
@@ -56,7 +60,7 @@ pub(super) fn check_charts(helm: &Helm) -> Result<()> {
 /// If the digest is missing or overrides a user-supplied tag.
 pub(super) fn check_default_digest(helm: &Helm, folder: &Path) -> Result<()> {
     for file in ["values.yaml", "generated/default-image.yaml"] {
-        let text = fs::read_to_string(crate::root().join(OPERATOR).join(file))?;
+        let text = fs::read_to_string(crate::root().join(OPERATOR_CHART).join(file))?;
         fs::write(folder.join(file), text.replace("digest: \"\"", "digest: sha256:01"))?;
     }
     for (values, image) in [("replicas=2", "operator:dev@sha256:01\""), ("image.tag=2", "operator:2\"")] {
@@ -70,7 +74,7 @@ pub(super) fn check_default_digest(helm: &Helm, folder: &Path) -> Result<()> {
 fn check_monitoring(helm: &Helm) -> Result<()> {
     let values = "--set=monitoring.serviceMonitor=true,monitoring.rules=true";
     let labels = format!(r#"--set-json=labels={{"{MANAGED_BY}":"kubectl"}}"#);
-    let printed = helm.run(&["template", "a", OPERATOR, "--namespace", NAMESPACE, values, &labels])?;
+    let printed = helm.run(&["template", "a", OPERATOR_CHART, "--namespace", NAMESPACE, values, &labels])?;
     let rendered: Vec<Value> =
         serde_saphyr::from_multiple(&printed).context("the chart renders invalid YAML")?;
     for file in ["service-monitor.yaml", "prometheus-rule.yaml"] {
@@ -118,7 +122,7 @@ pub(super) fn check_values(helm: &Helm) -> Result<BTreeSet<String>> {
     // Each distinct manifest is parsed once, because the CRD is large.
     let mut parsed: BTreeMap<String, Vec<Value>> = BTreeMap::new();
     for case in cases {
-        let chart = if case.kind == "ValkeyCluster" { CLUSTER } else { OPERATOR };
+        let chart = if case.kind == "ValkeyCluster" { CLUSTER_CHART } else { OPERATOR_CHART };
         // The release is named `on` to catch missing quotes, since YAML would read that as a boolean.
         let base_args = ["template", "on", chart, "--namespace", NAMESPACE];
         let printed =

@@ -4,7 +4,7 @@
 use anyhow::{Result, ensure};
 use sandbox::Sandbox;
 
-use crate::scenarios::installation::helm::{CLUSTER, Helm};
+use crate::scenarios::installation::helm::{CLUSTER_CHART, Helm};
 
 /// Name of the release.
 const RELEASE: &str = "scaled";
@@ -23,7 +23,7 @@ const VALUES: [&str; 2] = [
 /// If a command fails, or the shard count does not match the most recent change.
 pub(super) fn check_cluster_release(helm: &Helm, sandbox: &Sandbox, namespace: &str) -> Result<()> {
     let upgrade =
-        [&["upgrade", "--install", RELEASE, CLUSTER, "--namespace", namespace][..], &VALUES].concat();
+        [&["upgrade", "--install", RELEASE, CLUSTER_CHART, "--namespace", namespace][..], &VALUES].concat();
     let upgrade_with = |values| [&upgrade[..], &["--set", values]].concat();
     let scale = |shards| sandbox.kubectl(["scale", OBJECT, "-n", namespace, "--replicas", shards]);
     let ensure_size = |expected: &str| {
@@ -53,7 +53,7 @@ pub(super) fn check_presets(helm: &Helm, sandbox: &Sandbox, namespace: &str) -> 
             "upgrade",
             "--install",
             "shop",
-            CLUSTER,
+            CLUSTER_CHART,
             "--namespace",
             namespace,
             "--set=spec.paused=true",

@@ -51,7 +51,8 @@ fn write_schemas(openapi: &str, folder: &Path) -> Result<()> {
         make_strict(schema.as_object_mut().context("the schema should be an object")?);
         let field = |key| schema.pointer(&format!("/x-kubernetes-group-version-kind/0/{key}"))?.as_str();
         if let Some((kind, version)) = field("kind").zip(field("version")) {
-            let reference = json!({ "$ref": format!("file://{}#/definitions/{name}", definitions_file.display()) });
+            let reference =
+                json!({ "$ref": format!("file://{}#/definitions/{name}", definitions_file.display()) });
             fs::write(folder.join(format!("{}-{version}.json", kind.to_lowercase())), reference.to_string())?;
         }
     }

@@ -22,9 +22,9 @@ use sandbox::{HelmVersion, Sandbox};
 use valkey_cluster_operator::api::ValkeyCluster;
 use valkey_cluster_operator::api::crd::OPERATOR_LABEL;
 
-use super::helm::{CLUSTER, Helm, OPERATOR};
+use super::helm::{CLUSTER_CHART, Helm, OPERATOR_CHART};
 use crate::harness::context::{Suite, TestContext};
-use crate::harness::load::write_load::{GAP, Load};
+use crate::harness::load::write_load::{Load, MAX_WRITE_GAP};
 use crate::harness::operator::operator_install::{self, DEPLOYMENT, NAMESPACE};
 use crate::harness::operator::previous_release::FIRST_RELEASE;
 use crate::harness::results::Skipped;
@@ -47,7 +47,7 @@ const LIMIT: Duration = Duration::from_mins(2);
 const GIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("reinstalls the operator with Helm")?;
+    let sandbox = context.require_sandbox("reinstalls the operator with Helm")?;
     let new_helm = |version| Helm::new(version, sandbox.kubeconfig(), &context.progress);
     let versions: &[HelmVersion] = match context.suite {
         Suite::Ci => &[HelmVersion::V4],
@@ -115,7 +115,7 @@ async fn check_releases(
     let began = Instant::now();
     let earlier =
         context.unless_skipped("a chart with an earlier CRD", earlier_chart(&folder.join("earlier")))?;
-    let earlier = earlier.unwrap_or_else(|| OPERATOR.to_owned());
+    let earlier = earlier.unwrap_or_else(|| OPERATOR_CHART.to_owned());
     for helm in helms {
         apply_with_kubectl(sandbox)?;
         cluster_release::check_presets(helm, sandbox, &cluster.namespace)?;
@@ -128,7 +128,7 @@ async fn check_releases(
     install_under_another_name(context, newest, &package_chart(newest, folder)?).await?;
     ensure_same_pods(&cluster, &before).await?;
     context.say(format_args!("all releases within {:.1} s", began.elapsed().as_secs_f64()));
-    load.stop_and_check(context, "operator installed by Helm", 2, GAP).await
+    load.stop_and_check(context, "operator installed by Helm", 2, MAX_WRITE_GAP).await
 }
 
 /// Applies `install.yaml`, so that kubectl owns the fields of all its objects.
@@ -152,7 +152,7 @@ async fn install_under_another_name(context: &TestContext, helm: &Helm, chart: &
 /// Packages the chart into this directory, as for a release, and returns the path of the archive.
 fn package_chart(helm: &Helm, folder: &Path) -> Result<String> {
     let folder = folder.to_string_lossy();
-    helm.run(&["package", OPERATOR, "--destination", &folder])?;
+    helm.run(&["package", OPERATOR_CHART, "--destination", &folder])?;
     Ok(format!("{folder}/{RELEASE}-{}.tgz", env!("CARGO_PKG_VERSION")))
 }
 
@@ -160,8 +160,8 @@ fn package_chart(helm: &Helm, folder: &Path) -> Result<String> {
 async fn cluster(context: &TestContext, helm: &Helm) -> Result<Cluster> {
     let namespace = context.namespace().await?;
     let cluster = Cluster::existing(context.kubernetes(), &context.client, &namespace, "demo");
-    helm.run(&["install", &cluster.name, CLUSTER, "--namespace", &namespace])?;
-    context.note(&cluster);
+    helm.run(&["install", &cluster.name, CLUSTER_CHART, "--namespace", &namespace])?;
+    context.register_cluster(&cluster);
     cluster.ready(cluster.applied, LIMIT).await?;
     cluster.wait_healthy(3, 1, LIMIT).await?;
     Ok(cluster)
@@ -179,8 +179,8 @@ async fn upgrade_and_roll_back(
     run(&["install", RELEASE, earlier, "--take-ownership", "--wait"]).context("over install.yaml")?;
     operator_install::scale_operator(&context.client, 2).await?;
     let had_later_field = has_later_field(context).await?;
-    ensure!(had_later_field == (earlier == OPERATOR), "the earlier CRD was not installed");
-    run(&["upgrade", RELEASE, OPERATOR, "--wait"])?;
+    ensure!(had_later_field == (earlier == OPERATOR_CHART), "the earlier CRD was not installed");
+    run(&["upgrade", RELEASE, OPERATOR_CHART, "--wait"])?;
     ensure!(has_later_field(context).await?, "the upgrade has not changed the CRD");
     run(&["rollback", RELEASE, "1", "--wait"])?;
     ensure!(has_later_field(context).await? == had_later_field, "the rollback has not changed the CRD");
@@ -194,7 +194,7 @@ fn check_foreign_crd(sandbox: &Sandbox, helm: &Helm) -> Result<()> {
     let (key, value) = OPERATOR_LABEL;
     let label = |text: &str| sandbox.kubectl(["label", "crd", ValkeyCluster::crd_name(), text]);
     label(&format!("{key}-"))?;
-    let upgrade = ["upgrade", RELEASE, OPERATOR, "--namespace", NAMESPACE];
+    let upgrade = ["upgrade", RELEASE, OPERATOR_CHART, "--namespace", NAMESPACE];
     let refused = helm.expect_failure(&upgrade, "belongs to another operator");
     label(&format!("{key}={value}"))?;
     refused
@@ -234,8 +234,11 @@ async fn ensure_same_pods(cluster: &Cluster, before: &BTreeSet<String>) -> Resul
 /// Copies the files of the operator's chart into this directory.
 fn copy_chart(folder: &Path) -> Result<()> {
     fs::create_dir_all(folder)?;
-    run_program(Command::new("cp").arg("-rT").arg(crate::root().join(OPERATOR)).arg(folder), GIT_TIMEOUT)
-        .map(drop)
+    run_program(
+        Command::new("cp").arg("-rT").arg(crate::root().join(OPERATOR_CHART)).arg(folder),
+        GIT_TIMEOUT,
+    )
+    .map(drop)
 }
 
 /// Writes a copy of the chart with the CRD of an earlier version into this directory, and returns its

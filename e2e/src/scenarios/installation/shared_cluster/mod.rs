@@ -18,7 +18,7 @@ use testkit::every_field::{open_network_specs, permitted_specs};
 use valkey_cluster_operator::api::ValkeyCluster;
 
 use self::foreign_values::{unsafe_paths_reached, with_foreign_values};
-use super::helm::{Helm, OPERATOR};
+use super::helm::{Helm, OPERATOR_CHART};
 use crate::harness::context::TestContext;
 use crate::harness::operator::operator_install::{apply_manifest, has_admission_policies};
 use crate::harness::results::Skipped;
@@ -43,7 +43,7 @@ const ALLOWLIST_VALUES: &str = "sharedCluster.sidecarImages={registry.example/si
     sharedCluster.endpoints={https://storage.example,https://*.storage.example,http://proxy.example:3128,old.example:6379}";
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("installs an admission policy")?;
+    let sandbox = context.require_sandbox("installs an admission policy")?;
     if !has_admission_policies(&context.client).await? {
         return Err(Skipped("this Kubernetes has no ValidatingAdmissionPolicy".to_owned()).into());
     }
@@ -72,7 +72,15 @@ async fn check_policy(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
         let show_only = "--show-only=templates/shared-cluster.yaml";
         apply_manifest(
             sandbox,
-            &helm.run(&["template", "a", OPERATOR, "--namespace=shared", show_only, "--set", &values])?,
+            &helm.run(&[
+                "template",
+                "a",
+                OPERATOR_CHART,
+                "--namespace=shared",
+                show_only,
+                "--set",
+                &values,
+            ])?,
         )
     };
     install("")?;

@@ -53,7 +53,8 @@ fn migration_requires_mutually_known_primaries() {
 
 #[test]
 fn migration_target_must_know_slot_owner() {
-    let check = |peer_line| check_migrate_by_key(&source(), &facts(0, &["b2 master", peer_line]), &slots("0-4"));
+    let check =
+        |peer_line| check_migrate_by_key(&source(), &facts(0, &["b2 master", peer_line]), &slots("0-4"));
     assert_rejected(check("a1 master"), "its target does not list an owner for slots 0-4 yet");
     assert_rejected(check("a1 master 0-2"), "its target does not list an owner for slots 3-4 yet");
     assert_eq!(check("a1 master 0-9"), Ok(Some(slots("0-4"))));
@@ -144,8 +145,9 @@ fn detects_unobserved_pods() {
         Pod::new(name, uid, (Shard(0), 0), Revision::new("r"))
     };
     let observed_pods = BTreeMap::from([(PodName::new("p"), pod("1"))]);
-    let check =
-        |name: &str, uid: &str| check_all_pods_seen(&observed_pods, [(&PodName::new(name), &PodUid::new(uid))]);
+    let check = |name: &str, uid: &str| {
+        check_all_pods_seen(&observed_pods, [(&PodName::new(name), &PodUid::new(uid))])
+    };
     assert_eq!((check("p", "1"), check_all_pods_seen(&observed_pods, [])), (Ok(()), Ok(())));
     assert_rejected(check("p", "2"), "p has not been observed yet");
     assert_rejected(check("q", "1"), "q has not been observed yet");
@@ -257,10 +259,12 @@ fn hand_over_requires_responsive_bus() {
         }
         facts
     };
-    let replica =
-        |late: &[char]| with_late_pings(&["b2 slave:a", "a1 master 0-9", "c3 master 10", "d4 master 11"], late);
-    let primary =
-        |late: &[char]| with_late_pings(&["a1 master 0-9", "b2 slave:a", "c3 master 10", "d4 master 11"], late);
+    let replica = |late: &[char]| {
+        with_late_pings(&["b2 slave:a", "a1 master 0-9", "c3 master 10", "d4 master 11"], late)
+    };
+    let primary = |late: &[char]| {
+        with_late_pings(&["a1 master 0-9", "b2 slave:a", "c3 master 10", "d4 master 11"], late)
+    };
     assert_eq!(check_hand_over(&replica(&[]), &primary(&[])), Ok(()));
     assert_eq!(check_hand_over(&replica(&['c']), &primary(&['c', 'd'])), Ok(()));
     assert_rejected(

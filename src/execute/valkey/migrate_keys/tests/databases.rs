@@ -58,7 +58,12 @@ async fn migrates_all_databases_on_real_servers() {
         let slots: Slots = SLOT.parse().unwrap();
         let has_slot_moved = |n: &[crate::model::NodeReport]| slots.is_subset(n[1].slots());
         for _ in 0..20 {
-            cluster.run_ok(NodeStep::MigrateSlotsByKey { on: cluster.target(0), to: cluster.target(1), slots: slots.clone() })
+            cluster
+                .run_ok(NodeStep::MigrateSlotsByKey {
+                    on: cluster.target(0),
+                    to: cluster.target(1),
+                    slots: slots.clone(),
+                })
                 .await;
             if has_slot_moved(&cluster.wait_until("four nodes respond", |n| n.len() == 4).await) {
                 break;
@@ -68,11 +73,22 @@ async fn migrates_all_databases_on_real_servers() {
         // Migrate back with `MigrateSlots`, which must fall back to key-by-key migration because
         // several databases have keys.
         for _ in 0..20 {
-            cluster.run_ok(NodeStep::MigrateSlots { on: cluster.target(1), to: cluster.target(0), slots: slots.clone() }).await;
+            cluster
+                .run_ok(NodeStep::MigrateSlots {
+                    on: cluster.target(1),
+                    to: cluster.target(0),
+                    slots: slots.clone(),
+                })
+                .await;
             if slots.is_subset(cluster.wait_until("four nodes respond", |n| n.len() == 4).await[0].slots()) {
                 break;
             }
-            cluster.run_ok(NodeStep::MigrateSlotsByKey { on: cluster.target(1), to: cluster.target(0), slots: slots.clone() })
+            cluster
+                .run_ok(NodeStep::MigrateSlotsByKey {
+                    on: cluster.target(1),
+                    to: cluster.target(0),
+                    slots: slots.clone(),
+                })
                 .await;
         }
         assert_has_all_keys(&cluster, 0, 2).await;
@@ -82,10 +98,11 @@ async fn migrates_all_databases_on_real_servers() {
 /// Checks that the server and its replica have all keys, each in its database.
 async fn assert_has_all_keys(cluster: &TestCluster, primary: usize, replica: usize) {
     let total_keys = 3 * KEYS_PER_DATABASE as u64;
-    cluster.wait_until("the primary and its replica have all keys", |n| {
-        n[primary].keys == total_keys && n[replica].keys == total_keys && n[primary].open_slots.is_empty()
-    })
-    .await;
+    cluster
+        .wait_until("the primary and its replica have all keys", |n| {
+            n[primary].keys == total_keys && n[replica].keys == total_keys && n[primary].open_slots.is_empty()
+        })
+        .await;
     for database in ["0", "5", "11"] {
         let node = client(cluster, primary, database).await;
         for key in ["{b}0", "{b}499"] {
@@ -104,7 +121,12 @@ async fn migrates_during_pfcount_on_real_servers() {
         // Slow down the snapshot.
         node.call(&["CONFIG", "SET", "rdb-key-save-delay", "1000"]).await.unwrap().ok().unwrap();
         node.call(&["PFADD", "{b}", "0"]).await.unwrap();
-        cluster.run_ok(NodeStep::MigrateSlots { on: cluster.target(0), to: cluster.target(1), slots: SLOT.parse().unwrap() })
+        cluster
+            .run_ok(NodeStep::MigrateSlots {
+                on: cluster.target(0),
+                to: cluster.target(1),
+                slots: SLOT.parse().unwrap(),
+            })
             .await;
         let (start_time, mut pfcount_calls) = (Instant::now(), 0);
         while node.call(&["PFADD", "{b}", &pfcount_calls.to_string()]).await.is_ok() {
@@ -144,7 +166,13 @@ async fn rolls_back_all_databases_on_real_servers() {
             source.call(&["MIGRATE", &host, &port, key, database, "5000"]).await.unwrap().ok().unwrap();
         }
         let slots = SLOT.parse().unwrap();
-        cluster.run_ok(NodeStep::RollBackSlots { on: cluster.target(0), to: cluster.target(1), slots, max_bytes: 1 << 20 })
+        cluster
+            .run_ok(NodeStep::RollBackSlots {
+                on: cluster.target(0),
+                to: cluster.target(1),
+                slots,
+                max_bytes: 1 << 20,
+            })
             .await;
         assert_has_all_keys(&cluster, 0, 2).await;
         cluster.wait_until("the target is empty", |n| n[1].keys + n[3].keys == 0).await;

@@ -18,12 +18,17 @@ const KEYS: u64 = 1200;
 async fn interrupt_ends_replica_wait_on_real_servers() {
     for program in server_binaries() {
         let (mut cluster, _) = TestCluster::formed(&program, &[]).await;
-        let source = FredConnector.connect(cluster.servers[0].addr(), &ConnectOptions::default()).await.unwrap();
+        let source =
+            FredConnector.connect(cluster.servers[0].addr(), &ConnectOptions::default()).await.unwrap();
         let names: Vec<String> = (0..KEYS).map(|n| format!("{{b}}{n}")).collect();
         let writes: Vec<Vec<&str>> = names.iter().map(|name| vec!["SET", name, "x"]).collect();
         assert!(source.call_many(&writes).await.iter().all(Result::is_ok));
         let slots: Slots = SLOTS.parse().unwrap();
-        let step = NodeStep::MigrateSlotsByKey { on: cluster.target(0), to: cluster.target(1), slots: slots.clone() };
+        let step = NodeStep::MigrateSlotsByKey {
+            on: cluster.target(0),
+            to: cluster.target(1),
+            slots: slots.clone(),
+        };
         let is_replica_lost = Arc::new(AtomicBool::new(false));
         let interrupt_flag = Arc::clone(&is_replica_lost);
         cluster.executor.interrupt = Arc::new(move || interrupt_flag.load(Ordering::Relaxed));
@@ -50,12 +55,13 @@ async fn interrupt_ends_replica_wait_on_real_servers() {
                 cluster.executor.run(&step).await;
             }
         }
-        cluster.wait_until("slots and keys have moved", |n| {
-            n.len() == 4
-                && slots.is_subset(n[1].slots())
-                && n.iter().map(|node| node.keys).eq([0, KEYS, 0, KEYS])
-                && n.iter().all(|node| node.open_slots.is_empty())
-        })
-        .await;
+        cluster
+            .wait_until("slots and keys have moved", |n| {
+                n.len() == 4
+                    && slots.is_subset(n[1].slots())
+                    && n.iter().map(|node| node.keys).eq([0, KEYS, 0, KEYS])
+                    && n.iter().all(|node| node.open_slots.is_empty())
+            })
+            .await;
     }
 }

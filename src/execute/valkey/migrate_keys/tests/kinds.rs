@@ -33,7 +33,11 @@ struct DatasetSize {
 
 fn sizes() -> DatasetSize {
     let full = std::env::var("KINDS").is_ok_and(|kinds| kinds == "full");
-    if full { DatasetSize { list: 256 << 20, keys: 1_000_000 } } else { DatasetSize { list: 16 << 20, keys: 20_000 } }
+    if full {
+        DatasetSize { list: 256 << 20, keys: 1_000_000 }
+    } else {
+        DatasetSize { list: 16 << 20, keys: 20_000 }
+    }
 }
 
 /// A minimal RESP client without timeouts.
@@ -209,7 +213,10 @@ async fn check_clients(cluster: &TestCluster, sizes: &DatasetSize, is_atomic: bo
     // Both clients are notified when the slot changes owner, and no earlier.
     let moved_error = format!("-MOVED {SLOT} {target}");
     assert_eq!(with_timeout("the blocked client to be woken", blocked.next()).await, moved_error);
-    assert_eq!(with_timeout("the subscriber to be notified", shard_subscriber.next()).await, "sunsubscribe {b}news 0");
+    assert_eq!(
+        with_timeout("the subscriber to be notified", shard_subscriber.next()).await,
+        "sunsubscribe {b}news 0"
+    );
     stop.store(true, Ordering::Relaxed);
     let (published, received) = (published.await.unwrap(), received.await.unwrap());
     assert_eq!(received, published, "every published message must be received");
@@ -224,7 +231,9 @@ async fn check_clients(cluster: &TestCluster, sizes: &DatasetSize, is_atomic: bo
     );
     assert_eq!(node.call(&["LLEN", "{b}list"]).await, (sizes.list / ELEMENT_BYTES).to_string());
     let counters_by_app = [&COUNTERS[..1], &COUNTERS[1..3], &COUNTERS[3..]];
-    for ((application, keys), workload) in applications.into_iter().zip(counters_by_app).zip(["INCR", "EVAL", "MULTI"]) {
+    for ((application, keys), workload) in
+        applications.into_iter().zip(counters_by_app).zip(["INCR", "EVAL", "MULTI"])
+    {
         let (count, errors, max_latency) = application.await.unwrap();
         eprintln!("  {workload}: {count} runs, max latency {max_latency:?}, errors {errors:?}");
         assert!(count > 0);
@@ -311,7 +320,12 @@ async fn set_node_timeout(cluster: &TestCluster, node_timeout: Duration) {
     let ms = node_timeout.as_millis().to_string();
     let settings = BTreeMap::from([("cluster-node-timeout".to_owned(), ms)]);
     for i in 0..4 {
-        cluster.run_ok(NodeStep::Configure { on: cluster.target(i), settings: settings.clone(), only_empty: false })
+        cluster
+            .run_ok(NodeStep::Configure {
+                on: cluster.target(i),
+                settings: settings.clone(),
+                only_empty: false,
+            })
             .await;
     }
 }
@@ -330,7 +344,8 @@ async fn migrate_slot(cluster: &TestCluster, sizes: &DatasetSize, is_atomic: boo
             !n[0].slot_migrations.is_empty()
                 && n[0].slot_migrations.iter().all(|migration| migration.state != MigrationState::Running)
         };
-        let nodes = cluster.wait_until("the migration has ended", |n| n.len() == 4 && has_migration_ended(n)).await;
+        let nodes =
+            cluster.wait_until("the migration has ended", |n| n.len() == 4 && has_migration_ended(n)).await;
         assert_eq!(nodes[0].slot_migrations[0].state, MigrationState::Done, "{:?}", nodes[0].slot_migrations);
         return;
     }

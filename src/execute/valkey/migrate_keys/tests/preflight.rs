@@ -11,8 +11,11 @@ use crate::valkey::{ConnectOptions, Connector, FredConnector};
 /// Migrates slots 3299 to 3301 until the step fails. Checks that only slot 3300 remains on the source,
 /// and that it is closed.
 async fn assert_slot_stays_closed(cluster: &TestCluster, expected_message: &str) {
-    let step =
-        NodeStep::MigrateSlotsByKey { on: cluster.target(0), to: cluster.target(1), slots: "3299-3301".parse().unwrap() };
+    let step = NodeStep::MigrateSlotsByKey {
+        on: cluster.target(0),
+        to: cluster.target(1),
+        slots: "3299-3301".parse().unwrap(),
+    };
     let mut outcome = Outcome::Done;
     for _ in 0..5 {
         outcome = cluster.executor.run(&step).await;
@@ -44,8 +47,11 @@ async fn unmovable_slot_stays_closed_on_real_servers() {
         assert_slot_stays_closed(&cluster, "Raise spec.resources.limits.memory").await;
 
         target.call(&["CONFIG", "SET", "maxmemory", "200mb"]).await.unwrap();
-        let step =
-            NodeStep::MigrateSlotsByKey { on: cluster.target(0), to: cluster.target(1), slots: "3300".parse().unwrap() };
+        let step = NodeStep::MigrateSlotsByKey {
+            on: cluster.target(0),
+            to: cluster.target(1),
+            slots: "3300".parse().unwrap(),
+        };
         for _ in 0..5 {
             cluster.run_ok(step.clone()).await;
         }

@@ -21,7 +21,8 @@ struct Client([Box<dyn Connection>; 2]);
 impl Client {
     async fn connect(cluster: &TestCluster) -> Self {
         let access = ConnectOptions::default();
-        let connect = async |i: usize| FredConnector.connect(cluster.servers[i].addr(), &access).await.unwrap();
+        let connect =
+            async |i: usize| FredConnector.connect(cluster.servers[i].addr(), &access).await.unwrap();
         Self([connect(0).await, connect(1).await])
     }
 
@@ -85,12 +86,20 @@ async fn run_workload(cluster: &TestCluster, client_id: usize, stop: &AtomicBool
     while !stop.load(Relaxed) {
         rounds += 1;
         assert_eq!(
-            client.call_with_retry(cluster, &["INCR", &format!("{{b}}count{client_id}")]).await.int().unwrap(),
+            client
+                .call_with_retry(cluster, &["INCR", &format!("{{b}}count{client_id}")])
+                .await
+                .int()
+                .unwrap(),
             rounds
         );
         client.call_with_retry(cluster, &["SET", &format!("{{b}}new{client_id}-{rounds}"), "x"]).await;
         assert_eq!(
-            client.call_with_retry(cluster, &["STRLEN", &format!("{{b}}{}", rounds % 3000)]).await.int().unwrap(),
+            client
+                .call_with_retry(cluster, &["STRLEN", &format!("{{b}}{}", rounds % 3000)])
+                .await
+                .int()
+                .unwrap(),
             201
         );
     }
@@ -119,14 +128,21 @@ async fn rolls_back_busy_slot_on_real_servers() {
         let operator = async {
             cluster.wait_until("clients write", |n| n[1].keys > MOVED_KEYS + 100).await;
             roll_back_under_load(&cluster).await;
-            let keys_after_rollback = cluster.wait_until("the slot is closed", |n| n[0].open_slots.is_empty()).await[0].keys;
+            let keys_after_rollback =
+                cluster.wait_until("the slot is closed", |n| n[0].open_slots.is_empty()).await[0].keys;
             cluster.wait_until("clients keep writing", |n| n[0].keys > keys_after_rollback + 100).await;
             stop.store(true, Relaxed);
         };
-        let (rounds, ()) = tokio::join!(join_all((0..4).map(|client_id| run_workload(&cluster, client_id, &stop))), operator);
+        let (rounds, ()) = tokio::join!(
+            join_all((0..4).map(|client_id| run_workload(&cluster, client_id, &stop))),
+            operator
+        );
         let total_keys = MOVED_KEYS + 2 + 4 + rounds.iter().sum::<u64>();
-        let nodes =
-            cluster.wait_until("the replicas catch up", |n| n.iter().map(|n| n.keys).eq([total_keys, 0, total_keys, 0])).await;
+        let nodes = cluster
+            .wait_until("the replicas catch up", |n| {
+                n.iter().map(|n| n.keys).eq([total_keys, 0, total_keys, 0])
+            })
+            .await;
         assert!(
             nodes[0].slots().contains(SLOT) && nodes.iter().all(|n| n.open_slots.is_empty() && n.state_ok)
         );
@@ -172,11 +188,14 @@ async fn hand_over(cluster: &TestCluster, primary: usize, replica: usize) {
     cluster.wait_until("the replicas catch up", |n| n[2].keys + n[3].keys == MOVED_KEYS + 1).await;
     cluster.run_ok(NodeStep::HandOver { on: cluster.target(replica), from: cluster.target(primary) }).await;
     let lists_with_role = |n: &NodeReport, i: usize, as_replica: bool| {
-        n.id == cluster.ids[i] || n.peers.get(&cluster.ids[i]).is_some_and(|p| p.replica_of.is_some() == as_replica)
+        n.id == cluster.ids[i]
+            || n.peers.get(&cluster.ids[i]).is_some_and(|p| p.replica_of.is_some() == as_replica)
     };
-    let knows_roles = |n: &NodeReport| lists_with_role(n, primary, true) && lists_with_role(n, replica, false);
+    let knows_roles =
+        |n: &NodeReport| lists_with_role(n, primary, true) && lists_with_role(n, replica, false);
     cluster.wait_until("all nodes know the new roles", |n| n.iter().all(knows_roles)).await;
-    let nodes = cluster.wait_until("the old primary is a replica", |n| n[replica].online_replicas.len() == 1).await;
+    let nodes =
+        cluster.wait_until("the old primary is a replica", |n| n[replica].online_replicas.len() == 1).await;
     assert!(nodes[replica].open_slots.all().contains(SLOT));
 }
 
@@ -210,11 +229,18 @@ async fn fails_over_with_open_slot_on_real_servers() {
         hand_over(&cluster, 1, 3).await;
 
         let slots = [SLOT].into_iter().collect();
-        cluster.run_ok(NodeStep::RollBackSlots { on: cluster.target(2), to: cluster.target(3), slots, max_bytes: 64 << 20 })
+        cluster
+            .run_ok(NodeStep::RollBackSlots {
+                on: cluster.target(2),
+                to: cluster.target(3),
+                slots,
+                max_bytes: 64 << 20,
+            })
             .await;
-        cluster.wait_until("all keys are back", |n| {
-            n.iter().map(|n| n.keys).eq([MOVED_KEYS + 1, 0, MOVED_KEYS + 1, 0])
-        })
-        .await;
+        cluster
+            .wait_until("all keys are back", |n| {
+                n.iter().map(|n| n.keys).eq([MOVED_KEYS + 1, 0, MOVED_KEYS + 1, 0])
+            })
+            .await;
     }
 }

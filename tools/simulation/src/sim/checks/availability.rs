@@ -73,7 +73,7 @@ impl World {
         let (process, operator, faults) =
             (&self.processes[process_index], &self.operators[process_index], &self.operator_faults);
         let is_impaired = operator.has_empty_caches
-            || operator.failures_until.is_some_and(|until| self.now < until)
+            || operator.backoff_until.is_some_and(|until| self.now < until)
             || faults.steps_to_reject + faults.responses_to_lose + faults.slow_passes > 0
             || faults.stale.or(faults.stale_pods).is_some();
         let stale_cache = process.frozen_caches.as_ref().or(self.api_outage.as_ref());

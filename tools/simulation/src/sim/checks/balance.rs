@@ -43,7 +43,8 @@ impl World {
         let load = self.valkey.load.filter(|load| has_data && load.skew_percent >= LARGE_SKEW_PERCENT)?;
         self.valkey.nodes.values().filter(|node| node.owns_slots()).find_map(|node| {
             let total_bytes = node.capacity() * load.filled_percent / 100 * u64::from(self.initial_shards);
-            let own_bytes = mul_div(total_bytes, load.data_share(&node.slots), load.data_share(&Slots::all()));
+            let own_bytes =
+                mul_div(total_bytes, load.data_share(&node.slots), load.data_share(&Slots::all()));
             let effect = if node.evicts() { "evicts keys" } else { "refuses writes" };
             (own_bytes > node.numeric_setting(MAXMEMORY))
                 .then(|| format!("{} {effect}: its slots have {own_bytes} bytes", node.id))
@@ -104,7 +105,8 @@ impl World {
     /// Repeatedly failing migrations count as a disturbance.
     pub(crate) fn is_only_rebalancing(&self, plan: &Plan) -> bool {
         let checks = &self.checks;
-        let disturbed_at = checks.rounds.disturbed_at.max(checks.invalidated_at).max(checks.rounds.impaired_at);
+        let disturbed_at =
+            checks.rounds.disturbed_at.max(checks.invalidated_at).max(checks.rounds.impaired_at);
         self.is_in_round()
             && checks.rounds.last_start.is_some_and(|began| began > disturbed_at)
             && plan.blocked.iter().all(|b| b.code != BlockReason::SlotsStuck)

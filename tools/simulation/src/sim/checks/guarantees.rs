@@ -34,8 +34,8 @@ impl World {
             return;
         }
         let backups = self.resource.status.as_ref().and_then(|status| status.backup.as_ref());
-        self.checks.guarantees.knew_backup |= backups.is_some_and(|backups| !backups.recent.is_empty());
-        self.checks.guarantees.ticks_with_key +=
+        self.checks.guarantees.has_listed_backup |= backups.is_some_and(|backups| !backups.recent.is_empty());
+        self.checks.guarantees.key_reaction_ticks +=
             i64::from(self.has_acting_leader() && self.valkey.partitioned.is_empty());
         for set in self.resource.status.iter().flat_map(|status| &status.in_sync) {
             self.checks.guarantees.unrecorded_successors.retain(|id| id.as_str() != set.primary);
@@ -226,7 +226,7 @@ impl World {
     /// Reports a confirmed write that depends on the old encryption key, unless the key was replaced
     /// only recently.
     pub(crate) fn check_confirmation_with_old_key(&mut self) {
-        if self.checks.guarantees.ticks_with_key > ticks(KEY_REACTION_MS) {
+        if self.checks.guarantees.key_reaction_ticks > ticks(KEY_REACTION_MS) {
             self.checks
                 .record_violation(self.now, "WAITAOF: confirms a write that needs a replaced key".to_owned());
         }
@@ -261,7 +261,7 @@ impl World {
     /// Checks that, with `Refill`, no shard starts empty once the status has listed a backup.
     pub(crate) fn check_empty_start(&mut self, slots: &Slots) {
         let refills = self.resource.desired.backup.as_ref().is_some_and(|backup| backup.refills);
-        if refills && self.checks.guarantees.knew_backup {
+        if refills && self.checks.guarantees.has_listed_backup {
             self.checks.record_violation(
                 self.now,
                 format!("Refill: slots {slots} start empty, although the status knew a backup"),
@@ -292,7 +292,7 @@ impl World {
     /// Checks that, with `Safe`, a cluster protected by the majority rule keeps serving through faults
     /// that begin while the operator is stopped.
     fn stop_without_operator(&self) -> Option<String> {
-        if !self.checks.guarantees.needs_no_operator || !self.resource.desired.failover.is_safe {
+        if !self.checks.guarantees.must_serve_without_operator || !self.resource.desired.failover.is_safe {
             return None;
         }
         let could_serve = |node: &&Node| !node.is_blocked() && self.valkey.reaches_majority(&node.id);

@@ -37,7 +37,9 @@ impl World {
 
     fn violation(&mut self) -> Option<String> {
         if let Some((slot, acknowledged, best_copy)) = self.clients.lost_write(&self.valkey) {
-            return Some(format!("slot {slot}: {acknowledged} was acknowledged, and the best copy left has {best_copy}"));
+            return Some(format!(
+                "slot {slot}: {acknowledged} was acknowledged, and the best copy left has {best_copy}"
+            ));
         }
         if let Some(n) =
             self.cluster_nodes().find(|n| !n.slots.is_empty() && !self.resource.formation_started)
@@ -57,8 +59,10 @@ impl World {
         if let Some(why) = self.locked_out() {
             return Some(why);
         }
-        if let Some(why) =
-            self.low_timeout_violation().or_else(|| self.harmful_statistics()).or_else(|| self.overfilled_shard())
+        if let Some(why) = self
+            .low_timeout_violation()
+            .or_else(|| self.harmful_statistics())
+            .or_else(|| self.overfilled_shard())
         {
             return Some(why);
         }
@@ -159,7 +163,8 @@ impl World {
         // The scheduler may override the operator's preferred worker.
         let was_overridden =
             remaining.iter().any(|o| o.preferred_worker.is_some() && o.preferred_worker != o.pod.worker);
-        let requires_zone_spread = self.resource.desired.template.scheduling.zone.shard == SpreadMode::Required;
+        let requires_zone_spread =
+            self.resource.desired.template.scheduling.zone.shard == SpreadMode::Required;
         // If more members are still to be removed, this is not the final placement.
         if remaining.len() < 2
             || remaining.len() > self.resource.desired.copies()
@@ -172,7 +177,8 @@ impl World {
             return None;
         }
         let was_free = |w: &&WorkerObject| {
-            !workers_after.contains(&w.worker.name) && w.free_since.is_some_and(|since| since < newest_created_at)
+            !workers_after.contains(&w.worker.name)
+                && w.free_since.is_some_and(|since| since < newest_created_at)
         };
         let free_worker = self.kube.workers.values().find(was_free)?;
         let names: Vec<_> = remaining.iter().map(|o| o.pod.name.as_str()).collect();
@@ -204,7 +210,8 @@ impl World {
         if let Some(why) = self.wrong_certificates(allow_leaving) {
             return Some(why);
         }
-        let is_exempt = |n: &Node| allow_leaving && self.kube.by_uid(&n.uid).is_none_or(PodObject::is_leaving);
+        let is_exempt =
+            |n: &Node| allow_leaving && self.kube.by_uid(&n.uid).is_none_or(PodObject::is_leaving);
         if let Some(why) = self.unequal_copy(is_exempt) {
             return Some(why);
         }
@@ -295,7 +302,8 @@ impl World {
         let desired_value = |key: &String| {
             config.get(key).map(|v| normalize_config_value(v)).or_else(|| initial.get(key).cloned())
         };
-        let checked_keys = ["maxmemory", "maxmemory-policy", "timeout", SERVE_STALE_DATA, MIN_REPLICAS, MAX_LAG];
+        let checked_keys =
+            ["maxmemory", "maxmemory-policy", "timeout", SERVE_STALE_DATA, MIN_REPLICAS, MAX_LAG];
         let has_fence = self.in_sync_sets().values().any(|set| set.fence_of(&node.id) > 0);
         let differs = |(k, v): &(&String, &String)| {
             let is_fence = has_fence && [MIN_REPLICAS, MAX_LAG].contains(&k.as_str());
@@ -364,7 +372,8 @@ impl World {
         }
         let nodes = pods.iter().filter_map(|o| self.process(&o.pod.name));
         let owned = nodes.fold(Slots::none(), |all, n| all.or(&n.slots));
-        if let Some(why) = self.wrong_slots(shard, &owned).filter(|_| !(allow_leaving && self.is_in_round())) {
+        if let Some(why) = self.wrong_slots(shard, &owned).filter(|_| !(allow_leaving && self.is_in_round()))
+        {
             return Some(why);
         }
         if let Some(o) = pods.iter().find(|o| {

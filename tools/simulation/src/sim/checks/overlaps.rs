@@ -46,7 +46,8 @@ impl World {
         let disrupted: BTreeSet<Shard> = serving_shards.filter(uses_budget).collect();
         let budget = usize::from(self.resource.desired.max_disrupted_shards);
         if disrupted.len() >= budget && !self.keys_are_dropped() {
-            let why = format!("shard {shard} is disrupted ({why:?}) beside {disrupted:?}, and {budget} may be");
+            let why =
+                format!("shard {shard} is disrupted ({why:?}) beside {disrupted:?}, and {budget} may be");
             self.checks.record_violation(self.now, why);
         }
     }
@@ -87,7 +88,8 @@ impl World {
         let is_reachable =
             |n: &&Node| !n.is_blocked() && self.reachable_node(n.ip).is_some_and(|other| other.id == n.id);
         let reachable = self.active_members(shard).into_iter().flatten().filter(is_reachable);
-        let is_extra_replacement = reachable.filter(|n| !is_retired(n)).count() > self.resource.desired.copies();
+        let is_extra_replacement =
+            reachable.filter(|n| !is_retired(n)).count() > self.resource.desired.copies();
         if why != Reason::Upgrade || is_extra_replacement {
             self.checks.record_violation(self.now, format!("{name} joins before its turn ({why:?})"));
         }
@@ -119,7 +121,9 @@ impl World {
         let has_primary = self.active_members(shard).into_iter().flatten().any(Node::owns_slots);
         let synced = self.in_sync(shard, None);
         let synced = synced.iter().filter(|id| !self.valkey.nodes[*id].is_retiring()).count();
-        !has_primary || synced < usize::from(desired.replicas) || self.unretired_count(shard) != desired.copies()
+        !has_primary
+            || synced < usize::from(desired.replicas)
+            || self.unretired_count(shard) != desired.copies()
     }
 
     /// Whether any of the shard's members is on a worker that only the operator cannot reach.
@@ -148,7 +152,8 @@ impl World {
     /// `None` if the server has not started.
     fn active_members(&self, shard: Shard) -> Vec<Option<&Node>> {
         let pods = self.kube.pods.values().filter(|o| o.pod.shard == shard && !o.is_leaving());
-        let active = pods.filter(|o| !matches!(o.pod.phase, Phase::Finished { .. }) && !self.is_prestarted(o));
+        let active =
+            pods.filter(|o| !matches!(o.pod.phase, Phase::Finished { .. }) && !self.is_prestarted(o));
         active.map(|o| self.process(&o.pod.name)).collect()
     }
 

@@ -176,8 +176,9 @@ impl World {
         for (_, deadline) in replaced.iter_mut().filter(|(id, _)| valkey.nodes[*id].is_blocked()) {
             *deadline = (*deadline).max(now + 1 + ticks(LAST_WAIT_MS.cast_signed()));
         }
-        let (id, _) =
-            replaced.iter().find(|(id, deadline)| now >= **deadline && valkey.nodes[*id].accepts_writes(now))?;
+        let (id, _) = replaced
+            .iter()
+            .find(|(id, deadline)| now >= **deadline && valkey.nodes[*id].accepts_writes(now))?;
         Some(format!("{id} was replaced without a majority, and still accepts writes"))
     }
 
@@ -277,7 +278,7 @@ impl World {
             || faults.stale.is_some()
             || faults.stale_pods.is_some();
         let is_backing_off =
-            self.operators.iter().any(|o| o.failures_until.is_some_and(|until| self.now < until));
+            self.operators.iter().any(|o| o.backoff_until.is_some_and(|until| self.now < until));
         let has_busy_node =
             valkey.nodes.values().any(|n| n.is_blocked() || self.now < n.no_connections_until);
         if !self.has_acting_leader()

@@ -58,8 +58,9 @@ impl World {
                 self.resource.working_image = Some(snapshot.desired.template.image.clone());
             }
         }
-        let unreported =
-            self.unreported_block(&status, pass, is_problem_list_full).or_else(|| self.unreported_wait(&status, snapshot));
+        let unreported = self
+            .unreported_block(&status, pass, is_problem_list_full)
+            .or_else(|| self.unreported_wait(&status, snapshot));
         // Checking the whole world is expensive, so do it only periodically and on a transition to
         // Ready.
         let is_check_due =
@@ -120,8 +121,12 @@ impl World {
         is_problem_list_full: bool,
     ) -> Option<String> {
         let (ready, degraded) = (reports_ready(status), degraded(status));
-        let unmentioned: Vec<&Blocked> =
-            pass.plan.blocked.iter().filter(|b| !is_problem_list_full && !is_in_conditions(status, b)).collect();
+        let unmentioned: Vec<&Blocked> = pass
+            .plan
+            .blocked
+            .iter()
+            .filter(|b| !is_problem_list_full && !is_in_conditions(status, b))
+            .collect();
         if let Some(b) =
             unmentioned.iter().find(|b| (ready && !self.is_retry_in_round(b)) || !is_transient(b.code))
         {

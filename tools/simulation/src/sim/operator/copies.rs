@@ -16,10 +16,16 @@ use crate::sim::valkey::ExitCause;
 use crate::sim::world::World;
 
 impl World {
-    pub(crate) fn mark_stale(&mut self, target: &Target, primary: &Target, deposed: bool) -> Result<(), Stale> {
+    pub(crate) fn mark_stale(
+        &mut self,
+        target: &Target,
+        primary: &Target,
+        deposed: bool,
+    ) -> Result<(), Stale> {
         let facts = self.verified_facts(target)?;
         self.verified_facts(primary)?;
-        let awaits_full_sync = self.valkey.full_syncs(&self.valkey.nodes[&primary.node]).is_due_for(target.ip);
+        let awaits_full_sync =
+            self.valkey.full_syncs(&self.valkey.nodes[&primary.node]).is_due_for(target.ip);
         self.mutant.guarded(
             "mark_stale",
             guard::check_mark_stale(&facts, &primary.node, deposed, awaits_full_sync),

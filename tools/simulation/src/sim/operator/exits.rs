@@ -20,7 +20,7 @@ const RESTART_MS: i64 = 5_000;
 impl World {
     /// Scales the operator to zero.
     pub(crate) fn stop_operators(&mut self) {
-        self.checks.guarantees.needs_no_operator = self.is_protected_by_majority();
+        self.checks.guarantees.must_serve_without_operator = self.is_protected_by_majority();
         for index in 0..self.processes.len() {
             self.exit(index);
             self.processes[index].is_stopped = true;
@@ -29,7 +29,7 @@ impl World {
 
     /// Starts the stopped processes.
     pub(crate) fn start_operators(&mut self) {
-        self.checks.guarantees.needs_no_operator = false;
+        self.checks.guarantees.must_serve_without_operator = false;
         for (process, operator) in self.processes.iter_mut().zip(&mut self.operators) {
             if process.is_stopped {
                 process.is_stopped = false;

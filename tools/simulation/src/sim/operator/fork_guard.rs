@@ -7,7 +7,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use valkey_cluster_operator::model::fork_guard::{Action, CHILD_EXIT_MS, ForkGuard, Order, Owner, Reading};
+use valkey_cluster_operator::model::fork_guard::{
+    Action, CHILD_EXIT_MS, ForkGuard, GuardRequest, Owner, Reading,
+};
 use valkey_cluster_operator::model::full_sync::{GuardState, SyncPermission};
 use valkey_cluster_operator::model::pacing::{ASSUMED_SPEED, ForkLimits, GuardFailure};
 use valkey_cluster_operator::model::valkey_config::{
@@ -43,7 +45,7 @@ impl World {
         if self.mutant == Mutant::Protection(PACING) {
             (limits.memory, limits.replica_buffer, limits.cautious) = (1 << 60, 1 << 60, false);
         }
-        let request = Order { limits, sync };
+        let request = GuardRequest { limits, sync };
         if let Some(task) = self.guards.get_mut(&key).filter(|task| task.state.is_running) {
             if let Some(failure) = task.guard.failure() {
                 return Err(failure);
@@ -67,7 +69,7 @@ impl World {
             acts_at: self.valkey.clock_ms,
             frozen_until: 0,
             admission: None,
-            switch_at: None,
+            dead_man_switch_at: None,
         };
         self.run_task(&mut task);
         let start_failure = task.guard.failure();
@@ -111,7 +113,7 @@ impl World {
         if task.actions.is_empty() {
             task.actions = task.guard.next_actions(&self.reading_for(task)).into();
             task.state.slows_writers = task.guard.delayed_ms() > 0;
-            task.state.failure = task.state.failure.filter(|_| !task.guard.has_copied());
+            task.state.failure = task.state.failure.filter(|_| !task.guard.has_completed_fork());
         }
         task.acts_at = now;
         while task.acts_at == now
@@ -131,9 +133,9 @@ impl World {
         if let Some((_, pause_ms)) = task.admission.take_if(|(ends_at, _)| now >= *ends_at) {
             self.pause_writers(&task.node, pause_ms);
         }
-        if task.switch_at.take_if(|at| now >= *at).is_some() {
+        if task.dead_man_switch_at.take_if(|at| now >= *at).is_some() {
             self.allow_sync(&task.node, false);
-            self.valkey.end_copy(&task.node, self.now);
+            self.valkey.abort_fork(&task.node, self.now);
             self.valkey.get_mut(&task.node).paused_until_ms = now + CHILD_EXIT_MS.cast_signed();
         }
     }
@@ -145,7 +147,7 @@ impl World {
             sample,
             syncs: self.valkey.full_syncs(node),
             is_primary: node.replica_of.is_none(),
-            is_exporting: task.guard.asks_for_exports(sample.at_ms) && self.valkey.is_exporting(&task.node),
+            is_exporting: task.guard.needs_export_state(sample.at_ms) && self.valkey.is_exporting(&task.node),
             ..Reading::default()
         }
     }
@@ -165,7 +167,7 @@ impl World {
             Action::AdmitBatch(pause_ms) => {
                 self.valkey.get_mut(id).paused_until_ms = 0;
                 if let Some(load) = self.valkey.load {
-                    self.write_slice(id, load, 1);
+                    self.run_writes_for(id, load, 1);
                 }
                 self.pause_writers(id, pause_ms);
             }
@@ -178,10 +180,10 @@ impl World {
                 task.state.allows_sync = allows;
             }
             Action::Arm if self.mutant != Mutant::Protection(FAIL_SAFE) => {
-                task.switch_at = Some(now + Owner::Operator.switch_timeout_s().cast_signed() * 1000);
+                task.dead_man_switch_at = Some(now + Owner::Operator.switch_timeout_s().cast_signed() * 1000);
             }
-            Action::Arm | Action::Disarm => task.switch_at = None,
-            Action::AbortFork => self.valkey.end_copy(id, self.now),
+            Action::Arm | Action::Disarm => task.dead_man_switch_at = None,
+            Action::AbortFork => self.valkey.abort_fork(id, self.now),
             Action::Confirm => {}
         }
     }

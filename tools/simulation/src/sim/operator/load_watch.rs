@@ -9,20 +9,20 @@ use valkey_cluster_operator::model::balance::{
 use valkey_cluster_operator::model::{Observed, Pod, Snapshot};
 
 use crate::sim::run::tally;
-use crate::sim::state::operator::{LoadWatch, Operator};
+use crate::sim::state::operator::{LoadSampler, Operator};
 use crate::sim::ticks;
 use crate::sim::valkey::memory::KEY_BYTES;
 use crate::sim::world::World;
 
 impl World {
     /// Updates which primaries an operator samples for load, and returns the measurements so far.
-    pub(super) fn renew_load_watch(&self, s: &Snapshot, operator: &mut Operator) -> LoadObservation {
+    pub(super) fn update_load_sampler(&self, s: &Snapshot, operator: &mut Operator) -> LoadObservation {
         let Some(settings) = s.desired.balance.filter(|_| s.recorded.formation_complete) else {
             operator.load = None;
             return LoadObservation::default();
         };
         operator.load.take_if(|w| (w.settings.by, w.settings.window_ms) != (settings.by, settings.window_ms));
-        let sampler = operator.load.get_or_insert_with(|| LoadWatch {
+        let sampler = operator.load.get_or_insert_with(|| LoadSampler {
             since: s.now,
             settings,
             primaries: BTreeMap::new(),
@@ -76,7 +76,7 @@ impl World {
 
     /// Reads the counters of the primaries found by the last pass. Returns `None` unless all of them
     /// respond.
-    fn read_primaries(&self, sampler: &LoadWatch) -> Option<LoadSample> {
+    fn read_primaries(&self, sampler: &LoadSampler) -> Option<LoadSample> {
         sampler.primaries.iter().map(|(shard, ip)| Some((*shard, self.read_primary(*ip)?))).collect()
     }
 

@@ -62,7 +62,7 @@ impl World {
         operator.history.observations.unacknowledged = self.unacknowledged(&operator);
         operator.history.observations.last_contacts = self.last_contacts();
         let (mut snapshot, fresh) = self.observe(&mut operator);
-        let load = self.renew_load_watch(&snapshot, &mut operator);
+        let load = self.update_load_sampler(&snapshot, &mut operator);
         if operator.load.is_some() {
             Arc::make_mut(&mut snapshot).valkey.load = load;
         }
@@ -140,7 +140,7 @@ impl World {
             && let Some(old) = snapshot_at_age(age, &operator.old_snapshots)
         {
             self.operator_faults.stale = (passes_left > 0).then_some((age, passes_left));
-            self.tally.increment(tally::STALE);
+            self.tally.increment(tally::STALE_SNAPSHOTS);
             self.checks.invalidated_at = self.now;
             // A stale cache does not affect the process's own writes or its in-memory state.
             let (old, fresh) = (Snapshot::clone(&old), Arc::unwrap_or_clone(fresh));
@@ -214,7 +214,7 @@ impl World {
         }
         let slow = self.operator_faults.slow_passes > 0;
         if slow && !plan.steps.is_empty() {
-            self.tally.increment(tally::SLOW);
+            self.tally.increment(tally::SLOW_PASSES);
         }
         self.operator_faults.slow_passes = self.operator_faults.slow_passes.saturating_sub(1);
         while !lanes.is_empty() {
@@ -227,7 +227,7 @@ impl World {
                 continue;
             };
             if steps_until_crash == Some(0) {
-                self.tally.increment(tally::DIED);
+                self.tally.increment(tally::OPERATOR_CRASHES);
                 return (step_results, true);
             }
             steps_until_crash = steps_until_crash.map(|n| n - 1);
@@ -237,9 +237,9 @@ impl World {
             self.checks.operations.current_step =
                 Some(StepContext { operator: index, has_current_snapshot, why: proposal.why });
             let outcome = self.execute(&proposal.step, snapshot, &mut operator.applied);
-            let ends_lane = outcome != Outcome::Done && !proposal.step.may_fail_alone();
+            let ends_lane = outcome != Outcome::Done && !proposal.step.lane_continues_on_failure();
             if matches!(outcome, Outcome::Failed(_)) {
-                operator.failures_until = Some(self.now + ticks(30_000));
+                operator.backoff_until = Some(self.now + ticks(30_000));
             }
             if outcome != Outcome::Done && lane == ExecutionLane::First {
                 for steps in lanes.values_mut() {

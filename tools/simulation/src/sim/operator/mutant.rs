@@ -42,7 +42,7 @@ pub const EVICTIONS: &str = "the disruption budgets";
 /// The protection that replaces a primary that was deposed while still running.
 pub const DEPOSED: &str = "the memory of deposed primaries";
 /// The protection that checks a layout using measured slot sizes instead of the average size.
-pub const SIZES: &str = "the measured sizes of slots";
+pub const MEASURED_SIZES: &str = "the measured sizes of slots";
 /// The protection that rolls back a stalled migration and lets planned failovers proceed despite it.
 pub const ROLLBACK: &str = "the rollback of stalled migrations";
 
@@ -114,7 +114,7 @@ impl Mutant {
                 warned.recorded.known_faults = recorded_state(&status).known_faults;
                 plan_for(warned)
             }
-            Mutant::Protection(SIZES) if snapshot.desired.balance.is_none() => {
+            Mutant::Protection(MEASURED_SIZES) if snapshot.desired.balance.is_none() => {
                 let mut without_sizes = cloned();
                 Arc::make_mut(&mut without_sizes.valkey.sizes.latest).bytes = PerSlot::default();
                 plan_for(without_sizes)

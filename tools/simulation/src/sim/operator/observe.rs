@@ -27,13 +27,13 @@ use valkey_cluster_operator::view::history::returned_nodes;
 
 use crate::sim::TICK_MS;
 use crate::sim::evictions::desired_budgets;
-use crate::sim::state::operator::Applied;
+use crate::sim::state::operator::AppliedSettings;
 use crate::sim::valkey::{Node, Valkey};
 use crate::sim::world::World;
 
 impl World {
     /// Observes the current state.
-    pub(crate) fn snapshot(&self, applied: &Applied, history: &mut PassHistory) -> Snapshot {
+    pub(crate) fn snapshot(&self, applied: &AppliedSettings, history: &mut PassHistory) -> Snapshot {
         let pods = self.kube.pods.iter().map(|(n, o)| (n.clone(), o.pod.clone())).collect();
         self.snapshot_with(pods, applied, history)
     }
@@ -42,7 +42,7 @@ impl World {
     pub(crate) fn snapshot_with(
         &self,
         pods: BTreeMap<PodName, Pod>,
-        applied: &Applied,
+        applied: &AppliedSettings,
         history: &mut PassHistory,
     ) -> Snapshot {
         let PassHistory { observations, sampler, .. } = history;
@@ -182,7 +182,7 @@ impl World {
         if !summary_only {
             return ProbeResult::Full(Box::new(report), counters);
         }
-        defaults::brief(report, counters, |of| node.peers.get(of).and_then(|e| e.ip))
+        defaults::summarize_report(report, counters, |of| node.peers.get(of).and_then(|e| e.ip))
     }
 
     /// Queries the node at an address. A node from another cluster rejects the operator's password.
@@ -224,8 +224,10 @@ impl World {
         let reports: Vec<&NodeReport> = nodes.values().filter_map(Observed::reported).collect();
         let pod_node_ids: BTreeSet<&NodeId> = reports.iter().map(|n| &n.id).collect();
         let mut out = BTreeMap::new();
-        for (id, peer) in
-            reports.iter().flat_map(|n| n.peers.iter()).filter(|(id, p)| !p.handshake && !pod_node_ids.contains(id))
+        for (id, peer) in reports
+            .iter()
+            .flat_map(|n| n.peers.iter())
+            .filter(|(id, p)| !p.handshake && !pod_node_ids.contains(id))
         {
             let Some(ip) = peer.ip else { continue };
             out.insert(id.clone(), self.probe_by_id(id, ip, addresses));

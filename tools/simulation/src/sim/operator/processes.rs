@@ -235,9 +235,11 @@ impl World {
         }
         let is_waiting =
             |armed: &ArmedFence| self.now - armed.renewed_at < ticks(TRIPS_AFTER_MS.cast_signed());
-        let reachable = self.valkey.nodes.values().filter(|node| self.can_query(&self.processes[index], node));
+        let reachable =
+            self.valkey.nodes.values().filter(|node| self.can_query(&self.processes[index], node));
         let readings = reachable.map(|node| {
-            let is_armed = self.processes.iter().any(|process| process.fences.get(&node.id).is_some_and(is_waiting));
+            let is_armed =
+                self.processes.iter().any(|process| process.fences.get(&node.id).is_some_and(is_waiting));
             // A monitor cannot distinguish a client blocked in `BLPOP` from an armed fence.
             let is_renewed =
                 node.fence_renewed_at.is_some_and(|at| self.now - at < ticks(TRIPS_AFTER_MS.cast_signed()));

@@ -46,7 +46,7 @@ pub(crate) fn with_reversed_uids(s: &Snapshot) -> Snapshot {
 
 /// Gives the node its own copy of the peer list.
 fn unshare_peer_list(node: &mut NodeReport) {
-    node.peers.lines_mut();
+    node.peers.entries_mut();
 }
 
 /// Remaps the Pod UID in the node's release marker.

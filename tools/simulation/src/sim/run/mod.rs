@@ -110,7 +110,7 @@ fn continue_with(mut world: World, script: &Script) -> RunResult {
             quiet_since = world.now;
         }
         if let Some((_, why)) = world.checks.first_violation.clone() {
-            return end(world, Some(why));
+            return finish_run(world, Some(why));
         }
         if events.peek().is_none() && world.now - quiet_since >= 2 * QUIET_TICKS + world.measuring_ticks() {
             let pass = world.pass(0);
@@ -129,14 +129,14 @@ fn continue_with(mut world: World, script: &Script) -> RunResult {
                 why.or_else(|| world.unfinished_restore()).map(|why| format!("quiet, and yet: {why}"))
             };
             let why = world.unrecovered_write().or(why);
-            return end(world, why);
+            return finish_run(world, why);
         }
         if world.now - last_event > timeout
             && !matches!(events.peek(), Some((When::At(t), _)) if *t > world.now)
         {
             let message = world.resource.status.as_ref().map_or("", |status| &status.message);
             let why = format!("not quiet {} s after the last event: {message}", timeout / 10);
-            return end(world, Some(why));
+            return finish_run(world, Some(why));
         }
     }
 }
@@ -163,10 +163,10 @@ fn will_retry(world: &World, pass: &Pass) -> bool {
     is_backing_off && world.resource.desired.config.is_empty()
 }
 
-fn end(mut world: World, failure: Option<String>) -> RunResult {
+fn finish_run(mut world: World, failure: Option<String>) -> RunResult {
     let failure = failure.map(|why| why + &world.failed_remedies());
     world.tally.increment(tally::RUNS);
-    world.tally.increment_by(tally::LOADED, world.valkey.load.is_some().into());
+    world.tally.increment_by(tally::LOADED_RUNS, world.valkey.load.is_some().into());
     world
         .tally
         .increment_by(tally::SECONDS, u64::try_from(world.now).unwrap_or(0) * TICK_MS.unsigned_abs() / 1000);

@@ -83,7 +83,12 @@ impl fmt::Display for Pair {
         let Cluster { size: (shards, replicas), has_spare_capacity, mode } = self.cluster;
         let full_suffix = if has_spare_capacity { "" } else { "-full" };
         let [(first, ..), (second, ..)] = self.faults;
-        write!(f, "{shards}x{replicas}{full_suffix}/{mode}/{first}/{}.{}/{second}", self.gap / 10, self.gap % 10)
+        write!(
+            f,
+            "{shards}x{replicas}{full_suffix}/{mode}/{first}/{}.{}/{second}",
+            self.gap / 10,
+            self.gap % 10
+        )
     }
 }
 
@@ -141,7 +146,9 @@ pub fn shuffled_pairs(seed: u64) -> Vec<Pair> {
     for (size, has_spare_capacity) in
         [((1, 0), true), ((1, 1), true), ((1, 1), false), ((1, 2), true), ((3, 1), true), ((3, 1), false)]
     {
-        for cluster in ["safe", "fast", "cache", "unfenced"].map(|mode| Cluster { size, has_spare_capacity, mode }) {
+        for cluster in
+            ["safe", "fast", "cache", "unfenced"].map(|mode| Cluster { size, has_spare_capacity, mode })
+        {
             for first in &FAULTS {
                 for second in &FAULTS {
                     pairs.extend(GAP_TICKS.map(|gap| Pair { cluster, faults: [first, second], gap }));

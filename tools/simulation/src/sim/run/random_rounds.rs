@@ -42,7 +42,11 @@ pub fn script_with_rounds(seed: u64) -> Script {
         if rng.random_bool(0.3) { operator_network_faults(rng, &start, span) } else { Vec::new() };
     for _ in 0..rng.random_range(1..=4) {
         let at = rng.random_range(0..span);
-        faults.extend(if rng.random_bool(0.3) { fault(rng, &start, at) } else { balance_event(rng, &start, at) });
+        faults.extend(if rng.random_bool(0.3) {
+            fault(rng, &start, at)
+        } else {
+            balance_event(rng, &start, at)
+        });
     }
     let tick = |when: When| if let When::At(tick) = when { tick } else { 0 };
     faults.sort_by_key(|(when, _)| tick(*when));
@@ -71,8 +75,13 @@ fn balance_removed(rng: &mut StdRng, start: &Start) -> Script {
     let skew_percent = rng.random_range(LARGE_SKEW_PERCENT..=80);
     // Shard 0 owns all the large slots and starts at 85% of its capacity.
     let initial_fill = 8500 / (u64::from(start.shards) * skew_percent + 100 - skew_percent);
-    let load =
-        Load { filled_percent: initial_fill, skew_percent, writes: 0, has_old_pods: false, ..random_load(rng) };
+    let load = Load {
+        filled_percent: initial_fill,
+        skew_percent,
+        writes: 0,
+        has_old_pods: false,
+        ..random_load(rng)
+    };
     let start = Start { load: Some(Load { copy_mib: load.limit_mib, ..load }), ..*start };
     let balance = Action::Balance(Some(short_window(Measure::Memory, true)));
     let mut events = vec![

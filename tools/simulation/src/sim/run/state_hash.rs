@@ -243,8 +243,9 @@ impl<'w> Canonicalizer<'w> {
                 p.unreachable_since.values().map(|t| moment.since(*t).min(max_age_ms)).collect();
             let primary_missing_for = p.primary_missing_since.map(|t| moment.since(t).min(max_age_ms));
             let applied: Vec<_> = o.applied.iter().map(|((id, key), v)| (self.id(id), key, v)).collect();
-            let backoff_ticks = o.failures_until.map_or(0, |t| (t - now).max(0));
-            let backoff_state = if backoff_ticks > 0 { format!("{:?}", o.history.failures) } else { String::new() };
+            let backoff_ticks = o.backoff_until.map_or(0, |t| (t - now).max(0));
+            let backoff_state =
+                if backoff_ticks > 0 { format!("{:?}", o.history.failures) } else { String::new() };
             let next_pass_in = o.next_pass - now;
             let deposed: Vec<_> = p.copies.unresponsive_owners.iter().map(|id| self.id(id)).collect();
             let _ = write!(

@@ -157,12 +157,12 @@ pub(crate) fn kind_of(action: &Action) -> Option<&'static str> {
     })
 }
 
-pub(crate) const DIED: &str = "operator died between two steps";
-pub(crate) const STALE: &str = "pass that saw an old world";
+pub(crate) const OPERATOR_CRASHES: &str = "operator died between two steps";
+pub(crate) const STALE_SNAPSHOTS: &str = "pass that saw an old world";
 pub(crate) const STALE_PODS: &str = "pass that saw old Pods";
-pub(crate) const REFUSED: &str = "step refused";
-pub(crate) const ANSWER_LOST: &str = "step done, answer lost";
-pub(crate) const SLOW: &str = "pass with 100 ms between its steps";
+pub(crate) const STEPS_REJECTED: &str = "step refused";
+pub(crate) const RESPONSES_LOST: &str = "step done, answer lost";
+pub(crate) const SLOW_PASSES: &str = "pass with 100 ms between its steps";
 pub(crate) const LAYOUT_REFUSED: &str = "status with a layout refused";
 pub(crate) const IN_ROUND: &str = "~ events during a round";
 pub(crate) const TAKEOVERS: &str = "~ takeovers without a majority";
@@ -180,4 +180,4 @@ pub(crate) const HAND_OVERS: &str = "~ hand-overs";
 pub(crate) const WRITES: &str = "~ writes acknowledged";
 pub(crate) const CONFIRMED: &str = "~ writes confirmed by WAITAOF";
 pub(crate) const RUNS: &str = "~ runs";
-pub(crate) const LOADED: &str = "~ runs with full nodes";
+pub(crate) const LOADED_RUNS: &str = "~ runs with full nodes";

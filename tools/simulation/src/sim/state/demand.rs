@@ -100,6 +100,8 @@ impl Counters {
     /// Returns the work in a slot.
     pub(crate) fn of(&self, slot: u16) -> u64 {
         let acquisition = self.acquisitions.iter().find(|(slots, _)| slots.contains(slot));
-        acquisition.map_or(0, |(_, baseline_at_start)| self.baseline - baseline_at_start + self.hot.get(&slot).copied().unwrap_or(0))
+        acquisition.map_or(0, |(_, baseline_at_start)| {
+            self.baseline - baseline_at_start + self.hot.get(&slot).copied().unwrap_or(0)
+        })
     }
 }

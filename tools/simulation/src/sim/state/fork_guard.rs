@@ -24,5 +24,5 @@ pub(crate) struct GuardTask {
     /// When the current write window ends, and the duration of the pause that follows it.
     pub admission: Option<(i64, u64)>,
     /// When the dead man's switch fires on the node.
-    pub switch_at: Option<i64>,
+    pub dead_man_switch_at: Option<i64>,
 }

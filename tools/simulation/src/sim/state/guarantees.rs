@@ -17,12 +17,12 @@ pub(crate) struct Guarantees {
     /// The replicas that took over from a primary behind a rejecting firewall, until they are recorded as primaries.
     pub unrecorded_successors: BTreeSet<NodeId>,
     /// Whether the status has ever listed a backup.
-    pub knew_backup: bool,
+    pub has_listed_backup: bool,
     /// Whether the operator was stopped while the cluster was healthy and protected by the majority
     /// rule.
-    pub needs_no_operator: bool,
+    pub must_serve_without_operator: bool,
     /// The number of ticks that a healthy leader has had to react to the current encryption key.
-    pub ticks_with_key: i64,
+    pub key_reaction_ticks: i64,
 }
 
 /// A write that must survive.

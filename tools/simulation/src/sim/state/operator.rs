@@ -12,23 +12,23 @@ use valkey_cluster_operator::state::history::PassHistory;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Operator {
     pub history: PassHistory,
-    pub applied: Applied,
+    pub applied: AppliedSettings,
     pub next_pass: i64,
     /// The tick until which a failed step may still be backing off.
-    pub failures_until: Option<i64>,
+    pub backoff_until: Option<i64>,
     /// Whether the process started during an API server outage, and so has empty caches.
     pub has_empty_caches: bool,
     /// Earlier snapshots, which a stale cache may still return.
     pub old_snapshots: VecDeque<Arc<Snapshot>>,
     /// The load sampler, if `spec.balance` is set.
-    pub load: Option<LoadWatch>,
+    pub load: Option<LoadSampler>,
     /// The slot size survey, while a slot migration may be needed.
     pub sizes: Option<SizeSurvey>,
 }
 
 /// The state of an operator's load sampling.
 #[derive(Clone, Debug)]
-pub(crate) struct LoadWatch {
+pub(crate) struct LoadSampler {
     pub since: Moment,
     pub settings: BalanceSettings,
     /// The addresses of the primaries, as of the last pass.
@@ -38,7 +38,7 @@ pub(crate) struct LoadWatch {
 }
 
 /// The requested and the reported value of each setting, by node and key.
-pub(crate) type Applied = BTreeMap<(NodeId, String), (String, String)>;
+pub(crate) type AppliedSettings = BTreeMap<(NodeId, String), (String, String)>;
 
 /// The contents of the watch caches when the API server became unreachable.
 #[derive(Clone, PartialEq, Debug)]

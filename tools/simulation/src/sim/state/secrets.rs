@@ -44,7 +44,7 @@ impl SystemSecret {
         }
     }
 
-    pub(crate) fn settle(&mut self) {
+    pub(crate) fn drop_previous(&mut self) {
         self.former = None;
     }
 

@@ -59,7 +59,8 @@ impl World {
                 let expected = (!is_source, node.id.clone());
                 let has_matching_state =
                     |peer: &&Node| peer.replica_of.is_none() && peer.open_slots.get(slot) == Some(&expected);
-                let peer = self.valkey.nodes.get(other).filter(has_matching_state).ok_or("slots are moving")?;
+                let peer =
+                    self.valkey.nodes.get(other).filter(has_matching_state).ok_or("slots are moving")?;
                 counters.extend(peer.data.get(slot).filter(|_| *is_source).map(|counter| (*slot, *counter)));
             }
         }
@@ -72,9 +73,9 @@ impl World {
         counters.extend(primaries.iter().flat_map(|node| node.data.clone()));
         let sizes = primaries.iter().flat_map(|node| {
             let total_share = load.data_share(&node.slots);
-            node.slots
-                .iter()
-                .map(move |slot| (slot, mul_div(node.memory.data, load.data_share_of_slot(slot), total_share)))
+            node.slots.iter().map(move |slot| {
+                (slot, mul_div(node.memory.data, load.data_share_of_slot(slot), total_share))
+            })
         });
         let backup = Backup {
             counters: counters.into_iter().collect(),

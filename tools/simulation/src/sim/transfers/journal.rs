@@ -39,7 +39,7 @@ impl World {
         let (now, primaries) = (self.moment(), self.primaries_for_journal(process));
         let reachable: BTreeSet<String> = primaries.iter().map(|primary| primary.end.id.clone()).collect();
         for unlinked in process.linked.difference(&reachable) {
-            process.recorder.note_unlinked(unlinked, now);
+            process.recorder.note_disconnected(unlinked, now);
         }
         for primary in &primaries {
             let StreamPosition { id, offset } = primary.end.clone();
@@ -90,7 +90,7 @@ impl World {
                 maxmemory: node.numeric_setting(MAXMEMORY),
                 used_memory: node.memory.data,
                 confirmable: replicas.confirmable(&process.storage_id),
-                waived: replicas.terms.and_then(|terms| terms.waived),
+                waived: replicas.confirm_policy.and_then(|confirm_policy| confirm_policy.waived),
             })
         };
         self.valkey.nodes.values().filter(accepts_journal).filter_map(primary).collect()
@@ -107,7 +107,11 @@ impl World {
         let folder = self.transfers.folder(&process.storage);
         let newest = folder.catalog.made_by(&cluster).next();
         process.recorder.set_base(newest.and_then(|backup| {
-            let shards = folder.data[&backup.name].snapshots.iter().map(|snapshot| snapshot.position.clone()).collect();
+            let shards = folder.data[&backup.name]
+                .snapshots
+                .iter()
+                .map(|snapshot| snapshot.position.clone())
+                .collect();
             Some(Base { start: backup.journal.clone()?, shards })
         }));
         process.recorder.note_key_use(&process.key.to_string(), at);
@@ -143,7 +147,13 @@ impl World {
         let previous_report = process.report.take().unwrap_or_default();
         let (windows, confirmed) = (report.windows.clone(), report.confirmed.clone());
         if report
-            != (JournalReport { windows, confirmed, restorable: report.restorable.clone(), at, ..previous_report })
+            != (JournalReport {
+                windows,
+                confirmed,
+                restorable: report.restorable.clone(),
+                at,
+                ..previous_report
+            })
             || !report.is_whole
         {
             self.checks.rounds.busy_at = self.now;

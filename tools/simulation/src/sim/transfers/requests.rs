@@ -37,7 +37,7 @@ impl World {
                 self.transfers.key += 1;
                 self.transfers.oldest_key = self.transfers.key;
                 self.transfers.key_secret_version += 1;
-                self.checks.guarantees.ticks_with_key = 0;
+                self.checks.guarantees.key_reaction_ticks = 0;
             }
             TransferAction::ReturnKeys => {
                 self.transfers.key_secret_version += u32::from(self.transfers.oldest_key > 0);
@@ -47,8 +47,9 @@ impl World {
             TransferAction::BackUp | TransferAction::BackUpContinuously => {
                 let desired = &mut self.resource.desired;
                 let previous_interval = desired.backup.as_ref().map(|backup| backup.journal_interval_ms);
-                let journal_interval_ms =
-                    (action == TransferAction::BackUpContinuously).then_some(1000).or(previous_interval.flatten());
+                let journal_interval_ms = (action == TransferAction::BackUpContinuously)
+                    .then_some(1000)
+                    .or(previous_interval.flatten());
                 desired.generation += i64::from(previous_interval != Some(journal_interval_ms));
                 desired.backup = Some(BackupSettings {
                     storage,

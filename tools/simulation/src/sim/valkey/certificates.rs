@@ -175,14 +175,21 @@ impl World {
     }
 
     /// Returns an error if files in these settings do not exist in the Pod.
-    pub(crate) fn may_load(&self, on: &Target, settings: &BTreeMap<String, String>) -> Result<(), String> {
+    pub(crate) fn check_files_exist(
+        &self,
+        on: &Target,
+        settings: &BTreeMap<String, String>,
+    ) -> Result<(), String> {
         if !settings.contains_key(CA_FILE) {
             return Ok(());
         }
         let has_files = self.kube.secrets.mounted.get(&on.uid).is_some_and(|bundle| {
             let existing = bundle.previous.iter().chain([&bundle.current]).map(secret::certificate_settings);
             let mounted_files: BTreeSet<String> = existing.flat_map(BTreeMap::into_values).collect();
-            settings.iter().filter(|(k, _)| *k != "tls-auth-clients").all(|(_, file)| mounted_files.contains(file))
+            settings
+                .iter()
+                .filter(|(k, _)| *k != "tls-auth-clients")
+                .all(|(_, file)| mounted_files.contains(file))
         });
         if has_files { Ok(()) } else { Err("Unable to update TLS configuration".to_owned()) }
     }
@@ -194,7 +201,8 @@ impl World {
         self.kube.secrets.certificates.as_ref()?;
         let has_pod = |n: &Node| self.kube.pods.values().any(|o| o.process.as_ref() == Some(&n.id));
         let is_relevant = |n: &Node| has_pod(n) || (n.owns_slots() && !self.is_superseded(n));
-        let tls_nodes = || self.valkey.nodes.values().filter(|n| n.cluster == 0 && n.config.contains_key(CA_FILE));
+        let tls_nodes =
+            || self.valkey.nodes.values().filter(|n| n.cluster == 0 && n.config.contains_key(CA_FILE));
         let in_use: Vec<(&Node, Option<&CertificateSet>)> = tls_nodes()
             .filter(|n| is_relevant(n))
             .map(|n| (n, self.kube.secrets.certificates_used_by(n)))

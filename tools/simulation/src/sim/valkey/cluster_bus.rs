@@ -100,7 +100,14 @@ impl Valkey {
 
     /// Handles a MEET. The receiver starts its own handshake and immediately accepts the sender's
     /// gossip.
-    fn receive_meet(&mut self, receiver: &NodeId, from: &NodeId, ip: std::net::IpAddr, now: i64, rng: &mut StdRng) {
+    fn receive_meet(
+        &mut self,
+        receiver: &NodeId,
+        from: &NodeId,
+        ip: std::net::IpAddr,
+        now: i64,
+        rng: &mut StdRng,
+    ) {
         let packet = self.packet(from, rng);
         let placeholder = self.fresh_id(rng);
         let node = self.get_mut(receiver);
@@ -167,7 +174,9 @@ impl Valkey {
         let peers: Vec<NodeId> = node
             .peers
             .iter()
-            .filter(|(_, e)| !e.handshake && (now - e.last_heard_at >= ping_interval || rng.random_bool(0.15)))
+            .filter(|(_, e)| {
+                !e.handshake && (now - e.last_heard_at >= ping_interval || rng.random_bool(0.15))
+            })
             .map(|(i, _)| i.clone())
             .collect();
         for peer in peers {

@@ -22,7 +22,11 @@ impl Valkey {
             match node.election_at {
                 None => {
                     let has_short_delay = node.version >= Version::new(9, 0, 0);
-                    let delay = if has_short_delay { rng.random_range(60..=130) } else { rng.random_range(500..=1000) };
+                    let delay = if has_short_delay {
+                        rng.random_range(60..=130)
+                    } else {
+                        rng.random_range(500..=1000)
+                    };
                     node.election_at = Some(now + ticks(delay + rank * 1000));
                 }
                 Some(at) if at <= now => self.run_election(&id, now, rng),
@@ -38,7 +42,8 @@ impl Valkey {
         let Some(primary) = node.replica_of.as_ref().and_then(|p| node.peers.get(p)) else { return false };
         let data_age = if node.repl.up { 0 } else { now - node.repl.down_since };
         let max_age = ticks(node.timeout_ms() * 10 + 2000);
-        let is_eligible = !node.is_retiring() && !node.is_blocked() && node.repl.synced && data_age <= max_age;
+        let is_eligible =
+            !node.is_retiring() && !node.is_blocked() && node.repl.synced && data_age <= max_age;
         primary.failed && !primary.slots.is_empty() && is_eligible
     }
 
@@ -50,7 +55,9 @@ impl Valkey {
         self.nodes
             .values()
             .filter(|n| n.replica_of == node.replica_of && n.id != *id && n.repl.synced && !n.is_retiring())
-            .filter(|n| write_count(n) > write_count(node) || (write_count(n) == write_count(node) && n.id < *id))
+            .filter(|n| {
+                write_count(n) > write_count(node) || (write_count(n) == write_count(node) && n.id < *id)
+            })
             .count()
     }
 
@@ -171,7 +178,8 @@ impl Valkey {
             n.owns_slots() && n.peers.get(&replica).is_some_and(|e| e.replica_of.as_ref() == Some(id))
         };
         // The primary's own vote does not count, because it exits before the replica requests votes.
-        if self.nodes.values().filter(is_reachable).filter(can_vote).filter(|n| n.id != *id).count() < quorum {
+        if self.nodes.values().filter(is_reachable).filter(can_vote).filter(|n| n.id != *id).count() < quorum
+        {
             return;
         }
         let epoch = self.nodes.values().map(|n| n.current_epoch).max().unwrap_or(0) + 1;

@@ -78,7 +78,7 @@ impl Valkey {
 
     /// Cancels a node's migrations. Also kills its child process, if any, and disconnects the replicas
     /// in a full sync.
-    pub(crate) fn end_copy(&mut self, source: &NodeId, now: i64) {
+    pub(crate) fn abort_fork(&mut self, source: &NodeId, now: i64) {
         if self.get_mut(source).fork.take().is_some() {
             let replicas = self.linked_to(source).filter(|n| n.repl.is_full).map(|n| n.id.clone());
             for id in replicas.collect::<Vec<_>>() {

@@ -64,7 +64,7 @@ impl Valkey {
         // Runs without client load do not model the cost of a fork. They therefore use a full sync for
         // any node that has never synced, such as a shard's original primary.
         let may_partial_sync = node.repl.synced || has_load || node.stream.unreplicated_write != 0;
-        if may_partial_sync && node.lineage == source.lineage && source.can_continue(node) {
+        if may_partial_sync && node.lineage == source.lineage && source.can_partial_sync(node) {
             node.repl.sync_until = Some(now);
             return;
         }

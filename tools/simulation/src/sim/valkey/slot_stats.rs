@@ -36,7 +36,8 @@ impl Valkey {
         let (total_share, mut cumulative_share, mut cumulative_keys) = (load.data_share(&node.slots), 0, 0);
         let slot_stats = |slot| {
             cumulative_share += load.data_share_of_slot(slot);
-            let previous_keys = std::mem::replace(&mut cumulative_keys, value_count * cumulative_share / total_share);
+            let previous_keys =
+                std::mem::replace(&mut cumulative_keys, value_count * cumulative_share / total_share);
             let work = has_statistics.then(|| node.counters.of(slot));
             SlotStats {
                 slot,

@@ -16,7 +16,7 @@ const TIMEOUT_MS: i64 = 20_000;
 impl Node {
     /// Whether a partial sync is possible: this node still buffers every write that the replica lacks,
     /// and the replica has not diverged.
-    pub(crate) fn can_continue(&self, replica: &Node) -> bool {
+    pub(crate) fn can_partial_sync(&self, replica: &Node) -> bool {
         let (own, requested) = (&self.stream, replica.stream.at);
         let is_prefix = requested.id == own.at.id
             || (requested.id == own.branched.id && requested.offset <= own.branched.offset);
@@ -28,7 +28,7 @@ impl Node {
 
 impl Valkey {
     /// Records how far each replica has read, and disconnects replicas that are gone or have timed out.
-    pub(crate) fn feed_replicas(&mut self, now: i64) {
+    pub(crate) fn update_replica_links(&mut self, now: i64) {
         let active_links = self.nodes.values().filter(|n| n.repl.up).filter_map(|n| {
             let link = ReplicaLink { ip: n.ip, sent: n.stream.at.offset, last_heard_at: now };
             Some((n.repl.partner.clone()?, n.id.clone(), link))
@@ -50,7 +50,9 @@ impl Valkey {
         let links =
             self.nodes.values().flat_map(|n| n.stream.replica_links.iter().map(move |(id, f)| (n, id, f)));
         let to_close = links.filter(|(source, id, link)| should_close(self, source, id, link));
-        for (source, id) in to_close.map(|(source, id, _)| (source.id.clone(), id.clone())).collect::<Vec<_>>() {
+        for (source, id) in
+            to_close.map(|(source, id, _)| (source.id.clone(), id.clone())).collect::<Vec<_>>()
+        {
             self.get_mut(&source).stream.replica_links.remove(&id);
         }
     }
@@ -67,7 +69,7 @@ impl Valkey {
     }
 
     /// Disconnects all of a primary's replicas and overflows its backlog with writes.
-    pub(crate) fn burst(&mut self, source: &NodeId, now: i64) {
+    pub(crate) fn overflow_backlog(&mut self, source: &NodeId, now: i64) {
         for replica in self.nodes[source].stream.replica_links.keys().cloned().collect::<Vec<_>>() {
             self.disconnect(source, &replica, now);
         }

@@ -10,7 +10,7 @@ use valkey_cluster_operator::model::valkey_config::SLOT_MIGRATION_SINCE;
 use valkey_cluster_operator::plan::configuration::users;
 use valkey_cluster_operator::resources::system_users::{OPERATOR_USER, REPLICATION_USER};
 
-use crate::sim::state::operator::Applied;
+use crate::sim::state::operator::AppliedSettings;
 use crate::sim::valkey::Node;
 use crate::sim::world::World;
 
@@ -58,7 +58,7 @@ impl World {
         on: &NodeId,
         user: &str,
         rules: &[String],
-        applied: &mut Applied,
+        applied: &mut AppliedSettings,
     ) -> Result<(), String> {
         let key = (on.clone(), applied_key(user));
         if rules.iter().any(|r| r == "+nonsense") {

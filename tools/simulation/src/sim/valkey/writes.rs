@@ -32,8 +32,7 @@ impl Valkey {
             Some(replica) => self.can_reach(&primary.worker, Some(&replica.worker)) && !replica.is_blocked(),
             None => !self.powered_off_ips.contains(ip) && !self.partitioned.contains(&primary.worker),
         };
-        let acks =
-            self.nodes.values().flat_map(|n| n.acknowledged.iter().map(move |(id, ack)| (n, id, ack)));
+        let acks = self.nodes.values().flat_map(|n| n.acknowledged.iter().map(move |(id, ack)| (n, id, ack)));
         let closed = acks.filter(|(primary, id, ack)| ack.at < now && is_closed(primary, id, &ack.ip));
         for (primary, replica) in closed.map(|(n, id, _)| (n.id.clone(), id.clone())).collect::<Vec<_>>() {
             self.get_mut(&primary).acknowledged.remove(&replica);

@@ -61,7 +61,8 @@ impl Recorder {
             starts_over: false,
             is_stale: false,
         };
-        let not_migrating = primary.outgoing.values().fold(owned.clone(), |left, migrating| left.minus(migrating));
+        let not_migrating =
+            primary.outgoing.values().fold(owned.clone(), |left, migrating| left.minus(migrating));
         let mut claims = vec![claim(not_migrating, None)];
         for target in importers {
             let (Some(migrating), Some(stream)) =
@@ -87,11 +88,13 @@ impl Recorder {
     }
 
     /// Returns the claims whose stream data is now in closed segments, omitting redundant claims.
-    pub(super) fn release_claims(&mut self, closed_at: Moment) -> Vec<Claim> {
+    pub(super) fn emit_claims(&mut self, closed_at: Moment) -> Vec<Claim> {
         let mut emitted = Vec::new();
         for observation in std::mem::take(&mut self.pending) {
             let mut importers = observation.claims.iter().filter_map(|claim| claim.importer.as_ref());
-            if self.is_in_closed_segment(&observation.primary.end) && importers.all(|importer| self.is_in_closed_segment(&importer.end)) {
+            if self.is_in_closed_segment(&observation.primary.end)
+                && importers.all(|importer| self.is_in_closed_segment(&importer.end))
+            {
                 self.advance_track(&observation, closed_at);
                 self.record_initial_gap(&observation);
                 self.drop_accepted_loss(&observation.primary);
@@ -100,8 +103,9 @@ impl Recorder {
                     let claim = &Claim { is_stale, ..claim.clone() };
                     let lost = self.record_lost_slots(claim, observation.round, closed_at);
                     let rest = Claim { slots: claim.slots.minus(&lost.slots), ..claim.clone() };
-                    emitted
-                        .extend([lost, rest].into_iter().filter_map(|part| self.emit_claim(part, observation.round)));
+                    emitted.extend(
+                        [lost, rest].into_iter().filter_map(|part| self.emit_claim(part, observation.round)),
+                    );
                 }
             } else {
                 self.pending.push(observation);
@@ -154,7 +158,8 @@ impl Recorder {
         }
         // If the epoch changed, the primary may have gained and lost any slot between the two
         // observations.
-        let possibly_written = if track.epoch == observation.primary.epoch { &track.written_to } else { &Slots::all() };
+        let possibly_written =
+            if track.epoch == observation.primary.epoch { &track.written_to } else { &Slots::all() };
         track.written_to = possibly_written.or(&observation.primary.slots).or(&observation.primary.incoming);
         (track.end, track.seen_at, track.epoch) = (offset, observation.at, observation.primary.epoch);
         track.slots = observation.primary.slots.clone();

@@ -40,7 +40,8 @@ impl Recorder {
         }
         // A write is durable once its slot is, regardless of who owns the slot now. A primary therefore
         // also waits for claims on the slots that it has migrated away or is importing.
-        let durable_slots = self.replayable.slots_where(|latest| latest.round >= observation.round && !latest.is_stale);
+        let durable_slots =
+            self.replayable.slots_where(|latest| latest.round >= observation.round && !latest.is_stale);
         stream.track.written_to.is_subset(&durable_slots)
     }
 
@@ -54,7 +55,8 @@ impl Recorder {
         };
         let offset = observation.covered.min(primary.confirmable);
         // Migrated keys were confirmed on their source, whether or not the target's replicas have them yet.
-        let required_offset = if has_new_slots || !primary.incoming.is_empty() { primary.end.offset } else { offset };
+        let required_offset =
+            if has_new_slots || !primary.incoming.is_empty() { primary.end.offset } else { offset };
         let stream = self.streams.get_mut(id)?;
         stream.track.written_to = primary.slots.or(&primary.incoming);
         if stream.confirmed_round < observation.round && !stream.track.written_to.is_empty() {

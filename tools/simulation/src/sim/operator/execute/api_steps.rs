@@ -64,7 +64,8 @@ impl World {
             }
             ApiStep::SaveOriginalSetting { pod: PodRef { name, uid, .. }, before } => {
                 let object = self.kube.pods.get_mut(name).filter(|o| o.pod.uid == *uid);
-                let originals = &mut object.ok_or_else(|| stale(format!("{name} is gone")))?.pod.original_config;
+                let originals =
+                    &mut object.ok_or_else(|| stale(format!("{name} is gone")))?.pod.original_config;
                 for (key, value) in before {
                     match value {
                         Some(value) => drop(originals.entry(key.clone()).or_insert_with(|| value.clone())),
@@ -99,7 +100,7 @@ impl World {
             ApiStep::RotatePasswords => self.system_secret.renew(),
             ApiStep::DropPreviousPassword => {
                 self.check_all_pods_seen(snapshot)?;
-                self.system_secret.settle();
+                self.system_secret.drop_previous();
             }
         }
         Ok(())

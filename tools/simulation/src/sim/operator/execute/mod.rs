@@ -17,7 +17,7 @@ use valkey_cluster_operator::plan::analysis::in_sync::required_successor_claim;
 use valkey_cluster_operator::resources;
 
 use crate::sim::run::tally;
-use crate::sim::state::operator::Applied;
+use crate::sim::state::operator::AppliedSettings;
 use crate::sim::world::World;
 
 /// Milliseconds for which a planned failover pauses writes while the replicas reconnect.
@@ -34,10 +34,15 @@ enum StepError {
 
 impl World {
     /// Executes a step that was planned from `snapshot`.
-    pub(crate) fn execute(&mut self, step: &Step, snapshot: &Snapshot, applied: &mut Applied) -> Outcome {
+    pub(crate) fn execute(
+        &mut self,
+        step: &Step,
+        snapshot: &Snapshot,
+        applied: &mut AppliedSettings,
+    ) -> Outcome {
         if self.operator_faults.steps_to_reject > 0 {
             self.operator_faults.steps_to_reject -= 1;
-            self.tally.increment(tally::REFUSED);
+            self.tally.increment(tally::STEPS_REJECTED);
             return Outcome::Failed("refused by the world".to_owned());
         }
         let claim = required_successor_claim(snapshot, step);
@@ -55,7 +60,7 @@ impl World {
         };
         if self.operator_faults.responses_to_lose > 0 {
             self.operator_faults.responses_to_lose -= 1;
-            self.tally.increment(tally::ANSWER_LOST);
+            self.tally.increment(tally::RESPONSES_LOST);
             return Outcome::Failed("the answer never came".to_owned());
         }
         outcome
@@ -76,7 +81,7 @@ impl World {
         &mut self,
         step: &NodeStep,
         facts: &Snapshot,
-        applied: &mut Applied,
+        applied: &mut AppliedSettings,
     ) -> Result<(), StepError> {
         let (stale, desired) = (StepError::Stale, &facts.desired);
         match step {
@@ -105,7 +110,9 @@ impl World {
             NodeStep::RollBackSlots { on, to, slots, .. } => {
                 let (source, target) =
                     (self.verified_facts(on).map_err(stale)?, self.verified_facts(to).map_err(stale)?);
-                if let Some(remaining) = guard::check_migrate_by_key(&source, &target, slots).map_err(stale)? {
+                if let Some(remaining) =
+                    guard::check_migrate_by_key(&source, &target, slots).map_err(stale)?
+                {
                     self.valkey.roll_back(&on.node, &to.node, &remaining).map_err(StepError::Failed)?;
                 }
             }
@@ -124,7 +131,7 @@ impl World {
             NodeStep::Configure { on, settings, only_empty } => {
                 let facts = self.verified_facts(on).map_err(stale)?;
                 self.apply_guard("configure", guard::check_configure(&facts, *only_empty), || ())?;
-                self.may_load(on, settings).map_err(StepError::Failed)?;
+                self.check_files_exist(on, settings).map_err(StepError::Failed)?;
                 for (key, value) in settings {
                     if let Err(why) = self.configure(&on.node, key, value) {
                         applied.insert((on.node.clone(), key.clone()), (value.clone(), encode_refusal(&why)));
@@ -253,7 +260,8 @@ impl World {
     fn purge(&mut self, on: &[Target], shape: &DataLayout) -> Result<(), StepError> {
         let live = self.current_spec();
         let live_layout = DataLayout { shards: live.shards, revision: resources::pod_revision(&live) };
-        if !live.purge || live.paused || live_layout != *shape || self.resource.shape.as_ref() == Some(shape) {
+        if !live.purge || live.paused || live_layout != *shape || self.resource.shape.as_ref() == Some(shape)
+        {
             let verdict = Err("the spec no longer requests it".to_owned());
             self.apply_guard("purge: the spec is read again", verdict, || ())?;
         }
