@@ -8,7 +8,7 @@ use crate::model::balance::SizeSurvey;
 use crate::model::{LeadershipState, Pod, Snapshot};
 use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
-use crate::state::load_watch::{LoadSampler, LoadSamplerConfig};
+use crate::state::load_sampler::{LoadSampler, LoadSamplerConfig};
 
 /// Adds the latest load measurement. Only the leader measures load, and only after the cluster has
 /// formed.

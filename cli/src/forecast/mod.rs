@@ -20,7 +20,7 @@ use valkey_cluster_core::api::working_spec::in_effect;
 use valkey_cluster_core::api::{OperationKind, ValkeyCluster, ValkeyClusterSpec, desired};
 use valkey_cluster_core::model::modules::SEARCH;
 use valkey_cluster_core::model::{Desired, Version, known_faults};
-use valkey_cluster_core::plan::algorithms::room::Shortage;
+use valkey_cluster_core::plan::algorithms::headroom::Shortage;
 
 use crate::advice::{spec_advice, unchecked_gateway, unreserved_memory};
 use crate::layouts::is_rebalancing;

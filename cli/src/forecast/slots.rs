@@ -8,7 +8,7 @@ use valkey_cluster_core::model::balance::{Layout, LoadFacts, PerSlot, mul_div};
 use valkey_cluster_core::model::{Desired, Memory, Shard};
 use valkey_cluster_core::plan::algorithms::balance::scaled_layout;
 use valkey_cluster_core::plan::algorithms::fitted_layout::fitted_layout;
-use valkey_cluster_core::plan::algorithms::room::{Headroom, Shortage, bytes_in_slots};
+use valkey_cluster_core::plan::algorithms::headroom::{Headroom, Shortage, bytes_in_slots};
 use valkey_cluster_core::plan::algorithms::slot_moves::{SlotMove, balancing_moves, moves_between};
 
 use crate::layouts::{recorded_layout, slots_by_shard};

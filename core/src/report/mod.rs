@@ -34,7 +34,7 @@ mod restore;
 mod rewind;
 mod rollout;
 mod scheduler_messages;
-mod standstill;
+mod stalls;
 mod step_events;
 mod topology;
 mod transfer_runs;

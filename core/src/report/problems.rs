@@ -10,7 +10,7 @@ use super::lockout::expired_certificate;
 use super::refused_writes::refused_writes;
 use super::restore::refilling_problem;
 use super::scheduler_messages::with_related_fields;
-use super::standstill::{failing_step, no_progress, undone_step};
+use super::stalls::{failing_step, no_progress, undone_step};
 use crate::api::{Severity, StatusReason};
 use crate::model::plan::EXCEEDED_QUOTA;
 use crate::model::{

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::IpAddr;
 
-use super::{ClusterView, address_history, copy_history, isolation_history, loss_history, template_history};
+use super::{ClusterView, addresses, copy_history, isolation_history, loss_history, template_history};
 use crate::model::history::{DNS_CACHE_MS, DepartedNode, HAND_OVER_MS, ObservationHistory, SyncRecord};
 use crate::model::ids::{NodeId, PodUid, Shard, Version, WorkerName};
 use crate::model::node::{NodeReport, Observed, ProbeFailure, Role, one_per_peer_list};
@@ -29,7 +29,7 @@ pub fn record_snapshot(history: &mut ObservationHistory, s: &Snapshot) {
     if history.node_workers.is_empty() {
         copy_history::record_former_primaries(&mut history.copies, s);
     }
-    address_history::record_clients(&mut history.clients, s);
+    addresses::record_clients(&mut history.clients, s);
     record_workers(history, s);
     record_replication(history, s, &reports);
     copy_history::record_copies(history, s);

@@ -2,7 +2,7 @@
 //!
 //! This is the only module that correlates Kubernetes state with Valkey state.
 
-mod address_history;
+mod addresses;
 mod copy_history;
 pub mod history;
 mod isolation_history;

@@ -34,6 +34,6 @@ mod remedies;
 mod restores;
 mod rewinds;
 mod slot_moves;
-mod standstills;
+mod stalls;
 mod status;
 mod users;

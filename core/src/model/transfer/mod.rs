@@ -2,7 +2,7 @@
 //! returns a [`TransferResult`]. The operator itself never accesses the backup storage.
 
 pub mod catalog;
-mod division;
+mod encoded_layout;
 mod import;
 pub mod journal;
 mod key_filter;
@@ -16,7 +16,7 @@ mod settings;
 mod storage;
 mod task;
 
-pub use division::EncodedLayout;
+pub use encoded_layout::EncodedLayout;
 pub use import::{Findings, Follow, ImportReport, Readiness};
 pub use key_filter::{KeyFilter, matches_pattern};
 pub use origin::{LineageCause, Origin};

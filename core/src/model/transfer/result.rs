@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::division::EncodedLayout;
+use super::encoded_layout::EncodedLayout;
 use super::origin::LineageCause;
 use crate::model::ids::{Fingerprint, Moment};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::room::Headroom;
+use super::headroom::Headroom;
 use super::slot_moves::{SlotMove, balancing_moves, layout_after};
 use crate::model::balance::Layout;
 use crate::model::{Shard, Slots};

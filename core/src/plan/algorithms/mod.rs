@@ -3,8 +3,8 @@
 pub mod balance;
 pub mod even_spread;
 pub mod fitted_layout;
+pub mod headroom;
 pub mod restore_layout;
-pub mod room;
 pub mod setting_spelling;
 mod size_spread;
 pub mod slot_moves;

@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use super::room::first_shortage;
+use super::headroom::first_shortage;
 use super::size_spread::{spread_by_count, spread_by_size};
 use crate::model::advice::Remedy;
 use crate::model::balance::{Layout, PerSlot};

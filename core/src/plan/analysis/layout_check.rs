@@ -4,7 +4,7 @@ use crate::model::advice::Remedy;
 use crate::model::balance::Layout;
 use crate::model::{BlockReason, Blocked, Memory, Shard, Slots};
 use crate::plan::algorithms::fitted_layout::fitted_layout;
-use crate::plan::algorithms::room::{Headroom, Shortage};
+use crate::plan::algorithms::headroom::{Headroom, Shortage};
 use crate::plan::algorithms::slot_moves::{SlotMove, balancing_moves, layout_after, moves_between};
 use crate::plan::analysis::shards::{
     awaits_layout_for, balance_record, count_shards_with_slots, has_slots, moves_for_shards,

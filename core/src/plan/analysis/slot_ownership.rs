@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::model::balance::Layout;
 use crate::model::valkey_config::SLOT_MIGRATION_SINCE;
 use crate::model::{MigrationState, NodeReport, Shard, SlotRange, Slots};
-use crate::plan::algorithms::room::Shortage;
+use crate::plan::algorithms::headroom::Shortage;
 use crate::plan::algorithms::slot_moves::{SlotMove, balancing_moves};
 use crate::plan::analysis::layout_check::{headroom_for, shortage, target_shard_count};
 use crate::plan::analysis::purge::is_purge_pending;

@@ -3,7 +3,7 @@
 use crate::model::balance::{PerSlot, mul_div};
 use crate::model::memory_budget::MIGRATIONS_IN_BUFFER;
 use crate::model::{NodeReport, Slots};
-use crate::plan::algorithms::room::{bytes_in_slots, can_take};
+use crate::plan::algorithms::headroom::{bytes_in_slots, can_take};
 use crate::plan::analysis::forks::member_budget;
 use crate::view::{ClusterView, Member};
 

@@ -9,7 +9,7 @@ use crate::model::{
     BlockReason, Blocked, MigrationState, NodeReport, NodeStep, Plan, Proposal, Reason, SlotMigration, Slots,
     Stage, Step, Target, Waiting,
 };
-use crate::plan::algorithms::room::may_evict_for;
+use crate::plan::algorithms::headroom::may_evict_for;
 use crate::plan::analysis::slot_ownership::{can_import_from, running_migrations};
 use crate::plan::analysis::slot_sizes::{
     bytes_in, data_size, first_slots_within, has_headroom, max_bytes_in, migration_bytes,

@@ -1,6 +1,5 @@
 //! Client workloads for scenarios, and measurements of their errors, gaps and lost writes.
 
-pub(crate) mod both_sides;
 pub(crate) mod bulk_data;
 pub(crate) mod client_library;
 pub(crate) mod client_programs;
@@ -11,5 +10,6 @@ pub(crate) mod outage_report;
 pub(crate) mod overwrites;
 pub(crate) mod pipelines;
 pub(crate) mod skewed_load;
+pub(crate) mod split_brain;
 pub(crate) mod test_data;
 pub(crate) mod write_load;

@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use valkey_cluster_operator::api::ValkeyCluster;
 use valkey_cluster_operator::resources::labels;
 
+use super::module_cluster::{LABEL, ModuleCluster, Modules, SETTING, load_image};
 use super::removal::attempt_removal;
-use super::subject::{LABEL, ModuleCluster, Modules, SETTING, load_image};
 use crate::harness::backup_storage::BackupStorage;
 use crate::harness::fault_guard::kill_server;
 use crate::harness::load::outage_report::wait_for_new_primary;

@@ -5,8 +5,8 @@
 //! the `search` module.
 
 mod life;
+mod module_cluster;
 pub(crate) mod module_keys;
 pub(crate) mod module_matrix;
 mod notes;
 mod removal;
-mod subject;

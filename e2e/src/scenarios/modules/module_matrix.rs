@@ -8,8 +8,8 @@ use futures::FutureExt;
 use serde_json::json;
 
 use super::life::Lifecycle;
+use super::module_cluster::{ModuleCluster, Modules};
 use super::removal;
-use super::subject::{ModuleCluster, Modules};
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::{running_server, suspend_server};
 use crate::harness::load::pipelines::Pipelines;

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::json;
 use valkey_cluster_operator::api::ValkeyClusterStatus;
 
-use super::subject::{ModuleCluster, Modules};
+use super::module_cluster::{ModuleCluster, Modules};
 use crate::harness::load::test_data::count_keys;
 use crate::harness::load::write_load::Load;
 use crate::harness::quota;

@@ -15,8 +15,8 @@ use valkey_cluster_operator::api::ValkeyCluster;
 
 use crate::harness::context::{Suite, TestContext};
 use crate::harness::fault_guard::{WorkerLoss, kill_server, partition_worker, suspend_server};
-use crate::harness::load::both_sides::SplitBrainChecker;
 use crate::harness::load::outage_report::LIMIT;
+use crate::harness::load::split_brain::SplitBrainChecker;
 use crate::harness::operator::operator_install;
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;

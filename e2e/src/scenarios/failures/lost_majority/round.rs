@@ -13,10 +13,10 @@ use valkey_cluster_operator::api::status::DataLoss;
 use crate::harness::context::TestContext;
 use crate::harness::failovers::Failovers;
 use crate::harness::fault_guard::WorkerLoss;
-use crate::harness::load::both_sides::{SplitBrainChecker, SplitBrainReport};
 use crate::harness::load::bulk_data::{BulkData, Level, Values};
 use crate::harness::load::outage_report::LIMIT;
 use crate::harness::load::overwrites::Overwrites;
+use crate::harness::load::split_brain::{SplitBrainChecker, SplitBrainReport};
 use crate::harness::load::write_load::light_options;
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
@@ -146,7 +146,7 @@ impl Round {
         let mut gaps_and_clients = Vec::new();
         for load in loads {
             drop(load.overwrites);
-            gaps_and_clients.push((load.checker.stop().await?.longest_gap(), load.both_sides));
+            gaps_and_clients.push((load.checker.stop().await?.longest_gap(), load.split_brain));
         }
         try_join_all(expected_failovers.iter().map(|(failovers, primary)| failovers.ensure_forced(primary)))
             .await?;
@@ -154,13 +154,14 @@ impl Round {
         wait_for_worker(context, &lost_worker).await?;
 
         let mut outcomes = Vec::new();
-        for ((shape, (cluster, _)), (gap, both_sides)) in shapes.iter().zip(&clusters).zip(gaps_and_clients) {
+        for ((shape, (cluster, _)), (gap, split_brain)) in shapes.iter().zip(&clusters).zip(gaps_and_clients)
+        {
             cluster
                 .wait_healthy(shape.shards.into(), shape.replicas.into(), LIMIT)
                 .await
                 .with_context(|| format!("{shape}"))?;
             cluster.ready(Instant::now(), LIMIT).await?;
-            let findings = both_sides.finish(cluster).await?;
+            let findings = split_brain.finish(cluster).await?;
             if self.loss == WorkerLoss::Network && findings.lost > 0 {
                 // The operator reports a loss one reconciliation after detecting it.
                 let has_loss = |cr: &ValkeyCluster| cr.status.as_ref().is_some_and(|s| s.last_loss.is_some());
@@ -231,19 +232,19 @@ async fn move_most_primaries(
 /// The clients of one cluster.
 struct Clients {
     checker: WriteCheckerHandle,
-    both_sides: SplitBrainChecker,
+    split_brain: SplitBrainChecker,
     overwrites: Option<Overwrites>,
 }
 
 impl Clients {
     async fn start(context: &TestContext, cluster: &Cluster, data: Option<&BulkData>) -> Result<Self> {
-        let both_sides = Box::pin(SplitBrainChecker::start(context, cluster)).await?;
+        let split_brain = Box::pin(SplitBrainChecker::start(context, cluster)).await?;
         let checker = WriteChecker::start(light_options(cluster, 0).await?).await?;
         checker.wait_flowing().await?;
         let overwrites = match data {
             Some(data) => Some(Overwrites::start(cluster, data).await?),
             None => None,
         };
-        Ok(Self { checker, both_sides, overwrites })
+        Ok(Self { checker, split_brain, overwrites })
     }
 }

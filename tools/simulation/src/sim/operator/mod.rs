@@ -7,7 +7,7 @@ mod execute;
 mod exits;
 mod fork_guard;
 mod guard;
-mod load_watch;
+mod load_sampler;
 pub mod mutant;
 pub(crate) mod observe;
 mod processes;
