@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 
 use super::Executor;
 use super::valkey::ValkeyExecutor;
-use super::valkey::outcome::{Done, stale_error};
+use super::valkey::outcome::{NodeResult, stale_error};
 use crate::model::addresses::external::ServiceTarget;
 use crate::model::{ApiStep, Outcome, Target};
 use crate::resources::addresses::services::service_name;
@@ -24,7 +24,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Executor<'_> {
     /// Disconnects the clients of the primary `from`, provided that `on` can take over.
-    pub(super) async fn lock_out_clients(&self, nodes: &ValkeyExecutor, on: &Target, from: &Target) -> Done {
+    pub(super) async fn lock_out_clients(
+        &self,
+        nodes: &ValkeyExecutor,
+        on: &Target,
+        from: &Target,
+    ) -> NodeResult {
         nodes.check_hand_over(on, from).await?;
         self.withdraw_primary_service().await;
         if !self.ctx.leadership.holds_lease() {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::ValkeyExecutor;
-use super::outcome::{Done, refusal_error};
+use super::outcome::{NodeResult, refusal_error};
 use crate::model::Target;
 use crate::model::acl::is_on;
 use crate::model::addresses::refusal::{marker_name, refused_users};
@@ -22,7 +22,7 @@ const BLOCKING_POP_COMMANDS: [&str; 3] = ["blpop", "brpop", "blmpop"];
 const CONSUMER_GRACE: Duration = Duration::from_millis(400);
 
 impl ValkeyExecutor {
-    pub(super) async fn close_clients(&self, target: &Target, selection: Clients) -> Done {
+    pub(super) async fn close_clients(&self, target: &Target, selection: Clients) -> NodeResult {
         let (node, facts) = self.facts(target).await?;
         if !facts.own.slots.is_empty() {
             // Let the node reply to the writes it has executed, so that no client retries them.
@@ -34,14 +34,14 @@ impl ValkeyExecutor {
     }
 
     /// Disables the application users and closes their connections.
-    pub(in crate::execute) async fn refuse_clients(&self, target: &Target) -> Done {
+    pub(in crate::execute) async fn refuse_clients(&self, target: &Target) -> NodeResult {
         let node = self.connect_verified(target).await?;
         disable_users(node.as_ref()).await.map_err(|e| refusal_error(target, &e))?;
         stop_consumers(node.as_ref()).await.map_err(|e| refusal_error(target, &e))?;
         self.close_clients(target, Clients::All).await
     }
 
-    pub(super) async fn admit_clients(&self, target: &Target) -> Done {
+    pub(super) async fn admit_clients(&self, target: &Target) -> NodeResult {
         let node = self.connect_verified(target).await?;
         enable_users(node.as_ref()).await.map_err(|e| refusal_error(target, &e))?;
         // A client that failed to authenticate might never retry on the same connection.

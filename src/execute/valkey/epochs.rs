@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::outcome::{Done, StepError, refusal_error, stale_error};
+use super::outcome::{NodeResult, StepError, refusal_error, stale_error};
 use super::{ValkeyExecutor, guard};
 use crate::model::Target;
 use crate::valkey::commands;
@@ -17,7 +17,7 @@ const ROUND_DELAY: Duration = Duration::from_millis(50);
 const ROUNDS: usize = 40;
 
 impl ValkeyExecutor {
-    pub(super) async fn bump_epoch(&self, on: &Target) -> Done {
+    pub(super) async fn bump_epoch(&self, on: &Target) -> NodeResult {
         let (node, facts) = self.facts(on).await?;
         guard::check_bump_epoch(&facts).map_err(|why| stale_error(on, &why))?;
         commands::bump_epoch(node.as_ref()).await.map_err(|e| refusal_error(on, &e))
@@ -25,7 +25,7 @@ impl ValkeyExecutor {
 
     /// Bumps the primaries' epochs in turn until all exceed `threshold`. Loops here, because later
     /// passes may block on the API server until the network partition heals.
-    pub(super) async fn raise_epochs(&self, on: &[Target], threshold: u64) -> Done {
+    pub(super) async fn raise_epochs(&self, on: &[Target], threshold: u64) -> NodeResult {
         for _ in 0..ROUNDS {
             let mut all_above_threshold = true;
             for (target, result) in self.query_nodes(on).await {

@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 use super::guard;
-use super::outcome::{Done, StepError, refusal_error, stale_error, unreachable_error};
+use super::outcome::{NodeResult, StepError, refusal_error, stale_error, unreachable_error};
 use super::{PARALLEL, ValkeyExecutor};
 use crate::execute::valkey::failover_guard::{
     AddressOwner, FailoverFacts, FailoverRequest, Witness, check_forced_failover, check_reassign_lost_slots,
@@ -60,7 +60,7 @@ impl ValkeyExecutor {
         witnesses: &[Target],
         primary_ip: Option<IpAddr>,
         request: FailoverRequest<'_>,
-    ) -> Done {
+    ) -> NodeResult {
         let kind = if request.by.needs_votes() { Failover::Force } else { Failover::Takeover };
         let required_confirmations = match request.by {
             FailoverBasis::WithoutVotes(DeathEvidence::Refused)
@@ -165,7 +165,7 @@ impl ValkeyExecutor {
 
     /// Assigns the slots, then raises the epoch above all others, so that older claims to the slots
     /// lose.
-    pub(crate) async fn reassign_lost_slots(&self, recipient: &Target, slots: &Slots) -> Done {
+    pub(crate) async fn reassign_lost_slots(&self, recipient: &Target, slots: &Slots) -> NodeResult {
         let (node, facts) = self.facts(recipient).await?;
         let missing = check_reassign_lost_slots(&facts, slots).map_err(|why| stale_error(recipient, &why))?;
         if facts.own.slots.is_empty() {

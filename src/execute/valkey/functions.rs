@@ -3,7 +3,7 @@
 
 use std::net::IpAddr;
 
-use super::outcome::{Done, StepError, refusal_error, stale_error};
+use super::outcome::{NodeResult, StepError, refusal_error, stale_error};
 use super::{Target, ValkeyExecutor, guard};
 use crate::model::functions::{LibraryDigest, library_digest};
 use crate::valkey::connection::Connection;
@@ -25,7 +25,7 @@ impl ValkeyExecutor {
         facts: &guard::NodeFacts,
         owner: &Target,
         owner_node: &dyn Connection,
-    ) -> Done {
+    ) -> NodeResult {
         if !facts.own.slots.is_empty() {
             return Ok(());
         }
@@ -68,7 +68,7 @@ impl ValkeyExecutor {
         name: &str,
         expected_digest: Option<&LibraryDigest>,
         from: Option<&Target>,
-    ) -> Done {
+    ) -> NodeResult {
         let (node, facts) = self.facts(target).await?;
         if facts.own.primary.is_some() {
             return Err(stale_error(target, "it has become a replica"));
@@ -116,7 +116,7 @@ fn read_error(target: &Target, error: &ValkeyError) -> StepError {
 }
 
 /// Loads and deletes libraries until the node has exactly the `desired` set.
-async fn sync_libraries(to: &Target, target_node: &dyn Connection, desired: &Sources) -> Done {
+async fn sync_libraries(to: &Target, target_node: &dyn Connection, desired: &Sources) -> NodeResult {
     let current_libraries = functions::list_libraries(target_node).await.map_err(|e| read_error(to, &e))?;
     for name in current_libraries.keys().filter(|name| !desired.contains_key(*name)) {
         functions::delete_library(target_node, name).await.map_err(|e| refusal_error(to, &e))?;

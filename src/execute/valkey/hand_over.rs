@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::outcome::{Done, StepError, refusal_error, stale_error, unreachable_error};
+use super::outcome::{NodeResult, StepError, refusal_error, stale_error, unreachable_error};
 use super::{ValkeyExecutor, guard};
 use crate::model::Target;
 use crate::model::memory_budget::DEFAULT_BACKLOG;
@@ -26,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl ValkeyExecutor {
     /// Checks that a planned failover could start now.
-    pub(in crate::execute) async fn check_hand_over(&self, on: &Target, from: &Target) -> Done {
+    pub(in crate::execute) async fn check_hand_over(&self, on: &Target, from: &Target) -> NodeResult {
         let (replica, facts) = self.facts(on).await?;
         let (_, primary_facts) = self.facts(from).await?;
         guard::check_hand_over(&facts, &primary_facts).map_err(|why| stale_error(on, &why))?;
@@ -38,7 +38,7 @@ impl ValkeyExecutor {
 
     /// Starts a planned failover if fresh state from both nodes confirms that the replica can take
     /// over.
-    pub(super) async fn hand_over(&self, on: &Target, from: &Target) -> Done {
+    pub(super) async fn hand_over(&self, on: &Target, from: &Target) -> NodeResult {
         let (replica, facts) = self.facts(on).await?;
         let (primary, primary_facts) = self.facts(from).await?;
         guard::check_hand_over(&facts, &primary_facts).map_err(|why| stale_error(on, &why))?;
@@ -108,7 +108,7 @@ pub(super) async fn wait_for_writes(
     on: &Target,
     primary: &dyn Connection,
     from: &Target,
-) -> Done {
+) -> NodeResult {
     let primary_state = read_replication(primary, from).await?;
     let deadline = Instant::now() + CATCH_UP_TIMEOUT;
     loop {

@@ -3,7 +3,7 @@
 
 use super::ValkeyExecutor;
 use super::hand_over::wait_for_writes;
-use super::outcome::{Done, refusal_error, stale_error, unreachable_error};
+use super::outcome::{NodeResult, refusal_error, stale_error, unreachable_error};
 use crate::model::step::{NodeSettings, SetChange};
 use crate::model::{Outcome, Target};
 use crate::valkey::protocol::error::ValkeyError;
@@ -21,7 +21,7 @@ impl ValkeyExecutor {
         self.apply_settings(&change.relax).await.map_or_else(Outcome::from, |()| Outcome::Done)
     }
 
-    async fn tighten_and_check(&self, change: &SetChange) -> Done {
+    async fn tighten_and_check(&self, change: &SetChange) -> NodeResult {
         self.apply_settings(&change.tighten).await?;
         let Some(target) = &change.primary else { return Ok(()) };
         let (primary, facts) = self.facts(target).await?;
@@ -37,7 +37,7 @@ impl ValkeyExecutor {
         Ok(())
     }
 
-    async fn apply_settings(&self, nodes: &[NodeSettings]) -> Done {
+    async fn apply_settings(&self, nodes: &[NodeSettings]) -> NodeResult {
         for (target, settings) in nodes.iter().filter(|(_, settings)| !settings.is_empty()) {
             let node = self.connect_verified(target).await?;
             commands::config_set(node.as_ref(), settings).await.map_err(|error| match error {
@@ -48,7 +48,7 @@ impl ValkeyExecutor {
         Ok(())
     }
 
-    pub(super) async fn hold_writes(&self, target: &Target, ms: u64) -> Done {
+    pub(super) async fn hold_writes(&self, target: &Target, ms: u64) -> NodeResult {
         let node = self.connect_verified(target).await?;
         pause::pause_writes(node.as_ref(), ms).await.map_err(|error| refusal_error(target, &error))
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 
 use super::failover_guard::check_forget_lost_primary;
-use super::outcome::{Done, StepError, refusal_error, stale_error};
+use super::outcome::{NodeResult, StepError, refusal_error, stale_error};
 use super::{PARALLEL, ValkeyExecutor, guard};
 use crate::model::{NodeId, Target};
 use crate::util::parallel;
@@ -17,7 +17,7 @@ use crate::valkey::connection::Connection;
 impl ValkeyExecutor {
     /// Introduces the nodes that pass the guard, and leaves the rest to a later pass. Fails only if no
     /// node could be introduced.
-    pub(super) async fn meet(&self, on: &Target, peers: &[Target]) -> Done {
+    pub(super) async fn meet(&self, on: &Target, peers: &[Target]) -> NodeResult {
         let (node, own_facts) = self.facts(on).await?;
         let replies = self.query_nodes(peers).await;
         // Only trust addresses whose node identity was just verified.
@@ -50,7 +50,7 @@ impl ValkeyExecutor {
     }
 
     /// Makes these nodes forget a node ID. Checks all of them first, because any one can veto the step.
-    pub(super) async fn forget(&self, id: &NodeId, on: &[Target]) -> Done {
+    pub(super) async fn forget(&self, id: &NodeId, on: &[Target]) -> NodeResult {
         let replies = self.query_nodes(on).await;
         let all_empty =
             replies.iter().all(|(_, reply)| reply.as_ref().is_ok_and(|(_, facts)| facts.keys == 0));
@@ -84,7 +84,7 @@ impl ValkeyExecutor {
         id: &NodeId,
         last_ip: Option<IpAddr>,
         on: &[Target],
-    ) -> Done {
+    ) -> NodeResult {
         let mut nodes = Vec::new();
         let mut errors = Vec::new();
         for (target, reply) in self.query_nodes(on).await {

@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
 
-use super::outcome::{Done, StepError, refusal_error, stale_error};
+use super::outcome::{NodeResult, StepError, refusal_error, stale_error};
 use super::{CommandTimeouts, ConnectOptions, Target, ValkeyExecutor, guard};
 use crate::model::Slots;
 use crate::model::node_timeout::NODE_TIMEOUT_MS;
@@ -114,7 +114,7 @@ struct RemainingSlots {
 impl ValkeyExecutor {
     /// Migrates slots until time runs out. Abandoned work is left in the same state as after an operator
     /// crash.
-    pub(super) async fn migrate_by_key(&self, on: &Target, to: &Target, slots: &Slots) -> Done {
+    pub(super) async fn migrate_by_key(&self, on: &Target, to: &Target, slots: &Slots) -> NodeResult {
         let interrupt = Arc::clone(&self.interrupt);
         let budget =
             TimeBudget { start_time: Instant::now(), interrupt, large_key: tokio::sync::Mutex::default() };
@@ -152,7 +152,13 @@ impl ValkeyExecutor {
     }
 
     /// Finishes the open slots, and then opens one group after another.
-    async fn migrate_groups(&self, on: &Target, to: &Target, slots: &Slots, budget: &TimeBudget) -> Done {
+    async fn migrate_groups(
+        &self,
+        on: &Target,
+        to: &Target,
+        slots: &Slots,
+        budget: &TimeBudget,
+    ) -> NodeResult {
         let Some((path, remaining)) = self.migration_path(on, to, slots).await? else { return Ok(()) };
         self.copy_all_libraries(to, path.to.node.as_ref(), &path.to.facts, on, path.on.node.as_ref()).await?;
         let RemainingSlots { mut open, mut closed } = remaining;
@@ -185,7 +191,11 @@ impl ValkeyExecutor {
 
     /// Opens the slots on the target first, then on the source. From then on the source redirects
     /// clients to the target, which must expect them.
-    async fn open_slots(&self, MigrationPath { on, to, .. }: &MigrationPath<'_>, slots: &[u16]) -> Done {
+    async fn open_slots(
+        &self,
+        MigrationPath { on, to, .. }: &MigrationPath<'_>,
+        slots: &[u16],
+    ) -> NodeResult {
         let importing =
             self.set_slots_concurrently(to.member, slots, SlotState::Importing(&on.member.node)).await?;
         importing.map_err(|e| refusal_error(to.member, &e))?;
@@ -196,7 +206,11 @@ impl ValkeyExecutor {
 
     /// Assigns the slots on the target first, which claims them with new epochs, then on the
     /// source. If the target fails before it claims them, the source still owns them.
-    async fn close_slots(&self, MigrationPath { on, to, .. }: &MigrationPath<'_>, slots: &[u16]) -> Done {
+    async fn close_slots(
+        &self,
+        MigrationPath { on, to, .. }: &MigrationPath<'_>,
+        slots: &[u16],
+    ) -> NodeResult {
         let owner = SlotState::Node(&to.member.node);
         self.set_slots_concurrently(to.member, slots, owner)
             .await?
@@ -214,7 +228,7 @@ impl ValkeyExecutor {
         path: &MigrationPath<'_>,
         mut open: Vec<u16>,
         budget: &TimeBudget,
-    ) -> Done {
+    ) -> NodeResult {
         while budget.is_within(WORK_TIME_LIMIT) {
             let RemainingKeys { empty, database, keys } = path.remaining_keys(&open).await?;
             if !empty.is_empty() {
@@ -236,7 +250,7 @@ impl ValkeyExecutor {
         database: u32,
         slots: Vec<Vec<Key>>,
         budget: &TimeBudget,
-    ) -> Done {
+    ) -> NodeResult {
         let MigrationPath { on: MigrationEndpoint { member, node, .. }, to, .. } = path;
         let (mut has_sent, mut large_key_candidate) = (false, None);
         for chunk in batches::into_chunks(slots) {
@@ -265,7 +279,13 @@ impl ValkeyExecutor {
     /// Sends one large key, which blocks both nodes until it has arrived. The transfer must finish
     /// within `cluster-node-timeout`, or the node is marked as failed and its replica takes over with
     /// the key's old value (measured with Valkey 8.1.1).
-    async fn send_large_key(&self, path: &MigrationPath<'_>, database: u32, key: &[u8], bytes: u64) -> Done {
+    async fn send_large_key(
+        &self,
+        path: &MigrationPath<'_>,
+        database: u32,
+        key: &[u8],
+        bytes: u64,
+    ) -> NodeResult {
         let MigrationPath { on, to, .. } = path;
         let blocking_time = transfer_time(bytes);
         let shortest_timeout = path.shortest_node_timeout().await?;

@@ -3,7 +3,7 @@
 
 use std::net::IpAddr;
 
-use super::outcome::{Done, refusal_error, stale_error};
+use super::outcome::{NodeResult, refusal_error, stale_error};
 use super::{Target, ValkeyExecutor, guard};
 use crate::model::valkey_config::SLOT_MIGRATION_SINCE;
 use crate::model::{NodeId, Slots};
@@ -13,7 +13,7 @@ use crate::valkey::protocol::error::ValkeyError;
 impl ValkeyExecutor {
     /// Starts one atomic migration for all the slots. Falls back to key-by-key migration if either node
     /// has keys outside database 0.
-    pub(super) async fn migrate_slots(&self, on: &Target, to: &Target, slots: &Slots) -> Done {
+    pub(super) async fn migrate_slots(&self, on: &Target, to: &Target, slots: &Slots) -> NodeResult {
         let (node, source) = self.facts(on).await?;
         let (target_node, target) = self.facts(to).await?;
         let Some(remaining) =
@@ -53,7 +53,7 @@ impl ValkeyExecutor {
         from: &NodeId,
         source_ip: Option<IpAddr>,
         slots: &Slots,
-    ) -> Done {
+    ) -> NodeResult {
         let (node, facts) = self.facts(on).await?;
         let missing =
             guard::check_claim_imported_slots(&facts, from, slots).map_err(|why| stale_error(on, &why))?;
@@ -66,7 +66,7 @@ impl ValkeyExecutor {
     }
 
     /// Closes slots that are open only on replicas: the primary forwards the command to them.
-    pub(super) async fn clear_migration_state(&self, on: &Target, slots: &Slots) -> Done {
+    pub(super) async fn clear_migration_state(&self, on: &Target, slots: &Slots) -> NodeResult {
         let (node, primary) = self.facts(on).await?;
         guard::check_clear_migration_state(&primary, slots).map_err(|why| stale_error(on, &why))?;
         let slots: Vec<u16> = slots.iter().collect();

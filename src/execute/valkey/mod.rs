@@ -30,7 +30,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
-use crate::execute::valkey::outcome::{Done, StepError, refusal_error, stale_error, unreachable_error};
+use crate::execute::valkey::outcome::{NodeResult, StepError, refusal_error, stale_error, unreachable_error};
 use crate::model::addresses::PodAddresses;
 use crate::model::{NodeId, NodeStep, Outcome, Slots, Target};
 use crate::util::mutex::lock;
@@ -225,7 +225,7 @@ impl ValkeyExecutor {
         results.into_iter().find_map(Result::err).map_or(Outcome::Done, Outcome::from)
     }
 
-    async fn assign(&self, on: &Target, slots: &Slots) -> Done {
+    async fn assign(&self, on: &Target, slots: &Slots) -> NodeResult {
         let (node, facts) = self.facts(on).await?;
         match guard::check_assign_slots(&facts, slots).map_err(|why| stale_error(on, &why))? {
             None => Ok(()),
@@ -238,7 +238,7 @@ impl ValkeyExecutor {
         }
     }
 
-    async fn set_epoch(&self, on: &Target, epoch: u64) -> Done {
+    async fn set_epoch(&self, on: &Target, epoch: u64) -> NodeResult {
         let (node, facts) = self.facts(on).await?;
         match guard::check_set_epoch(&facts, epoch).map_err(|why| stale_error(on, &why))? {
             None => Ok(()),
@@ -259,7 +259,7 @@ impl ValkeyExecutor {
 
     /// Checks that the node is no longer running at this address. A running node must never be
     /// forgotten, because Valkey 8.1 and later reintroduce it every few seconds.
-    pub(super) async fn ensure_node_gone(&self, id: &NodeId, ip: IpAddr) -> Done {
+    pub(super) async fn ensure_node_gone(&self, id: &NodeId, ip: IpAddr) -> NodeResult {
         let id_reply = match self.node(ip).await {
             Ok(node) => commands::my_id(node.as_ref()).await,
             Err(e) => Err(e),
@@ -317,7 +317,7 @@ impl ValkeyExecutor {
 }
 
 /// Checks that `id` is the node that the step targets.
-fn check_node_id(on: &Target, id: &NodeId) -> Done {
+fn check_node_id(on: &Target, id: &NodeId) -> NodeResult {
     if *id == on.node {
         return Ok(());
     }

@@ -19,7 +19,7 @@ impl From<StepError> for Outcome {
 }
 
 /// The result of a step on a node: `Ok` if the step succeeded.
-pub(crate) type Done = Result<(), StepError>;
+pub(crate) type NodeResult = Result<(), StepError>;
 
 pub(crate) fn stale_error(target: &Target, why: &str) -> StepError {
     StepError::Stale(format!("{}: {why}", target.pod))

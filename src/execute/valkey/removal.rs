@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use super::guard::{self, NodeFacts};
-use super::outcome::{Done, refusal_error, stale_error};
+use super::outcome::{NodeResult, refusal_error, stale_error};
 use super::{NO_FAILOVER_SETTING, ValkeyExecutor};
 use crate::model::step::DeletionPrecondition;
 use crate::model::{NodeId, Target};
@@ -13,14 +13,14 @@ use crate::valkey::commands;
 use crate::valkey::protocol::error::ValkeyError;
 
 impl ValkeyExecutor {
-    pub(super) async fn retire(&self, target: &Target) -> Done {
+    pub(super) async fn retire(&self, target: &Target) -> NodeResult {
         let (node, facts) = self.facts(target).await?;
         guard::check_retire(&facts).map_err(|why| stale_error(target, &why))?;
         let settings = BTreeMap::from([(NO_FAILOVER_SETTING.to_owned(), "yes".to_owned())]);
         commands::config_set(node.as_ref(), &settings).await.map_err(|e| refusal_error(target, &e))
     }
 
-    pub(super) async fn cancel_retirement(&self, target: &Target) -> Done {
+    pub(super) async fn cancel_retirement(&self, target: &Target) -> NodeResult {
         let node = self.connect_verified(target).await?;
         let settings = BTreeMap::from([(NO_FAILOVER_SETTING.to_owned(), "no".to_owned())]);
         commands::config_set(node.as_ref(), &settings).await.map_err(|e| refusal_error(target, &e))
@@ -31,7 +31,7 @@ impl ValkeyExecutor {
         &self,
         target: &Target,
         only_if: Option<DeletionPrecondition>,
-    ) -> Done {
+    ) -> NodeResult {
         let node = self.connect_verified(target).await?;
         if let Some(only_if) = only_if {
             self.check_removable(target.ip, only_if).await.map_err(|why| stale_error(target, &why))?;

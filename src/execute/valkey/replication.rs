@@ -7,7 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::outcome::{Done, StepError, refusal_error, stale_error, unreachable_error};
+use super::outcome::{NodeResult, StepError, refusal_error, stale_error, unreachable_error};
 use super::{NO_FAILOVER_SETTING, ValkeyExecutor, check_node_id, guard};
 use crate::model::node::{PRIMARY_USER, STALE_USER};
 use crate::model::valkey_config::{SERVE_STALE_DATA, SLOT_MIGRATION_SINCE};
@@ -23,7 +23,7 @@ use crate::valkey::protocol::error::ValkeyError;
 const FORK_GUARD_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl ValkeyExecutor {
-    pub(super) async fn enable_replication(&self, target: &Target) -> Done {
+    pub(super) async fn enable_replication(&self, target: &Target) -> NodeResult {
         let node = self.connect_verified(target).await?;
         let version = commands::info(node.as_ref(), &["server"]).await.and_then(|i| i.version());
         let version = version.map_err(|e| refusal_error(target, &e))?;
@@ -44,7 +44,7 @@ impl ValkeyExecutor {
         Err(StepError::Failed(format!("{}: the user {REPLICATION_USER} is still disabled", target.pod)))
     }
 
-    pub(super) async fn replicate(&self, target: &Target, primary: &NodeId) -> Done {
+    pub(super) async fn replicate(&self, target: &Target, primary: &NodeId) -> NodeResult {
         let (node, facts) = self.facts(target).await?;
         if guard::check_replicate(&facts, primary).map_err(|why| stale_error(target, &why))?.is_none() {
             return Ok(());
@@ -59,7 +59,7 @@ impl ValkeyExecutor {
     }
 
     /// Sends the request to this primary's fork guard, starting the guard if necessary.
-    pub(super) async fn guard_fork(&self, target: &Target, request: GuardRequest) -> Done {
+    pub(super) async fn guard_fork(&self, target: &Target, request: GuardRequest) -> NodeResult {
         let mut result = self.guards.renew(&target.uid, request.clone()).await;
         if result == Err(Refusal::Ended) {
             let limits = CommandTimeouts {
@@ -89,7 +89,12 @@ impl ValkeyExecutor {
     }
 
     /// Marks a replica as stale, and disconnects it if it is waiting for a full sync.
-    pub(super) async fn mark_stale(&self, target: &Target, primary: &Target, was_demoted: bool) -> Done {
+    pub(super) async fn mark_stale(
+        &self,
+        target: &Target,
+        primary: &Target,
+        was_demoted: bool,
+    ) -> NodeResult {
         // Read the replica first: if it had keys before the primary lists it as waiting, they come
         // from an earlier sync.
         let (replica, facts) = self.facts(target).await?;
@@ -110,7 +115,7 @@ impl ValkeyExecutor {
     }
 
     /// Clears the stale mark on a node that now owns slots.
-    pub(super) async fn accept_stale(&self, target: &Target) -> Done {
+    pub(super) async fn accept_stale(&self, target: &Target) -> NodeResult {
         let (node, facts) = self.facts(target).await?;
         if facts.own.slots.is_empty() {
             return Err(stale_error(target, "it owns no slots"));
@@ -121,7 +126,7 @@ impl ValkeyExecutor {
     }
 
     /// Shuts down the node with this ID, unless it may legitimately own slots.
-    pub(super) async fn shut_down(&self, id: &NodeId, ip: IpAddr) -> Done {
+    pub(super) async fn shut_down(&self, id: &NodeId, ip: IpAddr) -> NodeResult {
         let query_failed = |e: ValkeyError| StepError::Stale(format!("node {id} could not be queried: {e}"));
         let node = self.node(ip).await.map_err(query_failed)?;
         let facts = self.read_facts(node.as_ref()).await.map_err(query_failed)?;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::outcome::{Done, refusal_error, stale_error};
+use super::outcome::{NodeResult, refusal_error, stale_error};
 use super::{Target, ValkeyExecutor, guard};
 use crate::model::acl::encode_refusal as not_taken;
 use crate::model::addresses::announcement::{BY_NAME, ENDPOINT_TYPE};
@@ -18,7 +18,7 @@ impl ValkeyExecutor {
         target: &Target,
         settings: &BTreeMap<String, String>,
         only_empty: bool,
-    ) -> Done {
+    ) -> NodeResult {
         let (node, facts) = self.facts(target).await?;
         guard::check_configure(&facts, only_empty).map_err(|why| stale_error(target, &why))?;
         if settings.get(ENDPOINT_TYPE).is_some_and(|kind| kind == BY_NAME) {

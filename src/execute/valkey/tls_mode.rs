@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 
-use super::outcome::{Done, refusal_error};
+use super::outcome::{NodeResult, refusal_error};
 use super::{PARALLEL, QueriedNode, ValkeyExecutor};
 use crate::model::{Target, TlsMode};
 use crate::util::parallel;
@@ -13,7 +13,7 @@ use crate::valkey::commands;
 use crate::valkey::connection::Connection;
 
 impl ValkeyExecutor {
-    pub(super) async fn switch_tls_mode(&self, targets: &[Target], mode: TlsMode) -> Done {
+    pub(super) async fn switch_tls_mode(&self, targets: &[Target], mode: TlsMode) -> NodeResult {
         let queried: Vec<QueriedNode> =
             self.query_nodes(targets).await.into_iter().map(|(_, queried)| queried).collect();
         let mut nodes: Vec<(&Target, Arc<dyn Connection>)> = Vec::with_capacity(targets.len());

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::outcome::{Done, StepError, refusal_error};
+use super::outcome::{NodeResult, StepError, refusal_error};
 use super::{Target, ValkeyExecutor};
 use crate::model::acl::{self, applied_key, encode_refusal as not_taken, rules_text};
 use crate::resources::system_users::REPLICATION_USER;
@@ -13,7 +13,7 @@ use crate::valkey::protocol::error::ValkeyError;
 impl ValkeyExecutor {
     /// Applies the ACL rules atomically, and records what the node reports back. Rejected rules are
     /// recorded too, to avoid endless retries.
-    pub(super) async fn set_user(&self, target: &Target, user: &str, rules: &[String]) -> Done {
+    pub(super) async fn set_user(&self, target: &Target, user: &str, rules: &[String]) -> NodeResult {
         let node = self.connect_verified(target).await?;
         let rule_args: Vec<&str> = rules.iter().map(String::as_str).collect();
         match commands::acl_setuser(node.as_ref(), user, &rule_args).await {
@@ -35,13 +35,13 @@ impl ValkeyExecutor {
         Ok(())
     }
 
-    pub(super) async fn remove_user(&self, target: &Target, user: &str) -> Done {
+    pub(super) async fn remove_user(&self, target: &Target, user: &str) -> NodeResult {
         let node = self.connect_verified(target).await?;
         commands::acl_deluser(node.as_ref(), user).await.map_err(|e| refusal_error(target, &e))
     }
 
     /// Sets `primaryauth`, which takes effect the next time the replica connects to its primary.
-    pub(super) async fn update_replication_password(&self, target: &Target) -> Done {
+    pub(super) async fn update_replication_password(&self, target: &Target) -> NodeResult {
         let Some(password) = &self.replication_password else {
             return Err(StepError::Stale("the replication password is not known yet".to_owned()));
         };

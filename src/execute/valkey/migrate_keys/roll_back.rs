@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use futures::future::{ok, try_join_all};
 
 use super::{MigrationPath, WORK_TIME_LIMIT};
-use crate::execute::valkey::outcome::{Done, StepError, refusal_error, stale_error};
+use crate::execute::valkey::outcome::{NodeResult, StepError, refusal_error, stale_error};
 use crate::execute::valkey::{CommandTimeouts, Target, ValkeyExecutor};
 use crate::model::Slots;
 use crate::model::valkey_config::MAXMEMORY;
@@ -59,7 +59,7 @@ impl ValkeyExecutor {
         to: &Target,
         slots: &Slots,
         max_bytes: u64,
-    ) -> Done {
+    ) -> NodeResult {
         let Some((path, remaining)) = self.migration_path(on, to, slots).await? else { return Ok(()) };
         if self.guards.suspend(&to.uid).await.is_some() {
             return Err(stale_error(to, "its writes are throttled for a fork"));
@@ -73,7 +73,7 @@ impl ValkeyExecutor {
         result.and(self.set_rollback_permissions(&path, '-').await)
     }
 
-    async fn set_rollback_permissions(&self, path: &MigrationPath<'_>, sign: char) -> Done {
+    async fn set_rollback_permissions(&self, path: &MigrationPath<'_>, sign: char) -> NodeResult {
         let user = self.access.user();
         let rules = PERMISSIONS.map(|permission| format!("{sign}{permission}"));
         for endpoint in [&path.on, &path.to] {
@@ -85,7 +85,7 @@ impl ValkeyExecutor {
         Ok(())
     }
 
-    async fn roll_back_slot(&self, path: &MigrationPath<'_>, slot: u16, max_bytes: u64) -> Done {
+    async fn roll_back_slot(&self, path: &MigrationPath<'_>, slot: u16, max_bytes: u64) -> NodeResult {
         let MigrationPath { on, to, .. } = path;
         self.open_slots(path, &[slot]).await?;
         let key_count = count_keys(path, slot, max_bytes).await?;
