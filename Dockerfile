@@ -12,7 +12,7 @@ ARG TARGETARCH
 COPY . .
 RUN --mount=type=cache,id=valkey-cargo-${TARGETARCH},target=/cargo,sharing=locked \
     --mount=type=cache,id=valkey-target-${TARGETARCH},target=/src/target,sharing=locked \
-    cargo build --locked --release --package valkey-cluster-operator --bin valkey-cluster-operator \
+    cargo build --locked --release --no-default-features --package valkey-cluster-operator \
     && cp "target/$(rustc --print host-tuple)/release/valkey-cluster-operator" /
 
 # The kubectl plugin for Linux: docker build --target plugin --output out .

@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::balance::{BalanceSettings, Measure};
 
+use super::embedded;
+
 /// Load-based shard balancing.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
@@ -74,10 +76,12 @@ pub struct BalanceStatus {
     pub planned_for: PlannedFor,
 
     /// When it was planned.
+    #[schemars(with = "embedded::Time")]
     pub planned_at: Time,
 
     /// When its last slot finished moving.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<embedded::Time>")]
     pub reached_at: Option<Time>,
 }
 

@@ -4,6 +4,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::embedded;
+
 /// Members of a shard that may be promoted.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
@@ -19,6 +21,7 @@ pub struct InSyncShard {
     pub epoch: i64,
 
     /// When it was recorded.
+    #[schemars(with = "embedded::Time")]
     pub since: Time,
 
     /// The primary and its in-sync replicas.
@@ -58,6 +61,7 @@ pub struct InSyncNode {
 #[schemars(inline)]
 pub struct MissingWritesStatus {
     /// When this was noticed.
+    #[schemars(with = "embedded::Time")]
     pub since: Time,
 
     /// Replication ID of the journal branch that has them.

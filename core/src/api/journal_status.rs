@@ -4,6 +4,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::embedded;
 use super::transfer_run::TransferRun;
 
 /// Condition type that reports whether all writes are being stored.
@@ -20,10 +21,12 @@ pub struct ContinuousStatus {
 
     /// Earliest valid `pointInTime` for a restore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<embedded::Time>")]
     pub first_restorable_time: Option<Time>,
 
     /// Latest time known to be restorable. Lags a healthy journal by up to 30 s.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<embedded::Time>")]
     pub last_restorable_time: Option<Time>,
 
     /// A restorable time in milliseconds, while the journal covers no whole second.
@@ -59,9 +62,11 @@ pub struct ContinuousStatus {
 #[schemars(inline)]
 pub struct Period {
     /// Last restorable time before the gap.
+    #[schemars(with = "embedded::Time")]
     pub from: Time,
 
     /// First restorable time after the gap.
+    #[schemars(with = "embedded::Time")]
     pub until: Time,
 }
 

@@ -10,6 +10,7 @@ pub mod config_keys;
 pub mod crd;
 pub mod desired;
 mod disruption_budget;
+mod embedded;
 pub mod external;
 pub mod failover;
 pub mod import_status;
@@ -41,6 +42,7 @@ pub mod working_spec;
 /// Module names from earlier releases, kept for compatibility.
 #[doc(hidden)]
 pub use self::{config_keys as keys, pod_template as extras, validation as rules};
+#[cfg(feature = "crd")]
 pub use crd::crd;
 pub use desired::desired;
 pub use reasons::{Severity, StatusReason};

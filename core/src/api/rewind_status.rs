@@ -6,6 +6,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::embedded;
+
 /// State of a rewind.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
@@ -42,6 +44,7 @@ pub struct RewindStatus {
     pub offsets: BTreeMap<String, i64>,
 
     /// When this record last changed.
+    #[schemars(with = "embedded::Time")]
     pub since: Time,
 
     /// Number of changes to this record.

@@ -18,6 +18,7 @@ use serde_json::Value;
 use super::backup::BackupSpec;
 use super::balance::BalanceSpec;
 pub use super::disruption_budget::{DisruptionBudgetMode, DisruptionBudgetSpec};
+use super::embedded;
 use super::failover::FailoverSpec;
 use super::lenient::Lenient;
 use super::modules::ModuleSpec;
@@ -158,6 +159,7 @@ pub struct ValkeyClusterSpec {
     /// and 999 for `runAsUser`, `runAsGroup` and `fsGroup` (the namespace's IDs on OpenShift).
     /// Triggers a rolling update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<embedded::PodSecurityContext>")]
     pub pod_security_context: Option<PodSecurityContext>,
 
     /// The Pods' ServiceAccount, which determines whether they get a token. If unset, they use

@@ -12,6 +12,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
 use super::balance::BalanceStatus;
+use super::embedded;
 use super::in_sync_status::InSyncShard;
 use super::networking::AddressesSpec;
 use super::reported_status::Reported;
@@ -209,6 +210,7 @@ pub struct DelayedStep {
 #[schemars(inline)]
 pub struct DataLoss {
     /// When the slots were served again without the data, or a previous primary returned with it.
+    #[schemars(with = "embedded::Time")]
     pub time: Time,
 
     /// `ShardLost` (all keys in the slots), `WritesLost` (their latest writes) or `KeysPurged`.
@@ -337,10 +339,12 @@ pub struct Operation {
 
     /// When the change started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<embedded::Time>")]
     pub since: Option<Time>,
 
     /// When this stage started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<embedded::Time>")]
     pub stage_since: Option<Time>,
 
     /// Size of a slot migration, estimated from each shard's average slot size.
@@ -483,7 +487,7 @@ pub struct ReplicaRef {
 /// Returns the schema of `conditions`. The list is keyed by type, so that field managers do not
 /// overwrite each other's conditions.
 fn conditions_schema(generator: &mut SchemaGenerator) -> Schema {
-    let items = Condition::json_schema(generator);
+    let items = embedded::Condition::json_schema(generator);
     json_schema!({
         "type": "array",
         "x-kubernetes-list-type": "map",

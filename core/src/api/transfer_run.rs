@@ -4,6 +4,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::embedded;
+
 /// A finished backup or restore run.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
@@ -14,6 +16,7 @@ pub struct TransferRun {
     pub pod_uid: String,
 
     /// When the operator saw the run finish.
+    #[schemars(with = "embedded::Time")]
     pub ended_at: Time,
 
     /// Consecutive failures. Retries back off exponentially from 10 s to 10 min. A spec change

@@ -5,6 +5,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::embedded;
 use super::import_status::{ImportStatus, ReadinessReport};
 use super::journal_status::ContinuousStatus;
 pub use super::transfer_run::TransferRun;
@@ -45,6 +46,7 @@ pub struct BackupStatus {
 
     /// When the next scheduled backup or retry is due.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<embedded::Time>")]
     pub next_at: Option<Time>,
 
     /// Where a lost shard is refilled from. Follows `spec.backup.storage` once that has all the data.
@@ -66,6 +68,7 @@ pub struct BackupStatus {
     /// When the last finished backup started, unless the journal requested it. Covers all earlier
     /// scheduled runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<embedded::Time>")]
     pub last_scheduled: Option<Time>,
 
     /// Hash of the storage settings, used to detect changes.
@@ -86,6 +89,7 @@ pub struct RecentBackup {
     pub name: String,
 
     /// Completion time.
+    #[schemars(with = "embedded::Time")]
     pub finished_at: Time,
 
     /// Number of keys.
@@ -108,6 +112,7 @@ pub struct HeldBackup {
     pub name: String,
 
     /// Completion time.
+    #[schemars(with = "embedded::Time")]
     pub finished_at: Time,
 
     /// Number of keys.
@@ -178,6 +183,7 @@ pub struct RestoreStatus {
     pub shards: Vec<i32>,
 
     /// When the first shard was closed.
+    #[schemars(with = "embedded::Time")]
     pub since: Time,
 
     /// The running Pod's progress, such as `Copying 12000/50000 keys`.
@@ -233,6 +239,7 @@ pub enum RestoreCause {
 #[schemars(inline)]
 pub struct LastRestore {
     /// When the shards opened.
+    #[schemars(with = "embedded::Time")]
     pub finished_at: Time,
 
     /// Backup name, RDB files or server address. Omitted if no load completed.

@@ -140,7 +140,8 @@ pub fn build_operator(profile: Profile, progress: &Progress) -> Result<PathBuf> 
         Profile::Dev => build_binary(OPERATOR_BINARY, &[], &step)?,
         // As in the `Dockerfile`.
         Profile::Release => {
-            run_cargo_build(OPERATOR_BINARY, &["--locked", "--release", "--package", OPERATOR_BINARY], &step)?
+            let options = ["--locked", "--release", "--no-default-features", "--package", OPERATOR_BINARY];
+            run_cargo_build(OPERATOR_BINARY, &options, &step)?
         }
     };
     step.done("");

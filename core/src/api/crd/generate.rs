@@ -11,20 +11,8 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 use kube::CustomResourceExt;
 use serde_json::json;
 
-use super::spec::ValkeyCluster;
-use super::{unsupported_fields, validation};
-
-/// Label on the CRD and the operator's Pods.
-///
-/// An installation must not overwrite a CRD that lacks this label, because it may belong to another
-/// operator with the same API group. Network policies allow Pods with this label to connect to members.
-pub const OPERATOR_LABEL: (&str, &str) = ("valkey.io/operator", "valkey-cluster-operator");
-
-/// Whether the existing CRD was written by an installation of this operator.
-pub fn is_ours(existing: &CustomResourceDefinition) -> bool {
-    let label = existing.metadata.labels.as_ref().and_then(|labels| labels.get(OPERATOR_LABEL.0));
-    label.is_some_and(|value| value == OPERATOR_LABEL.1)
-}
+use super::OPERATOR_LABEL;
+use crate::api::{ValkeyCluster, unsupported_fields, validation};
 
 /// `kubectl get` columns as (name, type, path, description), starting with the cluster's health.
 const COLUMNS: &[(&str, &str, &str, &str)] = &[
@@ -150,6 +138,7 @@ fn schema_at<'a>(schema: &'a mut JSONSchemaProps, path: &[&str]) -> Option<&'a m
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::api::crd::is_ours;
 
     #[test]
     fn all_rules_are_attached() {
