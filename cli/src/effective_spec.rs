@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::Service;
 use kube::ResourceExt as _;
 use valkey_cluster_core::api::{ValkeyCluster, desired};
-use valkey_cluster_core::model::{EffectiveSpec, ValkeyState};
+use valkey_cluster_core::model::{Desired, EffectiveSpec, ValkeyState};
 use valkey_cluster_core::report::recorded_state;
 use valkey_cluster_core::resources::addresses::ServiceSummary;
 use valkey_cluster_core::resources::effective_spec::{LiveCluster, effective_spec};
@@ -17,6 +17,11 @@ use valkey_cluster_core::resources::effective_spec::{LiveCluster, effective_spec
 /// # Errors
 /// If the spec is invalid.
 pub fn spec_to_check(cluster: &ValkeyCluster, services: &[Service]) -> Result<EffectiveSpec, String> {
+    Ok(adjusted_to(cluster, services, desired(cluster)?))
+}
+
+/// Like [`spec_to_check`], for a spec that the cluster does not have yet.
+pub fn adjusted_to(cluster: &ValkeyCluster, services: &[Service], requested: Desired) -> EffectiveSpec {
     let live = LiveCluster {
         pods: &BTreeMap::new(),
         valkey: &ValkeyState::default(),
@@ -26,5 +31,5 @@ pub fn spec_to_check(cluster: &ValkeyCluster, services: &[Service]) -> Result<Ef
         system_secret: None,
         has_usable_certificate: true,
     };
-    Ok(effective_spec(desired(cluster)?, &live))
+    effective_spec(requested, &live)
 }

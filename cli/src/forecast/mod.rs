@@ -21,6 +21,7 @@ use valkey_cluster_core::api::{OperationKind, ValkeyCluster, ValkeyClusterSpec, 
 use valkey_cluster_core::model::modules::SEARCH;
 use valkey_cluster_core::model::{Desired, Version, known_faults};
 use valkey_cluster_core::plan::algorithms::headroom::Shortage;
+use valkey_cluster_core::resources::valkey_conf::memory_limit;
 
 use crate::advice::{spec_advice, unchecked_gateway, unreserved_memory};
 use crate::layouts::is_rebalancing;
@@ -182,6 +183,10 @@ fn unchecked_aspects(before: Option<&Desired>, after: &Desired, creates_pods: bo
             differs(|a, b| a.users == b.users) && !after.users.is_empty(),
             "whether Valkey accepts the users' ACL rules",
         ),
+        (
+            before.is_some_and(|before| lowers_memory_limit(before, after)) && !after.purge,
+            "whether the data fits the new memory limit; if not, the Pods keep their current one",
+        ),
         (creates_pods, "whether the workers have capacity for all new Pods"),
     ];
     let gateway = unchecked_gateway(after, spec_allowed_clients(after))
@@ -192,6 +197,10 @@ fn unchecked_aspects(before: Option<&Desired>, after: &Desired, creates_pods: bo
         .map(|(_, aspect)| aspect.to_owned())
         .chain(gateway)
         .collect()
+}
+
+fn lowers_memory_limit(before: &Desired, after: &Desired) -> bool {
+    memory_limit(after).is_some_and(|new| memory_limit(before).is_none_or(|old| new < old))
 }
 
 fn advice_notes(desired: &Desired) -> impl Iterator<Item = String> {
