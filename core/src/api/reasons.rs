@@ -183,7 +183,7 @@ reasons! {
         NoProgress: "The current stage is taking longer than expected.",
             "investigate with `kubectl valkey check NAME -n NAMESPACE` and `kubectl get events -n NAMESPACE`";
         InvalidSpec: "The spec is invalid, and the state is `Failed`. Failovers and repairs continue with the last \
-            spec that worked.",
+            spec that worked. If the status has no such spec, they may stop.",
             "fix the invalid field: `kubectl edit vkc NAME -n NAMESPACE`";
     }
     Mistake {
