@@ -257,7 +257,7 @@ pub struct BackupArguments {
     pub backup: String,
 }
 
-/// The commands of `import`.
+/// `import` subcommands.
 #[derive(Subcommand, Clone, Debug)]
 pub enum ImportCommand {
     /// Apply the source's final writes and open the cluster to clients.

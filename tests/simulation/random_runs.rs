@@ -10,6 +10,8 @@
 //! - One extra run per 25 has overlapping faults and continuous backup. Their seeds start
 //!   at 3000000000.
 //! - `LOADED=1` selects only runs with nodes near their memory limit.
+//! - `WITH=<text>` selects only runs whose scripts contain this text.
+//! - `BRIEF=1` uses sampled observation in all runs.
 //! - `ENDS=1` prints each run's final state. A pure refactoring must not change this output.
 //! - `WITHOUT=<name>` disables a planner limit, for comparison with a build that lacks it.
 //! - The test prints fault counts by kind. For a failure, it prints the seed, a minimized script and
