@@ -117,13 +117,13 @@ fn member_row(Sample { pod, ip, before, now }: &Sample, lags: &BTreeMap<IpAddr, 
         .and_then(|ip| lags.get(&ip))
         .map_or(if is_primary { "-" } else { "no link" }.to_owned(), |lag| format_bytes(*lag));
     let cpu_us = |info: &Info| info.main_thread_us(false).unwrap_or(0);
-    let cpu_ms = cpu_us(now).saturating_sub(cpu_us(before)) / 1000;
+    let used_ms = cpu_us(now).saturating_sub(cpu_us(before)) / 1000;
     vec![
         shard.into(),
         pod.as_str().into(),
         if is_primary { "primary" } else { "replica" }.into(),
         text("instantaneous_ops_per_sec").into(),
-        format!("{}%", cpu_ms / 10).into(),
+        format!("{}%", used_ms / 10).into(),
         Cell::new(memory_tone, format_bytes(used)),
         if maxmemory > 0 { format_bytes(maxmemory) } else { "none".to_owned() }.into(),
         text("connected_clients").into(),

@@ -107,8 +107,8 @@ impl NodeSummary {
     fn role(&self, listed: &Peer, entries: &PeerEntries) -> Option<Role> {
         match (&self.primary_link, &listed.replica_of) {
             (None, None) => (self.slots == listed.slots).then(|| Role::Primary { slots: self.slots.clone() }),
-            (Some((primary_ip, link)), Some(primary_id)) => {
-                (entries.get(primary_id)?.ip == Some(*primary_ip) && listed.slots.is_empty())
+            (Some((primary_address, link)), Some(primary_id)) => {
+                (entries.get(primary_id)?.ip == Some(*primary_address) && listed.slots.is_empty())
                     .then(|| Role::Replica { of: primary_id.clone(), link: *link })
             }
             (None, Some(_)) | (Some(_), None) => None,

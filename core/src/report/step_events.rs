@@ -168,6 +168,7 @@ fn event_for_api_step(step: &ApiStep, proposal: &Proposal, is_new_cluster: bool)
 }
 
 fn event_for_node_step(step: &NodeStep, proposal: &Proposal) -> Option<StepEvent> {
+    let Proposal { why, note, .. } = proposal;
     Some(match step {
         NodeStep::Meet { on, with } => {
             (2, event_reason::CLUSTER_MEET, "Introduced", format!("{} to {} nodes", on.pod, with.len()))
@@ -181,10 +182,8 @@ fn event_for_node_step(step: &NodeStep, proposal: &Proposal) -> Option<StepEvent
             "Started replication:",
             format!("{} in shard {}", on.pod, on.shard),
         ),
-        NodeStep::SwitchTlsMode { on, to } if proposal.why == Reason::Settings => {
-            tls_switch_event(on.len(), *to)
-        }
-        NodeStep::Configure { on, settings, .. } if proposal.why == Reason::Settings => (
+        NodeStep::SwitchTlsMode { on, to } if *why == Reason::Settings => tls_switch_event(on.len(), *to),
+        NodeStep::Configure { on, settings, .. } if *why == Reason::Settings => (
             5,
             event_reason::SETTINGS_APPLIED,
             "Applied without restart:",
@@ -200,14 +199,11 @@ fn event_for_node_step(step: &NodeStep, proposal: &Proposal) -> Option<StepEvent
             5,
             event_reason::HAND_OVER_STARTED,
             "Planned failover:",
-            format!("{} to {} ({})", from.pod, on.pod, proposal.note),
+            format!("{} to {} ({note})", from.pod, on.pod),
         ),
-        NodeStep::MarkStale { on, .. } => (
-            1,
-            event_reason::REPLICA_STALE,
-            "Replacing stale replicas:",
-            format!("{} ({})", on.pod, proposal.note),
-        ),
+        NodeStep::MarkStale { on, .. } => {
+            (1, event_reason::REPLICA_STALE, "Replacing stale replicas:", format!("{} ({note})", on.pod))
+        }
         NodeStep::Shutdown { id, .. } => {
             (6, event_reason::PODLESS_NODE_STOPPED, "Shut down", format!("node {id}"))
         }
@@ -227,7 +223,7 @@ fn event_for_node_step(step: &NodeStep, proposal: &Proposal) -> Option<StepEvent
             (6, event_reason::STALE_NODE_FORGOTTEN, "Forgot", format!("node {id}"))
         }
         NodeStep::ForceFailover { on, .. } => {
-            let subject = format!("{} in shard {} ({})", on.pod, on.shard, proposal.note);
+            let subject = format!("{} in shard {} ({note})", on.pod, on.shard);
             (0, event_reason::FAILOVER_FORCED, "Forced failover:", subject)
         }
         NodeStep::ReassignLostSlots { .. }

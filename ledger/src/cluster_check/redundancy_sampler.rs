@@ -93,7 +93,7 @@ impl Sampler {
         let (nodes, seeds) = watch::channel(nodes);
         let (latest_check, latest) = watch::channel(ClusterCheck::default());
         let (samples, stop, start_time) = (Arc::default(), CancellationToken::new(), Instant::now());
-        let sampler = Arc::new(SamplerTask {
+        let sampler_task = Arc::new(SamplerTask {
             access,
             limit,
             idle_probers: Mutex::default(),
@@ -103,7 +103,7 @@ impl Sampler {
             samples: Arc::clone(&samples),
             start_time,
         });
-        let task = tokio::spawn(sampler.run(period, stop.clone()));
+        let task = tokio::spawn(sampler_task.run(period, stop.clone()));
         SamplerHandle { nodes, latest, samples, start_time, task, stop }
     }
 

@@ -77,9 +77,9 @@ fn address_step(
     };
     let target = desired.map(|address| address.target()).or_else(|| external::target_of(v, member));
     let endpoint = endpoints.with_service(v, member, node, target).into_iter().flat_map(Endpoint::settings);
-    let note = if ip.is_some() { "it has a stable address" } else { "it has no stable address" };
-    let step =
-        configure_step(v, member, node, endpoint.chain(address_settings(ip)), note).filter(|_| is_due)?;
+    let explanation = if ip.is_some() { "it has a stable address" } else { "it has no stable address" };
+    let step = configure_step(v, member, node, endpoint.chain(address_settings(ip)), explanation)
+        .filter(|_| is_due)?;
     let is_routine = member.pod.gate != Some(true) || (ip.is_some() && node.announced_ip().is_some());
     Some(if is_routine { Proposal { why: Reason::Capacity, ..step } } else { step })
 }
@@ -123,7 +123,7 @@ fn configure_step<'k>(
     member: &Member<'_>,
     node: &NodeReport,
     desired: impl IntoIterator<Item = (&'k str, String)>,
-    note: &str,
+    explanation: &str,
 ) -> Option<Proposal> {
     let differs =
         |(key, value): &(&str, String)| node.config.get(*key).is_some_and(|reported| reported != value);
@@ -131,5 +131,5 @@ fn configure_step<'k>(
         desired.into_iter().filter(differs).map(|(key, value)| (key.to_owned(), value)).collect();
     let on = member.target().filter(|_| !settings.is_empty())?;
     let category = if v.snapshot.recorded.formation_complete { Reason::Settings } else { Reason::Form };
-    Some(Proposal::new(NodeStep::Configure { on, settings, only_empty: false }, category, note))
+    Some(Proposal::new(NodeStep::Configure { on, settings, only_empty: false }, category, explanation))
 }

@@ -71,11 +71,11 @@ impl Headroom {
             let Some(((source, target), first_slot)) = memory_pair.zip(m.slots.iter().next()) else {
                 continue;
             };
-            let moved_bytes = move_bytes(m);
-            let unevictable = unevictable_bytes(moved_bytes, source, target);
-            let retained_bytes = if may_evict { unevictable } else { moved_bytes };
+            let migration_size = move_bytes(m);
+            let unevictable = unevictable_bytes(migration_size, source, target);
+            let retained_bytes = if may_evict { unevictable } else { migration_size };
             let bytes_needing_margin = match (self.is_disabling_balance, self.is_scale_in) {
-                (true, _) => moved_bytes,
+                (true, _) => migration_size,
                 (false, true) => unevictable,
                 (false, false) => 0,
             };

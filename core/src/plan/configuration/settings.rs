@@ -312,9 +312,9 @@ pub(crate) fn load_certificates(
     let tls =
         v.snapshot.desired.template.tls.as_ref().filter(|_| v.snapshot.certificate_expired_at().is_none());
     let auth = tls.map(|tls| secret::auth_clients(tls.client_auth));
-    let mut note = "the client certificate policy in the spec changed";
+    let mut explanation = "the client certificate policy in the spec changed";
     if !certificate_settings_to_set(v, node, &published.current).is_empty() {
-        note = "new certificates were published";
+        explanation = "new certificates were published";
         let fingerprint = secret::short_fingerprint(&published.current);
         if member.pod.notified_certificates.as_ref() != Some(&fingerprint) {
             let step = ApiStep::NotifyKubelet { pod: member.pod.reference(), of: fingerprint };
@@ -334,7 +334,7 @@ pub(crate) fn load_certificates(
     plan.steps.push(Proposal::new(
         NodeStep::Configure { on, settings, only_empty: false },
         Reason::Settings,
-        note,
+        explanation,
     ));
 }
 

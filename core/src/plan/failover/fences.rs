@@ -57,12 +57,12 @@ pub(crate) fn plan_fences(v: &ClusterView<'_>) -> Plan {
         }
         if needs_spec_settings(v, node) {
             let settings = WriteCondition::from_spec(&v.snapshot.desired).settings();
-            let (reason, note) = if is_tripped(v, node) {
+            let (reason, explanation) = if is_tripped(v, node) {
                 (Reason::Repair, "its fence has tripped")
             } else {
                 (Reason::Settings, "its settings differ from the spec")
             };
-            plan.steps.push(Proposal::new(NodeStep::KeepServing { on, settings }, reason, note));
+            plan.steps.push(Proposal::new(NodeStep::KeepServing { on, settings }, reason, explanation));
         }
     }
     plan

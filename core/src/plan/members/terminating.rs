@@ -58,11 +58,11 @@ fn release_when_safe<'a>(v: &ClusterView<'a>, member: &Member<'a>, node: &NodeRe
     } else if is_empty_and_unneeded(v, member, node) {
         plan.steps.extend(release_step(member, Some(DeletionPrecondition::Empty), "it has no data"));
     } else if is_isolated_duplicate_owner(v, node) {
-        let note = "it is isolated and has no keys, and other nodes own its slots";
-        plan.steps.extend(release_step(member, Some(DeletionPrecondition::Isolated), note));
+        let explanation = "it is isolated and has no keys, and other nodes own its slots";
+        plan.steps.extend(release_step(member, Some(DeletionPrecondition::Isolated), explanation));
     } else if holds_obsolete_data(v, member) {
-        let note = "its keys belong to other nodes";
-        plan.steps.extend(release_step(member, Some(DeletionPrecondition::Obsolete), note));
+        let explanation = "its keys belong to other nodes";
+        plan.steps.extend(release_step(member, Some(DeletionPrecondition::Obsolete), explanation));
     } else {
         match &node.role {
             Role::Primary { .. } => hand_over_stopping_primary(v, member, plan),

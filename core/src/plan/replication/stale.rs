@@ -37,7 +37,7 @@ pub(crate) fn replace_stale_copies(v: &ClusterView<'_>) -> Plan {
 fn mark_stale_step(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> Option<Proposal> {
     let (primary_id, _) = m.link()?;
     let primary = v.by_id(primary_id)?;
-    let note = if forks::blocks_next_sync(m, primary.node()?, &v.snapshot.desired) {
+    let explanation = if forks::blocks_next_sync(m, primary.node()?, &v.snapshot.desired) {
         if node.modules.support_async_load() {
             "it needs a full sync but has too little memory for one alongside its existing keys"
         } else {
@@ -51,7 +51,7 @@ fn mark_stale_step(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> Op
         return None;
     };
     let step = NodeStep::MarkStale { on: m.target()?, primary: primary.target()?, deposed: m.is_stale() };
-    Some(Proposal::new(step, Reason::Repair, note))
+    Some(Proposal::new(step, Reason::Repair, explanation))
 }
 
 /// Accepts a stale copy that has become a primary, whether the operator or Valkey has promoted it.

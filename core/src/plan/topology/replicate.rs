@@ -61,8 +61,8 @@ fn replicate_step(
         .flatten()
         .map(|on| {
             let reason = if v.snapshot.recorded.formation_complete { Reason::Capacity } else { Reason::Form };
-            let note = format!("replica of shard {}", on.shard);
-            Proposal::new(NodeStep::Replicate { on, primary: primary.id.clone() }, reason, note)
+            let explanation = format!("replica of shard {}", on.shard);
+            Proposal::new(NodeStep::Replicate { on, primary: primary.id.clone() }, reason, explanation)
         })
 }
 

@@ -110,7 +110,7 @@ impl<R: BufRead, W: Write> Input<R, W> {
         let mut bytes = [0; N];
         let mut targets = bytes.iter_mut();
         self.read(N as u64, |chunk| {
-            chunk.iter().zip(&mut targets).for_each(|(byte, target)| *target = *byte)
+            chunk.iter().zip(&mut targets).for_each(|(byte, target)| *target = *byte);
         })?;
         Ok(bytes)
     }

@@ -176,7 +176,7 @@ async fn move_all(cluster: &TestCluster, slots: &Slots, is_atomic: bool) {
             nodes[0].slot_migrations.iter().map(|migration| (&migration.slots, migration.state)).collect();
         assert_eq!(
             migrations,
-            [(&second, MigrationState::NodeResult), (&first, MigrationState::NodeResult)],
+            [(&second, MigrationState::Done), (&first, MigrationState::Done)],
             "{:?}",
             nodes[0].slot_migrations
         );

@@ -51,11 +51,11 @@ pub(super) async fn assert_sampled_matches_full(cluster: &TestCluster) {
     let start_time = Instant::now();
     loop {
         let observations = observe_sampled(&probes, &mut sampler, &context, &options).await;
-        let sampled: Vec<NodeReport> =
+        let sampled_reports: Vec<NodeReport> =
             observations.into_values().filter_map(|s| s.reported().cloned()).collect();
         let full = cluster.wait_until("all nodes respond", |n| n.len() == probes.len()).await;
-        let inferred = sampled.iter().filter(|n| n.peers.is_inferred()).count();
-        let reports_match = sampled.iter().map(comparable).eq(full.iter().map(comparable));
+        let inferred = sampled_reports.iter().filter(|n| n.peers.is_inferred()).count();
+        let reports_match = sampled_reports.iter().map(comparable).eq(full.iter().map(comparable));
         if inferred + 1 == probes.len() && reports_match {
             assert_eq!(pool.len(), probes.len());
             return;
@@ -63,7 +63,7 @@ pub(super) async fn assert_sampled_matches_full(cluster: &TestCluster) {
         // Gossip may still be in transit.
         assert!(
             start_time.elapsed() < Duration::from_secs(20),
-            "{inferred} inferred, {sampled:#?} {full:#?}"
+            "{inferred} inferred, {sampled_reports:#?} {full:#?}"
         );
         tokio::time::sleep(Duration::from_millis(50)).await;
     }

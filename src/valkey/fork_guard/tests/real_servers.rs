@@ -129,8 +129,8 @@ fn assert_survives(program: &str, fault: Fault) {
     std::thread::spawn(increment_forever);
     // Returns the write count, and whether the fork was still running after the count was read.
     let mut writes_and_fork = || {
-        let writes: u64 = client.call(&["GET", "count"]).unwrap().text().parse().unwrap();
-        (writes, client.info(&["persistence"]).unwrap().full_syncs().is_forked)
+        let write_count: u64 = client.call(&["GET", "count"]).unwrap().text().parse().unwrap();
+        (write_count, client.info(&["persistence"]).unwrap().full_syncs().is_forked)
     };
 
     let (guards, (addr, proxy)) = (ForkGuards::default(), start_proxy(server.addr()));
@@ -152,10 +152,10 @@ fn assert_survives(program: &str, fault: Fault) {
     let (fault_time, (writes_at_fault, is_forked)) = (std::time::Instant::now(), writes_and_fork());
     assert_eq!(is_forked, fault != Fault::Terminated, "{program}, {fault:?}");
     wait_until("the fork ends", || {
-        let (writes, is_forked) = writes_and_fork();
+        let (write_count, is_forked) = writes_and_fork();
         // Allow for one release that was already in flight.
         assert!(
-            !is_forked || writes <= writes_at_fault + 1,
+            !is_forked || write_count <= writes_at_fault + 1,
             "{program}, {fault:?}: unpaused during the fork"
         );
         !is_forked

@@ -148,7 +148,7 @@ pub(super) fn apply_clients(s: &mut Snapshot, address: &str, word: &str) -> Pars
                 .insert(id, PrimaryRecord { until: ago(ms)?, redirects: 0, redirected_at: ago(ms)? });
         }
         ("redirected", ms) => {
-            history.primaries.get_mut(&id).ok_or("put led= first")?.redirected_at = ago(ms)?
+            history.primaries.get_mut(&id).ok_or("put led= first")?.redirected_at = ago(ms)?;
         }
         ("through", route_use) => {
             let (service, route_use) = match route_use.split_once(':') {

@@ -378,7 +378,7 @@ fn add_podless_node(s: &mut Snapshot, id: &str, words: &[&str]) -> ParseResult {
             "slots" => p.slots = value.replace(',', " ").parse()?,
             "epoch" => p.epoch = parse(value)?,
             "by" => {
-                listing_members = Some(value.split(',').map(parse_member).collect::<Result<Vec<_>, _>>()?)
+                listing_members = Some(value.split(',').map(parse_member).collect::<Result<Vec<_>, _>>()?);
             }
             "seen" => seen = Some(value.to_owned()),
             _ => return Err(format!("unknown word {key:?}")),

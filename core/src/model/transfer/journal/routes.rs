@@ -131,7 +131,7 @@ pub struct Routes {
     /// Claims after this time are ignored.
     until: Option<Moment>,
     /// The longest route that ends in each stream, by replication ID.
-    longest_routes: BTreeMap<String, Route>,
+    longest_by_stream: BTreeMap<String, Route>,
     in_snapshot: SlotMap<SlotState>,
     states: SlotMap<SlotState>,
     behind: Slots,
@@ -161,7 +161,7 @@ impl Routes {
         }
         Self {
             until,
-            longest_routes: snapshots
+            longest_by_stream: snapshots
                 .iter()
                 .map(|source| (source.position.id.clone(), route(source)))
                 .collect(),
@@ -179,8 +179,8 @@ impl Routes {
         self.extend_routes(header);
         for track in &header.tracks {
             let Some(empty) = track.empty else { continue };
-            if self.longest_routes.get(&track.id).is_none_or(|route| route.end() < empty.offset) {
-                self.longest_routes
+            if self.longest_by_stream.get(&track.id).is_none_or(|route| route.end() < empty.offset) {
+                self.longest_by_stream
                     .insert(track.id.clone(), Route::beginning_at(None, &track.id, empty.offset));
             }
         }
@@ -200,9 +200,9 @@ impl Routes {
         for chunk in &header.chunks {
             let track = header.tracks.iter().find(|track| track.id == chunk.id);
             if let Some(branched) = track.and_then(|track| self.branched_route(track, chunk)) {
-                self.longest_routes.insert(chunk.id.clone(), branched);
+                self.longest_by_stream.insert(chunk.id.clone(), branched);
             }
-            let last = self.longest_routes.get_mut(&chunk.id).and_then(|route| route.pieces.last_mut());
+            let last = self.longest_by_stream.get_mut(&chunk.id).and_then(|route| route.pieces.last_mut());
             if let Some(last) = last.filter(|last| chunk.from <= last.until) {
                 last.until = last.until.max(chunk.end());
             }
@@ -213,11 +213,11 @@ impl Routes {
     /// no other route reaches the chunk. Writes on the former primary after the promotion are excluded.
     fn branched_route(&self, track: &Track, chunk: &Chunk) -> Option<Route> {
         let makes_branch_redundant = |own: &Route| own.shard.is_some() || chunk.from <= own.end();
-        if self.longest_routes.get(&track.id).is_some_and(makes_branch_redundant) {
+        if self.longest_by_stream.get(&track.id).is_some_and(makes_branch_redundant) {
             return None;
         }
         let branch = track.ancestors.last()?;
-        let former = self.longest_routes.get(&branch.id)?;
+        let former = self.longest_by_stream.get(&branch.id)?;
         let mut route =
             former.up_to(branch.offset.min(former.end())).filter(|shared| chunk.from <= shared.end())?;
         route.pieces.push(Piece { id: track.id.clone(), from: route.end(), until: route.end() });
@@ -268,14 +268,14 @@ impl Routes {
     fn check_reachability(&self, claim: &Claim, run: &str) -> Reachability {
         let positions = [Some(&claim.owner), claim.importer.as_ref().map(|importer| &importer.end)];
         let is_in_snapshot = |position: &&StreamPosition| {
-            let route = self.longest_routes.get(&position.id);
+            let route = self.longest_by_stream.get(&position.id);
             route.is_some_and(|route| route.shard.is_some() && position.offset < route.start())
         };
         if positions.iter().flatten().any(is_in_snapshot) {
             return Reachability::Outdated;
         }
         let route_to =
-            |position: &StreamPosition| self.longest_routes.get(&position.id)?.up_to(position.offset);
+            |position: &StreamPosition| self.longest_by_stream.get(&position.id)?.up_to(position.offset);
         let Some(owner) = route_to(&claim.owner) else { return Reachability::Unreachable };
         let importer = match &claim.importer {
             None => None,

@@ -140,7 +140,7 @@ async fn migrates_during_pfcount_on_real_servers() {
             .await;
         assert_eq!(
             nodes[0].slot_migrations.first().map(|migration| migration.state),
-            Some(MigrationState::NodeResult),
+            Some(MigrationState::Done),
             "{:?}",
             nodes[0].slot_migrations
         );

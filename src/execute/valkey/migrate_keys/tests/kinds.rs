@@ -346,12 +346,7 @@ async fn migrate_slot(cluster: &TestCluster, sizes: &DatasetSize, is_atomic: boo
         };
         let nodes =
             cluster.wait_until("the migration has ended", |n| n.len() == 4 && has_migration_ended(n)).await;
-        assert_eq!(
-            nodes[0].slot_migrations[0].state,
-            MigrationState::NodeResult,
-            "{:?}",
-            nodes[0].slot_migrations
-        );
+        assert_eq!(nodes[0].slot_migrations[0].state, MigrationState::Done, "{:?}", nodes[0].slot_migrations);
         return;
     }
     let step = NodeStep::MigrateSlotsByKey { on, to, slots: slots.clone() };
