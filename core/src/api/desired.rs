@@ -13,7 +13,6 @@ use super::networking::{
     STANDALONE_CLIENTS, TlsSpec, desired_egress,
 };
 use super::spec::{DisruptionBudgetMode, ValkeyCluster, ValkeyClusterSpec};
-use super::validation::{CANARY_WITHOUT_PURGE, NODE_TIMEOUT_MS};
 use super::{backup, balance, failover, pod_template, restore, scheduling, tool_defaults, users, valkey_io};
 use crate::api::annotations;
 use crate::model::addresses::external::Access;
@@ -22,6 +21,14 @@ use crate::model::fence::SAFE_NODE_TIMEOUT_MS;
 use crate::model::node_timeout::min_node_timeout_ms;
 use crate::model::setting_names::with_canonical_names;
 use crate::model::{ClusterKey, Desired, SpecSource, Template, TlsSettings};
+
+/// Allowed range of `cluster-node-timeout`, in milliseconds. Below it, a brief overload looks like a
+/// crash. Above it, the shards on a lost worker are unavailable for minutes.
+pub const NODE_TIMEOUT_MS: std::ops::RangeInclusive<u32> = 500..=60_000;
+
+/// Error for combining a canary with a purge.
+pub(super) const CANARY_WITHOUT_PURGE: &str = "canaryShards cannot be combined with purgeKeysOnRebalance, which would delete the keys of all shards; remove \
+     one of them";
 
 /// Converts the custom resource into the desired state.
 ///

@@ -33,15 +33,17 @@ pub mod storage;
 mod tool_defaults;
 mod transfer_run;
 pub mod transfer_status;
+#[cfg(feature = "crd")]
 pub mod unsupported_fields;
 pub mod users;
+#[cfg(feature = "crd")]
 pub mod validation;
 pub mod valkey_io;
 pub mod working_spec;
 
 /// Module names from earlier releases, kept for compatibility.
 #[doc(hidden)]
-pub use self::{config_keys as keys, pod_template as extras, validation as rules};
+pub use self::{config_keys as keys, pod_template as extras};
 #[cfg(feature = "crd")]
 pub use crd::crd;
 pub use desired::desired;
@@ -52,6 +54,10 @@ pub use status::{
     MemberRef, Operation, OperationBytes, OperationKind, ReplicaRef, ShardTopology, State,
     ValkeyClusterStatus,
 };
+/// The name of [`validation`] in earlier releases.
+#[cfg(feature = "crd")]
+#[doc(hidden)]
+pub use validation as rules;
 
 /// The custom resource's API group, which also prefixes the operator's labels and annotations.
 pub const GROUP: &str = "valkey.io";

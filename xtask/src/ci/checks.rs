@@ -68,6 +68,15 @@ pub(crate) fn check_lints(background: &Background, progress: &Progress) -> Resul
     run_check("lints", background.command(clippy), progress)
 }
 
+/// Checks that the core compiles without the `crd` feature, as it does in the Dockerfile. Every
+/// workspace build enables that feature.
+pub(crate) fn check_without_crd(background: &Background, progress: &Progress) -> Result<Count> {
+    let mut check =
+        cargo_command(["check", "--locked", "--no-default-features", "--package", "valkey-cluster-core"]);
+    check.env("CARGO_TARGET_DIR", prepare_background_target()?);
+    run_check("the core without the crd feature", background.command(check), progress)
+}
+
 /// Returns the target directory for background builds, with the compiled dependencies copied into it.
 /// In the main target directory, cargo's lock would block the scenarios' builds.
 pub(crate) fn prepare_background_target() -> Result<PathBuf> {

@@ -86,7 +86,8 @@ fn start_background_checks(background: Arc<Background>, progress: Progress) -> J
         let mut sum = Count::default();
         // Run the fuzzers first: their duration is fixed, and more CPU is idle during the tests than
         // during the scenarios.
-        for check in [fuzz::run_fuzzers, checks::run_searches, checks::check_lints] {
+        for check in [fuzz::run_fuzzers, checks::run_searches, checks::check_lints, checks::check_without_crd]
+        {
             sum.add(
                 check(&background, &progress).unwrap_or_else(|error| Count::failed(format!("{error:#}"))),
             );

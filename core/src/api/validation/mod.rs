@@ -16,11 +16,9 @@ pub use self::rule::{MIN_MEMORY, Placed};
 use self::rule::{ROOT, SPEC, rule_at};
 pub use self::stored_values::STRICTER_THAN_RELEASED;
 use super::config_keys::{MANAGED, ManagedClass};
+use super::desired::CANARY_WITHOUT_PURGE;
+pub use super::desired::NODE_TIMEOUT_MS;
 use super::{MAX_NAME, external, failover, modules, networking, pod_template, unsupported_fields, users};
-
-/// Allowed range of `cluster-node-timeout`, in milliseconds. Below it, a brief overload looks like a
-/// crash. Above it, the shards on a lost worker are unavailable for minutes.
-pub const NODE_TIMEOUT_MS: std::ops::RangeInclusive<u32> = 500..=60_000;
 
 /// Returns every rule, with the path of the field that it validates.
 pub fn all() -> Vec<Placed> {
@@ -319,10 +317,6 @@ fn config_name_length() -> Placed {
 fn standalone_clients() -> Placed {
     rule_at("standalone-clients", SPEC, networking::STANDALONE_CLIENTS.0, networking::STANDALONE_CLIENTS.1)
 }
-
-/// Error for combining a canary with a purge.
-pub(super) const CANARY_WITHOUT_PURGE: &str = "canaryShards cannot be combined with purgeKeysOnRebalance, which would delete the keys of all shards; remove \
-     one of them";
 
 fn canary_without_purge() -> Placed {
     let rule = "!has(self.canaryShards) || !has(self.purgeKeysOnRebalance) || !self.purgeKeysOnRebalance";
