@@ -13,7 +13,7 @@ impl ValkeyExecutor {
     /// Tightens the nodes' settings and waits for joining replicas. Must run before the new set is
     /// recorded.
     pub(crate) async fn prepare_for(&self, change: &SetChange) -> Outcome {
-        self.tighten_and_check(change).await.map_or_else(Outcome::from, |()| Outcome::Done)
+        self.tighten_and_await_replicas(change).await.map_or_else(Outcome::from, |()| Outcome::Done)
     }
 
     /// Relaxes the nodes' settings after the new set has been recorded.
@@ -21,7 +21,7 @@ impl ValkeyExecutor {
         self.apply_settings(&change.relax).await.map_or_else(Outcome::from, |()| Outcome::Done)
     }
 
-    async fn tighten_and_check(&self, change: &SetChange) -> NodeResult {
+    async fn tighten_and_await_replicas(&self, change: &SetChange) -> NodeResult {
         self.apply_settings(&change.tighten).await?;
         let Some(target) = &change.primary else { return Ok(()) };
         let (primary, facts) = self.facts(target).await?;

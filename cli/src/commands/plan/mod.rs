@@ -151,7 +151,7 @@ async fn forecast_patch(
             forecast
                 .unchecked
                 .extend(images.err().map(|why| format!("which shards the canary has updated: {why}")));
-            try_settings(&nodes, old, &new, &mut forecast).await;
+            check_settings_exist(&nodes, old, &new, &mut forecast).await;
             forecast
         }
         None => forecast_creation(&new),
@@ -242,7 +242,12 @@ async fn read_canary_images(
 }
 
 /// Queries a node to check that the newly added settings exist.
-async fn try_settings(nodes: &Nodes, old: &ValkeyCluster, new: &ValkeyCluster, forecast: &mut Forecast) {
+async fn check_settings_exist(
+    nodes: &Nodes,
+    old: &ValkeyCluster,
+    new: &ValkeyCluster,
+    forecast: &mut Forecast,
+) {
     let pod = first_primary(old).filter(|_| old.spec.image == new.spec.image);
     for key in new.spec.config.keys().filter(|key| !old.spec.config.contains_key(*key)) {
         let reply = async { nodes.query(pod?, &["config", "get", key]).await.ok() };

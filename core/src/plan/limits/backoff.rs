@@ -25,11 +25,11 @@ pub(super) fn delay_undone_steps(v: &ClusterView<'_>, review: &mut Review<'_>) {
     let s = v.snapshot;
     let circumstances_hash = circumstances_hash(s);
     let plan = &mut review.plan;
-    let is_needed = |step: &Step| plan.steps.iter().any(|later| step.is_needed_by(&later.step));
+    let is_prerequisite = |step: &Step| plan.steps.iter().any(|later| step.is_needed_by(&later.step));
     let repeated =
         plan.steps.iter().filter(|proposal| s.history.repeats.delays(proposal, circumstances_hash, s.now));
     let delayed: Vec<Step> =
-        repeated.map(|proposal| &proposal.step).filter(|step| !is_needed(step)).cloned().collect();
+        repeated.map(|proposal| &proposal.step).filter(|step| !is_prerequisite(step)).cloned().collect();
     plan.steps.retain(|proposal| !delayed.contains(&proposal.step));
     if let Some(step) = delayed.first() {
         plan.block(BlockReason::BackingOff, None, format!("{} had no lasting effect", step.activity()));

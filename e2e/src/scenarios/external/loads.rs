@@ -102,7 +102,7 @@ impl InternalLoad {
             Some(SocketAddr::new(routes.resolve(&endpoint.host)?, CLIENT_PORT))
         }));
         Ok(Self {
-            pods: unmoved_pods(exposed).await?,
+            pods: pod_uids_excluding_relocations(exposed).await?,
             load: Load::start(exposed.context, &cluster).await?,
             invalid_endpoints,
         })
@@ -114,7 +114,10 @@ impl InternalLoad {
         let report =
             self.load.stop_and_check_data(exposed.context, &format!("internal client, {what}"), 2).await?;
         ensure!(report.longest_gap() < MAX_GAP, "{what}: a write gap is too long: {}", report.summary());
-        ensure!(unmoved_pods(exposed).await?.is_subset(&self.pods), "{what}: Pods were replaced");
+        ensure!(
+            pod_uids_excluding_relocations(exposed).await?.is_subset(&self.pods),
+            "{what}: Pods were replaced"
+        );
         let invalid_endpoints = lock(&self.invalid_endpoints);
         ensure!(
             invalid_endpoints.is_empty(),
@@ -126,7 +129,7 @@ impl InternalLoad {
 
 /// Returns the UIDs of the Pods, except those that only moved a member to a better worker. Such moves can follow
 /// a drain or a scale-in at any time.
-async fn unmoved_pods(exposed: &ExposedCluster<'_>) -> Result<BTreeSet<String>> {
+async fn pod_uids_excluding_relocations(exposed: &ExposedCluster<'_>) -> Result<BTreeSet<String>> {
     let pods = exposed.cluster.pods().await?.into_values();
     Ok(pods.filter(|pod| !pod.annotations().contains_key(REPLACES)).filter_map(|pod| pod.uid()).collect())
 }

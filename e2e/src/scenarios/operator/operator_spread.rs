@@ -29,14 +29,14 @@ async fn run(context: &TestContext) -> Result<()> {
         cordons.push(cordon_worker(context, worker).await?);
     }
     restart_operator(sandbox, &context.client).await?;
-    wait_for_workers(context, 1).await?;
+    wait_for_operator_spread(context, 1).await?;
     for cordon in cordons {
         cordon.repair()?;
     }
-    wait_for_workers(context, 2).await
+    wait_for_operator_spread(context, 2).await
 }
 
-async fn wait_for_workers(context: &TestContext, expected: usize) -> Result<()> {
+async fn wait_for_operator_spread(context: &TestContext, expected: usize) -> Result<()> {
     eventually(&format!("two running operator Pods on {expected} workers"), LIMIT, async || {
         let mut pods = operator_pods(&context.client).await?;
         pods.retain(|pod| {

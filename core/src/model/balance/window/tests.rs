@@ -67,12 +67,12 @@ fn splits_cpu_time_by_slot_counters() {
 
 #[test]
 fn splits_unattributed_script_time_by_traffic() {
-    let weights = |counted_us| {
+    let weights = |slot_cpu_us| {
         let mut busy = idle(10);
         let first = reading(&mut busy, 0);
         first.busy_us = Some(10_000);
         first.commands = CommandTime { all_us: 1000, scripts_us: 800 };
-        first.slots[0].cpu_us = Some(counted_us);
+        first.slots[0].cpu_us = Some(slot_cpu_us);
         (first.slots[1].network_bytes, first.slots[2].network_bytes) = (Some(30), Some(10));
         let load = window_after(Measure::Cpu, [idle(0), busy]).load().unwrap();
         [0, 1, 2].map(|slot| load.weights.of(slot))
@@ -113,9 +113,9 @@ fn measures_only_memory_without_slot_stats() {
     };
     let is_known = |by| window_after(by, [without_stats(0), without_stats(10)]).load().is_some();
     assert_eq!([Measure::Cpu, Measure::Traffic, Measure::Memory].map(is_known), [false, false, true]);
-    let mut spinning = idle(10);
-    reading(&mut spinning, 0).busy_us = None;
-    assert_eq!(window_after(Measure::Cpu, [idle(0), spinning]).load(), None);
+    let mut without_busy_time = idle(10);
+    reading(&mut without_busy_time, 0).busy_us = None;
+    assert_eq!(window_after(Measure::Cpu, [idle(0), without_busy_time]).load(), None);
 }
 
 #[test]
