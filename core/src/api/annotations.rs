@@ -20,15 +20,16 @@ pub const BACKUP: &str = "valkey.io/backup";
 /// optionally followed by a space and arbitrary text, such as a timestamp.
 pub const VERIFY_BACKUP: &str = "valkey.io/verify-backup";
 
-/// Keeps the data on stale copies, accepting the loss of the writes they are missing. The value is a
-/// comma-separated list of node IDs.
+/// Tells a shard to continue from nodes that are missing writes (`StaleCopy`), accepting the loss of those
+/// writes. The value is a comma-separated list of node IDs.
 pub const ACCEPT_LOSS: &str = "valkey.io/accept-loss";
 
-/// Replaces the data on stale copies with the backup. The value is a comma-separated list of node IDs.
+/// Tells a shard to reload the backup instead of continuing from nodes that are missing writes (`StaleCopy`).
+/// The value is a comma-separated list of node IDs.
 pub const REFILL: &str = "valkey.io/refill";
 
-/// Requests a rewind. The value is `UID NUMBER TIME`: the cluster's UID, a number that is higher than
-/// `status.rewind.number`, and the time to go back to.
+/// Requests a rewind, which restores the running cluster to an earlier time. The value is `UID NUMBER TIME`:
+/// the cluster's UID, a number that is higher than `status.rewind.number`, and the time to go back to.
 pub const REWIND: &str = "valkey.io/rewind";
 
 /// Requests new passwords for the users with `passwordSecret.generate` each time its value changes.

@@ -141,8 +141,8 @@ pub enum Owner {
     Managed(&'static str),
     /// Set by the user and only read at startup, so it is part of `valkey.conf` and the Pod revision.
     AtStart,
-    /// Set by the user and applied at runtime with `CONFIG SET`. Includes unknown settings, because
-    /// the node's reply shows whether the setting exists.
+    /// Set by the user and applied at runtime with `CONFIG SET`. Includes unknown settings, because Valkey
+    /// itself rejects a name that does not exist.
     Live,
 }
 

@@ -26,7 +26,7 @@ use crate::model::{ClusterKey, Desired, SpecSource, Template, TlsSettings};
 /// crash. Above it, the shards on a lost worker are unavailable for minutes.
 pub const NODE_TIMEOUT_MS: std::ops::RangeInclusive<u32> = 500..=60_000;
 
-/// Error for combining a canary with a purge.
+/// Error message for a spec that sets both `canaryShards` and `purgeKeysOnRebalance`.
 pub(super) const CANARY_WITHOUT_PURGE: &str = "canaryShards cannot be combined with purgeKeysOnRebalance, which would delete the keys of all shards; remove \
      one of them";
 

@@ -7,8 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::failover_settings::FailoverSettings;
 
-/// CEL rule and message: `Safe` mode needs a node timeout long enough to fence a primary. The minimum
-/// is [`SAFE_NODE_TIMEOUT_MS`](crate::model::fence::SAFE_NODE_TIMEOUT_MS).
+/// CEL rule and message: `Safe` mode needs a node timeout long enough for an isolated primary to stop accepting
+/// writes before a replica is elected. The minimum is
+/// [`SAFE_NODE_TIMEOUT_MS`](crate::model::fence::SAFE_NODE_TIMEOUT_MS).
 pub(super) const SAFE_NODE_TIMEOUT: (&str, &str) = (
     "!has(self.failoverPolicy) || !has(self.failoverPolicy.mode) || self.failoverPolicy.mode != 'Safe' || !has(self.config) \
      || !('cluster-node-timeout' in self.config) \

@@ -1,4 +1,4 @@
-//! Status types for an import that follows its source.
+//! Status types for a live import, which keeps replicating from its source until cutover.
 
 use std::collections::BTreeMap;
 

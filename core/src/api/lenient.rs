@@ -189,6 +189,7 @@ impl<'de> SeqAccess<'de> for Items<'de> {
 struct Fields<'de> {
     keeps_nulls: bool,
     remaining: serde_json::map::Iter<'de>,
+    /// The field whose key has been read but whose value has not.
     next: Option<(&'de str, &'de Value)>,
 }
 

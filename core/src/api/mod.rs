@@ -76,9 +76,9 @@ pub const DEFAULT_CLUSTER_DOMAIN: &str = "cluster.local";
 
 /// Default Pod termination grace period, in seconds.
 ///
-/// A terminating Pod keeps serving until its replacement is in sync or 15 s of this period remain. 300
-/// s is enough to start a Pod and sync tens of GB. A Pod exits as soon as the operator releases it, so
-/// a long period only causes delays while the operator is down.
+/// A terminating Pod keeps serving until its replacement is in sync or 15 s of this period remain. 300 s is
+/// enough to start a Pod and sync tens of GB. A Pod exits as soon as the operator no longer needs it, so a long
+/// period only causes delays while the operator is down.
 pub const DEFAULT_GRACE_SECONDS: i64 = 300;
 
 /// Maximum length of a `ValkeyCluster` name, in characters.

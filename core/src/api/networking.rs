@@ -144,7 +144,8 @@ pub struct EgressSpec {
 /// Returns the egress rules, if they are enabled.
 pub(super) fn desired_egress(spec: Option<EgressSpec>) -> Option<Egress> {
     let EgressSpec { mut members, mut transfers, .. } = spec.filter(|egress| egress.enabled)?;
-    // The API server adds this default, so without it the stored policy would always differ.
+    // The API server defaults the protocol to TCP. Do the same, or the stored NetworkPolicy would never match
+    // the desired one.
     for port in members.iter_mut().chain(&mut transfers).flat_map(|rule| rule.ports.iter_mut().flatten()) {
         port.protocol.get_or_insert_with(|| "TCP".to_owned());
     }

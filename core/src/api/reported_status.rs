@@ -34,7 +34,7 @@ pub struct Reported {
 }
 
 impl Reported {
-    /// Whether there are no warnings.
+    /// Whether no shard, slot or warning ID is recorded.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }

@@ -216,8 +216,8 @@ fn backup_restore_work(
         }
         None => backup.ok_or(format!("spec.{NO_STORAGE}"))?.storage.clone(),
     };
-    // An explicit path that this cluster does not back up to is assumed to hold another cluster's
-    // backups.
+    // An explicit path that this cluster does not back up to is assumed to hold another cluster's backups, so
+    // `latest` may select a backup from any cluster.
     let has_path = spec.storage.as_ref().is_some_and(|storage_spec| storage_spec.path.is_some());
     let is_own_backup_path = backup.is_some_and(|backup| backup.storage.to_string() == storage.to_string());
     let choice = match spec.name.as_str() {

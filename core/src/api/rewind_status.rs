@@ -73,7 +73,8 @@ impl RewindStatus {
         matches!(self.phase, RewindState::Done | RewindState::Refused)
     }
 
-    /// Whether `other` was derived from an older record, and so must not overwrite `self`.
+    /// Whether `other` is stale and must not overwrite `self`: it is missing, or it differs without having a
+    /// higher `revision`.
     pub fn supersedes(&self, other: Option<&Self>) -> bool {
         other.is_none_or(|other| self.revision >= other.revision && self != other)
     }

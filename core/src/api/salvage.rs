@@ -13,8 +13,8 @@ pub trait Salvage: Sized {
     fn salvage(metadata: ObjectMeta, object: &Value) -> (Self, Option<String>);
 }
 
-/// Falls back to the metadata alone. This is safe because `observe` detects a Pod without a spec, and
-/// no Pods are placed on a worker without conditions.
+/// Keeps only the metadata of a built-in object that fails to parse. The empty remainder is harmless: `observe`
+/// detects a Pod that has no spec, and a Node that has no conditions receives no new Pods.
 impl<K: Resource + Default + DeserializeOwned> Salvage for K {
     fn salvage(metadata: ObjectMeta, object: &Value) -> (Self, Option<String>) {
         match lenient::read(object) {

@@ -373,8 +373,8 @@ fn number_or_percent(_: &mut SchemaGenerator) -> Schema {
     json_schema!({ "x-kubernetes-int-or-string": true })
 }
 
-/// Deserializes null as an empty map. Server-side applying an empty map over a non-empty map leaves a
-/// null (observed on Kubernetes 1.34).
+/// Deserializes null as an empty map. The API server stores a null when server-side apply replaces a non-empty
+/// map with an empty one (observed on Kubernetes 1.34).
 pub(super) fn null_is_empty<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<BTreeMap<String, String>, D::Error> {

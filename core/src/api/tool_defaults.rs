@@ -29,8 +29,8 @@ const ANNOTATIONS: [(&str, &str); 2] = [
     ("linkerd.io/inject", "disabled"),
 ];
 
-/// Annotation that lets the Cluster Autoscaler evict a Pod. It is omitted if there are no replicas:
-/// with disruption budgets disabled, a shard would lose its only copy unless the replacement synced
+/// Annotation that lets the Cluster Autoscaler evict a Pod. It is not added to a cluster without replicas. If
+/// disruption budgets were also disabled, an eviction would lose the shard's data unless the replacement synced
 /// within the grace period.
 const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 

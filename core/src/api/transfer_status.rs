@@ -1,5 +1,5 @@
-//! Status types for backups and restores. A lineage is a series of backups with no data loss between
-//! them, and a refill reloads a lost shard from a backup.
+//! Status types for backups and restores. A lineage is a series of backups with no data loss between them. A
+//! refill reloads a lost shard from a backup.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;

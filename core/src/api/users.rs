@@ -303,8 +303,8 @@ pub(super) const NO_ACL_USER_FIELDS: (&str, &str) = (
      resetpass), and enabled: false to disable a user",
 );
 
-/// CEL rule and message: a generated Secret needs an explicit name, so that admission policies can
-/// check it.
+/// CEL rule and message: a generated Secret must be named in the spec, because admission policies need to see
+/// which Secret the operator will create.
 pub(super) const GENERATED: (&str, &str) = (
     "self.all(u, !has(u.passwordSecret) || !has(u.passwordSecret.generate) || !u.passwordSecret.generate || \
      (has(u.passwordSecret.name) && u.passwordSecret.name.matches('^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$') && \

@@ -1,9 +1,9 @@
 //! Tracks the last working spec. The operator falls back to it, so a bad spec change does not block
 //! failovers or repairs.
 //!
-//! It is stored as JSON in `status.lastWorkingSpec`, because anyone who could edit a `ConfigMap` could
-//! otherwise bypass admission policies on the spec. The stored Pod template is only updated once a Pod
-//! with the new template is in service.
+//! It is stored as JSON in `status.lastWorkingSpec`. If it were in a `ConfigMap`, anyone who could edit that
+//! could bypass admission policies on the spec. The stored Pod template is only updated once a Pod with the new
+//! template is in service.
 
 use std::borrow::Cow;
 
@@ -92,8 +92,8 @@ fn fallback_for_invalid_spec(
     Some(Desired { source: SpecSource::LastWorking(why.to_owned()), ..desired_with_spec(cluster, spec)? })
 }
 
-/// Builds a fallback by omitting the fields that the CRD does not validate. This covers specs that
-/// became invalid under a release without `status.lastWorkingSpec`.
+/// Builds a fallback from the current spec by omitting the fields that the CRD does not validate. Used when no
+/// working spec is stored, because the spec became invalid under a release without `status.lastWorkingSpec`.
 fn without_pod_fragments(cluster: &ValkeyCluster, why: &str) -> Option<Desired> {
     if !cluster.status.as_ref()?.formed {
         return None;
@@ -113,7 +113,7 @@ fn with_stored_template(
     cluster: &ValkeyCluster,
     stored: Option<ValkeyClusterSpec>,
 ) -> Option<(ValkeyClusterSpec, Desired)> {
-    // Each switch between two templates would purge the keys.
+    // Never fall back with `purgeKeysOnRebalance`, where every template change deletes all keys.
     let stored = stored.filter(|_| !cluster.spec.purge_keys_on_rebalance)?;
     let spec = ValkeyClusterSpec {
         image: stored.image,

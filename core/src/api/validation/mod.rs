@@ -59,8 +59,8 @@ pub fn all() -> Vec<Placed> {
     rules
 }
 
-/// Returns the rules as they appear in the CRD, where newer rules exempt values that are already
-/// stored.
+/// Returns the rules as they appear in the CRD, where a rule that is stricter than in an earlier release skips
+/// stored values that have not changed.
 pub(super) fn crd_rules() -> Vec<Placed> {
     all().into_iter().flat_map(stored_values::with_ratcheting).collect()
 }

@@ -21,9 +21,9 @@ pub(super) fn all() -> Vec<Placed> {
     rules
 }
 
-/// Returns the single rule that validates a quantity map. It avoids `string()`: before 1.34, the API
-/// server ignores `maxLength` and assumes that a quantity can be as long as an entire request, so two
-/// checks on each of 16 entries would exceed the per-rule cost limit.
+/// Returns the rule that every value in a `limits` or `requests` map is a valid quantity. It avoids `string()`
+/// to stay within the per-rule CEL cost limit: before Kubernetes 1.34, the cost estimate ignores `maxLength`
+/// and assumes that each of the 16 values can be as long as an entire API request.
 fn quantities_rule(id: &str, path: &'static [&'static str]) -> Placed {
     rule_at(
         id,

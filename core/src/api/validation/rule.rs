@@ -34,8 +34,8 @@ pub(super) fn rule_at(id: &str, path: &'static [&'static str], rule: &str, error
     Placed { id: id.to_owned(), path, rule: rule_with_message(rule, error_message) }
 }
 
-/// Returns two CEL expressions for a resource in `field`: a guard that it is set to a valid quantity,
-/// and its value. A separate rule rejects invalid quantities.
+/// Returns two CEL expressions for `resource` in `field` (`limits` or `requests`): a guard that it is set to a
+/// valid quantity, and the quantity itself. A separate rule rejects invalid quantities.
 ///
 /// The guard avoids `string()`, because on Kubernetes 1.30 to 1.33 each call uses 0.3% of the CRD's
 /// cost budget.

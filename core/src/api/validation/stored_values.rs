@@ -1,10 +1,10 @@
 //! Validation ratcheting: a new rule accepts a value stored under an earlier release until that value
 //! changes.
 //!
-//! Before 1.33, Kubernetes evaluates spec rules on every status write (kubernetes/kubernetes#129503),
-//! and 1.29 also does so when any other field changes. A running cluster with a mistyped schedule would
-//! then be unable to record a failover or data loss. `optionalOldSelf` could express this in one rule,
-//! but 1.29 drops that field.
+//! Before 1.33, Kubernetes evaluates spec rules on every status write (kubernetes/kubernetes#129503), and 1.29
+//! also does so when any other field changes. Without ratcheting, a stored value that breaks a new rule, such
+//! as a mistyped backup schedule, would block the status writes that record a failover or data loss.
+//! `optionalOldSelf` could implement ratcheting in one rule, but 1.29 drops that field.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::ValidationRule;
 
@@ -53,9 +53,9 @@ pub const STRICTER_THAN_RELEASED: [&str; 37] = [
 
 /// Returns the CRD rules that enforce `placed`. Rules in [`STRICTER_THAN_RELEASED`] exempt unchanged values.
 ///
-/// A stricter rule becomes two root-level rules, one for creates and one for updates. Only the root can
-/// tell these apart: the API server drops a new object's status, whereas a stored object has at least
-/// the default status.
+/// A stricter rule becomes two rules. The rule for updates accepts a value that equals the one in `oldSelf`.
+/// The rule for creates accepts any object that has a status, which only a stored object does. Both are
+/// attached to the root, because only there can a rule read `status`.
 pub(super) fn with_ratcheting(placed: Placed) -> Vec<Placed> {
     if !STRICTER_THAN_RELEASED.contains(&placed.id.as_str()) {
         return vec![placed];

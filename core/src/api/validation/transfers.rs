@@ -182,7 +182,8 @@ fn backup_rules() -> [Placed; 6] {
              (has(self.backup.onShardLoss) ? self.backup.onShardLoss != 'Refill' : !has(self.backup.continuous) || !self.backup.continuous)",
             "backup.onShardLoss: Refill would bring back keys that purgeKeysOnRebalance has deleted; set it to StartEmpty, or remove purgeKeysOnRebalance",
         ),
-        // Earlier releases stored `StartEmpty` as the default, so the user may not have chosen it.
+        // Rejects enabling `continuous` while a stored `StartEmpty` stays in place. Earlier releases stored
+        // that value as the default, so the user may not have chosen it.
         rule_at(
             "continuous-refills",
             &["spec", "backup"],
