@@ -1,7 +1,7 @@
 //! Detects drift between a live object and the desired object.
 //!
-//! Only differences that server-side apply would fix count as drift. It replaces selectors and rules as
-//! a whole, but keeps entries that other tools have added to maps and keyed lists.
+//! Only differences that server-side apply would fix count as drift. Server-side apply replaces selectors and
+//! rules as a whole, but keeps entries that other tools have added to maps and keyed lists.
 
 use serde::Serialize;
 use serde_json::Value;

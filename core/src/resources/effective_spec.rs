@@ -41,8 +41,8 @@ pub fn effective_spec(requested: Desired, live: &LiveCluster<'_>) -> EffectiveSp
     let shard_memory = shard_memory_usage(&valkey.nodes);
     let memory_of = |uid: &PodUid| shard_memory.get(uid).copied();
 
-    // The order matters: the startup settings and the memory limit compare Pod revisions, which the
-    // earlier steps affect.
+    // The order matters: `with_start_settings` and `with_sufficient_limit` compare the Pods' revisions with the
+    // spec's, so the steps that change the spec's revision must run first.
     let spec = without_unusable_tls(requested, pods, live.has_usable_certificate);
     let spec = with_current_mesh(spec, pods);
     let spec = with_start_settings(spec, live.config_file, running);
@@ -53,7 +53,7 @@ pub fn effective_spec(requested: Desired, live: &LiveCluster<'_>) -> EffectiveSp
 }
 
 /// Keeps a plaintext cluster in plaintext until its certificate is usable. Otherwise, Pods created in the
-/// meantime would look like Pods with a valid certificate.
+/// meantime would be counted as ready for TLS although they have no valid certificate.
 pub fn without_unusable_tls(
     mut spec: Desired,
     pods: &BTreeMap<PodName, Pod>,

@@ -114,6 +114,8 @@ impl Binding<'_> {
         Some(self.refreshed(secret))
     }
 
+    /// Returns the `GENERATED_FOR` annotation value, which marks a Secret as generated for this cluster and
+    /// user.
     fn marker(&self) -> String {
         format!("{}/{}", self.desired.key.name, self.user)
     }

@@ -52,7 +52,8 @@ pub const IMAGE: &str = "valkey.io/image";
 pub const MODULES: &str = "valkey.io/modules";
 /// Pod annotation: the UID of the member being replaced, if that member is only being relocated.
 pub const REPLACES: &str = "valkey.io/instead-of";
-/// Pod annotation: `true` for a replacement that was created ahead of its shard's turn.
+/// Pod annotation: `true` for a replacement Pod that was created early, while its shard still waits for other
+/// shards to be updated.
 pub const PRESTARTED: &str = "valkey.io/prestarted";
 /// Pod annotation: the Pod's revision.
 pub const REVISION: &str = "valkey.io/revision";
@@ -60,11 +61,12 @@ pub const REVISION: &str = "valkey.io/revision";
 pub const RESOURCES: &str = "valkey.io/resources";
 /// Pod annotation: the in-place resize in progress, as JSON.
 pub const RESIZE: &str = "valkey.io/resize";
-/// Pod annotation: the number of consecutive predecessors that failed at startup.
+/// Pod annotation: how many Pods in a row failed at startup before this one replaced them.
 pub const FAILURES: &str = "valkey.io/failures";
 /// System Secret annotation: a copy of `status.formed`.
 pub const FORMED: &str = "valkey.io/formed";
-/// Pod annotation: the latest certificates that the kubelet was notified of.
+/// Pod annotation: identifies the latest certificates. Changing it prompts the kubelet to refresh the Pod's
+/// Secret volumes.
 pub const CERTIFICATES: &str = "valkey.io/certificates";
 /// Secret annotation: the [`ROTATE`](crate::api::annotations::ROTATE) value that the passwords were
 /// generated for.
@@ -174,7 +176,8 @@ pub fn pod_name(cluster: &str, shard: Shard, index: u16) -> PodName {
     PodName::new(format!("valkey-{cluster}-{shard}-{index}"))
 }
 
-/// Returns the hostname that a Pod uses when its Pod name resolves to a stable address instead.
+/// Returns a Pod's hostname for when the DNS record with its Pod name points to its Service IP instead of the
+/// Pod.
 pub fn alternate_host_name(shard: Shard, index: u16) -> String {
     format!("pod-{shard}-{index}")
 }
@@ -214,8 +217,9 @@ pub fn member_labels(
     labels
 }
 
-/// Returns the immutable labels that all members share. A Service with a cluster IP selects by all of
-/// them, because EKS matches an egress rule's `podSelector` against the Service's selector.
+/// Returns the immutable labels that all members share. A Service with a cluster IP selects by all of them,
+/// because on EKS an egress rule only allows traffic to a Service if its `podSelector` matches the Service's
+/// selector.
 pub fn member_selector(key: &ClusterKey) -> BTreeMap<String, String> {
     let mut labels = component_labels(&key.name, &key.uid, "", "server");
     labels.remove(VERSION);

@@ -58,8 +58,9 @@ pub fn build_network_policy(desired: &Desired) -> NetworkPolicy {
     policy(desired, common_name(&desired.key.name), CLUSTER_UID, ingress, egress)
 }
 
-/// Builds the policy for backup and restore Pods, if the spec has egress rules or the platform denies
-/// ingress by default. It allows the operator to read their progress.
+/// Builds the policy for backup and restore Pods, if the spec enables egress rules, or if it uses such Pods and
+/// the operator has default clients configured (for default-deny namespaces). It allows the operator to read
+/// their progress.
 pub fn build_transfer_policy(desired: &Desired) -> Option<NetworkPolicy> {
     let ports = [CLIENT_PORT, i32::from(SEPARATE_TLS_PORT)];
     let egress = desired.egress.as_ref().map(|extra| egress_rules(desired, &ports, &extra.transfers));
@@ -110,7 +111,7 @@ fn client_peers(desired: &Desired) -> Option<Vec<NetworkPolicyPeer>> {
     Some([&members, operator_peers(desired).as_slice(), transfers.as_slice(), allowed].concat())
 }
 
-/// Whether the operator adds this peer automatically, as opposed to a peer for an application.
+/// Whether this peer selects members, backup and restore Pods or the operator, rather than an application.
 pub fn is_own_peer(peer: &NetworkPolicyPeer) -> bool {
     let labels = peer.pod_selector.as_ref().and_then(|selector| selector.match_labels.as_ref());
     labels.is_some_and(|labels| {

@@ -24,7 +24,8 @@ pub fn build_services(desired: &Desired, publish_all: bool) -> [Service; 2] {
     if let Some(spec) = &mut clients.spec {
         spec.publish_not_ready_addresses = Some(publish_all);
     }
-    // Some admission policies reject two Services with the same selector.
+    // Add a redundant label to the selector, because some admission policies reject two Services with the same
+    // selector.
     let mut all_nodes = headless_spec(desired, true);
     all_nodes
         .selector
@@ -45,7 +46,8 @@ pub fn build_services(desired: &Desired, publish_all: bool) -> [Service; 2] {
 pub fn build_client_service(desired: &Desired) -> Service {
     let mut meta = owned_metadata(desired);
     metadata::add_metadata(&mut meta, &desired.template.service);
-    // Always set the annotation, so that removing the last custom entry is detected as drift.
+    // `ADDED_METADATA` lists the custom labels and annotations. Set it even if empty, so that removing the last
+    // one from the spec is detected as drift.
     meta.annotations.get_or_insert_default().entry(ADDED_METADATA.to_owned()).or_default();
     Service { metadata: meta, spec: Some(headless_spec(desired, false)), status: None }
 }
@@ -97,9 +99,9 @@ pub fn build_password_secret(desired: &EffectiveSpec, credentials: &Credentials)
     }
 }
 
-/// Whether nodes start with a passwordless `default` user. If the spec defines that user, it starts
-/// disabled and is configured along with the other users. It also stays disabled while the cluster is
-/// exposed.
+/// Whether nodes start with a passwordless `default` user. If the spec defines that user, it starts disabled
+/// and is configured along with the other users. It also stays disabled while `hold` is set, which protects an
+/// externally reachable cluster.
 pub fn is_default_user_open(desired: &EffectiveSpec) -> bool {
     !desired.users.contains_key("default") && desired.hold.is_none()
 }

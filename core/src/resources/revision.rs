@@ -1,8 +1,8 @@
 //! Computes a Pod's revision: a hash of its resources and all its immutable settings.
 //!
-//! The revision depends only on the spec, so an operator upgrade that changes the Pod template does not
-//! make running Pods outdated. Equivalent quantities hash the same. A golden test pins the hashes,
-//! because changing them would replace every user's Pods.
+//! The revision depends only on the spec, so an operator upgrade that changes the Pod template does not make
+//! running Pods outdated. Equivalent quantities hash the same. A golden test pins the hashes, because changing
+//! them would make an operator upgrade replace the Pods of every cluster.
 
 use std::collections::BTreeMap;
 

@@ -9,8 +9,8 @@
 //! - A setting unknown to the operator is added once a node reports that it is immutable.
 //! - A module setting is omitted, because a node without the module would not start.
 //!
-//! A setting that is already in the file stays there even if it can now be applied live. The running
-//! Pods were created with it, so a restarted operator computes the same revision.
+//! A setting that is already in the file stays there even if it can now be applied live. The running Pods were
+//! created with it, so removing it would change the revision and replace them.
 
 use std::collections::BTreeMap;
 
@@ -37,8 +37,8 @@ pub struct Running<'a> {
 /// Adds the startup settings to the desired state. `file` is the current `valkey.conf`, if it exists.
 #[must_use]
 pub fn with_start_settings(mut desired: Desired, file: Option<&str>, running: Running<'_>) -> Desired {
-    // If the file is missing, a matching Pod revision shows that the spec's startup settings are in
-    // effect.
+    // If the file is missing but a Pod has the unadjusted spec's revision, that Pod started with the spec's
+    // startup settings, so use them as they are.
     if file.is_none() && running.pods().any(|p| p.revision == pod_revision(&desired)) {
         return desired;
     }
@@ -92,7 +92,8 @@ impl<'a> Running<'a> {
         {
             return None;
         }
-        // During a canary, Pods of every running image start from this file.
+        // Normally only Pods with the desired image matter. During a canary, new Pods with the old image also
+        // start from this file, so every running node must support the setting.
         let relevant_pods =
             || self.pods().filter(|p| p.image == desired.template.image || desired.canary_shards.is_some());
         let reports: Vec<&NodeReport> = relevant_pods().filter_map(|p| self.node(p)).collect();

@@ -20,10 +20,11 @@ pub const EXPORTER_USER: &str = "_exporter";
 /// All system users.
 pub const SYSTEM_USERS: [&str; 3] = [OPERATOR_USER, REPLICATION_USER, EXPORTER_USER];
 
-/// The backup Pod's user, which exists on open shards if `spec.backup` is set. Like [`RESTORE_USER`],
-/// it is not in the ACL file and uses the [`transfer_password`].
+/// The backup Pod's user, which exists if `spec.backup` is set, on shards that are open to clients. Like
+/// [`RESTORE_USER`], it is not in the ACL file and uses the [`transfer_password`].
 pub const BACKUP_USER: &str = "_backup";
-/// The restore or import Pod's user, which only exists on closed shards.
+/// The restore or import Pod's user, which only exists on shards that are closed to clients while their data
+/// loads.
 pub const RESTORE_USER: &str = "_restore";
 /// The journal Pod's user, which exists on open shards if `spec.backup.continuous` is set.
 pub const JOURNAL_USER: &str = "_journal";
@@ -46,7 +47,8 @@ const PACING_PERMISSIONS: &str = "+client|pause +client|unpause +client|list +wa
 /// Permission to unblock a connection, so that the node runs its queued commands in one batch. Used to
 /// resume paused writers and to roll back a slot migration.
 const UNBLOCK_PERMISSIONS: &str = "+client|unblock";
-/// Permissions for a replica's fence, which blocks on a nonexistent key.
+/// Permissions to arm a fence (commands queued behind a blocking call) on a replica, where the call is an
+/// `XREAD` on a nonexistent key.
 const FENCE_PERMISSIONS: &str = "+readonly +xread";
 /// Fencing permissions that the operator's user may lack on nodes created by an earlier release.
 pub const NEEDED_FOR_FENCE: [&str; 4] = ["+client|kill", "+wait", "+readonly", "+xread"];
@@ -80,8 +82,8 @@ pub const ROLE_PERMISSION: &str = "+role";
 const EXPORTER_PERMISSIONS: &str = "resetchannels -@all +ping +info +client|setname +cluster|info +slowlog|len +latency|latest \
                                +latency|histogram";
 
-/// Permissions to read a snapshot and run the same fork guard as the operator, which approves the sync
-/// by changing a setting and throttles writes.
+/// Permissions to read a snapshot and, as the operator does, protect the node's memory during the fork: approve
+/// the sync by changing a setting, and throttle writes.
 const BACKUP_PERMISSIONS: &str = "resetchannels -@all +psync +replconf +info +cluster|nodes +config|set";
 /// Permissions to check whether the rewound data would fit on the nodes.
 const REWIND_CHECK_PERMISSIONS: &str = "+select +scan +config|get";

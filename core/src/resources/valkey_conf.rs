@@ -38,7 +38,8 @@ const SPEC_SETTINGS_MARKER: &str = "# From spec.config, as far as a running serv
 
 /// Renders the cluster's `valkey.conf`.
 pub fn valkey_conf(desired: &EffectiveSpec) -> String {
-    // Ignore `spec.config` here. The memory budget is adjusted when those settings are applied live.
+    // Divide the memory limit as if `spec.config` were empty. The shares are adjusted later, when its settings
+    // are applied live.
     let budget = memory_limit(desired).map(|limit| MemoryBudget::new(limit, &BTreeMap::new()));
     let backlog = budget.map_or(DEFAULT_BACKLOG, |budget| budget.backlog);
     let replica_buffer =

@@ -38,9 +38,9 @@ pub fn may_have_open_user(node: &NodeReport) -> bool {
     node.users.as_ref().is_none_or(|users| users.values().any(|line| is_open(line)))
 }
 
-/// Keeps hostnames, TLS and client certificates in the spec while an exposed cluster depends on them.
-/// Returns the reason if users without a password must stay disabled. `system_secret` has the ACL files
-/// that new nodes start with.
+/// Overrides `desired` so that hostnames, TLS and required client certificates stay enabled while an exposed
+/// cluster depends on them. Returns why passwordless users must stay disabled, or `None` if they need not.
+/// `system_secret` has the ACL files that new nodes start with.
 pub fn keep_protection(
     desired: &mut Desired,
     running: Running<'_>,
@@ -49,7 +49,8 @@ pub fn keep_protection(
     system_secret: Option<&Secret>,
 ) -> Option<OpenUserHold> {
     let nodes: Vec<&NodeReport> = running.nodes.values().filter_map(Observed::reported).collect();
-    // Even if all nodes are lost, the gateway will route to their replacements.
+    // Use the status as well as the nodes: if all nodes are lost, the external gateway still routes to their
+    // replacements, so the cluster stays exposed.
     let was_exposed = desired.access.external.is_some() && recorded.external_port.is_some();
     if has_external_names(&desired.key, &nodes) {
         // Keep announcing hostnames, because a Pod IP combined with an external port is unreachable.

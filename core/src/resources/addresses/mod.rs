@@ -15,9 +15,10 @@ use crate::model::{Desired, RecordedState};
 /// The facts about a cluster's Services that can be determined without a spec.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ServiceSummary {
-    /// Whether a Service is a node's stable address.
+    /// Whether any Service provides a node's stable address: an IP that the node announces instead of its Pod
+    /// IP.
     pub has_stable_addresses: bool,
-    /// Whether a Service is reachable from outside Kubernetes, or soon will be.
+    /// Whether any Service is reachable from outside Kubernetes, or soon will be.
     pub has_external: bool,
 }
 

@@ -1,7 +1,7 @@
 //! Builds the `EndpointSlices` that provide hostnames for stable addresses (the Service IPs that nodes
 //! announce to clients).
 //!
-//! They belong to the headless Service that lists all nodes, so the hostnames share the Pods' domain,
+//! The slices belong to the headless Service that lists all nodes, so the hostnames share the Pods' domain,
 //! which certificates already cover. Only DNS reads them.
 
 use std::collections::BTreeMap;

@@ -1,5 +1,5 @@
-//! Builds the per-node Services, the primary Service, and the seed Service that external clients
-//! connect to first.
+//! Builds the per-node Services, the primary Service, and the seed Service that external clients connect to
+//! first. A Service's route records which Pod it selects and which node (the holder) may announce its IP.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -28,8 +28,8 @@ const DNS_ANNOTATIONS: [&str; 2] =
 /// Name of the client port, in the Pods and in the Services.
 const PORT_NAME: &str = "client";
 
-/// The ports of a stable address. Nodes announce the second port while TLS is being enabled or
-/// disabled.
+/// The ports of a Service whose IP a node announces to clients. Nodes announce the second port while TLS is
+/// being enabled or disabled.
 pub(super) const PORTS: [(&str, u16); 2] = [(PORT_NAME, CLIENT_PORT), ("switching", SEPARATE_TLS_PORT)];
 
 /// Returns a Service's name. Per-node Services are named after their Pods.
@@ -78,8 +78,9 @@ pub(crate) fn baseline_targets(
 /// Whether a Service must set `publishNotReadyAddresses`, because the Pod that it selects is starting, syncing or
 /// terminating.
 ///
-/// It must not be set for a Ready Pod. Kubernetes updates the endpoints when a crashed Pod turns unready, but not
-/// when it later fails and releases its IP address (`podEndpointsChanged`), so the Service would keep that address.
+/// It must not be set for a Ready Pod, or the Service would keep routing to the Pod's IP address after a crash.
+/// Kubernetes updates the endpoints when the Pod turns unready, but not when it later fails and releases that
+/// address (`podEndpointsChanged`).
 pub fn publishes_unready(
     cluster: &str,
     state: &KubernetesState,
@@ -122,7 +123,8 @@ pub fn build_node_service(
         &Metadata { annotations: annotations.unwrap_or_default(), ..Metadata::default() },
     );
     let all_annotations = meta.annotations.get_or_insert_default();
-    // Always set the annotation, so that removing the last custom entry is detected as drift.
+    // `ADDED_METADATA` lists the custom annotations. Set it even if empty, so that removing the last one from
+    // the spec is detected as drift.
     all_annotations.entry(ADDED_METADATA.to_owned()).or_default();
     let records = route_annotations(desired, route).into_iter();
     all_annotations.extend(records.filter_map(|(key, value)| Some((key.to_owned(), value?))));
@@ -142,8 +144,9 @@ pub fn build_node_service(
 /// Returns a merge patch that sets a Service's route. It conflicts if the Service has changed since the
 /// snapshot.
 pub fn route_patch(s: &Snapshot, target: ServiceTarget, route: Option<&Route>) -> Value {
-    // Withdrawing a route is unconditional: it records no state, and must not conflict with another
-    // patch in the same reconciliation.
+    // Omit `resourceVersion` if the patch only withdraws the route, so that the Service no longer selects one
+    // specific Pod. Such a patch records no state, and must not conflict with another patch in the same
+    // reconciliation.
     let is_withdrawal = target.selected_place(route).is_none();
     json!({
         "metadata": {

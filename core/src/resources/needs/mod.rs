@@ -1,9 +1,9 @@
 //! What a cluster needs from its namespace: the objects that the operator will create, and the objects
 //! they reference.
 //!
-//! The objects come from the operator's own builders, and the references are extracted from the
-//! resulting Pods. `kubectl valkey check` and `plan` therefore pick up new volumes, environment
-//! variables and Services automatically.
+//! The objects come from the operator's own builders, and the references are extracted from the resulting Pods.
+//! `kubectl valkey check` and `plan` therefore automatically cover any volume, environment variable or Service
+//! that is added to a builder.
 
 mod references;
 mod usage;
@@ -51,7 +51,7 @@ pub struct NeededPod {
     pub purpose: Purpose,
     /// The Pod object. A member gets a placeholder name that cannot collide with a real Pod.
     pub pod: Pod,
-    /// The transfer to run, or `None` for a member.
+    /// The backup, journal or restore job that the Pod runs, or `None` for a member.
     pub work: Option<Work>,
     /// Referenced objects that the user must provide.
     pub references: Vec<Reference>,

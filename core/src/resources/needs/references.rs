@@ -94,8 +94,8 @@ fn is_operator_managed(cluster: &str, Reference { kind, name, .. }: &Reference) 
     }
 }
 
-/// Returns the object that a volume references, always as required. Transfer Pods only mark volumes
-/// optional so that they can start and report a missing Secret.
+/// Returns the object that a volume references. It counts as required even if the volume is optional, because
+/// backup and restore Pods only mark volumes optional so that they can start and report a missing Secret.
 fn volume_reference(volume: &Volume) -> Option<Reference> {
     if let Some(claim) = &volume.persistent_volume_claim {
         return Some(Reference::new(ReferenceKind::Claim, &claim.claim_name));
@@ -130,8 +130,8 @@ fn env_references(container: &Container) -> Vec<Reference> {
     references
 }
 
-/// Adds the Secret keys that a transfer reads. They are not listed in the Pod, which mounts whole
-/// Secrets.
+/// Adds the Secret keys that a backup, journal or restore Pod reads. They are not listed in the Pod, which
+/// mounts whole Secrets.
 pub(super) fn with_transfer_keys(mut references: Vec<Reference>, work: &Work) -> Vec<Reference> {
     for required in work.secrets() {
         let is_same =

@@ -24,8 +24,8 @@ impl Usage {
         self.0.get(name).copied().unwrap_or(0)
     }
 
-    /// Adds the usage of `copies` identical Pods. Init containers are summed too, because they are all
-    /// sidecars.
+    /// Adds the usage of `copies` identical Pods. Init containers are summed too, because the operator only
+    /// uses them as native sidecars, which run alongside the main container.
     pub fn add_pods(&mut self, pod: &Pod, copies: usize) {
         self.add_objects("pods", copies);
         let Some(spec) = &pod.spec else { return };

@@ -58,8 +58,8 @@ pub fn with_sufficient_limit(
         memory.used >> 20,
         minimum.div_ceil(1 << 20),
     );
-    // The Pod's limit may come from a LimitRange instead of the spec. Only the revision tells them
-    // apart.
+    // If the Pod's revision matches a spec without a limit, its limit came from a LimitRange. Then leave the
+    // limit unset, because copying it into the spec would change the revision.
     let unlimited = Some(with_limit(&desired, None)).filter(|d| pod_revision(d) == pod.revision);
     (unlimited.unwrap_or_else(|| with_limit_of(&desired, pod)), Some(message))
 }

@@ -111,8 +111,8 @@ fn unless_empty<T: Clone>(value: &T, is_empty: fn(&T) -> bool) -> Option<T> {
     (!is_empty(value)).then(|| value.clone())
 }
 
-/// Returns the server's command line. Modules are passed here because the kubelet may have a stale copy
-/// of the `ConfigMap`.
+/// Returns the server's command line. Modules are passed here rather than in `valkey.conf`, because the kubelet
+/// may mount a stale copy of its `ConfigMap`.
 fn server_command(desired: &Desired) -> Vec<String> {
     let base = [
         "valkey-server",

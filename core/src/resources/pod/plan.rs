@@ -15,15 +15,15 @@ pub struct PodPlan {
     pub shard: Shard,
     /// Index of the member within its shard.
     pub index: u16,
-    /// Chosen worker, if any.
+    /// The worker that the planner chose, if any.
     pub worker: Option<WorkerName>,
-    /// The preferred worker's `kubernetes.io/hostname` label, if any.
+    /// The chosen worker's `kubernetes.io/hostname` label, if any.
     pub worker_hostname: Option<String>,
     /// Requirements for the scheduler.
     pub constraints: PlacementConstraints,
     /// User and group IDs, unless the spec overrides them.
     pub ids: PodIds,
-    /// Number of consecutive predecessors that failed at startup.
+    /// How many Pods in a row failed at startup before this one replaces them.
     pub failures: u16,
 }
 

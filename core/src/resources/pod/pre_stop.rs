@@ -1,9 +1,9 @@
 //! Builds the preStop hook, which keeps a terminating Pod serving until the operator releases it.
 //!
-//! The hook works with any image that has `sh` and `sleep`, and waits without a password or network. It looks for
-//! the release marker in `nodes.conf` on /dev/shm, where Valkey 8.0 to 9.1 immediately write any change to
-//! `cluster-announce-human-nodename` (measured). Without `timeout` or `valkey-cli` it still works, but cannot
-//! detect a hung node or hand over.
+//! The hook works with any image that has `sh` and `sleep`, and waits without a password or network. The
+//! operator releases a node by setting `cluster-announce-human-nodename` to a marker. The hook polls
+//! `nodes.conf` on /dev/shm for it, because Valkey 8.0 to 9.1 immediately write that setting there (measured).
+//! Without `timeout` or `valkey-cli` it still works, but cannot detect a hung node or fail over to a replica.
 //!
 //! The hook's requirements are checked before the node starts. Otherwise, a broken hook would go unnoticed
 //! until data was lost.
@@ -20,7 +20,7 @@ use crate::resources::valkey_conf::{ACCESS_DIR, CLIENT_PORT, PRIMARY_FILE, SOCKE
 const RESERVED_SECONDS: i64 = 15;
 
 /// The minimum Pod grace period, in seconds, regardless of the spec. Half is for a replacement to start and
-/// sync a small node, and half is for the node itself. 30 s is the Kubernetes default.
+/// sync a small node, and half is `RESERVED_SECONDS`. 30 s is the Kubernetes default.
 const MIN_GRACE_SECONDS: i64 = 30;
 
 /// A script that execs the binary `$0` with the remaining arguments, provided the hook can run in this
@@ -74,8 +74,8 @@ done
 /// for a planned failover, which loses no write. `shutdown-on-sigterm failover` is no substitute, because the
 /// exiting node may be needed as a voter.
 ///
-/// `ROLE` lists the address, port and offset of each connected replica. The journal Pod has no port. A Pod with
-/// certificates only sends the password over TLS.
+/// `ROLE` lists the address, port and offset of each connected replica. The journal Pod also appears there, but
+/// is skipped because it has no port. A Pod with certificates only sends the password over TLS.
 const HAND_OVER: &str = r#"end=$(( end + 7 )) tls=
 while read -r key value; do
   case $key in primaryuser) user=$value ;; primaryauth) export REDISCLI_AUTH="$value" ;; esac

@@ -36,8 +36,9 @@ const WORKER_SPREAD_WEIGHT: i32 = 50;
 /// Anti-affinity weight for keeping a shard's copies in separate zones.
 const ZONE_SPREAD_WEIGHT: i32 = 25;
 /// Replaces [`ZONE_SPREAD_WEIGHT`] for a Pod with no preferred worker, for which Karpenter may provision one.
-/// Karpenter drops the heaviest term first (`removePreferredPodAntiAffinityTerm`), and with too few
-/// zones it must drop the zone term rather than the worker term.
+/// When Karpenter cannot satisfy all preferences, it drops the one with the highest weight first
+/// (`removePreferredPodAntiAffinityTerm`). With too few zones, that must be the zone term, so that copies still
+/// get separate workers.
 const KARPENTER_ZONE_WEIGHT: i32 = WORKER_SPREAD_WEIGHT + 1;
 
 /// Returns the Pod's node selector.

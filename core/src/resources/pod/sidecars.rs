@@ -21,8 +21,8 @@ pub const METRICS_PORT: i32 = 9121;
 /// The exporter's ACL user, which is also the Secret key for its password.
 pub const EXPORTER_USER: &str = "_exporter";
 
-/// Whether to use the exporter built into the operator's image. Custom arguments or environment
-/// variables imply `redis_exporter`, which has many more options.
+/// Whether to use the exporter built into the operator's image. If the spec sets custom arguments or
+/// environment variables, `redis_exporter` is used instead, because they are assumed to be its options.
 pub fn wants_own_exporter(desired: &Desired) -> bool {
     let template = &desired.template;
     let has_variables = |c: &Container| c.name == EXPORTER && (c.env.is_some() || c.env_from.is_some());

@@ -45,7 +45,7 @@ pub mod folders {
     pub const FOLLOW_FILE: &str = "follow";
     /// The container's memory limit in bytes, or the worker's memory if there is no limit.
     pub const MEMORY_FILE: &str = "memory";
-    /// The two halves of the password used to authenticate to members.
+    /// The replication and exporter users' passwords, from which the Pod builds its password for the members.
     pub const ACCESS: &str = "access";
     /// The members' TLS certificates.
     pub const CERTIFICATES: &str = "certificates";
@@ -119,7 +119,7 @@ pub fn build_transfer_pod(
         ..Container::default()
     };
     let security = pod_security(&template.pod_security_context, ids);
-    // Otherwise the kubelet changes the group of every file on the volume at each start.
+    // Default to `OnRootMismatch`, or the kubelet changes the group of every file on the volume at each start.
     let policy = security.fs_group_change_policy.clone().or(Some("OnRootMismatch".to_owned()));
     let mut node_affinity = scheduling.affinity.as_ref().and_then(|affinity| affinity.node_affinity.clone());
     if let Some(term) = avoid_unresponsive_workers(task) {

@@ -45,8 +45,9 @@ impl Resources {
         Self { limits: self.limits.clone(), requests }
     }
 
-    /// Returns the values for `pods/resize`, with memory in whole bytes. Given a value such as `1.1Gi`, the kubelet
-    /// applies the resize but never clears `PodResizeInProgress` (seen on Kubernetes 1.34).
+    /// Returns the values for `pods/resize`, with memory in whole bytes. Given a value that is not a whole
+    /// number of bytes, such as `1.1Gi`, the kubelet applies the resize but never clears `PodResizeInProgress`
+    /// (seen on Kubernetes 1.34).
     #[must_use]
     pub fn to_request(&self) -> Self {
         let mut request = self.with_default_requests();
@@ -101,7 +102,8 @@ fn amount(amounts: &Amounts, name: &str) -> Option<i128> {
     Some(if name == MEMORY { thousandths.saturating_add(999) / 1000 } else { thousandths })
 }
 
-/// Returns why Pods must be replaced when `spec.resources` changes from `before` to the desired value.
+/// Returns why changing `spec.resources` from `before` to the desired value requires new Pods, or `None` if
+/// they can be resized in place.
 pub fn resize_obstacle(before: &Resources, desired: &Desired) -> Option<&'static str> {
     let before = before.with_default_requests();
     let after = Resources::from(&desired.template.resources).with_default_requests();

@@ -1,6 +1,7 @@
 //! Applies `spec.canaryShards`: decides which shards keep their image.
 //!
-//! A held shard keeps its current image, so lowering `canaryShards` never downgrades a shard.
+//! A shard outside the canary is "held": it keeps the image that it currently runs, so lowering `canaryShards`
+//! never downgrades a shard.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +12,9 @@ use crate::resources::pod_revision;
 /// The image of each shard that has had a Pod in service.
 pub type ShardImages<'a> = BTreeMap<Shard, &'a str>;
 
-/// Returns the image of each shard that must not get `spec.image`. `stable` is `status.image`, which new shards and
-/// shards without Pods get. A rollback to that image is never held.
+/// Returns the image of each shard that must not get `spec.image`. `stable` is the last image that reached
+/// every shard (`status.image`), and is used for shards that have no Pods. If `spec.image` equals it, as in a
+/// rollback, no shard is held.
 pub fn held_images<'a>(
     desired: &Desired,
     running: &ShardImages<'a>,
@@ -61,12 +63,12 @@ pub fn stable_image(s: &Snapshot) -> Option<&str> {
     running.values().next().copied().filter(is_everywhere).or(s.recorded.image.as_deref())
 }
 
-/// Returns each shard's image, taken from its newest Pod that has been in service. A shard whose update
-/// has got that far is therefore allowed to finish it.
+/// Returns each shard's image, taken from its newest Pod that has been in service. So once one Pod with the new
+/// image has been in service, the shard counts as updated and its other Pods are replaced too.
 fn running_images(s: &Snapshot) -> ShardImages<'_> {
     let mut pods: Vec<&Pod> =
         s.kubernetes.pods.values().filter(|pod| pod.gate.is_some() && !pod.image.is_empty()).collect();
-    // Creation times are in whole seconds, so the desired image breaks ties.
+    // Creation times are in whole seconds. On a tie, the Pod with the desired image counts as newer.
     pods.sort_by_key(|pod| (pod.created, pod.image == s.desired.template.image));
     pods.into_iter().map(|pod| (pod.shard, pod.image.as_str())).collect()
 }

@@ -18,7 +18,8 @@ pub(super) fn resizes(s: &Snapshot) -> BTreeMap<PodUid, Resize> {
     let mut origins = BTreeMap::new();
     for pod in s.kubernetes.pods.values().filter(|pod| pod.phase == Phase::Running) {
         let revision = s.revision_of(pod.shard);
-        // If the spec was reverted during a resize, the request has to be withdrawn.
+        // Skip up-to-date Pods, unless they have a resize attempt: the spec was then reverted during the
+        // resize, so the resize request has to be withdrawn.
         if pod.revision == *revision && pod.resources.attempt.is_none() {
             continue;
         }
@@ -30,7 +31,8 @@ pub(super) fn resizes(s: &Snapshot) -> BTreeMap<PodUid, Resize> {
     resizes
 }
 
-/// Returns the `spec.resources` in the Pod's revision, if nothing else has changed and a resize is possible.
+/// Returns the `spec.resources` that the Pod's revision was computed from, if the spec has changed in nothing
+/// else and the Pod can be resized in place.
 fn resizable_from(s: &Snapshot, pod: &Pod) -> Option<Resources> {
     let candidates = match &pod.resources.recorded {
         Some(recorded) => vec![recorded.clone()],
@@ -65,8 +67,8 @@ fn without_possible_defaults(requested: &Resources) -> Vec<Resources> {
     candidates
 }
 
-/// Returns the state of a resize to the desired resources. `from` is the `spec.resources` in the Pod's
-/// revision.
+/// Returns the state of a resize to the desired resources. `from` is the `spec.resources` that the Pod's
+/// revision was computed from.
 pub fn progress(pod: &PodResources, from: &Resources, desired: &Resources, now: Moment) -> Resize {
     let applied = pod.applied.as_ref().unwrap_or(&pod.requested);
     let accepted = pod.attempt.as_ref().filter(|attempt| pod.requested.satisfies(&attempt.to));

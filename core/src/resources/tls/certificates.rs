@@ -1,8 +1,8 @@
 //! Parses, validates and fingerprints the certificates in Secrets.
 //!
-//! Valkey accepts any certificate that passes these checks. It requires a chain up to a self-signed CA,
-//! and a certificate that is valid for both server and client authentication, because nodes connect to
-//! each other for replication and the cluster bus.
+//! Valkey accepts any certificate that passes these checks. Valkey requires a chain up to a self-signed CA, and
+//! a certificate that is valid for both server and client authentication, because nodes connect to each other
+//! for replication and the cluster bus.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

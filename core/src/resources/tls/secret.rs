@@ -125,7 +125,8 @@ fn parse_files(secret: &Secret) -> Result<(CertificateStore, PublishedCertificat
     let authorities = ca_bundles.remove(&ca).ok_or_else(|| format!("{ca} is missing"))?;
     let leaf = leaves.remove(&cert).ok_or_else(|| format!("{cert} is missing"))?;
     let current = CertificateSet { authorities, leaf };
-    // At most one CA file and one certificate remain, and they belong to the previous set.
+    // Any CA file or certificate that `tls.conf` does not name belongs to the previous set, which is kept
+    // during a rotation. There is at most one of each.
     let (other_ca, other_leaf) = (ca_bundles.into_values().next(), leaves.into_values().next());
     let previous = (other_ca.is_some() || other_leaf.is_some()).then(|| CertificateSet {
         authorities: other_ca.unwrap_or_else(|| current.authorities.clone()),

@@ -22,7 +22,7 @@ const DRAINING_TAINTS: &[&str] = &[
     "node.kubernetes.io/out-of-service",
 ];
 
-/// Taints that only make a worker less suitable.
+/// Taints that make the operator prefer other workers, without excluding this one.
 const AVOIDED_TAINTS: &[&str] = &["DeletionCandidateOfClusterAutoscaler"];
 
 /// Label on workers created by Karpenter, including in EKS Auto Mode.
