@@ -103,8 +103,8 @@ async fn sampler_tracks_failover_and_crash() {
         "{reported:?} below two copies, dead for {min_dead_time:?}"
     );
     assert_eq!(shards_before_kill.len(), 3);
-    // Nodes are not sampled at exactly the same time, so during the failover both or neither may claim
-    // the slots.
+    // Nodes are not sampled at exactly the same time, so during the failover a sample may show the slots on
+    // both nodes or on neither. Allow a short time without an owner.
     assert!(history.uncovered() < Duration::from_millis(200), "{}", history.summary());
     assert_eq!(history.by_second().last().unwrap().copies[&affected_shard], 1, "{}", history.summary());
     assert!(history.first_formed().is_some());

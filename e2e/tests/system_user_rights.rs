@@ -285,7 +285,7 @@ impl MigrationPair {
                 self.owner = if job_state == "success" { 1 - self.owner } else { self.owner };
                 return job_state;
             }
-            // Other tests check whether the writes are accepted or redirected.
+            // Replies are ignored: these commands only give the migration writes to forward to the target.
             let mut client = Connection::open(&Login::default(), from, REPLY_TIMEOUT).await.unwrap();
             let publish: &[&str] = &["PUBLISH", "news", "x"];
             // `PFCOUNT` writes its result to the key if elements were added since the last count.
@@ -329,7 +329,7 @@ async fn slot_migration_needs_every_permission() {
             pair.grant_all_except(omitted).await;
             let is_expected = |denied: &String| match omitted {
                 "~*" => denied.starts_with("key "),
-                // The target writes the value of a key with SET.
+                // The migration recreates a string key on the target with `SET`.
                 "+@write" => denied == "command set",
                 command => *denied == format!("command {}", command.trim_start_matches('+')),
             };

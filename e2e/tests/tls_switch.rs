@@ -139,7 +139,8 @@ async fn switches_to_tls_and_back() {
         let (lines, tls) = certificates(&dir);
         let servers = Processes::cluster(root, THREE_SHARDS, &lines).await;
         let ips: Vec<IpAddr> = servers.addrs().iter().map(SocketAddr::ip).collect();
-        // The servers start on the test port. The first switch moves them to the port used in Pods.
+        // The servers start on a test port. Switching to plaintext, which they already use, moves them to the
+        // port used in Pods.
         for addr in servers.addrs() {
             let node = FredConnector.connect(addr, &ConnectOptions::default()).await.unwrap();
             commands::switch_tls_mode(node.as_ref(), TlsMode::Plain).await.unwrap();

@@ -92,8 +92,8 @@ async fn clean_run_loses_nothing_and_removes_keys() {
     let _alone = run_alone().await;
     let processes = formed_cluster(THREE_SHARDS).await;
     let mut options = Options::new(vec![processes.addr(4).to_string()]);
-    // Use a custom connector, as for a network namespace, so that the client library goes through
-    // relays.
+    // With a custom connector, the client library connects through the write checker's relays. This covers the
+    // path that is used for nodes in another network namespace.
     options.access = Access::through(direct_connector());
     options.client_lanes = 3;
     let handle = start(options).await;
@@ -109,7 +109,7 @@ async fn clean_run_loses_nothing_and_removes_keys() {
         (0, 0, 0),
         "{summary}"
     );
-    // A busy machine must still manage half of the scheduled writes.
+    // Even a busy machine must manage half of the scheduled writes (12 lanes at 250 per second for 5 s).
     assert!(report.judged.acked > 12 * 250 * 5 / 2, "{summary}");
     let all: Vec<_> = report.plain().collect();
     assert_gap(&report, &all, MAX_NOISE_GAP);
@@ -176,8 +176,8 @@ async fn pause_reports_gap_without_loss() {
     let affected = shard_reports(&report, THREE_SHARDS, 0);
     for lane in &affected {
         let gap = Duration::from_secs_f64(lane.longest_gap_ms / 1000.0);
-        // Up to one 4 ms write interval of the pause is scheduled idle time and does not count as a
-        // gap.
+        // The gap may be up to 4 ms shorter than the pause, because the lane's idle time between two writes
+        // does not count.
         assert!(
             gap + Duration::from_millis(5) > pause_duration,
             "gap {gap:?} in a pause of {pause_duration:?}\n{summary}"

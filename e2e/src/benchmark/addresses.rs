@@ -1,5 +1,5 @@
-//! Compares stable addresses with Pod addresses: throughput, and the write gap during planned failovers
-//! and crashes.
+//! Compares nodes that announce Service IPs (stable addresses) with nodes that announce Pod IPs: throughput,
+//! and the write gap during planned failovers and crashes.
 
 use std::time::{Duration, Instant};
 

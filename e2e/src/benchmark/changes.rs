@@ -1,5 +1,5 @@
-//! Measures how long routine changes take under write load. The baseline is release 0.2.0, which had no
-//! stable addresses and did not wait for clients. Both operators are development builds.
+//! Measures how long routine changes take under write load. The baseline is release 0.2.0, which announced Pod
+//! IPs and did not wait for Service changes to reach clients. Both operators are development builds.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

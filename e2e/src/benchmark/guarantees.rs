@@ -33,16 +33,18 @@ pub(super) const MEASUREMENT: Measurement = Measurement {
 
 /// Number of crashes per median in `Fast` mode. Crashes alternate between the clusters.
 const FAST_ROUNDS: usize = 5;
-/// Number of crashes per median in `Safe` mode. Its absolute goal is less sensitive to noise than a
-/// ratio.
+/// Number of crashes per median in `Safe` mode. Fewer are needed, because the result is compared with a fixed
+/// limit rather than with another noisy measurement.
 const SAFE_ROUNDS: usize = 3;
-/// Number of confirmed writes per round. Sampling every round makes the median cover the whole run.
+/// Number of `SET` and `WAITAOF` pairs that are timed in each `Fast` round. The median is taken over all
+/// rounds.
 const WRITES: usize = 30;
 
 /// One build's median results in `Fast` mode.
 struct Medians {
     one_shard_gap: Duration,
     three_shard_gap: Duration,
+    /// Time for a `SET` and the `WAITAOF` that confirms it.
     confirmation: Duration,
 }
 

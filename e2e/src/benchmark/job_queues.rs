@@ -1,5 +1,5 @@
-//! Measures how long frameworks without cluster support stall during planned changes, compared with a
-//! crash.
+//! Measures how long job queue frameworks that lack Valkey Cluster support stall during planned changes,
+//! compared with a crash.
 
 use anyhow::Result;
 use futures::FutureExt;

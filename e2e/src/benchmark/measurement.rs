@@ -22,7 +22,7 @@ pub(crate) struct Measurement {
 pub(crate) enum Run {
     /// Needs the sandbox with the operator. Its namespaces are removed afterwards.
     OnSandbox(for<'a> fn(&'a TestContext, &'a Table) -> LocalBoxFuture<'a, Result<()>>),
-    /// Like [`Run::OnSandbox`], but loads development builds of the operator itself.
+    /// Like [`Run::OnSandbox`], but the measurement deploys its own development builds of the operator.
     WithDevBuilds(for<'a> fn(&'a TestContext, &'a Table) -> LocalBoxFuture<'a, Result<()>>),
     /// Needs only the operator binary, which the measurement starts itself.
     WithProgram(for<'a> fn(&'a Path, &'a Table) -> LocalBoxFuture<'a, Result<()>>),

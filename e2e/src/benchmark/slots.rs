@@ -188,7 +188,7 @@ async fn reshard_with_cli(context: &TestContext, cluster: &Cluster) -> Result<(D
         cluster.namespace, target.id
     );
     let args: Vec<&str> = command.split_whitespace().collect();
-    // Allow for `valkey-cli` rounding each source's share.
+    // `valkey-cli` rounds the number of slots that it takes from each source, so allow for two slots fewer.
     let expected = target.slots.len() + CLI_SLOT_COUNT - 2;
     let is_resharded = |nodes: &[NodeLine]| nodes.iter().any(|node| node.slots.len() >= expected);
     let load = Load::start(context, cluster).await?;
@@ -196,8 +196,8 @@ async fn reshard_with_cli(context: &TestContext, cluster: &Cluster) -> Result<(D
     Ok((took, longest_gap(context, load, "valkey-cli").await?))
 }
 
-/// Moves a quarter of all slots to another shard and back, each time with one plain migration.
-/// Returns the mean time, and the longest gap.
+/// Moves a quarter of all slots to another shard and back, each time with a single `CLUSTER MIGRATESLOTS`
+/// command and without the operator. Returns the mean time, and the longest gap.
 async fn migrate_there_and_back(context: &TestContext, cluster: &Cluster) -> Result<(Duration, Duration)> {
     let mut monitor = MigrationMonitor::open(cluster).await?;
     let check = cluster.check().await?;

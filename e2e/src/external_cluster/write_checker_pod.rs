@@ -24,8 +24,8 @@ use sandbox::command::last_lines;
 const CONTAINER: &str = "ledger";
 /// Timeout for scheduling the Pod, pulling its image and starting it. The registry may be slow.
 const START_TIMEOUT: Duration = Duration::from_mins(3);
-/// Timeout for the reply to a `flowing` command. The write checker itself gives up after 30 s and lists
-/// the stalled lanes.
+/// Timeout for the reply to a `flowing` command, which waits until writes are being acknowledged. The write
+/// checker itself gives up after 30 s and lists the stalled lanes.
 const FLOWING_TIMEOUT: Duration = Duration::from_secs(45);
 /// Timeout for the write checker to exit. Reading the writes back takes at most ten seconds.
 const EXIT_TIMEOUT: Duration = Duration::from_mins(1);

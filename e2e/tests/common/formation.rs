@@ -16,7 +16,8 @@ use ledger::resp::Access;
 
 /// Timeout for formation, which takes half a second on an idle machine plus Valkey's 2 s startup delay.
 const FORMATION_TIMEOUT: Duration = Duration::from_secs(30);
-/// A low node timeout lets new primaries start serving sooner. Valkey always waits at least 500 ms.
+/// The node timeout during formation. A new primary waits for this long before it serves, but never less than
+/// 500 ms.
 const INITIAL_NODE_TIMEOUT_MS: &str = "500";
 /// The setting that keeps a replica from starting an election.
 const NO_FAILOVER_SETTING: &str = "cluster-replica-no-failover";

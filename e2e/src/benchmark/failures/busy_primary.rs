@@ -60,8 +60,8 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
     Ok(())
 }
 
-/// Keeps a shard's primary busy and returns how long it kept its role. Returns [`BUSY_DURATION`] only if there
-/// was no failover.
+/// Keeps a shard's primary busy and returns how long it kept its role. The result is [`BUSY_DURATION`] if there
+/// was no failover, and always less if there was one.
 async fn time_as_primary(
     context: &TestContext,
     cluster: &Cluster,

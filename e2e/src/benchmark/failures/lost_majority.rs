@@ -1,6 +1,6 @@
-//! Measures the loss of either worker for clusters that span two workers and whose nodes are full and
-//! under load. There is no baseline, because Valkey on its own never recovers from losing half of its
-//! primaries.
+//! Measures the write gap when a cluster that spans two workers loses one of them, with its nodes full and
+//! under load. In the "with leader" variants, the lost worker also runs the leading operator Pod. There is no
+//! baseline, because Valkey on its own never recovers from losing half of its primaries.
 
 use std::time::Duration;
 

@@ -1,8 +1,9 @@
 //! Measures the loss of a worker that hosts a primary and a replica, but not the active operator. The
 //! baseline is a second cluster on the same workers that relies on Valkey's own election.
 //!
-//! The write checker adds a few milliseconds to each gap: while a lane is waiting, it polls the other
-//! nodes for the slot map every 4 ms, and switches as soon as they report a new owner.
+//! A gap is the time without an acknowledged write. The write checker adds a few milliseconds to each: while
+//! one of its lanes (write loops) is waiting, it polls the other nodes for the slot map every 4 ms, and
+//! switches as soon as they report a new owner.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -56,7 +57,8 @@ async fn with_operator(context: &TestContext, table: &Table) -> Result<()> {
     Ok(())
 }
 
-/// Measures the cost of the default node timeout when the operator cannot intervene.
+/// Compares the default node timeout with the baseline's 2 s. Both clusters are paused, so only Valkey reacts
+/// to the loss.
 async fn node_timeout_cost(context: &TestContext, table: &Table) -> Result<()> {
     let without_operator = ClusterVariant { is_paused: true, ..ClusterVariant::default() };
     let [candidate, baseline] = median_outcomes(context, WorkerLoss::Network, without_operator).await?;

@@ -25,8 +25,8 @@ pub(in crate::benchmark) const MEASUREMENT: Measurement = Measurement {
 
 /// How long the worker is partitioned.
 const PARTITION_DURATION: Duration = Duration::from_secs(10);
-/// Shard size in megabytes. It exceeds 256 MiB, because smaller shards get a missing copy replaced
-/// immediately.
+/// Shard size in megabytes. It exceeds 256 MiB, because for a smaller shard the operator replaces an
+/// unreachable replica immediately instead of waiting for it.
 const SHARD_MEGABYTES: usize = 300;
 
 async fn run(context: &TestContext, table: &Table) -> Result<()> {

@@ -17,8 +17,8 @@ use valkey_cluster_operator::api::ValkeyCluster;
 /// anywhere else in the objects.
 pub(super) const PROTOTYPE: &str = "prototype";
 
-/// Clones the cluster into `namespaces`, assigning each Pod to the next of `workers`. The operator must
-/// not be running, or it would create the objects that have not been copied yet.
+/// Clones the cluster into `namespaces`, assigning each Pod to the next of `workers`. The operator must not be
+/// running, or it would see a partial clone and create the missing objects itself.
 pub(super) fn copy_prototype(
     api: &ApiServer,
     namespaces: &[String],

@@ -86,7 +86,9 @@ struct Results {
     peak_memory: Figure,
     idle_cpu: Figure,
     idle_cpu_per_cluster: Figure,
+    /// Median time from killing a primary until its replica receives `CLUSTER FAILOVER`.
     failover: Figure,
+    /// Like `failover`, but while all workers are being relabelled.
     busy_failover: Figure,
 }
 
@@ -187,8 +189,9 @@ async fn start_with_more_clusters(program: &Path, api: &ApiServer, total: usize)
     Ok(operator)
 }
 
-/// Kills primaries one at a time, each halfway through relabelling `relabel_count` workers. Returns the
-/// median time until the replica receives `CLUSTER FAILOVER`.
+/// Kills primaries one at a time. Around each kill, `relabel_count` workers are relabelled (half before, half
+/// after) to flood the operator with Node events. Returns the median time from the kill until the replica
+/// receives `CLUSTER FAILOVER`.
 async fn median_failover(api: &ApiServer, kubelet: &mut Kubelet, relabel_count: usize) -> Result<Figure> {
     let (mut times, mut dead_primary) = (Vec::new(), None::<String>);
     // Rotate through the shards, because repeated crashes in one shard delay its replacement Pod.

@@ -1,4 +1,5 @@
-//! Measures how quickly the operator reacts to a change while the API server is slow to accept events.
+//! Measures how quickly the operator reacts to a change while the API server is slow to accept Kubernetes
+//! Events.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -58,6 +59,6 @@ async fn milliseconds_to_next_step(program: &Path, delay: Duration) -> Result<Fi
         }
         times.push(began.elapsed());
     }
-    // The first change creates the cluster.
+    // Drop the first sample, which includes creating the cluster.
     Ok(Figure::new(median(times.split_off(1)).as_secs_f64() * 1000.0, "ms"))
 }
