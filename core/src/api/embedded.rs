@@ -1,5 +1,5 @@
-//! The Kubernetes types whose schemas the CRD embeds. Fields refer to them with `#[schemars(with =
-//! "embedded::…")]`.
+//! The Kubernetes types whose schemas the CRD embeds. Fields refer to them with
+//! `#[schemars(with = "embedded::…")]`.
 //!
 //! `k8s-openapi` compiles either all of its 500 schemas or none, and they take over a CPU minute in a release
 //! build. The operator never generates its CRD, so its image is built without the `crd` feature, and these
