@@ -142,18 +142,19 @@ async fn tls_for_remaining_pods(cluster: &ClusterKey, ctx: &Ctx) -> Result<Optio
     let Some(live) = api.get_opt(&labels::certificates_name(&cluster.name)).await? else { return Ok(None) };
     let (store, published) =
         resources::tls::secret::read_published(&live).map_err(|e| anyhow::anyhow!("{e}"))?;
-    // Some of the published CAs may be for clients only. Nodes present a published certificate.
+    // Trust no CAs, because some of them may be for clients only. It is enough to trust the published
+    // certificates themselves, since each node presents one of them.
     Ok(node_access::tls_client(&store, &BTreeMap::new(), &published.current.leaf))
 }
 
-/// Whether this is the password Secret. Cleanup of the certificate Secret just waits for the Pods to
-/// disappear.
+/// Whether this is the password Secret. The other managed Secret holds the certificates, and its
+/// reconciliation releases no Pods but only waits until they are gone.
 fn holds_passwords(secret: &SecretMeta, cluster: &ClusterKey) -> bool {
     secret.name_any() == labels::secret_name(&cluster.name)
 }
 
-/// Releases the Pods. The release marker includes the Pod UID, so it cannot release another Pod that
-/// has reused the address.
+/// Lets the Pods' preStop hooks finish by setting a release marker on each node. The marker includes the Pod
+/// UID, so it cannot release another Pod that has reused the address.
 async fn release_pods(pods: &[Arc<Pod>], credentials: &Credentials, tls: Option<&Tls>, ctx: &Ctx) {
     let (plain_options, tls_options) =
         (operator_access(credentials, None), tls.map(|tls| operator_access(credentials, Some(tls.clone()))));

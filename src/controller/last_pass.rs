@@ -24,7 +24,8 @@ const CONCURRENCY: usize = 32;
 /// stages.
 const TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Disarms this process's fences, and resets those that a standby may reset.
+/// Disarms this process's fences so that they cannot trip, then resets the tripped ones that may be reset
+/// without the Lease.
 pub async fn reset_fences(ctx: &Ctx) {
     let clusters = stream::iter(ctx.stores.clusters.state());
     let resets =
@@ -50,8 +51,8 @@ async fn reset_cluster_fences(ctx: &Ctx, cluster: &ValkeyCluster) {
     }
 }
 
-/// Plans the fence resets. Marks the snapshot as a standby's first, since this process no longer renews
-/// fences.
+/// Plans the fence resets. Plans as a standby (an operator without the Lease), since this process no longer
+/// renews fences.
 pub fn plan_resets(snapshot: &mut Snapshot) -> Plan {
     snapshot.leadership = LeadershipState::Standby;
     let mut steps = plan(snapshot, &FailureBackoff::default()).steps;

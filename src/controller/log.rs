@@ -5,7 +5,8 @@
 use crate::model::{Outcome, Plan, StepResult};
 use crate::state::LastPublished;
 
-/// Logs a proposal. This is a macro because the log level must be a constant.
+/// Logs a planned step with its Pod, shard and reason as fields. This is a macro because the log level must
+/// be a constant.
 macro_rules! step {
     ($level:ident, $proposal:expr, $($rest:tt)+) => {
         tracing::$level!(

@@ -75,8 +75,8 @@ fn publish_result(ctx: &Ctx, cr: &ValkeyCluster, result: &StepResult) {
     ctx.metrics.step(step.kind().label(), &why.to_string(), outcome);
 }
 
-/// Whether this process publishes cluster metrics. A standby does not, because sums over both Pods
-/// would double-count.
+/// Whether this process publishes cluster metrics. A standby (an operator without the Lease) does not,
+/// because sums over both operator Pods would double-count.
 fn publishes_metrics(ctx: &Ctx) -> bool {
     ctx.leadership.state() != LeadershipState::Standby
 }

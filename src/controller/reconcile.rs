@@ -42,8 +42,8 @@ pub async fn reconcile(cluster: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Act
     if let Some(delay) = standby::skip_pass(ctx, cluster, memory) {
         return Ok(Action::requeue(delay));
     }
-    // Kubernetes would delete these Pods too, but seconds later. This also sets
-    // `is_namespace_deleted`.
+    // If the namespace is terminating, delete the Pods now, seconds before Kubernetes would. This also sets
+    // `memory.is_namespace_deleted`.
     delete_pods_of_terminating_namespace(ctx, cluster, memory).await?;
     let spec = match choose_spec(ctx, cluster, memory) {
         Ok(spec) => spec,

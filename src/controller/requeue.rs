@@ -31,7 +31,8 @@ const FIRST_POLL: Duration = Duration::from_millis(40);
 /// Delay after steps that failed, were skipped, or need no follow-up.
 const AFTER_ATTEMPT: Duration = Duration::from_millis(500);
 
-/// A standby's delay while it gives the leader a head start.
+/// Delay while a standby (an operator without the Lease) waits to see whether the leader fails over a dead
+/// primary.
 const DURING_HEAD_START: Duration = Duration::from_millis(50);
 
 /// Maximum delay while primaries have different function libraries. Only polling reveals when a client
@@ -104,12 +105,13 @@ pub(super) fn requeue_delay(
         let is_journal_healthy = journal_report(snapshot).is_some_and(|report| report.is_whole);
         delay = delay.min(if is_journal_healthy { WHILE_JOURNAL_HEALTHY } else { PROGRESS_INTERVAL });
     }
-    // Monitors cannot detect a partition between two nodes, which blocks writers until the in-sync set
-    // shrinks.
+    // With safe failover, a partition between a primary and its replica blocks writes until the replica is
+    // removed from the in-sync set. Monitors cannot detect such a partition, so poll.
     if snapshot.desired.failover.is_safe {
         delay = delay.min(MAX_POLL_INTERVAL);
     }
-    // Without the Lease, a fence is only renewed or reset after a recent observation.
+    // A fence protects a primary against split brain, and trips unless the operator keeps renewing it.
+    // Without the Lease, renewing or resetting one requires a recent observation, so keep polling.
     let is_renewing = plan.fences.values().any(|order| matches!(order, FenceOrder::Arm(_)));
     if !may_renew_fences(snapshot) && (is_renewing || has_tripped_fence(snapshot)) {
         delay = delay.min(MAX_POLL_INTERVAL);
@@ -175,7 +177,7 @@ fn may_end_quickly(stage: Stage) -> bool {
     matches!(stage, Stage::JoiningNodes | Stage::Syncing)
 }
 
-/// Whether the blocking condition may clear without a spec change, which would trigger a pass anyway.
+/// Whether the blocking condition may clear without a spec change, and so must be polled.
 fn may_clear_by_itself(blocked: &Blocked) -> bool {
     !matches!(blocked.code, BlockReason::Paused | BlockReason::SettingRefused)
 }

@@ -115,8 +115,8 @@ pub(super) async fn write_status_now(
 }
 
 /// Whether the update only reports creation progress: the cluster is still forming, and there is no new
-/// generation or condition type, such as `Degraded`. Restore changes are excluded, because a shard only
-/// counts as closed once the status is written.
+/// generation or condition type, such as `Degraded`. A change in `status.restore` is never mere progress,
+/// because the restore relies on it being stored before it continues.
 fn is_creation_progress(previous: &ValkeyClusterStatus, status: &ValkeyClusterStatus) -> bool {
     status.topology.is_empty()
         && status.restore == previous.restore
