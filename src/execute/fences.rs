@@ -36,12 +36,12 @@ pub(super) fn update_fences(ctx: &Ctx, snapshot: &Snapshot, plan: &Plan, memory:
     memory.connections.fences.update(renewals);
 }
 
-/// Returns the permit to renew fences. It expires if the Lease is not renewed, or if another worker
-/// becomes unreachable after planning: the operator itself may be partitioned, and its next pass may
-/// hang.
+/// Returns the check that must pass before each fence renewal. It fails if the Lease is not renewed, or if
+/// another worker becomes unreachable after planning: the operator itself may be partitioned, and its next
+/// pass may hang.
 ///
-/// Without the Lease, a plan only arms the fences of primaries whose replicas were seen replicating.
-/// The permit then expires as soon as that observation is stale.
+/// Without the Lease, a plan only arms the fences of primaries whose replicas were seen replicating. The
+/// check then fails as soon as that observation is stale.
 fn permit(ctx: &Ctx, snapshot: &Snapshot) -> Permit {
     let leadership = ctx.leadership.clone();
     let has_lost_host =

@@ -83,7 +83,8 @@ struct Executor<'a> {
 
 impl Executor<'_> {
     async fn run_step(&self, step: &Step) -> Outcome {
-        // A plan made without the Lease only contains steps that do not need it.
+        // Only a plan made as the leader needs this check, because other plans contain no steps that require
+        // the Lease.
         let has_lost_lease =
             self.snapshot.leadership == LeadershipState::Leader && !self.ctx.leadership.holds_lease();
         if has_lost_lease && !step.needs_no_lease() {

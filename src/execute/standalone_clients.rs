@@ -17,7 +17,8 @@ use crate::model::addresses::external::ServiceTarget;
 use crate::model::{ApiStep, Outcome, Target};
 use crate::resources::addresses::services::service_name;
 
-/// How long to wait for the withdrawal to take effect. By default, kube-proxy syncs once per second.
+/// How long to wait for the primary Service to refuse connections after its route is removed. By default,
+/// kube-proxy syncs once per second.
 const WITHDRAWAL_TIMEOUT: Duration = Duration::from_millis(1200);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

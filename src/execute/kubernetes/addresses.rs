@@ -15,8 +15,8 @@ use crate::resources::addresses::services;
 use crate::resources::labels;
 
 impl Executor<'_> {
-    /// Applies a Service, reusing its previous address if possible. If that address is taken or outside
-    /// the API server's range, the step is stale while `known.is_awaited` is set. After that,
+    /// Applies a Service, reusing its previous address if possible. If that address is taken or outside the
+    /// API server's range, the step is retried later as long as `known_address.is_awaited` is set. Otherwise
     /// Kubernetes assigns a new address.
     pub(super) async fn apply_node_service(
         &self,
@@ -112,7 +112,8 @@ impl Executor<'_> {
     }
 }
 
-/// Treats the write as stale if the cache was behind.
+/// Maps a conflict or a missing Service to `Outcome::Stale`, since both mean that the plan used outdated
+/// data.
 fn conflict_as_stale(written: kube::Result<Outcome>) -> kube::Result<Outcome> {
     match written {
         Err(kube::Error::Api(status)) if status.is_conflict() || status.is_not_found() => {

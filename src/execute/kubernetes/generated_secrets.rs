@@ -1,5 +1,5 @@
-//! Writes a generated Secret. Each write is conditional on the version that was just read, so that it can neither
-//! replace someone else's Secret nor lose a password.
+//! Writes the Secret that holds a user's generated password. Each write is conditional on the version that
+//! was just read, so that it can neither replace someone else's Secret nor lose a password.
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Patch, PostParams};

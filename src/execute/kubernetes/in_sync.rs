@@ -1,5 +1,6 @@
-//! Changes in-sync sets, which list the members of each shard that may be promoted. Tightens the nodes'
-//! write and failover settings, writes `status.inSync` conditionally, and then relaxes the settings.
+//! Changes in-sync sets, which list the members of each shard that may be promoted. A change first applies
+//! write and failover settings that satisfy both the old and the new set, then writes `status.inSync`
+//! conditionally, and finally relaxes the settings to match the new set alone.
 
 use futures::FutureExt as _;
 use kube::ResourceExt as _;
@@ -37,7 +38,8 @@ impl Executor<'_> {
         };
         let all_changes: Vec<_> = changes.iter().collect();
         let Some(live) = self.read_if_unchanged(&all_changes).await? else { return Ok(stale_outcome()) };
-        // Check with a dry run that the CRD has the field: an unrecorded fence could never be relaxed.
+        // Check with a dry run that the CRD has the field. Otherwise the new set could not be recorded, and
+        // the nodes would keep the stricter settings forever.
         if live.sets.is_empty() && !self.patch_in_sync(&live, &all_changes, &patch_params().dry_run()).await?
         {
             return Ok(Outcome::Failed(OUTDATED_CRD.to_owned()));

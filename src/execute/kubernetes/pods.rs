@@ -1,5 +1,5 @@
-//! Creates and deletes member Pods. Each deletion is conditional on the UID and `resourceVersion` that
-//! its guard has just read.
+//! Creates and deletes member Pods. Each deletion is conditional on the UID and `resourceVersion` that were
+//! just read to check its precondition.
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;

@@ -19,7 +19,7 @@ use crate::resources::{self, labels};
 /// each attempt uses the latest version.
 const MAX_ATTEMPTS: usize = 5;
 
-/// Returns `Some` if the current spec requests this purge, or `None` if it has already run.
+/// Returns `Some` if the current spec requests this purge and it has not run yet, or `None` if it has.
 ///
 /// # Errors
 /// Returns a message that describes what has changed since planning.

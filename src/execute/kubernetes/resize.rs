@@ -20,7 +20,8 @@ use crate::resources::rollout::resize::progress;
 const REJECTION_CODES: [u16; 5] = [400, 403, 404, 405, 422];
 
 impl Executor<'_> {
-    /// Records the attempt and then requests the resize. A rejection is recorded too, and starts the rolling update.
+    /// Records the attempt in a Pod annotation and then requests the resize. A rejection is recorded too, so
+    /// that the planner falls back to a rolling update.
     pub(super) async fn resize_pod(&self, pod: &PodRef, previous: &Resources) -> kube::Result<Outcome> {
         let Some((live, Resize::Due(_))) = self.read_resize(pod, previous).await? else {
             return Ok(stale_outcome(pod));

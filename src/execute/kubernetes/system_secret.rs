@@ -35,8 +35,8 @@ impl Executor<'_> {
                 ) {
                     return Ok(Outcome::Stale(why));
                 }
-                // Keep the operator's passwords: the previous cluster's Pods may still be waiting for
-                // the operator to let them terminate.
+                // Keep the operator's passwords: the previous cluster's Pods may still be waiting in their
+                // preStop hooks, and the operator must log in to their nodes to release them.
                 if let Ok(former) = Credentials::from_secret(&live) {
                     credentials.operator = former.operator;
                     credentials.former = former.former;

@@ -50,6 +50,8 @@ impl ValkeyExecutor {
     }
 }
 
+/// Disables each enabled application user. For each, it creates a marker: a disabled ACL user whose name
+/// records which user to enable again. System users start with `_` and are skipped.
 async fn disable_users(node: &dyn Connection) -> Result<(), ValkeyError> {
     for (user, rules) in commands::acl_list(node).await? {
         if is_on(&rules) && !user.starts_with('_') {

@@ -32,9 +32,9 @@ const ATTEMPTS: u32 = 8;
 /// Delay between attempts.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
-/// Number of consecutive successful checks required for a takeover without votes that is based on
-/// refused connections. A peer that is connecting to an unreachable address shows an open link in some
-/// of the checks, whereas a peer whose connections are refused never does.
+/// Number of consecutive successful checks required for a takeover without votes that is based on refused
+/// connections. Repeating the check tells a dead process from an unreachable address: a peer's bus link to
+/// an unreachable address intermittently shows as connected, whereas a refused link never does.
 const CONFIRMATIONS: u32 = 3;
 
 /// Timeout for querying a node on the first attempt, and for probing the dead primary's address.
@@ -88,8 +88,8 @@ impl ValkeyExecutor {
                 commands::cluster_failover(node.as_ref(), kind)
                     .await
                     .map_err(|e| refusal_error(candidate, &e))?;
-                // A replica only receives function libraries from its primary, and this node never
-                // synced. It can load them now that it is a primary.
+                // This replica never synced, so it lacks the function libraries. It accepts `FUNCTION LOAD`
+                // now that it is a primary.
                 if matches!(request.by, FailoverBasis::WithoutData(_)) {
                     self.load_all_functions(candidate, node.as_ref(), &evidence.candidate).await;
                 }

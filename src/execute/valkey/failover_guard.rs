@@ -163,7 +163,7 @@ fn check_unresponsive(facts: &FailoverFacts, dead: &NodeId) -> Result<(), String
     check_majority(facts, &format!("are waiting for {dead}"), |node| is_awaiting_pong(node, dead))
 }
 
-/// Whether the node lists the primary, but gets no timely replies from it.
+/// Whether the node lists the `dead` primary in `CLUSTER NODES`, but gets no timely replies from it.
 fn is_awaiting_pong(node: &NodeFacts, dead: &NodeId) -> bool {
     listed_node(node, dead).is_some_and(|primary| !node.reaches(primary))
 }

@@ -105,8 +105,9 @@ fn possible_owners(facts: &guard::NodeFacts) -> Vec<IpAddr> {
     nodes.into_iter().filter_map(|n| n.ip).take(MAX_SOURCES).collect()
 }
 
-/// Converts an error from listing libraries. A permission error only makes the step stale, because a
-/// node configured by an older operator denies the command until the `users` rule has run.
+/// Converts an error from listing libraries. A permission error means "retry later" rather than failure,
+/// because a node configured by an older operator denies the command until the planner has updated its ACL
+/// users.
 fn read_error(target: &Target, error: &ValkeyError) -> StepError {
     if matches!(error, ValkeyError::Denied(_)) {
         stale_error(target, &error.to_string())

@@ -229,8 +229,9 @@ fn is_new_node(node: &NodeFacts, other: &NodeFacts, member_ips: &BTreeSet<IpAddr
     })
 }
 
-/// Checks that a node may replicate from this primary: neither the node nor its current primary may
-/// own slots. Otherwise it may be the last good copy of those slots, unless it holds no keys.
+/// Checks that a node may replicate from this primary: neither the node nor its current primary may own
+/// slots. Otherwise it may be the last good copy of those slots. A replica without keys may leave a primary
+/// that owns slots.
 pub fn check_replicate(facts: &NodeFacts, primary: &NodeId) -> Result<Option<()>, String> {
     if facts.is_replica_of(primary) {
         return Ok(None);
@@ -265,13 +266,14 @@ pub fn check_purge_keys(facts: &NodeFacts) -> Result<(), String> {
     }
 }
 
-/// Checks that a node may be retired. It must be a replica; a primary needs a planned failover first.
+/// Checks that a node may be retired, which bars it from failovers before its removal. It must be a replica;
+/// a primary needs a planned failover first.
 pub fn check_retire(facts: &NodeFacts) -> Result<(), String> {
     if facts.own.primary.is_some() { Ok(()) } else { Err("it has become a primary".to_owned()) }
 }
 
-/// Checks that a node may be marked as stale. It must be a replica of `primary` that either was demoted
-/// (`was_demoted`), or holds keys while waiting for a full sync (`awaits_full_sync`).
+/// Checks that a node may be marked as holding stale data. It must be a replica of `primary` that either was
+/// demoted (`was_demoted`), or holds keys while waiting for a full sync (`awaits_full_sync`).
 pub fn check_mark_stale(
     facts: &NodeFacts,
     primary: &NodeId,

@@ -45,12 +45,14 @@ impl ValkeyExecutor {
         let info = commands::info(primary.as_ref(), &["replication"])
             .await
             .map_err(|e| unreachable_error(from, &e))?;
-        // A replica with a fence rejects writes after its promotion, until the other copies have reconnected.
+        // If `min-replicas-to-write` is set, the promoted replica rejects writes until the shard's other
+        // members replicate from it.
         let settings = commands::config_get(replica.as_ref(), &[MIN_REPLICAS])
             .await
             .map_err(|e| unreachable_error(on, &e))?;
         let needs_replicas = settings.get(MIN_REPLICAS).is_some_and(|count| count != "0");
-        // Keeps a running fork guard from lifting the pause until this function returns.
+        // A fork guard (a task that throttles writes while the primary forks) also pauses and unpauses
+        // writes. Suspend it until this function returns, so that it cannot lift this pause.
         let suspended_fork_guard = self.guards.suspend(&from.uid).await;
         let has_small_backlog = (1..DEFAULT_BACKLOG).contains(&info.count("repl_backlog_size"));
         let pauses_writes = suspended_fork_guard.is_some() || has_small_backlog || needs_replicas;

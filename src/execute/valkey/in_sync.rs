@@ -10,13 +10,13 @@ use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::{commands, pause};
 
 impl ValkeyExecutor {
-    /// Tightens the nodes' settings and waits for joining replicas. Must run before the new set is
-    /// recorded.
+    /// Applies settings that satisfy both the old and the new in-sync set, and waits for joining replicas to
+    /// catch up. Must run before the new set is recorded.
     pub(crate) async fn prepare_for(&self, change: &SetChange) -> Outcome {
         self.tighten_and_await_replicas(change).await.map_or_else(Outcome::from, |()| Outcome::Done)
     }
 
-    /// Relaxes the nodes' settings after the new set has been recorded.
+    /// Applies the settings for the new set alone. Must run after that set is recorded.
     pub(crate) async fn relax_for(&self, change: &SetChange) -> Outcome {
         self.apply_settings(&change.relax).await.map_or_else(Outcome::from, |()| Outcome::Done)
     }
@@ -28,8 +28,8 @@ impl ValkeyExecutor {
         if facts.own.slots.is_empty() {
             return Err(stale_error(target, "it is no longer a primary"));
         }
-        // From now on the journal waits for the joining replicas, so they only need to reach the
-        // current offset.
+        // With the settings just applied, the backup journal confirms a new write only once the joining
+        // replicas have it. So they only need to catch up to the current offset.
         for joining in &change.joining {
             let replica = self.connect_verified(joining).await?;
             wait_for_writes(replica.as_ref(), joining, primary.as_ref(), target).await?;

@@ -15,8 +15,8 @@ use crate::valkey::commands;
 use crate::valkey::connection::Connection;
 
 impl ValkeyExecutor {
-    /// Introduces the nodes that pass the guard, and leaves the rest to a later pass. Fails only if no
-    /// node could be introduced.
+    /// Introduces `on` to each peer that it can meet without merging two clusters, and leaves the rest to a
+    /// later pass. Fails only if no node could be introduced.
     pub(super) async fn meet(&self, on: &Target, peers: &[Target]) -> NodeResult {
         let (node, own_facts) = self.facts(on).await?;
         let replies = self.query_nodes(peers).await;

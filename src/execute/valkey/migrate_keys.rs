@@ -67,8 +67,9 @@ const MAX_SHOWN_KEY_BYTES: usize = 64;
 struct TimeBudget {
     start_time: Instant,
     interrupt: Interrupt,
-    /// Held while a large key moves. Its nodes may seem lost meanwhile, and the next pass would
-    /// restore the client memory limit on the target, which would abort the transfer.
+    /// Held while a large key moves, so that an interrupt cannot end the call. The transfer blocks both
+    /// nodes, which makes them look lost. Ending the call would let the next pass restore the target's
+    /// client memory limit, which would abort the transfer.
     large_key: tokio::sync::Mutex<()>,
 }
 
@@ -77,7 +78,7 @@ impl TimeBudget {
         self.start_time.elapsed() < time_limit && !(self.interrupt)()
     }
 
-    /// Completes when the call must no longer wait for replies.
+    /// Completes after an interrupt, once the grace period has passed and no large key is in transit.
     async fn abandoned(&self) {
         while !(self.interrupt)() {
             sleep(INTERRUPT_POLL).await;

@@ -28,9 +28,9 @@ impl ValkeyExecutor {
             if info.version().map_err(|e| refusal_error(endpoint, &e))? < SLOT_MIGRATION_SINCE {
                 return Err(stale_error(endpoint, "its version does not support atomic slot migration"));
             }
-            // Writes made during an atomic migration wrongly land in the last database of its snapshot.
-            // So do the target's later writes, on its replicas and in the journal (measured with Valkey
-            // 9.1.2).
+            // Valkey applies writes made during an atomic migration to the last database in the migration's
+            // snapshot instead of their own. The target's later writes also reach the wrong database on its
+            // replicas and in the backup journal (measured with Valkey 9.1.2).
             if info.used_databases().into_iter().any(|database| database > 0) {
                 return self.migrate_by_key(on, to, &remaining).await;
             }

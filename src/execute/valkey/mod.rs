@@ -1,5 +1,5 @@
-//! Executes steps on Valkey nodes. Each step verifies the node's identity, checks its guard, and then
-//! applies one change, without waiting for the cluster to converge.
+//! Executes steps on Valkey nodes. Each step verifies the node's identity, rechecks its preconditions, and
+//! then applies one change, without waiting for the cluster to converge.
 //!
 //! All steps in a pass share one connection per node. A connection is tied to one process, so a command
 //! never reaches a different node that has taken over the address.
@@ -90,7 +90,7 @@ pub struct ValkeyExecutor {
     connections: Mutex<BTreeMap<IpAddr, Arc<SharedConnection>>>,
 }
 
-/// The connection to one address. The lock makes two lanes share one attempt to connect.
+/// The connection to one address. The lock makes concurrent steps share one attempt to connect.
 type SharedConnection = tokio::sync::Mutex<Option<Arc<dyn Connection>>>;
 
 /// The connections that key-by-key migrations use to open and close a node's slots.
@@ -122,7 +122,7 @@ impl ValkeyExecutor {
         }
     }
 
-    /// Sets the fork guards started by earlier passes.
+    /// Sets the fork guards (tasks that throttle writes while a node forks) that earlier passes started.
     #[must_use]
     pub fn with_guards(self, guards: ForkGuards) -> Self {
         Self { guards, ..self }

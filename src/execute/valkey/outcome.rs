@@ -5,7 +5,9 @@ use crate::valkey::protocol::error::ValkeyError;
 
 /// Why a step was not executed.
 pub(crate) enum StepError {
+    /// The state has changed since planning, or could not be read. The next pass plans again.
     Stale(String),
+    /// A command failed.
     Failed(String),
 }
 
@@ -29,6 +31,7 @@ pub(crate) fn unreachable_error(target: &Target, e: &ValkeyError) -> StepError {
     StepError::Stale(format!("{} could not be queried: {e}", target.pod))
 }
 
+/// Returns the error for a command that the node rejected or did not complete.
 pub(crate) fn refusal_error(target: &Target, e: &ValkeyError) -> StepError {
     StepError::Failed(format!("{}: {e}", target.pod))
 }

@@ -26,7 +26,7 @@ impl ValkeyExecutor {
         commands::config_set(node.as_ref(), &settings).await.map_err(|e| refusal_error(target, &e))
     }
 
-    /// Sets the value that the `preStop` hook is waiting for.
+    /// Lets a terminating Pod exit, by setting the config value that its `preStop` hook waits for.
     pub(super) async fn allow_termination(
         &self,
         target: &Target,

@@ -95,8 +95,8 @@ impl ValkeyExecutor {
         primary: &Target,
         was_demoted: bool,
     ) -> NodeResult {
-        // Read the replica first: if it had keys before the primary lists it as waiting, they come
-        // from an earlier sync.
+        // Read the replica before the primary. If the replica has keys and the primary then lists it as
+        // waiting for a full sync, those keys must come from an earlier sync.
         let (replica, facts) = self.facts(target).await?;
         let source = self.connect_verified(primary).await?;
         let info = commands::info(source.as_ref(), &["persistence", "replication"]).await;

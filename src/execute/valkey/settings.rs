@@ -11,8 +11,8 @@ use crate::valkey::commands;
 use crate::valkey::protocol::error::ValkeyError;
 
 impl ValkeyExecutor {
-    /// Applies the settings atomically, and records the values that the node reports back. If the step
-    /// has a single setting, a rejection is recorded too, to avoid endless retries.
+    /// Applies the settings atomically, and records the values that the node reports back. A rejection is
+    /// recorded too, to avoid endless retries, but only if there is a single setting to attribute it to.
     pub(super) async fn configure(
         &self,
         target: &Target,

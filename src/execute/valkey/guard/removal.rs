@@ -48,8 +48,8 @@ pub fn check_obsolete(facts: &NodeFacts) -> Result<(), String> {
     Err(format!("its node owns {} slots", facts.own.slots.len()))
 }
 
-/// Checks that a node is a retired replica and has not been promoted. Returns its primary's ID and
-/// address, so that the caller can verify that the primary has the data.
+/// Checks that a node is still a replica and is retired, meaning that it has the `nofailover` flag. Returns
+/// its primary's ID and address, so that the caller can verify that the primary has the data.
 pub fn check_retired(facts: &NodeFacts) -> Result<(NodeId, IpAddr), String> {
     if facts.own.primary.is_some() && !facts.own.has_flag(Flag::NoFailover) {
         return Err("its node is not retired".to_owned());

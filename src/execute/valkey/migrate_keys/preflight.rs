@@ -1,6 +1,6 @@
-//! Measures a slot's keys before opening it, to avoid starting a migration that cannot finish. An open
-//! slot causes redirects until it is migrated or rolled back, whereas an unopened slot does not affect
-//! clients.
+//! Measures a slot's keys before opening it (setting it to `MIGRATING` and `IMPORTING`), to avoid starting a
+//! migration that cannot finish. An open slot causes redirects until it is migrated or rolled back, whereas
+//! an unopened slot does not affect clients.
 
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
 //! Rolls partially migrated slots back to their source. See docs/contribute/design/slot-migration.md.
 //!
-//! While a slot is open, the source rejects writes to migrated keys. Once it is closed, the source
-//! would return nil for them. The source therefore closes the slot and restores all the keys in one
-//! uninterrupted pipeline.
+//! While a slot is open (`MIGRATING` or `IMPORTING`), the source rejects writes to migrated keys. Once it is
+//! closed again, the source would return nil for them. The source therefore closes the slot and restores all
+//! the keys in one uninterrupted pipeline.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

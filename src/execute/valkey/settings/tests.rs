@@ -88,7 +88,8 @@ async fn report_with(cluster: &TestCluster, keys: &[&str]) -> NodeReport {
     read_report(node.as_ref(), &setting_names).await.unwrap()
 }
 
-/// Sets each live setting in the golden table to its current value in uppercase.
+/// Sets each runtime-changeable setting in `config-set.txt` to its current value in uppercase, and checks
+/// that `is_in_effect` compares the result correctly.
 async fn check_uppercase_values(cluster: &TestCluster) {
     let table = include_str!("../../../../core/tests/golden/config-set.txt");
     let names = table.lines().filter(|l| !l.starts_with('#')).filter_map(|l| l.split_whitespace().next());

@@ -1,4 +1,5 @@
-//! Tests that sampled and complete observations of real servers give the same result.
+//! Tests that a sampled observation of real servers, which infers most nodes' peer lists, gives the same
+//! result as reading every node in full.
 
 use std::collections::BTreeSet;
 

@@ -94,7 +94,7 @@ fn meet_accepts_new_nodes_and_shared_peers() {
     assert_eq!(check_meet(&single_node, &pair, &BTreeSet::from([ip(1), ip(3), ip(4)])), Ok(Some(())));
     let owner = facts(0, &["c3 master", "d4 master 10-19"]);
     assert!(check_meet(&single_node, &owner, &BTreeSet::from([ip(1), ip(3), ip(4)])).is_err());
-    // Both list b.
+    // Both nodes list `b` as a peer, so they are already in the same cluster.
     let other = facts(5, &["c3 slave:b", "b2 master 10-19"]);
     assert_eq!(check_meet(&established, &other, &no_ips()), Ok(Some(())));
     // One side lists the other already; then both do.

@@ -33,8 +33,8 @@ async fn interrupt_ends_replica_wait_on_real_servers() {
         let interrupt_flag = Arc::clone(&is_replica_lost);
         cluster.executor.interrupt = Arc::new(move || interrupt_flag.load(Ordering::Relaxed));
 
-        // The source waits for its replica before it opens a slot. Without the interrupt, the step
-        // would fail when that wait times out.
+        // Freeze the source's replica. `CLUSTER SETSLOT` waits for it, so the source blocks while opening a
+        // slot. Without the interrupt, the step would fail when that wait times out.
         cluster.servers[2].signal("STOP");
         let lose_replica = async {
             while !source.call(&["CLIENT", "LIST"]).await.unwrap().text().unwrap().contains(" flags=b ") {}

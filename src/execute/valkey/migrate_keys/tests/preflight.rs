@@ -1,4 +1,5 @@
-//! Tests on real servers that a slot is not opened if its migration cannot finish.
+//! Tests on real servers that a slot is not opened (set to `MIGRATING` and `IMPORTING`) if its migration
+//! cannot finish.
 
 use std::time::Duration;
 

@@ -199,8 +199,9 @@ async fn hand_over(cluster: &TestCluster, primary: usize, replica: usize) {
     assert!(nodes[replica].open_slots.all().contains(SLOT));
 }
 
-/// Reproduces the state that a source failover occasionally leaves behind. `CLUSTER SETSLOT` runs on
-/// the replica first, and the primary discards it if the replica's acknowledgement times out.
+/// Closes the slot on the target's replica but not on the target, as a source failover occasionally does.
+/// `CLUSTER SETSLOT` runs on the replica first, and the primary discards it if the replica's acknowledgement
+/// times out.
 async fn close_slot_on_target_replica(cluster: &TestCluster, target: &dyn Connection) {
     let replica = FredConnector.connect(cluster.servers[3].addr(), &ConnectOptions::default()).await.unwrap();
     replica.call(&["CLIENT", "PAUSE", "60000", "WRITE"]).await.unwrap();
