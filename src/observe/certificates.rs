@@ -58,7 +58,8 @@ pub(crate) fn transport_exceptions(
     }
 }
 
-/// Records which port each member replied on, for the next observation.
+/// Records whether each member serves TLS on the standard port or on the separate port used during a TLS
+/// switch, for the next observation.
 pub fn record_transport(
     pods: &BTreeMap<PodName, Pod>,
     nodes: &BTreeMap<PodUid, Observed<NodeReport>>,
@@ -132,6 +133,7 @@ pub fn known_certificates(
     })
 }
 
+/// Reads the Secret that the operator publishes for the nodes.
 async fn read_node_secret(ctx: &Ctx, desired: &Desired, memory: &mut ClusterMemory) {
     let api: Api<Secret> = Api::namespaced(ctx.clients.api.clone(), &desired.key.namespace);
     let name = labels::certificates_name(&desired.key.name);
@@ -156,6 +158,7 @@ async fn read_node_secret(ctx: &Ctx, desired: &Desired, memory: &mut ClusterMemo
     }
 }
 
+/// Reads the certificates that the spec references.
 async fn read_source(ctx: &Ctx, desired: &Desired, now: Moment, memory: &mut ClusterMemory) {
     let Some(name) = desired.template.tls.as_ref().and_then(|t| t.secret.clone()) else {
         memory.credentials.certificates.source = None;

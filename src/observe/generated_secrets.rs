@@ -9,7 +9,8 @@ use crate::resources::generated_secret::{Binding, valid_passwords};
 use crate::state::KnownCredentials;
 use crate::state::context::Ctx;
 
-/// Adds each generated Secret's state and passwords. An urgent pass uses only cached data.
+/// Adds each generated Secret's state and passwords. If `is_urgent` (a failover may be needed), uses only
+/// cached data.
 pub(super) async fn add_generated_secrets(
     ctx: &Ctx,
     desired: &Desired,
@@ -27,8 +28,8 @@ pub(super) async fn add_generated_secrets(
         }
         let ca = credentials.certificates.server_ca_bundle();
         let Some(live) = credentials.generated_secrets.get(name) else {
-            // Applications start as soon as the Secret exists, so it must include the CA from the
-            // start.
+            // Applications start as soon as the Secret exists, so with TLS, report it as missing (which
+            // triggers its creation) only once the CA that it must contain is known.
             if !is_urgent && (desired.template.tls.is_none() || ca.is_some()) {
                 secrets.generated.insert(user.clone(), GeneratedSecret::Missing);
             }

@@ -1,4 +1,4 @@
-//! Converts cached Pods and workers into the model. Performs no I/O.
+//! Converts cached Pods and workers (Kubernetes Nodes) into the planner's types. Performs no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -120,7 +120,8 @@ fn readiness_gate(status: &PodStatus) -> Option<bool> {
     conditions.into_iter().find(|c| c.type_ == labels::READINESS_GATE).map(|c| c.status == "True")
 }
 
-/// Returns the original values of changed settings, keyed by name.
+/// Returns the values that Valkey settings had before the operator changed them, as saved in the Pod's
+/// annotations.
 fn original_config(annotations: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let saved =
         annotations.iter().filter_map(|(k, v)| Some((k.strip_prefix(labels::ORIGINAL_VALUE_PREFIX)?, v)));

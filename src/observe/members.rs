@@ -18,8 +18,8 @@ use crate::state::context::Ctx;
 /// but slow.
 const WATCH_LAG: Duration = Duration::from_secs(1);
 
-/// A namespace's Pods, from a single cache read. With two reads, a Pod added in between would appear to
-/// be missing and its name taken by another cluster.
+/// A namespace's Pods, from a single cache read. With one read per field, a member created in between would
+/// be missing from `pods` but listed in `other_names`, as if another cluster had taken its name.
 pub(super) struct CachedPods {
     /// This cluster's Pods.
     pub pods: BTreeMap<PodName, Pod>,

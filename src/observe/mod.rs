@@ -112,7 +112,8 @@ async fn observe_members(
     let history = history_with_monitors(ctx, &spec, memory);
     let mut recorded = records::last_recorded_state(cluster, &mut memory.published);
     let nodes = nodes::probe_members(ctx, &spec, &cached.pods, &recorded, now, memory).await;
-    // Read the formed marker after the nodes, because it is written before any node is assigned slots.
+    // Read the Secret's "formed" annotation after the nodes. It is written before any node is assigned
+    // slots, so this order never shows slots without the annotation.
     recorded.formation_started |= records::is_marked_as_formed(ctx, &spec.key);
 
     let is_urgent = memory.is_last_pass || nodes::is_failover_urgent(&spec, &nodes, &history, now);
@@ -194,7 +195,8 @@ fn history_with_monitors(ctx: &Ctx, spec: &Desired, memory: &ClusterMemory) -> O
     }
 }
 
-/// Returns how many nodes may use the minimum node timeout. A fully formed cluster releases its budget.
+/// Returns how many nodes may use the low `cluster-node-timeout` that speeds up formation. All clusters
+/// share one budget for this, and a fully formed cluster releases its share.
 fn low_timeout_budget(ctx: &Ctx, desired: &Desired, formation_complete: bool) -> usize {
     let uid = &desired.key.uid;
     if formation_complete {

@@ -19,8 +19,7 @@ use crate::state::context::Ctx;
 use crate::state::history::PassHistory;
 use crate::state::sampling::{Sampling, ShardMembership};
 
-/// After a slot owner is lost, passes handle only the failover for the node timeout plus this margin,
-/// in milliseconds.
+/// How long beyond the node timeout a failover stays urgent after a slot owner is lost, in milliseconds.
 const URGENCY_MARGIN_MS: i64 = 3_000;
 
 /// Node reports, keyed by Pod UID.
@@ -56,7 +55,7 @@ pub(super) async fn probe_members(
         connection_pool: &memory.connections.observation,
         pod_addresses: &addresses::services::pod_addresses(ctx, &spec.key, &history.clients.pod_addresses),
         probe_limits: ProbeLimits::default(),
-        // Sampling is disabled during formation.
+        // During formation, read every node's peer list rather than a sample.
         sampling: Sampling {
             node_threshold: if recorded.formation_complete {
                 ctx.sampling.node_threshold

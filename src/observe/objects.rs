@@ -30,7 +30,7 @@ impl<K> Owned for K where
 {
 }
 
-/// How a live object compares with the desired one.
+/// How a live object compares with the desired one. Ordered from best to worst, so `max` combines results.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Comparison {
     Same,

@@ -28,8 +28,8 @@ pub(super) async fn add_podless_nodes(
     add_unwatched_members(ctx, snapshot, &access, urgent).await;
 }
 
-/// Probes podless nodes that peers still list or whose worker has come back, to check whether they are
-/// alive.
+/// Checks whether podless nodes are alive. Probes those that peers still list, and those last seen on a lost
+/// worker (Kubernetes Node) that has come back.
 async fn probe_podless_nodes(
     ctx: &Ctx,
     snapshot: &Snapshot,

@@ -27,7 +27,8 @@ pub(super) fn last_recorded_state(cluster: &ValkeyCluster, published: &mut LastP
     let cached_sets = cached_status.map(|status| recorded_in_sync(&status.in_sync)).unwrap_or_default();
     published.in_sync.take_if(|own| *own == cached_sets);
     recorded.in_sync = published.in_sync.clone().unwrap_or(cached_sets);
-    // Backups must account for a data loss even if writing it to the status failed.
+    // Use the last data loss that this process knows of, because backups must account for it even if writing
+    // it to the status failed.
     let restore = published.last_status(cluster).and_then(|status| status.last_restore.as_ref());
     recorded.origin = origin_of(published.last_loss(cluster), restore);
     recorded.formation_started |= published.formed || cached_status.is_some_and(|status| status.formed);
@@ -35,7 +36,8 @@ pub(super) fn last_recorded_state(cluster: &ValkeyCluster, published: &mut LastP
     recorded
 }
 
-/// Whether the Secret has the annotation that mirrors `status.formed` in case the status is lost.
+/// Whether the system user Secret has the annotation that mirrors `status.formed` in case the status is
+/// lost.
 pub(super) fn is_marked_as_formed(ctx: &Ctx, key: &ClusterKey) -> bool {
     let name = labels::secret_name(&key.name);
     ctx.secret_meta(&key.namespace, &name).is_some_and(|s| {

@@ -39,7 +39,7 @@ pub struct ProbeOptions<'a> {
     pub pod_addresses: &'a PodAddresses,
     /// Timeouts and parallelism.
     pub probe_limits: ProbeLimits,
-    /// The sampling threshold and sample size.
+    /// The cluster size above which only a sample of nodes gives full reports, and the size of that sample.
     pub sampling: Sampling,
 }
 

@@ -90,8 +90,8 @@ fn missing_backup_secrets(ctx: &Ctx, desired: &Desired) -> BTreeSet<String> {
     missing.map(|secret| secret.name.to_owned()).collect()
 }
 
-/// Re-reads the Secret if the watch shows a new version. If the read fails, the cached passwords stay
-/// in use.
+/// Re-reads the system user Secret if the watch shows a new version. If the read fails, the cached passwords
+/// stay in use.
 async fn refresh_system_secret(ctx: &Ctx, desired: &Desired, memory: &mut ClusterMemory) {
     let meta = ctx.secret_meta(&desired.key.namespace, &labels::secret_name(&desired.key.name));
     let known_version =

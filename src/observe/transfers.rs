@@ -25,7 +25,8 @@ use crate::state::progress_poll::ProgressPoll;
 /// because volume mount failures only appear in events.
 const SLOW_START_MS: i64 = 60_000;
 
-/// How long a Pod may be unresponsive before its lag is treated as unknown.
+/// How long a Pod may be unresponsive before the replication lag that it last reported is treated as
+/// unknown.
 const LAG_STALE_AFTER: Duration = Duration::from_secs(3);
 
 /// Returns a cluster's transfers, and keeps a progress poller active for each running Pod.

@@ -88,8 +88,8 @@ pub async fn observe_nodes(
     reports
 }
 
-/// Probes podless nodes at their last known addresses. A reply from a different node ID means that the
-/// process is gone, so it counts as a refused connection.
+/// Probes nodes that have no Pod, at their last known addresses. A reply from a different node ID means that
+/// the process is gone, so it counts as a refused connection.
 pub async fn observe_podless_nodes(
     addresses: &BTreeMap<NodeId, SocketAddr>,
     access: &ConnectOptions,

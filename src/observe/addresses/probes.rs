@@ -1,8 +1,8 @@
 //! Probes addresses and hostnames as a client would, and samples client activity on nodes that a
 //! Service no longer routes to.
 //!
-//! Each probe includes a control check, so that a busy node or a DNS outage is not mistaken for a wrong
-//! address.
+//! A probe only counts as failed if the node still answers at its Pod IP, or DNS still resolves a well-known
+//! name. That way a busy node or a DNS outage is not mistaken for a wrong address.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -145,7 +145,7 @@ impl Prober<'_> {
             newest_client = clients.iter().map(|client| (client.id, client.source)).max();
         }
         Some(ClientSample {
-            // The preStop hook pings without a password.
+            // Exclude rejected pings, which come from the preStop hook because it does not log in.
             rejections: errors.saturating_sub(info.command_count("ping", "rejected_calls")),
             readers: info.command_count("readonly", "calls"),
             kills: info.command_count("client|kill", "calls"),

@@ -50,7 +50,7 @@ async fn send(stream: &mut tokio::net::TcpStream, raw_reply: &[u8], endless: boo
     }
     loop {
         stream.write_all(&[b'x'; 16 * 1024]).await?;
-        // Fast enough that the reply never ends, slow enough not to overload the test machine.
+        // Throttle the stream, so that it does not overload the test machine.
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
 }
