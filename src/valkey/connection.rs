@@ -87,8 +87,8 @@ pub struct ConnectOptions {
     /// The timeouts.
     pub limits: CommandTimeouts,
     /// How long the kernel retransmits unacknowledged data before closing the connection
-    /// (`TCP_USER_TIMEOUT`). `None` uses the kernel default of about 15 minutes. Only monitors apply
-    /// it.
+    /// (`TCP_USER_TIMEOUT`). `None` uses the kernel default of about 15 minutes. Only the health monitors'
+    /// connections apply it.
     pub ack_timeout: Option<Duration>,
 }
 

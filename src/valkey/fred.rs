@@ -43,8 +43,8 @@ use super::session::Session;
 /// Margin for our own timeout around fred's connect timeout, which does not always fire.
 const TIMEOUT_MARGIN: Duration = Duration::from_millis(250);
 
-/// Pipelines with at least this many commands get a trailing `PING`, because fred sends one packet per
-/// pipelined command unless another command is queued.
+/// Pipelines with at least this many commands are followed by a separate `PING`. fred sends one packet per
+/// pipelined command unless another command is queued, so the `PING` makes it batch them.
 const LONG_PIPELINE: usize = 32;
 
 /// The capacity of each of fred's seven event channels. They are allocated for every connection, and only

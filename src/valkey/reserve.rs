@@ -1,4 +1,4 @@
-//! Falls back to a monitor's open connection when a node rejects new connections, because it has
+//! Falls back to a health monitor's open connection when a node rejects new connections, because it has
 //! reached `maxclients`, its certificate has expired, or the passwords no longer match.
 //!
 //! The monitor verified the node when it connected, and is never idle long enough to hit the node's

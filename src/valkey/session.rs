@@ -1,5 +1,5 @@
-//! An authenticated socket with timeouts. Between health checks, a monitor's session also runs commands
-//! for passes that cannot open their own connection.
+//! An authenticated socket with timeouts. Between its checks, a health monitor's session also runs commands
+//! for reconcile passes that cannot open their own connection.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,7 +1,8 @@
 //! A plain RESP2 connection, for fences, monitors, address probes and the exporter.
 //!
-//! fred sends one packet per command, whereas a fence needs its commands in a single packet. It also passes each command
-//! through a task and two channels, which costs too much CPU at thousands of health checks per second.
+//! The `fred` client library sends one packet per command, whereas the commands that renew a fence
+//! (split-brain protection) must arrive in a single packet. The library also passes each command through a
+//! task and two channels, which costs too much CPU at thousands of health checks per second.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;

@@ -44,7 +44,8 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// connection must stay open until the fence has tripped.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_millis(2 * TRIPS_AFTER_MS);
 
-/// The age at which a fence may trip before its renewal arrives.
+/// If the previous fence is at least this old, it may trip before the renewal arrives, so the renewal also
+/// resets it.
 const LATE_RENEWAL_AGE: Duration = Duration::from_millis(TRIPS_AFTER_MS - 500);
 
 /// Maximum reply size in bytes. All expected replies are short lines.
@@ -62,8 +63,8 @@ struct Session {
 #[derive(Default)]
 pub(super) struct FenceConnection {
     armed: Option<Session>,
-    /// The last fence and its encoded commands, cached because finding a key in a replica's slot takes
-    /// a millisecond.
+    /// The last fence and the encoded commands that arm it. They are cached because building them for a
+    /// replica searches for a key name that hashes to a given slot, which takes a millisecond.
     commands: Option<(Fence, Vec<u8>)>,
     /// The TLS configuration, and a copy with session resumption for this node. A full handshake would
     /// block the node's main thread for a millisecond or more.

@@ -1,4 +1,5 @@
-//! Tests fences (split-brain protection) against real servers of each version.
+//! Tests fences against real servers of each version. A fence protects against split brain: unless it is
+//! renewed in time, it trips, and the node then rejects writes while it cannot reach a replica.
 
 use std::net::SocketAddr;
 use std::process::Command;

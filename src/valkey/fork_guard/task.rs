@@ -66,9 +66,10 @@ impl Shared {
 
 struct Task {
     primary: Primary,
-    /// Exists once the first batch of writes has been admitted.
+    /// Lets paused writers through one batch at a time. Created for the first batch.
     releaser: Option<Releaser>,
-    /// The dead man's switch. Dropping it closes its connection, which disarms it.
+    /// The dead man's switch: commands queued on the node that abort the fork unless this guard renews them
+    /// in time. Dropping it closes its connection, which disarms it.
     switch: Option<AbortOnDropHandle<()>>,
     /// Whether the last attempt to arm a switch succeeded.
     is_switch_renewed: bool,

@@ -7,8 +7,8 @@ use super::*;
 use crate::valkey::testing::{CLOSE, MockServer, SILENCE, access, scripted_replies};
 
 fn unbound_port() -> SocketAddr {
-    // Use an unbound port, because a listening socket completes TCP handshakes even if it never
-    // accepts.
+    // Nothing listens on port 1. A listening socket would complete TCP handshakes even if it never accepted
+    // them.
     SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1)
 }
 

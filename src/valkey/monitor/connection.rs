@@ -156,7 +156,8 @@ pub(crate) struct HealthMonitor {
     pub(super) contact: Arc<Mutex<ContactLog>>,
     /// Limits concurrent connection attempts across all monitors.
     pub(crate) connect_permits: Arc<Semaphore>,
-    /// The start of the polling schedule, shared by all monitors in a batch.
+    /// The start of the polling schedule. Monitors with the same start form a batch and poll at the same
+    /// moments.
     pub(crate) first_tick: Instant,
 }
 
@@ -185,8 +186,7 @@ impl HealthMonitor {
         let start_time = Instant::now();
         let mut attempt = 0;
         loop {
-            // The semaphore is never closed. If it were, connecting without a permit would be
-            // correct.
+            // Ignore the error: `acquire` only fails on a closed semaphore, and this one is never closed.
             let permit = self.connect_permits.acquire().await;
             let outcome = login::try_all(self.addr, &self.access()).await;
             drop(permit);

@@ -10,14 +10,16 @@ use crate::model::fence::{LastContact, TRIPS_AFTER_MS};
 /// State derived from one node's `INFO` replies.
 #[derive(Default)]
 pub(super) struct ContactLog {
-    /// The last [`HealthInfo::renewals`].
+    /// The last [`HealthInfo::renewals`]. A change means that an operator renewed the node's fence (its
+    /// split-brain protection).
     renewals: Option<String>,
     renewed_at: Option<Instant>,
     pub(super) last: Option<LastContact>,
 }
 
 impl ContactLog {
-    /// Records a reply.
+    /// Records the node's write count, and whether its fence is armed: recently renewed, with a blocked
+    /// client that may be the fence's connection.
     pub(super) fn record_reply(&mut self, info: &HealthInfo, now: Instant) {
         let Some(changes) = info.changes else { return };
         if self.renewals.replace(info.renewals.clone()).is_some_and(|previous| previous != info.renewals) {

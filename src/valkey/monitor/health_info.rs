@@ -24,12 +24,14 @@ pub(super) struct HealthInfo {
     /// The `INFO` lines in which any change triggers a pass: whether the node accepts writes and
     /// connections, and the administrative command counters.
     watched: String,
+    /// Whether the node reports that no RDB save is in progress.
     has_no_fork: bool,
     pub(super) has_replica: bool,
     pub(super) has_blocked_clients: bool,
     /// `rdb_changes_since_last_save`, which counts writes.
     pub(super) changes: Option<u64>,
-    /// The `CLIENT KILL` statistics, which change with each fence renewal.
+    /// The `CLIENT KILL` statistics, which change whenever an operator renews the node's fence (its
+    /// split-brain protection), because a renewal kills the previous fence's connection.
     pub(super) renewals: String,
 }
 

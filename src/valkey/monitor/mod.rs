@@ -26,8 +26,8 @@ use contact::ContactLog;
 /// startup.
 const MAX_CONCURRENT_CONNECTS: usize = 64;
 
-/// Clusters first seen within the same window are polled as a batch. The window is short because a
-/// batch of a thousand nodes would delay failovers.
+/// Clusters first seen within the same window are polled at the same moments, as one batch, to save
+/// wake-ups. The window is short because a batch of a thousand nodes would delay failovers.
 const BATCH_WINDOW: Duration = Duration::from_millis(50);
 
 /// Returns whether the current work should be abandoned for something more urgent.

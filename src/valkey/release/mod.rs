@@ -37,8 +37,8 @@ impl Releaser {
     ) -> Result<Self, ValkeyError> {
         let pauser = BurstConnection::new(connector.connect(addr, access).await?, node).await?;
         let unpauser = BurstConnection::new(connector.connect(addr, access).await?, node).await?;
-        // A node set up by an earlier operator release lacks this permission while its cluster's
-        // reconciliation is paused.
+        // Grant the permission if it is missing. A node set up by an earlier operator version lacks it, and
+        // its users are not updated while its cluster's reconciliation is paused.
         if let Err(ValkeyError::Denied(_)) = node.call(&["CLIENT", "UNBLOCK", pauser.id()]).await {
             commands::acl_setuser(node, access.user(), &["+client|unblock"]).await?;
         }

@@ -1,4 +1,5 @@
-//! Tests releasing paused writes on a real node during crashes, failovers and role changes.
+//! Tests releases (running a paused node's waiting writes and pausing it again) on a real node during
+//! crashes, failovers and role changes.
 
 use std::process::Command;
 use std::sync::Arc;
@@ -157,8 +158,8 @@ async fn interrupted_release_keeps_pause_on_real_servers() {
             assert!(node.increment(&mut writer).await <= 1, "{program}, segment {last_segment}");
             drop(writer);
             node.wait_for("connected_clients", 1).await;
-            // The number of segments per release varies, so sweep the kill point across several
-            // releases.
+            // The number of segments per release varies, so keep cutting the connections one segment later
+            // until three releases complete.
             if releases >= 3 {
                 break;
             }

@@ -44,7 +44,8 @@ impl Primary {
             line if line.starts_with("INFO clients") => {
                 Some(bulk(&format!("role:master\r\nused_memory:{}\r\n{}", used_mib * MIB, lock(&lines))))
             }
-            // Advance the byte count on each query, so that held bursts always appear fully received.
+            // The guard polls `tot-net-in` until the commands it has queued have arrived. Raise it on each
+            // query, so that this wait always ends.
             line if line.starts_with("CLIENT LIST ID") => {
                 Some(bulk(&format!("id=7 tot-net-in={} ", received.fetch_add(1000, Ordering::Relaxed))))
             }
@@ -106,7 +107,8 @@ async fn throttles_full_primary_throughout_fork() {
     primary.guard(&[]).await.unwrap();
     let mut before_sync: Vec<String> =
         lock(&primary.commands).iter().take_while(|command| *command != ALLOW_SYNC).cloned().collect();
-    // Each release sends its unpause and pause on separate connections, so their order varies.
+    // To let a batch of writes through, the guard unpauses and pauses again on separate connections, so
+    // their order varies.
     before_sync[2..].chunks_mut(2).for_each(<[String]>::sort);
     assert_eq!(before_sync, [MARK, PAUSE, PAUSE, UNPAUSE, PAUSE, UNPAUSE]);
     primary.set_info(&[SYNC_WAITING, FORKED].concat());

@@ -153,7 +153,7 @@ fn assert_survives(program: &str, fault: Fault) {
     assert_eq!(is_forked, fault != Fault::Terminated, "{program}, {fault:?}");
     wait_until("the fork ends", || {
         let (write_count, is_forked) = writes_and_fork();
-        // Allow for one release that was already in flight.
+        // Allow one more write, which the guard may have been letting through when the fault occurred.
         assert!(
             !is_forked || write_count <= writes_at_fault + 1,
             "{program}, {fault:?}: unpaused during the fork"
