@@ -137,11 +137,12 @@ impl Clients {
     }
 }
 
-/// Allows at most `qps` requests per one-second window, which starts with its first request. Excess
-/// requests wait for the next window, unless their pass is or becomes urgent.
+/// Allows at most `qps` requests per one-second window, which starts with its first request. Excess requests
+/// wait for the next window, unless their reconcile pass is or becomes urgent because it may have to force a
+/// failover.
 ///
-/// A full second lets the dozen requests that create a cluster go out in one burst, while requests for
-/// two hundred clusters are still throttled.
+/// A window of a full second lets the dozen requests that create a cluster go out in one burst, while
+/// requests for two hundred clusters are still throttled.
 pub fn rate_limited<S>(inner: S, qps: NonZeroU32) -> BoxCloneService<Request<Body>, S::Response, S::Error>
 where
     S: Service<Request<Body>, Future: Send> + Clone + Send + 'static,

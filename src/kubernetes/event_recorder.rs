@@ -29,8 +29,9 @@ use crate::util::mutex::lock;
 pub const MAX_NOTE_BYTES: usize = 1024;
 /// How long after an event's last write a duplicate still increments its count.
 const DEDUP_WINDOW: SignedDuration = SignedDuration::from_mins(6);
-/// Maximum number of distinct events per object and reason within that window. Changing a large cluster
-/// produces one message per member, and excess messages increment the last event's count.
+/// Maximum number of distinct events per object and reason within that window. Further messages only
+/// increment the last event's count. The limit is needed because changing a large cluster produces one
+/// message per member.
 const MAX_DISTINCT_EVENTS: usize = 50;
 
 /// Maximum number of concurrent event writes.

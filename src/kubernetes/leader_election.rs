@@ -54,8 +54,8 @@ impl LeaseSettings {
     }
 }
 
-/// A handle that reports whether this process may make changes. Every guard checks it immediately
-/// before a change. Cheap to clone.
+/// A handle that reports whether this process may make changes. Callers check it immediately before each
+/// change. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Leadership {
     validity: watch::Receiver<Validity>,

@@ -1,6 +1,6 @@
-//! Stops a pass from blocking on an unresponsive API server after a node is lost. Blocking would delay
-//! the next pass, which may need to force a failover, reset a fence or, with `Safe`, pause writes on
-//! election candidates.
+//! Stops a pass from blocking on an unresponsive API server after a node is lost. Blocking would delay the
+//! next pass, which may need to force a failover, let a primary accept writes again or, in the `Safe`
+//! failover mode, pause writes on election candidates.
 
 use std::time::Duration;
 

@@ -82,7 +82,9 @@ pub struct Ctx {
 }
 
 /// Dedicated runtimes for tasks that must not queue behind passes. Without them, a busy operator would
-/// mistake nodes for slow and let fences trip, both of which trigger even more passes.
+/// mistake nodes for slow and renew fences too late, both of which trigger even more passes. A fence
+/// protects against split brain: unless it is renewed in time, the primary rejects writes while it cannot
+/// reach its replicas.
 pub struct Runtimes {
     /// Runs the health monitors.
     pub monitors: Handle,
@@ -168,7 +170,7 @@ impl Ctx {
         self.stores.pods.state_filter(|pod| pod.metadata.namespace.as_deref() == Some(namespace))
     }
 
-    /// Returns every worker.
+    /// Returns every worker (Kubernetes Node).
     pub fn workers(&self) -> Vec<Arc<Node>> {
         self.stores.workers.state()
     }

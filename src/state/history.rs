@@ -10,7 +10,7 @@ use crate::view::history::record_snapshot;
 /// Observations and step outcomes from earlier passes.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct PassHistory {
-    /// Recent failures.
+    /// Recently failed steps, and when each may be retried.
     pub failures: FailureBackoff,
     /// Results of earlier observations.
     pub observations: ObservationHistory,
@@ -37,7 +37,8 @@ impl PassHistory {
             self.generation = snapshot.desired.generation;
             self.failures.clear();
         }
-        // A Pod's quota is freed at some point between its exit and its removal, so retry after either.
+        // A Pod's share of the `ResourceQuota` is freed at some point between its exit and its removal, so
+        // retry steps that exceeded the quota after either event.
         let pods = &snapshot.kubernetes.pods;
         let exited = pods.values().filter(|pod| matches!(pod.phase, Phase::Finished { .. })).count();
         let (pods_before, exited_before) = std::mem::replace(&mut self.pod_counts, (pods.len(), exited));

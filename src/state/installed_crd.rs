@@ -3,8 +3,8 @@
 use crate::api::ValkeyClusterStatus;
 use crate::api::reported_status::Reported;
 
-/// The installed CRD version, identified by the status fields it lacks. Each variant also lacks
-/// everything that later variants lack.
+/// The installed CRD version, identified by the status fields it lacks. Ordered from oldest to newest: each
+/// variant also lacks the fields listed for the variants below it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum InstalledCrd {
     /// Lacks `waiting`, `refused` and `lastLoss`.

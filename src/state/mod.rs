@@ -44,8 +44,9 @@ use size_sampler::SizeSampler;
 use status_queue::StatusQueue;
 use user_secrets::UserSecret;
 
-/// Maximum number of nodes, across all clusters, that may use the minimum node timeout at once.
-/// Measured on two CPUs: 100 such nodes are overloaded by pings, while 30 form a cluster in 0.5 s.
+/// Maximum number of nodes, across all clusters, that may use the minimum `cluster-node-timeout` at once to
+/// speed up formation. Measured on two CPUs: 100 such nodes are overloaded by pings, while 30 form a cluster
+/// in 0.5 s.
 pub const MAX_LOW_TIMEOUT_NODES: usize = 40;
 
 /// Values that were applied to running nodes and then read back.
@@ -94,9 +95,9 @@ pub struct Connections {
     pub observation: ConnectionPool,
     /// A separate pool for key-by-key migrations.
     pub migration: ConnectionPool,
-    /// Fork guards, each with a dedicated connection.
+    /// Tasks that throttle writes on a primary while it forks, each with a dedicated connection.
     pub guards: ForkGuards,
-    /// Fences, each with a dedicated connection.
+    /// Tasks that renew the nodes' fences (split-brain protection), each with a dedicated connection.
     pub fences: Fences,
     /// Progress pollers for running transfers.
     pub transfers: BTreeMap<TransferKind, ProgressPoll<TransferProgress>>,
@@ -144,8 +145,8 @@ pub struct LastPublished {
 
 impl LastPublished {
     /// Returns the status that this process last wrote, falling back to the cached object's status. The
-    /// cached status also wins if it is further along in a rewind, since repeating a phase could
-    /// discard new writes.
+    /// cached status also wins if it is further along in a rewind (an in-place restore), since repeating a
+    /// phase could discard new writes.
     pub fn last_status<'a>(&'a self, cluster: &'a ValkeyCluster) -> Option<&'a ValkeyClusterStatus> {
         let cached = cluster.status.as_ref();
         let Some(own) = &self.status else { return cached };

@@ -37,7 +37,7 @@ pub enum NodeTransport {
 pub struct CertificateState {
     /// Transport to the nodes.
     pub transport: NodeTransport,
-    /// Nodes with a different transport.
+    /// Nodes that do not use `transport` on the standard port, as during a switch to or from TLS.
     pub exceptions: TransportExceptions,
     /// For each member with certificates, whether it was last reached on the separate TLS port rather
     /// than the standard port.

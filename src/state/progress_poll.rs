@@ -37,8 +37,8 @@ impl<T: DeserializeOwned + Clone + Send + Sync + 'static> ProgressPoll<T> {
             while !sender.is_closed() {
                 match timeout(INTERVAL, read_page(SocketAddr::new(ip, STATUS_PORT), &path)).await {
                     Ok(Ok(reply)) => drop(sender.send_replace((Some(reply), Duration::ZERO))),
-                    // Count attempts rather than elapsed time, so that a stalled operator does not make
-                    // the Pod look unresponsive.
+                    // Add a fixed time per failed attempt instead of reading the clock, so that a stalled
+                    // operator does not make the Pod look unresponsive.
                     Ok(Err(_)) => sender.send_modify(|(_, silence)| *silence += INTERVAL),
                     Err(_) => sender.send_modify(|(_, silence)| *silence += 2 * INTERVAL),
                 }

@@ -1,5 +1,5 @@
 //! Selects which nodes in a large cluster are asked for a full report. The rest only summarise their own
-//! state.
+//! state, and their peer lists (`CLUSTER NODES`) are inferred from the full reports.
 //!
 //! Full reports come from:
 //!
@@ -51,7 +51,8 @@ pub struct ReportSampler {
     rotation: usize,
     now: Moment,
     last_reports: BTreeMap<PodUid, CachedReport>,
-    /// Recently sampled peer lists, keyed by cluster counters. Older lists are kept because changes
+    /// Recently sampled peer lists, keyed by the reporting node's `CLUSTER INFO` counters. A node whose
+    /// summary has the same counters is assumed to have the same list. Older lists are kept because changes
     /// take a moment to reach all nodes.
     recent_peer_lists: VecDeque<(ClusterCounters, PeerEntries)>,
 }
@@ -295,8 +296,8 @@ fn majority_of_owners(
     owners.map(|(uid, _)| uid.clone()).take(voters.len() / 2 + 1).collect()
 }
 
-/// Whether a node is unresponsive and the sample suggests that it may be dead. Decisions about it require
-/// first-hand lists from a majority.
+/// Whether a node is unresponsive and the sample suggests that it may be dead. Decisions about such a node
+/// require actual, not inferred, peer lists from a majority of slot owners.
 fn must_prove_death(
     sampled: &[(ClusterCounters, PeerEntries)],
     replies: &BTreeMap<PodUid, ProbeResult>,

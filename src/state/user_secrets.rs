@@ -9,6 +9,7 @@ use crate::model::acl::Digest;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct UserSecret {
     pub(crate) version: Option<String>,
+    /// The password under each key of the Secret, or why it is unusable.
     pub(crate) passwords: BTreeMap<String, Result<HashedPassword, &'static str>>,
 }
 

@@ -52,6 +52,7 @@ pub struct Cache<K: Resource<DynamicType = ()> + Clone + 'static> {
 
 struct ScopeState<K> {
     namespace: Scope,
+    /// Whether the initial list has completed.
     listed: bool,
     listing: BTreeMap<ObjectKey, K>,
 }

@@ -56,9 +56,9 @@ pub struct Stores {
     pub clusters: Store<ValkeyCluster>,
     /// Every Pod that this operator created, without managed fields.
     pub pods: Store<Pod>,
-    /// The same Pods by worker.
+    /// The same Pods, indexed by the Node that they run on.
     pub worker_pods: WorkerIndex,
-    /// Every worker: metadata, spec, conditions and allocatable resources.
+    /// Every worker (Kubernetes Node): metadata, spec, conditions and allocatable resources.
     pub workers: Store<Node>,
     /// Every Service that this operator created.
     pub services: Store<Service>,

@@ -127,8 +127,8 @@ impl ReconcileTriggers {
         }
     }
 
-    /// Handles a worker change. Ignores heartbeats and only triggers the affected clusters. Other
-    /// clusters see the change in their next pass.
+    /// Handles a change to a worker (a Kubernetes Node). Ignores heartbeats and only triggers the affected
+    /// clusters. Other clusters see the change in their next pass.
     pub fn on_worker(
         &self,
         change: &ObjectChange<Node>,

@@ -40,7 +40,7 @@ impl<'de, K: DeserializeOwned + Salvage> Deserialize<'de> for Item<K> {
     }
 }
 
-/// Returns the metadata fields that deserialize successfully.
+/// Returns the object's metadata, without the fields that fail to deserialize.
 fn readable_metadata(object: &Value) -> ObjectMeta {
     let single_field_object =
         |name: &str, value: &Value| Value::Object(Map::from_iter([(name.to_owned(), value.clone())]));
@@ -86,7 +86,7 @@ impl<K: Resource> Resource for Item<K> {
 
 /// Unwraps the items in a watch's events, and reports each unreadable object once.
 pub struct Reader {
-    /// Reported errors by UID.
+    /// The last logged parse error of each object, by UID.
     reported: BTreeMap<String, String>,
     metrics: Metrics,
 }

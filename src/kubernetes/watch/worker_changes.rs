@@ -26,8 +26,8 @@ pub(super) enum Affected {
 /// its state has changed, also includes clusters with two Pods on the same worker, since a Pod might
 /// move here.
 ///
-/// When a lost worker returns or is removed, all clusters are affected, because it may still run nodes
-/// whose Pods were deleted.
+/// When a worker that was given up as unreachable returns or is removed, all clusters are affected, because
+/// it may still run Valkey nodes whose Pods were deleted.
 pub(super) fn affected_clusters(
     change: &ObjectChange<Node>,
     pods: &Store<Pod>,

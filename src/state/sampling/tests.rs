@@ -43,8 +43,9 @@ struct Cluster {
     sampler: ReportSampler,
     lines: BTreeMap<NodeId, Peer>,
     shared_counters: ClusterCounters,
+    /// Nodes whose probes time out.
     silent: BTreeSet<u16>,
-    /// Per-node overrides of the cluster counters.
+    /// Nodes whose `CLUSTER INFO` counters differ from `shared_counters`.
     lagging: BTreeMap<u16, ClusterCounters>,
 }
 
