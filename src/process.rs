@@ -244,8 +244,8 @@ async fn supervise_controllers(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Stops the fork guards. Otherwise their write pauses would block clients until the next leader takes
-/// over.
+/// Stops the fork guards, the tasks that throttle writes on a primary while it forks. Otherwise their write
+/// pauses would block clients until the next leader takes over.
 async fn stop_guards(ctx: &Ctx) {
     if tokio::time::timeout(GUARD_STOP_TIMEOUT, ctx.memory.stop_guards()).await.is_err() {
         tracing::warn!(timeout = ?GUARD_STOP_TIMEOUT, "fork guards still running, leaving them to the next leader");

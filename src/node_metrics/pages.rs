@@ -1,7 +1,7 @@
 //! HTTP endpoints for node metrics, slot load and Prometheus service discovery.
 //!
-//! Every operator Pod serves the per-cluster endpoints, so scrapes through the Service keep working
-//! during a leader change. The all-clusters endpoint is meant for per-Pod scrapes, so only the leader
+//! Every operator Pod serves the per-cluster endpoints, so scrapes through the Service keep working during a
+//! leader change. Prometheus scrapes the all-clusters endpoint on each operator Pod, so only the leader
 //! reports nodes there; otherwise Prometheus would get every series twice.
 
 use std::sync::Arc;
@@ -132,7 +132,8 @@ fn max_nodes(detail: Detail) -> u32 {
     }
 }
 
-/// A response body that holds its permit until the last byte is sent.
+/// A response body that counts towards the limit on nodes in in-flight responses until its last byte is
+/// sent.
 struct BodyWithPermit {
     text: String,
     _permit: OwnedSemaphorePermit,

@@ -50,7 +50,8 @@ pub struct ClusterGauges {
     pub last_backup: Option<i64>,
     /// Whether a scheduled or requested backup is outstanding, or `None` without `spec.backup`.
     pub is_backup_due: Option<bool>,
-    /// Age in seconds of the oldest write that is not stored yet, or `None` without a journal.
+    /// Age in seconds of the oldest write that continuous backup has not stored yet, or `None` without
+    /// continuous backup.
     pub journal_lag: Option<i64>,
     /// The load ratios, or `None` if they are unknown or `spec.balance` is unset.
     pub load: Option<LoadRatios>,
@@ -75,8 +76,8 @@ pub(super) struct GaugeFamilies {
     exported: Arc<Mutex<BTreeMap<(String, String), ExportedLabels>>>,
 }
 
-/// The values of the extra label in a cluster's exported series, tracked so that stale series can be
-/// removed.
+/// The label values (condition, code, state or shard) that each gauge currently exports for a cluster,
+/// tracked so that stale series can be removed.
 #[derive(Default)]
 struct ExportedLabels {
     conditions: BTreeSet<String>,

@@ -217,7 +217,8 @@ async fn respond_to(request: &Request<Incoming>, pages: &dyn Pages) -> Response<
         _ => None,
     };
     let page = page.unwrap_or_else(|| {
-        // Keep "not found" at the start: released plugins use it to recognise a path that is not served.
+        // Keep "not found" at the start: released versions of the `kubectl valkey` plugin use it to
+        // recognise a path that is not served.
         Page::plain_text(
             StatusCode::NOT_FOUND,
             "not found; use GET and /metrics, /metrics/nodes, /metrics/targets, /livez or /readyz\n",

@@ -33,7 +33,7 @@ pub enum PassPhase {
     Observe,
     /// Evaluates the rules and limits, without I/O.
     Plan,
-    /// Checks the guards and executes the steps.
+    /// Rechecks each step's preconditions and executes it.
     Execute,
 }
 

@@ -40,8 +40,8 @@ impl Clock {
                 last.now.plus_ms(gap_ms.clamp(elapsed_ms / 2, elapsed_ms + elapsed_ms / 2))
             }
         };
-        // Keep the last reading if the time has not advanced. Otherwise many readings within a
-        // millisecond would stop the clock.
+        // Only store a reading once the time has advanced. Elapsed time is rounded down to milliseconds, so
+        // storing every reading would stop a clock that is read very often.
         if last_reading.is_none_or(|last| now > last.now) {
             *last_reading = Some(Reading { at, now });
         }

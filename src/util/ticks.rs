@@ -1,4 +1,5 @@
-//! Aligns periodic tasks, because waking the process costs more than sending a command.
+//! Aligns periodic tasks to shared ticks so that they wake together, because waking the process costs more
+//! than sending a command.
 
 use std::time::Duration;
 

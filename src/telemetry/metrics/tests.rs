@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::*;
 
-/// Returns the page without the labels that repeat the namespace and the name.
+/// Returns the `/metrics` output without the duplicate `valkey_cluster` and `valkey_namespace` labels.
 fn page(metrics: &Metrics) -> String {
     let text = metrics.encode().unwrap();
     let prefixed_labels = |name: &str| format!(r#",valkey_cluster="{name}",valkey_namespace="ns""#);
