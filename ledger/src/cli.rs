@@ -133,6 +133,8 @@ impl Cli {
         }
     }
 
+    /// Shows progress and handles `--stdin` commands until the duration ends, or a signal or `stop`
+    /// arrives.
     async fn wait_for_end(&self, handle: &WriteCheckerHandle) -> Result<()> {
         let deadline = Instant::now() + self.duration.unwrap_or(ENDLESS);
         let mut signals = [signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?];
@@ -215,7 +217,8 @@ fn run_command(handle: &WriteCheckerHandle, line: &str) {
     }
 }
 
-/// Prints the result of a `flowing` command on one line: multi-line errors are joined.
+/// Answers the `flowing NAME` command, which waits for a new acknowledged write on every plain lane. A
+/// multi-line error is joined into one line.
 fn print_flowing(name: &str, result: Result<()>) {
     match result {
         Ok(()) => eprintln!("flowing {name}"),

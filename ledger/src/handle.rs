@@ -30,7 +30,8 @@ const FLOWING_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval at which the progress counters are polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Entry point for running a write checker. See [`WriteChecker::start`].
+/// Entry point for running a write checker. Its *plain* lanes do their own routing, and its *client* lanes
+/// use a client library. See [`WriteChecker::start`].
 #[derive(Debug)]
 pub struct WriteChecker;
 
@@ -38,6 +39,7 @@ pub struct WriteChecker;
 /// and skips the read-back.
 pub struct WriteCheckerHandle {
     options: Options,
+    /// The random ID of this run, which is part of every key.
     run: String,
     started: jiff::Timestamp,
     start_time: Instant,
@@ -45,9 +47,11 @@ pub struct WriteCheckerHandle {
     lanes: Vec<LiveLane>,
     plain: Vec<JoinHandle<PlainLane>>,
     client: Vec<JoinHandle<ClientLane>>,
+    /// Measures this process's own scheduling delays.
     delay_task: Option<JoinHandle<Control>>,
     marks: Mutex<Vec<Mark>>,
     stop: CancellationToken,
+    /// Stops the slot map refresh. Separate from `stop`, because the read-back still needs the slot map.
     topology: CancellationToken,
 }
 

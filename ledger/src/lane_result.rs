@@ -1,9 +1,9 @@
 //! Computes one lane's acknowledged writes, lost writes and gaps. Performs no I/O: the caller passes in
 //! timestamped events.
 //!
-//! A lane increments counters in a hash, one write at a time. Each connection has its own field, so
-//! only the last write to a field can have an unknown outcome. Replication and failover always preserve
-//! a prefix of a node's writes.
+//! A lane is a writer for one key. It increments counters in a hash, one write at a time. Each connection
+//! has its own field, so only the last write to a field can have an unknown outcome. Replication and
+//! failover always preserve a prefix of a node's writes.
 //!
 //! If a counter is below its last acknowledged value, the difference is therefore the exact number of
 //! lost writes. A write that was applied but not acknowledged cannot mask a loss on another connection.
@@ -86,7 +86,7 @@ pub(crate) struct LaneRecord {
     pub per_second: Vec<u64>,
 }
 
-/// A lane's totals after the read-back.
+/// A lane's totals once its counters have been read back at the end of the run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LaneSums {
     /// Acknowledged writes.
@@ -226,6 +226,7 @@ impl LaneRecord {
 }
 
 impl ConnectionStats {
+    /// Counts as lost the acknowledged writes that a counter which fell to `value` can no longer contain.
     fn record_rollback(&mut self, value: u64) {
         let newly_lost = self.retained.saturating_sub(value);
         self.lost += newly_lost;

@@ -8,9 +8,9 @@ use anyhow::{Result, ensure};
 use crate::resp::{Access, SLOTS, tag_for};
 use crate::topology::AddressMap;
 
-/// Returns how many client lanes a scenario should run. Two are enough to show what an application
-/// sees, without taking much CPU from the plain lanes. Returns zero if writes need replica
-/// confirmation, which the library does not wait for.
+/// Returns how many client lanes a scenario should run. Two are enough to show what an application sees,
+/// without taking much CPU from the plain lanes. Returns zero if `copies` replicas must confirm each write
+/// (`WAIT`), because the client library does not wait for them.
 pub fn client_lanes(copies: u16) -> u16 {
     if copies == 0 { 2 } else { 0 }
 }
@@ -22,15 +22,16 @@ pub struct Options {
     pub seeds: Vec<String>,
     /// How to connect and log in to the nodes.
     pub access: Access,
-    /// Translates announced endpoints. Default: no translation.
+    /// Maps the endpoints that nodes announce to addresses that this process can reach. Default: no
+    /// mapping.
     pub address_map: Option<AddressMap>,
     /// The number of plain lanes, spread evenly over all slots. The default of 12 gives four per
     /// shard in a cluster of three shards.
     pub lanes: u16,
     /// The number of client lanes, also spread evenly. Only their lost writes count towards the limits.
     pub client_lanes: u16,
-    /// Writes per second on each lane. The default of 250 is one write every 4 ms, which is the
-    /// resolution of gaps.
+    /// Writes per second on each lane. The default of 250 is one write every 4 ms, so gaps between
+    /// acknowledged writes are measured to within 4 ms.
     pub rate: f64,
     /// How many replicas must confirm a write (`WAIT`) before it counts as acknowledged. With 0, the
     /// primary's reply is enough. With 1, an acknowledged write is on two nodes and is only lost if

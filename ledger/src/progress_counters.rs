@@ -18,8 +18,8 @@ pub(crate) struct AtomicCounters {
     failures: AtomicU64,
     regressed: AtomicBool,
     longest_gap_us: AtomicU64,
-    /// The first unclassified error for a write that was actually sent. Connection failures are
-    /// excluded, since they may be transient.
+    /// The message of the first `ErrorKind::Other` error on a write that was sent, such as `NOPERM`.
+    /// Failures to connect are excluded, since they may be transient.
     refusal: OnceLock<String>,
 }
 
@@ -37,9 +37,9 @@ pub struct Counters {
     pub acked: u64,
     /// Errors. Redirects do not count.
     pub failures: u64,
-    /// The number of lanes with a counter that went backwards.
+    /// The number of lanes whose counter in Valkey went backwards, which means that writes were lost.
     pub regressed: u64,
-    /// The longest completed gap.
+    /// The longest gap between two acknowledged writes. A gap that is still ongoing is not included.
     pub longest_gap: Duration,
 }
 

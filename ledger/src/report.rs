@@ -22,7 +22,7 @@ pub struct WriteReport {
     pub started: String,
     /// The duration of the run.
     pub duration_ms: f64,
-    /// The marks set during the run.
+    /// Named timestamps that the caller recorded during the run.
     pub marks: Vec<Mark>,
     /// Totals for the plain lanes, to which the limits apply.
     pub judged: Totals,
@@ -108,8 +108,8 @@ pub struct LaneReport {
     pub unacknowledged: u64,
     /// Writes without a reply, applied or not.
     pub uncertain: u64,
-    /// Why the counters could not be read back. If set, `lost` only covers losses detected during the
-    /// run.
+    /// The error, if the counters could not be read back at the end. `lost` then only covers losses
+    /// detected during the run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unread: Option<String>,
     /// The longest gap.

@@ -21,7 +21,8 @@ use crate::resp::{Access, Connection, Endpoint, SlotMap};
 
 /// The polling interval while all lanes are making progress.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
-/// The polling interval while a lane is stalled. It is below the write checker's 5 ms resolution.
+/// The polling interval while a lane is stalled. It is short, because waiting for the new owner's address
+/// adds to the measured write gap.
 const FAST_INTERVAL: Duration = Duration::from_millis(4);
 /// Number of nodes queried per round. Nodes with a pending request are skipped.
 const NODES_PER_ROUND: usize = 3;
@@ -52,6 +53,7 @@ impl Resolver {
 /// The slot owners, as one node reports them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Hint {
+    /// Maps each range's first slot to its last slot and its owner.
     owners: BTreeMap<u16, (u16, SocketAddr)>,
 }
 
@@ -229,6 +231,7 @@ impl Topology {
         }));
     }
 
+    /// Handles a finished seed lookup or node query, and publishes the slot map if it changed.
     fn take(&mut self, finished: TaskResult) {
         match finished {
             TaskResult::Resolved(addrs) => {

@@ -29,7 +29,7 @@ const MAX_PARALLEL: usize = 4;
 pub struct Sample {
     /// Start time of the check, relative to the sampler's start.
     pub at: Duration,
-    /// Whether every node knew every other node, and all agreed.
+    /// Whether all nodes responded, saw each other as healthy, and agreed on roles and slots.
     pub formed: bool,
     /// The number of slots with exactly one responsive owner.
     pub covered: usize,
@@ -54,7 +54,7 @@ pub struct History {
 pub struct SecondSummary {
     /// Whole seconds since the start.
     pub second: u64,
-    /// The lowest number of copies of each shard in this second.
+    /// The lowest number of in-sync nodes in each shard in this second, including the primary.
     pub copies: BTreeMap<String, usize>,
     /// The lowest number of covered slots in this second.
     pub covered: usize,
@@ -315,6 +315,7 @@ impl History {
         builder.build().with(Style::blank()).to_string()
     }
 
+    /// Pairs each sample with the time until the next sample, or until the end of the run.
     fn with_durations(&self) -> impl Iterator<Item = (&Sample, Duration)> {
         let ends = self.samples.iter().skip(1).map(|sample| sample.at).chain([self.end]);
         self.samples.iter().zip(ends).map(|(sample, end)| (sample, end.saturating_sub(sample.at)))

@@ -65,7 +65,7 @@ impl Shard {
 }
 
 impl ClusterCheck {
-    /// Returns the nodes that answered.
+    /// Returns each node that answered: its address, its replies, and its own line in `CLUSTER NODES`.
     pub fn answered(&self) -> impl Iterator<Item = (SocketAddr, &NodeFacts, &ViewLine)> {
         self.seen.iter().filter_map(|(addr, answer)| match answer {
             Answer::Answered(facts) => facts.view.myself().map(|me| (*addr, facts.as_ref(), me)),
@@ -189,6 +189,7 @@ impl ClusterCheck {
         unreachable.collect()
     }
 
+    /// Lists where a node's `CLUSTER NODES` differs from what the other nodes report about themselves.
     fn disagreements(&self) -> Vec<String> {
         let mut problems = Vec::new();
         let own_lines: BTreeMap<&str, (SocketAddr, &ViewLine)> =

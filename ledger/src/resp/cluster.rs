@@ -123,8 +123,8 @@ fn parse_row(row: &Reply, sender_host: &str) -> Option<(u16, u16, Vec<Option<End
 
 fn parse_node(node: &Reply, sender_host: &str) -> Option<Endpoint> {
     let [host, port, ..] = node.items()? else { return None };
-    // A nil or "?" host means that the preferred endpoint is unknown. Only an empty host means the
-    // node itself.
+    // A nil or "?" host means that the node's endpoint is unknown. An empty host stands for the host of the
+    // node that sent the reply.
     let host = host.text().filter(|host| *host != "?")?;
     let port = u16::try_from(port.number()?).ok()?;
     let host = if host.is_empty() { sender_host } else { host };

@@ -62,7 +62,8 @@ impl fmt::Debug for Credentials {
 pub struct Access {
     /// Opens the connections.
     pub connector: Connector,
-    /// Whether a library that opens its own sockets needs a relay to use the connector.
+    /// Whether the nodes are only reachable through `connector`. A client library that opens its own
+    /// sockets must then connect through a local TCP relay.
     pub relayed: bool,
     /// The user and password.
     pub credentials: Credentials,
@@ -176,8 +177,8 @@ impl Connection {
                 return Err(Fault::Denied(text));
             }
         } else if !access.tunnel_setup.is_zero() {
-            // The connector returns a tunnel before it has reached the node. Any reply proves that it
-            // is established.
+            // The connector returns before the tunnel has reached the node. Wait for any reply, so that the
+            // tunnel's setup does not count against the first command's timeout.
             this.exchange(&["PING"]).await?;
         }
         Ok(this)

@@ -1,8 +1,9 @@
-//! A minimal RESP2 client for the write checker's plain lanes and the cluster check.
+//! A minimal RESP2 client for the cluster check and for the plain lanes (the writers that use no client
+//! library).
 //!
 //! It implements only the protocol: key slots, redirects and the slot map. It shares no code with the
-//! operator, so a shared bug cannot mask itself. It never retries, reconnects or follows a redirect on
-//! its own.
+//! operator, so a bug in the operator's protocol code cannot also be in the check that should catch it. It
+//! never retries, reconnects or follows a redirect on its own.
 
 mod cluster;
 mod connection;

@@ -62,8 +62,9 @@ pub(crate) struct ClientLane {
 impl ClientLane {
     /// Writes until `stop` is cancelled. The first write is due at `due`.
     pub(crate) async fn run(mut self, mut due: Instant, stop: CancellationToken) -> Self {
-        // Switch to a new counter field after each write with an unknown outcome. Plain lanes use one
-        // field per connection, but the library hides its connections.
+        // Writes increment one field of a hash. Switch to a new field after each write with an unknown
+        // outcome, so that such a write cannot mask the loss of a later one. Plain lanes switch with each
+        // connection, but the library hides its connections.
         let (mut field, mut connection, mut started_at) = (1_u32, None, None);
         while !stop.is_cancelled() {
             tokio::select! {
@@ -119,8 +120,8 @@ impl ClientLane {
     }
 }
 
-/// Completes a grace period after the write checker is stopped, so that the last write can still get
-/// its reply.
+/// Resolves `STOP_GRACE_PERIOD` after `stop` is cancelled, which gives the last write time to get its
+/// reply.
 async fn grace_period_expired(stop: &CancellationToken) {
     stop.cancelled().await;
     sleep(STOP_GRACE_PERIOD).await;
@@ -129,6 +130,7 @@ async fn grace_period_expired(stop: &CancellationToken) {
 struct AttemptError {
     kind: ErrorKind,
     message: String,
+    /// Whether the write may have reached a node, so that its outcome is unknown.
     sent: bool,
 }
 

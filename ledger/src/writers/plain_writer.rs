@@ -14,8 +14,7 @@ use crate::progress_counters::Recorder;
 use crate::resp::Reply;
 use crate::writers::router::{FailedAttempt, Router};
 
-/// Delay before a retry. Even with the timer's 1 ms granularity, it stays below the write checker's 5
-/// ms resolution.
+/// Delay before a retry. It is short because it adds to the measured write gap.
 const RETRY_DELAY: Duration = Duration::from_millis(1);
 
 /// A lane that uses the write checker's own routing.
@@ -58,6 +57,8 @@ impl PlainLane {
         self
     }
 
+    /// Makes one attempt to increment the counter. Each connection has its own field in the lane's hash.
+    /// Returns that field and its new value.
     async fn increment(&mut self) -> Result<(u32, i64), FailedAttempt> {
         let key = &self.lane.key;
         let command = |field: u32| vec!["HINCRBY".into(), key.clone(), field.to_string(), "1".into()];

@@ -41,6 +41,7 @@ impl Relays {
         }))
     }
 
+    /// Returns the local address of the relay for this node, and starts the relay on first use.
     async fn port_for(&self, host: &str, port: u16) -> io::Result<SocketAddr> {
         let endpoint = Endpoint { host: host.to_owned(), port };
         let node = self.0.resolver.locate(&endpoint).await;

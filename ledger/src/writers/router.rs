@@ -18,7 +18,8 @@ const HINT_DELAY: Duration = Duration::from_millis(3);
 /// How many consecutive redirects are followed without a delay.
 const MAX_REDIRECTS: u32 = 3;
 
-/// Builds a command, given the number of the connection that will send it.
+/// Builds a command, given the number of the connection that will send it. Each connection increments its
+/// own hash field, which is named after that number.
 type Command<'a> = &'a (dyn Fn(u32) -> Vec<String> + Sync);
 
 /// State shared by all of a write checker's routers.
@@ -43,8 +44,8 @@ pub(crate) struct FailedAttempt {
 }
 
 impl FailedAttempt {
-    /// Records the connection number if too few replicas confirmed the write, since the primary did
-    /// execute it.
+    /// Marks an unconfirmed write as executed on connection `number`: the primary applied it, although too
+    /// few replicas confirmed it. Other failures are returned unchanged.
     fn sent_on(self, number: u32) -> Self {
         let sent = if self.kind == ErrorKind::Unconfirmed { Some(number) } else { self.sent };
         Self { sent, ..self }
@@ -254,8 +255,8 @@ impl Router {
         }
     }
 
-    /// Returns whether the newest hint names an owner other than `addr`, and marks the hint as
-    /// seen.
+    /// Switches to the owner in the newest hint if it is not `addr`, and returns whether it switched. Also
+    /// marks the hint as seen.
     fn adopt_new_owner(&mut self, addr: SocketAddr) -> bool {
         let owner = self.routes.hints.current.borrow_and_update().owner(self.slot);
         let has_moved = owner.is_some_and(|owner| owner != addr);
