@@ -325,7 +325,7 @@ impl Sandbox {
     }
 
     /// Kills the containers of Pods that no longer exist. After a forced deletion, the kubelet would
-    /// let them run out their original grace period.
+    /// otherwise keep them running until their original grace period ends.
     ///
     /// # Errors
     /// If the Pods cannot be listed, or a process survives.
@@ -386,7 +386,7 @@ pub fn kubeconform_program(cache: &Cache, progress: &Progress) -> Result<PathBuf
     golang::build_program(&golang::KUBECONFORM, cache, progress)
 }
 
-/// Runs the relay of a sandbox forever.
+/// Forwards connections from a port on 127.0.0.1 to the sandbox's API server, forever.
 ///
 /// # Errors
 /// If it cannot listen, or cannot enter the network of the sandbox.

@@ -17,13 +17,13 @@ pub const SELECTOR: &str = "app.kubernetes.io/name=valkey-cluster-operator";
 pub const MANIFEST: &str = "manifests/install.yaml";
 /// The admission policy that enforces `spec.deletionProtection`. It needs Kubernetes 1.30.
 const PROTECTION_MANIFEST: &str = "manifests/deletion-protection.yaml";
-/// The CRD's default image. It is repeated here so that the sandbox compiles without the operator.
+/// The CRD's default Valkey image. It is repeated here so that the sandbox compiles without the operator.
 pub const DEFAULT_IMAGE: &str = "docker.io/valkey/valkey:9.1.4";
-/// Replaces [`DEFAULT_IMAGE`], which the sandbox does not have.
+/// The Valkey image that the sandbox uses instead of [`DEFAULT_IMAGE`], which its workers do not have.
 pub const SANDBOX_IMAGE: &str = "docker.io/valkey/valkey:9.1.2";
-/// The operator's CPU request in the manifests, and on the sandbox. The workers share a few cores, and most
-/// Valkey Pods in the scenarios request no CPU. With the original request, a busy operator would leave them
-/// 2% of their worker's CPU time and stall writes for seconds.
+/// The operator's CPU request in the manifests, and the lower request that replaces it on the sandbox. The
+/// workers share a few cores, and most Valkey Pods in the scenarios request no CPU. With the original
+/// request, a busy operator would leave them 2% of their worker's CPU time and stall writes for seconds.
 const CPU_REQUEST: (&str, &str) = ("cpu: 100m", "cpu: 10m");
 
 /// Applies the operator's manifests, without waiting for its Pods.

@@ -1,4 +1,5 @@
-//! Shared by the launcher and the sandbox: the repository root, and how to run cargo.
+//! Shared by the sandbox and its launcher (the binary that `cargo sandbox` runs first): the repository
+//! root, and how to run cargo.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -13,9 +14,9 @@ pub const TEST_COMMANDS: [(&str, &str); 5] = [
     ("ci", "Run everything that continuous integration runs"),
 ];
 
-/// Returns the repository root: the nearest ancestor of the running package that contains `Cargo.lock`.
-/// The compile-time path is only a fallback, because clones that share a target directory can share a
-/// binary.
+/// Returns the repository root: the nearest ancestor of the running package that contains `Cargo.lock`. The
+/// compile-time path is only a fallback, because this binary may have been compiled in another clone that
+/// shares the target directory.
 pub fn root() -> PathBuf {
     let compile_time_dir = env!("CARGO_MANIFEST_DIR");
     let package_dir = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| compile_time_dir.into());

@@ -32,7 +32,8 @@ fn main() -> ExitCode {
 fn build(binary: &str, optimised: bool) -> io::Result<()> {
     let mut cargo = start::cargo_for(optimised);
     // With `--workspace`, dependencies have the same features in every build and are compiled only once.
-    // `sandbox` is always needed, because it is also the init process of each machine.
+    // `sandbox` is always needed, because it also runs as the init process of the simulated workers and
+    // control plane.
     cargo.args(["build", "--workspace", "--color=never", "--bin", "sandbox", "--bin", binary]);
     let mut child = cargo.stderr(Stdio::piped()).spawn()?;
     let output = child.stderr.take().into_iter().flat_map(|pipe| BufReader::new(pipe).lines());

@@ -1,8 +1,8 @@
 //! Removes a sandbox completely, whatever state it is in. Its resources are discovered from the kernel
 //! rather than from recorded state.
 //!
-//! Kills every process that has the sandbox's marker variable or is in one of its network namespaces or
-//! cgroups. Then removes its namespaces, mounts, cgroups and directory.
+//! Kills every process that has the environment variable that marks it as part of this sandbox, or is in
+//! one of its network namespaces or cgroups. Then removes its namespaces, mounts, cgroups and directory.
 
 use std::fs;
 use std::path::{Path, PathBuf};

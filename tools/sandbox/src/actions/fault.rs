@@ -59,8 +59,8 @@ pub(crate) fn power_on(instance: &Instance, worker: Worker, family: IpFamily, st
         .map_err(|error| crate::actions::logs::with_tail(instance, &error, &format!("{worker}-kubelet")))
 }
 
-/// Makes the worker assign this address to its next Pod, if it is free. This works by rewinding the IP
-/// allocator's last reserved address.
+/// Makes the worker assign this address to its next Pod, if it is free. The IP allocator continues after
+/// its last reserved address, so this sets that to the preceding one.
 ///
 /// # Errors
 /// If the allocator's state file cannot be written.

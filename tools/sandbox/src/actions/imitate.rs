@@ -87,6 +87,7 @@ fn restart_proxies(instance: &Instance, shape: &Shape, flag: &str) -> Result<()>
     Ok(())
 }
 
+/// Returns how often the machine's kube-proxy has finished starting, according to its log.
 fn count_starts(instance: &Instance, machine: Machine) -> Result<usize> {
     let log = std::fs::read_to_string(instance.log(machine, "kube-proxy"))?;
     Ok(log

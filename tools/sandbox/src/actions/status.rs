@@ -19,6 +19,7 @@ pub struct Status {
     kubeconfig: String,
     shape: Shape,
     control: ComponentState,
+    /// The process that forwards a port on the host to the API server.
     relay: ComponentState,
     workers: Vec<WorkerStatus>,
     images: Vec<String>,
@@ -27,6 +28,7 @@ pub struct Status {
 #[derive(Debug, Clone)]
 struct WorkerStatus {
     worker: Worker,
+    /// `up`, `cut` (running, but disconnected from the network) or `lost` (not running).
     machine: &'static str,
     unready_reason: Option<String>,
 }

@@ -111,7 +111,8 @@ fn prepare_artifacts(
     })
 }
 
-/// Merges the options with the existing sandbox's configuration. A new sandbox has port 0.
+/// Merges the options with the existing sandbox's configuration. For a new sandbox, the API server's host
+/// port is 0, which means that the caller must still choose one.
 fn resolve_shape(instance: &Instance, options: UpOptions) -> Result<Shape> {
     let saved = instance.shape()?;
     let workers = options.workers.or(saved.as_ref().map(|shape| shape.workers)).unwrap_or(3);
@@ -154,7 +155,7 @@ fn resolve_immutable<T: Copy + Default + PartialEq + Display>(
 /// Each worker, with its start time if it was just started.
 type WorkerStartTimes = Vec<(Worker, Option<Timestamp>)>;
 
-/// Starts the relay and every machine that is not running.
+/// Starts every machine that is not running, and the relay that forwards a host port to the API server.
 fn start(instance: &Instance, shape: &Shape) -> Result<WorkerStartTimes> {
     if !machine::is_running(instance, Machine::Control) {
         match fs::remove_file(instance.api_ready()) {

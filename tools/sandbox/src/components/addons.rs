@@ -11,9 +11,11 @@ use crate::components::kubectl;
 use crate::components::platform::Platform;
 use crate::instance::{Instance, write_atomically};
 
-/// Always installed. `DNS_SERVICE` in the manifest is replaced with the Service IP.
+/// The DNS server's name and manifest. It is always installed, with `DNS_SERVICE` replaced by the Service
+/// IP.
 const DNS: (&str, &str) = ("coredns", include_str!("../../addons/coredns/coredns.yaml"));
-/// Installed on request only, because it queries each kubelet every ten seconds.
+/// The metrics server's name and manifest. It is installed on request only, because it queries each kubelet
+/// every ten seconds.
 const METRICS: (&str, &str) =
     ("metrics-server", include_str!("../../addons/metrics-server/metrics-server.yaml"));
 const RESTRICTED_SLICES: (&str, &str) =

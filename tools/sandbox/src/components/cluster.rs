@@ -19,9 +19,11 @@ use crate::instance::{Instance, Shape};
 use crate::progress::Step;
 use crate::wait::wait_with_progress;
 
-/// The API server is ready in 3 s on an idle host, but much later if a build is running.
+/// Timeout for the API server to become ready. That takes 3 s on an idle host, but much longer if a build
+/// is running.
 const API_TIMEOUT: Duration = Duration::from_mins(4);
-/// On an idle host, workers are Ready 2 s after the API server, or 10 s after a worker failure.
+/// Timeout for the workers to become Ready. On an idle host, that takes 2 s once the API server is ready,
+/// or 10 s when restarting a failed worker.
 const WORKERS_TIMEOUT: Duration = Duration::from_mins(2);
 /// The default service account normally appears 1 s after the controller manager starts.
 const SERVICE_ACCOUNT_TIMEOUT: Duration = Duration::from_mins(1);
@@ -31,7 +33,8 @@ const DNS_TIMEOUT: Duration = Duration::from_secs(90);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 
-/// Creates a client that connects through the relay, with no retries or response timeout.
+/// Creates an admin client with no retries or response timeout. It connects to the host port that is
+/// forwarded to the API server.
 ///
 /// # Errors
 /// If there is no kubeconfig.

@@ -85,7 +85,8 @@ fn api_server(instance: &Instance, family: IpFamily) -> Vec<String> {
         // Worker names do not resolve, so `kubectl logs` and `exec` must use IP addresses.
         "--kubelet-preferred-address-types=InternalIP".to_owned(),
         "--authorization-mode=Node,RBAC".to_owned(),
-        // The second plugin is off by default. Enable it to test the operator under the stricter rules.
+        // `OwnerReferencesPermissionEnforcement` is off by default. Enable it to test that the operator has
+        // the extra permissions that it requires for setting owner references.
         "--enable-admission-plugins=NodeRestriction,OwnerReferencesPermissionEnforcement".to_owned(),
         "--allow-privileged=true".to_owned(),
         "--profiling=false".to_owned(),
@@ -124,7 +125,7 @@ fn controller_manager(instance: &Instance, family: IpFamily) -> Vec<String> {
         "--use-service-account-credentials".to_owned(),
         "--allocate-node-cidrs=false".to_owned(),
         format!("--cluster-cidr={}", family.comma_separated(|addresses| addresses.pods)),
-        // The default is 15 s.
+        // Shorter than the default of 15 s, so that autoscaling tests wait less.
         "--horizontal-pod-autoscaler-sync-period=5s".to_owned(),
         // The default of 20 would throttle concurrent tests.
         "--kube-api-qps=200".to_owned(),

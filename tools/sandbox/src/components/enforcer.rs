@@ -1,6 +1,5 @@
-//! Temporarily enforces `NetworkPolicies` on the workers. Enforcement is off by default, because
-//! policies would block the tests' own connections and every new Pod would trigger a rewrite of the
-//! rules.
+//! Temporarily enforces `NetworkPolicies` on the workers. Enforcement is off by default, because policies
+//! would block the tests' own connections and every new Pod would trigger a rewrite of the iptables rules.
 
 use std::fs::File;
 use std::path::Path;
@@ -21,7 +20,8 @@ const CHAINS: [&str; 3] = ["INPUT", "FORWARD", "OUTPUT"];
 /// Timeout for an iptables command, which may have to wait for kube-proxy's lock.
 const IPTABLES_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The policy controllers on all workers. Dropping this stops them and allows all traffic again.
+/// The kube-router processes that enforce the policies, one per worker. Dropping this stops them and allows
+/// all traffic again.
 pub struct PolicyEnforcer {
     instance: Instance,
     running: Vec<(Machine, Child)>,

@@ -1,5 +1,5 @@
-//! kube-proxy, which lets a machine reach Services. The control plane runs it too, because tests
-//! and operators on the host connect to clusters from there.
+//! kube-proxy, which lets a machine reach Services. The control plane runs it too, because tests and
+//! operators that run on the host reach Valkey clusters through its network namespace.
 
 use crate::address::IpFamily;
 use crate::components::kubeconfig;

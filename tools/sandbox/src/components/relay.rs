@@ -12,7 +12,8 @@ use crate::host::{machine, network, procfs};
 use crate::instance::{Instance, Machine, Shape};
 use crate::wait::wait_for;
 
-/// The relay's name in the marker environment variable.
+/// The relay's name in the environment variable that marks a sandbox's processes, so that they can be found
+/// again.
 pub(crate) const MARKER_NAME: &str = "relay";
 /// Timeout for the relay to start listening.
 const START_TIMEOUT: Duration = Duration::from_secs(10);

@@ -14,8 +14,8 @@ use crate::host::machine::{MachineConfig, Service};
 use crate::instance::{Instance, Machine, write_atomically};
 use crate::programs::images::PAUSE;
 
-/// Directories that the kubelet, containerd and CNI hard-code. Each worker bind-mounts its own copy
-/// over them.
+/// Directories that the kubelet, containerd and CNI hard-code. Each entry is a subdirectory of the worker's
+/// directory, and the hard-coded path that it is bind-mounted on.
 const PRIVATE_DIRS: [(&str, &str); 4] = [
     ("kubelet", "/var/lib/kubelet"),
     ("cni-results", "/var/lib/cni"),

@@ -14,11 +14,12 @@ use crate::instance::{CGROUP, Instance};
 const ROOT: &str = "/sys/fs/cgroup";
 /// Timeout for processes to exit after SIGKILL.
 pub(crate) const KILL_TIMEOUT: Duration = Duration::from_secs(20);
-/// Total cgroup v1 CPU shares for all Pods, equal to the shares of six workers (two sandboxes).
+/// The cgroup v1 CPU shares of all Pods together. They equal the shares of six workers (two sandboxes).
 ///
-/// Each machine is its own session, and the kernel's autogrouping gives every session 1024 shares. With
-/// only 1024 shares for all Pods, a server on two saturated CPUs waits 4 to 9 ms for each time slice
-/// and takes seconds to accept a connection. This value cuts the wait to 0.6 ms.
+/// The Pods compete with the simulated machines, each of which is a process session and gets 1024 shares
+/// from the kernel's autogrouping. With only 1024 shares for all Pods, a Valkey server on two saturated
+/// CPUs waits 4 to 9 ms for each time slice and takes seconds to accept a connection. This value cuts the
+/// wait to 0.6 ms.
 const POD_SHARES: u32 = 6 * 1024;
 
 /// Creates a worker's cgroup in every v1 hierarchy, or in the v2 hierarchy with all controllers

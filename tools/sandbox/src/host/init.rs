@@ -1,5 +1,5 @@
-//! A machine's init process. It runs inside the machine's namespaces, mounts file systems, starts and
-//! restarts services, and reaps orphans.
+//! The init process of a simulated machine (a worker or the control plane). It runs inside the machine's
+//! namespaces, mounts file systems, starts and restarts services, and reaps orphans.
 
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
@@ -77,8 +77,8 @@ fn prepare(config: &MachineConfig) -> Result<()> {
     for (source, target) in &config.binds {
         if !target.exists() {
             if !source.is_dir() {
-                // The target is a symlink into a directory that is now hidden, as /etc/resolv.conf can
-                // be, so there is nothing to mount over.
+                // The target, such as /etc/resolv.conf, is a symlink into a directory that a tmpfs from
+                // above now hides, so there is nothing to mount over.
                 continue;
             }
             fs::create_dir_all(target)?;

@@ -86,7 +86,8 @@ pub(crate) fn kill_machine(instance: &Instance, machine: Machine) -> Result<()> 
     Ok(())
 }
 
-/// Starts a sandbox process that outlives the current process.
+/// Starts a process that outlives the current one. Its environment marks it as `part` of this sandbox (a
+/// machine or the API relay), so that later commands can find it.
 ///
 /// # Errors
 /// If it cannot be started.

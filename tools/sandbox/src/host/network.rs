@@ -36,7 +36,8 @@ pub(crate) fn create_missing(instance: &Instance, shape: &Shape) -> Result<()> {
             let _ = writeln!(script, "addr add {}/{} dev br0", subnet.control, subnet.prefix);
         }
         script.push_str("link set br0 up\n");
-        // A connection needs a route before kube-proxy can redirect it.
+        // Add a route for Service IPs. Without one, `connect` fails before kube-proxy's rules can redirect
+        // the connection.
         for subnet in family.all() {
             let _ = writeln!(script, "route replace {} dev br0", subnet.services);
         }

@@ -33,7 +33,8 @@ impl Run {
 
 impl Drop for Run {
     fn drop(&mut self) {
-        // If this fails, the next run removes the cgroup.
+        // Move this process to the parent cgroup, so that the run's cgroup can be removed. If this fails,
+        // the next run removes it.
         let _ = fs::write(self.group.with_file_name("cgroup.procs"), std::process::id().to_string());
         let _ = fs::remove_dir(&self.group);
     }

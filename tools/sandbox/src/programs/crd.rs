@@ -52,7 +52,7 @@ const RELEASES: [GoProgram; 9] = [
     release!("1.37"),
 ];
 
-/// A stub for an API server package that CRD validation rules never use.
+/// The file that replaces the API server's `serviceaccount` package, which CRD validation never uses.
 const SERVICE_ACCOUNT_STUB: &str = "_serviceaccount.go";
 
 /// Strips unused code from two packages that import clients for every Kubernetes resource. This halves

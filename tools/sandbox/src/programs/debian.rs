@@ -92,8 +92,8 @@ impl FileTree<'_> {
             if !Path::new(path).starts_with(self.0) {
                 bail!("{program} needs {name}, which is not among the unpacked packages ({path})");
             }
-            // Keep the name that the binary links against rather than the symlink's target. Reading the
-            // file follows the symlink anyway.
+            // Do not resolve symlinks: the image needs each library under the name that the binary links
+            // against. Copying the file follows the symlink anyway.
             libraries.insert(Path::new(path).to_owned());
         }
         Ok(libraries)

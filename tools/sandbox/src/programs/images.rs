@@ -37,7 +37,7 @@ const DNS: &str = "localhost/coredns:1";
 const DNS_PACKAGES: Packages = Packages { name: "coredns-package", specs: &["coredns==1.8.4"] };
 const METRICS: &str = "localhost/metrics-server:0.9.0";
 
-/// The operator image's non-root user and group, which hosts do not use.
+/// The operator image's non-root UID and GID, chosen so that they match no account on a host.
 const NONROOT: &str = "65532:65532";
 /// The UID of the `valkey` user in the public images.
 const VALKEY_USER: u64 = 999;
@@ -50,7 +50,8 @@ const SHORT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Number of compiler output lines included in an error.
 const ERROR_LINES: usize = 60;
 const PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-/// Same as in the public images: arguments without a program are passed to the server.
+/// The Valkey images' entrypoint script. As in the public images, it prepends `valkey-server` if the first
+/// argument is an option or a `.conf` file.
 const ENTRYPOINT: &str = r#"#!/bin/sh
 set -e
 if [ "${1#-}" != "$1" ] || [ "${1%.conf}" != "$1" ]; then

@@ -152,8 +152,8 @@ const V1_34: GoProgram = GoProgram {
     patch_vendor: None,
 };
 
-/// Patches newer features out of Kubernetes 1.29's dependencies. Three of its modules are only
-/// published for later versions, and these patches restore the 1.29 behaviour.
+/// Makes Kubernetes 1.29 compile although three of its modules are only published for later versions. The
+/// patches remove those modules' newer features, which restores the 1.29 behaviour.
 fn remove_newer_features(vendor: &Path) -> Result<()> {
     let missing_constant = "package v1\n\nconst ServiceTrafficDistributionPreferClose = \"PreferClose\"\n";
     fs::write(vendor.join("k8s.io/api/core/v1/later.go"), missing_constant)?;

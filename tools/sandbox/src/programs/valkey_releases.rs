@@ -142,7 +142,8 @@ fn valkey_root(line: &ReleaseLine, cache: &Cache, progress: &Progress) -> Result
     Ok(ValkeyRoot { version, line: line.name, root: entry.join("root") })
 }
 
-/// Creates `root/` and `version` in `dir`.
+/// Unpacks the release line's packages into `dir/root`, writes the Valkey version to `dir/version`, and
+/// returns that version.
 fn fetch(line: &ReleaseLine, dir: &Path, step: &Step) -> Result<String> {
     let root = unpack_packages(line.suites, &PACKAGES, Dependencies::All, dir, step)?;
     let unpacked = ValkeyRoot { version: String::new(), line: line.name, root };
