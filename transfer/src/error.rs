@@ -28,7 +28,8 @@ pub enum Error {
     /// A backup file is missing or corrupt.
     #[error("{0}")]
     Damaged(String),
-    /// The operator must first reassign slots among the closed shards, which are still empty.
+    /// The data only fits with this slot layout. The operator must apply it first, while the shards are
+    /// still empty and closed to clients.
     #[error("the data requires a different slot layout")]
     NeedsLayout(EncodedLayout),
 }
@@ -42,8 +43,8 @@ impl Error {
         self.map_message(|why| format!("{context}: {why}"))
     }
 
-    /// Adds the likely cause to an interrupted snapshot if the server is newer than the RDB reader
-    /// supports. The server itself just closes the connection.
+    /// Adds an upgrade hint to an `Interrupted` error if the server is newer than the RDB reader supports.
+    /// That is then the likely cause, but the server closes the connection without saying so.
     pub(crate) fn with_version_hint(self, version: Option<Version>) -> Self {
         match (&self, version.and_then(unknown_release_warning)) {
             (Self::Interrupted(_), Some(warning)) => self.map_message(|why| format!("{why}; {warning}")),

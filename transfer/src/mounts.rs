@@ -28,7 +28,7 @@ pub struct Mounts {
 }
 
 impl Mounts {
-    /// Reads the task.
+    /// Reads the JSON file in which the operator describes what this Pod has to do.
     pub fn task(&self) -> Result<Task> {
         let json = fs::read(self.directory.join(folders::TASK).join(folders::TASK_FILE))
             .map_err(|error| error.to_string());
@@ -120,7 +120,7 @@ impl Mounts {
         };
         let sentinel_login = login("sentinel-").and_then(Result::ok);
         let login = match login("").transpose() {
-            // Only the Sentinel has a password.
+            // The Secret has a password only for the Sentinel, so connect to the primaries without one.
             Err(_) if sentinel_login.is_some() => None,
             login => login?,
         };

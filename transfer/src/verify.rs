@@ -9,7 +9,7 @@ use crate::error::{Error, Result};
 use crate::progress::Progress;
 
 /// Verifies a backup and its journal, as a restore does before loading. [`LATEST`] selects the newest
-/// backup in the directory, regardless of lineage.
+/// backup in the directory, whichever cluster made it.
 ///
 /// # Errors
 /// Fails if the backup or its encryption key is missing, or on a storage error. Damage is reported in
@@ -45,7 +45,8 @@ fn verify_backup(archive: &Archive, name: &str, progress: &Progress) -> Result<V
         let Some(last) = &scan.last else { return Err(Error::Damaged(scan.damage.unwrap_or_default())) };
         let window = last.timeline.window_of(start, snapshot_time, None);
         verified.journal = Some((scan.segments(), window.map_or(snapshot_time, |window| window.until)));
-        // A recorded gap is not damage. It only ends the recovery window.
+        // Missing writes only count as damage if the journal did not record a gap itself. A recorded gap
+        // just limits how far the backup can be replayed.
         let has_gap = last.timeline.has_gap_after(start);
         let behind = Some(&scan.replay.behind).filter(|behind| !behind.is_empty() && !has_gap);
         verified.damage =

@@ -12,7 +12,8 @@ use ring::rand::{SecureRandom as _, SystemRandom};
 use super::manifest::Encryption;
 use crate::error::{Error, Result};
 
-/// Minimum key length in bytes. Keys are not stretched, so they must be strong.
+/// Minimum key length in bytes. Keys do not go through a slow password hash, so they must be too long to
+/// guess.
 const MIN_KEY_LEN: usize = 32;
 
 /// The user's encryption keys, which are redacted in debug output.

@@ -109,9 +109,9 @@ impl Journal<'_> {
         Ok((None, is_damaged))
     }
 
-    /// Returns the header from which a new Pod resumes. A replay cannot cross a segment that is damaged
-    /// or whose key is missing. In that case the header has no streams to resume, which leaves a gap
-    /// until the next backup.
+    /// Returns the header from which a new Pod resumes. A replay cannot cross a segment that is damaged or
+    /// whose key is missing. If the journal ends with such a segment, the returned header lists no
+    /// replication streams to resume, so writes from then until the next backup cannot be restored.
     pub(crate) fn header_to_continue(&self, runs: &[String]) -> Result<Option<Header>> {
         let readable = match self.last_header(runs) {
             Ok((last, false)) => return Ok(last),
@@ -269,7 +269,8 @@ impl Journal<'_> {
         })
     }
 
-    /// Returns the trim markers: positions after which retention may have deleted segments.
+    /// Returns the trim markers. Each is the position at which a since-deleted backup's replay started, so
+    /// the segments after it may have been deleted too.
     pub(crate) fn trims(&self) -> Result<Vec<Bookmark>> {
         let files = self.archive.storage.list(&format!("{}/trims", self.root))?.files;
         Ok(files.iter().filter_map(|name| parse_trim(name)).collect())

@@ -34,10 +34,12 @@ pub struct Manifest {
     /// The numeric module settings from the cluster's spec.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub module_settings: BTreeMap<String, String>,
-    /// The lineage that the backup belongs to. Absent in manifests from early releases.
+    /// The backup's lineage: a series of backups with no data loss between them. Absent in manifests from
+    /// early releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lineage: Option<Lineage>,
-    /// Metadata about the other backups in the directory, as of this backup.
+    /// What was learned about the directory's other backups after they were made. Their manifests are
+    /// immutable, so each new manifest carries these facts forward.
     #[serde(default)]
     pub ledger: Ledger,
     /// The journal position at which replay starts, if the cluster had a journal.
@@ -115,8 +117,8 @@ impl Manifest {
     /// The highest format that this release reads and writes.
     pub const FORMAT: u32 = 2;
 
-    /// Returns the lowest format that can represent these snapshots, so that older releases can read
-    /// the backup unless they would miss keys.
+    /// Returns the lowest format that can represent these snapshots, so that older releases can still read
+    /// the backup. Imported slots require format 2, because a format 1 reader would ignore their keys.
     pub(crate) fn lowest_format_for(shards: &[ShardFile]) -> u32 {
         if shards.iter().all(|shard| shard.imported_slots.is_empty()) { 1 } else { 2 }
     }

@@ -21,9 +21,9 @@ pub(crate) struct BackupName {
 }
 
 impl BackupName {
-    /// Returns the name for a new backup. `existing` must be sorted. The new name sorts after names
-    /// from the same second or from a slightly fast clock. Names far in the future are ignored, so that
-    /// they do not skew all later timestamps.
+    /// Returns the name for a new backup. `existing` must be sorted. The timestamp is `now`, moved past any
+    /// existing name that is at most `MAX_SKEW_S` ahead, so that the new name sorts after it. Names further
+    /// in the future are ignored, so that they do not skew all later timestamps.
     pub(crate) fn next(existing: &[Self], uid: &str, now: Timestamp) -> Self {
         let mut second = now.as_second();
         for other in existing.iter().map(|name| name.time.as_second()) {

@@ -27,7 +27,7 @@ const ZSTD_LEVEL: i32 = 1;
 pub(crate) struct Window(u64);
 
 impl Window {
-    /// Four parts hide a latency of 100 ms at 300 MB/s for each shard.
+    /// The largest window. Four parts in flight sustain 300 MB/s per shard at a storage latency of 100 ms.
     const MAX: u64 = 4;
 
     /// Returns the per-stream window for a backup or verification, reserving 64 MiB for the rest of the
@@ -266,7 +266,7 @@ impl BufRead for PartReader {
         if self.consumed == self.part.len()
             && let Ok(next) = self.receiver.recv()
         {
-            // The receiver is gone after the last part.
+            // Ignore the error: the download thread exits after the last part and needs no more buffers.
             let _ = self.recycler.send(std::mem::replace(&mut self.part, next.map_err(io::Error::other)?));
             self.consumed = 0;
         }

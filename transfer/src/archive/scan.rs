@@ -27,7 +27,8 @@ pub(crate) struct Scan {
     pub(crate) peak_memory: PeakMemory,
     /// Why the scan stopped early, if the next segment is missing or damaged.
     pub(crate) damage: Option<String>,
-    /// The highest cumulative segment count seen in a bookmark. Overlapping runs repeat a few counts.
+    /// The highest count of segments written so far that any scanned header reports. It is a maximum
+    /// because two journal Pods can briefly overlap and repeat a few counts.
     highest_count: u64,
 }
 
@@ -41,8 +42,9 @@ impl Scan {
         self.last.as_ref()?.timeline.complete_until
     }
 
-    /// Detects missing segments at the end of a run. A directory listing cannot reveal them, but the
-    /// next run continues the cumulative segment count.
+    /// Fails if the segments just before `header` are missing. A directory listing cannot show that the end
+    /// of a run (one journal Pod's segments) is missing, but the next run continues the segment count, so
+    /// the count jumps.
     fn check_follows(&self, header: &Header) -> Result<()> {
         if self.last.is_some() && header.bookmark.segments > self.highest_count.saturating_add(1) {
             return Err(Error::Damaged(format!(

@@ -1,5 +1,5 @@
-//! Computes point-in-time recovery windows. Restores and the status share this code, so that they
-//! agree.
+//! Computes recovery windows: the time spans to which a backup and the journal can restore the data.
+//! Restores and the status share this code, so that they agree.
 
 use std::collections::BTreeSet;
 

@@ -102,8 +102,10 @@ impl<'a> Folder<'a> {
         Ok(())
     }
 
-    /// Whether it is safe to prune the journal. An unreadable backup might need any segment, and an
-    /// active journal needs its last segment.
+    /// Whether it is known which journal segments are still needed, so that the rest can be deleted. It is
+    /// not if one of this cluster's backups is unreadable, because that might need any segment. Nor is it
+    /// if the journal is enabled and the newest backup has no journal position, because pruning could then
+    /// delete the segment that the journal resumes from.
     fn knows_needed_segments(&self) -> bool {
         let cluster = &self.task.cluster;
         let is_own =

@@ -35,12 +35,14 @@ pub(super) struct GuardedNodes {
     pub(super) replica: Option<Connection>,
     /// The connection that reads the snapshot.
     stream: TcpStream,
-    /// The dead man's switch. Dropping it closes its connection, which disarms it.
+    /// The dead man's switch: a connection with queued commands that abort the fork after a countdown, in
+    /// case this process hangs. Dropping it closes the connection, which disarms it.
     dead_man_switch: Option<Connection>,
     switch_commands: Pipeline,
     access: Access,
     guard: ForkGuard,
-    /// Whether the nodes have a memory limit. Full syncs only wait for a fork guard if they do.
+    /// Whether the nodes have a memory limit. Only then do they hold back a full sync until a fork guard
+    /// allows it.
     has_memory_limit: bool,
     /// Whether the snapshot was requested.
     is_requested: bool,
@@ -148,7 +150,8 @@ impl GuardedNodes {
         let syncs = &reading.syncs;
         let reads_from_primary = self.replica.is_none();
         self.has_competing_fork = if reads_from_primary && self.is_requested {
-            // One of the receivers is this backup.
+            // This backup itself is one of the primary's full sync receivers, so only a second one
+            // competes.
             syncs.receivers.len() > 1
         } else {
             syncs.is_forked || !syncs.receivers.is_empty()

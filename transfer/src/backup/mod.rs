@@ -121,8 +121,8 @@ impl Run<'_> {
     /// Stores a snapshot of every shard. Also returns how long writes were paused, if at all.
     fn store_shards(&self, consistency: Consistency) -> Result<(Vec<ShardFile>, Option<Duration>)> {
         let shards = with_retries(|| survey_shards(self.task, self.access))?;
-        // Open slots require a cluster-wide snapshot. Otherwise a key could migrate between two
-        // snapshots and be missing from both.
+        // While a slot is migrating, snapshot all shards at the same instant. Otherwise a key could move
+        // between two shards' snapshots and be missing from both.
         if consistency == Consistency::Cluster || shards.iter().any(|shard| !shard.open_slots.is_empty()) {
             return with_retries(|| self.store_cluster_wide()).map(|(files, pause)| (files, Some(pause)));
         }
@@ -169,7 +169,8 @@ impl Run<'_> {
         }
     }
 
-    /// Stores a snapshot while its fork is guarded.
+    /// Stores a snapshot, while a second thread throttles writers to keep the node's fork within its memory
+    /// limit.
     fn store(&self, shard: usize, snapshot: Snapshot, window: Window, stop: &Stop) -> Result<ShardFile> {
         let Snapshot { mut stream, mut guard, mut file } = snapshot;
         let (socket, snapshot_read, address) =

@@ -18,7 +18,7 @@ use crate::node::{
 
 /// Timeout for a replica to catch up with its primary.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
-/// Timeout for a node to fork once the guard allows it.
+/// Timeout for a node to fork once the fork guard, which keeps forks within the memory limit, allows it.
 const FORK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A node that is about to fork for a backup.
@@ -44,8 +44,9 @@ impl Source {
     /// Chooses an in-sync replica, falling back to the primary. Backing up a primary delays full syncs
     /// and slot migrations, and its fork delays clients.
     ///
-    /// Skips replicas that lack a module, because they appear in sync but have none of that module's
-    /// keys. Guarding a replica also requires at least one slot that is not being migrated.
+    /// Skips replicas that lack a module, because they appear in sync but have none of that module's keys.
+    /// Also uses the primary if all of the shard's slots are migrating, because guarding a replica's fork
+    /// requires blocking on a key in a slot that is not.
     pub(super) fn open(shard: SurveyedShard, access: &Access, memory: Option<NodeMemory>) -> Result<Self> {
         let mut primary = Connection::open(&shard.nodes.primary, access)?;
         check_slots(&mut primary, &shard)?;
@@ -133,8 +134,8 @@ pub(super) fn take_cluster_wide_snapshots(mut sources: Vec<Source>) -> Result<(V
     Ok((snapshots.collect::<Result<_>>()?, pause))
 }
 
-/// Checks that the primary's owned and open slots are unchanged since the survey. Keys in a newly
-/// opened slot could be missing from every snapshot.
+/// Checks that the primary's owned and migrating slots are unchanged since the backup first listed the
+/// shards. Keys in a slot that has started migrating since then could be missing from every snapshot.
 fn check_slots(primary: &mut Connection, shard: &SurveyedShard) -> Result<()> {
     if own_line(primary, &shard.nodes)?.open_slots == shard.open_slots {
         return Ok(());

@@ -17,6 +17,7 @@ const MAX_PARALLEL: usize = 8;
 #[derive(Clone)]
 pub(super) struct SurveyedShard {
     pub(super) nodes: ShardNodes,
+    /// The slots that the primary is migrating or importing.
     pub(super) open_slots: Vec<OpenSlot>,
     pub(super) keys: u64,
 }
@@ -46,7 +47,8 @@ impl SurveyedShard {
 /// Returns the shards in slot order, followed by migration targets that own no slots yet.
 ///
 /// # Errors
-/// Fails if a primary is unresponsive, or if a slot is open on only one side of its migration.
+/// Fails if a primary is unresponsive, or if only one of a migration's source and target reports the
+/// migration.
 pub(super) fn survey_shards(task: &Task, access: &Access) -> Result<Vec<SurveyedShard>> {
     let owners = find_shards(&task.seeds, access, &task.slots)?;
     let mut shards = map_parallel(owners, MAX_PARALLEL, |nodes, _| SurveyedShard::read(nodes, access))?;

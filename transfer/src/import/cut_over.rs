@@ -16,8 +16,8 @@ use crate::load::Targets;
 
 /// How long a stream may make no progress before the comparison stops waiting for it.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// The stall timeout if the source is unresponsive, in which case the stream only drains buffered
-/// writes.
+/// Replaces `STALL_TIMEOUT` if the source is unresponsive. It is shorter because the stream then only has
+/// to apply the writes that it has already received.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 /// Interval for checking whether the streams have caught up.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -92,8 +92,8 @@ impl<'a> CutOver<'a> {
         }
         if is_forced {
             let mut outcome = self.compare(monitor)?;
-            // A forced cutover does not wait for further writes, so a recent write counts even if it
-            // preceded the request.
+            // A forced cutover does not wait for the source to be idle. So any write within `idle_time` is
+            // reported as a failed check, even one from before the request.
             if self
                 .stream_states
                 .iter()
@@ -216,6 +216,8 @@ impl<'a> CutOver<'a> {
         Ok(observations)
     }
 
+    /// Returns each source's offset and key count, or `None` unless every stream has been applied exactly
+    /// up to its source's offset.
     fn states_if_reached(&self, observations: &[ObservedSource]) -> Option<Vec<SourceState>> {
         let pairs = self.stream_states.iter().zip(observations);
         pairs

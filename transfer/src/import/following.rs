@@ -9,8 +9,8 @@ use valkey_cluster_core::model::transfer::{Findings, Follow, ImportReport};
 use crate::parallel::locked;
 use crate::progress::Progress;
 
-/// How long a source must go without writes before the cutover. A writer that pauses for longer goes
-/// undetected.
+/// How long a source must go without writes before the cutover. A writer that merely pauses for longer is
+/// mistaken for one that has stopped.
 const DEFAULT_IDLE_TIME: Duration = Duration::from_secs(5);
 
 /// Settings and state for following a source until the cutover.
@@ -26,7 +26,7 @@ pub struct Following<'a> {
 }
 
 impl<'a> Following<'a> {
-    /// Creates the state, carrying over the previous Pod's findings.
+    /// Creates the state, carrying over what the previous Pod learned about the source (`findings`).
     pub fn new(follow: &'a dyn Fn() -> Follow, findings: Findings) -> Self {
         Self {
             follow,

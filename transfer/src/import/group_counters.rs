@@ -17,7 +17,8 @@ use crate::node::Value;
 pub(super) struct GroupCounters(BTreeSet<(u64, Vec<u8>, Vec<u8>)>);
 
 impl GroupCounters {
-    /// Tracks a command sent to `database`. `name` is the uppercase command name.
+    /// Remembers a group when an `XCLAIM` stands for a read, and forgets it when its counter is set or it
+    /// is deleted. `name` is the uppercase command name.
     pub(super) fn note(&mut self, name: &[u8], args: &[&[u8]], database: u64) {
         match (name, args) {
             (b"XCLAIM", [_, key, group, _, _, id, .., option, last])

@@ -1,4 +1,5 @@
-//! State shared between the thread that reads a source's replication stream and the supervisor.
+//! State shared between the thread that reads a source's replication stream and the supervisor, the thread
+//! that monitors the import and performs the cutover.
 
 use std::net::{Shutdown, TcpStream};
 use std::sync::Mutex;
@@ -15,7 +16,8 @@ pub(super) struct StreamState {
     applied: Mutex<Option<u64>>,
     /// The end offset of the last application write, and when it was seen.
     last_write: Mutex<(u64, Instant)>,
-    /// No command at or after this offset is applied.
+    /// The offset at which the stream pauses, so that source and target can be compared. `u64::MAX` if it
+    /// is not paused.
     hold_offset: AtomicU64,
     /// Whether a cutover is waiting for the writers to stop.
     pub(super) is_cutting_over: AtomicBool,

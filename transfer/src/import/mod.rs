@@ -94,8 +94,8 @@ fn attempt(
             "Valkey {version} cannot follow a server; set spec.image to 8.1 or newer, or spec.restore.server.follow to false"
         )));
     }
-    // Admission only rejects this while `follow` is true, but an import that started in follow mode
-    // stays in it.
+    // Following supports only one database. Validation rejects several only while `follow` is true, but an
+    // import that started in follow mode stays in it after `follow` is turned off.
     if following.is_some() && sources.filter.databases.len() > 1 {
         let why = "an import that has followed its source supports only one database; list one in \
              spec.restore.sourceDatabases, or recreate the cluster without follow";
@@ -169,8 +169,8 @@ fn open_links(sources: &Sources<'_>, is_following: bool) -> Result<Vec<Link>> {
     sources.check_unchanged().map(|_| links)
 }
 
-/// Loads one source's snapshot. If `findings` is set, then follows the source until the stream is
-/// stopped.
+/// Loads one source's snapshot. In follow mode, which is when `findings` is set, then replays the source's
+/// writes until the stream is stopped.
 fn run_stream(
     Supervisor { sources, targets, screen, progress, .. }: Supervisor<'_>,
     (source, stream_state, (mut link, position)): (&Source, &StreamState, Link),
@@ -193,7 +193,8 @@ fn run_stream(
     })
     .map_err(|error| error.with_version_hint(version))?;
     let Some(findings) = findings else { return writer.finish() };
-    // The supervisor reports unloadable keys once it has collected them from all sources.
+    // If some keys cannot be loaded, do not follow the source, but do not fail here either. The supervisor
+    // fails the import once it has collected such keys from all sources.
     if screen.check().is_err() {
         stream_state.note_applied(position.offset);
         return Ok(());

@@ -22,8 +22,8 @@ struct Transaction {
     first: Option<(u16, String)>,
     /// A description of the first write to another slot.
     other: Option<String>,
-    /// Whether the transaction contains more than deletions. Servers also wrap the expiry of unrelated
-    /// keys in a transaction.
+    /// Whether the transaction contains more than deletions. One with only deletions is not counted,
+    /// because servers also wrap the expiry of unrelated keys in a transaction.
     has_update: bool,
 }
 

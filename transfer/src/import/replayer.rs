@@ -157,8 +157,9 @@ impl Replayer<'_> {
         Err(Error::Interrupted(format!("the source ran {}, which cannot be replayed", name.escape_ascii())))
     }
 
-    /// Whether the command deletes an expired key or field, which also happens after the writers have
-    /// stopped. This costs a query to a target, so it is only checked during a cutover.
+    /// Whether the command only deletes an expired key or field. The source keeps sending these after the
+    /// application has stopped writing, so they must not delay the cutover. The check costs a query to a
+    /// target, so it returns `false` outside a cutover.
     fn is_expiry(&self, name: &[u8], args: &[&[u8]], database: u64, writer: &mut Writer<'_>) -> Result<bool> {
         if !self.is_cutting_over.load(SeqCst) {
             return Ok(false);
@@ -174,8 +175,8 @@ impl Replayer<'_> {
         };
         let now = jiff::Timestamp::now().as_millisecond();
         let expired_before = if self.has_relative_times { i64::MAX } else { now + CLOCK_SKEW_MS };
-        // A missing key counts too, because Valkey also deletes a hash that is already gone after its
-        // last field expired.
+        // A key that is missing on the target counts as expired too. When a hash's last field expires,
+        // Valkey sends a deletion of the field, which removes the hash, and then one of the hash itself.
         Ok(
             matches!(expiry_times.items(), [Value::Number(ms)] if *ms == MISSING_EXPIRY || (0..expired_before).contains(ms)),
         )

@@ -15,13 +15,14 @@ use crate::node::{Connection, Value, error_replies};
 
 /// Total number of keys to sample across all sources.
 const SAMPLE_SIZE: usize = 1000;
-/// Number of `SCAN` cursors to sample per database. The result is random because servers order keys by
-/// a randomly seeded hash. `RANDOMKEY` would hang Redis 7.0 forever if writes are paused and all keys
-/// have expired.
+/// Number of `SCAN` cursors to sample per database. The result is random because servers order keys by a
+/// randomly seeded hash. `RANDOMKEY` is not used, because it would hang Redis 7.0 forever if writes are
+/// paused and all keys have expired.
 const SCAN_CURSORS: u8 = 10;
 /// 2^64 divided by the golden ratio. Its multiples give evenly spread cursors.
 const CURSOR_STRIDE: u64 = 0x9e37_79b9_7f4a_7c15;
-/// Total time budget for the first comparison, which adds to the application's downtime.
+/// Time limit for comparing the random sample. It is short because the application's writers are stopped
+/// meanwhile.
 const TIME_BUDGET: Duration = Duration::from_secs(1);
 /// Minimum number of keys to compare per source, even if that exceeds the time budget.
 const MIN_KEYS_PER_SOURCE: usize = 10;
@@ -189,7 +190,8 @@ fn comparison_queries(server: &mut Connection, key: &[u8], kind: &str) -> Result
         let arguments = arguments.split_whitespace().map(str::as_bytes);
         [name.as_bytes(), key].into_iter().chain(arguments).map(<[u8]>::to_vec).collect()
     };
-    // Sets and hashes have no order, so the source picks the elements.
+    // Sets and hashes have no order, so a range cannot be compared. Instead, get random elements from the
+    // source and look those up on both sides.
     let mut query_random_elements =
         |sample_command: &str, lookup_command: &str| -> Result<Option<Vec<Vec<u8>>>> {
             let elements: Vec<Vec<u8>> =

@@ -53,7 +53,8 @@ impl<'a> Sentinel<'a> {
                 Err(error) => return Err(error),
             }
         }
-        // The caller's next connection attempt will report the rejection.
+        // Both logins were rejected. Treat the server as a non-Sentinel, so that the caller's own
+        // connection attempt reports the rejection.
         Ok(None)
     }
 

@@ -39,9 +39,10 @@ impl Stream<'_> {
             let is_ack_due = acked_at.is_none_or(|at| at.elapsed() >= ACK_INTERVAL);
             if is_ack_due {
                 acked_at = Some(Instant::now());
-                // The source only starts streaming after the first acknowledgement, and drops replicas
-                // that stop acknowledging. Offset 0 ensures that the import never satisfies a `WAIT`,
-                // since it cannot be promoted. The next read reports a lost connection.
+                // The source only starts streaming after the first acknowledgement, and drops replicas that
+                // stop acknowledging. Acknowledge offset 0, so that `WAIT` never counts the import as a
+                // replica: it cannot be promoted. A send error is ignored, because the next read reports
+                // the lost connection.
                 drop(self.link.send(&["REPLCONF", "ACK", "0"]));
             }
             if is_ack_due || !self.link.has_buffered_input() || self.state.is_held_at(self.position.offset) {
@@ -62,7 +63,8 @@ impl Stream<'_> {
                     Err(refusal) => return Err(refusal),
                 }
             }
-            // Check after the read, because the supervisor may have set the limit while it was blocked.
+            // Check for a pause after the read, because the supervisor may have requested one while the
+            // read was blocked.
             if self.state.is_held_at(self.position.offset) {
                 sleep(HOLD_POLL_INTERVAL);
             } else if let Some(command) = pending.take() {

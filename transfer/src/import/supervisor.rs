@@ -18,7 +18,8 @@ use crate::progress::Progress;
 
 /// Interval for checking whether the streams have ended.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// Interval for polling the sources. The import can delay a source's shutdown by this long.
+/// Interval for polling the sources. A source that is shutting down waits for the import as if it were a
+/// replica, and it can take this long to notice that and disconnect.
 const SOURCE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Interval for checking that the primaries are unchanged.
 const PRIMARY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -30,6 +31,7 @@ const MAX_SHUTDOWN_DELAY: Duration = Duration::from_secs(1);
 pub(super) struct Supervisor<'a> {
     pub(super) sources: &'a Sources<'a>,
     pub(super) targets: &'a Targets<'a>,
+    /// Filters the keys, and collects those that the cluster cannot load.
     pub(super) screen: &'a KeyValidator<'a>,
     pub(super) stream_states: &'a [StreamState],
     pub(super) progress: &'a Progress,

@@ -53,7 +53,8 @@ impl<'a> SourceMonitor<'a> {
         Self { sources, all: sources.all.iter().map(monitored).collect() }
     }
 
-    /// Syncs the highest replica count with the findings, which outlive this attempt.
+    /// For a standalone source, merges the highest replica count seen with the one in `findings`, which
+    /// outlive this attempt. A lower count later is the only sign that a replica may have taken over.
     pub(super) fn sync_replica_count(&mut self, findings: &mut Findings) {
         let (Some(source), [monitored]) = (self.sources.sole_standalone(), &mut self.all[..]) else { return };
         monitored.max_replicas =
@@ -99,8 +100,8 @@ impl MonitoredSource<'_> {
         } else if is_shutting_down {
             Some(format!("the source {address} is shutting down"))
         } else if replicas < self.max_replicas {
-            // After a failover, the old primary keeps reporting itself as primary for a while, or even
-            // forever.
+            // A missing replica may have been promoted. The `role` check does not catch that, because the
+            // old primary keeps reporting itself as primary for a while, or even forever.
             Some(format!(
                 "the source {address} has lost a replica, which may have taken over as the primary; check where the \
                  application writes"

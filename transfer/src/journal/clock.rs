@@ -12,7 +12,8 @@ pub(super) struct Clock {
 }
 
 impl Clock {
-    /// Starts after the time of the last stored segment.
+    /// Creates a clock whose readings are all later than `stored`, the time of the last stored journal
+    /// segment.
     pub(super) fn after(stored: Moment) -> Self {
         let mut clock = Self { logical: LogicalClock::default(), started: Instant::now() };
         clock.advance_past(stored);

@@ -23,7 +23,8 @@ pub trait Environment: Send + Sync {
 
 /// An event that wakes the main loop.
 pub(super) enum Event {
-    /// A reader has connected or received `REPLCONF GETACK`, or a full segment is buffered.
+    /// A replication stream reader has connected, has received `REPLCONF GETACK`, or has buffered enough
+    /// data for a full journal segment.
     Wake,
     /// A connection attempt has finished.
     Dialed(String, Result<Connection>),
@@ -47,7 +48,7 @@ pub(super) struct BackupSummary {
     pub(super) needed: NeededSegments,
     /// The recovery windows of earlier clusters with the same name.
     pub(super) earlier_windows: Vec<Span>,
-    /// The newest backup, if it has a journal position.
+    /// The newest backup, if it records the journal position at which its replay starts.
     pub(super) base: Option<Base>,
     /// The size of the keys in that backup, in bytes.
     pub(super) base_bytes: u64,

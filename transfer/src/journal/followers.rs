@@ -28,7 +28,7 @@ const BACKLOG_RETRY_DELAY: Duration = Duration::from_secs(2);
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 /// How long after a `WAITAOF` call every `REPLCONF GETACK` is assumed to come from `WAITAOF` too.
 const WAITAOF_ACTIVE_PERIOD: Duration = Duration::from_mins(1);
-/// How long after a renewal the fence's own connection counts as a blocked client.
+/// How long after the fence is renewed to assume that one of the primary's blocked clients is the fence.
 const FENCE_BLOCK_TIME: Duration = Duration::from_secs(3);
 /// How long to keep the reader for an unresponsive primary, which may just be busy.
 const UNRESPONSIVE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -54,8 +54,8 @@ struct Follower {
     confirmable: u64,
     /// Whether the replicas' state in the last round allows an acknowledgement.
     may_acknowledge: bool,
-    /// The offset up to which writes are in closed segments, and had reached the in-sync replicas when
-    /// those were closed.
+    /// The offset that can be acknowledged once the closed segments are stored. Writes up to it are in
+    /// those segments, and had reached the in-sync replicas when the segments were closed.
     closed_offset: u64,
     /// The offset up to which writes are durably stored.
     stored_offset: u64,
@@ -78,7 +78,9 @@ struct AwaitedWrites {
 struct WaitaofDetector {
     last: Clients,
     waitaof_at: Option<Instant>,
+    /// When the fence was last renewed, judging by the primary's count of kill calls.
     renewal_at: Option<Instant>,
+    /// When a request was last attributed to `WAITAOF` only because a client was blocked.
     guessed_at: Option<Instant>,
 }
 
@@ -93,9 +95,9 @@ impl WaitaofDetector {
         self.last = clients;
     }
 
-    /// Whether a `REPLCONF GETACK` probably comes from `WAITAOF`. Valkey only counts a call once it
-    /// completes, so to catch the first call, any blocked client other than the fence qualifies, at
-    /// most once per second.
+    /// Whether a `REPLCONF GETACK` probably comes from `WAITAOF`. It does if `WAITAOF` was called recently.
+    /// Valkey only counts a call once it completes, so that would miss the first call. A blocked client
+    /// other than the fence is therefore also taken as evidence, at most once per second.
     fn is_waitaof_request(&mut self, now: Instant) -> bool {
         let is_within = |at: Option<Instant>, span| at.is_some_and(|at| now < at + span);
         if is_within(self.waitaof_at, WAITAOF_ACTIVE_PERIOD) {

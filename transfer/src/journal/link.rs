@@ -34,6 +34,7 @@ const PIECE_OVERHEAD: usize = 256;
 /// A chunk of a replication stream, with metadata about the commands that end in it.
 #[derive(Default)]
 pub(super) struct Piece {
+    /// The stream's replication ID.
     pub(super) id: String,
     /// The stream offset at which `bytes` starts.
     pub(super) from: u64,
@@ -43,6 +44,7 @@ pub(super) struct Piece {
     /// The end offset of the last write, or 0 if no write ends in this piece.
     pub(super) last_write: u64,
     pub(super) flushes: Vec<(u64, &'static str)>,
+    /// Whether a `REPLCONF GETACK` ends in this piece.
     pub(super) asks_for_ack: bool,
 }
 
@@ -203,8 +205,8 @@ fn connect_as_replica(address: &str, environment: &dyn Environment) -> Result<Co
     Ok(server)
 }
 
-/// Makes a primary that has never had a replica create its backlog, which only a full sync request
-/// does. Disconnects immediately, so that any fork exits before copying data.
+/// Makes a primary that has never had a replica create its replication backlog. The only way to do so is to
+/// request a full sync. Disconnects immediately, so that any fork exits before copying data.
 pub(super) fn create_backlog(address: String, environment: Arc<dyn Environment>) {
     std::thread::spawn(move || {
         if let Err(error) = connect_as_replica(&address, &*environment)

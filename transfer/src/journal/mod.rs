@@ -47,11 +47,12 @@ const IDLE_ROUND_INTERVAL: Duration = Duration::from_millis(500);
 const SEARCH_ROUND_INTERVAL: Duration = Duration::from_millis(40);
 /// How long to keep using [`SEARCH_ROUND_INTERVAL`].
 const SEARCH_DURATION: Duration = Duration::from_secs(30);
-/// Maximum interval between rounds just after a client has started waiting for a replica's
-/// acknowledgement.
+/// Maximum interval between rounds just after a client's write has started waiting for a replica. The write
+/// can only be acknowledged once a round shows that the replica has it.
 const URGENT_ROUND_INTERVAL: Duration = Duration::from_millis(2);
-/// A segment that is stored this soon after its round is acknowledged without another round. That adds
-/// no staleness, since the replies within a round can be older than this.
+/// If the last round is at most this old when a segment has been stored, its writes are acknowledged
+/// without running another round. A new round would be no fresher, since the replies within one round can
+/// be older than this.
 const MAX_ROUND_AGE: Duration = Duration::from_millis(20);
 /// How long to wait for the streams to reach the round's offsets before closing a segment.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(20);
@@ -137,7 +138,8 @@ struct Times {
 struct Shutdown {
     result: Result<()>,
     since: Instant,
-    /// Whether a closed segment covers all streams up to a round after `since`.
+    /// Whether the final segment has been built: one that contains every stream up to the offsets seen in a
+    /// round after `since`.
     has_closed: bool,
 }
 
@@ -239,7 +241,8 @@ impl JournalLoop {
             Event::Disconnected(id) => {
                 self.followers.note_disconnected(&id);
                 self.recorder.note_disconnected(&id, self.clock.now());
-                // The shard may be lost, so store its last writes now for the refill.
+                // The shard may have lost all its nodes. Store its last writes now, so that it can be
+                // restored with them.
                 self.wants_segment |= self.outbox.first_queued_write().is_some();
                 (self.times.search, self.wants_round) = (Instant::now(), true);
             }
@@ -301,7 +304,8 @@ impl JournalLoop {
         if self.wants_round || may_close || self.times.round.elapsed() >= self.round_interval() {
             let mut primaries = self.run_round();
             if no_upload && self.is_segment_due() {
-                // A migration target's writes are confirmed one round late, so run an extra round.
+                // Writes on a primary that is importing slots can only be confirmed one round late. Run
+                // that round now, so that this segment can confirm them.
                 if primaries.iter().any(|primary| !primary.incoming.is_empty()) {
                     primaries = self.run_round();
                 }
@@ -332,6 +336,7 @@ impl JournalLoop {
         }
     }
 
+    /// Whether some slots have no followed primary, or a stream reader is still connecting.
     fn is_searching(&self) -> bool {
         self.followers.is_connecting() || !self.recorder.followed_slots().is_all()
     }

@@ -103,8 +103,8 @@ impl Nodes {
                 .and_then(|()| read_reply(connection, &self.storage));
             let now = Instant::now();
             match reply {
-                // Drop the duplicate connection. With stable addresses, each node is reachable at two
-                // addresses.
+                // This node has already replied on another connection, so close this one. With stable
+                // addresses, a node is reachable through both its Service and its Pod IP.
                 Ok(reply) if !replied.insert(reply.id.clone()) => {
                     (node.id, node.state) = (Some(reply.id), State::Closed { retry_at: now });
                 }

@@ -32,7 +32,8 @@ pub(super) struct Clients {
     pub(super) blocked: u64,
     /// The number of completed `WAITAOF` calls.
     pub(super) waitaof_calls: u64,
-    /// The number of `CLIENT KILL` calls, which the operator uses to renew the fence.
+    /// The number of `CLIENT KILL` calls. The operator makes one whenever it renews its fence, the
+    /// split-brain protection that keeps one client blocked in `WAIT`.
     pub(super) kill_calls: u64,
 }
 
@@ -106,7 +107,8 @@ fn parse_primary(
             Direction::Importing => incoming.push(open.slot),
         }
     }
-    // The key count excludes an atomic migration in progress (measured on Valkey 9.1.2).
+    // Keys received by an unfinished atomic slot migration are not in the key count (measured on Valkey
+    // 9.1.2), so also check the migration's memory usage.
     let has_keys = info.keys()? > 0 || info.count("mem_cluster_slot_import") > 0;
     let history = info.write_history();
     Ok(Primary {

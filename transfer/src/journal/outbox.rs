@@ -34,10 +34,11 @@ pub(super) struct Outbox {
 /// A segment whose contents are final and whose upload has started.
 pub(super) struct Upload {
     pub(super) header: Header,
+    /// For each stream, the offset that may be acknowledged once this segment is stored.
     pub(super) confirmations: Confirmations,
     pub(super) closed_at: Instant,
-    /// Whether a primary needed a new snapshot when the segment was closed. If so, the segment records
-    /// the gap.
+    /// Whether the journal had a gap that only a new backup can close when this segment was built. If so,
+    /// the segment records that gap.
     pub(super) needs_snapshot: bool,
     /// Arrival time of the segment's first write.
     first_write: Option<Instant>,

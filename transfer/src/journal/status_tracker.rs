@@ -35,8 +35,9 @@ pub(super) struct StatusTracker {
 }
 
 impl StatusTracker {
-    /// Returns why a new backup is needed, if it is. A gap is only reported once a stored segment
-    /// records it, so that the backup starts after the gap.
+    /// Returns why a new backup is needed, if it is. A gap in the journal is only reported once a stored
+    /// segment records it. A backup's replay starts at the last stored segment, so an earlier backup would
+    /// still have to cross the gap.
     pub(super) fn backup_reason(&self, recorder: &Recorder) -> Option<&'static str> {
         let (stored, backup_summary) = self.stored.as_ref().zip(self.backup_summary.as_ref())?;
         if stored.needs_snapshot && recorder.needs_snapshot() {

@@ -36,7 +36,8 @@ pub(super) struct Expectations {
 
 pub(super) struct StorageWatcher {
     pub(super) cluster: ClusterKey,
-    /// The name of this Pod's run.
+    /// The name of this Pod's run: the series of journal segments that it writes. Later Pods' runs sort
+    /// after it.
     pub(super) run: String,
     pub(super) environment: Arc<dyn Environment>,
     pub(super) expectations: Arc<Expectations>,
@@ -75,7 +76,8 @@ impl StorageWatcher {
         let (mut begun_at, mut has_taken_over, mut has_read_catalog) = (None, false, false);
         while Arc::strong_count(&self.expectations) > 1 {
             let expects = |flag: &AtomicBool| flag.load(SeqCst);
-            // Read `has_begun` first: once it is set, a round has already updated `has_other_reader`.
+            // Read `has_begun` first. The main loop sets it only after it has updated `has_other_reader`,
+            // so this order never pairs it with that flag's initial value.
             let has_begun = expects(&self.expectations.has_begun);
             let has_other_reader = expects(&self.expectations.has_other_reader);
             if backups.is_due(expects(&self.expectations.backup) || !has_read_catalog) {
@@ -147,6 +149,7 @@ impl StorageWatcher {
         }))))
     }
 
+    /// Reads the previous Pod's last segment header, so that this Pod can continue from it.
     fn take_over(&self, archive: &Archive) -> Result<Option<Event>> {
         let journal = archive.cluster_journal(&self.cluster);
         let mut runs = journal.runs()?;

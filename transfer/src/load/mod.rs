@@ -27,8 +27,8 @@ use crate::error::Result;
 use crate::parallel::Stop;
 use crate::progress::Progress;
 
-/// Size in bytes above which a value counts as large. Its buffer is freed after use, and snapshots are
-/// read one at a time.
+/// Size in bytes above which a value counts as large. A large value's buffer is freed after use, and
+/// snapshots are read one at a time if any of them contains such a value.
 const LARGE_VALUE_BYTES: usize = 16 << 20;
 /// Maximum number of snapshots to read concurrently.
 const MAX_STREAMS: usize = 4;
@@ -72,8 +72,9 @@ pub(crate) fn load_snapshot<R: BufRead, W: Write>(
         // Clamp to 1, because 0 means no expiry. `RESTORE` skips keys that have already expired.
         let expiry = expiry.format(key.expires_ms.map_or(0, |ms| ms.max(1))).as_bytes();
         let mut args = vec![&b"RESTORE"[..], &key.name, expiry, &payload, b"ABSTTL"];
-        // In a backup, the source and target of a migration may both have a key. For other data, the
-        // node must reject duplicates.
+        // Only a backup, which has no `screen`, may overwrite keys: the snapshots of a migrating slot's
+        // source and target can both contain a key. In RDB files and imports, a duplicate is an error that
+        // the node must report.
         if selection.screen.is_none() {
             args.push(b"REPLACE");
         }

@@ -68,7 +68,8 @@ impl SourceModules {
             return Ok(String::new());
         }
         let loaded = node.modules()?;
-        // `vectorset` is built into Redis 8, and its commands have no dot.
+        // Never blame `vectorset`: every Redis 8 lists it as a module, and it cannot have provided this
+        // command, because its commands have no dot.
         let missing = self.names.difference(&loaded).filter(|name| *name != "vectorset");
         Ok(remark(missing, "spec.modules is missing"))
     }

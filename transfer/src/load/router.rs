@@ -21,8 +21,8 @@ use crate::node::Connection;
 pub(crate) enum Routed {
     /// The command was sent, or does not affect the selected keys.
     Done,
-    /// The command was not sent because its keys span several slots. Valkey does not check that for
-    /// every command.
+    /// The command was not sent because its keys span several slots. This is checked here because Valkey
+    /// does not reject every such command.
     AcrossSlots,
     /// The command was not sent because it has no keys.
     Keyless,

@@ -27,7 +27,8 @@ pub(crate) struct Selection<'a> {
 }
 
 impl Selection<'_> {
-    /// Returns the key's slot if the key is selected. The key validator may still exclude it.
+    /// Returns the key's slot if that slot is being loaded and the key is not protected. `screen` may still
+    /// exclude the key.
     pub(super) fn slot_if_selected(&self, database: u64, key: &[u8]) -> Option<u16> {
         let is_protected = self
             .protected_keys

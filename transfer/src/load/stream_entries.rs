@@ -1,4 +1,5 @@
-//! Stream entry operations that need several commands.
+//! Operations on the entries of a Valkey stream (`XADD` and related commands) that take several commands to
+//! perform.
 
 use valkey_cluster_core::protocol::writes::{EntryDeletion, References};
 

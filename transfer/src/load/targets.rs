@@ -23,8 +23,8 @@ const MAX_PARALLEL: usize = 16;
 /// Timeout for replicas to acknowledge the writes. A primary drops an unresponsive replica after 20 s.
 const REPLICA_ACK_TIMEOUT: Duration = Duration::from_mins(2);
 
-/// The percentage of `maxmemory` that a replay may use. It exceeds 100 because a closed node can also
-/// use the memory reserved for client buffers.
+/// The percentage of `maxmemory` that the data may peak at while the journal is replayed. It exceeds 100
+/// because a node that is closed to clients can also use the memory reserved for their buffers.
 const PEAK_PERCENT: u64 = 102;
 
 /// The primaries that receive the keys.
@@ -183,8 +183,8 @@ impl<'a> Targets<'a> {
         emptied.map(drop)
     }
 
-    /// Suspends key expiry until the operator opens the shards, because the replay may still extend
-    /// TTLs.
+    /// Suspends key expiry until the operator opens the shards, because a write that has yet to be replayed
+    /// may extend the TTL of a key that looks expired now.
     pub(crate) fn suspend_expiry(&self) -> Result<()> {
         self.on_each(|_, node| node.call(&["CONFIG", "SET", IMPORT_MODE, "yes"])).map(drop)
     }

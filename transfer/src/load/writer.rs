@@ -13,7 +13,8 @@ const TOTAL_BATCH_BYTES: usize = 4 << 20;
 /// Bounds for one primary's batch size, in bytes. The node processes a batch while the next is being
 /// sent.
 const BATCH_BYTES: std::ops::RangeInclusive<usize> = (8 << 10)..=(128 << 10);
-/// Maximum replica lag in bytes. Nodes with a memory limit may get a lower bound.
+/// Maximum number of bytes sent to a primary before waiting for its replicas to catch up. Nodes with a
+/// memory limit may get a lower bound.
 const MAX_UNCONFIRMED_BYTES: u64 = 64 << 20;
 /// Size in bytes at which a command may block a node long enough to miss pings.
 const LARGE_COMMAND_BYTES: usize = 16 << 20;
@@ -257,8 +258,8 @@ impl Pipeline {
     fn explain(&self, error: Error, args: &[impl AsRef<[u8]>]) -> Error {
         match (error.with_context(describe_command(args)), &self.last_large_command) {
             (Error::Refused(why), _) if error_replies::is_out_of_memory(&why) => {
-                // Do not suggest more shards, because the underestimated slots might still end up on
-                // the same shard.
+                // Do not suggest more shards. Some slots need more memory than estimated, and a new layout,
+                // based on the same estimate, might still put them on one shard.
                 Error::Refused(format!(
                     "{why}; raise spec.resources.limits.memory, and maxmemory if spec.config sets it"
                 ))

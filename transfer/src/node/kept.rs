@@ -31,7 +31,8 @@ impl<'a> ReusableConnection<'a> {
         self.open = None;
         let mut connection = Connection::open_with_timeout(self.address, self.access, self.timeout)?;
         let result = query(&mut connection);
-        // After any other error, a late reply could be mistaken for the next query's reply.
+        // Keep the connection only after a success or an error reply (`Refused`). After a timeout, for
+        // example, a late reply could be mistaken for the next query's reply.
         if matches!(result, Ok(_) | Err(Error::Refused(_))) {
             self.open = Some(connection);
         }

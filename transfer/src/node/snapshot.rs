@@ -15,9 +15,9 @@ pub(crate) const PSYNC: &str = "PSYNC";
 
 /// Announces this client's replication capabilities.
 ///
-/// Without `capa eof`, a node would write the snapshot to disk. Without `version`, which older servers
-/// reject, Valkey 9 would use the old RDB format and abort at the first expiring hash field. With
-/// `only_snapshot`, the server does not buffer later writes for this client.
+/// Without `capa eof`, a node would write the snapshot to disk. Without `version`, Valkey 9 would use the
+/// old RDB format and abort at the first expiring hash field. Older servers reject `version`, so its reply
+/// is ignored. With `only_snapshot`, the server does not buffer later writes for this client.
 pub(crate) fn replica_handshake(server: &mut Connection, only_snapshot: bool) -> Result<()> {
     server.call(&["REPLCONF", "capa", "eof", "capa", "psync2"])?;
     if only_snapshot {
@@ -50,7 +50,8 @@ pub(crate) fn continue_stream(
     after: &mut StreamPosition,
 ) -> Result<bool> {
     server.send(&[psync, &after.id, &(after.offset + 1).to_string()])?;
-    // A server that has to fork delays its reply, and sends empty lines meanwhile.
+    // Do not skip empty lines here. A server only sends them while it prepares a full sync, which means
+    // that it has rejected the partial resync.
     let line = read_reply_line(server)?;
     let Some(rest) = line.strip_prefix("+CONTINUE") else { return Ok(false) };
     if !rest.is_empty() {

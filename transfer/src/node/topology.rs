@@ -92,7 +92,8 @@ pub(crate) fn own_line(primary: &mut Connection, shard: &ShardNodes) -> Result<N
     })
 }
 
-/// Returns the connected node's ID. A stable address can be rerouted to a different node at any time.
+/// Returns the connected node's ID. The address alone does not identify the node, because a Service address
+/// can be rerouted to a different node at any time.
 pub(crate) fn own_id(node: &mut Connection) -> Result<Option<NodeId>> {
     Ok(read_lines(node)?.into_iter().find(|line| line.has_flag(Flag::Myself)).map(|myself| myself.id))
 }

@@ -126,8 +126,9 @@ fn part_of_aof_error() -> Error {
     Error::Refused(why.to_owned())
 }
 
-/// Turns a read past the end of the file into a permanent error. Unlike an interrupted snapshot from a
-/// server, a truncated file is not worth retrying.
+/// A reader that always fails with a permanent error. It is chained after the file, so that reading past
+/// the end reports truncation. Unlike an interrupted snapshot from a server, a truncated file is not worth
+/// retrying.
 struct TruncationError;
 
 impl Read for TruncationError {

@@ -131,8 +131,8 @@ fn incomplete_if(mut loaded: Loaded, why: Option<String>) -> Loaded {
 /// better source to wait for.
 fn refill_from<'a>(shards: ClosedShards<'_>, sources: Sources<'a>, backup: &'a Backup) -> Result<Loaded> {
     let (task, is_own) = (shards.task, backup.is_made_by(&shards.task.cluster));
-    // If the backup is from the cluster that this cluster was restored from, skip that cluster's later
-    // writes.
+    // A backup made by another cluster is the one that this cluster was restored from. Replay its journal
+    // only as far as that restore did, because this cluster never had the later writes.
     let extent = match task.origin.replayed_until {
         _ if is_own => Extent::LastWrite,
         Some(time) => Extent::Until(time),
@@ -173,7 +173,8 @@ fn refill(shards: ClosedShards<'_>, sources: Sources<'_>) -> Result<Option<Loade
     for backup in &candidates {
         match refill_from(shards, sources, backup) {
             Ok(mut loaded) => {
-                // With a complete journal, an older backup yields the same data.
+                // Only report the damaged newer backup if data was lost. If the journal was replayed
+                // completely, the older backup yields the same data.
                 if let Some(why) = damage.filter(|_| loaded.replayed_until.is_none() || !loaded.is_complete) {
                     loaded.mark_incomplete(&format!(
                         "the older backup {} was loaded, because a newer one is damaged ({why})",

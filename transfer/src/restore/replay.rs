@@ -26,7 +26,8 @@ pub(super) struct LegReplayer<'a> {
     keyless: BTreeSet<String>,
 }
 
-/// Replays all legs in a single pass over the journal. Returns the names of the skipped commands.
+/// Replays all legs in a single pass over the journal. Returns the names of commands that were skipped
+/// because they have no key.
 pub(super) fn replay(
     (journal, scan): (&Journal<'_>, &Scan),
     mut replayers: Vec<LegReplayer<'_>>,

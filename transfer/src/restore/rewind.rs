@@ -40,8 +40,8 @@ fn check_undo(sources: Sources<'_>, access: &Access, verified: &str) -> Result<(
     let newest =
         sources.catalog.made_by(&sources.task.cluster).next().filter(|backup| backup.journal.is_some());
     let newest = newest.ok_or_else(|| Error::Refused("the journal has no base backup".to_owned()))?;
-    // Only the newest backup is protected from retention afterwards, so do not fall back to an older
-    // one.
+    // Check only the newest backup, with no fallback to an older one: retention may delete older backups
+    // before the undo needs them.
     let source = sources.open(newest, Extent::LastWrite)?;
     let stored_until = sources.task.journal.as_ref().and_then(|journal| journal.stored_until);
     if let Some(why) = source.damage(stored_until).or_else(|| source.gap()) {

@@ -164,15 +164,16 @@ impl Run<'_> {
         self.load_files(targets, &selections.collect::<Vec<_>>()).map(drop)
     }
 
-    /// Loads the snapshots for these legs, and then replays their writes.
+    /// Loads the snapshots for these legs, and then replays their writes. A leg is a set of slots together
+    /// with the ranges of the replication streams that contain their writes.
     fn load_legs(
         &self,
         targets: &Targets<'_>,
         (scan, legs): (&Scan, &[Leg]),
         overall: Selection<'_>,
     ) -> Result<BTreeSet<String>> {
-        // All shards have the same libraries. Use the shard with the most slots, because it still
-        // exists at the end of the replay.
+        // All shards have the same function libraries, so load them from one leg only. Use the one with the
+        // most slots, because its shard still exists at the end of the replay.
         let rank = |leg: &&Leg| (leg.route.shard.is_some(), leg.slots.len());
         let library_leg = legs.iter().max_by_key(rank).filter(|_| overall.libraries);
         let slots_by_leg: Vec<Slots> = legs.iter().map(|leg| leg.slots.and(overall.slots)).collect();
@@ -184,8 +185,8 @@ impl Run<'_> {
         }
         let no_slots = Slots::none();
         let files = chosen.iter().filter_map(|(leg, file, selection)| {
-            // A leg that starts after the snapshot only needs it to find the stream's selected
-            // database.
+            // If the leg's writes start after its snapshot was taken, load no keys from that snapshot. It
+            // is only read to learn which database the replication stream had selected.
             let slots = if leg.since <= leg.route.start() { selection.slots } else { &no_slots };
             Some(((*file)?, Selection { slots, ..*selection }))
         });
@@ -241,8 +242,8 @@ impl Run<'_> {
         error.map_message(|why| format!("{why}; {advice}"))
     }
 
-    /// Whether to load function libraries. In a refill, the operator copies the current libraries from
-    /// other shards instead.
+    /// Whether to load function libraries. When only lost shards are restored, the operator copies the
+    /// current libraries from other shards instead.
     fn loads_libraries(&self) -> bool {
         self.task.slots.is_all()
     }

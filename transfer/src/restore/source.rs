@@ -160,7 +160,8 @@ impl<'a> Sources<'a> {
     }
 }
 
-/// Returns the phrase that introduces a suggested time in an error. `LatestOwn` implies a rewind.
+/// Returns the phrase that introduces a suggested time in an error. A time is only combined with
+/// `LatestOwn` in a rewind (an in-place restore).
 pub(super) fn how_to_choose_time(choice: &BackupChoice) -> &'static str {
     match choice {
         BackupChoice::LatestOwn => "rewind to",
@@ -193,8 +194,8 @@ impl Source<'_> {
         (is_needed && !exists).then(|| format!("{stored} is missing"))
     }
 
-    /// Returns the period around this time in which some primary was not observed. Uses the first
-    /// segment after that time, because later segments merge old periods.
+    /// Returns the period around `time` in which some primary was not polled, so that its writes have no
+    /// timestamps. Reads it from the first segment after `time`, because later segments merge old periods.
     pub(super) fn untimed_around(&self, time: Moment) -> Option<Span> {
         self.scan.as_ref()?.last.as_ref()?.timeline.untimed_around(time)
     }

@@ -83,8 +83,8 @@ impl HttpService for Client {
         let region = region.map(str::to_owned);
         let body = response.into_body().bytes().await.unwrap_or_default();
         let ErrorBody { code, message, .. } = ErrorBody::parse(&String::from_utf8_lossy(&body));
-        // Any web server can return 503, but an error code such as SlowDown or ServerBusy identifies an
-        // object store.
+        // An error only proves that the endpoint is right if it has a code, such as SlowDown or ServerBusy.
+        // Any web server can return a bare 503.
         if is_from_storage && !code.is_empty() {
             self.storage.retry_policy.mark_responded();
         }

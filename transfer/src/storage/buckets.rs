@@ -25,8 +25,8 @@ use super::retry::RetryPolicy;
 use crate::error::{Error, Result};
 use crate::secret::Secret;
 
-/// Request timeout. It exceeds the 20 s after which a node drops a stalled reader, so a temporary
-/// storage hang only restarts the snapshot.
+/// Request timeout. It exceeds the 20 s after which a node drops a stalled snapshot reader. A temporary
+/// storage hang therefore ends in a retried snapshot rather than in a storage error.
 const REQUEST_TIMEOUT: Duration = Duration::from_mins(2);
 /// Token services that are local to the worker, and must bypass the proxy.
 const LOCAL_HOSTS: &str = "169.254.0.0/16,fd00:ec2::23,metadata.google.internal";
@@ -161,7 +161,8 @@ fn s3_builder(
 ) -> Result<AmazonS3Builder> {
     let name = validate_name("storage.s3.bucket", &bucket.name)?;
     let pod_region = credentials.variable("AWS_REGION");
-    // Identities in China and GovCloud cannot access the default region.
+    // In China and GovCloud, default to the Pod's own region, because identities there cannot access
+    // us-east-1.
     let partition =
         pod_region.as_deref().filter(|region| region.starts_with("cn-") || region.starts_with("us-gov-"));
     let region =

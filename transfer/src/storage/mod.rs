@@ -86,8 +86,8 @@ impl ObjectStorage {
         let files = LocalFileSystem::new_with_prefix(root)
             .map_err(|error| Failure::classify(&error).into_error("open", "its directory", &[]))?;
         let store = Box::new(PrefixStore::new(files.with_fsync(true), path));
-        // Skip the short first-contact timeout: a volume may be slow, but has no endpoint to
-        // misconfigure.
+        // Do not use the short timeout for the first response. It exists to detect a wrong endpoint, and a
+        // volume has no endpoint but may be slow.
         Ok(Self {
             local: Some(root.join(path)),
             ..Self::new(store, Arc::new(RetryPolicy::already_responded()))?
@@ -132,9 +132,9 @@ impl ObjectStorage {
         }
     }
 
-    /// Whether a file appears in its directory's listing. This double-checks a bare 404, which a
-    /// gateway also returns while the storage restarts. A backup whose manifest appeared to be missing
-    /// would be deleted or skipped.
+    /// Whether a file appears in its directory's listing. Used to confirm a 404 that has no storage error
+    /// code, because a gateway also returns those while the storage restarts. Trusting a false 404 for a
+    /// manifest would get its backup deleted or skipped.
     fn is_listed(&self, path: &str) -> Result<bool> {
         let folder = path.rsplit_once('/').map(|(folder, _)| Path::from(folder));
         let listed = self.run(async || self.store.list_with_delimiter(folder.as_ref()).await);

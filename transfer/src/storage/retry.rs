@@ -50,7 +50,8 @@ impl RetryPolicy {
                 return Err(failure);
             }
             if began.elapsed() >= RETRY_TIMEOUT {
-                // Revert to the short timeout, so that the cleanup requests fail fast.
+                // Treat the storage as if it had never responded, so that the cleanup requests that follow
+                // give up after `FIRST_CONTACT_TIMEOUT`.
                 self.0.store(false, Relaxed);
                 return Err(failure);
             }
