@@ -96,8 +96,8 @@ fn failed_backup_leaves_storage_unchanged() {
     assert_refused(back_up(&task, &folder.plain(), Consistency::Shard), "slots are moving");
     call(&source.primaries[0], "CLUSTER SETSLOT 0 STABLE");
     assert_clean();
-    // The first shard's snapshot is retaken after it has lost a slot, which would then be in no
-    // snapshot.
+    // Move a slot off the first shard and force its snapshot to be retaken. The backup must fail, because
+    // that slot would be in neither shard's snapshot.
     let move_slot = || {
         for primary in source.primaries.iter().rev() {
             call(primary, &format!("CLUSTER SETSLOT 0 NODE {to}"));
@@ -153,7 +153,8 @@ fn primary_backup_yields_to_full_sync() {
         let mut lines = BufReader::new(replica.try_clone().unwrap()).lines().map(Result::unwrap);
         assert_eq!(lines.next().unwrap(), "+OK");
         replica.write_all(b"PSYNC ? -1\r\n").unwrap();
-        // The node sends an empty line each second, and would drop a stalled reader after a minute.
+        // Expect the full sync within 30 s (the node sends one empty line per second). That is before the
+        // node's own one-minute timeout would drop the stalled backup, so the backup must have yielded.
         assert!(lines.take(30).any(|line| line.starts_with("+FULLRESYNC")));
     };
     let report = folder.interrupt(FIRST_PART, |archive| back_up(&task, archive, Consistency::Shard), sync);

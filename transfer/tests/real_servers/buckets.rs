@@ -155,7 +155,7 @@ fn uploads_request_server_side_encryption() {
     }
 }
 
-/// The hostname is only passed to the loopback proxy, and is never resolved.
+/// The bucket's hostname need not exist: it is only passed to the loopback proxy, and is never resolved.
 #[test]
 fn virtual_hosted_bucket_uses_authenticated_proxy() {
     let (proxy, requests) = recording_bucket();

@@ -50,7 +50,8 @@ impl Fixture {
         Ok((self.cluster.client().run("GET order").text(), loaded))
     }
 
-    /// Simulates recreating the cluster with this origin.
+    /// Simulates recreating the cluster with a new UID. `cause` is why its data starts a new lineage, and
+    /// `source` is the backup that it was restored from, if any.
     fn recreate(&mut self, uid: &str, cause: LineageCause, source: Option<&str>) {
         uid.clone_into(&mut self.task.cluster.uid);
         let (mark, source) = (Fingerprint::new(uid), source.map(str::to_owned));

@@ -119,7 +119,8 @@ fn backup_skips_replica_without_module() {
     let [source, target] = clusters([source, Cluster::start(&valkey("9."), (1, 0), &modules.note)]);
     call(&source.primaries[0], modules.note.replace("loadmodule", "MODULE LOAD").trim_end());
     write_notes(&source, 0..20);
-    // The replica acknowledges writes that it could not apply.
+    // The replica lacks the module, so it holds only the plain key. It still acknowledges all the writes,
+    // so it looks in sync.
     source.client().run("SET plain 1; WAIT 1 0");
     assert!(call(&source.replicas[0], "INFO keyspace").text().contains("keys=1,"));
     let folder = Folder::new();

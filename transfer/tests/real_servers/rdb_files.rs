@@ -195,7 +195,8 @@ fn by_hand_other_files_match_reference_server() {
                 continue;
             }
         };
-        // Skip the comparison, because the reference server lacks the module.
+        // A warning means that module data was skipped. Do not compare such a file, because the reference
+        // server lacks the module.
         if let Some(warning) = loaded.warning {
             println!("loaded {} with {} keys: {warning}", file.display(), loaded.keys);
             continue;

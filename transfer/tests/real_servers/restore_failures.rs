@@ -14,7 +14,8 @@ use crate::support::{
     fill_valkey_9, restore, valkey,
 };
 
-/// Fault injection point: the backup has been verified, and its first part has been loaded.
+/// Fault injection point: the second read of the third part. The first read verifies the backup, so by now
+/// the first part has been loaded.
 const THIRD_PART: (usize, &str) = (2, "/0/000002.zst");
 
 /// Returns a filled cluster of two shards, and an empty one.

@@ -129,8 +129,8 @@ fn retention_spares_other_clusters() {
     assert_eq!(load(&other_task, BackupChoice::LatestOwn, true).unwrap(), "");
 }
 
-/// The fixtures in `tests/kept_backups` must never change. Run with `KEEP_BACKUP=NAME` to add a fixture
-/// for a new format.
+/// Restores the backups in `tests/kept_backups`, which stand for those of older releases and so must never
+/// change. Run with `KEEP_BACKUP=NAME` to add a fixture for a new format.
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn restores_backups_from_older_releases() {

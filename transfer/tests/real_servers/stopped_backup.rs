@@ -66,7 +66,8 @@ fn assert_survives(program: &str, replicas: u16, signal: &str) {
         let process = Process(command.spawn().unwrap());
         wait_until("the node forks", is_forked);
         let (forks, writes_at_fork) = (count(node, "total_forks"), writes());
-        // This outlasts the dead man's switch, so the guard must have renewed it.
+        // The backup arms a countdown on the node that aborts the fork unless it is renewed. 5 s is longer
+        // than that countdown, so a surviving fork proves that it was renewed.
         wait_until("the fork has run for 5 s", || {
             is_forked() && count(node, "rdb_current_bgsave_time_sec") >= 5
         });
@@ -79,8 +80,9 @@ fn assert_survives(program: &str, replicas: u16, signal: &str) {
                 .success()
         );
         let (stopped, writes_at_fault) = (Instant::now(), writes());
-        // Allow a few more writes, because the guard admits writers for up to 50 ms at a time. If the
-        // reader is killed, the fork exits when it writes its next key.
+        // Writes must stay paused while the fork has a reader. Allow 20 more, because the backup unpauses
+        // writers for up to 50 ms at a time. Once the backup is killed, the fork has no reader and exits
+        // when it writes its next key.
         wait_until("the fork ends", || {
             let (writes, has_reader) = (writes(), count(node, "connected_slaves") > 0);
             assert!(

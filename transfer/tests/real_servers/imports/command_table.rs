@@ -103,18 +103,19 @@ impl Trial<'_> {
         ];
         let args = Generator { rng: &mut self.rng, keys, fixed_values: &fixed_values, declared_count: None }
             .generate(command);
-        // The command would block waiting for a new entry.
+        // Skip variants with `BLOCK`, which would wait for a new stream entry.
         if args.iter().any(|arg| arg.eq_ignore_ascii_case(b"BLOCK")) {
             return false;
         }
         self.last = args.join(&b' ').escape_ascii().to_string();
         let before = self.offset();
-        // Allow for a replication `PING`, which is 14 bytes.
+        // The offset must grow by more than 14 bytes, because a periodic replication `PING` alone adds that
+        // much.
         self.client.0[0].call(&args).is_ok() && self.offset() > before + 14
     }
 
-    /// Waits until the import has applied all writes or has ended. Uses two markers, because the first
-    /// only proves that its own shard has caught up.
+    /// Waits until the import has applied all writes or has ended. Writes a marker key to the source and
+    /// waits for it on the target, twice: the first marker only proves that its own shard has caught up.
     fn wait_for(&mut self, import: &Import) {
         let mut reader = self.target.client();
         for mark in [self.rng.random::<u64>(), self.rng.random()] {
@@ -151,8 +152,8 @@ impl Trial<'_> {
     }
 }
 
-/// Returns the variants to try, each with its own seed. A variant's use of random numbers depends on
-/// the server's replies, which must not affect later variants.
+/// Returns the variants to try, each with its own seed. How many random numbers a variant draws depends on
+/// the server's replies, so a shared generator would make later variants irreproducible.
 fn seeded_variants<'a>(commands: &'a [Command], rng: &mut StdRng) -> Vec<(&'a Command, u64)> {
     let mut seeded = Vec::new();
     for command in commands {
@@ -233,7 +234,8 @@ fn replays_or_rejects_all_redis_8_writes() {
     let types = "ardel ardelrange arinsert armset arring arseek arset vadd vrem vsetattr";
     let options = "bitop sort xadd xnack xtrim zinterstore zunionstore";
     assert_subset(&refused, &format!("{types} {options}"));
-    // These commands need a cluster, or a key type that would already have failed the import.
+    // These commands never had an effect on the source. They need a cluster, or an existing key of a type
+    // that the import would already have rejected.
     assert_subset(&without_effect, "trimslots ardel ardelrange arseek vrem vsetattr");
 }
 

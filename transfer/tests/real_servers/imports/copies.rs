@@ -17,7 +17,8 @@ use crate::support::{
     wait_until, with_background,
 };
 
-/// A script whose key would expire on the target before the later commands arrive.
+/// A script that gives a key a 1 ms TTL and then makes it persistent. The target replays the commands one
+/// by one, and must not expire the key in between.
 const SCRIPT: &str = "redis.call('SET', KEYS[1], 1, 'PX', 1) redis.call('INCR', KEYS[1]) \
                       redis.call('PERSIST', KEYS[1]) redis.call('RPUSH', KEYS[2], redis.call('TIME')[2])";
 

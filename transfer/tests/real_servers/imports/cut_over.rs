@@ -13,7 +13,8 @@ use crate::support::{
     wait_until, with_background,
 };
 
-/// An idle time that exceeds any gap between writes in these tests, even on a busy machine.
+/// How long the source must go without writes before the cutover. It exceeds any gap between writes in
+/// these tests, even on a busy machine.
 const IDLE_TIME: Duration = Duration::from_secs(3);
 
 fn redis_and_target(replicas: u16) -> [Cluster; 2] {
@@ -113,8 +114,8 @@ fn source_failover_blocks_cutover() {
         source.client().run("SWAPDB 0 1");
         wait_until("the import restarts", || import.report().last_restart.is_some());
         import.expect_refusal("has lost a replica");
-        // Freeze the new primary, so that the old primary keeps its data and the import keeps its
-        // offset.
+        // Freeze the new primary, so that the old one cannot resync from it. A resync would replace the old
+        // primary's data and invalidate the import's replication offset.
         source.replicas[0].signal("STOP");
         call(&source.primaries[0], &format!("REPLICAOF {} {PORT}", source.replicas[0].ip));
         import.expect_refusal("has become a replica");

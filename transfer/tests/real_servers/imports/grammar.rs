@@ -99,7 +99,8 @@ impl Generator<'_> {
             }
             ("group" | "groupname", _) => &["g", "h", "new"],
             ("operation", _) => &["AND", "XOR", "NOT"],
-            // Redis 8.8 replies twice to a malformed digest.
+            // Use a well-formed digest, because Redis 8.8 sends two replies to a command with a malformed
+            // one.
             ("ifdeq-digest" | "ifdne-digest", _) => &["0000000000000000"],
             ("encoding", _) => &["u8", "i5"],
             ("subcommand", _) => &["TODENSE"],

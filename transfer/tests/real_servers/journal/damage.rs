@@ -122,8 +122,8 @@ fn retention_deletes_only_unneeded_segments() {
     assert_eq!(segments_in(&folder.path()), [] as [PathBuf; 0], "a disabled journal should be deleted");
 }
 
-/// The fixtures in `tests/kept_journals` must never change. Run with `KEEP_JOURNAL=NAME` to add a
-/// fixture for a new format.
+/// Replays the journals in `tests/kept_journals`, which stand for those of older releases and so must never
+/// change. Run with `KEEP_JOURNAL=NAME` to add a fixture for a new format.
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn replays_journals_from_older_releases() {

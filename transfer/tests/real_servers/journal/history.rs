@@ -87,8 +87,8 @@ impl History {
                     "HSET @fields f{n} 1; HPEXPIREAT @fields {soon} FIELDS 1 f{n}; HPEXPIREAT @fields {FAR_FUTURE_MS} FIELDS 1 f{n}"
                 ));
             }
-            // Wait until after the atomic migration, because the operator does not use it with multiple
-            // databases.
+            // Only use a second database from step 3 on, after the atomic slot migration. The operator does
+            // not migrate atomically if there are several databases.
             if self.is_valkey_9 && n > 2 {
                 run(format!("SELECT 3; RPUSH @third {n}"));
             }
@@ -120,7 +120,8 @@ impl History {
         let (from, data) = (now(), contents(&self.model));
         sleep(Duration::from_millis(20));
         self.states.push((from, now(), data));
-        // Otherwise, a failover right afterwards would leave the end of the period unobserved.
+        // Let the journal poll the primaries once more. Otherwise, after an immediate failover, it would
+        // have no record that there were no writes until the end of the period.
         self.pod.wait_until_stored();
     }
 

@@ -133,7 +133,8 @@ fn restore_into_stall_uses_last_complete_round() {
     let pod = JournalPod::recording(&source, folder.plain());
     pod.wait_until_stored();
     let (stalling, other) = (&source.primaries[0], &source.primaries[1]);
-    // Denying `INFO` makes the first shard miss the journal's rounds, as a slow command would.
+    // The journal polls all primaries with `INFO`, in rounds. Denying it makes the first shard miss those
+    // rounds, as a slow command would.
     call(stalling, "ACL SETUSER _journal -info");
     wait_until("a round is missed", || count(stalling, "acl_access_denied_cmd") > 0);
     call(stalling, "INCR b");

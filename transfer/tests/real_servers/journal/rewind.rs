@@ -29,7 +29,8 @@ fn check_covers_both_directions() {
     check(time).unwrap();
     assert_refused(check(time.plus_ms(-3_600_000)), "rewind to a time from");
 
-    // The backup is empty, so only the journal knows the size of the data.
+    // The 30 MB value was written after the backup, so the check must learn from the journal that it does
+    // not fit.
     cluster.client().run("CONFIG SET maxmemory 20mb");
     assert_refused(check(time), "raise spec.resources.limits.memory");
     cluster.client().run("CONFIG SET maxmemory 0");

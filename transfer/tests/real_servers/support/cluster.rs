@@ -15,9 +15,9 @@ use valkey_cluster_transfer::{Access, Connection, Login, Value};
 use super::wait_until;
 
 const PASSWORD: &str = "password";
-/// The long node timeout prevents spontaneous failovers on a busy machine. Replica migration makes a
-/// primary follow the node that takes its last slot, even before it has learned that they share a shard
-/// (seen on Valkey 9.1.2).
+/// Settings for every server. The long node timeout prevents spontaneous failovers on a busy machine.
+/// `cluster-allow-replica-migration` makes a primary become a replica of the node that takes its last slot,
+/// even before it has learned that they share a shard (seen on Valkey 9.1.2).
 const SETTINGS: &str =
     "cluster-node-timeout 60000\nhz 100\nrepl-backlog-size 64mb\ncluster-allow-replica-migration yes";
 

@@ -54,7 +54,8 @@ pub(crate) fn fill_valkey_9(cluster: &Cluster) {
     client.run(&format!("SET text other; SADD third a b; SET key:1 third PXAT {FAR_FUTURE_MS}"));
 }
 
-/// Writes 48 MiB to the first shard, which is more than fits into two parts plus the socket buffers.
+/// Writes 48 MiB to the first shard, which is more than fits into two 8 MiB backup parts plus the socket
+/// buffers. A snapshot therefore cannot finish while an upload is blocked.
 pub(crate) fn fill_large(cluster: &Cluster) {
     let mut client = cluster.client();
     for i in 0..48 {

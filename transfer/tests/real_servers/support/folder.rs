@@ -158,7 +158,7 @@ impl Folder {
         Archive { storage: Box::new(HookedStorage { files: archive.storage, hook }), ..archive }
     }
 
-    /// Runs `transfer`, and blocks the `nth` request whose path ends with `end` while `fault` runs.
+    /// Runs `transfer`, and blocks the `nth` request whose path ends with `path_suffix` while `fault` runs.
     pub(crate) fn interrupt<T: Send>(
         &self,
         (nth, path_suffix): (usize, &'static str),

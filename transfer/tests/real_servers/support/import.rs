@@ -13,7 +13,8 @@ use valkey_cluster_transfer::{Following, ImportedServer, Progress, Result, impor
 
 use super::{Cluster, valkey, wait_until, with_background};
 
-/// A short cutover idle time, for tests that do not exercise the idle check.
+/// How long the source must go without writes before the cutover. It is short, for tests that do not
+/// exercise that check.
 const SHORT_IDLE_TIME: Duration = Duration::from_millis(50);
 
 /// Starts a cluster with the settings that it has during an import.
