@@ -410,6 +410,7 @@ async fn reports_latest_warning_for_stuck_pod() {
     assert_eq!(event_requests(), 1, "one request should cover all Pods");
     assert_eq!(problems().await, [problem("FailedMount", "FailedMount it is"), slow_start.clone(), None]);
     assert_eq!(event_requests(), 1, "events should not be read in every pass");
+    // Backdate the last read of the events, so that the next pass reads them again.
     ctx.memory.lock_cluster(uid).await.slow_starts.0 = ctx.clock.now().plus_ms(-5_000);
     server.fault(|call| (call.resource == "events").then_some(Fault::Refuse(403, "Forbidden")));
     assert_eq!(
@@ -425,8 +426,8 @@ async fn omits_new_status_fields_for_old_crd() {
     server.put(&worker("w1"));
     let mut a = server.put(&cluster("ns", "a"));
     let ctx = start_watches(&server, &Namespaces::All).await;
-    // Reject the four attempts that include the field: one for the current CRD and one for each of its
-    // three predecessors.
+    // Simulate a CRD that lacks `status.waiting`. The operator retries a rejected status in the format of
+    // each older CRD, so reject the first four writes, which all still include that field.
     let mut refusals = 0..4;
     server.fault(move |call| {
         let is_refused = call.resource == "valkeyclusters/status" && refusals.next().is_some();
@@ -446,6 +447,7 @@ async fn omits_new_status_fields_for_old_crd() {
     };
     scale_to(4).await;
     assert!(status().waiting.is_empty(), "rejected fields should not be retried in every pass");
+    // Backdate the rejection, so that the operator tries the full status again.
     ctx.crd_outdated.lock().unwrap().as_mut().unwrap().0 = Moment(0);
     scale_to(5).await;
     assert!(!status().waiting.is_empty(), "rejected fields should be retried eventually");

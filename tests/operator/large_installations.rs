@@ -104,8 +104,8 @@ async fn urgent_pass_bypasses_concurrency_limit() {
     assert_eq!(controller.passes.take().len(), 3, "urgent passes should have their own limit");
 }
 
-/// A reconciliation may already be blocked on the rate limit when its cluster loses a node. It must be
-/// sped up, because the failover cannot start until it finishes.
+/// A pass may already be waiting for the API rate limit when its cluster loses a node. It must then bypass
+/// the limit, because the failover cannot start until that pass finishes.
 #[tokio::test(start_paused = true)]
 async fn urgent_pass_bypasses_rate_limit() {
     let server = ApiServer::default();

@@ -57,8 +57,8 @@ async fn takeover_waits_full_lease_duration() {
     let dead = candidate(&server, "dead");
     sleep(Duration::from_secs(5)).await;
     dead.task.abort();
-    // Start the candidates after the Lease's own timestamps have expired. They must ignore those and
-    // wait for the full duration.
+    // Start the candidates when the Lease has already expired according to its timestamps. They must not
+    // trust another process's clock, and so must wait the full lease duration themselves.
     sleep(Duration::from_mins(1)).await;
     let candidates: Vec<_> = (0..20).map(|i| candidate(&server, &format!("p{i}"))).collect();
     sleep(Duration::from_secs(15)).await;

@@ -44,7 +44,7 @@ async fn deletes_pods_in_terminating_namespace() {
     server.put(&with_grace_period(pod(&a, "valkey-a-1-0"), 5));
     server.put(&pod(&b, "valkey-b-0-0"));
     let ctx = start_watches(&server, &Namespaces::All).await;
-    // The operator does not wait for the first list of namespaces.
+    // `start_watches` returns before the namespaces have been listed, so wait for that list.
     sleep(Duration::from_millis(100)).await;
     let mut triggered = ctx.triggers.triggered_clusters();
     let mut memory = ClusterMemory::default();

@@ -86,6 +86,8 @@ async fn retries_rejected_status() {
     assert!(is_status_current(&server));
 }
 
+/// The status write that first records the cluster as formed is an exception: while it is stalled, no
+/// further pass starts.
 #[tokio::test(start_paused = true)]
 async fn formation_status_write_is_synchronous() {
     let (server, ctx) = setup().await;

@@ -189,8 +189,8 @@ async fn creates_nothing_for_deleted_cluster() {
     assert_eq!(pods(&server).len(), 3);
 }
 
-/// With `--cascade=foreground`, the cluster exists until its Pods are gone, and the Pods wait for the
-/// operator to release them.
+/// With `--cascade=foreground`, the cluster exists until its Pods are gone. Each Pod's preStop hook waits
+/// until the operator releases it, which must work even if the spec is unreadable.
 #[tokio::test(start_paused = true)]
 async fn deleting_unreadable_cluster_releases_pods() {
     let server = ApiServer::default();

@@ -29,7 +29,8 @@ const HIDDEN_SETTINGS: [&str; 6] = [
     "loading-process-events-interval-bytes",
     "use-exit-on-panic",
 ];
-/// Settings that the manual lists as ignored, at least under a memory limit.
+/// Settings for which the operator may ignore the value in `spec.config`, as the manual documents. Some are
+/// only ignored if there is a memory limit, which this test sets.
 const IGNORED_SETTINGS: [&str; 4] = [DATABASES, GUARD_MARK, SYNC_DELAY, SYNC_LOAD];
 /// Settings whose non-default values need kernel support.
 const HOST_DEPENDENT: [&str; 3] = ["mptcp", "repl-mptcp", "socket-mark-id"];
@@ -82,6 +83,8 @@ async fn other_values(node: &dyn Connection) -> Settings {
     others
 }
 
+/// Sets `spec.config`, and checks that a further pass reconfigures nothing and that each setting is either
+/// in effect or named in the status.
 async fn apply_and_check(world: &mut World, config: &Settings) {
     world.set_operators(0);
     world.user.patch(json!({"spec": {"config": null}})).await;

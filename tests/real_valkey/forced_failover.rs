@@ -56,9 +56,9 @@ async fn promotes_replica_immediately_after_crash() {
     }
 }
 
-/// Nodes do not vote for a replica that missed its dead primary's last config epoch, and on Valkey
-/// 8.0.1 this never resolves. Since 8.1, a new epoch is broadcast immediately, so the replica receives
-/// it when it resumes.
+/// Primaries do not vote for a replica that missed its dead primary's last config epoch. On Valkey 8.0.1 it
+/// never learns that epoch, so the operator must promote it without votes. Since 8.1, a new epoch is
+/// broadcast immediately, so the suspended replica receives it when it resumes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn promotes_replica_without_votes() {
@@ -69,7 +69,8 @@ async fn promotes_replica_without_votes() {
         world.user.edit(&Action::Config("cluster-node-timeout".into(), Some("10000".into()))).await;
         let [Shard { primary, replica }, voters @ ..] = shards_with_keys(&mut world).await;
         world.machines.signal_server(&replica.uid, "STOP");
-        // A node with an outstanding ping is sent no further messages.
+        // Wait for an unanswered ping. The primary then sends the replica no further pings, which would
+        // carry the new epoch.
         wait_until("the replica is pinged", async || {
             primary.column_of(&replica, PING_SENT_COLUMN).await != "0"
         })

@@ -55,7 +55,8 @@ async fn forms_quickly_and_replaces_lost_replica() {
 async fn unformed_cluster(version: Version) -> World {
     let mut world = World::three_shards(version);
     let began = Instant::now();
-    // Kubelets only act on a tick, so no server starts while this operator is running.
+    // Let the operator create the Pods, then stop it. The simulated kubelets only start servers in
+    // `world.tick()`, so the operator sees none running.
     while world.pods().len() < MEMBERS || world.plans().is_empty() {
         assert!(began.elapsed() < WAIT_TIMEOUT, "the Pods were not created:\n{}", world.plan_log());
         tokio::time::sleep(Duration::from_millis(10)).await;

@@ -123,6 +123,8 @@ async fn manages_node_at_maxclients() {
         admin.call(&["CONFIG", "GET", key]).await.unwrap().text_fields().unwrap()[key].clone()
     };
 
+    // The write fence: settings that make a primary reject writes unless a replica is in sync. The operator
+    // must reset them although the node accepts no new client.
     let tripped_fence = ["min-replicas-to-write", "1", "min-replicas-max-lag", "2"];
     admin.call(&[["CONFIG", "SET", "maxclients", "1"], tripped_fence].concat()).await.unwrap();
     world.until("the fence is reset", async |_| setting("min-replicas-to-write").await == "0").await;

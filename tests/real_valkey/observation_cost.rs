@@ -20,7 +20,7 @@ use valkey_cluster_operator::observe::valkey::{Probe, ProbeLimits};
 use valkey_cluster_operator::state::sampling::{ReportSampler, Sampling, ShardMembership};
 use valkey_cluster_operator::valkey::{CommandTimeouts, ConnectOptions, ConnectionPool, FredConnector};
 
-/// A primary and two replicas in each shard.
+/// Number of nodes per shard: a primary and two replicas.
 const COPIES: u16 = 3;
 
 /// A simulated cluster: the peer lists that its nodes return, and how many bytes they have sent.
@@ -310,7 +310,8 @@ async fn observation_reads_under_five_megabytes() {
         assert!(primaries.all(|n| n.memory.unwrap().data == data_bytes), "memory usage should be current");
         assert!(read < 5_000_000, "{read} bytes");
         assert!(sampled.iter().filter(|n| n.peers.is_inferred()).count() + 4 >= sampled.len());
-        // Inferred reports must match the full reports.
+        // Peer lists that were inferred, instead of read with `CLUSTER NODES`, must match those of the
+        // first observation.
         let mut pairs = sampled.iter().zip(&full_reports).step_by(50);
         assert!(pairs.all(|(b, w)| b.role == w.role && b.peers.iter().eq(w.peers.iter())));
         fastest = fastest.min(took);

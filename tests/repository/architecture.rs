@@ -33,7 +33,8 @@ const LAYERS: [(&str, u8); 23] = [
     ("process", 9),
     ("main", 10),
 ];
-/// The directories in `core/src/plan` that contain rules.
+/// The directories in `core/src/plan` that contain rules: the modules that propose steps. One rule must not
+/// import another.
 const RULE_DIRS: [&str; 8] =
     ["addresses", "configuration", "replication", "topology", "failover", "slots", "members", "transfer"];
 /// Helper modules in the rule directories, which rules may import.

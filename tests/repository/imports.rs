@@ -168,6 +168,8 @@ impl<'a> Resolver<'a> {
         used.filter(|defining_module| defining_module != module && !defining_module.is_empty()).collect()
     }
 
+    /// Resolves `path`, as written in `module`, to a path from the crate root. `modules` holds the modules
+    /// imported there, by name. Returns `None` if the path starts with any other name.
     fn absolute(
         &self,
         path: &[String],

@@ -19,6 +19,7 @@ use valkey_cluster_operator::model::Version;
 
 use crate::env_number;
 
+/// The cluster sizes to search, as (shards, replicas per shard).
 const WORLDS: [(u16, u16); 4] = [(2, 1), (3, 1), (1, 2), (2, 0)];
 
 #[test]

@@ -17,7 +17,8 @@ use valkey_cluster_operator::model::valkey_config::{BUFFER_LIMITS, CLIENT_MEMORY
 /// Number of runs after which a search gives up.
 const MAX_RUNS: usize = 10;
 
-/// Asserts that a short random run matching `is_suited` fails with a message containing `expected_error`.
+/// Asserts that with the safeguard `mutant` disabled, some short random run matching `is_suited` fails with
+/// a message containing `expected_error`.
 fn assert_mutant_fails(mutant: Mutant, expected_error: &str, is_suited: impl Fn(Load, &Script) -> bool) {
     let short = (0..1_000_000).map(random_script).filter(|s| s.faults().len() <= 2 && s.start.replicas == 1);
     let suited = short.filter(|s| s.start.load.is_some_and(|load| is_suited(load, s)));

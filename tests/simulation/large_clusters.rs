@@ -10,7 +10,8 @@ use simulation::sim::state::trace::Trace;
 
 use crate::env_number;
 
-/// The default is modest, because simulated gossip grows at least quadratically with the nodes.
+/// Returns the number of shards. The default is small, because the cost of simulating gossip grows at least
+/// quadratically with the number of nodes.
 fn shards() -> u16 {
     env_number("SHARDS").unwrap_or(12)
 }

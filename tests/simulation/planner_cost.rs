@@ -1,8 +1,8 @@
 //! Tests that planning stays cheap in large clusters: the time for one plan, and how it grows with
 //! the number of nodes.
 //!
-//! The limits are ten times those of `benches/planner.rs`, because tests run without optimisation
-//! on busy machines.
+//! The time limits are ten times those of `benches/planner.rs`, because tests run without optimisation on
+//! busy machines.
 
 use std::time::Duration;
 
@@ -83,7 +83,7 @@ fn fixtures_produce_expected_plans() {
 type World = fn(u16, u16) -> Snapshot;
 
 /// Returns the test clusters, each with its planning time limit at 500 shards. The `joining` limit is
-/// higher because new members must meet every node, which puts 180,000 names in one plan.
+/// higher because each new member must be introduced to every node, so one plan lists 180,000 node names.
 fn worlds() -> [(&'static str, World, Duration); 4] {
     let (default_limit, joining_limit) = (Duration::from_millis(200), Duration::from_secs(1));
     [

@@ -34,10 +34,10 @@ use simulation::sim::state::trace::Trace;
 
 use crate::env_number;
 
-/// Number of regular runs per load-balancing run, which takes much longer.
+/// One rebalancing run (`spec.balance`) is added per this many regular runs, because it takes much longer.
 const RUNS_PER_ROUND: u64 = 50;
 
-/// Number of regular runs per recovery run.
+/// One recovery run, such as a restore from a backup, is added per this many regular runs.
 const RUNS_PER_RECOVERY: u64 = 100;
 
 /// Number of regular runs per run with overlapping faults.

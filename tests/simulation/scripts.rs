@@ -5,8 +5,9 @@
 //!   the differences, because they are changes of behaviour.
 //! - `SCRIPTS=cordon,zombie` runs only these scripts, and `LOG=1` prints their full logs.
 //!
-//! A summary has one section for startup and one for each `quiet` event. `33% x2` is a shard with a
-//! third of the slots and two Pods. The clients write 12 counters, which are spread over the slots.
+//! A summary has one section for startup and one for each `quiet` event, which waits for the cluster to
+//! settle. In a summary, `33% x2` is a shard with a third of the slots and two Pods. The clients write 12
+//! counters, which are spread over the slots.
 
 use std::io::Write as _;
 use std::path::Path;

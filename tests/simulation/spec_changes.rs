@@ -186,7 +186,8 @@ const SHARD_COUNTS: [&[i32]; 7] = [&[3, 4], &[4, 3], &[3, 6], &[6, 3], &[1, 3], 
 /// Replica counts before and after the first change.
 const REPLICA_COUNTS: [(i32, i32); 5] = [(0, 0), (1, 1), (2, 2), (0, 1), (2, 1)];
 
-/// Scales a cluster through `sizes` without faults, and waits for it to converge.
+/// Scales a cluster through the shard counts in `sizes` without faults, and waits for it to converge.
+/// `copies` holds the replicas per shard before and after the first change.
 fn scale_through(
     sizes: &[i32],
     copies: (i32, i32),
@@ -239,8 +240,8 @@ fn scaling_balances_slots_without_loss() {
     assert!(writes > 0 && failures.is_empty(), "{}", failures.join("\n"));
 }
 
-/// Number of upgrades to sum over. This evens out the noise from upgrades that happen to end by
-/// rebalancing primaries.
+/// Number of upgrades whose durations are summed. This evens out noise: some upgrades happen to need extra
+/// failovers to spread the primaries over the workers.
 const UPGRADE_RUNS: u64 = 6;
 
 /// Returns the number of ticks until a 6×1 cluster's last outdated Pod starts terminating, when it
@@ -251,7 +252,8 @@ fn upgrade_ticks(seed: u64, max_disrupted: i32, mutant: Mutant) -> i64 {
         replicas: 1,
         image: "valkey:9".to_owned(),
         max_disrupted_shards: IntOrString::Int(max_disrupted),
-        // Stable addresses add delays that neither a larger budget nor prestarting shortens.
+        // Use Pod IPs. Stable Service addresses add delays that neither a higher `max_disrupted` nor
+        // starting replacement Pods early (prestarting) shortens.
         networking: serde_json::from_value(serde_json::json!({ "addresses": "Pod" })).unwrap(),
         ..ValkeyClusterSpec::default()
     };

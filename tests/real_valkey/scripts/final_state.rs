@@ -49,7 +49,8 @@ struct Node {
     users: BTreeSet<String>,
 }
 
-/// Returns the settings to compare: any that the script sets or that the operator changes temporarily.
+/// Returns the names of the settings to compare: those that the script sets, and those that the operator
+/// changes temporarily and must have restored by the end.
 pub(crate) fn settings_of(script: &Script) -> Vec<String> {
     let script_settings = script.events.iter().filter_map(|(_, action)| match action {
         Action::Config(key, _) => Some(key.clone()),

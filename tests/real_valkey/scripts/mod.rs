@@ -1,9 +1,9 @@
 //! Runs the scripts in `tests/simulation/scripts` against real Valkey processes, and checks that the
 //! final state matches the simulation.
 //!
-//! `VALKEY_SERVERS=/path/valkey-server[:…] cargo test --test real_valkey scripts --
-//! --ignored` runs a default subset. `SCRIPTS=all` runs all supported scripts, and
-//! `SCRIPTS=cordon,create_3x1@8.0.1` runs the listed scripts. `AT_ONCE=<n>` sets the concurrency.
+//! `VALKEY_SERVERS=/path/valkey-server[:…] cargo test --test real_valkey scripts -- --ignored` runs a
+//! default subset. `SCRIPTS=all` runs all supported scripts, and `SCRIPTS=cordon,create_3x1@8.0.1` runs the
+//! listed scripts. `AT_ONCE=<n>` sets how many scripts run concurrently.
 
 mod final_state;
 mod run;

@@ -81,8 +81,8 @@ async fn wait_for_final_state(
     }
 }
 
-/// Checks that writes were only lost in slots where the simulation lost them too, and that every slot
-/// purged in the simulation was also purged here.
+/// Checks that writes were only lost in slots where the simulation lost them too. Slots whose keys the
+/// simulation dropped on purpose (`purgeKeysOnRebalance`) must have lost them here as well.
 async fn check_keys(world: World, simulated: &RunResult) -> Result<(), String> {
     let clients = &simulated.world.clients;
     let writes = lock(&world.clients.state).writes;

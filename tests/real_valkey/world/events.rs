@@ -138,14 +138,15 @@ impl World {
         }
     }
 
-    /// Sets whether the operators can reach a worker.
+    /// Sets whether a worker is hidden, that is, unreachable for the operators only.
     fn set_hidden(&mut self, w: u16, hidden: bool) {
         if let Some(machine) = self.machines.workers.get_mut(&worker(w)) {
             machine.hidden = hidden;
         }
     }
 
-    /// Declares dead every node that is not running but is still listed by its peers.
+    /// Acts as a user who annotates the cluster with the IDs of all nodes that no longer reply but are
+    /// still listed by their peers, to confirm that they are dead.
     async fn declare_dead(&mut self) {
         let nodes = self.nodes().await;
         let live: BTreeSet<&NodeId> = nodes.values().map(|n| &n.id).collect();

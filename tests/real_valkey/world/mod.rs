@@ -210,8 +210,9 @@ impl World {
                 let Some(pod) = read::observed_pod(p) else { return false };
                 match target_pod {
                     TargetPod::Primary(s) => pod.shard.0 == *s && owns_slots(p) == Some(true),
-                    // The replica may have been elected sooner than in the simulation. The event then
-                    // targets the former primary.
+                    // The replica may have been elected sooner than in the simulation. If no replica
+                    // appears in time, fall back to a running Pod whose node does not reply, such as the
+                    // former primary.
                     TargetPod::Replica(s) => {
                         let silent = pod.phase == Phase::Running && began.elapsed() > FIND_POD_TIMEOUT / 4;
                         pod.shard.0 == *s && owns_slots(p).map_or(silent, |owns_slots| !owns_slots)

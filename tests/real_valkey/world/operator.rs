@@ -43,8 +43,8 @@ pub(crate) struct Operator {
 }
 
 impl Operator {
-    /// Starts a new operator. If `sampled` is set, it samples its observations, as it does for large
-    /// clusters.
+    /// Starts a new operator. If `sampled` is set, it reads the peer lists of only a few nodes in each
+    /// pass, as it does for large clusters.
     pub(crate) fn start(
         server: &ApiServer,
         faults: &Arc<Mutex<PendingFaults>>,
@@ -170,8 +170,8 @@ fn failed_steps(metrics: &str) -> String {
     metrics.lines().filter(failed_steps).map(format_line).collect()
 }
 
-/// Whether a plan line indicates that the operator is idle. As in `Plan::quiet`, a blocked step does
-/// not count as waiting.
+/// Whether a line of the printed plan is consistent with an idle operator: either `quiet` (nothing to do)
+/// or a blocked step, which `Plan::quiet` does not count as pending work either.
 fn is_idle(line: &str) -> bool {
     line == "quiet" || line.starts_with("blocked ")
 }

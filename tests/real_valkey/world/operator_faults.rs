@@ -33,7 +33,9 @@ const MAX_DELAYED_EFFECTS: usize = 10;
 pub(crate) struct PendingFaults {
     /// The operator crashes after this many effects.
     pub crash_after: Option<usize>,
+    /// Number of upcoming effects that fail without being applied.
     pub steps_to_reject: usize,
+    /// Number of upcoming effects that are applied, but whose reply is lost.
     pub responses_to_lose: usize,
     /// Number of upcoming reconciliations to slow down, not counting any without effects.
     pub slow_passes: usize,
@@ -133,7 +135,7 @@ impl Process {
         if call.verb == "get" && lock(&self.shared).forbidden.contains(call.name.as_str()) {
             return Some(Fault::Refuse(403, "Forbidden"));
         }
-        // Events, leases and status updates are not steps.
+        // Reads, and writes of events, leases and the status, do not count as effects.
         let is_report = ["events", "leases", "valkeyclusters/status"].contains(&call.resource.as_str());
         if is_report || ["get", "list", "watch"].contains(&call.verb) {
             return None;

@@ -20,6 +20,7 @@ pub(crate) const NAME: &str = "c";
 pub(crate) struct User {
     api: ApiServer,
     client: kube::Client,
+    /// The test CAs and certificates issued so far.
     pub issued: Issued,
     users: Vec<Value>,
     rotations: u32,
@@ -103,7 +104,7 @@ impl User {
         self.annotate(annotations::ROTATE, &self.rotations.to_string()).await;
     }
 
-    /// Declares these nodes dead.
+    /// Annotates the cluster to tell the operator that the nodes with these comma-separated IDs are dead.
     pub(crate) async fn declare_dead(&self, ids: &str) {
         self.annotate(annotations::GONE, ids).await;
     }

@@ -46,11 +46,13 @@ pub(crate) struct Machine {
     powered_off: bool,
     /// Unreachable for the operators only.
     pub hidden: bool,
+    /// When the worker began a graceful shutdown.
     pub(super) shutdown: Option<Instant>,
     /// Whether the worker boots as soon as it has shut down.
     boots_after_shutdown: bool,
     /// The state last published to the Node object: (`Ready` status, cordoned, out of service).
     published: Option<(&'static str, bool, bool)>,
+    /// When the Node's `Ready` status last changed.
     since: Option<Timestamp>,
 }
 

@@ -1,5 +1,5 @@
-//! Simulates the scheduler: required terms must hold, preferred terms are followed if possible, and
-//! otherwise the worker with the fewest Pods is used.
+//! Simulates the scheduler. Among the workers that meet a Pod's required constraints, it picks one that the
+//! Pod's node affinity prefers, and breaks ties by the fewest Pods.
 
 use std::collections::{BTreeMap, BTreeSet};
 
