@@ -10,8 +10,8 @@ pub(crate) fn apply(target: &mut Value, patch: &Value) {
         (Value::Object(target), Value::Object(patch)) => {
             for (key, value) in patch {
                 match target.get_mut(key) {
-                    // A Secret's or ConfigMap's data has a single field manager, so omitted entries are
-                    // removed.
+                    // Replace a Secret's or ConfigMap's data as a whole. Only one manager applies it, so
+                    // the real server would remove the omitted entries too.
                     Some(old) if key == "data" => *old = value.clone(),
                     Some(Value::Array(list)) if list_key(key).is_some() && value.is_array() => {
                         apply_list(list, value.as_array().unwrap(), list_key(key).unwrap());

@@ -169,6 +169,7 @@ struct Target {
     labels: Selector,
     /// The field selector, as JSON pointers (`/metadata/name`) and their required values.
     fields: Vec<(String, String)>,
+    /// The resource version after which a watch starts.
     from: u64,
 }
 

@@ -13,8 +13,8 @@ use crate::sim::state::load::MIB;
 use crate::sim::ticks;
 use crate::sim::world::World;
 
-/// Ticks that a problem must persist before the user acts. Shorter than the time after which a cluster
-/// counts as quiet.
+/// Ticks that a problem must persist before the user acts. It is short enough that the user acts before the
+/// simulation considers the cluster settled.
 const USER_REACTION_TICKS: i64 = 40;
 
 /// The factor by which the user raises a value if the advice gives no number. Large enough for every
@@ -56,8 +56,8 @@ impl World {
         true
     }
 
-    /// Resolves `StaleCopy` like a user who checks every ten seconds and prefers to recover the
-    /// confirmed writes.
+    /// Every ten seconds, resolves each reported `StaleCopy` (a node that may lack confirmed writes) as a
+    /// user would: requests a refill from the backup journal if possible, and otherwise accepts the loss.
     pub(crate) fn choose_between_copies(&mut self) {
         if self.now % ticks(10_000) != 0 || self.kube.unreachable {
             return;
@@ -80,13 +80,15 @@ impl World {
         suffixes.collect::<Vec<_>>().concat()
     }
 
-    /// Returns the actions for the remedies that are possible in this world. Scripts select an action by its position,
-    /// so the order is fixed. An exact amount takes precedence over a guess.
+    /// Converts remedies to the simulation actions that apply them. Scripts select an action by its
+    /// position, so the order is fixed. A remedy that names an amount overrides one that leaves the user to
+    /// guess.
     fn actions_for(&self, remedies: &[Remedy]) -> Vec<Action> {
         let desired = &self.resource.desired;
         let (mut limit, mut shards, mut revert, mut add, mut uncordon, mut image) =
             (None, None, None, None, None, None);
-        // Go backwards, so that the worst problem's amounts win.
+        // The remedies for the worst problem come first. Apply them last, so that their amounts override
+        // the others.
         for remedy in remedies.iter().rev() {
             match *remedy {
                 Remedy::RaiseMemoryLimit => {

@@ -47,8 +47,8 @@ impl World {
                 let target =
                     members.filter_map(|o| self.process(&o.pod.name)).find(|n| n.owns_slots() && n.id != *on);
                 if let Some(target) = target.map(|node| node.id.clone()) {
-                    // `valkey-cli` never times out. It is interrupted at the first slot with keys,
-                    // which it leaves half-migrated.
+                    // Model a `valkey-cli` reshard that is interrupted at the first slot with keys, which
+                    // stays half-migrated.
                     drop(self.valkey.migrate_by_key(on, &target, &affected, false, now, &mut self.rng));
                 }
             }

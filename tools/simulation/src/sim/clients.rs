@@ -27,14 +27,14 @@ pub struct Clients {
     /// Number of acknowledged writes that were lost because the environment destroyed their last
     /// copy.
     pub accepted_losses: u64,
-    /// The slots that lost writes to the environment.
+    /// The slots that lost writes because a fault destroyed their last copy.
     pub slots_with_losses: BTreeSet<u16>,
     /// The slots whose keys were purged on request.
     pub purged_slots: BTreeSet<u16>,
     /// Number of acknowledged writes.
     pub acknowledged_writes: u64,
-    /// Nodes whose writes are expected to be lost when they exit: given-up nodes, and terminating nodes
-    /// that were promoted because no other copy was left.
+    /// Nodes whose writes are expected to be lost when they exit: unreachable nodes that the operator
+    /// treats as dead, and terminating nodes that were promoted because no other copy was left.
     pub(crate) doomed_nodes: BTreeSet<NodeId>,
     /// Whether the clients have started writing.
     pub(crate) writing: bool,
@@ -94,8 +94,9 @@ impl Clients {
             *value += 1;
             let value = *value;
             self.acknowledged_writes += 1;
-            // A primary on the minority side loses the write when the majority elects a replica, and
-            // takes a while to notice (measured: 2.1–2.6 s).
+            // The client got its reply, but the write is only required to survive if none of the following
+            // cases applies. First, a primary on the minority side of a partition accepts writes for a
+            // while (measured: 2.1–2.6 s), and loses them when the majority elects a replica.
             if !valkey.reaches_majority(&owner) || self.doomed_nodes.contains(&owner) {
                 return;
             }

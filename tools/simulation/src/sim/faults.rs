@@ -213,8 +213,8 @@ impl World {
 
     fn add_worker(&mut self) {
         self.kube.add_worker(&format!("w{}", self.kube.workers.len() + 1), None, 100);
-        // Existing replacements were placed before this worker existed, so their placement may not be
-        // ideal.
+        // Exempt existing Pods from the placement check, because they were placed before this worker
+        // existed.
         self.checks.invalidated_at = self.now;
     }
 
@@ -254,7 +254,8 @@ impl World {
             Action::Image(name) => desired.template.image != *name,
             _ => false,
         };
-        // Existing replacements were placed on the assumption that different members would be removed.
+        // A new image changes which members will be removed, so exempt existing Pods from the placement
+        // check.
         if matches!(action, Action::Image(name) if desired.template.image != *name) {
             self.checks.invalidated_at = self.now;
         }
@@ -397,7 +398,8 @@ impl World {
 
     fn set_schedulable(&mut self, w: u16, is_schedulable: bool) {
         if let Some(object) = self.kube.workers.get_mut(&worker(w)) {
-            // Existing replacements were placed when a different set of workers was schedulable.
+            // Exempt existing Pods from the placement check, because they were placed when a different set
+            // of workers was schedulable.
             if object.worker.schedulable != is_schedulable {
                 self.checks.invalidated_at = self.now;
             }

@@ -130,6 +130,7 @@ pub struct Kubernetes {
     /// All Pods.
     pub pods: BTreeMap<PodName, PodObject>,
     pub(crate) workers: BTreeMap<WorkerName, WorkerObject>,
+    /// The operator's objects that differ from the spec and must be applied.
     pub(crate) drifted: BTreeSet<Object>,
     /// The contents of `valkey.conf`, once the operator has created its ConfigMap.
     pub config_file: Option<String>,

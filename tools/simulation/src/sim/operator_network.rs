@@ -92,9 +92,9 @@ impl World {
         Some(snapshot)
     }
 
-    /// Returns the Pods whose hosts have stopped acknowledging TCP packets from this operator's
-    /// monitors. This only covers workers on which the operator has seen a node, since it had no
-    /// connection to the others.
+    /// Returns the Pods whose workers have stopped acknowledging TCP packets on this operator's monitor
+    /// connections. Workers on which the operator has never seen a node are skipped, because it has no
+    /// connection to them.
     pub(crate) fn unacknowledged(&self, operator: &Operator) -> BTreeSet<PodUid> {
         let observations = &operator.history.observations;
         let is_unacknowledged = |pod: &&Pod| {

@@ -45,8 +45,8 @@ impl World {
         self.services.client.node.take_if(|node| node == on);
     }
 
-    /// Removes the primary Service's route and locks clients out of the node. Randomly fails
-    /// afterwards, to simulate an interrupted failover.
+    /// Prepares a planned failover: removes the primary Service's route and locks clients out of the old
+    /// primary. Randomly fails afterwards, to simulate an interruption.
     pub(crate) fn lock_out_clients(&mut self, from: &NodeId, snapshot: &Snapshot) -> Result<(), String> {
         if self.outage_caches().is_none() {
             let _ = self.route_service(ServiceTarget::Primary, None, snapshot);
@@ -56,6 +56,8 @@ impl World {
         if self.rng.random_bool(0.2) { Err("interrupted".to_owned()) } else { Ok(()) }
     }
 
+    /// Lets clients log in to the node again. Doing so on a replica is a violation while the client's
+    /// lagging kube-proxy still routes to it.
     pub(crate) fn admit_clients(&mut self, on: &NodeId, snapshot: &Snapshot) {
         let is_replica = ClusterView::new(snapshot).by_id(on).is_some_and(|member| member.link().is_some());
         let client = &self.services.client;

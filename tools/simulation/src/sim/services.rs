@@ -47,8 +47,8 @@ impl World {
         }
     }
 
-    /// Creates a Service, reusing the `known` address if there is one. An existing Service is left
-    /// unchanged.
+    /// Creates a Service, with its previous cluster IP (`known`) if it had one. Fails if that IP is still
+    /// allocated to the deleted Service. An existing Service is left unchanged.
     pub(crate) fn apply_service(
         &mut self,
         target: ServiceTarget,
@@ -157,6 +157,7 @@ impl World {
     }
 }
 
+/// Whether the Service must set `publishNotReadyAddresses`.
 fn must_publish(s: &Snapshot, target: ServiceTarget, route: Option<&Route>) -> bool {
     publishes_unready(&s.desired.key.name, &s.kubernetes, target, route)
 }

@@ -40,7 +40,8 @@ impl World {
         }
         for id in &ids {
             let node = self.valkey.get_mut(id);
-            // The load's data follows the counters: a node without counters has no data.
+            // Flushes and syncs are only modelled for the clients' counters (`data`). A node that has lost
+            // those has lost its bulk data too.
             if node.data.is_empty() {
                 node.memory.data = 0;
             }

@@ -312,8 +312,8 @@ impl World {
         self.check();
     }
 
-    /// Finishes the preStop hook of each terminating Pod whose node has the release marker, or has
-    /// neither slots nor peers.
+    /// Finishes the preStop hook of each terminating Pod whose node has neither slots nor peers, or that
+    /// the operator has released (allowed to exit) by setting a marker in its node name.
     fn run_pre_stop_hooks(&mut self) {
         let can_finish = |n: &Node, uid: &PodUid| {
             n.config.get(NODENAME).is_some_and(|v| *v == format!("{RELEASED}{uid}"))
@@ -413,8 +413,8 @@ impl World {
             let ran_ticks = now - object.started_at.unwrap_or(now);
             object.pod.phase = Phase::Finished { at, ran_ms: ran_ticks * TICK_MS };
             object.process = None;
-            // The Pod status loses its IP, so the address survives only in the readiness gate's
-            // message.
+            // After a reboot the Pod status has no IP. The operator can only recover it from the message of
+            // the Pod's readiness gate condition, so a Pod without that condition has none.
             if object.pod.gate.is_none() {
                 object.pod.ip = None;
             }
@@ -446,7 +446,8 @@ impl World {
         }
     }
 
-    /// Records slots whose owner only this process knew.
+    /// Records the slots for which only the exited node knew an owner, so that the checks accept that no
+    /// node lists them any more.
     fn record_abandoned_slots(&mut self, exited: &Node) {
         let known_slots = |n: &Node| n.peers.values().fold(n.slots.clone(), |all, e| all.or(&e.slots));
         let others = self.valkey.nodes.values().filter(|n| n.cluster == 0);

@@ -1,8 +1,8 @@
 //! Checks that the operator never reduces availability: if plain Valkey would serve a slot and no
 //! takeover is in progress, the cluster must serve it.
 //!
-//! With `Fast`, the only exception is a tripped fence that no operator process has had a chance to
-//! reset. Write stalls with `Safe` are checked in `partitions` and `guarantees`.
+//! In failover mode `Fast`, the only exception is a tripped fence that no operator process has had a chance
+//! to reset. Write stalls in mode `Safe` are checked in `partitions` and `guarantees`.
 //!
 //! A fence is split-brain protection: once tripped, a primary rejects writes unless it reaches replicas.
 
@@ -39,7 +39,8 @@ impl World {
         None
     }
 
-    /// Records the fences that an operator process must reset before it exits.
+    /// Marks the fences that this exiting operator process could reset as overdue, so that the check fails
+    /// if it leaves them tripped and they later reject writes.
     pub(crate) fn note_clean_exit(&mut self, process_index: usize) {
         for id in self.tripped_primaries() {
             let node = &self.valkey.nodes[&id];
@@ -52,6 +53,8 @@ impl World {
         }
     }
 
+    /// Returns the primaries that require more replicas for a write than the spec does. Returns none if
+    /// such fences are intended: in mode `Safe`, or while the status still records them.
     fn tripped_primaries(&self) -> Vec<NodeId> {
         let sets = self.resource.status.iter().flat_map(|status| &status.in_sync);
         let has_recorded_fences =

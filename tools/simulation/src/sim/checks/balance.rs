@@ -20,9 +20,9 @@ const COOLDOWN_WINDOWS: i64 = 12;
 const ROUNDING_TICKS: i64 = 10;
 
 impl World {
-    /// Returns the ticks until every sample in the window reflects a change. This is the window's five
-    /// samples plus two more: the sample during which the change happens, and a sample that still uses
-    /// the previous pass's addresses.
+    /// Returns how many ticks it takes until the load measurement window holds only samples taken after a
+    /// change. That is seven sampling intervals: the window's five, the one in which the change happens,
+    /// and one that still uses the previous pass's node addresses.
     pub(crate) fn measuring_ticks(&self) -> i64 {
         self.resource.desired.balance.map_or(0, |settings| ticks(settings.window_ms * 7 / 5))
     }
@@ -35,9 +35,9 @@ impl World {
             .then(|| format!("{} has statistics, which crash Valkey {}", node.id, node.version))
     }
 
-    /// Returns an error if a primary's slots hold more data than its `maxmemory`, so that it would
-    /// evict keys or reject writes. Heavily skewed runs write only as much as fits their layout, so
-    /// only a slot migration can cause this.
+    /// Returns an error if a primary's slots hold more data than its `maxmemory`, so that it would evict
+    /// keys or reject writes. Only runs with very uneven slot sizes are checked. Their data fits the
+    /// initial shards, so only a slot migration can overfill one.
     pub(crate) fn overfilled_shard(&self) -> Option<String> {
         let has_data = !self.transfers.is_restore_pending;
         let load = self.valkey.load.filter(|load| has_data && load.skew_percent >= LARGE_SKEW_PERCENT)?;

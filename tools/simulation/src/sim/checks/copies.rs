@@ -16,8 +16,8 @@ use crate::sim::world::World;
 const REACTION_TICKS: i64 = 30;
 
 impl World {
-    /// Returns an error if an in-sync replica's data differs from its primary's. Replicas that are
-    /// leaving are ignored.
+    /// Returns an error if an in-sync replica's data differs from its primary's. Skips the replicas for
+    /// which `is_exempt` holds, which are those that are leaving.
     pub(crate) fn unequal_copy(&self, is_exempt: impl Fn(&Node) -> bool) -> Option<String> {
         self.valkey.nodes.values().filter(|n| n.repl.up && !is_exempt(n)).find_map(|replica| {
             let primary = self.valkey.nodes.get(replica.repl.partner.as_ref()?)?;
@@ -58,7 +58,7 @@ impl World {
         if is_impaired || self.resource.desired.paused || self.operator_faults.responses_to_lose > 0 {
             self.checks.rounds.impaired_at = self.now;
         }
-        // A rebalancing round may begin while a released Pod is terminating. Forgetting its node is not
+        // A rebalancing round may begin while a Pod is still leaving. The cleanup after that Pod is not
         // part of the round, so it counts as a disturbance.
         if self.kube.pods.values().any(PodObject::is_leaving) {
             self.checks.rounds.disturbed_at = self.now;
@@ -83,8 +83,8 @@ impl World {
         }
     }
 
-    /// Returns an error if a known stale copy is a primary and the operator has not accepted the loss
-    /// in time.
+    /// Returns an error if a stale copy that the operator had time to detect has become a primary, and the
+    /// operator has not acknowledged the data loss (`AcceptStale`) within `REACTION_TICKS`.
     pub(crate) fn stale_primary(&self) -> Option<String> {
         let undisturbed_since = self.undisturbed_since();
         let is_late = |state: &StaleCopyState| match state {

@@ -1,4 +1,6 @@
-//! Checks the guarantees of `Safe`, `WAITAOF` and `onShardLoss: Refill`, with their stated exceptions.
+//! Checks three documented guarantees, allowing for their documented exceptions: in failover mode `Safe`,
+//! no two nodes accept writes for one slot; writes that `WAITAOF` confirmed survive; and with `onShardLoss:
+//! Refill`, a lost shard is refilled from its backup instead of starting empty.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -83,7 +85,8 @@ impl World {
         None
     }
 
-    /// Checks that every node's fence is at least as strict as the fence recorded in the status.
+    /// Checks that every node's fence (`min-replicas-to-write`) is at least as strict as the one recorded
+    /// in the status.
     fn unenforced_fence(&self) -> Option<String> {
         for member in self.resource.status.as_ref()?.in_sync.iter().flat_map(|set| &set.members) {
             let Some(recorded) = member.min_replicas else { continue };
@@ -109,6 +112,7 @@ impl World {
         }
     }
 
+    /// Whether an exception to `Safe` allows the old and the new primary to accept writes at the same time.
     fn may_overlap(&self, old: &Node, new: &Node) -> bool {
         let is_within = |at: Option<i64>, ms| at.is_some_and(|at| self.now - at < ticks(ms));
         let is_force_deleted = matches!(old.dies_at, Some((_, ExitCause::Environment)));
@@ -204,8 +208,8 @@ impl World {
         }
     }
 
-    /// Records a write that `WAITAOF` has confirmed, and returns whether it is newly confirmed.
-    /// Confirming a write on a stale branch is a violation.
+    /// Records a write that `WAITAOF` has confirmed, and returns whether it is newly confirmed. It is a
+    /// violation to confirm a write in a replication stream that lacks earlier confirmed writes.
     pub(crate) fn note_confirmed(&mut self, slot: u16, value: u64, position: StreamPosition) -> bool {
         let guarantees = &mut self.checks.guarantees;
         if guarantees.missing.get(&slot).is_some_and(|branch| branch.streams.contains(&position.id)) {
@@ -289,8 +293,8 @@ impl World {
             && self.valkey.nodes.values().all(is_reachable)
     }
 
-    /// Checks that, with `Safe`, a cluster protected by the majority rule keeps serving through faults
-    /// that begin while the operator is stopped.
+    /// Checks that, with `Safe`, no primary that reaches a majority rejects writes while the operator is
+    /// stopped. Applies only if `is_protected_by_majority` held when the operator stopped.
     fn stop_without_operator(&self) -> Option<String> {
         if !self.checks.guarantees.must_serve_without_operator || !self.resource.desired.failover.is_safe {
             return None;

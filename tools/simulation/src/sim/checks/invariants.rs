@@ -78,6 +78,8 @@ impl World {
         }
     }
 
+    /// Returns an error if the cluster holds keys while a node still has one of the short node timeouts
+    /// that the operator uses to speed up formation.
     fn low_timeout_violation(&mut self) -> Option<String> {
         let forming_timeouts = [FORMING_TIMEOUT_MS, FORMING_TIMEOUT_LARGE_MS].map(i64::from);
         let has_keys = self.cluster_nodes().any(|n| !n.data.is_empty());
@@ -151,9 +153,9 @@ impl World {
         None
     }
 
-    /// Returns an error if deleting this member would concentrate a shard's copies on one worker,
-    /// although another worker has had capacity since before the newest copy was created. That means
-    /// the operator either misplaced a copy or chose the wrong member to remove.
+    /// Returns an error if deleting this member would leave all of a shard's copies on one worker, although
+    /// another worker already had room when the newest copy was created. The operator then either misplaced
+    /// that copy or chose the wrong member to remove.
     pub(crate) fn poor_spread_after_deletion(&self, shard: Shard, leaving: &PodName) -> Option<String> {
         let workers_of = |copies: &[&PodObject]| copies.iter().filter_map(|o| o.pod.worker.clone()).collect();
         let remaining = self.copies(shard, Some(leaving));
@@ -197,8 +199,9 @@ impl World {
         members.filter(|o| self.process(&o.pod.name).is_some_and(holds_data)).collect()
     }
 
-    /// Returns the first difference between the cluster and its spec. There must be none once the plan
-    /// is quiet. `allow_leaving` tolerates terminating Pods and a rebalancing round in progress.
+    /// Returns the first difference between the cluster and its spec. There must be none once the planner
+    /// has nothing left to do. `allow_leaving` tolerates terminating Pods and a rebalancing round in
+    /// progress.
     pub(crate) fn spec_mismatch(&self, plan: &Plan, allow_leaving: bool) -> Option<String> {
         let desired = &self.resource.desired;
         if let Some((slot, acknowledged, best)) = self.clients.unreadable_write(&self.valkey) {

@@ -16,6 +16,7 @@ use crate::sim::ticks;
 use crate::sim::valkey::Node;
 use crate::sim::world::World;
 
+/// Whether the operator has marked this node for removal, and it owns no slots.
 fn is_retired(node: &Node) -> bool {
     node.is_retiring() && node.slots.is_empty()
 }
@@ -52,8 +53,8 @@ impl World {
         }
     }
 
-    /// Checks that a Pod is prestarted only while no shard lacks a member, and within the limit on
-    /// surge Pods.
+    /// Checks that a replacement Pod is prestarted (created before its shard's turn in a rolling update)
+    /// only while no shard lacks a member, and within the limit on surge Pods.
     pub(crate) fn check_prestart(&mut self, name: &PodName) {
         let Some(StepContext { has_current_snapshot: true, .. }) = self.checks.operations.current_step else {
             return;
@@ -96,8 +97,8 @@ impl World {
         self.check_disruption(shard);
     }
 
-    /// Whether the Pod was created before its shard's replacement is due, is not terminating, and does not
-    /// have replication enabled yet.
+    /// Whether this is a prestarted Pod that is still waiting for its turn: it is not terminating, and does
+    /// not have replication enabled yet.
     fn is_prestarted(&self, o: &PodObject) -> bool {
         let is_waiting = match o.pod.phase {
             Phase::Pending => true,

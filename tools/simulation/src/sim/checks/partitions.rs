@@ -2,6 +2,8 @@
 //! must be reported, and no fence may stop a healthy cluster.
 //!
 //! A fence is split-brain protection: once tripped, a primary rejects writes unless it reaches replicas.
+//! `Fast` and `Safe` are the failover modes. To give up on a node is to treat it as dead after it has been
+//! unreachable for as long as the spec allows.
 
 use valkey_cluster_operator::model::fence::LAST_WAIT_MS;
 use valkey_cluster_operator::model::step::{FailoverBasis, StopEvidence};
@@ -44,8 +46,8 @@ impl World {
         for (id, slot) in writable.collect::<Vec<_>>() {
             let node = self.valkey.get_mut(&id);
             node.record_write();
-            // The counter matters only with a journal, which may confirm the write. It must then
-            // survive.
+            // Increment the slot's counter only if there is a backup journal. The journal may confirm the
+            // write, and the checks then require it to survive.
             if has_journal && !node.open_slots.contains_key(&slot) {
                 *node.data.entry(slot).or_insert(0) += 1;
             }
@@ -76,12 +78,14 @@ impl World {
 
     /// Whether a known limitation of `Fast` leaves this primary unfenced:
     ///
-    /// * A blocked client was mistaken for a fence that disappeared when its operator process exited.
+    /// * The operator mistook another blocked client for the connection that holds the fence, which had
+    ///   closed when its operator process exited.
     ///
-    /// * The fence expires, because it was armed before a failover gave its side the majority.
+    /// * The fence is set to expire, because it was armed before a failover put a majority of the primaries
+    ///   on its side of the partition.
     ///
-    /// * A given-up primary completes an isolated majority across two failure domains, and the standby
-    ///   resets that side's fences.
+    /// * A primary that was given up is still running, so the isolated side has a majority and the standby
+    ///   operator there resets that side's fences.
     fn has_failed_open(&self, primary: &NodeId) -> bool {
         if self.resource.desired.failover.is_safe {
             return false;
@@ -100,7 +104,8 @@ impl World {
             && self.checks.guarantees.promoted_at.iter().any(is_new_and_partitioned)
     }
 
-    /// Whether a primary that the spec assumes dead is still running, and so counts towards an isolated majority.
+    /// Whether a primary that the operator may give up on is still running, and so can still vote on its
+    /// side of the partition.
     fn has_given_up_voter(&self) -> bool {
         self.valkey.nodes.values().any(|node| node.owns_slots() && self.may_give_up(node))
     }
@@ -309,7 +314,8 @@ impl World {
         if is_safe && self.now - failed_at <= ticks(SAFE_STALL_MS) {
             return None;
         }
-        // A replica that is promoted with a fence rejects writes until it has a replica, or the fence is lowered.
+        // Tolerate a just-promoted replica that already had a fence: it rejects writes until it gets a
+        // replica of its own or the operator lowers the fence.
         let was_recently_fenced = |n: &Node| {
             partitions.fenced_as_replica_at.get(&n.id).is_some_and(|at| self.now - at <= REACTION_TICKS)
         };

@@ -1,7 +1,6 @@
-//! Checks that slots only move towards a layout that is stored in the status: the restore's layout
-//! while shards are closed, and the rebalancing layout otherwise.
-//!
-//! A layout assigns slots to shards. A shard is closed to clients while data is loaded into it.
+//! Checks that slots only migrate as a layout (an assignment of slots to shards) in the status prescribes.
+//! While a restore is in progress, that is the restore's layout, and otherwise the layout of
+//! `spec.balance`.
 
 use valkey_cluster_operator::model::balance::Layout;
 use valkey_cluster_operator::model::{NodeStep, Observed, Plan, Slots, Snapshot, Step};
@@ -9,8 +8,9 @@ use valkey_cluster_operator::model::{NodeStep, Observed, Plan, Slots, Snapshot, 
 use crate::sim::world::World;
 
 impl World {
-    /// Returns an error if a plan starts a migration that contradicts the stored layout. Without a
-    /// layout, slots may move only in `Report` mode, which evens out the slot counts.
+    /// Returns an error if a plan starts a migration that contradicts the stored layout. If `spec.balance`
+    /// only reports imbalances (mode `Report`), slots may also move without a layout, to even out the slot
+    /// counts.
     pub(crate) fn unrecorded_move(&self, snapshot: &Snapshot, plan: &Plan) -> Option<String> {
         if let Some(restore) = &snapshot.recorded.restore {
             let step = move_outside_layout(Some(&restore.layout), snapshot, plan)?;

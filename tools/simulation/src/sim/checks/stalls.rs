@@ -18,8 +18,9 @@ impl World {
         (open_for > ticks(MAX_STALL_S * 1000)).then(|| format!("slot {slot} cannot move, and stays open"))
     }
 
-    /// Creates or deletes the oversized key. Scripts keep the key for longer than a backup or upgrade
-    /// takes, so both must have finished by the time it is deleted.
+    /// Puts a key that is too large to migrate in `slot`, or deletes it if `slot` is `None`. Scripts keep
+    /// the key for longer than a backup or upgrade takes, so either must have finished by the time it is
+    /// deleted.
     pub(crate) fn set_large_key(&mut self, slot: Option<u16>) {
         self.valkey.large_key = slot;
         if slot.is_some() {

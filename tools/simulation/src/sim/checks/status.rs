@@ -111,9 +111,9 @@ impl World {
         }
     }
 
-    /// Returns an error if a step is blocked, does not become possible by itself, and is not in the
-    /// status.
-    /// `is_problem_list_full` means that the `Degraded` condition has no room for another problem.
+    /// Returns an error if the status omits a blocked step. A step that unblocks by itself may be omitted
+    /// for `MAX_UNREPORTED_TICKS`. `is_problem_list_full` means that the `Degraded` condition has no room
+    /// for another problem.
     fn unreported_block(
         &mut self,
         status: &ValkeyClusterStatus,
@@ -133,13 +133,14 @@ impl World {
             return Some(format!("{:?} is refused, and the status does not say so: {}", b.code, b.message));
         }
         let now = self.now;
-        // A shard may keep waiting for its turn as long as other members are still being replaced.
+        // A shard may wait for the disruption budget as long as other members are being replaced. The key
+        // therefore includes the newest Pod's creation time, so that each new Pod restarts the timer.
         let newest = self.kube.pods.values().map(|o| o.pod.created).max().unwrap_or_default();
         let step_key = |b: &&Blocked| match b.code {
             BlockReason::DisruptionBudget => (b.code, b.shard, format!("since the Pod of {newest:?}")),
             _ => (b.code, b.shard, blocked_subject(b)),
         };
-        // Another problem explains why these steps wait.
+        // If the status already reports a problem (`Degraded`), it need not mention these steps too.
         let unmentioned = if degraded { Vec::new() } else { unmentioned };
         let first_seen = std::mem::take(&mut self.checks.unreported.refused);
         let since = |step_key: &BlockedStepKey| first_seen.get(step_key).copied().unwrap_or(now);

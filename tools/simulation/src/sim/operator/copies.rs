@@ -56,6 +56,8 @@ impl World {
         Ok(())
     }
 
+    /// Stores whether a node is stale in its settings: the user that it replicates as, and whether it is
+    /// barred from automatic failover.
     fn set_mark(&mut self, target: &NodeId, user: &str, no_failover: &str) -> Result<(), Stale> {
         self.valkey.config_set(target, PRIMARY_USER, user)?;
         self.valkey.config_set(target, "cluster-replica-no-failover", no_failover)

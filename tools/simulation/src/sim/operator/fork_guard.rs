@@ -1,7 +1,8 @@
 //! Runs the real fork guard against simulated nodes, one millisecond at a time.
 //!
-//! A guard task dies with the operator that started it. The commands queued on its connections are then
-//! lost, while the node keeps its write pause and settings. A frozen task's connections stay open.
+//! A fork guard runs as a task that dies with the operator that started it. The commands that it left
+//! queued on its connections to the node are then discarded, but the node keeps its write pause and
+//! settings. If the task is only frozen, its connections stay open and those commands still run.
 //!
 //! The fork guard throttles writes during a fork, so that copy-on-write cannot exhaust a node's memory.
 
@@ -33,8 +34,8 @@ impl World {
         own_tasks.map(|((_, uid), task)| (uid.clone(), task.state)).collect()
     }
 
-    /// Sends new limits and a sync permission to this primary's fork guard, starting the guard if
-    /// necessary.
+    /// Tells this primary's fork guard the memory limits and whether it may let a full sync start. Starts
+    /// the guard if necessary.
     pub(crate) fn guard_fork(
         &mut self,
         on: &Target,
@@ -188,8 +189,8 @@ impl World {
         }
     }
 
-    /// Simulates `CLIENT PAUSE`. The `FAIL_SAFE` mutant caps the pause at roughly the duration of a
-    /// fast sync.
+    /// Simulates `CLIENT PAUSE`. If the `FAIL_SAFE` protection is disabled for a mutation test, the pause
+    /// lasts only about as long as a fast sync.
     fn pause_writers(&mut self, id: &NodeId, ms: u64) {
         let is_short = self.mutant == Mutant::Protection(FAIL_SAFE);
         let now = self.valkey.clock_ms;

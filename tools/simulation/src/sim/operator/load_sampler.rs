@@ -38,8 +38,8 @@ impl World {
         LoadObservation { since: sampler.since, latest: sampler.window.load() }
     }
 
-    /// Takes the size measurements that are due, and returns the sizes known to this pass. Under load,
-    /// new results only become available in the next pass.
+    /// Takes the slot size measurements that are due, and returns the sizes known to this pass. In runs
+    /// with a simulated client load, new measurements only become visible in the next pass.
     pub(super) fn measure_sizes(&self, s: &Snapshot, operator: &mut Operator) -> Option<SizeObservation> {
         if !SizeSurvey::is_needed(s) {
             operator.sizes = None;

@@ -176,8 +176,8 @@ impl World {
             0 if self.mutant.plan(snapshot, backoff) != *plan => {
                 self.checks.record_violation(self.now, "the same facts gave two plans".to_owned());
             }
-            // Skip this during a backoff, because reordering changes the keys that failures and
-            // repeated steps are stored under.
+            // Skip the reordering check during a backoff: reordering reassigns the Pod UIDs, so the
+            // recorded failures and repeated steps would no longer match their steps.
             EXPENSIVE_CHECK_INTERVAL if *backoff == FailureBackoff::default() && !is_backing_off => {
                 let reversed = with_reversed_uids(snapshot);
                 let reversed_plan = self.mutant.plan(&reversed, backoff);
@@ -194,8 +194,9 @@ impl World {
         }
     }
 
-    /// Executes the `Urgent` and `First` lanes, then interleaves the other lanes randomly. The order
-    /// within each lane is preserved.
+    /// Executes the plan's steps, which are grouped into lanes that each run in order. The `Urgent` and
+    /// `First` lanes go first, and the others are interleaved randomly. Returns the results, and whether
+    /// the operator crashed.
     fn execute_plan(
         &mut self,
         (index, has_current_snapshot): (usize, bool),

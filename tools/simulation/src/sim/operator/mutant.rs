@@ -34,14 +34,15 @@ const UPGRADE_WARNING: &str = "the warning before an upgrade";
 
 /// The protection that throttles writes during a fork.
 pub const PACING: &str = "the pacing of writers";
-/// The protections against a fork guard that stops running: the dead man's switch, and a write pause
-/// that outlasts the sync.
+/// The protections in case the task that throttles writes during a fork stops running: the node aborts the
+/// fork by itself, and the write pause lasts longer than the sync.
 pub const FAIL_SAFE: &str = "the guard that fails safe";
 /// The protection that blocks the eviction of a shard's last copy.
 pub const EVICTIONS: &str = "the disruption budgets";
 /// The protection that replaces a primary that was deposed while still running.
 pub const DEPOSED: &str = "the memory of deposed primaries";
-/// The protection that checks a layout using measured slot sizes instead of the average size.
+/// The protection that uses measured slot sizes, instead of the average size, to check that a new slot
+/// assignment fits in memory.
 pub const MEASURED_SIZES: &str = "the measured sizes of slots";
 /// The protection that rolls back a stalled migration and lets planned failovers proceed despite it.
 pub const ROLLBACK: &str = "the rollback of stalled migrations";
@@ -134,7 +135,8 @@ impl Mutant {
         }
     }
 
-    /// Whether this mutant leaves the setting at the value that earlier releases used.
+    /// Whether this mutant disables the protection that this Valkey setting provides, so that the operator
+    /// must not apply it.
     pub(crate) fn omits_setting(self, key: &str) -> bool {
         matches!(self, Mutant::Protection(name) if name == key)
     }

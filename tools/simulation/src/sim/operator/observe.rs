@@ -285,7 +285,8 @@ impl World {
     }
 }
 
-/// Returns the replication link. The offset is derived from the clients' counters, which only increase.
+/// Returns the state of a replica's link to its primary. The replication offset is approximated by the sum
+/// of the counters that clients have written, which only increases.
 pub(crate) fn replication_link(node: &Node) -> ReplicationLink {
     let offset = if node.repl.synced { 1 + node.dropped + node.data.values().sum::<u64>() } else { 0 };
     ReplicationLink { up: node.repl.up, syncing: node.repl.sync_until.is_some(), offset, idle_seconds: 0 }

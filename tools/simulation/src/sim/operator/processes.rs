@@ -1,6 +1,8 @@
 //! Simulates the operator's background tasks: leader election, fence renewal and node monitoring.
 //!
-//! A fence is split-brain protection: once tripped, a primary rejects writes unless it reaches replicas.
+//! A fence is split-brain protection. The operator arms it by leaving commands waiting on a connection to a
+//! primary. Unless the operator renews it in time, those commands run and trip the fence: the primary then
+//! rejects writes unless it reaches replicas. Closing the connection disarms it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -214,7 +216,8 @@ impl World {
             let Some(node) = self.valkey.nodes.get_mut(id) else { continue };
             let trips_at = armed.renewed_at + ticks(TRIPS_AFTER_MS.cast_signed());
             if node.is_blocked() && self.now <= trips_at {
-                // A blocked node cannot start the fence's final wait, so the fence trips later.
+                // The fence's commands end with a wait of `LAST_WAIT_MS`. A blocked node cannot start that
+                // wait, so the fence trips later.
                 armed.renewed_at =
                     armed.renewed_at.max(self.now - ticks((TRIPS_AFTER_MS - LAST_WAIT_MS).cast_signed()));
             } else if self.now == trips_at {
@@ -240,7 +243,8 @@ impl World {
         let readings = reachable.map(|node| {
             let is_armed =
                 self.processes.iter().any(|process| process.fences.get(&node.id).is_some_and(is_waiting));
-            // A monitor cannot distinguish a client blocked in `BLPOP` from an armed fence.
+            // A monitor sees an armed fence only as a blocked client, so it can mistake a client in `BLPOP`
+            // for one.
             let is_renewed =
                 node.fence_renewed_at.is_some_and(|at| self.now - at < ticks(TRIPS_AFTER_MS.cast_signed()));
             let was_armed = is_armed || (is_renewed && self.valkey.has_blocked_clients);

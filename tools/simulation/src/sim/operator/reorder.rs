@@ -49,7 +49,8 @@ fn unshare_peer_list(node: &mut NodeReport) {
     node.peers.entries_mut();
 }
 
-/// Remaps the Pod UID in the node's release marker.
+/// Remaps the Pod UID in the node's release marker, the setting by which the operator lets that Pod's
+/// preStop hook finish.
 fn remap_release_marker(node: &mut NodeReport, remap: impl Fn(&PodUid) -> PodUid) {
     if let Some(mark) = node.config.get_mut(NODENAME)
         && let Some(uid) = mark.strip_prefix(RELEASED)
@@ -58,8 +59,9 @@ fn remap_release_marker(node: &mut NodeReport, remap: impl Fn(&PodUid) -> PodUid
     }
 }
 
-/// Normalizes a plan for comparison. Lanes run concurrently, so they are sorted, but the order within
-/// each lane is kept. The fences are appended as an extra lane, keyed by Pod name instead of UID.
+/// Normalizes a plan for comparison. Its lanes (sequences of steps) run concurrently, so they are sorted,
+/// but the order within each lane is kept. The fences are appended as an extra lane, keyed by Pod name
+/// instead of UID.
 pub(crate) fn without_lane_order(plan: &Plan, s: &Snapshot) -> (Vec<Vec<String>>, Plan) {
     let mut lanes: BTreeMap<ExecutionLane, Vec<String>> = BTreeMap::new();
     for p in &plan.steps {

@@ -45,7 +45,7 @@ pub(super) fn random_fault(rng: &mut StdRng, start: &Start, at: i64) -> Vec<(Whe
     let after = |ticks: i64| When::At(at + ticks);
     match rng.random_range(0..10) {
         0 => vec![(after(0), Action::Image("valkey:10".into()))],
-        // Most of these scripts outlast the node timeout, but some do not.
+        // Block a node with a Lua script, usually but not always for longer than the node timeout.
         1 => vec![(after(0), Action::BlockWithScript(primary, seconds + 2))],
         2 => vec![(after(0), Action::BlockWithScript(replica, seconds))],
         3 => {

@@ -114,9 +114,9 @@ fn continue_with(mut world: World, script: &Script) -> RunResult {
         }
         if events.peek().is_none() && world.now - quiet_since >= 2 * QUIET_TICKS + world.measuring_ticks() {
             let pass = world.pass(0);
-            // Keep waiting if more work is coming. A member may be relocated after a quiet minute,
-            // which could be right now. A retry backoff or the rebalancing cooldown can also outlast
-            // the quiet period.
+            // Keep waiting if this pass found work or more is coming. The operator relocates members only
+            // after a quiet minute, and a retry backoff or the rebalancing cooldown can also last longer
+            // than `QUIET_TICKS`.
             let has_pending_work = will_retry(&world, &pass) || world.awaits_round();
             if (is_busy(&pass) || has_pending_work) && world.now - last_event <= timeout {
                 quiet_since = world.now;

@@ -1,9 +1,10 @@
-//! Tests pairs of overlapping faults in small clusters. The `safe` and `fast` modes have a continuous
-//! backup. `cache` is `Fast` without a backup, and `unfenced` also disables fencing.
+//! Tests pairs of overlapping faults in small clusters, in four modes. `safe` and `fast` use the failover
+//! mode of that name, with a continuous backup. `cache` is `Fast` without a backup, and `unfenced` also
+//! disables split-brain protection.
 //!
-//! Most faults target shard 0. The journal runs on its primary's worker and the standby operator on its
-//! replica's worker. The leader runs on the third worker, along with shard 2's primary. Clients block
-//! in `BLPOP` throughout.
+//! Most faults target shard 0. The backup journal's Pod runs on the worker of that shard's primary, and the
+//! standby operator on the worker of its replica. The leading operator runs on the third worker, along with
+//! shard 2's primary. Clients block in `BLPOP` throughout.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,4 +1,5 @@
-//! The transient faults that the guarantees must withstand, and the events that begin and end them.
+//! Defines the temporary faults that the fault pair and overlap runs combine, and the events that begin and
+//! end each.
 
 use crate::sim::run::script::{Action, TargetPod, TransferAction, When};
 use crate::sim::ticks;
@@ -7,15 +8,19 @@ use crate::sim::ticks;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Fault {
     Kill,
+    /// A Lua script blocks the node.
     Stall,
     Partition,
+    /// The worker's firewall rejects Valkey connections.
     Reject,
     PowerOff,
     MaxClients,
     NoOperator,
     LeaderExit,
     NoApi,
+    /// The backup storage path changes.
     Storage,
+    /// The backup encryption key is replaced, and the old key is unavailable until the fault ends.
     Key,
 }
 

@@ -104,7 +104,8 @@ pub fn random_script(seed: u64) -> Script {
         events.push((When::Quiet, random_manual_command(&mut StdRng::seed_from_u64(seed ^ 0xAD31), &start)));
         cleanup += 1;
     }
-    // `survivable_only` never kills a primary whose only replica is stale, so use it less often under load.
+    // `survivable_only` skips faults that would lose a shard, such as killing a primary whose only replica
+    // is stale. Runs with a load should cover that case, so they use it less often.
     let survivable_only = survivable_only && (start.load.is_none() || load_rng.random_bool(0.5));
     Script { start, events, survivable_only, cleanup }
 }

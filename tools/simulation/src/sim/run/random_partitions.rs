@@ -9,7 +9,7 @@ use valkey_cluster_operator::model::failover_settings::FailoverSettings;
 use crate::sim::run::script::{Action, When};
 use crate::sim::state::start::Start;
 
-/// The tick by which a fault-free cluster has formed and its fences are armed.
+/// The tick by which a fault-free cluster has formed and its split-brain protection is armed.
 const FORMED_AT: i64 = 150;
 
 /// Returns the events for an outage in one run out of three.

@@ -58,7 +58,8 @@ fn operator_fault(rng: &mut StdRng) -> String {
     format!("at 0 {kind} {count}")
 }
 
-/// The data fitted before the loss, so the refill must succeed without user action.
+/// A cluster scales out, fills up and then loses two shards. Their data fitted before, so refilling them
+/// from the backup must succeed without user action.
 fn scaled_cluster_loses_two_shards(rng: &mut StdRng) -> (u16, String) {
     let (first, second) = pick(rng, &[(0, 2), (1, 3), (0, 3), (1, 2), (2, 3)]);
     let fill = rng.random_range(110..=140);
@@ -69,8 +70,8 @@ fn scaled_cluster_loses_two_shards(rng: &mut StdRng) -> (u16, String) {
     (2, lines)
 }
 
-/// Backups and upgrades must proceed despite a stalled slot, and scaling must finish once the oversized
-/// key is deleted.
+/// An oversized key stalls a slot migration during scaling. Backups and upgrades must proceed anyway, and
+/// scaling must finish once the key is deleted.
 fn slot_cannot_finish(rng: &mut StdRng) -> (u16, String) {
     let (old_shards, new_shards) = pick(rng, &[(1, 2), (2, 1), (2, 3)]);
     let slot = written_slots().last().expect("clients should write to some slot");
@@ -83,7 +84,8 @@ fn slot_cannot_finish(rng: &mut StdRng) -> (u16, String) {
     (old_shards, lines)
 }
 
-/// The data only fits an uneven layout, which the restore must find without user action.
+/// Restores a backup whose data only fits if the slots are divided unevenly among the shards. The restore
+/// must find such a division without user action.
 fn balanced_cluster_is_restored(rng: &mut StdRng) -> (u16, String) {
     let fill = rng.random_range(68..=72);
     let lines = format!(
@@ -98,7 +100,7 @@ fn backup_is_too_large(rng: &mut StdRng) -> (u16, String) {
     (2, format!("load limit 128 filled {filled}\n{advice}\nquiet back up\nquiet restore into 1"))
 }
 
-/// A second fault occurs at a random point during the refill.
+/// A shard is lost, and a second fault occurs at a random point while it is refilled from the backup.
 fn refill_is_disturbed(rng: &mut StdRng) -> (u16, String) {
     let (lost_shard, at, operator_fault) =
         (rng.random_range(0..3), rng.random_range(300..420), operator_fault(rng));
@@ -133,7 +135,8 @@ fn restore_is_disturbed(rng: &mut StdRng) -> (u16, String) {
     )
 }
 
-/// A fault occurs during a rewind, or before the backup that follows it. The rewind is then undone.
+/// A fault occurs during a rewind (an in-place restore to an earlier time), or before the backup that
+/// follows it. The rewind is then undone.
 fn rewind_is_disturbed(rng: &mut StdRng) -> (u16, String) {
     let (shards, at, operator_fault) =
         (rng.random_range(1..=3), rng.random_range(400..540), operator_fault(rng));

@@ -19,7 +19,8 @@ use crate::sim::state::start::Start;
 /// The start of the seed range for these runs. Lower seeds belong to the general random runs.
 pub const FIRST_SEED: u64 = 1_000_000_000;
 
-/// The minimum skew, in percent, for runs whose data may only fit a rebalanced layout.
+/// The skew (percentage of the data in the first 100 slots) from which a run's data may only fit in memory
+/// after rebalancing.
 pub const LARGE_SKEW_PERCENT: u64 = 60;
 
 /// Returns the script for a seed. Every fourth seed removes `spec.balance` from a skewed cluster.
@@ -36,7 +37,8 @@ pub fn script_with_rounds(seed: u64) -> Script {
     if rng.random_bool(0.2) {
         events.push((When::At(FULL_AT), Action::RefuseLayouts(rng.random_range(1..=5))));
     }
-    // A round takes a few seconds.
+    // The number of ticks over which the faults are spread. Short spans fit into one rebalancing round,
+    // which takes a few seconds.
     let span = *[10, 30, 30, 250].choose(rng).expect("the list should not be empty");
     let mut faults =
         if rng.random_bool(0.3) { operator_network_faults(rng, &start, span) } else { Vec::new() };
@@ -68,9 +70,9 @@ pub fn script_with_rounds(seed: u64) -> Script {
     Script { start, events, survivable_only: rng.random_bool(0.8), cleanup }
 }
 
-/// Returns a run that removes `spec.balance` after a round has spread out the large slots. By then the
-/// data has grown, often too much for equal slot counts. The run ends with a fix that the status
-/// suggests.
+/// Returns a run that removes `spec.balance` after a rebalancing round has spread out the large slots. By
+/// then the data has grown, often so much that it would not fit if every shard had the same number of
+/// slots. The run ends with a fix that the status suggests.
 fn balance_removed(rng: &mut StdRng, start: &Start) -> Script {
     let skew_percent = rng.random_range(LARGE_SKEW_PERCENT..=80);
     // Shard 0 owns all the large slots and starts at 85% of its capacity.

@@ -22,7 +22,8 @@ use valkey_cluster_operator::model::pod::RoleLabel;
 use crate::sim::valkey::{Entry, Node};
 use crate::sim::world::World;
 
-/// Ages are capped at this many ticks, which exceeds every node and operator timeout.
+/// Ages are capped at this many ticks. It exceeds every node and operator timeout, so greater ages all
+/// behave the same.
 const MAX_AGE_TICKS: i64 = 450;
 
 impl World {

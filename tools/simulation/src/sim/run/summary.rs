@@ -40,7 +40,8 @@ const LISTED_STEPS: &[StepKind] = &[
     StepKind::CancelRetirement,
 ];
 
-/// Transient block reasons. They depend on chance, so the summary omits them.
+/// Reasons for which a step is blocked only briefly. Whether they occur depends on timing, so the summary
+/// omits them.
 const TRANSIENT_REASONS: &[BlockReason] =
     &[BlockReason::BackingOff, BlockReason::MigrationFailed, BlockReason::WouldLoseCopy];
 

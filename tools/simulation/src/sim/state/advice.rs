@@ -16,14 +16,15 @@ pub(crate) struct AdviceFollower {
     pub remedied: Vec<(String, String)>,
 }
 
-/// The typed form of the advice in the stored status.
+/// The fixes that the stored status suggests, as values instead of message text.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Suggestions {
     /// The problems that the `Degraded` condition lists.
     pub problems: Vec<Problem>,
     /// The remedies in `status.refused`.
     pub for_refusals: Vec<Remedy>,
-    /// The remedies for the errors that the simulation has returned to the operator, which only quotes them.
+    /// The remedies for each step error that the simulation has returned, by error message. The status only
+    /// quotes the message, so its remedies are looked up here.
     pub for_errors: BTreeMap<String, Vec<Remedy>>,
 }
 

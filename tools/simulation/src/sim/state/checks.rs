@@ -12,7 +12,8 @@ use crate::sim::state::guarantees::Guarantees;
 pub(crate) struct CheckState {
     /// The first violation and its tick.
     pub first_violation: Option<(i64, String)>,
-    /// Slots whose dead owner was given up: no node lists them until they are assigned again.
+    /// Slots whose dead owner the other nodes have forgotten, so that no node lists them until they are
+    /// assigned again.
     pub abandoned: Slots,
     /// Slots that an administrator has unassigned and that have no new owner yet.
     pub manually_unassigned: Slots,
@@ -23,8 +24,8 @@ pub(crate) struct CheckState {
     pub foreign_nodes: BTreeSet<NodeId>,
     deleted: BTreeSet<PodUid>,
     pub overlap_since: Option<i64>,
-    /// When the operator's earlier decisions were last invalidated, for example by a stale read or a
-    /// killed process.
+    /// When something last made the operator's earlier decisions outdated, such as a stale read or a killed
+    /// process. Several checks exempt decisions from before this tick, or restart their timers at it.
     pub invalidated_at: i64,
     /// The number of planned failovers that succeeded, and the number that failed after pausing writes.
     pub hand_overs: (usize, usize),
@@ -57,9 +58,10 @@ pub(crate) struct Partitions {
     pub writes: BTreeMap<NodeId, PartitionedWrite>,
     /// The tick from which each replaced primary must reject writes.
     pub must_refuse_from: BTreeMap<NodeId, i64>,
-    /// The slots of primaries that were replaced without a fence.
+    /// The slots of primaries that were replaced without a fence (split-brain protection), and so may still
+    /// accept writes.
     pub unfenced: Slots,
-    /// The nodes that were given up, as the spec allows.
+    /// The unreachable nodes that the operator treats as dead, as the spec allows.
     pub given_up: BTreeSet<NodeId>,
     /// When each replica last had a dead primary, or a `Safe` fence that would reject writes.
     pub fenced_as_replica_at: BTreeMap<NodeId, i64>,

@@ -64,7 +64,8 @@ impl FromStr for Demand {
 pub(crate) struct Counters {
     /// The main thread's total work, which is counted even with slot statistics disabled.
     pub busy: u64,
-    /// The baseline: the work accumulated by a slot that was always owned and never hot.
+    /// The counter of a slot that was always owned and never hot. Other slots' counters are derived from
+    /// it, so that a tick need not update every slot.
     baseline: u64,
     /// The owned slots, with the value of `baseline` when they were acquired.
     acquisitions: Vec<(Slots, u64)>,

@@ -21,8 +21,10 @@ pub(crate) struct GuardTask {
     pub acts_at: i64,
     /// When the task resumes after being frozen.
     pub frozen_until: i64,
-    /// When the current write window ends, and the duration of the pause that follows it.
+    /// While the guard briefly lets writes through: when that ends, and the duration of the write pause
+    /// that follows.
     pub admission: Option<(i64, u64)>,
-    /// When the dead man's switch fires on the node.
+    /// When the node runs the commands that the guard has queued in case it stops responding. They abort
+    /// the fork.
     pub dead_man_switch_at: Option<i64>,
 }

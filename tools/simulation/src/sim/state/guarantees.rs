@@ -14,12 +14,13 @@ pub(crate) struct Guarantees {
     pub missing: BTreeMap<u16, StaleBranch>,
     /// The tick in which the operator last forced each replica to take over.
     pub promoted_at: BTreeMap<NodeId, i64>,
-    /// The replicas that took over from a primary behind a rejecting firewall, until they are recorded as primaries.
+    /// The replicas that were promoted because a firewall made their running primary look crashed. Each is
+    /// listed until the status records it as a primary.
     pub unrecorded_successors: BTreeSet<NodeId>,
     /// Whether the status has ever listed a backup.
     pub has_listed_backup: bool,
-    /// Whether the operator was stopped while the cluster was healthy and protected by the majority
-    /// rule.
+    /// Whether the cluster must keep accepting writes while the operator is stopped. Set if, when it
+    /// stopped, the cluster was healthy and had at least three primaries, all on different workers.
     pub must_serve_without_operator: bool,
     /// The number of ticks that a healthy leader has had to react to the current encryption key.
     pub key_reaction_ticks: i64,

@@ -27,7 +27,7 @@ pub(crate) struct Process {
     pub is_stopped: bool,
     /// The earliest tick at which the process tries to acquire the Lease.
     pub lease_retry_at: i64,
-    /// The fences that the latest plan requested.
+    /// What the latest plan requested for each Pod's fence.
     pub fence_orders: BTreeMap<PodUid, FenceOrder>,
     /// The tick of the latest plan, if it was made without holding the Lease.
     pub planned_without_lease_at: Option<i64>,
@@ -41,7 +41,8 @@ pub(crate) struct Process {
     pub contacts: BTreeMap<PodUid, LastContact>,
 }
 
-/// A fence whose commands are queued on a node.
+/// An armed fence: the commands that trip it wait on a connection to the node, and run unless the operator
+/// renews it in time.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ArmedFence {
     pub fence: Fence,

@@ -7,7 +7,8 @@ use valkey_cluster_operator::model::acl::{AclList, SystemUserHashes, password_di
 use valkey_cluster_operator::model::{CertificateSet, Certificates, Moment, PodUid, PublishedCertificates};
 use valkey_cluster_operator::resources::system_users::OPERATOR_USER;
 
-/// The system users' passwords, represented by generation numbers.
+/// The passwords of the operator's own Valkey users. Each is modelled as a number that every rotation
+/// increments.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct SystemSecret {
     current: u64,

@@ -24,7 +24,7 @@ pub(crate) struct Backup {
     pub key: u32,
 }
 
-/// The counters of a node, by slot.
+/// A node's data: the value of each counter that clients increment, by slot.
 pub(crate) type Counters = BTreeMap<u16, u64>;
 
 /// The state of the current cluster's journal.
@@ -42,7 +42,7 @@ pub(crate) struct Journal {
     pub preferred_worker: Option<WorkerName>,
 }
 
-/// A stored segment.
+/// A stored segment of the journal, the log of writes that a continuous backup keeps.
 #[derive(Clone, Debug)]
 pub(crate) struct Segment {
     pub header: Header,

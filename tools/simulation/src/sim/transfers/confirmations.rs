@@ -34,7 +34,7 @@ impl World {
         let Some(primary) = nodes.find(|n| n.replica_of.is_none() && n.write_history.end.id == id) else {
             return false;
         };
-        // No client can be waiting for a confirmation on a closed shard.
+        // A shard that is closed to clients for a restore has no client waiting for a confirmation.
         if primary.is_closed() || !self.replicas_of(primary).allow_acknowledgement() {
             return false;
         }

@@ -27,7 +27,8 @@ impl World {
         self.transfers.folder(&self.storage_of(task))
     }
 
-    /// Whether a backup or the segments after it need a key that the Secret no longer contains.
+    /// Whether a backup or the journal segments after it were encrypted with a key that the Secret no
+    /// longer contains.
     pub(super) fn needs_unknown_key(&self, folder: &Folder, name: &str) -> bool {
         let oldest = self.transfers.oldest_key;
         if folder.data[name].key < oldest {

@@ -9,7 +9,8 @@ use valkey_cluster_operator::model::transfer::{
 use crate::sim::world::World;
 
 impl World {
-    /// Returns the initial value of a transfer Pod's follow annotation.
+    /// Returns the initial value of a transfer Pod's follow annotation, which says whether an import keeps
+    /// replicating from its source after the initial load.
     pub(super) fn initial_follow_mode(&self, task: &Task) -> Follow {
         let restore = self.resource.desired.restore.as_ref().filter(|_| task.following.is_some());
         restore.map_or(Follow::Off, |restore| restore.follow)
@@ -22,8 +23,8 @@ impl World {
         Ok(())
     }
 
-    /// Makes a running import report that it is following its source. Returns `false` if no import is
-    /// running, or if it is cutting over.
+    /// Makes a running import report that it is still replicating from its source. Returns `false` if no
+    /// import is running, or if it may now finish.
     pub(super) fn keep_import_following(&mut self) -> bool {
         let has_writers = self.transfers.source_has_writers;
         let Some(pod) = &mut self.transfers.pods.restore else { return false };

@@ -36,7 +36,7 @@ const KINDS: [TransferKind; 4] = [
 ];
 
 impl World {
-    /// Creates the Pod for a task, or returns why the step is stale.
+    /// Creates the Pod for a task. Returns an error if the step's preconditions no longer hold.
     pub(crate) fn start_transfer(&mut self, task: &Task) -> Result<(), String> {
         let kind = task.work.kind();
         let has_closed_shards = self.resource.status.as_ref().is_some_and(|status| status.restore.is_some());
@@ -82,7 +82,8 @@ impl World {
                 }
                 continue;
             }
-            // A running backup updates the status even though the plan is quiet.
+            // A running transfer changes the status even if the planner is idle, so the cluster does not
+            // count as settled.
             self.checks.rounds.busy_at = self.now;
             if self.transfers.due.get(&kind).is_none_or(|due| *due > self.now) {
                 continue;

@@ -22,6 +22,7 @@ impl World {
         }
     }
 
+    /// Whether restoring to any of the sampled times would give some shard data from a different time.
     pub(super) fn has_torn_restore(&self) -> bool {
         let Some(settings) = &self.resource.desired.backup else { return false };
         let (cluster, folder) = (self.cluster_key(), self.transfers.folder(&settings.storage));

@@ -32,7 +32,7 @@ impl World {
         }
     }
 
-    /// Returns the name of the newest backup whose window contains this time.
+    /// Returns the name of the newest backup from which the journal can be replayed up to this time.
     pub(super) fn backup_at<'a>(&self, folder: &'a Folder, time: Moment) -> Result<&'a str, String> {
         let timeline = &folder.segments.last().ok_or("there is no journal")?.header.timeline;
         let (cluster, needed) =
@@ -78,8 +78,8 @@ impl World {
         }
     }
 
-    /// Checks that undoing the rewind would restore every discarded write, even after retention has
-    /// run.
+    /// Checks that undoing the rewind would restore every write that it discarded, even after expired
+    /// backups have been deleted.
     fn unrestorable_write(&self, rewind: &RewindStatus) -> Option<String> {
         let restored = match self.counters_at(Moment::from_rfc_3339(rewind.undo_to.as_ref()?)?) {
             Ok(restored) => restored,

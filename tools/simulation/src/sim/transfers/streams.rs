@@ -9,8 +9,8 @@ impl World {
         self.resource.desired.backup.as_ref().is_some_and(|backup| backup.journal_interval_ms.is_some())
     }
 
-    /// Records the current data. Also advances the offset for changes other than client writes, such as
-    /// a migration, flush or restore.
+    /// Records each primary's data at its current offset. If the data changed without a client write, as in
+    /// a migration, flush or restore, advances the offset first.
     pub(crate) fn record_streams(&mut self) {
         if !self.wants_journal() {
             return;

@@ -35,8 +35,8 @@ impl Valkey {
         }
     }
 
-    /// Whether the replica may start an election: its primary has failed and owns slots, the
-    /// replica is not retired, and its data is not too old.
+    /// Whether the replica may start an election: its primary has failed and owns slots,
+    /// `cluster-replica-no-failover` is off, and its data is not too old.
     fn may_start_election(&self, id: &NodeId, now: i64) -> bool {
         let node = &self.nodes[id];
         let Some(primary) = node.replica_of.as_ref().and_then(|p| node.peers.get(p)) else { return false };
@@ -159,8 +159,8 @@ impl Valkey {
     /// `shutdown-on-sigterm failover` (9.0 and newer): a primary that receives SIGTERM fails over to an
     /// in-sync replica, if a majority of the slot owners can vote.
     ///
-    /// This also applies to a primary without slots. Retired replicas are eligible, since only
-    /// automatic elections exclude them (both observed on 9.1.2).
+    /// This also applies to a primary without slots. Replicas with `cluster-replica-no-failover` are
+    /// eligible, since only automatic elections exclude them (both observed on 9.1.2).
     pub(crate) fn hand_over(&mut self, id: &NodeId, now: i64, rng: &mut StdRng) {
         let is_eligible_primary =
             |n: &&Node| n.replica_of.is_none() && !n.is_blocked() && n.version >= Version::new(9, 0, 0);
@@ -187,8 +187,8 @@ impl Valkey {
         self.promote(&replica, epoch, &slots, now, rng);
     }
 
-    /// Simulates a preStop hook that times out without being released by the operator. The hook asks
-    /// each connected replica in turn to take over.
+    /// Simulates a preStop hook that times out before the operator has allowed the node to exit. The hook
+    /// then asks each connected replica in turn to take over.
     pub(crate) fn hand_over_from_hook(&mut self, id: &NodeId, now: i64, rng: &mut StdRng) {
         let Some(primary) = self.nodes.get(id).filter(|node| !node.is_blocked()) else { return };
         let is_candidate = |node: &&Node| {

@@ -1,7 +1,8 @@
 //! Simulates the child process that sends the data for a full sync or slot migration. A node has at
 //! most one child, whose run time is proportional to the data size.
 //!
-//! Forks are only modelled in runs with a load. Otherwise, a transfer takes a random time.
+//! Forks are only modelled in runs with a `Load` (a memory limit and bulk data). In other runs, a sync or
+//! migration takes a random time.
 
 use valkey_cluster_operator::model::node::DIRECTORY;
 use valkey_cluster_operator::model::valkey_config::{COMPRESSION, SYNC_DELAY, SYNC_LOAD};

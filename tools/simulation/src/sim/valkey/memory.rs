@@ -13,8 +13,8 @@ use valkey_cluster_operator::model::{Memory, SLOTS, Slots, setting_values};
 use crate::sim::state::load::{Load, MIB};
 use crate::sim::valkey::{Node, Valkey};
 
-/// The memory settings that earlier operator releases used. Settings derived from the memory limit are
-/// unchanged, and so are not listed.
+/// The memory-related settings in the `valkey.conf` of earlier operator releases, for simulating Pods that
+/// those created. Settings derived from the memory limit are the same as now, and so are not listed.
 pub(crate) const EARLIER_SETTINGS: [(&str, &str); 8] = [
     (BUFFER_LIMITS, "replica 512mb 256mb 60"),
     (CLIENT_MEMORY, "0"),

@@ -41,7 +41,7 @@ pub(crate) enum ExitCause {
 #[allow(clippy::struct_excessive_bools, reason = "mirrors the flags in CLUSTER NODES")]
 pub struct Entry {
     pub(crate) ip: Option<IpAddr>,
-    /// The address that is shown instead of `ip`.
+    /// The client address that the peer announces, which `CLUSTER NODES` shows instead of `ip`.
     pub(crate) announced: Option<IpAddr>,
     pub(crate) replica_of: Option<NodeId>,
     pub(crate) slots: Slots,
@@ -183,7 +183,7 @@ pub struct Node {
     pub(crate) acknowledged: BTreeMap<NodeId, Acknowledgement>,
     /// The tick until which `maxclients` is exhausted.
     pub(crate) no_connections_until: i64,
-    /// When an operator last renewed the node's fence.
+    /// When an operator last renewed the node's fence (split-brain protection).
     pub(crate) fence_renewed_at: Option<i64>,
     /// When the node was last promoted, if that was by an automatic election.
     pub(crate) elected_at: Option<i64>,
@@ -199,6 +199,7 @@ pub struct Node {
     /// When the current `CLIENT PAUSE WRITE` expires, in milliseconds.
     pub(crate) paused_until_ms: i64,
     pub(crate) election_at: Option<i64>,
+    /// The tick at which the process is scheduled to exit, and the cause.
     pub(crate) dies_at: Option<(i64, ExitCause)>,
 }
 
@@ -207,6 +208,8 @@ impl Node {
         self.config.get("cluster-node-timeout").and_then(|v| v.parse().ok()).unwrap_or(15_000)
     }
 
+    /// Whether `cluster-replica-no-failover` is set, which the operator does to replicas that it is going
+    /// to remove.
     pub(crate) fn is_retiring(&self) -> bool {
         self.config.get("cluster-replica-no-failover").is_some_and(|v| v == "yes")
     }

@@ -101,7 +101,8 @@ impl Valkey {
     /// Atomically moves the slots and their data to the target, which gets the highest epoch.
     fn hand_over_slots(&mut self, t: &Migration, now: i64, rng: &mut StdRng) {
         let epoch = self.nodes.values().map(|n| n.current_epoch.max(n.epoch)).max().unwrap_or(0) + 1;
-        // The target does not replicate evictions during an import (before 9.0.7 and 9.1.3).
+        // An overfilled target evicts keys without replicating that during an import (before 9.0.7 and
+        // 9.1.3), so its data diverges from its replicas'.
         if self.overfills(t) {
             self.get_mut(&t.target).stream.unreplicated_write = now;
         }

@@ -65,7 +65,8 @@ impl World {
             applied.insert(key, (rules_text(rules), encode_refusal("unknown command")));
             return Err("unknown command".to_owned());
         }
-        // Simulated users have no selectors. Rules that revoke earlier rules are listed verbatim.
+        // Drop `clearselectors`, because simulated users have no selectors. If `expected_line` cannot
+        // predict the `ACL LIST` line, because a rule revokes an earlier one, list the rules verbatim.
         let plain: Vec<String> = rules.iter().filter(|rule| *rule != "clearselectors").cloned().collect();
         let line = expected_line(&plain).unwrap_or_else(|| plain[1..].join(" "));
         applied.insert(key, (rules_text(rules), line.clone()));

@@ -10,8 +10,8 @@ use crate::sim::valkey::{Acknowledgement, Node, Valkey};
 /// Bytes of one write in the replication stream.
 const WRITE_BYTES: u64 = 50;
 
-/// The longest that Valkey takes to notice a lagging replica, in milliseconds beyond the allowed lag.
-/// Counted from the last acknowledgement before the tick in which the replica is lost.
+/// Milliseconds beyond `min-replicas-max-lag` until Valkey stops counting a silent replica, at the latest.
+/// Both are measured from the replica's last acknowledgement.
 const LAG_NOTICED_MS: i64 = 1_900;
 
 impl Valkey {

@@ -28,7 +28,8 @@ impl World {
                 continue;
             }
             change.apply_to(&mut sets, *shard);
-            // If the API server's response is lost, the executor stops here.
+            // The real executor relaxes the nodes' settings only after the API server has confirmed the
+            // write, so a lost response skips this.
             if self.operator_faults.responses_to_lose == 0 {
                 result = result.and(self.apply_settings(&change.relax).map_err(StepError::Stale));
             }

@@ -30,8 +30,9 @@ impl World {
             FailoverBasis::WithoutVotes(DeathEvidence::GivenUp)
                 | FailoverBasis::WithoutData(DeathEvidence::GivenUp)
         );
-        // A rejecting firewall looks like a crash. `Fast` accepts that risk, and `checks::guarantees`
-        // covers `Safe`.
+        // A firewall that rejects connections makes a running primary look crashed, so replacing it is no
+        // violation here. Failover mode `Fast` accepts that risk, and `checks::guarantees` checks mode
+        // `Safe`.
         let is_rejected =
             at.is_some_and(|ip| self.valkey.resets_at(ip, self.acting_process().worker.as_ref()));
         if is_rejected && by == &FailoverBasis::WithoutVotes(DeathEvidence::Refused) {

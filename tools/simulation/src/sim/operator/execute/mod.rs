@@ -205,8 +205,8 @@ impl World {
             NodeStep::Retire { on } => self.retire(on, true)?,
             NodeStep::CancelRetirement { on } => {
                 self.retire(on, false)?;
-                // The spec was reverted, so the replacement was placed for a final state that no longer
-                // applies.
+                // The spec was reverted after the replacement Pod was placed, so exempt that Pod from the
+                // placement check.
                 self.checks.invalidated_at = self.now;
             }
             NodeStep::HandOver { on, from } => self.hand_over(on, from, facts)?,
@@ -381,7 +381,8 @@ impl World {
         if self.checks.partitions.given_up.contains(&node.id) && self.valkey.is_out_of_contact(node) {
             return;
         }
-        // An isolated node may still claim slots, so go by the other nodes' view.
+        // An unreachable or isolated node may still claim slots that other nodes have taken over. Such a
+        // claim does not make the deletion unsafe.
         let is_unreachable = matches!(
             only_if,
             DeletionPrecondition::Unreachable

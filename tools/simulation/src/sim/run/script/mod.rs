@@ -125,10 +125,11 @@ pub enum Action {
     Fill(u64),
     /// Restarts the first operator between two passes, which loses its in-memory state.
     RestartOperator,
-    /// Freezes the running fork guards for this many seconds. Their connections stay open.
+    /// Freezes the operator's fork guards (the tasks that throttle writes while a node has forked) for this
+    /// many seconds. Their connections stay open.
     FreezeGuards(i64),
-    /// Makes a key in this slot grow too large to move whenever its migration starts. `None` deletes
-    /// the key.
+    /// Makes this slot's migration stall, because one of its keys grows too large to move whenever the
+    /// migration starts. `None` deletes the key.
     LargeKey(Option<u16>),
     /// Makes half-migrated slots too large to roll back.
     LargeSlots,

@@ -29,11 +29,11 @@ pub enum TransferAction {
     ReturnKeys,
     /// Makes the scheduler prefer this worker for new journal Pods.
     PlaceJournal(u16),
-    /// Requests a rewind by this many seconds.
+    /// Requests a rewind: restores the running cluster's data to its state this many seconds ago.
     Rewind(u16),
     /// Requests a rewind that undoes the previous rewind.
     UndoRewind,
-    /// Kills all transfer Pods.
+    /// Kills all transfer Pods, which run the backups and restores.
     Kill,
 }
 
