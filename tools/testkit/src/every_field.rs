@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use valkey_cluster_core::api;
 
-/// Returns the specs that a multi-tenant Kubernetes cluster can allow.
+/// Returns the specs that are safe to allow even when several tenants share the Kubernetes cluster.
 pub fn permitted_specs() -> Vec<Value> {
     let mut specs = vec![pod_spec(), scheduling_spec(), network_spec(), valkey_io_spec(), import_spec()];
     for backend in ["s3", "gcs", "workloadIdentity", "azure", "persistentVolumeClaim"] {
@@ -24,7 +24,8 @@ pub fn permitted_specs() -> Vec<Value> {
     specs
 }
 
-/// Returns the specs with unrestricted network rules, which a multi-tenant Kubernetes cluster rejects.
+/// Returns the specs with unrestricted network rules, which must be rejected when several tenants share the
+/// Kubernetes cluster.
 pub fn open_network_specs() -> [Value; 3] {
     let everywhere = json!([{ "ipBlock": { "cidr": "0.0.0.0/0" } }]);
     let rules = json!([{ "to": everywhere, "ports": [{ "port": 1, "endPort": 65535, "protocol": "TCP" }] }]);

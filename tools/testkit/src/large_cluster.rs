@@ -17,7 +17,8 @@ use valkey_cluster_core::plan::configuration::users::initial_acl_users;
 use crate::defaults;
 
 const NOW: i64 = 1_000_000;
-/// Number of distinct peer lists while a change propagates.
+/// Number of separately allocated peer lists in a cluster with failed nodes, whose views differ while the
+/// news spreads.
 const PEER_LISTS: usize = 4;
 const WORKERS: u16 = 60;
 /// Number of members that join at once.

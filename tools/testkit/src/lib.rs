@@ -35,8 +35,8 @@ pub fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("tools/testkit is two levels deep")
 }
 
-/// Returns a tmpfs directory if available. A node fsyncs `nodes.conf` before replying to any topology
-/// change, which can take seconds while a build keeps the disk busy.
+/// Returns a directory for test servers' files, on tmpfs if possible. A Valkey node fsyncs `nodes.conf`
+/// before replying to any topology change, which can take seconds on a disk that a build keeps busy.
 fn memory_dir() -> PathBuf {
     let shared = Path::new("/dev/shm");
     if shared.is_dir() { shared.to_owned() } else { std::env::temp_dir() }

@@ -1,6 +1,7 @@
 //! Timing tolerances for tests with real servers. Counts are always checked exactly.
 
-/// Whether `SUITE=full` is set. It enforces time limits strictly, which needs an idle machine.
+/// Whether `SUITE=full` is set, in which case tests enforce their time limits without slack. That needs an
+/// idle machine.
 pub fn is_full_suite() -> bool {
     std::env::var("SUITE").is_ok_and(|suite| suite == "full")
 }

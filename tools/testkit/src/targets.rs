@@ -76,8 +76,9 @@ impl Target {
     }
 }
 
-/// The most that a converted value may allocate, as a multiple of its size in the RDB. LZF expands up
-/// to 88 times, a packed field without an expiry time 3 times, and a growing `Vec` doubles.
+/// The most that a converted RDB value may allocate, as a multiple of its size in the file. Three factors
+/// multiply: LZF decompression expands data up to 88 times, converting a packed field without an expiry
+/// time up to 3 times, and a growing `Vec` up to 2 times.
 const MAX_GROWTH: usize = 88 * 3 * 2;
 
 /// Maximum length of a parse error, in bytes. Such errors are logged on every reconciliation.

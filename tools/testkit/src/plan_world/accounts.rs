@@ -52,8 +52,9 @@ pub(super) fn apply_passwords(s: &mut Snapshot, word: &str) {
     }
 }
 
-/// Changes the users that a node reports: `lacks=app`, `has=eve`, `takes=old,new`, `login=new`,
-/// `users=hidden`.
+/// Changes the users that a node reports. `lacks=app` removes a user, `has=eve` adds one, and
+/// `users=hidden` leaves the users unknown. `takes=old,new` sets the system passwords that the node
+/// accepts, and `login=new` the one that it replicates with.
 pub(super) fn apply_node_users(n: &mut NodeReport, key: &str, value: &str) -> ParseResult {
     let (version, replication_enabled) = (n.version, n.replication_enabled);
     let acl_users = n.users.get_or_insert_default();

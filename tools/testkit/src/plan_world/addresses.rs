@@ -1,4 +1,5 @@
-//! Parses the test case lines for stable addresses and client connections.
+//! Parses the test case lines for stable addresses (a Service IP for each member) and client connections.
+//! The parent module documents their syntax.
 
 use valkey_cluster_core::model::addresses::activity::{Activity, ClientSample};
 use valkey_cluster_core::model::addresses::announcement::{HOST_NAME, address_settings};

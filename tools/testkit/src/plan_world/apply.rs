@@ -1,5 +1,5 @@
-//! Parses the lines that modify the initial cluster. Unknown words are errors, so that a typo cannot
-//! silently weaken a test case.
+//! Parses the lines of a planner test case that modify the initial cluster. The parent module documents
+//! their syntax. Unknown words are errors, so that a typo cannot silently weaken a test case.
 
 use std::sync::Arc;
 
@@ -259,7 +259,7 @@ fn apply_pod(s: &mut Snapshot, name: &PodName, word: &str) -> ParseResult {
             pod.module_paths = parse_spec_modules(value).into_iter().map(|module| module.path).collect();
         }
         "failures" => pod.failures = parse(value)?,
-        // Killed by a signal, according to the exit code (137).
+        // killed: the server's exit code is 137 (SIGKILL)
         "killed" => pod.killed = true,
         "bare" => pod.has_certificates = false,
         "nameless" => pod.has_host_name = false,

@@ -93,7 +93,7 @@ fn empty(shards: u16, replicas: u16) -> Snapshot {
     }
 }
 
-/// Returns the password hashes of the system users; `generation` is their suffix.
+/// Returns fake password hashes for the system users, such as `operator-old` if `generation` is `old`.
 pub(super) fn password_hashes(generation: &str) -> SystemUserHashes {
     SystemUserHashes {
         operator: format!("operator-{generation}"),
@@ -104,7 +104,8 @@ pub(super) fn password_hashes(generation: &str) -> SystemUserHashes {
     }
 }
 
-/// Returns the users of a node that accepts these passwords.
+/// Returns the ACL users of a node that accepts the system passwords of these generations, such as `old`
+/// and `new`.
 pub(super) fn acl_list(generations: &[&str], version: Version, replication_enabled: bool) -> AclList {
     let mut acl_users = users::initial_acl_users(&password_hashes("old"));
     for user in ["operator", "replication", "exporter"] {

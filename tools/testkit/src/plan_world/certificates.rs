@@ -53,8 +53,8 @@ pub(super) fn apply_tls(s: &mut Snapshot, word: &str) -> ParseResult {
                 Some(parse_certificate_set(value)?);
         }
         ("missing", "") => certificates.missing = true,
-        // While a plaintext cluster's first certificate is invalid, the planner sees a spec without
-        // TLS.
+        // `asis` removes TLS from the spec but keeps the certificate state. This is what the planner sees
+        // while a plaintext cluster's first certificate is invalid.
         ("asis", "") => s.desired.template.tls = None,
         ("off", "") => {
             s.desired.template.tls = None;

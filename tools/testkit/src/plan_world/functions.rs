@@ -1,5 +1,6 @@
-//! Parses the test case lines for function libraries: `functions agreed name=state …` and
-//! `functions <s>-<i> name=state …`. Add `deleted` if libraries were deleted on that node.
+//! Parses the test case lines for function libraries. `functions agreed name=state …` sets the libraries
+//! that all slot owners last had in common, and `functions <shard>-<index> name=state …` those of one node.
+//! Add `deleted` if libraries were deleted on that node.
 
 use valkey_cluster_core::model::Snapshot;
 use valkey_cluster_core::model::functions::{Libraries, NodeLibraries};

@@ -39,7 +39,8 @@ pub(super) fn apply_line(s: &mut Snapshot, words: &[&str]) -> ParseResult {
     Ok(())
 }
 
-/// Applies the planned in-sync set changes, backdated by a minute.
+/// Runs the planner and applies the in-sync set changes that it proposes, as if they had been recorded a
+/// minute ago.
 fn record(s: &mut Snapshot) -> ParseResult {
     for proposal in plan(s, &FailureBackoff::default()).steps {
         let Step::Api(ApiStep::RecordInSync(changes)) = proposal.step else { continue };
@@ -54,6 +55,8 @@ fn record(s: &mut Snapshot) -> ParseResult {
     Ok(())
 }
 
+/// Makes this member lack `bytes` of writes that the backup journal has confirmed, on a primary last seen
+/// `ms` milliseconds ago.
 fn add_missing_writes(s: &mut Snapshot, member: &str, bytes: u64, ms: i64) -> ParseResult {
     let (shard, index) = parse_member(member)?;
     let position = |offset| StreamPosition { id: "confirmed".to_owned(), offset };

@@ -13,10 +13,9 @@ use valkey_cluster_core::model::{
 use super::base::{NOW, ip, node_id, pod_name};
 use super::words::{ParseResult, parse, parse_member};
 
-/// Applies a `past` line to the observation history: `lost`, `refused w1 [<ms ago>]`, `home 1-0 w2`,
-/// `headless <ms ago>`, `flight <id> <ms ago> [<first ms ago>]`, `silent 1-0 <ms ago>`,
-/// `name <pod> <ms ago>`, `sync <bytes> <ms>`, `stalled 0-0 1-0`, `deposed 1-0`, `behind 1-1`,
-/// `failures 1-0 <count> <ms ago>`, `guard 1-0 <state>`, `unacknowledged 1-0`.
+/// Applies a `past` line, which sets what the operator remembers from earlier passes. The first word
+/// selects the fact, and most lines go on with a member and how long ago it happened. For example, `past
+/// silent 1-0 500` means that member 1-0 has been unreachable for 500 ms.
 pub(super) fn apply_history(s: &mut Snapshot, words: &[&str]) -> ParseResult {
     let ago = |ms_ago: &str| Ok::<_, String>(Moment(NOW - parse::<i64>(ms_ago)?));
     match words {
@@ -27,8 +26,10 @@ pub(super) fn apply_history(s: &mut Snapshot, words: &[&str]) -> ParseResult {
             let (shard, index) = parse_member(at)?;
             s.history.node_workers.insert(node_id(shard, index), WorkerName::new(*worker));
         }
+        // headless <ms since a primary went missing>
         ["headless", ms_ago] => s.history.primary_missing_since = Some(ago(ms_ago)?),
         ["unowned", ms_ago] => s.history.slots_unowned_since = Some(ago(ms_ago)?),
+        // flight <dead primary's ID> <ms ago> [<first ms ago>]: a failover that is still in progress
         ["flight", id, last, first @ ..] if first.len() < 2 => {
             let (at, since) = (ago(last)?, ago(first.first().unwrap_or(last))?);
             let (new_primary, dead) = (NodeId::new("new-primary"), Some(NodeId::new(*id)));
@@ -56,12 +57,15 @@ pub(super) fn apply_history(s: &mut Snapshot, words: &[&str]) -> ParseResult {
         ["api", ms] => s.api_silence_ms = parse(ms)?,
         ["expired"] => (s.leadership, s.api_silence_ms) = (LeadershipState::LeaseExpired, 15_000),
         ["standby"] => s.leadership = LeadershipState::Standby,
+        // sync <bytes> <ms>: the size and duration of a measured full sync
         ["sync", bytes, ms] => {
             s.history.copies.measured = Some(MeasuredSync { bytes: parse(bytes)?, ms: parse(ms)? });
         }
+        // stalled <source member> <target member>: a slot migration that keeps failing
         ["stalled", source, target] => record_stall(s, parse_member(source)?, parse_member(target)?),
         ["deposed", at] => drop(s.history.copies.unresponsive_owners.insert(id_at(at)?)),
         ["behind", at] => drop(s.history.copies.behind.insert(id_at(at)?)),
+        // failures <member> <number of failed syncs> <ms since the last one>
         ["failures", at, count, ms_ago] => {
             let attempts =
                 SyncAttempts { failures: parse(count)?, failed_at: ago(ms_ago)?, ..SyncAttempts::default() };

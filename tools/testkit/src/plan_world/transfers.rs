@@ -81,8 +81,8 @@ pub(super) fn apply_line(s: &mut Snapshot, words: &[&str]) -> ParseResult {
     Ok(())
 }
 
-/// Sets the journal Pod's report. By default it follows every primary with slots, and `words` modify
-/// that.
+/// Sets the report of the journal Pod, which records writes for a continuous backup. By default it
+/// replicates from every primary with slots, and `words` modify that.
 fn apply_journal(s: &mut Snapshot, words: &[&str]) -> ParseResult {
     let nodes = s.valkey.nodes.values().filter_map(Observed::reported);
     let followed =
@@ -199,7 +199,7 @@ fn apply_transfer(s: &mut Snapshot, kind: TransferKind, word: &str) -> ParseResu
             report.refusal = report.source_problem.clone().filter(|_| pod.follow == Follow::Off);
             pod.state = TransferState::Running(progress);
         }
-        // The Pod was started by a release that does not check the cutover.
+        // The import Pod was started by an earlier release, which does not check that the cutover is safe.
         ("unchecked", "") => pod.task.as_mut().ok_or("the Pod has no task")?.following = None,
         ("failed", "") => pod.state = TransferState::Ended(TransferResult::Failed("it says why".to_owned())),
         ("succeeded", "") => pod.state = TransferState::Ended(success_result(s, &pod)?),

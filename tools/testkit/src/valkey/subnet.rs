@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicU16, Ordering};
 const FIRST_SUBNET: u16 = u16::from_be_bytes([100, 0]);
 /// The number of subnets to try before giving up.
 const MAX_ATTEMPTS: usize = 1000;
-/// The last octet and port that a test binds to reserve a subnet. The kernel releases the socket no
-/// matter how the process exits.
+/// The last octet and port of the socket that acts as a subnet's lock: a test reserves the subnet by
+/// binding it. The kernel releases it no matter how the process exits.
 const CLAIM_SOCKET: (u8, u16) = (254, 6378);
 /// The number of addresses per subnet to check for servers left behind by a killed test.
 const CHECKED_ADDRESSES: u8 = 10;
