@@ -10,9 +10,9 @@ const MAX_ENCODED_BYTES: usize = 4000;
 /// Assigns a set of slots to shards. The set itself is not included, since the operator
 /// and the Pod both have it in their task.
 ///
-/// The slots are run-length encoded in ascending order. Each run is `LENGTH:SHARD`, or just `LENGTH` if its
-/// position in the shard list is the previous run's plus one. A thousand shards with one run each therefore
-/// take at most 3,100 bytes.
+/// The slots are run-length encoded in ascending order. Each run is `LENGTH:SHARD`, where `SHARD` is an index into
+/// the layout. `:SHARD` is omitted if it is the previous run's plus one. A thousand shards with one run each
+/// therefore take at most 3,100 bytes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct EncodedLayout(String);

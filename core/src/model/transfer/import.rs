@@ -10,7 +10,7 @@ const MAX_EXAMPLES: usize = 10;
 /// Whether an import keeps following its source.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum Follow {
-    /// Keep following. The cluster stays closed.
+    /// Keep replicating from the source. The cluster stays closed to clients.
     On,
     /// Stop once the cutover checks pass. Transfers other than imports also use this value.
     #[default]

@@ -17,7 +17,7 @@ pub const JOURNAL_TIMEOUT_MS: u64 = 10_000;
 pub struct Transfers {
     /// The Pod that makes or verifies a backup.
     pub backup: Option<TransferPod>,
-    /// The Pod that loads closed shards.
+    /// The Pod that restores or imports data into shards that are closed to clients.
     pub restore: Option<TransferPod>,
     /// The journal Pods, in [`JournalTurn::ALL`] order.
     pub journals: [Option<TransferPod>; 2],
@@ -97,7 +97,7 @@ impl TransferPod {
         self.task.as_ref().is_some_and(|task| matches!(task.work, Work::Verify { .. }))
     }
 
-    /// Whether the Pod only checks a rewind, without changing the nodes.
+    /// Whether the Pod only checks that the cluster can be rewound to an earlier time, without changing the nodes.
     pub fn is_rewind_check(&self) -> bool {
         self.task.as_ref().is_some_and(|task| matches!(task.work, Work::CheckRewind { .. }))
     }

@@ -35,8 +35,8 @@ impl LastRun {
         Some(self.ended.plus_ms(if generation == self.generation { delay } else { 0 }))
     }
 
-    /// Returns the deadline for retrying a failed run, even if the fix for the failure is still in
-    /// progress.
+    /// Returns the latest time to retry a failed run, or `None` after a success. A retry that is waiting for the
+    /// cause to be fixed goes ahead at this time anyway.
     pub fn retry_deadline(&self) -> Option<Moment> {
         (self.failures > 0).then(|| self.ended.plus_ms(LONGEST_DELAY_MS))
     }
@@ -53,7 +53,8 @@ pub struct BackupRecord {
     pub started: Moment,
     /// The outcome.
     pub run: LastRun,
-    /// The names of the held backups, as of the last successful backup.
+    /// The names of the backups that are held back from deletion, such as the last one before a data loss, as of
+    /// the last successful backup.
     pub held: BTreeSet<String>,
     /// The name of the last successful backup.
     pub newest: Option<String>,
@@ -62,7 +63,7 @@ pub struct BackupRecord {
 /// The journal's state as recorded in the status.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct JournalRecord {
-    /// The last failed run. Cleared once another Pod works.
+    /// The last journal Pod failure. Cleared once another journal Pod works.
     pub run: Option<LastRun>,
     /// The latest restorable time.
     pub stored_until: Option<Moment>,

@@ -23,7 +23,7 @@ pub enum TransferResult {
     BackedUp(BackedUp),
     /// A backup was read to the end, or until corruption was found.
     Verified(Verified),
-    /// A rewind can go ahead, or the reason why not.
+    /// The result of checking a rewind: `Ok` if it can go ahead, or the reason why it cannot.
     RewindChecked(Result<(), String>),
     /// The data is loaded.
     Loaded(Loaded),
@@ -72,7 +72,7 @@ pub struct BackedUp {
     pub recent: Vec<BackupEntry>,
     /// Why old backups could not be deleted.
     pub warning: Option<String>,
-    /// The lineage of this backup.
+    /// The ID of this backup's lineage: the series of backups with no data loss between them.
     pub lineage: String,
     /// The last backup of each other lineage, newest first.
     pub held: Vec<HeldBackup>,
@@ -110,7 +110,8 @@ pub struct BackupEntry {
     pub cluster: Option<String>,
 }
 
-/// The last backup of a lineage that has been neither continued by a restore nor released by the user.
+/// A backup that is held back from deletion: the last one in a lineage that has been neither fully restored into a
+/// successor cluster nor released by the user.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct HeldBackup {

@@ -63,7 +63,8 @@ pub struct RewindRecord {
     pub since: Moment,
     /// The time to rewind to in order to undo the last rewind.
     pub undo_to: Option<Moment>,
-    /// The point in time that refills restore, until the rewound data has its own backup.
+    /// The point in time to restore a lost shard to, so that the discarded writes do not come back. Set until the
+    /// rewound data has its own backup.
     pub refill_to: Option<Moment>,
 }
 

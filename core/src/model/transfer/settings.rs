@@ -187,7 +187,8 @@ pub struct PodSettings {
     pub resources: Option<ResourceRequirements>,
 }
 
-/// The retention policy. A backup is deleted once it exceeds both limits, unless it is pinned or held.
+/// The retention policy. A backup is deleted once it exceeds both limits, unless it is pinned or *held*. The last
+/// backup before a data loss is held until the user releases it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct Retention {
     /// How many recent backups to keep; at least 1.

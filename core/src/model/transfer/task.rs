@@ -44,8 +44,8 @@ pub struct Task {
     /// The journal state that a backup or refill needs; `None` if the cluster has no journal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub journal: Option<JournalLink>,
-    /// For an import that follows its source until cutover, the findings of earlier Pods. `None`
-    /// imports a single snapshot.
+    /// For an import that keeps replicating from its source until cutover, what earlier Pods learned about the
+    /// source. With `None`, an import loads a single snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub following: Option<Findings>,
     /// What to do.
@@ -97,8 +97,8 @@ pub struct Trigger {
     /// The workers that were not responding, which the Pod avoids.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub avoided_workers: BTreeSet<WorkerName>,
-    /// The backup that a refill must find if its storage differs from the storage recorded in the
-    /// status.
+    /// If a lost shard is reloaded from a different storage than the status records, the backup that must exist in
+    /// that storage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub required_backup: Option<String>,
 }

@@ -89,8 +89,8 @@ impl Catalog {
     }
 }
 
-/// Whether an unreadable backup, judging by its name alone, may be newer than `newest` or predate the
-/// data loss that started the lineage of `newest`.
+/// Whether an unreadable backup might be a better choice for `latest` than `newest`. Judging by its name, which
+/// sorts by time, it is either newer or predates the data loss that started the lineage of `newest`.
 fn may_take_precedence(name: &str, newest: &Backup) -> bool {
     let may_follow_loss = !matches!(newest.lineage.cause, LineageCause::Restored | LineageCause::Unknown);
     name > newest.name.as_str() || (may_follow_loss && name < newest.lineage.id.as_str())

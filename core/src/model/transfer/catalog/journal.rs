@@ -25,8 +25,8 @@ impl Catalog {
         self.newest_first().filter(|backup| backup.is_made_by(cluster))
     }
 
-    /// Returns the segments that a cluster's backups need, given the points at which its journal was
-    /// trimmed.
+    /// Returns the journal segments that a cluster's backups need. `trims` are the journal positions at which
+    /// deleted backups started; segments after them may be missing.
     pub fn needed_segments(&self, cluster: &ClusterKey, trims: Vec<Bookmark>) -> NeededSegments {
         let starts = self.made_by(cluster).filter_map(|backup| backup.journal.as_ref());
         NeededSegments { starts: starts.map(|start| start.bookmark.segment.clone()).collect(), trims }

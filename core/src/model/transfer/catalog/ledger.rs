@@ -68,7 +68,8 @@ pub struct Ledger {
     /// For each lineage, the newest backup that a cluster of the same name has restored completely.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub continued: BTreeMap<String, Continuation>,
-    /// For each lineage, the newest backup that the user has released.
+    /// For each lineage, the newest backup that the user has released, allowing it to expire even if it is the last
+    /// of its lineage.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub released: BTreeMap<String, Position>,
 }

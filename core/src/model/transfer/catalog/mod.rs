@@ -135,8 +135,8 @@ impl Catalog {
         self.backups.retain(|backup| backup.name != name);
     }
 
-    /// Returns the held backups, newest first: the last backup of every open lineage except the
-    /// cluster's current lineage. The cluster's own backups stay held even if another cluster has
+    /// Returns the backups that are held back from deletion, newest first: the last backup of every open lineage
+    /// except the cluster's current lineage. The cluster's own backups stay held even if another cluster has
     /// continued their lineage.
     pub fn held(&self, cluster: &ClusterKey) -> Vec<HeldBackup> {
         let current = self.newest_made_by(cluster);
@@ -172,7 +172,7 @@ impl Catalog {
 
     /// Returns the event that started the next lineage of a cluster with the same name, if any.
     fn cause_after(&self, lineage_end: &Backup) -> Option<LineageCause> {
-        // A backup that was running during a data loss does not record that loss in its manifest.
+        // Skip backups that were running during a data loss, because their manifests do not record that loss.
         let overlapped_loss = |backup: &Backup| {
             backup.has_recorded_lineage() && self.ledger.assigned.contains_key(&backup.name)
         };

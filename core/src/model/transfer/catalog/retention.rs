@@ -35,6 +35,8 @@ impl Catalog {
     /// backups. They expire no later than the preceding scheduled backup.
     pub fn expired(&self, cluster: &ClusterKey, keep: &Retention, now: Clocks) -> Vec<String> {
         let lineage_ends = self.lineage_ends();
+        // The last backup of each lineage, such as the last one before a data loss, is kept until the user releases
+        // it.
         let is_held = |backup: &Backup| lineage_ends.contains(&backup) && !self.is_released(backup);
         let (mut regular_count, mut extra_count, keep_count) = (0, 0, keep.last.max(1));
         let mut expired = Vec::new();

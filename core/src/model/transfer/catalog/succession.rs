@@ -65,8 +65,8 @@ impl Catalog {
 
     /// Adds a new backup, and returns the lineage and ledger for its manifest.
     ///
-    /// `has_lost_keys` is the result of comparing the backup with its [predecessor](Self::predecessor).
-    /// `released` names the backups that the spec releases.
+    /// `has_lost_keys` is the result of comparing the backup with its [predecessor](Self::predecessor). `released`
+    /// names the backups that the spec allows to expire even if they are the last of their lineage.
     pub fn add(
         &mut self,
         mut backup: Backup,

@@ -1,8 +1,8 @@
 //! Infers lineages (series of backups with no data loss between them) for backups from the earliest
 //! releases, whose manifests do not record any.
 //!
-//! Their names sort chronologically, and their key counts are the only evidence of data loss between
-//! them. The next manifest records the result, so that it stays the same when backups are deleted.
+//! The names of these backups sort chronologically, and their key counts are the only evidence of data loss between
+//! them. The next manifest records the inferred lineages, so that deleting a backup does not change them.
 
 use super::succession::has_lost_most_keys;
 use super::{Backup, Catalog};
@@ -53,7 +53,7 @@ impl Catalog {
     }
 }
 
-/// Whether a cluster's first backup has at least 90% as many keys as `source`.
+/// Whether a cluster appears to have been restored from `source`: its first backup has at least 90% as many keys.
 fn looks_restored(first: &Backup, source: &Backup) -> bool {
     first.keys >= source.keys - source.keys / 10
 }

@@ -10,7 +10,8 @@ use crate::model::ids::Moment;
 /// Identifies a segment in a cluster's journal. IDs sort chronologically.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 pub struct SegmentId {
-    /// The directory of the Pod that wrote the segment. No two Pods write the same file.
+    /// The name of the run: the storage directory that belongs to the Pod that wrote the segment. No two Pods write
+    /// the same file.
     pub run: String,
     /// The zero-based index within the run.
     pub sequence: u64,

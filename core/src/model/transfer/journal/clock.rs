@@ -1,5 +1,6 @@
-//! The journal's logical clock. Its readings order claims, gaps and backups, so they must increase across
-//! Pods, whatever the workers' clocks do.
+//! The logical clock of the journal (the continuous backup's write log). Its timestamps order restore points, gaps
+//! and backups, so they must keep increasing from one journal Pod to the next, even if the workers' clocks
+//! disagree.
 
 use crate::model::ids::Moment;
 

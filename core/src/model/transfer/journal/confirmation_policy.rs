@@ -1,9 +1,9 @@
 //! The policy under which the journal may *confirm* a node's writes, that is, report them to clients as
 //! durable.
 //!
-//! The journal Pod has no API access, so the operator stores the policy in a setting on each in-sync
-//! member. The Pod reads it in the same packet as the offsets, and it stays in force while the operator
-//! is down.
+//! The journal Pod has no API access, so the operator stores the policy in a setting on each in-sync member. The
+//! Pod reads the policy in the same packet as the replication offsets, and the policy stays in force while the
+//! operator is down.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

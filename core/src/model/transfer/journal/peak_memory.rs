@@ -11,7 +11,7 @@ pub struct PeakMemory(Vec<(Slots, u64)>);
 impl PeakMemory {
     /// Updates the peak from the next segment.
     pub fn add(&mut self, header: &Header) {
-        // A segment also lists the streams of former primaries.
+        // Count only the most recently seen streams, because a segment also lists those of former primaries.
         let latest = header.tracks.iter().map(|track| track.seen_at).max();
         let mut usage = Self::default();
         for track in

@@ -80,9 +80,9 @@ impl Replicas {
         lag_s > 0 && (good as u64) < needed
     }
 
-    /// Whether the reader may send an acknowledgement. This keeps its last acknowledgement within 2 s
-    /// of the replicas that the fence requires, so the reader cannot defeat the fence even if the Pod
-    /// freezes.
+    /// Whether the reader may acknowledge the primary's stream, which it does only while the real replicas are
+    /// responsive. Valkey counts the reader towards `min-replicas-to-write` (the fence), so this keeps it from
+    /// extending a cut-off primary's writes by more than 2 s, even if the Pod freezes.
     pub fn allow_acknowledgement(&self) -> bool {
         let is_responsive = |replica: &&Replica| replica.lag_s <= RESPONSIVE_LAG_S;
         let responsive = self.online.iter().filter(is_responsive).count();

@@ -42,6 +42,7 @@ pub struct Recorder {
     replayable: SlotMap<ClaimPosition>,
     timeline: Timeline,
     confirmed: ConfirmedWrites,
+    /// The newest snapshot, from which a replay starts.
     base: Option<Base>,
     /// The last use of any encryption key that this Pod no longer has.
     unreadable_until: Option<Moment>,
@@ -63,7 +64,7 @@ struct Stream {
     last_write: u64,
     /// The offset up to which an earlier Pod read the stream. Any of those bytes may be writes.
     inherited: u64,
-    /// The round of the last observation that was confirmed.
+    /// The last observation round for which writes were confirmed as durable.
     confirmed_round: u64,
     /// The offset up to which the stream is in closed segments; `None` before its first chunk in this
     /// run.
@@ -206,8 +207,8 @@ impl Recorder {
             let mut track = Track::beginning_at(&primary.end, now);
             // It is unknown when these slots started migrating in, so the whole stream is relevant.
             track.note_incoming(&primary.incoming, 0);
-            // Count the missed bytes as a write, so that the next segment contains a claim that a
-            // replay recognizes as unreachable.
+            // Treat the missed bytes as a write. That forces a claim into the next segment, and a replay detects
+            // the gap because it cannot reach that claim.
             Stream { track, read: primary.end.offset, last_write: primary.end.offset, ..Stream::default() }
         });
         let from = stream.read;
@@ -366,7 +367,8 @@ impl Recorder {
             || self.serving_tracks().any(|track| track.is_settled && !self.is_replayable(&track.id))
     }
 
-    /// Returns why a refill could not use the newest snapshot, regardless of its offsets.
+    /// Returns why a lost shard could not be reloaded from the newest snapshot, regardless of the snapshot's
+    /// offsets.
     pub fn base_problem(&self) -> Option<&'static str> {
         let base = self.base.as_ref()?;
         if !self.can_decrypt(&base.start) {

@@ -37,7 +37,8 @@ pub struct JournalReport {
     pub earlier_windows: Vec<Span>,
     /// The `FLUSHALL` and `FLUSHDB` commands within `windows`.
     pub flushes: Vec<Flush>,
-    /// By replication ID, the offset up to which a restore to the end of the last window has every write.
+    /// For each replication ID, the offset up to which all writes are included in a restore to the end of the last
+    /// window.
     pub restorable: BTreeMap<String, u64>,
     /// The last stored segment.
     pub last_segment: Option<SegmentId>,

@@ -1,8 +1,8 @@
 //! Decides which segments the retained snapshots need.
 //!
-//! A snapshot needs every segment from its own start to the start of the first later snapshot that was
-//! deleted. A *trim* records that position. A pinned snapshot therefore retains only the writes from
-//! its own period, rather than years of journal.
+//! A snapshot needs every segment from its own start to the start of the first later snapshot that was deleted.
+//! That position is recorded as a *trim*. An old snapshot that the user has pinned therefore keeps only the writes
+//! from its own period, rather than years of journal.
 
 use super::bookmark::{Bookmark, SegmentId};
 

@@ -112,7 +112,7 @@ pub struct Replay {
 struct SlotState {
     owner: Route,
     importer: Option<(Route, u64)>,
-    /// The time of the slot's claim, and the run that recorded it.
+    /// The time of the slot's claim, and the run (one journal Pod's lifetime) that recorded it.
     claim: Option<(Moment, String)>,
 }
 
@@ -233,8 +233,8 @@ impl Routes {
             self.abandoned = self.abandoned.or(&claim.slots);
             self.behind = self.behind.or(&claim.slots);
         }
-        // During a takeover, both journal Pods record. Compare offsets, because their clocks may
-        // differ.
+        // While one journal Pod takes over from another, both record claims. Their clocks may differ, so order
+        // claims by offset where possible.
         let is_ahead_of_claim = |state: &SlotState| {
             if state.owner.ends_in(&claim.owner.id) {
                 return state.owner.end() > claim.owner.offset;

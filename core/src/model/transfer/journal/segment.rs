@@ -78,7 +78,8 @@ pub struct Claim {
     /// Whether the owner took over the slots without their keys, such as after a shard was lost.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub starts_over: bool,
-    /// Whether the owner lacks confirmed writes. Only a restore to a point in time follows such a claim.
+    /// Whether the owner lacks writes that clients were told are durable. A restore to the latest state skips such
+    /// a claim, but a restore to a point in time uses it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_stale: bool,
 }

@@ -11,10 +11,10 @@ use super::bookmark::Start;
 use crate::model::ids::Moment;
 use crate::model::slots::Slots;
 
-/// The maximum length of each list.
+/// The maximum length of each list in a `Timeline`.
 const MAX_ENTRIES: usize = 32;
-/// Flushes within this many milliseconds are merged, because a client sends the command to each
-/// primary.
+/// Flushes within this many milliseconds count as one, because a client flushes a cluster by sending the command to
+/// each primary.
 const SAME_FLUSH_MS: i64 = 2_000;
 
 /// An inclusive time range.

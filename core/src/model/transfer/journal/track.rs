@@ -32,7 +32,7 @@ pub struct Track {
     pub slots: Slots,
     /// The primary's config epoch at `seen_at`.
     pub epoch: u64,
-    /// The slots that may have unconfirmed writes in this stream.
+    /// The slots that may have writes in this stream that the journal has not yet confirmed as durable.
     pub written_to: Slots,
     /// The last point at which the node had no keys or slots. A replay can start there without a
     /// snapshot.
@@ -63,7 +63,7 @@ pub struct EmptyPoint {
     pub at: Moment,
 }
 
-/// The newest snapshot of the cluster, from which a lost shard would be refilled.
+/// The newest snapshot of the cluster, from which a lost shard would be reloaded.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Base {
     /// The journal position at which the replay begins.

@@ -199,9 +199,9 @@ impl Recorder {
         is_new.then_some(claim)
     }
 
-    /// Returns the part of a claim whose slots reappeared on another shard well after their original
-    /// shard vanished, and records the gap. A migration source would still exist, so these slots must
-    /// have lost their keys.
+    /// Returns the part of a claim whose slots lost their data, and records the gap. These are slots that
+    /// reappeared on another shard well after their original shard vanished. After a migration, the original shard
+    /// would still exist.
     fn record_lost_slots(&mut self, claim: &Claim, round: u64, closed_at: Moment) -> Claim {
         let owner = self.streams.get(&claim.owner.id).map(|stream| &stream.track);
         let has_vanished = |latest: &ClaimPosition| {
@@ -219,8 +219,8 @@ impl Recorder {
         Claim { slots, starts_over: true, ..claim.clone() }
     }
 
-    /// Returns the slots that have started over since the newest snapshot, or at any time if that
-    /// snapshot is not known yet.
+    /// Returns the slots that have restarted empty after a data loss since the newest snapshot, or at any time if
+    /// that snapshot is not known yet.
     fn started_over(&self) -> Slots {
         match &self.base {
             Some(base) => self.timeline.started_over_after(&base.start),
@@ -242,6 +242,7 @@ impl Recorder {
         }
     }
 
+    /// Returns the latest time to which all of these slots can be restored, which is where a new gap begins.
     fn last_safe_time(&self, slots: &Slots) -> Option<Moment> {
         self.replayable.within(slots).map(|(_, latest)| latest.at).min().or(self.timeline.complete_until)
     }

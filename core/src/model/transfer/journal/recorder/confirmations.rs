@@ -25,7 +25,8 @@ impl Recorder {
         confirmations
     }
 
-    /// Whether a refill would restore a stream's writes up to its last observation in a closed segment.
+    /// Whether reloading the shard from the backup would restore this stream's writes, up to its last observation
+    /// in a closed segment.
     fn is_recoverable(&self, id: &str) -> bool {
         let (Some(base), Some(stream)) = (&self.base, self.streams.get(id)) else { return false };
         let Some(observation) = &stream.last else { return false };
@@ -38,8 +39,9 @@ impl Recorder {
         {
             return false;
         }
-        // A write is durable once its slot is, regardless of who owns the slot now. A primary therefore
-        // also waits for claims on the slots that it has migrated away or is importing.
+        // A replay restores data by slot, regardless of who owns the slot now. So every slot that this primary may
+        // have written to needs a replayable claim from this round or later, including slots that it has migrated
+        // away or is importing.
         let durable_slots =
             self.replayable.slots_where(|latest| latest.round >= observation.round && !latest.is_stale);
         stream.track.written_to.is_subset(&durable_slots)
@@ -54,14 +56,15 @@ impl Recorder {
             None => !is_first,
         };
         let offset = observation.covered.min(primary.confirmable);
-        // Migrated keys were confirmed on their source, whether or not the target's replicas have them yet.
+        // Keys that migrated here were already confirmed on their source, even if this primary's replicas lack
+        // them. So after receiving slots, record the primary's whole stream as confirmed.
         let required_offset =
             if has_new_slots || !primary.incoming.is_empty() { primary.end.offset } else { offset };
         let stream = self.streams.get_mut(id)?;
         stream.track.written_to = primary.slots.or(&primary.incoming);
         if stream.confirmed_round < observation.round && !stream.track.written_to.is_empty() {
             stream.confirmed_round = observation.round;
-            // A replica that only lacks heartbeats has every write.
+            // Stop at the last write, so that a replica that only lacks later heartbeats does not count as stale.
             let end = StreamPosition {
                 id: id.to_owned(),
                 offset: required_offset.min(stream.last_write.max(stream.inherited)),
