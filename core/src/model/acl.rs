@@ -81,8 +81,8 @@ pub struct SystemUserHashes {
     /// When the exporter's password was last changed. Exporters in older Pods still use a previous
     /// password.
     pub exporter_since: Moment,
-    /// Why the Secret must be rewritten: a rotation was requested, a password is missing, or one of its
-    /// files is outdated.
+    /// Why the Secret must be rewritten: a rotation was requested, a password is missing, or one of its files is
+    /// outdated. `None` if it is up to date.
     pub renew: Option<String>,
 }
 
@@ -93,7 +93,7 @@ pub type AclList = BTreeMap<String, String>;
 /// back.
 const REFUSAL_PREFIX: &str = "refused: ";
 
-/// Returns the key for this user's rules in [`AppliedValues`], which also holds settings.
+/// Returns the key for this user's rules in [`AppliedValues`]. The prefix distinguishes it from a setting's name.
 pub fn applied_key(user: &str) -> String {
     format!("user {user}")
 }

@@ -2,8 +2,7 @@
 
 use std::ops::Add;
 
-/// Returns `first * 2^doublings`, capped at `max`. The delay can be a `Duration` or a number in any
-/// unit.
+/// Returns `initial * 2^doublings`, capped at `max`. The delay can be a `Duration` or a number in any unit.
 pub fn doubled_delay<D: Copy + Ord + Add<Output = D>>(initial: D, doublings: u32, max: D) -> D {
     // After 64 doublings, any non-zero delay has reached the cap.
     (0..doublings.min(64)).fold(initial.min(max), |delay, _| (delay + delay).min(max))

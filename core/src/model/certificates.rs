@@ -94,8 +94,8 @@ pub struct Certificates {
 impl PublishedCertificates {
     /// Returns the next state in the rotation to the desired certificates, and the reason for it.
     ///
-    /// Publish it only once every node uses the current state. Any two consecutive states trust each
-    /// other, so nodes can reconnect in any order during the rotation.
+    /// Publish it only once every node uses the current state. Nodes in any two consecutive states accept each
+    /// other's certificates, so they can reconnect in any order during the rotation.
     pub fn next_state(&self, wanted: &CertificateSet) -> Option<(PublishedCertificates, &'static str)> {
         let current = &self.current;
         let state_with = |authorities: &BTreeSet<Fingerprint>, leaf: &Fingerprint| PublishedCertificates {

@@ -34,7 +34,7 @@ pub struct Desired {
     pub shards: u16,
     /// Replicas per shard. With 0, losing a primary loses its data.
     pub replicas: u16,
-    /// How many shards may be missing or replacing a copy at once during planned changes; at least 1.
+    /// How many shards may have a member missing or being replaced at once during planned changes; at least 1.
     pub max_disrupted_shards: u16,
     /// How many shards may get a new image; `None` means all.
     pub canary_shards: Option<u16>,
@@ -217,8 +217,9 @@ impl Scheduling {
         [self.node.shard, self.zone.shard].contains(&SpreadMode::Required)
     }
 
-    /// Returns the zones that the copies of this shard are pinned to, in the order of their Pods
-    /// in a new cluster: `valkey-NAME-SHARD-INDEX` is in zone SHARD + INDEX. Empty: any zone.
+    /// Returns the pinned zone of each of the shard's members, in Pod order for a new cluster:
+    /// `valkey-NAME-SHARD-INDEX` gets entry SHARD + INDEX of `pinned`, wrapping around. Empty if no zones are
+    /// pinned.
     pub fn zones_of(&self, shard: Shard, copies: usize) -> Vec<&Zone> {
         let from = usize::from(shard.0) % self.pinned.len().max(1);
         self.pinned.iter().cycle().skip(from).take(copies).collect()
@@ -295,7 +296,7 @@ impl Desired {
         self.failover.is_safe || self.has_journal()
     }
 
-    /// Whether `spec.backup.continuous` is on.
+    /// Whether writes are continuously backed up to a journal (`spec.backup.continuous`).
     pub fn has_journal(&self) -> bool {
         self.backup.as_ref().is_some_and(|backup| backup.journal_interval_ms.is_some())
     }

@@ -12,7 +12,7 @@ use super::node_timeout;
 pub struct EffectiveSpec {
     /// The adjusted spec, from which Pods and other objects are built.
     pub spec: Desired,
-    /// Size of the largest node in bytes, or 0 if no node has a memory limit or has reported its usage.
+    /// Memory size of the largest node in bytes, or 0 if no node has a memory limit or has reported its usage.
     pub node_size: u64,
     /// Why users without a password stay disabled in an exposed cluster.
     pub hold: Option<OpenUserHold>,

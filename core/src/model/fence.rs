@@ -21,8 +21,8 @@ pub const RENEWAL_MS: u64 = 1_500;
 /// How long after its last renewal a fence trips, in milliseconds.
 pub const TRIPS_AFTER_MS: u64 = 3_000;
 
-/// [`TRIPS_AFTER_MS`] is split into two waits, and this is the length of the second. It gives a node
-/// that was busy during the first wait time to read the renewal and its replicas' acknowledgements.
+/// The queued fence commands wait twice, for [`TRIPS_AFTER_MS`] in total. This is the second wait, in milliseconds.
+/// It gives a node that was busy during the first wait time to read the renewal and its replicas' acknowledgements.
 pub const LAST_WAIT_MS: u64 = 500;
 
 /// A tripped fence stops counting a replica after this many seconds without an acknowledgement.
@@ -34,12 +34,13 @@ pub const LAG_S: u64 = 2;
 /// 8.0 to 9.1).
 pub const FENCED_AFTER_MS: i64 = (LAG_S.cast_signed() + 2) * 1000;
 
-/// How much a journal Pod can add to [`FENCED_AFTER_MS`], in milliseconds. The Pod counts as a replica,
-/// and stops acknowledging this long after the real replicas do.
+/// How much a continuous backup's journal Pod can add to [`FENCED_AFTER_MS`], in milliseconds. The Pod counts as a
+/// replica, and stops acknowledging this long after the real replicas do.
 pub const JOURNAL_DELAY_MS: i64 = 2_000;
 
-/// The longest write pause on a replica whose primary is about to detect that it is in a minority, in
-/// milliseconds. The pause starts late, because it also delays replication if the primary returns.
+/// How long a replica's writes may be paused while waiting for its lost primary to detect that it is in a minority
+/// and stop serving, in milliseconds. The pause starts late, because it also delays replication if the primary
+/// returns.
 pub const MAX_REPLICA_PAUSE_MS: i64 = 4_500;
 
 /// How long the leader keeps renewing fences after it last renewed its Lease, in milliseconds. This
@@ -103,7 +104,7 @@ impl WriteCondition {
     }
 }
 
-/// Whether this setting is managed by the fence rather than by the `spec.config` rule. Invalid values
+/// Whether the fence manages this setting, rather than the planner rule that applies `spec.config`. Invalid values
 /// are left to that rule, which reports Valkey's error.
 pub fn is_fence_setting(desired: &Desired, key: &str) -> bool {
     [MIN_REPLICAS, MAX_LAG].contains(&key)

@@ -83,8 +83,8 @@ pub struct CopyHistory {
     pub unresponsive_owners: BTreeSet<NodeId>,
     /// The last observed state of each responsive slot owner.
     pub last_seen_primaries: BTreeMap<NodeId, LastSeenPrimary>,
-    /// Replicas that were not in `unresponsive_owners` when last seen. A role label that still marks such a
-    /// replica as deposed is outdated.
+    /// Replicas that were not deposed primaries (see `unresponsive_owners`) when last seen. If such a replica's
+    /// role label still says that it was deposed, the label is outdated.
     pub trusted_replicas: BTreeSet<NodeId>,
     /// When each previously in-sync replica lost its link to a primary that kept running.
     pub unlinked_since: BTreeMap<NodeId, Moment>,
@@ -124,7 +124,7 @@ pub struct SyncAttempts {
     pub failures: u32,
     /// Time of the last failure.
     pub failed_at: Moment,
-    /// [`FullSyncs::forks`] at that time.
+    /// [`FullSyncs::forks`] at the time of the last failure.
     pub forks: u64,
 }
 

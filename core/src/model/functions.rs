@@ -30,8 +30,8 @@ pub fn library_digest(code: &[u8]) -> LibraryDigest {
 pub struct NodeLibraries {
     /// The libraries that are loaded.
     pub libraries: Libraries,
-    /// Whether a library deletion was observed on this node. If not, a missing library was never loaded
-    /// there: the node is new and received its slots without the libraries.
+    /// Whether a library deletion was observed on this node. If not, a missing library does not count as deleted,
+    /// because a new node may have received its slots without the libraries.
     pub deleted: bool,
 }
 

@@ -27,7 +27,7 @@ pub enum GeneratedSecret {
 pub enum SecretChange {
     /// Creates the Secret with a new password.
     Create,
-    /// Keeps the passwords.
+    /// Updates the Secret without changing its passwords.
     Refresh,
     /// Adds a new password that applications do not see yet.
     StartRotation,

@@ -65,18 +65,18 @@ pub struct ObservationHistory {
     pub last_contacts: BTreeMap<PodUid, LastContact>,
     /// The primaries on lost workers.
     pub lost_primaries: LostPrimaries,
-    /// With `Safe`: when each primary may have lost contact with a majority of the slot owners,
-    /// counting unresponsive owners as having lost contact.
+    /// In `Safe` failover mode: since when each primary may have been cut off from a majority of the slot owners.
+    /// Unresponsive owners are assumed to have lost contact with it.
     pub contested_since: BTreeMap<NodeId, Moment>,
-    /// With `Safe`: when each primary was confirmed to have lost contact with at least half of the slot
+    /// In `Safe` failover mode: when each primary was confirmed to have lost contact with at least half of the slot
     /// owners.
     pub outnumbered_since: BTreeMap<NodeId, Moment>,
     /// When each shard was last seen with its recorded primary missing and no other node serving its
     /// slots.
     pub unserved_at: BTreeMap<Shard, Moment>,
-    /// The replica that this process told to take over each shard. Kept until the outcome shows in the
-    /// in-sync set or, without a set, on another node. When a primary crashes, `Fast` does not record
-    /// the successor in advance.
+    /// The replica that this process told to take over each shard, because `Fast` failover mode does not record a
+    /// crashed primary's successor in the status in advance. Kept until the shard's in-sync set shows the outcome
+    /// or, if there is no set, until another node reports it.
     pub unrecorded_successors: BTreeMap<Shard, NodeId>,
     /// Workers that recently had an unresponsive Pod, and when.
     pub unresponsive_workers: BTreeMap<WorkerName, Moment>,
@@ -102,8 +102,8 @@ pub struct ObservationHistory {
     pub repeats: Repeats,
     /// Workers that a member could not move to because its Pod was not scheduled there.
     pub refused_workers: BTreeMap<WorkerName, RefusedWorker>,
-    /// When a replacement Pod that was started ahead of its turn was last rejected, unschedulable, or
-    /// terminated before entering service.
+    /// When a prestarted Pod (a replacement created before its member's turn to be replaced) was last rejected,
+    /// unschedulable, or terminated before entering service.
     pub prestart_given_up: Option<Moment>,
     /// The latest series of quota rejections for member Pods.
     pub quota_refusals: Option<QuotaRefusals>,

@@ -1,8 +1,8 @@
 //! The in-sync set of a shard: the members that may be promoted, as recorded in `status.inSync`.
 //!
-//! A *fence* is a node's `min-replicas-to-write` setting. The fences are always at least as strict as
-//! the record says. A change therefore first raises fences, then writes the record conditionally, and
-//! finally lowers fences. It can safely be interrupted after any step. See
+//! A *fence* is a node's `min-replicas-to-write` setting. The nodes' actual fences must always be at least as
+//! strict as the recorded ones. A change therefore first raises fences, then updates the status if it is unchanged
+//! since it was read, and finally lowers fences. It can safely be interrupted after any step. See
 //! `docs/contribute/design/in-sync.md`.
 
 use std::collections::BTreeMap;
@@ -59,9 +59,9 @@ pub struct MissingWrites {
 pub enum Recovery {
     /// The user has to choose between the primary's data and the journal's.
     Undecided,
-    /// The shard is being closed for a refill, although it has keys.
+    /// The shard still has keys, but is being closed to clients so that it can be reloaded from the backup.
     Closing,
-    /// The shard was closed, and opens only after its refill.
+    /// The shard is closed to clients until it has been reloaded from the backup.
     Refill,
     /// The shard continues without the missing writes.
     Accepted,
@@ -89,8 +89,8 @@ impl InSyncSet {
         matches!(self.recovery(), Some(Recovery::Undecided | Recovery::Closing))
     }
 
-    /// Returns the journal branch whose loss has been resolved, so that the primary's history no longer
-    /// has to include it.
+    /// Returns the replication ID of the backup journal branch with the missing writes, once the shard is being
+    /// reloaded or the loss is accepted. From then on, the primary is no longer expected to have those writes.
     pub fn resolved_loss_branch(&self) -> Option<&String> {
         if self.is_in_doubt() { None } else { self.loss.as_ref()?.branch.as_ref() }
     }

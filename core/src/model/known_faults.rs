@@ -26,7 +26,8 @@ type Range = (Version, Version);
 
 const MIN_VERSION: Version = Version::new(0, 0, 0);
 const MAX_VERSION: Version = Version::new(u16::MAX, u16::MAX, u16::MAX);
-/// The first version that encodes the lengths 16383, 2097151 and 268435455 with one byte fewer.
+/// The first version that encodes the lengths 16383, 2097151 and 268435455 with one byte fewer, which makes some
+/// streams incompatible with earlier versions.
 const LENGTH_ENCODING_CHANGED: Version = Version::new(9, 1, 0);
 /// The first version that fixes the length encoding incompatibility, according to its release notes.
 const LENGTH_ENCODING_FIXED: Version = Version::new(9, 1, 3);
@@ -86,7 +87,7 @@ impl RunningFault {
     }
 }
 
-/// Returns the release with the fix if slot statistics crash this version.
+/// Returns the first fixed release if `cluster-slot-stats-enabled` can crash this version.
 pub fn statistics_crash_fixed_in(version: Version) -> Option<Version> {
     STATISTICS_CRASH.fixed_in(version)
 }

@@ -55,8 +55,8 @@ impl WriteHistory {
         }
     }
 
-    /// Whether this node was promoted while `other`, its former primary, is still on the original
-    /// stream.
+    /// Whether this node was promoted from a replica of `other`, and `other` is still on the replication stream
+    /// that they shared.
     pub fn has_branched_from(&self, other: &Self) -> bool {
         self.branch.as_ref().is_some_and(|branch| branch.id == other.end.id)
     }
@@ -73,7 +73,8 @@ impl WriteHistory {
         if theirs.id == self.end.id {
             return Some(self.end.offset.saturating_sub(theirs.offset));
         }
-        // A node is only granted a partial sync if it has no writes past the branch point.
+        // If this node now follows `other`'s stream from the same branch point, it rejoined by partial sync. That
+        // is only granted to a node with no writes past the branch point, so nothing is missing.
         let has_continued =
             self.end.id == other.end.id && self.branch.as_ref().is_some_and(|own| own.id == theirs.id);
         has_continued.then_some(0)

@@ -12,7 +12,7 @@ pub const DATA_PERCENT: u64 = 65;
 pub const DEFAULT_BACKLOG: u64 = 64 << 20;
 /// The limit is divided by this to size the backlog and each slot migration.
 const BACKLOG_DIVISOR: u64 = 32;
-/// How many slot migrations must fit in the target's replica buffer.
+/// How many slot migrations' worth of data must fit in the receiving primary's replica buffer.
 pub const MIGRATIONS_IN_BUFFER: u64 = 3;
 /// The minimum backlog size, in bytes.
 const SMALLEST_BACKLOG: u64 = 1 << 20;
@@ -146,7 +146,7 @@ fn setting<'a>(config: &'a BTreeMap<String, String>, key: &str) -> Option<&'a st
     config.get(key).map(|value| without_quotes(value))
 }
 
-/// Valkey reads a size of 0 as unlimited, which counts as the whole memory limit.
+/// Returns `size`, or the whole memory limit if `size` is 0, which Valkey treats as unlimited.
 fn size_or_limit(size: u64, limit: u64) -> u64 {
     if size == 0 { limit } else { size }
 }

@@ -131,8 +131,8 @@ pub struct NodeReport {
     pub config: BTreeMap<String, String>,
 }
 
-/// Setting for the node's human-readable name. It holds the Pod name until the node is released for
-/// termination.
+/// Setting for the node's human-readable name. It holds the Pod name until the operator *releases* the node, which
+/// lets the Pod's preStop hook finish so that the node can exit.
 pub const NODENAME: &str = "cluster-announce-human-nodename";
 
 /// The [`NODENAME`] prefix that releases a node for termination, followed by the Pod UID. The preStop
@@ -255,7 +255,8 @@ impl NodeReport {
         self.writes.refusal(&self.config)
     }
 
-    /// Whether the node is retiring, so that it never stands for election.
+    /// Whether the node is barred from failover elections (`cluster-replica-no-failover`), which marks it as
+    /// retiring.
     pub fn is_retiring(&self) -> bool {
         self.config.get("cluster-replica-no-failover").is_some_and(|v| v == "yes")
     }
@@ -304,8 +305,8 @@ impl ReplicationLink {
 
     /// Whether the link is up but has been idle for longer than is possible on a working network.
     ///
-    /// After a network failure the link stays up without data until TCP retransmits or
-    /// `repl-timeout` closes it. Measured: 3 to 4 s after the end of a failure of 17 s.
+    /// After a network failure the link stays up without data until TCP retransmits or `repl-timeout` closes it.
+    /// After a 17 s outage, this was measured to take another 3 to 4 s.
     pub fn is_stalled(self) -> bool {
         self.up && self.idle_seconds > LONGEST_IDLE_SECONDS
     }

@@ -79,7 +79,8 @@ impl NodeSummary {
         }
         let listed = entries.get(&self.id).filter(|l| !l.handshake && l.epoch == self.epoch)?;
         let role = self.role(listed, entries)?;
-        // Only a full report shows where the replication stream of a new primary has branched.
+        // A role change needs a full report, because only that shows the offset at which a new primary's
+        // replication stream diverged from its predecessor's.
         if std::mem::discriminant(&role) != std::mem::discriminant(&last.role) {
             return None;
         }

@@ -15,12 +15,12 @@ const LARGE_KEY_MS: u32 = 2000;
 /// Highest default `cluster-node-timeout` in milliseconds. It equals Valkey's own default.
 const MAX_DEFAULT_TIMEOUT_MS: u32 = 15_000;
 
-/// About three times the duration of a fork, during which the node is unresponsive (30 to 45 ms per GB,
-/// measured on Valkey 9.1.2).
+/// Node timeout per GiB of node size, in milliseconds. It is about three times as long as a fork leaves the node
+/// unresponsive (30 to 45 ms per GB, measured on Valkey 9.1.2).
 const TIMEOUT_MS_PER_GIB: u64 = 125;
 
-/// A node pings every peer at least twice per timeout, so this caps it at 40 pings per second in a
-/// cluster of any size.
+/// Node timeout per cluster member, in milliseconds. A node pings every peer at least twice per timeout, so scaling
+/// the timeout keeps that at 40 pings per second in a cluster of any size.
 const TIMEOUT_MS_PER_NODE: u64 = 50;
 
 /// Milliseconds that a primary needs after the node timeout to notice that it is in a minority: its next
@@ -48,7 +48,8 @@ pub fn minority_stops_after_ms(node_timeout_ms: u32) -> i64 {
     i64::from(node_timeout_ms) + MINORITY_MARGIN_MS
 }
 
-/// Returns the timeout from `spec.config`. The default allows for a fork and limits cluster bus traffic.
+/// Returns `cluster-node-timeout` from `spec.config`, or else a default of at least `min_ms` that grows with the
+/// node size and the number of members.
 fn configured_or_default_ms(spec: &Desired, node_size: u64, min_ms: u32) -> u32 {
     let needed = ((node_size >> 30) * TIMEOUT_MS_PER_GIB).max(spec.members() as u64 * TIMEOUT_MS_PER_NODE);
     let default = u32::try_from(needed).unwrap_or(u32::MAX).clamp(min_ms, MAX_DEFAULT_TIMEOUT_MS);

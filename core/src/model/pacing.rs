@@ -20,7 +20,8 @@ const COPIES_PER_WRITE: u64 = 3;
 const FASTEST_GROWTH: u64 = 4 << 20;
 /// The factor by which copy-on-write increases the CPU time of writes.
 const FORK_SLOWDOWN: u64 = 5;
-/// Size of a short write, in bytes.
+/// The assumed size of a write, in bytes, for estimating the cost of queued writes before any rate has been
+/// measured.
 const SHORT_WRITE_BYTES: u64 = 64;
 /// Part of `used_memory_rss` that is code, which the kernel can reclaim, in bytes.
 const CODE_BYTES: u64 = 8 << 20;
@@ -50,8 +51,8 @@ const EARLY_WAIT_MS: u64 = 900;
 /// Wait between admissions while replicas are far behind, in milliseconds. Writes are never stopped
 /// completely for a replica, because it may be dead.
 const CATCH_UP_MS: u64 = 25;
-/// The longest pause that a guard sets without marking the node, in milliseconds. Longer pauses are
-/// assumed to come from an administrator.
+/// The longest write pause that a fork guard sets without recording on the node that the pause is its own, in
+/// milliseconds. Longer pauses without that record are assumed to come from an administrator.
 pub const LONGEST_PAUSE_MS: u64 = 20_000;
 /// Time without any admission after which the fork is aborted, in milliseconds.
 const ABORT_AFTER_PAUSE_MS: u64 = 30_000;
@@ -207,7 +208,8 @@ pub struct Pacer {
     free_memory: Option<u64>,
     /// When the writers were last admitted.
     admitted_at_ms: u64,
-    /// Whether each admission during a fork is one batch, which counts as a millisecond.
+    /// Whether each admission during a fork runs only the writes that are already queued, instead of lasting for a
+    /// set time. Such a batch counts as 1 ms of writing.
     is_batched: bool,
 }
 
@@ -327,7 +329,8 @@ impl Pacer {
         }
         let cost = Cost::between(&before, &sample, limits);
         if let Some(admitted_ms) = NonZeroU64::new(admitted_ms) {
-            // An admission may miss a writer, so the rate drops by at most half.
+            // A busy client may happen to send nothing during one admission, so let the estimated rate drop by at
+            // most half.
             self.rate.memory_per_ms = (cost.memory / admitted_ms).max(self.rate.memory_per_ms / 2);
             self.rate.buffer_per_ms = (cost.buffer / admitted_ms).max(self.rate.buffer_per_ms / 2);
         }
@@ -447,8 +450,9 @@ impl Pacer {
     /// Estimates the running fork's remaining time. A fork that reports no progress and is slower than
     /// assumed is treated as half done.
     ///
-    /// Underestimating only spends the headroom early, after which writes stay paused. Overestimating
-    /// delays writes needlessly. `WriteThrottle::pause_ms` must be far more pessimistic.
+    /// Underestimating only spends the headroom early, after which writes stay paused. Overestimating delays writes
+    /// needlessly. `WriteThrottle::pause_ms` uses a far more pessimistic estimate, because its pause must outlast
+    /// the fork.
     fn remaining_ms(&self, sample: &ForkSample, limits: &ForkLimits) -> Option<u64> {
         let elapsed = sample.at_ms.saturating_sub(self.fork.as_ref()?.start.at_ms);
         let percent_done = sample.child?.percent_done.min(100);

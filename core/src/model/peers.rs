@@ -143,7 +143,8 @@ impl Peer {
         !self.connected || self.suspected || self.failed || self.ip.is_none()
     }
 
-    /// Whether messages from the reporting node arrive without delay.
+    /// Whether the reporting node is connected to this peer, gets prompt replies and does not suspect it of
+    /// failing.
     pub fn is_reached(&self) -> bool {
         self.connected && self.answers && !self.suspected && !self.failed
     }

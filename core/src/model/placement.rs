@@ -15,9 +15,10 @@ pub struct PlacementConstraints {
     pub excluded_zones: BTreeSet<Zone>,
     /// The zone that the Pod is pinned to.
     pub zone: Option<Zone>,
-    /// The member that the Pod replaces, if the only purpose is to move it to a better worker.
+    /// The member that the Pod replaces, if the Pod is created only to relocate that member to another worker.
     pub replaces: Option<PodUid>,
-    /// Whether the Pod is a replacement that is started ahead of its turn, using spare capacity.
+    /// Whether the Pod is a replacement that is started early on spare capacity, before its member's turn to be
+    /// replaced.
     pub prestarted: bool,
 }
 

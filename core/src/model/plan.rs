@@ -174,7 +174,7 @@ pub enum BlockReason {
     Unproven,
     /// A stale copy is missing writes, and the user must decide whether to accept the loss.
     StaleCopy,
-    /// The data of closed shards could not be loaded.
+    /// A restore could not load the data of the shards that are closed to clients.
     RestoreFailed,
 }
 
@@ -296,9 +296,10 @@ pub struct Plan {
     pub waiting: Vec<Waiting>,
     /// What to do with each node's fence until the next plan.
     pub fences: BTreeMap<PodUid, FenceOrder>,
-    /// Whether a standby leaves a forced failover to the leader for now.
+    /// Whether this process is a standby that postpones a forced failover, so that the leader can perform it.
     pub is_left_to_leader: bool,
-    /// Lost shards that the status must record as closed before they get their slots back.
+    /// Lost shards that the status must record as closed to clients before their slots are reassigned to an empty
+    /// node.
     pub shards_to_close: BTreeSet<Shard>,
     /// A new value for `status.balance`. Slots only move once the layout is recorded there.
     pub balance_record: Option<BalanceRecord>,

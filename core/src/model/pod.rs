@@ -6,8 +6,7 @@ use std::net::IpAddr;
 use crate::model::ids::{Fingerprint, Moment, PodName, PodRef, PodUid, Revision, Shard, WorkerName, Zone};
 use crate::model::rollout::PodResources;
 
-/// The startup timeout for a Pod created by an optional move, in milliseconds, including the image
-/// pull.
+/// The startup timeout for a Pod created only to relocate a member, in milliseconds, including the image pull.
 const MOVE_START_TIMEOUT_MS: i64 = 120_000;
 
 /// A Pod as the API server reports it.
@@ -24,8 +23,8 @@ pub struct Pod {
     pub index: u16,
     /// The revision that the Pod was created with or resized to.
     pub revision: Revision,
-    /// The number of consecutive predecessors that failed soon after starting (`valkey.io/failures`).
-    /// Determines the backoff before the next replacement.
+    /// How many of this Pod's predecessors in a row failed soon after starting (`valkey.io/failures`). Determines
+    /// the backoff before the next replacement.
     pub failures: u16,
     /// The worker that the Pod is scheduled on.
     pub worker: Option<WorkerName>,
@@ -49,8 +48,8 @@ pub struct Pod {
     pub has_certificates: bool,
     /// Whether the Pod has a DNS name. Pods created by earlier releases do not.
     pub has_host_name: bool,
-    /// Whether the Pod's DNS name matches the Pod name. If not, that name is available for a stable
-    /// address.
+    /// Whether the Pod's hostname is its Pod name. If not, the DNS name made from the Pod name is free to point at
+    /// a Service IP (a stable address).
     pub hostname_is_pod_name: bool,
     /// Whether the Pod has an exporter. The exporter keeps using the password that was current when the
     /// Pod was created.
@@ -74,8 +73,8 @@ pub struct Pod {
     pub memory_limit: Option<u64>,
     /// The `server` container's requests and limits.
     pub resources: PodResources,
-    /// Whether labels that identify the member are missing or changed. No decision depends on them,
-    /// because name and owner contain the same information.
+    /// Whether labels that identify the member are missing or changed. The operator identifies members by Pod name
+    /// and owner reference instead, so no decision depends on the labels.
     pub mislabelled: bool,
     /// Whether one of the Pod's containers is not ready, such as a crashing exporter. Services then
     /// exclude the whole Pod, whatever the readiness gate says.
@@ -177,9 +176,9 @@ pub struct PodPlacement {
     pub pinned: Option<Zone>,
     /// Whether the Pod has the label that includes it in its shard's anti-affinity.
     pub has_anti_affinity_label: bool,
-    /// The member that the Pod replaces, if the only purpose is to move it to a better worker.
+    /// The member that the Pod replaces, if the Pod was created only to relocate that member to another worker.
     pub replaces: Option<PodUid>,
-    /// Whether the Pod is a replacement that was created ahead of its turn.
+    /// Whether the Pod is a replacement that was created early, before its member's turn to be replaced.
     pub prestarted: bool,
 }
 

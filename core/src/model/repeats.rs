@@ -20,7 +20,8 @@ const STABLE_AFTER_MS: i64 = 75_000;
 /// The recent steps that correct drift.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Repeats {
-    /// A hash of everything that justifies repeating a step.
+    /// A hash of the cluster state, such as the spec and the members. When it changes, repeating a step is
+    /// legitimate, so counting starts over.
     context_hash: u64,
     series: BTreeMap<Step, Series>,
 }

@@ -28,7 +28,8 @@ pub struct HeldImage {
 /// The progress of one Pod's resize.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Resize {
-    /// The resize has not been requested yet. The Pod's revision was computed from these resources.
+    /// The resize has not been requested yet. Contains the old resources, from which the Pod's revision was
+    /// computed.
     Due(Resources),
     /// The kubelet has not applied the resize yet.
     Requested,

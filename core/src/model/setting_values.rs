@@ -1,9 +1,9 @@
 //! Compares setting values the way Valkey interprets them.
 //!
 //! Verified on Valkey 8.0.1, 8.1.1 and 9.1.2 by setting each value and reading it back
-//! (`execute/valkey/settings/tests.rs`). Spellings that this module does not know only match if they
-//! are identical. To cover them, `valkey_config::is_in_effect` also compares against the value read
-//! back right after it was set.
+//! (`execute/valkey/settings/tests.rs`). If Valkey normalizes a value in a way that this module does not model, the
+//! two spellings compare as different. `valkey_config::is_in_effect` covers that case by also comparing against the
+//! value read back right after it was set.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -83,9 +83,9 @@ pub struct Memory {
 impl Memory {
     /// Whether the node rejects writes because its memory is full.
     ///
-    /// If `was_full` is set, the node counts as full until 10% is free. A node that has rejected writes
-    /// counts as full until 5% is free. Client buffers count towards the limit and fluctuate
-    /// constantly, so such a node would soon reject writes again.
+    /// Client buffers count towards the limit and fluctuate constantly, so a node just below the limit would soon
+    /// reject writes again. It therefore counts as full until 10% is free if `was_full` is set, or until 5% is free
+    /// if it has ever rejected a write.
     pub fn is_full(&self, was_full: bool) -> bool {
         let uses_at_least = |percent: u64| self.used / percent >= self.limit / 100;
         let is_nearly_full = (was_full && uses_at_least(90)) || (self.refused > 0 && uses_at_least(95));

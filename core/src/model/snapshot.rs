@@ -41,7 +41,7 @@ pub struct Snapshot {
     pub desired: EffectiveSpec,
     /// The revision of Pods created from the current spec.
     pub revision: Revision,
-    /// Held shards and in-place resizes.
+    /// Shards that a canary keeps on an earlier image, and Pods that are resized in place.
     pub rollout: Rollout,
     /// Pods, workers and other objects from the API server.
     pub kubernetes: KubernetesState,
@@ -125,7 +125,7 @@ impl KubernetesState {
         self.services.iter().filter_map(|(target, state)| Some((*target, state.present()?.route.as_ref()?)))
     }
 
-    /// Whether any Service acts as a stable address.
+    /// Whether any Service acts as a stable address: a Service IP that a node announces instead of its Pod IP.
     pub fn has_stable_addresses(&self) -> bool {
         self.routes().any(|(target, _)| target != ServiceTarget::Primary)
     }
@@ -218,13 +218,13 @@ pub struct RecordedState {
     pub balance: Option<BalanceRecord>,
     /// The last finished backup (`status.backup`).
     pub backup: Option<BackupRecord>,
-    /// The journal (`status.backup.continuous`).
+    /// The state of the continuous backup journal (`status.backup.continuous`).
     pub journal: JournalRecord,
-    /// Where a lost shard is refilled from (`status.backup.refillFrom`).
+    /// The backup location that a lost shard is reloaded from (`status.backup.refillFrom`).
     pub refill_from: Option<RefillSource>,
     /// The members that may be promoted (`status.inSync`).
     pub in_sync: InSyncSets,
-    /// The closed shards (`status.restore`).
+    /// The shards that are closed to clients until their data is restored (`status.restore`).
     pub restore: Option<RestoreRecord>,
     /// `status.rewind`, which may have been copied from another cluster. Use [`Snapshot::rewind`].
     pub rewind: Option<RewindRecord>,

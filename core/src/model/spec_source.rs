@@ -8,7 +8,7 @@ pub enum SpecSource {
     /// The current spec.
     #[default]
     Current,
-    /// The spec, whose Pod template has not produced a serving Pod yet.
+    /// The current spec, but its Pod template has not produced a serving Pod yet.
     UntriedTemplate,
     /// The spec with the last Pod template that worked, for the duration of a repair.
     PreviousTemplate,
@@ -33,7 +33,8 @@ impl SpecSource {
 pub enum ProvenTemplate {
     /// No part of the template.
     Nothing,
-    /// All except the image, in a shard that a canary holds back.
+    /// Everything but the image, because the only Pods in service with this template are in shards that a canary
+    /// keeps on the earlier image.
     AllButImage,
     /// The whole template.
     All,
@@ -45,7 +46,9 @@ pub enum ProvenTemplate {
 pub struct TemplateFallback {
     /// Whether the API server rejected the last new Pod.
     pub(crate) was_rejected: bool,
+    /// The spec generation that this state applies to.
     pub(crate) generation: i64,
+    /// When repairs began to use the previous template; `None` if they do not.
     pub(crate) since: Option<Moment>,
 }
 

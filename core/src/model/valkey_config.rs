@@ -19,9 +19,8 @@ use super::writes::{MAX_LAG, MIN_REPLICAS, STOP_AFTER_FAILED_SNAPSHOT};
 /// been connected for clamp(timeout, 500, 5000) ms (`clusterUpdateState` of Valkey 8.0 to 9.1).
 pub const FORMING_TIMEOUT_MS: u32 = 500;
 
-/// The formation node timeout for clusters that exceed the operator's node budget for
-/// [`FORMING_TIMEOUT_MS`], in milliseconds. At 500 ms, pings overload 100 nodes (measured: formation
-/// took 13.7 s instead of 4.0 s).
+/// The node timeout during formation, in milliseconds, when too many nodes are forming at once to use
+/// [`FORMING_TIMEOUT_MS`]. At 500 ms, pings overload 100 nodes (measured: formation took 13.7 s instead of 4.0 s).
 pub const FORMING_TIMEOUT_LARGE_MS: u32 = 1000;
 
 /// How long the old primary pauses writes during a planned failover, in milliseconds. If it resumes
@@ -118,12 +117,12 @@ pub const SYNC_DELAY: &str = "repl-diskless-sync-delay";
 /// replicas keep their keys.
 pub const POSTPONE_SYNCS: &str = "2147483647";
 
-/// Setting for the number of waiting replicas that starts a full sync regardless of [`SYNC_DELAY`].
-/// Under a memory limit, it is either 0 (never) or [`GUARDED`].
+/// Setting for the number of waiting replicas that starts a full sync regardless of [`SYNC_DELAY`]. Under a memory
+/// limit, the operator only uses it as a marker: it is either 0 (never) or [`GUARDED`].
 pub const GUARD_MARK: &str = "repl-diskless-sync-max-replicas";
 
-/// The [`GUARD_MARK`] value while a fork guard has paused the node. It behaves like 0, and tells the
-/// next operator process that it may lift the pause.
+/// The [`GUARD_MARK`] value while a fork guard has paused the node's writes. It is too high to be reached, so it
+/// behaves like 0. It tells the next operator process that it may lift the pause.
 pub const GUARDED: &str = "2147483647";
 
 /// Whether a node's settings contain the fork guard's mark.

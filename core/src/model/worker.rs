@@ -32,7 +32,7 @@ pub struct Worker {
     /// How many members the worker's allocatable resources could hold if nothing else ran on it; `None` if
     /// unknown.
     pub capacity: Option<usize>,
-    /// The spec field and required value that rule out this worker; `None` if the spec allows it.
+    /// If the spec rules out this worker, the field responsible and the value that it requires.
     pub excluded_by: Option<String>,
 }
 

@@ -12,7 +12,8 @@ pub struct ClientSample {
     /// The number of `READONLY` commands. This reveals readers whose connections are too short-lived to
     /// appear in the client list.
     pub readers: u64,
-    /// The number of `CLIENT KILL` commands. Each renewal of a replica's fence sends one, along with a `READONLY`.
+    /// The number of `CLIENT KILL` commands. The operator sends one `CLIENT KILL` and one `READONLY` each time it
+    /// renews a replica's fence, so this many `READONLY` commands did not come from applications.
     pub kills: u64,
     /// The ID and source address of the newest open connection, if connections were listed.
     pub newest: Option<(u64, IpAddr)>,
@@ -38,7 +39,8 @@ impl Activity {
         Self { since, rejected_after: None, used_after: None, last: None }
     }
 
-    /// Compares a sample with the previous one.
+    /// Records a sample. If it shows client activity since the previous sample, advances `rejected_after` or
+    /// `used_after` to the time of that previous sample.
     pub fn record(&mut self, mut sample: ClientSample, now: Moment) {
         if let Some((at, before)) = self.last {
             sample.newest = sample.newest.max(before.newest);

@@ -38,7 +38,7 @@ impl Access {
     }
 }
 
-/// Why passwordless users are not applied to an exposed cluster.
+/// Why the operator holds back passwordless users while the cluster is reachable from outside Kubernetes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OpenUserHold {
     /// The spec would allow unauthenticated access.

@@ -11,8 +11,8 @@ use super::probes::Probes;
 use super::{PodAddresses, Route};
 use crate::model::ids::{Moment, NodeId};
 
-/// How long the operator waits for a Service, in milliseconds. After that, the member falls back to its
-/// Pod IP or exits, because a broken route must not block rolling updates and drains.
+/// How long the operator waits for a Service to route correctly, in milliseconds. After that, the member announces
+/// its Pod IP or shuts down anyway, because a broken route must not block rolling updates and drains.
 pub const SERVICE_TIMEOUT_MS: i64 = 20_000;
 
 /// How long a node's clients are monitored closely after a Service stops selecting it, in milliseconds.
@@ -39,7 +39,7 @@ pub struct ClientHistory {
     /// Client activity on nodes that applications should no longer be using, up to and including this
     /// pass.
     pub activity: BTreeMap<NodeId, Activity>,
-    /// When stable addresses were last enabled or announced to clients.
+    /// The last time that stable addresses were in use: either enabled or still announced to clients.
     pub last_used: Option<Moment>,
     /// Current and former slot owners.
     pub primaries: BTreeMap<NodeId, PrimaryRecord>,

@@ -31,7 +31,8 @@ pub enum Addresses {
 pub struct Route {
     /// The shard and the index of the Pod that the Service selects.
     pub to: (Shard, u16),
-    /// The node that may announce the address, or the primary for the primary Service.
+    /// The node that may announce this Service's IP as its own address. For the primary Service, the current
+    /// primary.
     pub holder: Option<Holder>,
 }
 
@@ -42,7 +43,7 @@ impl fmt::Display for Route {
     }
 }
 
-/// A node and its Pod IP.
+/// The node that a Service is assigned to, with its Pod IP.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Holder {
     /// The node ID.

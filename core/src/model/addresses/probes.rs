@@ -29,7 +29,7 @@ pub enum Probe {
     Route(IpAddr, NodeId),
     /// DNS resolves the hostname of the stable address with this shard and index.
     Name(Shard, u16),
-    /// This is the DNS domain of the Kubernetes cluster.
+    /// The given name is the Kubernetes cluster's DNS domain.
     Domain(String),
 }
 
@@ -63,6 +63,7 @@ impl Record {
         Self { result: None, since: now, tried_at: now, has_worked: false }
     }
 
+    /// Whether the result, or the lack of one, has stayed the same for at least `BROKEN_AFTER_MS`.
     fn is_overdue(&self) -> bool {
         self.tried_at.since(self.since) >= BROKEN_AFTER_MS
     }

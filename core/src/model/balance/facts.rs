@@ -24,7 +24,7 @@ pub struct LoadFacts {
     pub room: BTreeMap<Shard, u64>,
     /// The memory headroom of a new shard, in bytes.
     pub room_of_new_shard: u64,
-    /// The minimum shard load that can trigger rebalancing, in the same unit as the weights.
+    /// The minimum shard load that can trigger rebalancing, in the same unit as `load.weights`.
     pub floor: u64,
 }
 

@@ -74,7 +74,7 @@ pub fn mul_div(amount: u64, part: u64, whole: u64) -> u64 {
     u64::try_from(exact).unwrap_or(u64::MAX)
 }
 
-/// The load over the last window. Weights are per slot, so they stay valid when slots migrate.
+/// The load over the last sampling window. It is stored per slot, so it stays valid when slots migrate.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Load {
     /// What was measured, which is also the unit of the weights.

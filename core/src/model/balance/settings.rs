@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The number of load samples per window.
+/// The number of load samples taken during `window_ms`.
 pub const SAMPLES_PER_WINDOW: usize = 5;
 
 /// The pause between rebalancing rounds, in windows.
@@ -54,11 +54,11 @@ impl fmt::Display for Measure {
 pub struct BalanceSettings {
     /// What is balanced.
     pub by: Measure,
-    /// Whether rebalancing rounds start automatically. Otherwise they are only reported.
+    /// Whether rebalancing rounds start automatically. Otherwise the imbalance is only reported.
     pub is_automatic: bool,
     /// How far a shard may be above the mean, in percent, from 15 to 100.
     pub tolerance_percent: u16,
-    /// How long a shard must be above the tolerance, in milliseconds, from 10 s to a day.
+    /// How long a shard must stay above the tolerance to trigger rebalancing, in milliseconds, from 10 s to a day.
     pub window_ms: i64,
 }
 

@@ -12,8 +12,8 @@ use super::settings::{BalanceSettings, Measure, SAMPLES_PER_WINDOW};
 use crate::model::ids::{Moment, NodeId, Shard};
 use crate::model::slots::{SLOTS, Slots};
 
-/// The maximum sampling interval until the first weights are available, in milliseconds. It is short
-/// because scaling waits for the weights.
+/// The maximum sampling interval until the first per-slot load (the *weights*) is known, in milliseconds. It is
+/// short because scaling waits for the weights.
 const FIRST_INTERVAL_MS: i64 = 10_000;
 
 /// A slot's entry in `CLUSTER SLOT-STATS`.
@@ -179,8 +179,8 @@ impl LoadWindow {
                             .collect(),
                     )
                 }
-                // The slot counters exclude I/O, which accounts for up to 95% of the time. They are
-                // therefore only comparable within a shard.
+                // The per-slot CPU counters exclude I/O, which accounts for up to 95% of the time, so they cannot
+                // be compared across shards. Use them only to split the node's busy time among its slots.
                 Measure::Cpu => {
                     let busy = mul_div(now.busy_us?.checked_sub(before.busy_us?)?, 1_000_000_000, elapsed_us);
                     Some(apportion(busy, command_times(before, now)?))

@@ -7,9 +7,9 @@ use crate::model::pacing::ForkSample;
 /// The process that runs a guard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Owner {
-    /// The operator. The data goes to another node, so the fork continues if the operator is killed.
+    /// The operator. The fork sends its data to another node, so it continues if the operator is killed.
     Operator,
-    /// The backup Pod reads the snapshot itself, so the child exits if the Pod is killed.
+    /// The backup Pod. It reads the snapshot itself, so the forked child exits if the Pod is killed.
     Backup,
 }
 
@@ -63,7 +63,8 @@ pub enum Action {
     /// Executes the queued writes, then pauses for this long. The node does both atomically, so writes
     /// are never left unpaused.
     AdmitBatch(u64),
-    /// Records on the node that its pause belongs to a guard, or removes the record.
+    /// Sets or clears a marker on the node that tells the next operator that the write pause is a guard's and may
+    /// be taken over.
     Mark(bool),
     /// Allows or postpones the fork for a full sync.
     AllowSync(bool),

@@ -60,8 +60,8 @@ pub use action::{Action, Owner, Reading};
 /// How long a guard waits for an expected fork to start, and keeps running after the fork, in
 /// milliseconds. A newly attached replica requests its sync immediately.
 const LINGER_MS: u64 = 700;
-/// How long a guard keeps running after it last delayed writes, in milliseconds. Writers that outpace
-/// the replicas would otherwise disconnect one replica after another.
+/// How long a guard keeps running after it last delayed writes, in milliseconds. Without throttling, writes that
+/// outpace replication would overflow the replicas' buffers and disconnect them one after another.
 const THROTTLED_LINGER_MS: u64 = 10_000;
 /// How long a child may take to exit after an abort, in milliseconds. A child that runs longer must
 /// have been started by a client or a module.
@@ -265,7 +265,7 @@ impl ForkGuard {
         self.track_fork(reading);
         if !self.is_needed(reading.sample.at_ms) {
             return match self.forbid_sync() {
-                // The sync was allowed until now and may still fork, so take one more reading.
+                // A sync was allowed until now and may have just forked, so take one more reading before leaving.
                 Some(forbid) => vec![forbid],
                 None => self.leave(),
             };
@@ -400,8 +400,8 @@ impl ForkGuard {
         if was_armed { Some(Action::Disarm) } else { None }
     }
 
-    /// Forbids syncs, and leaves the rest to the next reading. That shows whether a sync has forked in
-    /// the meantime, and whether a slot migration is waiting to fork.
+    /// Starts an abort by forbidding syncs. The next reading then shows whether there is anything to abort: a sync
+    /// that forked in the meantime, or a slot migration that is waiting to fork.
     fn begin_abort(&mut self) -> Vec<Action> {
         self.phase = Phase::Aborting;
         self.forbid_sync().into_iter().collect()

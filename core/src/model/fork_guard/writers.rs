@@ -25,7 +25,7 @@ const SNAPSHOT_PAUSE_MS: u64 = 1000;
 const PAUSE_TRUSTED_MS: u64 = 1000;
 /// The shortest time from which a fork's progress is extrapolated, in milliseconds.
 const SHORTEST_ELAPSED_MS: u64 = 1000;
-/// The length of a pause that was taken over from a previous guard.
+/// Placeholder for the unknown length of a pause that was taken over from a previous guard.
 const UNKNOWN_LENGTH: u64 = u64::MAX;
 /// The assumed speed of the `fork` call, in bytes per millisecond: half the slowest measured speed.
 const FORK_SPEED: u64 = 10 << 20;
@@ -63,7 +63,8 @@ pub(super) struct WriteThrottle {
     /// [`Reading::sent`] when the guard began.
     first_sent: Option<u64>,
     delayed_ms: u64,
-    /// The delay that the fork's progress justifies, in milliseconds.
+    /// How long the slowest supported storage would need for the data copied so far, in milliseconds. Delaying
+    /// writes for this long counts as justified.
     justified_delay_ms: u64,
 }
 
@@ -140,8 +141,8 @@ impl WriteThrottle {
         }
     }
 
-    /// Decides a new pace. Throttled writes wait and are then admitted, unless they have waited so
-    /// long that [`Self::check_queues`] must come first.
+    /// Decides a new pace, and returns the actions that delay writes and then admit them. After a long wait, the
+    /// admission is left to [`Self::check_queues`], which first checks how much clients have queued.
     fn decide_pace(&mut self, sample: &ForkSample, limits: &ForkLimits) -> Result<Vec<Action>, GuardFailure> {
         self.pace = self.pacer.pace(*sample, limits);
         let mut actions = self.update_pause(sample, limits)?;
@@ -237,7 +238,7 @@ impl WriteThrottle {
             self.forked_at_ms = Some(reading.sample.at_ms);
         }
         let copied = child.map_or(0, |child| limits.copy / 100 * child.percent_done.min(100));
-        // A child reports only after 1024 keys, which may be gigabytes.
+        // Also measure progress in bytes sent: a child reports only after 1024 keys, which may be gigabytes.
         let sent = reading.sent.saturating_sub(*self.first_sent.get_or_insert(reading.sent));
         self.justified_delay_ms = self.justified_delay_ms.max(copied.max(sent) / SLOWEST_STORAGE);
     }
@@ -268,7 +269,8 @@ impl WriteThrottle {
         is_recent && pause.ms != UNKNOWN_LENGTH && pause.ms >= needed_ms / 2
     }
 
-    /// Whether the node must be marked first, so that the next operator recognises the long pause.
+    /// Whether a marker must be set on the node before pausing, so that the next operator knows that it may take
+    /// over the long pause.
     fn needs_mark(&self, sample: &ForkSample) -> bool {
         self.is_batched(sample) && !self.is_marked
     }

@@ -7,7 +7,7 @@ use crate::model::memory_budget::MemoryBudget;
 
 const MIB: u64 = 1 << 20;
 
-/// A primary and its writers.
+/// The parameters of a simulated primary and its write load.
 #[derive(Clone, Copy, Debug)]
 struct Load {
     limit: u64,

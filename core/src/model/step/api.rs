@@ -86,7 +86,7 @@ pub enum ApiStep {
         /// The precondition that the Pod's node must still satisfy.
         only_if: DeletionPrecondition,
     },
-    /// Requests the spec's resources for a running Pod, and records the attempt on it.
+    /// Requests an in-place resize of a running Pod to the spec's resources, and records the attempt on the Pod.
     ResizePod {
         /// The Pod.
         pod: PodRef,
@@ -163,7 +163,7 @@ pub enum ApiStep {
         /// What changes.
         change: SecretChange,
     },
-    /// Creates a transfer Pod.
+    /// Creates a transfer Pod, which runs a task such as a backup, restore or import.
     StartTransfer(Box<Task>),
     /// Deletes a transfer Pod.
     StopTransfer {

@@ -48,8 +48,8 @@ impl Step {
         }
     }
 
-    /// Whether `later` must be skipped if this step in the `First` lane does not succeed. Running nodes
-    /// do not depend on these objects, so a rejected object never blocks their recovery.
+    /// Whether `later` must be skipped if this step in the `First` lane does not succeed. Failing to write an
+    /// object only skips the steps that use that object, so it never blocks the recovery of running nodes.
     pub fn is_needed_by(&self, later: &Step) -> bool {
         match self {
             Step::Api(ApiStep::MarkFormed) => {
@@ -72,8 +72,8 @@ impl Step {
 
     /// Whether the rest of the lane continues if this step does not succeed.
     ///
-    /// `GuardFork` qualifies only for full syncs. Without a guard, a full sync waits, but a slot
-    /// migration would fork anyway.
+    /// A failed `GuardFork` lets the lane continue only if it was for a full sync, which simply waits for a guard.
+    /// A slot migration later in the lane would fork without the guard's protection.
     pub fn lane_continues_on_failure(&self) -> bool {
         matches!(
             self,

@@ -112,13 +112,14 @@ impl Step {
         self.is_prestart() || self.move_target().is_some()
     }
 
-    /// Whether the step only adjusts when a node accepts writes, which changes nothing about the cluster.
+    /// Whether the step only controls when a node accepts writes, without changing the cluster's members, roles or
+    /// slots.
     pub fn keeps_serving(&self) -> bool {
         matches!(self, Self::Node(NodeStep::KeepServing { .. } | NodeStep::HoldWrites { .. }))
     }
 
-    /// Whether the step is safe without the Lease, because the other primaries vote on it or its rule
-    /// has already accounted for this process's leadership state.
+    /// Whether the step may run without the Lease: either it is a failover that the other primaries must vote for,
+    /// or it only controls when a node accepts writes and was planned with this process's leadership state in mind.
     pub fn needs_no_lease(&self) -> bool {
         self.keeps_serving()
             || matches!(self, Self::Node(NodeStep::ForceFailover { by, .. }) if by.needs_votes())

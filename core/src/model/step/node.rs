@@ -141,7 +141,8 @@ pub enum NodeStep {
         /// The epoch, unique in the cluster.
         epoch: u64,
     },
-    /// Resets a node's fence, or suspends or restores its node timeout.
+    /// Lets a node keep accepting writes, by resetting its fence (`min-replicas-to-write`) or by suspending its
+    /// node timeout while there is no majority of primaries. Also restores that timeout afterwards.
     KeepServing {
         /// The node.
         on: Target,

@@ -33,7 +33,8 @@ impl FailoverBasis {
 /// Evidence that a primary has stopped taking writes, even though it may still be running.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum StopEvidence {
-    /// Its fence was armed or recorded, and it has lost a replica that the fence needs.
+    /// Its fence (`min-replicas-to-write`) was either set permanently or armed to apply on losing the operator, and
+    /// it has lost a replica that the fence requires.
     Fence,
     /// It has been unable to reach a majority of the slot owners for longer than the node timeout.
     Minority,

@@ -16,16 +16,16 @@ pub type NodeSettings = (Target, BTreeMap<String, String>);
 pub struct SetChange {
     /// The record that must still be in the status for the change to apply.
     pub from: Option<InSyncSet>,
-    /// Settings that satisfy both the old and the new set.
+    /// Node settings to apply before the status is written. They satisfy both the old and the new set.
     pub tighten: Vec<NodeSettings>,
-    /// The node that must still be the primary. Otherwise, a replica could be dropped for having lost a
-    /// primary that has just crashed.
+    /// The node that must still be the primary. Without this check, a replica could be removed from the set for
+    /// losing its link just as the primary crashed, when it is needed for the failover.
     pub primary: Option<Target>,
     /// The replicas that must have caught up with the primary.
     pub joining: Vec<Target>,
     /// The new record.
     pub to: Option<InSyncSet>,
-    /// Settings that satisfy only the new set.
+    /// Node settings to apply after the status is written. They satisfy only the new set.
     pub relax: Vec<NodeSettings>,
 }
 

@@ -32,7 +32,7 @@ pub enum Object {
     Policy,
     /// The `PodDisruptionBudgets`, which limit evictions per shard.
     Budget,
-    /// The `EndpointSlices` that provide hostnames and fallbacks for stable addresses.
+    /// The `EndpointSlices` that provide hostnames and fallback endpoints for the Service IPs that nodes announce.
     Endpoints,
 }
 
