@@ -27,6 +27,7 @@ pub fn parse_applications(list: &str) -> impl Iterator<Item = Application> {
         let (command, flags) =
             (client_field(line, "cmd=")?.split('|').next()?, client_field(line, "flags=")?);
         let source = client_field(line, "addr=")?.parse::<SocketAddr>().ok()?.ip();
+        // Skip system users (`_…`), Valkey's own `(superuser)`, and replication links (flags `M` and `S`).
         let is_internal = client_field(line, "user=")?.starts_with(['_', '(']) || flags.contains(['M', 'S']);
         if is_internal || source.is_loopback() || UNRELATED_TO_DATA.contains(&command) {
             return None;

@@ -58,8 +58,8 @@ impl NodeLine {
         self.flags.contains(&flag)
     }
 
-    /// Returns the port to use with this node's IP address, given that the queried node was reached on
-    /// port `queried_port`.
+    /// Returns the port on which to reach this node at its Pod IP, given that the queried node was reached on
+    /// `queried_port`.
     ///
     /// With `spec.networking.external`, the listed port belongs to a gateway or Service rather than the
     /// Pod. Operator-managed nodes are recognized by their hostnames, which start with the Pod name.

@@ -1,15 +1,15 @@
-//! The commands that arm a [fence](crate::model::fence), which makes an isolated primary reject writes.
-//! They rely on Valkey discarding the commands queued behind a blocking command when the connection
-//! closes (measured on Valkey 8.0.1, 8.1.1 and 9.1.2).
+//! The commands that arm a [fence](crate::model::fence), which makes an isolated primary reject writes. A `CONFIG
+//! SET` is queued behind a blocking command, and runs (*trips* the fence) unless the connection is closed first.
+//! Valkey discards the queued commands in that case (measured on Valkey 8.0.1, 8.1.1 and 9.1.2).
 
 use super::guard_commands::{Pipeline, pipeline, switch_key_in, wait};
 use crate::model::Slots;
 use crate::model::fence::{Fence, LAST_WAIT_MS, TRIPS_AFTER_MS, WriteCondition};
 use crate::model::writes::{MAX_LAG, MIN_REPLICAS};
 
-/// Returns the command that disarms a fence by killing its connection. If there is no fence yet, it is
-/// sent with an unused client ID, because the node's `CLIENT KILL` counter serves as evidence that
-/// fences are being renewed.
+/// Returns the command that disarms a fence by killing its connection. If there is no fence yet, the command names
+/// an unused client ID. That still increments the node's `CLIENT KILL` counter, which is how the operator can tell
+/// that fences are being renewed.
 pub fn disarm(client: Option<u64>) -> Pipeline {
     pipeline(&format!("CLIENT KILL ID {}", client.unwrap_or(i64::MAX.unsigned_abs())))
 }

@@ -15,11 +15,12 @@ pub const SECTIONS: [&str; 6] = ["clients", "cpu", "memory", "persistence", "rep
 /// The `INFO` field for [`Reading::sent`].
 pub const SENT_BYTES_FIELD: &str = "total_net_repl_output_bytes";
 
-/// The prefix of the nonexistent keys that a dead man's switch blocks on when it runs on a replica.
+/// The prefix of the nonexistent keys that a dead man's switch blocks on when it runs on a replica. The switch is a
+/// blocked connection with commands queued behind it that abort the fork.
 const SWITCH_KEY_PREFIX: &str = "valkey-operator:switch:";
 
-/// Blocks the connection for the appended timeout in milliseconds, because no node has a million
-/// replicas.
+/// A sleep on the node: append a timeout in milliseconds. It always blocks for the full timeout, because no node
+/// has a million replicas.
 const WAIT: &str = "WAIT 1000000";
 
 /// Builds a reading for a fork that runs on the primary itself. `at_ms` is the time of the reply.
@@ -44,9 +45,9 @@ pub fn lift() -> Pipeline {
     pipeline("CLIENT UNPAUSE")
 }
 
-/// Unpauses writes for `admit_ms` (plus 1 to 2 ms), then pauses them again. The node does the timing,
-/// so a slow guard or network cannot extend the admission. `WAIT` fails on a node that has become a
-/// replica.
+/// Unpauses writes for `admit_ms` (plus 1 to 2 ms), then pauses them again. The node does the timing, so a slow
+/// guard or network cannot leave writes unpaused for longer. The `WAIT` used for this fails on a node that has
+/// become a replica.
 pub fn admit(admit_ms: u64, pause_ms: u64) -> Pipeline {
     [lift(), pipeline(&format!("{WAIT} {}", admit_ms.max(1))), pause(pause_ms)].concat()
 }
@@ -64,8 +65,9 @@ pub fn mark(is_guarded: bool) -> Pipeline {
     pipeline(&format!("CONFIG SET {GUARD_MARK} {}", if is_guarded { GUARDED } else { "0" }))
 }
 
-/// Returns the operator's dead man's switch: it aborts the fork and unpauses writes, unless its
-/// connection is closed in time. Replicas that are in sync reconnect while writes are paused.
+/// Returns the operator's dead man's switch: it aborts the fork and unpauses writes, unless its connection is
+/// closed in time. Aborting disconnects all replicas, so writes stay paused briefly while the in-sync ones
+/// reconnect.
 pub fn operator_switch() -> Pipeline {
     let abort_fork =
         pipeline(&format!("CLIENT KILL TYPE replica; CLUSTER CANCELSLOTMIGRATIONS; {WAIT} {CHILD_EXIT_MS}"));

@@ -134,7 +134,7 @@ impl Info {
     /// Returns the writes that the node has applied (sections `replication` and `persistence`).
     pub fn write_history(&self) -> WriteHistory {
         let id = |name| self.get(name).unwrap_or_default().to_owned();
-        // This field is the offset of the first diverging byte, or -1 if there is no branch.
+        // `second_repl_offset` is the first byte after the last promotion, or -1 if there was none.
         let branch = self.count("second_repl_offset").checked_sub(1);
         WriteHistory {
             end: StreamPosition { id: id("master_replid"), offset: self.count("master_repl_offset") },

@@ -7,7 +7,7 @@ const MAX_LINE_BYTES: usize = 23;
 /// How many bytes of a command name are needed to determine its [`Kind`].
 const MAX_NAME_BYTES: usize = 9;
 
-/// What a command means for the journal.
+/// The kinds of commands that the continuous backup's journal distinguishes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
     /// `PING`.

@@ -95,7 +95,7 @@ pub fn decode(buffer: &[u8]) -> io::Result<Option<(Value, usize)>> {
     match buffer.first() {
         None => return Ok(None),
         Some(b'+' | b'-' | b':' | b'$' | b'*') => {}
-        // Another protocol may never send a line terminator.
+        // Reject other protocols, such as TLS, on the first byte, because they may never send a line terminator.
         Some(_) => return Err(not_resp()),
     }
     let mut rest = buffer;
@@ -111,8 +111,8 @@ pub fn read_value(from: &mut impl BufRead) -> io::Result<Value> {
     read_nested(from, MAX_DEPTH, u64::MAX)
 }
 
-/// Reads a reply from at most `available` bytes. A longer string fails early, so that [`decode`] does not copy a large
-/// reply again for every packet.
+/// Reads a reply from at most `available` bytes. A longer string is reported as incomplete before it is read, so
+/// that [`decode`] does not copy a partial reply again each time a packet arrives.
 fn read_nested(from: &mut impl BufRead, depth_left: u32, available: u64) -> io::Result<Value> {
     let line = read_line(from)?;
     Ok(match line.split_first() {

@@ -117,7 +117,7 @@ fn is_number(text: &str) -> bool {
 fn add_instance(page: &mut Exposition, node_labels: &str, info: &Info) {
     let field_text = |name: &str| info.get(name).unwrap_or_default();
     let mode = info.get("server_mode").or(info.get("redis_mode")).unwrap_or_default();
-    // The labels of a member already contain its role.
+    // Non-empty `node_labels` already include the role.
     let role = if node_labels.is_empty() { field_text("role") } else { "" };
     let label_pairs = [
         ("role", role),

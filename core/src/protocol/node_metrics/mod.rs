@@ -58,7 +58,8 @@ impl NodeMetrics {
     /// Adds a node's metrics from its `INFO` and `CLUSTER INFO` replies. If `member` is `None`, the
     /// samples have no identifying labels.
     pub fn add_node(&mut self, member: Option<&NodeLabels>, info: &str, cluster: &str) {
-        // Valkey 9.1 repeats CLUSTER INFO in INFO.
+        // Parse both replies as one, so that the `CLUSTER INFO` fields that Valkey 9.1 repeats in `INFO` are
+        // exported only once.
         let Ok(info) = Info::parse(&[info, "\n", cluster].concat()) else {
             return self.add_unresponsive(member);
         };

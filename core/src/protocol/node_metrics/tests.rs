@@ -4,8 +4,8 @@ use std::fmt::Write as _;
 use super::*;
 use crate::protocol::testdata::{VERSIONS, recorded};
 
-/// Families of `redis_exporter` that need more than `INFO` and `CLUSTER INFO`, are about the
-/// exporter itself, or exist by mistake (`redis_db_keys_cached`).
+/// Prefixes of the `redis_exporter` families that the operator does not export. They need more than `INFO` and
+/// `CLUSTER INFO`, describe the exporter itself, or exist by mistake (`redis_db_keys_cached`).
 const OMITTED_FAMILIES: [&str; 7] = [
     "redis_config_",
     "redis_db_keys_cached",

@@ -82,7 +82,7 @@ pub(super) fn convert_hash(value: &[u8], is_packed: bool, has_minimum: bool) -> 
         }
     } else {
         for _ in 0..original.input.length()? {
-            // Expiry times are stored relative to `minimum`, starting at 1.
+            // Each expiry time is stored as `time - minimum + 1`, and 0 means no expiry.
             let expires_ms = match original.input.length()? {
                 0 => Some(0),
                 offset => minimum.checked_add_unsigned(offset - 1),

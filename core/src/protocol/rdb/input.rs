@@ -22,6 +22,7 @@ enum Encoding {
     Lzf,
 }
 
+/// Reads from `stream`, checksumming every byte and also writing it to `copy`.
 pub(super) struct Input<R, W> {
     stream: R,
     copy: W,

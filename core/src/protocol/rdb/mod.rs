@@ -191,7 +191,8 @@ impl<R: BufRead, W: Write> Reader<R, W> {
                 246 => return Err(RdbError::Unsupported(EARLY_FUNCTIONS.to_owned())),
                 247 => {
                     let name = value::module_type_name(input.length()?);
-                    // The first value only says whether this comes before or after the keys.
+                    // The first value only says whether this block comes before or after the keys, so there is real
+                    // data only if more values follow.
                     if value::skip_module_values(input)? > 1 {
                         return Ok(Some(Entry::ModuleData(name)));
                     }
@@ -213,7 +214,8 @@ impl<R: BufRead, W: Write> Reader<R, W> {
                 253 => key.expires_ms = Some(i64::from(i32::from_le_bytes(input.array()?)) * 1000),
                 254 => self.database = input.length()?,
                 255 => return input.finish(self.version >= CHECKSUM_VERSION).map(|()| None),
-                // What follows is not necessarily a key name, so reading one could look like truncation.
+                // An unknown opcode may not be followed by a key name. Reading one anyway could misreport the
+                // snapshot as truncated.
                 opcode @ FIRST_OPCODE.. => {
                     return Err(RdbError::Unsupported(format!(
                         "the snapshot contains the unknown opcode {opcode}; copy the data with a tool that uses SCAN"

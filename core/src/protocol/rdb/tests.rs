@@ -61,7 +61,8 @@ fn detects_truncation_and_bit_flips() {
         for bit in 0..8 {
             let mut changed = bytes.clone();
             changed[at] ^= 1 << bit;
-            // Version 1 has no checksum. The caller would notice the trailing bytes instead.
+            // One flip turns the header into version 1, which has no checksum, so the reader cannot detect it. The
+            // caller would notice the trailing bytes instead.
             assert!(
                 entries(&changed).is_err() || changed.starts_with(b"REDIS0001"),
                 "flipping bit {bit} of byte {at} should be detected"

@@ -40,7 +40,7 @@ fn skip_native<R: BufRead, W: Write>(input: &mut Input<R, W>, type_number: u8) -
             input.skip(if length < 253 { length.into() } else { 0 })
         }),
         HASH => skip_items(input, |input| input.skip_strings(2)),
-        // A sorted set.
+        // A sorted set with binary scores.
         5 => skip_items(input, |input| input.skip_string().and_then(|()| input.skip(8))),
         MODULE => skip_module_values(input).map(drop),
         // A list of plain and packed nodes.
@@ -115,7 +115,8 @@ fn skip_stream<R: BufRead, W: Write>(input: &mut Input<R, W>, type_number: u8) -
     Ok(())
 }
 
-/// Returns how many counters follow the stream length for this type number.
+/// Returns how many length-encoded metadata fields, such as the halves of the last entry ID, follow a stream's
+/// entry count.
 pub(super) fn counters_after_length(type_number: u8) -> u64 {
     if type_number >= 19 { 7 } else { 2 }
 }

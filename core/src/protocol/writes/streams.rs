@@ -25,8 +25,8 @@ pub(super) fn parse_trimming<'a>(args: &'a [&'a [u8]]) -> Write<'a> {
                 trims = true;
                 length
             }
-            // The source rewrote the trim as exact, and Valkey only accepts `LIMIT` with an exact trim
-            // from a primary.
+            // Drop `LIMIT`. The source has already made the trim exact, and Valkey rejects `LIMIT` with an exact
+            // trim unless it comes from a primary.
             [arg, ..] if is_one_of(arg, &["LIMIT"]) => 2,
             [arg, ..] if is_one_of(arg, &["IDMP", "IDMPAUTO"]) => {
                 unsupported = Some("XADD with IDMP or IDMPAUTO");
