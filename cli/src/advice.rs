@@ -57,7 +57,7 @@ pub(crate) fn unreserved_memory(desired: &Desired) -> Option<Advice> {
     })
 }
 
-/// Returns the advice for a spec. `clients` are the peers that may connect; `None` means all.
+/// Returns the advice for a spec. `clients` are the network policy peers that may connect; `None` means anyone.
 pub fn spec_advice(desired: &Desired, clients: Option<&[NetworkPolicyPeer]>) -> Vec<Advice> {
     let cluster_advice = [
         nobody_can_log_in(desired),
@@ -172,7 +172,7 @@ fn databases_are_ignored(desired: &Desired) -> Option<Advice> {
     ))
 }
 
-/// A schedule such as `*/90 * * * *` is valid, but means every hour.
+/// Warns about a cron step that exceeds its field's range. For example, `*/90 * * * *` is valid, but runs every hour.
 fn cron_step_too_large(desired: &Desired) -> Option<Advice> {
     let schedule = desired.backup.as_ref()?.schedule.as_ref()?;
     let fields = schedule.split_whitespace().zip([(60, "hour"), (24, "day")]);

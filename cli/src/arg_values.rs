@@ -7,7 +7,7 @@ use k8s_openapi::jiff::Timestamp;
 use jiff::SignedDuration;
 use valkey_cluster_core::api::{Severity, StatusReason};
 
-/// Cluster states and condition types, excluding notices.
+/// The cluster states and condition types that `--until` accepts. It also accepts any reason of `Notice` severity.
 const CONDITIONS: [&str; 14] = [
     "Ready",
     "Initializing",

@@ -14,7 +14,8 @@ use crate::connection::{Connection, describe_error, lacks_permission};
 use crate::in_pod::{CliOutput, NoReply, Nodes};
 use crate::logins::AppUser;
 
-/// A client pause with more time remaining than this was not started by the operator. In milliseconds.
+/// The longest client pause that the operator normally sets, in milliseconds. A pause with more time remaining is
+/// attributed to someone else.
 const FOREIGN_PAUSE_MS: u64 = valkey_cluster_core::model::pacing::LONGEST_PAUSE_MS;
 
 /// The result of a dry run. `Why` is the API server's message, or an `Advice` (problem and fix).
@@ -134,8 +135,8 @@ pub async fn try_write(
         }
         other => return (None, classify_write_reply(&other)),
     };
-    // Ignore pauses during a full sync. The operator then uses a long pause to throttle writes, but
-    // still lets them through.
+    // Ignore pauses during a full sync: the operator throttles writes then by setting a long pause and lifting it
+    // repeatedly, so writes still get through.
     let is_paused = |info: &Info| {
         let syncs = info.full_syncs();
         info.write_state().paused_ms > FOREIGN_PAUSE_MS && !syncs.is_forked && syncs.receivers.is_empty()
@@ -163,7 +164,7 @@ async fn delete_unused_key(nodes: &Nodes, users: &[AppUser], pod: &str, slot: u1
 /// Classifies the `DEL` reply. Returns `None` if the next user should be tried.
 fn classify_deletion(output: Result<CliOutput, NoReply>, is_named_user: bool) -> Option<WriteResult> {
     match output {
-        // The login check reports a rejected password.
+        // A separate check already reports rejected passwords, so just try the next user.
         Ok(output) if output.errors.contains("AUTH failed") => None,
         Ok(output) if is_named_user && output.replies.starts_with("NOPERM") => None,
         other => Some(classify_write_reply(&other.map(|output| output.replies))),

@@ -67,7 +67,7 @@ pub enum Reachability {
     Replied,
     /// A node replied, but it does not own the slot that the endpoint was announced for.
     OtherNode,
-    /// A server with this node ID replied instead of the node that holds the address.
+    /// A server with this node ID replied instead of the node that the Service's IP is assigned to.
     WrongId(String),
     /// The hostname does not resolve.
     Unresolved,
@@ -89,8 +89,8 @@ pub async fn test_client_path(
     let client = Client { nodes: nodes.with_command_timeout(COMMAND_TIMEOUT), desired, pod, own_ip };
     let mut path = ClientPath { pod: pod.to_owned(), ..ClientPath::default() };
 
-    // While TLS is being enabled or disabled, every connection fails. Do not blame the network for
-    // that.
+    // Connect to the Pod's own node first. If even that fails, as it does while TLS is being enabled or disabled, skip
+    // the other tests rather than blame the network.
     let own_endpoint = format!("{own_ip}:{CLIENT_PORT}");
     if let Reachability::Failed(why) = client.connect(&own_endpoint, None).await {
         let with_or_without = if desired.template.tls.is_some() { "with" } else { "without" };
@@ -237,14 +237,15 @@ impl Client<'_> {
         Some(endpoint.to_owned())
     }
 
-    /// Checks that the expected node replies at `ip`. If not, returns the endpoint and the failure.
+    /// Checks that the expected node replies at `ip`. If it does not, returns the endpoint and the failure.
     async fn compare_id(&self, login: &Login, ip: &str, expected: &NodeId) -> Option<(String, Reachability)> {
         let arguments = [self.connect_args(ip), vec!["cluster", "myid"]].concat();
         let reachability = classify_id(&self.nodes.run(self.pod, login, &arguments).await.ok()?, expected);
         (reachability != Reachability::Replied).then(|| (format!("{ip}:{CLIENT_PORT}"), reachability))
     }
 
-    /// Sends `EXISTS` for a key in the given slot as the given user, falling back to `PING`.
+    /// Tests `endpoint` by sending `EXISTS` for a key in the given slot as the given user. Sends an unauthenticated
+    /// `PING` instead if there is no usable user, or the host cannot be trusted with a password.
     async fn connect(&self, endpoint: &str, user_and_slot: Option<(&AppUser, u16)>) -> Reachability {
         let Some((host, port)) = endpoint.rsplit_once(':') else {
             return Reachability::Failed("it has no port".to_owned());

@@ -8,14 +8,14 @@ use valkey_cluster_core::model::transfer::{Place, Work};
 const HTTP_PORT: u16 = 80;
 const HTTPS_PORT: u16 = 443;
 
-/// A transfer Pod's destination. `host` is `None` for a cloud provider's public endpoint.
+/// Where a backup, restore or import Pod connects to. `host` is `None` for a cloud provider's public endpoint.
 pub(crate) struct Destination {
     pub(crate) host: Option<String>,
     pub(crate) port: u16,
 }
 
 impl Destination {
-    /// Returns `None` for a volume.
+    /// Returns the import source, or the storage's proxy or endpoint. Returns `None` if the storage is a volume.
     pub(crate) fn of(work: &Work) -> Option<Self> {
         if let Work::Import(server) = work {
             return Self::parse(&server.address);

@@ -1,4 +1,4 @@
-//! Computes the effective spec from the objects that the plugin has read.
+//! Computes the effective spec, which is the requested spec as the operator adjusts it to the live cluster.
 
 use std::collections::BTreeMap;
 
@@ -10,9 +10,8 @@ use valkey_cluster_core::report::recorded_state;
 use valkey_cluster_core::resources::addresses::ServiceSummary;
 use valkey_cluster_core::resources::effective_spec::{LiveCluster, effective_spec};
 
-/// Returns the effective spec as far as the status and the Services determine it. Pods and nodes are left
-/// out, so that the checks cover the requested certificate and memory limit even if the operator is holding
-/// them back.
+/// Returns the effective spec, based only on the cluster's status and Services. It deliberately ignores Pods and nodes,
+/// so that the checks see the requested certificate and memory limit even if the operator is not applying them yet.
 ///
 /// # Errors
 /// If the spec is invalid.
@@ -20,7 +19,7 @@ pub fn spec_to_check(cluster: &ValkeyCluster, services: &[Service]) -> Result<Ef
     Ok(adjusted_to(cluster, services, desired(cluster)?))
 }
 
-/// Like [`spec_to_check`], for a spec that the cluster does not have yet.
+/// Like [`spec_to_check`], but adjusts `requested` instead of the cluster's current spec.
 pub fn adjusted_to(cluster: &ValkeyCluster, services: &[Service], requested: Desired) -> EffectiveSpec {
     let live = LiveCluster {
         pods: &BTreeMap::new(),

@@ -40,7 +40,8 @@ fn may_allow(rule: &NetworkPolicyEgressRule, destination: &Destination) -> bool 
     let has_port = ports.is_empty() || ports.iter().any(|port| covers_port(port, destination.port.into()));
     let peers = rule.to.as_deref().unwrap_or_default();
     if destination.service().is_some() {
-        // Rules refer to the Pod's port, which may differ from the Service port.
+        // Rules match the target Pod's port, which may differ from the Service port. So assume that any port other than
+        // DNS could be the right one.
         let may_match_port = has_port || !ports.iter().all(is_for_dns);
         return may_match_port && (peers.is_empty() || !peers.iter().all(is_own_peer));
     }

@@ -182,7 +182,7 @@ impl Nodes {
         Self { command_timeout, ..self.clone() }
     }
 
-    /// Whether the spec restricts the user `default`, so that only metrics can be read.
+    /// Whether the spec restricts the `default` user. Commands then need a system user's login.
     pub fn is_restricted(&self) -> bool {
         self.is_restricted
     }

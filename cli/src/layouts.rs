@@ -11,7 +11,7 @@ pub fn slots_by_shard(cluster: &ValkeyCluster) -> Layout {
     topology.filter_map(|t| Some((Shard(u16::try_from(t.shard).ok()?), t.slots.parse().ok()?))).collect()
 }
 
-/// Returns `status.balance` if `spec.balance` is set. Otherwise the operator ignores it.
+/// Returns `status.balance` if `spec.balance` is set. Without that field, the operator ignores the record.
 fn active_balance_record(cluster: &ValkeyCluster) -> Option<BalanceRecord> {
     cluster.spec.balance.and_then(|_| recorded_state(cluster.status.as_ref()?).balance)
 }

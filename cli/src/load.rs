@@ -26,7 +26,8 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_RESPONSE_BYTES: usize = 16 << 20;
 /// The permission that a port-forward needs.
 const PORT_FORWARD_PERMISSION: &str = "create and get pods/portforward in the operator's namespace";
-/// The start of the operator's response body for an unknown URL path.
+/// The start of the operator's 404 body for an unknown URL path. It distinguishes an operator without the load endpoint
+/// from one that has no measurement yet.
 const UNKNOWN_PATH_BODY: &[u8] = b"not found";
 /// The `Unbalanced` condition's reason when the load cannot be measured.
 const NO_STATISTICS: &str = "NoStatistics";

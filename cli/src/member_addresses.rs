@@ -1,6 +1,6 @@
-//! Resolves the hostnames that nodes announce without using cluster DNS, which is unavailable from
-//! outside. A hostname's first label names either a stable address's Service or a Pod. The announced
-//! port is ignored, because it may belong to a gateway or Service.
+//! Resolves the hostnames that nodes announce without using cluster DNS, which is unavailable from outside. A
+//! hostname's first label names either a Pod or the Service that gives a node its stable IP address. The announced port
+//! is ignored, because it may belong to a gateway or Service.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -20,8 +20,8 @@ use valkey_cluster_core::resources::labels;
 use crate::connection::Connection;
 use crate::port_forward::cluster_ip;
 
-/// Minimum interval between Pod list requests. It adds to the measured write gap when a new Pod has
-/// just become primary.
+/// Minimum interval between Pod list requests. A new primary's hostname resolves only after the next request, so this
+/// delay can lengthen the write gap that `probe` measures.
 const MIN_REFRESH_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Returns a map from announced endpoints to socket addresses. Hostname lookups trigger a background
@@ -59,8 +59,8 @@ pub fn pod_address(pod: &Pod) -> Option<IpAddr> {
     pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok()
 }
 
-/// Lists the Pods and Services. Permission to list Services is only required with stable addresses.
-/// Other clusters still try, in case stable addresses are enabled during the run.
+/// Lists the Pods and Services. Permission to list Services is only required with stable addresses. Without them, it
+/// still lists the Services but ignores errors, in case stable addresses are enabled during the run.
 async fn read_addresses(
     connection: &Connection,
     cluster: &str,

@@ -64,7 +64,8 @@ impl OperatorState {
             .as_ref()
             .ok()
             .and_then(|deployments| absence_reason(deployments, &self.namespace));
-        // An operator without leader election, or in another namespace, has no Lease here.
+        // A missing Lease does not prove inactivity: the operator may run without leader election, or in a namespace
+        // other than the one that was queried.
         let lease = self.lease.as_ref().ok().and_then(Option::as_ref);
         absent.or_else(|| lease_holder(Some(lease?), now).err())
     }
@@ -107,8 +108,8 @@ pub fn pod_selector() -> String {
     labels::operator_selector().into_iter().collect::<Selector>().to_string()
 }
 
-/// Lists the operator Deployments in all namespaces. Falls back to a second selector for the first
-/// release, which lacks the dedicated operator label.
+/// Lists the operator Deployments in all namespaces. If none has the dedicated operator label, tries a second selector,
+/// because the operator's first release does not set that label.
 ///
 /// # Errors
 /// If they cannot be listed.
@@ -152,7 +153,8 @@ pub fn operator_namespace(deployments: &[Deployment], namespace: &str) -> String
 /// # Errors
 /// If they cannot be listed, or there are none.
 pub async fn list_pods(connection: &Connection) -> Result<(Api<Pod>, Vec<String>)> {
-    // This needs a cluster-wide permission that few users have, so errors are ignored.
+    // Listing Deployments needs a cluster-wide permission that few users have. On error, assume the default install
+    // namespace.
     let deployments = list_deployments(connection.client.clone()).await.unwrap_or_default();
     let operator_ns = operator_namespace(&deployments, &connection.namespace);
     let pods: Api<Pod> = Api::namespaced(connection.client.clone(), &operator_ns);

@@ -65,7 +65,7 @@ async fn pod_at(pods: &Api<Pod>, ip: IpAddr) -> Result<Option<String>> {
     Ok(candidates.iter().find(|pod| alive(pod)).map(ResourceExt::name_any))
 }
 
-/// Returns the Pod that a stable address currently routes to.
+/// Returns the Pod that the Service with this cluster IP (a node's stable address) currently routes to.
 async fn pod_behind(services: &Api<Service>, ip: IpAddr) -> Result<String> {
     let by_cluster_label = ListParams::default().labels(labels::CLUSTER);
     let cluster_services =

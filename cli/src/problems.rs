@@ -30,7 +30,8 @@ pub fn cluster_problems(cluster: &ValkeyCluster) -> Vec<Problem> {
     let Some(status) = &cluster.status else { return Vec::new() };
     let mut problems: Vec<Problem> = Vec::new();
     for condition in problem_conditions(status) {
-        // The reason belongs to the first message only.
+        // A condition can join several messages, but its reason describes only the first, so use the reason's remedy at
+        // most once.
         let mut general_remedy = remedy_for_condition(cluster, condition);
         for message in condition.message.split(PROBLEM_SEPARATOR) {
             let mut problem = Problem {
@@ -98,8 +99,8 @@ pub fn problem_conditions(status: &ValkeyClusterStatus) -> impl Iterator<Item = 
     })
 }
 
-/// Returns the reason that determines a condition's severity and remedy. For `Unbalanced`, the
-/// condition type is used instead.
+/// Returns the reason that determines a condition's severity and remedy. For the `Unbalanced` condition, returns its
+/// type instead of its reason.
 fn cause_of(condition: &Condition) -> StatusReason {
     match StatusReason::from(condition.type_.as_str()) {
         StatusReason::Unbalanced => StatusReason::Unbalanced,
@@ -112,7 +113,7 @@ fn remedy_for_condition(cluster: &ValkeyCluster, condition: &Condition) -> Optio
     let is_loading = cluster.status.as_ref().is_some_and(|status| status.restore.is_some());
     match cause_of(condition) {
         StatusReason::Unbalanced if condition.reason == "Waiting" => None,
-        // Closed shards are not backed up, so the restore has to finish first.
+        // No action is needed: shards are not backed up while they load data, so backups resume after the restore.
         StatusReason::BackupFailed | StatusReason::JournalInterrupted if is_loading => None,
         cause => remedy_for(cluster, cause.as_str()),
     }

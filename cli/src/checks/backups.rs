@@ -30,7 +30,8 @@ pub(super) fn check_backups(
     let name = facts.cluster.name_any();
     let mut findings = Vec::new();
     findings.extend(status.last_restore.as_ref().map(|restore| check_restore(&facts.cluster, restore, now)));
-    // The failure has its own finding, and anything else here would repeat or contradict it.
+    // A backup failure is already reported from the status conditions, and the findings below would repeat or
+    // contradict it.
     if problem_conditions(status).any(|c| StatusReason::from(c.reason.as_str()).is_backup_failure()) {
         return findings;
     }

@@ -1,4 +1,5 @@
-//! Turns the facts about a cluster into findings. Does no I/O.
+//! Turns the facts about a cluster into findings. A shard is *closed* while it rejects clients during a restore, and
+//! *open* otherwise. Does no I/O.
 
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::Timestamp;
@@ -147,7 +148,7 @@ fn check_state(facts: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findin
         Some(State::Ready) if findings.is_empty() => {
             findings.push(Finding::new(&name, Level::Ok, "Ready, no problems reported"));
         }
-        // Another finding says why the shards are closed.
+        // A restore is loading data, which `check_loading` already reports.
         Some(State::Initializing)
             if status.restore.as_ref().is_some_and(|restore| restore.progress.is_some()) => {}
         Some(State::Initializing | State::Reconciling) if status.reason != StatusReason::Paused.as_str() => {
@@ -251,7 +252,8 @@ fn check_writes(facts: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findi
     });
     let mut findings: Vec<Finding> = write_findings.collect();
     findings.dedup();
-    // The test write is a deletion, which succeeds even on a node that is out of memory.
+    // The test write is a deletion, which succeeds even on a node that is out of memory. So do not claim that writes
+    // work if a primary is full.
     let is_full =
         facts.primaries.iter().any(|primary| primary.memory.is_some_and(|memory| memory.is_full(true)));
     if findings.is_empty() && !facts.primaries.is_empty() && !are_all_closed(status) && !is_full {
@@ -298,7 +300,7 @@ fn check_eviction(cluster: &ValkeyCluster, outcome: &EvictionResult) -> Finding 
             "the only copy of a shard cannot be evicted: a drain waits for its replacement",
         ),
         EvictionResult::Allowed => Finding::new(name, Level::Ok, "a Pod can be evicted during a drain"),
-        // Kubernetes marks a member Ready a few seconds later than the operator does.
+        // Only a warning: the cluster can report Ready a few seconds before Kubernetes marks its Pods Ready.
         EvictionResult::WaitsForOwnBudget(why) => Finding::new(
             name,
             Level::Warning,

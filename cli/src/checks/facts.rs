@@ -140,7 +140,7 @@ pub async fn read_installation(connection: &Connection) -> Installation {
         pods: known(pods.map(|list| list.items), &format!("list pods in {operator_ns}")),
         missing_permissions: match &operator.deployments {
             Ok(_) => missing_permissions(connection, &operator_ns).await,
-            // The operator's service account is unknown.
+            // Without the Deployments, it is unknown which service account to check.
             Err(why) => Err(why.clone()),
         },
         workers,
@@ -239,7 +239,7 @@ pub async fn read_cluster_facts(
     if let Ok(desired) = spec_to_check(&facts.cluster, facts.services.as_deref().unwrap_or_default()) {
         Box::pin(add_needs(cache, operator, &desired, &status, &mut facts)).await;
         users = app_users(cache, &desired).await;
-        // Closed shards reject clients by design.
+        // Skip the client tests during a restore, when shards deliberately reject clients.
         if status.formed && status.restore.is_none() {
             let objects =
                 (facts.pods.as_deref().unwrap_or_default(), facts.services.as_deref().unwrap_or_default());
@@ -250,6 +250,7 @@ pub async fn read_cluster_facts(
     ClusterFacts { primaries: primaries.into_iter().flatten().collect(), ..facts }
 }
 
+/// Adds the facts about what the cluster needs from its namespace, and about other objects that select its Pods.
 async fn add_needs(
     cache: &NamespaceCache,
     operator: &OperatorState,

@@ -45,8 +45,8 @@ pub(super) fn check_failover(name: &str, desired: &Desired, status: &ValkeyClust
     findings
 }
 
-/// Returns a worker that hosts at least half of the primaries, provided that one of them has a replica
-/// on another worker.
+/// Returns a worker that hosts at least half of the primaries, provided that one of them has a replica on another
+/// worker. If that worker is lost, too few primaries remain for Valkey to elect the replica.
 fn quorum_critical_worker(status: &ValkeyClusterStatus) -> Option<&str> {
     let mut primaries: BTreeMap<&str, (usize, bool)> = BTreeMap::new();
     for shard in &status.topology {

@@ -93,7 +93,8 @@ impl MemberPods<'_> {
     }
 }
 
-/// Whether the selector only uses labels that any other installation of Valkey could have.
+/// Whether the selector probably matches by accident, because it only uses generic `app.kubernetes.io/` labels that any
+/// other installation of Valkey could have.
 fn is_accidental(selector: &LabelSelector) -> bool {
     let in_expressions = selector.match_expressions.iter().flatten().map(|expression| &expression.key);
     let keys: Vec<&String> =

@@ -69,7 +69,7 @@ fn check_endpoints(facts: &ClusterFacts) -> Finding {
     }
 }
 
-/// Recommends stable addresses, unless the spec rules them out.
+/// Recommends giving clients stable Service IPs instead of Pod IPs, unless the spec explicitly asks for Pod IPs.
 fn check_addresses(cluster: &ValkeyCluster, status: &ValkeyClusterStatus) -> Finding {
     let name = cluster.name_any();
     let requested = cluster.spec.networking.as_ref().and_then(|networking| networking.addresses);
@@ -135,7 +135,8 @@ fn check_traffic_policies(name: &str, services: &[Service]) -> Option<Finding> {
     Some(Finding::new(name, Level::Warning, text).with_next_step(next))
 }
 
-/// Returns the name of a traffic policy that is `Local`. kube-proxy ignores a headless Service.
+/// Returns the name of the traffic policy field that is set to `Local`, if any. Skips headless Services, which
+/// kube-proxy ignores.
 fn local_policy(spec: &ServiceSpec) -> Option<&'static str> {
     if spec.cluster_ip.as_deref() == Some("None") {
         None

@@ -14,8 +14,8 @@ use crate::terminal::{Screen, print_note};
 
 /// Interval for redrawing ages. The operator's liveness is checked every second tick.
 const TICK: Duration = Duration::from_secs(1);
-/// How long to wait for an active operator before a result in a stale status counts as a failure. A
-/// standby takes over within this time.
+/// How long to wait for an operator to become active when the status shows a result but is stale. After that, the
+/// command fails. A standby operator takes over within this time.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Redraws the status on every change until `check_done` returns `Some(succeeded)`. On timeout, prints

@@ -22,7 +22,9 @@ const CUTOVER_PENDING_NOTE: &str =
 
 /// The outcome of a cutover.
 enum CutoverOutcome {
+    /// The import finished, and the cluster now accepts clients.
     Opened(Box<LastRestore>),
+    /// A check blocked the cutover.
     Refused(ImportStatus),
 }
 
@@ -111,7 +113,7 @@ async fn wait_for_cutover(
     let is_cancelled =
         |cluster: &ValkeyCluster| (is_current(cluster) && refused_import(cluster).is_none()).then_some(true);
     follow_until(connection, name, "the import to resume", timeout, is_cancelled).await?;
-    // The cutover checks may have passed just before the patch.
+    // Read the cluster again: it may have cut over after all, just before `follow` was turned back on.
     match connection.cluster(name).await?.status.filter(|status| status.restore.is_none()) {
         Some(status) => Ok(status.last_restore.map(|last| CutoverOutcome::Opened(Box::new(last)))),
         None => Ok(outcome),

@@ -53,7 +53,7 @@ pub async fn run(connection: &Connection, arguments: &ProbeArguments) -> Result<
         return Ok(false);
     }
     let outcome = run_while_writing(&checker, arguments).await;
-    // This also removes the keys.
+    // Stopping the checker also deletes its test keys.
     let report = checker.stop().await?;
     print_line(&result_line(&report));
     if let Err(error) = &outcome {

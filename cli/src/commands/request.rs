@@ -152,7 +152,8 @@ pub async fn rotate_passwords(connection: &Connection, args: &RequestArguments) 
     Ok(false)
 }
 
-/// Returns the resource versions of the events that report a completed rotation.
+/// Returns the resource versions of the events that report a completed rotation. The list changes when another rotation
+/// completes.
 async fn settled_events(connection: &Connection, name: &str) -> Result<Vec<Option<String>>> {
     let events: Api<Event> = Api::namespaced(connection.client.clone(), &connection.namespace);
     let params =

@@ -30,7 +30,7 @@ pub async fn run(connection: &Connection, arguments: &RewindArguments) -> Result
     let (name, wait) = (&arguments.cluster.name, arguments.cluster.wait);
     let cluster = connection.cluster(name).await?;
     refuse_if_paused(&cluster)?;
-    // The request would take effect whenever an operator returns, which could be much later.
+    // Refuse if no operator is active: the request would stay pending, and could rewind the cluster much later.
     if let Some(why) = OperatorState::read(connection).await.inactivity(Timestamp::now()) {
         return Err(Failure::Refused(format!("no operator is active: {why}")).into());
     }
@@ -72,8 +72,8 @@ pub async fn run(connection: &Connection, arguments: &RewindArguments) -> Result
 /// serving again.
 fn outcome<'a>(cluster: &'a ValkeyCluster, request: &RewindRequest) -> Option<&'a RewindStatus> {
     let rewind = own_rewind(cluster).filter(|rewind| rewind.number >= request.number)?;
-    // An unrelated problem may keep the cluster from becoming Ready, so also accept its next backup,
-    // which clears `refill_to`.
+    // An unrelated problem may keep the cluster from becoming Ready, so also treat it as serving once it has taken a
+    // backup after the rewind, which clears `refill_to`.
     let is_serving = has_condition(cluster, "Ready") || rewind.refill_to.is_none();
     let has_ended = rewind.phase == RewindState::Refused || (rewind.phase == RewindState::Done && is_serving);
     (has_ended || rewind.number > request.number).then_some(rewind)

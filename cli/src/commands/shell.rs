@@ -51,7 +51,8 @@ pub async fn run(connection: &Connection, arguments: &CliArguments) -> Result<bo
     let is_terminal = cfg!(unix) && std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
     let tty = arguments.arguments.is_empty() && is_terminal;
     let (mut process, can_close_input) = start_valkey_cli(connection, &pod, &args, tty).await?;
-    // Given a command, `valkey-cli` only reads stdin if an option tells it to, and options come first.
+    // If the first argument is a command, `valkey-cli` does not read stdin: that needs an option such as `-x`, which
+    // would have to come before the command.
     let input = match arguments.arguments.first() {
         Some(arg) if !arg.starts_with('-') => Input::Unused,
         _ if can_close_input || std::io::stdin().is_terminal() => Input::Stream,
@@ -69,7 +70,7 @@ enum Input {
     Unused,
     /// Stdin is streamed, and EOF closes the stream.
     Stream,
-    /// Stdin is buffered and sent with a length prefix. The stream stays open.
+    /// Stdin is read in full and sent with a length prefix, because exec protocol version 4 cannot signal EOF.
     Buffered(Vec<u8>),
 }
 
@@ -170,7 +171,8 @@ async fn send_input(
     }
 }
 
-/// Copies the output that follows the start marker. Anything before it may be the echoed password.
+/// Copies the Pod's output to stdout, starting after `START_MARKER`, which is printed once the password has been read.
+/// Earlier output may contain the terminal's echo of the password.
 async fn copy_output(mut reader: impl AsyncRead + Unpin) -> std::io::Result<()> {
     let mut writer = tokio::io::stdout();
     let (mut buffer, mut seen_marker) = (vec![0; 4096], false);

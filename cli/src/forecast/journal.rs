@@ -8,6 +8,7 @@ use valkey_cluster_core::resources::valkey_conf::memory_limit;
 /// 30 days in seconds.
 const MONTH_S: u32 = 2_592_000;
 
+/// Returns the backup settings and the journal's upload interval in seconds, if continuous backup is enabled.
 fn journal_settings(desired: &Desired) -> Option<(&BackupSettings, u32)> {
     let backup = desired.backup.as_ref()?;
     Some((backup, backup.journal_interval_ms? / 1000))
@@ -58,7 +59,7 @@ pub(super) fn notes(before: Option<&Desired>, after: &Desired) -> Vec<String> {
     notes
 }
 
-/// Returns why the journal would not work.
+/// Returns an error message if continuous backup is enabled but the Valkey image is too old for it.
 pub(super) fn obstacle(after: &Desired) -> Option<String> {
     let version = journal_settings(after).and(known_faults::parse_image_version(&after.template.image))?;
     (version < REPLAY_SINCE)

@@ -123,8 +123,8 @@ pub fn forecast_change(
     let pods = pod_changes(old, &before, &after, measured, running_version);
     let replaces_pods = pods.replaced > 0;
     let (live, replacing) = changed_fields(old, new, |desired| {
-        // Always count an image change, even if it only replaces Pods in combination with a higher
-        // canary limit.
+        // Always list a changed image as replacing Pods. Applied alone it may replace none, if the same change also
+        // raises `spec.canaryShards`.
         let single_change = pod_changes(old, &before, desired, measured, running_version);
         replaces_pods
             && (single_change.replaced + single_change.resized > 0
@@ -226,8 +226,8 @@ fn known_bug_warning(desired: &Desired) -> Option<String> {
         .map(|warning| warning.message)
 }
 
-/// Returns the changed fields: those that are applied live, and those that replace Pods. A field
-/// replaces Pods if it alone changes their revision.
+/// Returns the changed fields: those that are applied live, and those that replace Pods. Each field is classified by
+/// calling `replaces_pods` on the old spec with only that field changed.
 fn changed_fields(
     old: &ValkeyCluster,
     new: &ValkeyCluster,

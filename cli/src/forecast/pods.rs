@@ -1,4 +1,5 @@
-//! Forecasts which Pods a change replaces, resizes in place or holds back for a canary. Does no I/O.
+//! Forecasts which Pods a change replaces, resizes in place or holds back for a canary. A shard is *held* if
+//! `spec.canaryShards` keeps it on its old image. Does no I/O.
 
 use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::model::valkey_config::{DATABASES, is_live_on};
@@ -26,7 +27,8 @@ pub(super) fn pod_changes(
     running_version: Option<Version>,
 ) -> PodChanges {
     let stable_image = old.status.as_ref().and_then(|status| status.image.as_deref());
-    // The spec does not show which shards were updated before `canaryShards` was lowered.
+    // Use the images that the shards actually run: if `canaryShards` was lowered, more shards may already be updated
+    // than the spec suggests.
     let observed = measured.images.iter().map(|(shard, image)| (*shard, image.as_str())).collect();
     let previously_held = held_images(before, &observed, stable_image);
     let stable_image =
@@ -72,7 +74,8 @@ pub(super) fn pod_changes(
     changes
 }
 
-/// Returns the spec with this image, and without the settings that the nodes change live or ignore.
+/// Returns the spec with this image, and without the config settings that never require a new Pod: those that Valkey
+/// can change at runtime, and `databases`, which it ignores.
 fn with_image(desired: &Desired, image: &str, running_version: Option<Version>) -> Desired {
     let mut desired = desired.clone();
     image.clone_into(&mut desired.template.image);

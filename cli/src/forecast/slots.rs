@@ -72,7 +72,8 @@ pub(super) fn forecast_slots(
         Some(layout) => moves_between(&owners, layout),
         None => balancing_moves(&owners, after.shards),
     };
-    // In `Report` mode, the operator only computes a layout to replace a recorded one.
+    // Whether the operator computes a new slot layout for the new shard count. In `Report` mode, it does so only if the
+    // status already records a layout, and that layout is for a different count.
     let computes_layout = after.balance.is_some_and(|settings| match &recorded {
         Some(layout) => !matches_shard_count(&layout),
         None => settings.is_automatic,

@@ -27,7 +27,8 @@ impl Mismatch {
 /// not describe the failing field.
 pub(super) fn explain_unreadable(spec: &Value) -> Option<String> {
     let error_path = ValkeyClusterSpec::deserialize(Lenient(spec)).err()?.within("spec").path;
-    // Ignore mismatches in other fields, which may be fine: `--set` converts numbers to strings.
+    // Report only the field that failed to deserialize. Other mismatches may be harmless, because `--set` accepts a
+    // number for a string field.
     let mut errors = mismatches("spec", spec, &spec_schema()?).into_iter();
     errors.find(|mismatch| mismatch.path.starts_with(&error_path)).map(Mismatch::describe)
 }

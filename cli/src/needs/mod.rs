@@ -107,8 +107,8 @@ pub async fn try_restore(cache: &NamespaceCache, needs: &Needs) -> Vec<CheckResu
     try_transfers(cache, needs, &[Purpose::Restore]).await
 }
 
-/// Checks the prerequisites of transfer Pods. The storage itself is not tested, because only those Pods
-/// can reach it.
+/// Checks the prerequisites of the backup, journal or restore Pods, as selected by `purposes`. The storage itself is
+/// not tested, because only those Pods can reach it.
 async fn try_transfers(
     cache: &NamespaceCache,
     needs: &Needs,
@@ -212,7 +212,7 @@ pub async fn try_missing_service(
         .services
         .iter()
         .find(|required| live.iter().all(|other| other.name_any() != required.name_any()))?;
-    // The status already reports a name conflict with someone else's Service.
+    // If someone else's Service has taken the name, return nothing: the status already reports that conflict.
     let api: Api<Service> = Api::namespaced(connection.client.clone(), &connection.namespace);
     if matches!(api.get_metadata_opt(&missing.name_any()).await, Ok(Some(_))) {
         return None;

@@ -9,7 +9,9 @@ use valkey_cluster_core::resources::quantity::{format_binary, parse_thousandths}
 /// A cluster's quota usage. The default is zero, for a cluster that does not exist yet.
 #[derive(Default)]
 pub struct Footprint {
+    /// The whole cluster's usage while no Pod is being replaced.
     steady_state: Usage,
+    /// The usage of a single member Pod.
     member: Usage,
 }
 

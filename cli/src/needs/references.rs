@@ -74,7 +74,7 @@ pub(super) async fn secret_written_at(cache: &NamespaceCache, name: &str) -> Opt
     Some(newest)
 }
 
-/// A key with an empty value counts as missing.
+/// Returns the Secret's keys, except those with a blank value, which count as missing.
 fn secret_keys(secret: Secret) -> BTreeSet<String> {
     let entries = secret.data.into_iter().flatten();
     entries.filter(|(_, value)| !value.0.trim_ascii().is_empty()).map(|(key, _)| key).collect()

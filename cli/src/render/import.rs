@@ -12,7 +12,7 @@ use super::text::{Entry, format_bytes, format_count};
 pub const READINESS_REMEDY: &str = "use the same hash tag for all keys in a command or transaction, and \
                                     replace commands that Valkey does not support";
 
-/// Returns how many writes would fail on a cluster; `None` if there were none.
+/// Summarizes the source's writes that would fail in cluster mode; `None` if there were none.
 pub fn describe_readiness(report: &ReadinessReport) -> Option<String> {
     let kinds = [
         (report.cross_slot_commands, "cross-slot command"),
@@ -43,7 +43,8 @@ pub(super) fn import_entries(restore: &RestoreStatus) -> Vec<Entry> {
     if let Some(problem) = &import.source_problem {
         entries.push(Entry::new(Tone::Bad, "Import", problem.as_str()));
     }
-    // Skip the error while the import is still failing, because a condition already reports it.
+    // Show the last error only once the import has recovered and reports a lag again. Until then, a condition already
+    // reports the error.
     let last_error = restore.last_error.as_ref().filter(|_| restore.lag_bytes.is_some());
     if let Some(why) = import.last_restart.as_ref().or(last_error) {
         entries.push(Entry::new(Tone::Busy, "Import", format!("a previous attempt stopped: {why}")));

@@ -36,8 +36,8 @@ impl<'a> Journal<'a> {
         windows
     }
 
-    /// Whether `time` is definitely outside the recovery windows. Allows for the status rounding the
-    /// windows inwards to whole seconds.
+    /// Whether `time` is definitely outside the recovery windows. Tolerates up to a second at each edge, because the
+    /// status rounds a window's start up and its end down to whole seconds.
     pub fn excludes(&self, time: Timestamp) -> bool {
         let is_before = |start: &Time| time.as_second() < start.0.as_second() - 1;
         self.status.first_restorable_time.as_ref().is_some_and(is_before)

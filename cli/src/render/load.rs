@@ -37,8 +37,8 @@ pub fn render_load(cluster: &ValkeyCluster, facts: &LoadFacts, style: &Style) ->
     lines
 }
 
-/// Renders the verdict while slots are moving to the recorded layout. Works without load data, which
-/// the operator does not report during a slot migration.
+/// Renders the progress while slots are moving to the layout in `status.balance`; `None` at other times. Works without
+/// load data, which the operator does not report during a slot migration.
 pub fn render_moving_slots(cluster: &ValkeyCluster, style: &Style) -> Option<Vec<String>> {
     let record = cluster.status.as_ref()?.balance.as_ref().filter(|record| record.reached_at.is_none())?;
     let moves = moves_between(&slots_by_shard(cluster), &recorded_layout(cluster)?);

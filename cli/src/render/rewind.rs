@@ -7,7 +7,7 @@ use valkey_cluster_core::api::rewind_status::RewindStatus;
 
 use super::journal::Journal;
 
-/// Returns the last rewind, unless the status was copied from another cluster.
+/// Returns `status.rewind`, unless its UID shows that the status was copied from another cluster.
 pub(crate) fn own_rewind(cluster: &ValkeyCluster) -> Option<&RewindStatus> {
     cluster
         .status

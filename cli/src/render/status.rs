@@ -261,7 +261,7 @@ fn header_line(cluster: &ValkeyCluster, is_stale: bool, style: &Style) -> String
 /// Returns the replica count per shard, from either `replicas` or `replicasPerShard`.
 fn replicas_per_shard(cluster: &ValkeyCluster) -> usize {
     let spec = &cluster.spec;
-    // The operator rejects a spec in which the two fields conflict.
+    // If the two fields conflict, the operator rejects the spec anyway, so just show `replicas`.
     let count = valkey_io::replicas(spec.replicas, spec.replicas_per_shard).unwrap_or(spec.replicas);
     usize::try_from(count).unwrap_or(0)
 }
@@ -282,7 +282,7 @@ pub(crate) fn pause_condition(status: &ValkeyClusterStatus) -> Option<&Condition
 
 /// Formats an operation's kind, stage, progress bar, counter, rate, and remaining and elapsed time.
 fn describe_operation(operation: &Operation, status: &ValkeyClusterStatus, style: &Style) -> String {
-    // There is no `OperationKind` for a requested failover.
+    // The status reports a user-requested failover as `Repairing`, so give it a clearer label here.
     let is_requested =
         status.hand_over.as_ref().is_some_and(|request| request.state == HandOverState::Pending);
     let mut parts =

@@ -30,7 +30,8 @@ fn balanced_by(by: &str, mode: &str) -> ValkeyCluster {
     cluster
 }
 
-/// Returns the cluster with the layout [`MOVED_LAYOUT`] in its status.
+/// Returns the cluster with [`MOVED_LAYOUT`] as the target in `status.balance`. With `is_reached`, the slots have
+/// already moved.
 fn with_record(mut cluster: ValkeyCluster, is_reached: bool) -> ValkeyCluster {
     let status = cluster.status.as_mut().unwrap();
     let reached = if is_reached { json!("2026-01-02T03:04:10Z") } else { Value::Null };

@@ -174,6 +174,7 @@ fn reports_outdated_or_foreign_crd() {
     assert_eq!(foreign, "Failure: the ValkeyCluster CRD belongs to another operator");
 }
 
+/// Returns the facts about a healthy one-shard cluster, with these status conditions.
 pub(crate) fn facts(conditions: &Value) -> ClusterFacts {
     let primary = json!({ "pod": "valkey-demo-0-0", "worker": "w1" });
     let replicas = json!([{ "pod": "valkey-demo-0-1", "worker": "w2", "inSync": true }]);
@@ -262,7 +263,8 @@ fn reports_failed_backup_once() {
     assert_eq!(problem_text(&cluster_facts), "Failure: backups are failing: no Secret (BackupFailed)");
 }
 
-/// Returns the facts about a cluster whose only shard is closed for this reason.
+/// Returns the facts about a cluster whose only shard rejects clients while its data is restored. `reason` is the
+/// restore's cause, and `import` is its import status.
 pub(crate) fn closed(reason: &str, import: &Value) -> ClusterFacts {
     let mut cluster_facts = ClusterFacts { endpoints: Ok(0), ..facts(&json!([])) };
     cluster_facts.primaries[0].write =

@@ -26,8 +26,8 @@ use valkey_cluster_core::resources::{build_network_policy, labels};
 
 use super::checks::{facts, now, problem_text};
 
-/// Returns the facts for a healthy cluster with this spec patch applied. Every allowed peer matches a
-/// Pod.
+/// Returns the facts for a healthy cluster with this spec patch applied. Every `allowedClients` entry is marked as
+/// matching an existing Pod.
 fn with_spec(patch: &Value) -> ClusterFacts {
     let mut cluster_facts = facts(&json!([]));
     let mut spec = serde_json::to_value(&cluster_facts.cluster.spec).unwrap();

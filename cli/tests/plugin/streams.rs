@@ -21,7 +21,7 @@ use valkey_cluster_core::api::{ValkeyCluster, ValkeyClusterSpec};
 use super::program::demo;
 use super::test_env::{TestEnv, Tls, default_reply, header, http_proxy, outcome, reply};
 
-/// A fake `valkey-cli` that handles two fixed commands, and otherwise echoes its input.
+/// A fake `valkey-cli` that handles two fixed commands, and otherwise echoes its stdin in angle brackets.
 const VALKEY_CLI: &str = r#"shift
 case $1 in ping) echo PONG;; wrong) echo unknown >&2; exit 1;; *) echo "<$(cat)>";; esac"#;
 

@@ -87,8 +87,9 @@ impl TestEnv {
         std::fs::write(self.folder.join(name), text).unwrap();
     }
 
-    /// Puts a shell script on the `PATH`. Uses `cp`, because another test's child process could inherit
-    /// our open file handle, which would make running the script fail with `ETXTBSY`.
+    /// Puts a shell script on the `PATH`. `cp` creates the executable, so this process never opens it for writing.
+    /// Otherwise another test's child process could inherit the open handle, and running the script would fail with
+    /// `ETXTBSY`.
     pub(crate) fn install(&self, name: &str, script: &str) {
         self.write("script", &format!("#!/bin/sh\nPATH=/usr/bin:/bin\n{script}\n"));
         assert!(

@@ -66,8 +66,8 @@ async fn request_backup(connection: &Connection, args: &RequestArguments) -> Res
     Ok(true)
 }
 
-/// Returns the status once a backup started after the request has finished. If a later request has
-/// overwritten the annotation, its backup counts too.
+/// Returns the backup status once the backup for `request` (the annotation's value) has finished. If a later request
+/// has overwritten the annotation, its backup counts too. `before` is the cluster before the request was made.
 pub fn status_for_request<'a>(
     request: &str,
     before: &ValkeyCluster,

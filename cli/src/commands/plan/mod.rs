@@ -220,8 +220,9 @@ async fn running_version(nodes: &Nodes, cluster: &ValkeyCluster) -> Option<Versi
     reported.await.or_else(|| known_faults::parse_image_version(&cluster.spec.image))
 }
 
-/// Returns each shard's image as the operator determines it: from the shard's newest Pod that has been
-/// in service. Without a canary, the spec is sufficient and no Pods are read.
+/// Returns the image that each shard runs during a canary update. Like the operator, takes it from the shard's newest
+/// Pod that has the readiness gate condition. Returns an empty map without `spec.canaryShards`, because `spec.image`
+/// then applies to every shard.
 async fn read_canary_images(
     connection: &Connection,
     cluster: &ValkeyCluster,

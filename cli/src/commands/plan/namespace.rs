@@ -40,8 +40,8 @@ impl SpecWithNeeds {
     }
 }
 
-/// Checks the prerequisites of `new`. One that is already missing only blocks changes that depend on
-/// it.
+/// Checks the prerequisites of `new`. A prerequisite that was already unmet only counts against the change if the
+/// change depends on it.
 pub(super) async fn try_namespace(
     connection: &Connection,
     old: Option<&ValkeyCluster>,
@@ -142,7 +142,8 @@ async fn try_members(
     }
     match needs::try_new_member(&cache.connection, &after.needs).await {
         CheckResult::Allowed => {}
-        // A resize must pass the same policies, but needs no quota for another Pod.
+        // The dry run creates a Pod even if the change only resizes Pods. The same admission policies apply, but ignore
+        // a quota error, because a resize adds no Pod.
         CheckResult::Refused(why) if !creates_pods && why.contains(EXCEEDED_QUOTA) => {}
         CheckResult::Refused(why) | CheckResult::Doubtful(why) => {
             forecast.refused.push(format!("a new Pod cannot be created: {why}"));
