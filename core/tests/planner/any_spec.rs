@@ -23,6 +23,7 @@ fn cluster(spec: &Value) -> ValkeyCluster {
         .0
 }
 
+/// Returns the serialized spec that the operator would store as the last working one.
 fn store(spec: &Value) -> Option<String> {
     working_spec::to_store(&cluster(spec), None, &SpecSource::Current, ProvenTemplate::All)
 }

@@ -1,8 +1,9 @@
 //! Simulates two clusters sharing a backup directory, with random backups, data losses, restores,
 //! releases and clock jumps.
 //!
-//! The test tracks each backup's true ancestry. Like a real Pod, it rebuilds the catalog from the
-//! manifests for each decision.
+//! A backup's *lineage* is what its manifest records about where its data came from. The test separately tracks the
+//! true ancestry, and checks retention and the choice of `latest` against it. Like a real backup Pod, it rebuilds the
+//! catalog from the manifests for each decision.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -93,7 +94,7 @@ impl World {
         Clocks { pod, operator, storage }
     }
 
-    /// Returns a backup without a lineage, and records its parent.
+    /// Advances the time and returns a new backup whose lineage is not filled in yet. Records its true parent.
     fn snapshot(&mut self, index: usize) -> Backup {
         self.now = self.now.plus_ms(self.rng.random_range(HOUR_MS..12 * HOUR_MS));
         let (clocks, cluster) = (self.clocks(), &mut self.clusters[index]);
@@ -143,11 +144,13 @@ impl World {
         assert!(cluster.keep.days > 0 || remaining <= allowed, "too many backups remain: {remaining}");
     }
 
+    /// Records in the test's own bookkeeping that the cluster lost data, so its next backup has no parent.
     fn break_history(&mut self, index: usize) {
         let cluster = &mut self.clusters[index];
         self.pre_loss_backups.extend(cluster.parent.take().filter(|_| cluster.newest_in_status.is_some()));
     }
 
+    /// Records a data loss as the operator would, by giving the cluster a new `Origin`.
     fn record_loss(&mut self, index: usize, last_good: Option<String>) {
         let (lost_at, mark) =
             (Some(self.clocks().operator.plus_ms(1)), Fingerprint::new(self.rng.random::<u64>().to_string()));

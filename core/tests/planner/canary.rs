@@ -4,7 +4,9 @@ use testkit::defaults;
 use valkey_cluster_core::model::{Desired, Shard};
 use valkey_cluster_core::resources::rollout::canary::held_images;
 
-/// Returns the image that each shard gets. The last complete update was to `a`, and `-` is a shard without Pods.
+/// Returns the image that each shard should run, separated by spaces. `running` lists the current images in the same
+/// format, with `-` for a shard without Pods. `limit` is `spec.canaryShards`, and the last fully rolled out image is
+/// always `a`.
 fn images(running: &str, spec_image: &str, limit: Option<u16>) -> String {
     let mut desired = Desired { canary_shards: limit, ..defaults::desired(3, 1) };
     spec_image.clone_into(&mut desired.template.image);

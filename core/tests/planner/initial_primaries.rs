@@ -8,7 +8,9 @@ use valkey_cluster_core::model::Shard;
 use valkey_cluster_core::plan::algorithms::even_spread::spread_evenly;
 use valkey_cluster_core::plan::algorithms::even_spread::{BalanceScope, Location, even_out};
 
+/// The locations of each shard's members.
 type Candidates = BTreeMap<Shard, Vec<Location<'static>>>;
+/// Each shard's primary, as an index into its candidates.
 type Assignment = BTreeMap<Shard, usize>;
 
 const WORKERS_AND_ZONES: BalanceScope = BalanceScope { workers: true, zones: true };

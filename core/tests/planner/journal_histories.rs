@@ -2,7 +2,7 @@
 //! readers and Pod crashes. After a power failure at any point, a replay must contain every confirmed
 //! write.
 //!
-//! Each slot has one counter, and each command is one byte of a stream.
+//! In this model, each slot holds a single counter key, and each command advances the replication offset by one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,13 +25,14 @@ type Command = (u16, Option<u64>);
 #[derive(Default)]
 struct Shard {
     id: String,
+    /// The previous primary's replication ID, and the offset at which the last failover continued from it.
     branch: Option<StreamPosition>,
     stream: Vec<Command>,
     /// The replica's offset in the stream.
     replicated: usize,
     epoch: u64,
     slots: Slots,
-    /// The confirmed branch that the operator has waived.
+    /// The replication ID of a former primary whose missing writes the operator has accepted as lost.
     waived: Option<String>,
 }
 
@@ -138,7 +139,7 @@ impl History {
             self.shards[to].epoch = self.next_epoch();
             self.migration = None;
         }
-        // `MIGRATE` and `SETSLOT` are not lost by a failover here.
+        // Replicate both shards at once, so that a failover never loses a `MIGRATE` or `SETSLOT` in this model.
         for shard_index in [from, to] {
             self.shards[shard_index].replicated = self.shards[shard_index].stream.len();
         }
@@ -279,7 +280,8 @@ impl History {
         self.pod.recorder.end_takeover(last);
     }
 
-    /// Replays a [`Leg`] using only the backup and the segments.
+    /// Replays a [`Leg`] (the part of one shard's replication history that a restore needs for some slots) using only
+    /// the backup and the segments.
     fn replay_leg(&self, leg: &Leg, snapshots: &[Counters], first_segment: usize) -> Counters {
         let snapshot = leg.route.shard.filter(|_| leg.since <= leg.route.start());
         let (mut counters, mut next) =
@@ -306,8 +308,8 @@ impl History {
         counters
     }
 
-    /// Returns the data that a refill of all slots would load, and whether it would be reported as
-    /// complete.
+    /// Returns the data that restoring all slots from the backup and the journal would load, and whether it would be
+    /// reported as complete.
     fn refill(&self) -> Option<(Counters, bool)> {
         let (base, snapshots, states) = self.backup.as_ref()?;
         let (mut routes, first) = (Routes::new(snapshots, None), index(base.start.bookmark.segment.sequence));
@@ -363,8 +365,8 @@ impl History {
         self.store_segment();
     }
 
-    /// The journal distrusts a replica that took over without the last writes of a migration target, because
-    /// they may have been migrated keys. The operator then has to decide.
+    /// Acts as the operator, and accepts each new primary that the journal reports as stale. The journal reports a
+    /// replica that replaced a migration target without having its last writes, which may have been migrated keys.
     fn accept_stale_primaries(&mut self) {
         for (node, branch) in self.pod.recorder.stale_primaries() {
             let shard = &mut self.shards[node.to_string().parse::<usize>().unwrap()];

@@ -1,4 +1,5 @@
-//! Property tests for load-based slot layouts (`plan::algorithms::balance`), using generated loads.
+//! Property tests for load-based slot layouts (`plan::algorithms::balance`), using generated loads. A *round* is one
+//! rebalancing run, which moves slots to a new layout.
 
 use std::collections::BTreeMap;
 
@@ -61,8 +62,8 @@ fn even_layout(shards: u16) -> Layout {
     (0..shards).map(|i| (Shard(i), Slots::share(i, shards))).collect()
 }
 
-/// Returns the balancing inputs for a cluster with unlimited memory that has had this load for a full
-/// window.
+/// Returns the balancing inputs for a cluster with unlimited memory whose load has stayed at `weights` for a full
+/// measurement window.
 fn facts(owners: Layout, weights: PerSlot) -> LoadFacts {
     let (by, samples) = (Measure::Traffic, vec![weights.by_shard(&owners); SAMPLES_PER_WINDOW]);
     let (bytes, keys) = (PerSlot::default(), PerSlot::default());
@@ -184,7 +185,7 @@ fn distinguishes_no_room_from_hot_slot() {
 fn scaling_respects_load_and_memory() {
     let mut rng = StdRng::seed_from_u64(4);
     for (name, mut facts) in generate_clusters(4) {
-        // Half of the clusters have had a round.
+        // Start about half of the clusters from an already rebalanced layout.
         if let Some(layout) = round_layout(&facts).filter(|_| rng.random_bool(0.5)) {
             facts.owners = layout;
         }

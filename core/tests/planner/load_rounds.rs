@@ -1,5 +1,5 @@
-//! Simulates hours of `spec.balance` rounds: load counters feed the sampling window, the planner and
-//! the status, and slots move as planned.
+//! Simulates hours of `spec.balance` rebalancing rounds: load counters feed the sampling window, the planner and the
+//! status, and slots move as planned.
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -16,10 +16,10 @@ use valkey_cluster_core::report::{recorded_state, report};
 const MINUTE_MS: i64 = 60_000;
 /// The minimum time between rounds with the default window.
 const COOLDOWN_MS: i64 = 60 * MINUTE_MS;
-/// The traffic of a slot without a tenant, in bytes per second.
+/// The background traffic of every slot, in bytes per second.
 const BASELINE_TRAFFIC: u64 = 2000;
 
-/// A slot and its additional traffic, in bytes per second.
+/// An application that makes one slot hot: the slot, and its traffic on top of the baseline, in bytes per second.
 type Tenant = (u16, u64);
 
 struct Cluster {

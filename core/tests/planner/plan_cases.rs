@@ -40,7 +40,8 @@ fn cases_match_expected_plans() {
     });
 }
 
-/// The case file whose output also includes the planned fence actions.
+/// The case file whose output also lists the planned action for each Pod's fence (the mechanism that stops a cut-off
+/// primary from accepting writes).
 const FENCES_FILE: &str = "fences";
 
 fn write_fences(out: &mut String, plan: &Plan, snapshot: &Snapshot) {
@@ -60,8 +61,8 @@ fn write_fences(out: &mut String, plan: &Plan, snapshot: &Snapshot) {
 /// The cases with nodes that report false data.
 const FALSE_REPORTS_FILE: &str = "lies";
 
-/// Whether a step is acceptable as the result of a false report: introductions and labels that can
-/// be undone, and `CLUSTER FORGET` of an id that its own node no longer uses.
+/// Whether a step does no damage even if it was planned from a false report. That covers `CLUSTER MEET`, the readiness
+/// gate and role label (which can be changed back), and `CLUSTER FORGET` of an ID that its node no longer uses.
 fn is_harmless(step: &Step, snapshot: &Snapshot) -> bool {
     match step {
         Step::Node(NodeStep::Meet { .. }) | Step::Api(ApiStep::SetGate { .. } | ApiStep::SetRole { .. }) => {

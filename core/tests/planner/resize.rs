@@ -47,6 +47,7 @@ fn pod<'a>(s: &'a mut Snapshot, name: &str) -> &'a mut PodResources {
     &mut s.kubernetes.pods.get_mut(&PodName::new(name)).unwrap().resources
 }
 
+/// Marks a Pod's resize from `SMALL` to `LARGE` as requested but not yet applied.
 fn request_resize<'a>(s: &'a mut Snapshot, name: &str) -> &'a mut PodResources {
     let attempt = ResizeAttempt { to: resources(LARGE), since: s.now, rejection: None };
     let pod = pod(s, name);
@@ -56,6 +57,7 @@ fn request_resize<'a>(s: &'a mut Snapshot, name: &str) -> &'a mut PodResources {
     pod
 }
 
+/// Acts as the kubelet, and applies the requested resources.
 fn apply(pod: &mut PodResources) {
     pod.applied = Some(pod.requested.clone());
 }

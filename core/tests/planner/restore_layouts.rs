@@ -1,5 +1,5 @@
-//! Tests the layout that a restore chooses: it fits, the next Pod keeps it, and each advised remedy
-//! works.
+//! Tests the slot layout that a restore chooses: the data fits, a second restore Pod accepts the same layout, and each
+//! remedy suggested for oversized data works.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +33,8 @@ fn even_layout(shards: u16) -> Vec<Slots> {
     (0..shards).map(|shard| Slots::share(shard, shards)).collect()
 }
 
-/// Simulates up to two restore Pods on shards with the `current` slots, and returns the layout that is loaded.
+/// Returns the layout that a restore loads into, starting from the `current` slots. Asserts that the data fits, and
+/// that a second restore Pod would not change the layout again.
 fn loaded_layout(shape: Shape, current: &[Slots], data: &SourceData) -> Result<Vec<Slots>, TooLarge> {
     let config = shape.maxmemory.iter().map(|size| ("maxmemory".to_owned(), size.to_string()));
     let budget = MemoryBudget::new(shape.limit, &config.collect::<BTreeMap<_, _>>());
@@ -138,7 +139,7 @@ fn either_remedy_makes_data_fit() {
                 .map(|_| (u16::try_from(random_below(9000)).unwrap(), random_below(300 * MIB / tenants))),
         );
         let source = SourceData { largest_value: random_below(2) * random_below(30 * MIB), ..data(bytes) };
-        // A refill loads only some of the shards.
+        // Sometimes use only a subset of the shards, as when lost shards are reloaded from a backup.
         let current: Vec<Slots> = even_layout(4).into_iter().step_by(1 + case % 3).collect();
         let shards = u16::try_from(current.len()).unwrap();
         let before = Shape { maxmemory: (random_below(3) == 0).then_some(50 * MIB), ..shape(shards, 128) };

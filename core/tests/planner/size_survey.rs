@@ -40,7 +40,7 @@ fn rejection_mentions_unmeasured_sizes() {
         "all nodes keys=10 limit=1000000",
     ])
     .unwrap();
-    // A standby measures nothing.
+    // Clear the measured sizes, as on a standby operator, which does not measure them.
     world.valkey.sizes = SizeObservation::default();
     let blocked = plan(&world, &FailureBackoff::default()).blocked;
     assert!(

@@ -158,7 +158,7 @@ const PREREQUISITES: &[(&str, &str)] = &[
 /// A field of the schema.
 struct Field {
     path: String,
-    /// The path to the field; `[]` is the only item of a list.
+    /// The segments of `path`. The segment `[]` selects a list's single item.
     steps: Vec<String>,
     schema: Value,
     required: bool,

@@ -1,4 +1,4 @@
-//! Tests that a former primary's redirects do not delay the rest of a rolling update.
+//! Tests that a rolling update is not delayed while a former primary stays up to redirect its clients.
 
 use testkit::plan_world::{change_world, parse_world};
 use valkey_cluster_core::api::State;

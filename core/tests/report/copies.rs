@@ -1,5 +1,5 @@
-//! Tests replication history and reporting: failed and slow syncs, deposed primaries, stale replicas,
-//! overcommitted memory, and nodes on a lost worker.
+//! Tests replication history and reporting: failed and slow syncs, primaries replaced by an unplanned failover, stale
+//! replicas, overcommitted memory, and nodes on a lost worker.
 
 use std::sync::Arc;
 

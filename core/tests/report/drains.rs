@@ -13,6 +13,7 @@ fn world(lines: &[&str]) -> Snapshot {
     parse_world(lines).unwrap()
 }
 
+/// Returns the `DrainBlocked` message, if any, after a pass in which creating a Pod has the outcome `creation`.
 fn drain_notice(s: &Snapshot, creation: &Outcome) -> Option<String> {
     let plan = planned(s);
     let outcome = |kind| if kind == StepKind::CreatePod { creation.clone() } else { Outcome::Done };

@@ -18,7 +18,7 @@ pub(crate) struct Passes {
     pub(crate) status: ValkeyClusterStatus,
     /// The reasons of all events so far.
     pub(crate) events: Vec<String>,
-    /// If set, the API server rejects transfer Pods with this error.
+    /// If set, creating a backup, restore or other transfer Pod fails with this error.
     pub(crate) refusal: Option<&'static str>,
 }
 
@@ -60,7 +60,8 @@ impl Passes {
         plan.steps.into_iter().map(|proposal| proposal.step).collect()
     }
 
-    /// Applies these changes and lets the cluster settle. Returns the transfer steps that were planned.
+    /// Applies these changes and lets the cluster settle. Returns the planned steps that start, stop or cut over a
+    /// transfer (such as a backup or restore), as text.
     pub(crate) fn after(&mut self, lines: &[&str]) -> Vec<String> {
         self.change(lines);
         let is_transfer = |step: &Step| {

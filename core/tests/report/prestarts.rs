@@ -1,5 +1,5 @@
-//! Tests that a lack of capacity for prestarted Pods suspends prestarting without degrading the
-//! cluster.
+//! Tests prestarting, which creates a replacement Pod before a rolling update needs it. If there is no capacity for
+//! such a Pod, prestarting is suspended and the cluster does not become Degraded.
 
 use testkit::plan_world::{change_world, parse_world};
 use valkey_cluster_core::model::{FailureBackoff, Outcome, Snapshot, StepKind, StepResult};

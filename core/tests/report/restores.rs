@@ -1,5 +1,5 @@
-//! Tests restores, imports and refills over several reconciliation passes. Shards stay closed until
-//! they are fully loaded, and shards with live data are never closed.
+//! Tests restores, imports and refills (reloading a lost shard from a backup) over several reconciliation passes.
+//! Shards stay closed to clients until they are fully loaded, and shards with live data are never closed.
 
 use testkit::plan_world::parse_world;
 use valkey_cluster_core::api::ValkeyClusterStatus;

@@ -1,4 +1,4 @@
-//! Tests rewinds and recovery windows over several passes.
+//! Tests rewinds (in-place point-in-time restores) and recovery windows over several reconciliation passes.
 
 use valkey_cluster_core::api::ValkeyClusterStatus;
 use valkey_cluster_core::api::rewind_status::RewindState;
@@ -47,6 +47,7 @@ fn checked(result: Result<(), String>) -> Passes {
     c
 }
 
+/// Returns a cluster whose rewind has passed its check and started loading the data.
 fn loading() -> Passes {
     let mut c = checked(Ok(()));
     let offsets = c.status.rewind.clone().unwrap().offsets;

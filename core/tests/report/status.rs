@@ -179,8 +179,8 @@ fn reports_paused_cluster() {
     assert_eq!(status.operation.unwrap().progress, "Paused", "the pending repair should show as paused");
 }
 
-/// `kubectl describe pod` shows the events of that Pod; an event about several Pods names all of
-/// them.
+/// An event about one existing Pod references it, so that `kubectl describe pod` shows the event. An event about
+/// several Pods lists them in its note instead.
 #[test]
 fn events_reference_affected_pods() {
     let mut s = formed(1);
@@ -242,7 +242,7 @@ fn reports_all_rejected_settings() {
     );
 }
 
-/// The message shows the limit rather than the usage, which changes constantly.
+/// The message shows the limit rather than the usage, so that it does not change on every pass.
 #[test]
 fn reports_full_memory() {
     let mut s = formed(1);

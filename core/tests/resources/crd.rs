@@ -62,7 +62,8 @@ fn generated_crd_is_current() {
     golden::check("crds/valkeyclusters.valkey.io.yaml", &serde_saphyr::to_string(&api::crd()).unwrap());
 }
 
-/// Client-side apply stores a copy in an annotation of at most 256 KiB. 15% stays in reserve.
+/// Client-side apply stores a copy of the CRD in an annotation, which is limited to 256 KiB. The test requires 15% of
+/// that to stay free.
 #[test]
 fn crd_fits_client_side_apply() {
     let json = serde_json::to_string(&api::crd()).unwrap();
@@ -159,8 +160,8 @@ fn list_items_have_no_defaults() {
     assert!(with_defaults.is_empty(), "{with_defaults:?}");
 }
 
-/// The API server does not prune string-or-object fields. `maxProperties` rejects unknown properties
-/// instead, which only works if every known property has a default.
+/// In a field that may be a string or an object, the API server does not prune unknown properties. `maxProperties`
+/// rejects them instead: defaulting fills in every known property, so an unknown one exceeds the limit.
 #[test]
 fn untyped_fields_reject_unknown_properties() {
     let spec = &schema()["properties"]["spec"]["properties"];

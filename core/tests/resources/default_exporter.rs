@@ -27,8 +27,8 @@ fn custom_settings_select_redis_exporter() {
     }
 }
 
-/// The first release's CRD stores its default image in the spec, which also happens after a rollback to
-/// it.
+/// The first release's CRD writes its default exporter image into the spec, including after a rollback to that release.
+/// That image must give the same Pod revision as an unset one, or the Pods would be replaced.
 #[test]
 fn legacy_default_image_keeps_revision() {
     let revision = |exporter| resources::pod_revision(&desired(&exporter, &json!([])));

@@ -1,4 +1,4 @@
-//! Tests the `EndpointSlices` for stable addresses.
+//! Tests the `EndpointSlices` that make node hostnames resolve to stable addresses (per-node Service IPs).
 
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
 use kube::ResourceExt as _;

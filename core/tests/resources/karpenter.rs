@@ -1,4 +1,4 @@
-//! Tests that a shard's copies stay apart under Karpenter, given the order in which it relaxes a Pod's
+//! Tests that a shard's Pods stay on different workers under Karpenter, given the order in which it relaxes a Pod's
 //! preferences (`Relax` in kubernetes-sigs/karpenter, `scheduling/preferences.go`).
 
 use std::cmp::Reverse;

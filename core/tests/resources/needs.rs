@@ -31,8 +31,8 @@ fn needs(spec: &Value) -> Needs {
     Needs::of(&desired(spec), "operator", PodIds::default())
 }
 
-/// This is the first test to fail when a field is added. The new field's example is then also used by
-/// the next test and the `shared_cluster` scenario.
+/// Fails when a new spec field has no example in `testkit::every_field`. The examples also feed the next test and the
+/// `shared_cluster` scenario.
 #[test]
 fn every_field_has_a_valid_example() {
     let mut missing = fields_without_example();

@@ -1,5 +1,5 @@
-//! Runs the preStop hook in a real shell to test when it exits and which binaries it needs in the
-//! image.
+//! Runs the preStop hook in a real shell to test when it exits and which binaries it needs in the image. The hook
+//! delays shutdown until the operator *releases* the node, by setting its nodename to `released:<Pod UID>`.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

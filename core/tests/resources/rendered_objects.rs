@@ -106,7 +106,8 @@ fn service() {
     let [clients, nodes] = resources::build_services(&minimal(), false);
     golden::check("core/tests/golden/service.yaml", &yaml(&clients));
     golden::check("core/tests/golden/service-nodes.yaml", &yaml(&nodes));
-    // This variant is used while no member is ready, and was also created by earlier releases.
+    // With `true`, the client Service lists all Pods, ready or not. The operator uses that variant while no member is
+    // ready, and earlier releases also created it. Switching either way must count as drift.
     let [all_pods, _] = resources::build_services(&minimal(), true);
     assert!(resources::has_drifted(&clients, &all_pods) && resources::has_drifted(&all_pods, &clients));
 }
@@ -301,7 +302,8 @@ fn objects_have_recommended_labels() {
         let labels = &object["metadata"]["labels"];
         for key in ["name", "instance", "version", "component", "part-of", "managed-by"] {
             let value = labels[format!("app.kubernetes.io/{key}")].as_str().unwrap_or("missing!");
-            // The Secret has no owner, so Argo CD would prune it if this label matched an Application.
+            // The Secret's `instance` label must be empty. The Secret has no owner reference, so Argo CD would prune it
+            // if the label matched an Application's name.
             let must_be_empty = key == "instance" && object["kind"] == "Secret";
             assert!(
                 is_label_value(value) != must_be_empty,

@@ -24,7 +24,7 @@ fn first_pod(desired: &Desired) -> (Pod, Task) {
     let mut snapshot = plan_world::parse_world(&["cluster 2x0 healthy", "all nodes keys=0"]).unwrap();
     snapshot.desired.spec = desired.clone();
     if desired.restore.is_some() {
-        // In a new cluster, no Pod has been Ready yet.
+        // `spec.restore` only applies to a new cluster, where no Pod's readiness gate has been set yet.
         for pod in snapshot.kubernetes.pods.values_mut() {
             pod.gate = None;
         }
@@ -135,8 +135,8 @@ fn latest_accepts_foreign_backup_only_with_explicit_path() {
     }
 }
 
-/// This JSON is hashed. If it changed, every cluster would treat its storage as new after an operator
-/// upgrade.
+/// The operator detects a change of backup storage by hashing this JSON. If it changed, every cluster would treat its
+/// storage as new after an operator upgrade.
 #[test]
 fn storage_json_is_stable() {
     let [(_, desired), ..] = specs();
