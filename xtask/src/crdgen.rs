@@ -94,7 +94,8 @@ fn monitoring_files(repository: Option<&Repository>) -> Result<Vec<File>> {
     Ok(files)
 }
 
-/// Runs cargo-cyclonedx as a release does. It writes an SBOM next to each `Cargo.toml`.
+/// Returns one SBOM for the operator and the plugin. Runs cargo-cyclonedx as a release does, which writes a separate
+/// SBOM next to each `Cargo.toml`.
 fn combined_sbom() -> Result<Value> {
     let arguments = ["cyclonedx", "--format=json", "--spec-version=1.5", "--target=all"];
     let status = start::cargo_for(false).args(arguments).stdout(std::io::stderr()).status()?;
@@ -107,7 +108,8 @@ fn combined_sbom() -> Result<Value> {
     Ok(merge_sboms(&read("valkey-cluster-operator.cdx.json")?, &read("cli/kubectl-valkey.cdx.json")?))
 }
 
-/// Lists each third-party crate of either SBOM once. Workspace crates have no checksum.
+/// Merges the two SBOMs, listing each third-party crate once. Workspace crates, recognized by their missing checksum,
+/// are left out.
 fn merge_sboms(operator: &Value, plugin: &Value) -> Value {
     let lists = [operator, plugin].into_iter().filter_map(|sbom| sbom.get("components")?.as_array());
     let third_party = lists.flatten().filter(|component| component.get("hashes").is_some());

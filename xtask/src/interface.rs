@@ -1,4 +1,5 @@
-//! The names that users rely on, collected from their definitions and recorded in [`FILE`].
+//! The public names that users rely on (such as fields, labels, metrics and flags), collected from their definitions
+//! and recorded in [`FILE`].
 //!
 //! `cargo xtask generate` adds new names to the file but never removes any, so a test notices when
 //! a released name disappears from the code.

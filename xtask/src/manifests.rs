@@ -44,8 +44,8 @@ pub(crate) fn survives_uninstall(object: &Value) -> bool {
     matches!(text_at(object, "/kind"), "CustomResourceDefinition" | "Namespace")
 }
 
-/// Moves the operator of `namespaced.yaml` to [`NAMESPACE`], and repeats its Role and
-/// `RoleBinding` in each managed namespace.
+/// Returns the objects for an operator that manages only `namespaces`. Starts from `namespaced.yaml`, moves the
+/// operator to [`NAMESPACE`], and copies its Role and `RoleBinding` into each managed namespace.
 fn restricted_to(namespaces: &[String]) -> Result<Vec<Value>> {
     let moved = NAMESPACED
         .replace(&format!(".{PLACEHOLDER}"), "")

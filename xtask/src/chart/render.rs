@@ -87,7 +87,7 @@ pub fn render_chart(namespace: &str, options: &[&str]) -> Result<Vec<Value>> {
     Ok(documents.into_iter().map(serde_saphyr::from_str).collect::<Result<_, _>>()?)
 }
 
-/// Looks up the template that Helm names in the document's `# Source:` comment.
+/// Returns a document's position in `APPLY_ORDER`, based on the template named in Helm's `# Source:` comment.
 fn apply_position(document: &str) -> usize {
     let position =
         APPLY_ORDER.iter().position(|name| document.contains(&format!("/templates/{name}.yaml\n")));

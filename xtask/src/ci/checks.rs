@@ -21,7 +21,7 @@ use crate::ci::libtest::{count_results, failed_programs};
 pub const CRD: &str = "crds/valkeyclusters.valkey.io.yaml";
 /// Number of random simulation runs in `cargo ci`.
 const RANDOM_RUN_COUNT: &str = "150";
-/// Number of fault pairs in `cargo ci`. The nightly workflow tries more.
+/// Number of two-fault combinations that the simulation tries in `cargo ci`. The nightly workflow tries more.
 const FAULT_PAIR_COUNT: &str = "50";
 /// Number of random runs in `cargo ci --quick`.
 const QUICK_RUN_COUNT: &str = "60";
@@ -33,8 +33,8 @@ const SIMULATION_BINARY: &str = "simulation";
 const RANDOM_RUNS_TEST: &str = "random_runs::all_runs_converge";
 /// The planner's CPU time test. Its limits assume the full suite's optimised build.
 const PLANNER_COST_TEST: &str = "planner_cost::planning_time";
-/// The tests that disable each protection and search random runs for the resulting damage. They take
-/// minutes without the optimised build.
+/// Simulation tests that disable each safeguard for nodes near their memory limit, and check that some random run then
+/// goes wrong. They take minutes without the optimised build.
 const PROTECTION_TESTS: &str = "full_nodes::";
 /// Name prefixes of the simulation searches: slow tests that simulate thousands of clusters.
 const SEARCH_TESTS: [&str; 8] = [
@@ -68,8 +68,8 @@ pub(crate) fn check_lints(background: &Background, progress: &Progress) -> Resul
     run_check("lints", background.command(clippy), progress)
 }
 
-/// Checks that the core compiles without the `crd` feature, as it does in the Dockerfile. Every
-/// workspace build enables that feature.
+/// Checks that the core compiles without the `crd` feature, as it does in the Dockerfile. A workspace build always
+/// enables that feature, so it would not catch this.
 pub(crate) fn check_without_crd(background: &Background, progress: &Progress) -> Result<Count> {
     let mut check =
         cargo_command(["check", "--locked", "--no-default-features", "--package", "valkey-cluster-core"]);
@@ -125,7 +125,7 @@ pub(crate) fn compile_tests(progress: &Progress) -> Result<Count> {
     run_check("compile the tests", cargo_command(["test", "--workspace", "--locked", "--no-run"]), progress)
 }
 
-/// Runs the tests that need no Kubernetes, except for the searches.
+/// Runs the tests that need no Kubernetes, except for the slow `SEARCH_TESTS` and `MANUAL_TESTS`.
 pub(crate) fn run_tests(progress: &Progress) -> Result<Count> {
     let mut arguments = vec!["test", "--workspace", "--locked", "--no-fail-fast", "--", "--include-ignored"];
     for name in SEARCH_TESTS.iter().chain(&MANUAL_TESTS) {
@@ -150,7 +150,7 @@ pub(crate) fn run_tests(progress: &Progress) -> Result<Count> {
     Ok(count)
 }
 
-/// Runs the tests that need neither Kubernetes nor a server, except for the searches.
+/// Runs the tests that need neither Kubernetes nor a server, except for the slow ones.
 pub(crate) fn run_quick_tests(progress: &Progress) -> Result<Count> {
     let mut arguments = vec!["test", "--workspace", "--locked", "--no-fail-fast", "--tests", "--"];
     for name in SEARCH_TESTS.into_iter().chain([PLANNER_COST_TEST, PROTECTION_TESTS]) {

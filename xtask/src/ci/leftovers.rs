@@ -14,7 +14,8 @@ const SECOND_UP_LIMIT: Duration = Duration::from_secs(15);
 const BUSY_HOST_FACTOR: u32 = 10;
 /// Name of the sandbox whose `up` is killed.
 const KILLED_SANDBOX: &str = "killed-at-startup";
-/// Timeout for that sandbox's two machines to start. Its binaries and images are already cached.
+/// Timeout for the two machines (Kubernetes nodes) of `KILLED_SANDBOX` to start. Its binaries and images are already
+/// cached.
 const MACHINE_START_TIMEOUT: Duration = Duration::from_mins(2);
 const MACHINES: usize = 2;
 const IPTABLES_TIMEOUT: Duration = Duration::from_secs(10);

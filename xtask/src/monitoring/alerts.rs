@@ -52,8 +52,8 @@ const CLUSTERS: &[Alert] = &[
         description: "The shard either lost all its copies and restarted empty, or lost its latest writes in \
                       a failover. Check status.lastLoss for details and the backup to restore.",
     },
-    // During a large cluster's upgrade, some Pod is always pending, so only fire if the ready count is
-    // not changing.
+    // During a large cluster's upgrade, some Pod is always pending, so only fire if the number of ready Pods is not
+    // changing.
     Alert {
         name: "ValkeyPodPending",
         severity: Warning,
@@ -67,7 +67,7 @@ const CLUSTERS: &[Alert] = &[
         description: "They cannot be scheduled, or an image cannot be pulled. The other Pods keep serving, \
                       but a change or repair is incomplete.",
     },
-    // A large shard's initial sync takes minutes.
+    // Wait 30 minutes before firing, because a large shard's initial sync can take many minutes.
     Alert {
         name: "ValkeyReplicasMissing",
         severity: Warning,
@@ -197,9 +197,9 @@ const CERTIFICATES: &[Alert] = &[
     },
 ];
 
-// A backup still counts as due while it is running or waiting for a slot migration. A failing backup is
-// attempted about ten times within the hour. The alert's value is the age of the last successful
-// backup, or 0 if there is none.
+// `ValkeyBackupMissing` waits an hour, because a backup counts as due while it is running or waiting for a slot
+// migration. By then, a failing backup has been attempted about ten times. The alert's value is the age of the last
+// successful backup, or 0 if there is none.
 const BACKUPS: &[Alert] = &[
     Alert {
         name: "ValkeyBackupMissing",
@@ -213,7 +213,7 @@ const BACKUPS: &[Alert] = &[
                       old.{{ else }}There is no successful backup.{{ end }} Check the ValkeyCluster status \
                       for the reason.",
     },
-    // The threshold exceeds the journal's maximum interval of one minute.
+    // The 90 s threshold is above the longest upload interval (one minute), so a healthy journal never reaches it.
     Alert {
         name: "ValkeyJournalBehind",
         severity: Warning,
@@ -234,7 +234,7 @@ const OPERATOR: &[Alert] = &[
         summary: "No Valkey operator is active",
         description: "Clusters keep serving, but lost Pods are not replaced and changes are not applied.",
     },
-    // Conflicts are routine, and `not_leading` is expected on a standby.
+    // Excludes `api_conflict` errors, which are routine, and `not_leading` errors, which are expected on a standby.
     Alert {
         name: "ValkeyOperatorErrors",
         severity: Warning,

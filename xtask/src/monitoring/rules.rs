@@ -6,9 +6,10 @@ use serde_json::{Value, json};
 
 /// The runbook directory, relative to the repository root. Releases prefix it with the repository URL.
 const RUNBOOKS: &str = "docs/runbooks";
-/// Replaces `@` in expressions. Scrape targets do not have these labels, so they are never overwritten.
+/// The labels that identify a cluster, substituted for `@` in expressions. Unlike `namespace`, they never clash with a
+/// scrape target's own labels, so Prometheus never overwrites them.
 const CLUSTER_LABELS: &str = "valkey_namespace, valkey_cluster";
-/// Replaces `@` in summaries and descriptions.
+/// The template for a cluster's name, substituted for `@` in summaries and descriptions.
 const CLUSTER_NAME: &str = "{{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }}";
 
 /// An alert.

@@ -2,10 +2,10 @@
 //!
 //! The operator serves both. Only the leader reports node metrics, so there are no duplicates.
 //!
-//! The `namespace` and `pod` labels refer to the Valkey Pod rather than the operator, so Prometheus
-//! must honor them. A node's `instance` label is set to its Pod name, so that series survive a leader
-//! change. The `metrics_path` label gives each path its own `up` series, because a `ServiceMonitor`'s
-//! endpoints share `job` and `instance`.
+//! The `namespace` and `pod` labels refer to the Valkey Pod rather than the operator, so `honorLabels` is set to stop
+//! Prometheus from overwriting them. A node's `instance` label is set to its Pod name, so that series survive a leader
+//! change. The `metrics_path` label gives each path its own `up` series, because a `ServiceMonitor`'s endpoints share
+//! `job` and `instance`.
 
 use serde_json::{Value, json};
 use valkey_cluster_core::installation::NAMESPACE;

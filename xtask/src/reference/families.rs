@@ -46,7 +46,8 @@ pub(super) fn operator_families() -> Result<BTreeMap<String, Family>> {
 
 /// Returns the node metric families by name, omitting the labels that identify the node.
 pub(super) fn node_families(detail: Detail) -> BTreeMap<String, Family> {
-    // No single node has all fields: some belong to modules, or to other versions.
+    // Fake a reply that has every known field. No real node has them all, because some come from modules or from other
+    // versions.
     let all_fields: String = field_names().flat_map(|name| [name, ":0\n"]).collect();
     let mut metrics = NodeMetrics::new(detail);
     metrics.add_node(None, PRIMARY, EXTRA_INFO_LINES);

@@ -108,7 +108,7 @@ fn add_table(page: &mut Page, families: impl IntoIterator<Item = (String, Family
     page.table(["Metric", "Type", "Labels", "Description"], rows);
 }
 
-/// Lists the metrics that need no description, grouped by type.
+/// Lists the metrics that simply expose one `INFO` or `CLUSTER INFO` field, grouped by type.
 fn add_info_fields(page: &mut Page, families: &[(String, Family)]) {
     let mut by_kind: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for (name, family) in families {

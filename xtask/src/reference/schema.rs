@@ -45,7 +45,8 @@ const ALIASES: [&str; 2] = ["spec.acl", "spec.replicasPerShard"];
 /// Starts the description of a field that exists only to be rejected.
 const ALWAYS_REJECTED: &str = "Always rejected: ";
 
-/// Maximum length of a Kubernetes object name, which is not worth repeating for every reference.
+/// Maximum length of a Kubernetes object name. The page omits this limit, since every field that names an object has
+/// it.
 const OBJECT_NAME_LENGTH: i64 = 253;
 
 /// A field of the custom resource.

@@ -97,7 +97,8 @@ fn kustomization_matches_default_image() {
     assert!(kustomization.contains(&format!("newTag: {tag}\n")), "{tag}");
 }
 
-/// Kubernetes 1.29 would reject an installation that contains the policy.
+/// The deletion protection policy must stay out of the install manifest, because Kubernetes 1.29 does not serve its
+/// API.
 #[test]
 fn deletion_protection_is_separate_manifest() {
     let objects = parse(DELETION_PROTECTION);

@@ -181,7 +181,8 @@ fn avoids_labels_overwritten_by_thanos_or_openshift() {
     for expression in rule_expressions.chain(all_panels().iter().flat_map(panel_queries)) {
         let words: BTreeSet<&str> = expression.split(|c: char| !c.is_alphanumeric() && c != '_').collect();
         assert!(!words.contains("cluster") && !words.contains("namespace"), "{expression}");
-        // `pod` is only safe on operator metrics, where it really is the scraped Pod.
+        // Thanos or OpenShift may also overwrite `pod` with the scraped Pod's name. That is right for operator metrics,
+        // but wrong for node (`redis_`) metrics.
         assert!(!(words.contains("pod") && expression.contains("redis_")), "{expression}");
     }
 }
