@@ -18,8 +18,8 @@ pub fn standby_to_move<'p, 'w>(
 ) -> Option<&'p Pod> {
     let leader_pod = pods.iter().find(|pod| pod.name_any() == leader)?;
     let spec = leader_pod.spec.as_ref()?;
-    // A Pod that is terminating or belongs to another ReplicaSet means that a drain or rolling update
-    // is in progress.
+    // Move nothing during a drain or rolling update, which shows as a Pod that is terminating or belongs to
+    // another ReplicaSet.
     let is_on_leader_worker = |pod: &Pod| {
         pod.owner_references() == leader_pod.owner_references()
             && pod.metadata.deletion_timestamp.is_none()
