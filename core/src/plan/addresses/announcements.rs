@@ -47,7 +47,8 @@ pub(crate) fn update_announcements(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Whether the node announces an address that it does not hold. Its hostname is then left unchanged.
+/// Whether the node announces a stable address (a Service IP) that is not assigned to it, for example because
+/// the Service was deleted. Its hostname is then left unchanged.
 fn is_orphaned(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
     node.announced_ip().is_some() && addresses::announced_by(v, member).is_none()
 }

@@ -72,6 +72,7 @@ fn stuck_clients(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) ->
     Some(if has_cluster_clients { Clients::ReadersAndWriters } else { Clients::Writers })
 }
 
+/// Whether the node is a demoted primary that has not disconnected its clients since the demotion.
 fn has_just_handed_over(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
     let former_primary = v.snapshot.history.clients.primaries.get(&node.id);
     v.snapshot.recorded.formation_complete

@@ -1,7 +1,7 @@
 //! Readmits standalone clients on nodes that started rejecting them during a planned failover.
 //!
-//! A primary readmits them immediately, which also cleans up after an interrupted failover. A demoted
-//! node would redirect them, so it waits until they stop connecting.
+//! A primary readmits them immediately, which also cleans up after an interrupted failover. A demoted node
+//! would redirect them, so it keeps rejecting them until they stop connecting to it.
 
 use crate::model::addresses::history::CLIENT_WATCH_MS;
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason, Stage};
@@ -33,6 +33,8 @@ pub(crate) fn admit_refused_clients(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
+/// Whether clients may still reach this demoted node: it rejected one, or the operator began watching it,
+/// within `QUIET_MS`. Always false once it has been watched for `CLIENT_WATCH_MS`.
 fn may_get_clients(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let now = v.snapshot.now;
     v.snapshot.history.clients.activity.get(&node.id).is_some_and(|activity| {

@@ -30,7 +30,8 @@ pub(crate) fn route_services(v: &ClusterView<'_>) -> Plan {
         for shard in shards {
             route_shard(v, shard, &listed, &mut plan);
         }
-        // Repairs go first: clients are waiting for them, but not for a node's first address.
+        // Repairs go first, because clients are waiting for them. Assigning a node its first address is less
+        // urgent.
         plan.steps.sort_by_key(|proposal| proposal.why != Reason::Repair);
     } else {
         let routed = shards.into_iter().flat_map(|shard| addresses::of_shard(v, shard));
@@ -127,8 +128,9 @@ fn route_shard(v: &ClusterView<'_>, shard: Shard, listed: &BTreeSet<IpAddr>, pla
     }
 }
 
-/// Returns the address's holder, unless that node has switched addresses or been forgotten. Two nodes
-/// must never be listed at the same address, so the holder is kept while any node lists the address.
+/// Returns the address's holder (the node it is assigned to), unless that node has switched addresses or been
+/// forgotten. Two nodes must never be listed at the same address, so the holder is kept while any node lists
+/// the address.
 fn remaining_holder(v: &ClusterView<'_>, address: &Address<'_>, listed: &BTreeSet<IpAddr>) -> Option<Holder> {
     let holder = address.holder()?;
     let is_needed = match v.by_id(&holder.node) {
@@ -141,7 +143,7 @@ fn remaining_holder(v: &ClusterView<'_>, address: &Address<'_>, listed: &BTreeSe
 }
 
 /// Returns the members that may claim an address. Members that already hold one go first, so that a
-/// regular address passes from its previous holder to that holder's replacement.
+/// replacement member on the shard's spare address gets the regular address that its predecessor released.
 fn claimants<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Vec<&'v Member<'a>> {
     if !addresses::are_needed(v, shard) {
         return Vec::new();

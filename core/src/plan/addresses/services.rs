@@ -38,7 +38,8 @@ pub(crate) fn apply_node_services(v: &ClusterView<'_>) -> Plan {
     }
     if let Some(desired) = &desired {
         write_services(v, desired, &mut plan);
-        // Stable addresses are waited for separately, with a timeout.
+        // Do not wait here for internal Services that provide stable addresses: that wait is separate and has
+        // a timeout.
         if desired.kind.is_external() || !addresses::are_enabled(v) {
             wait_for_addresses(v, desired, &mut plan);
         }

@@ -16,7 +16,7 @@ const WORTHWHILE_PERCENT: u64 = 90;
 /// A stricter threshold, which differs from [`WORTHWHILE_PERCENT`] by more than the measurement noise.
 const CLEARLY_WORTHWHILE_PERCENT: u64 = 85;
 
-/// A shard that has been above the tolerance for a whole window.
+/// A shard that has been above the load tolerance for a whole measurement window.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Imbalance {
     /// The busiest shard.
@@ -48,8 +48,8 @@ pub fn imbalance(facts: &LoadFacts) -> Option<Imbalance> {
     Some(Imbalance { shard, remedy: remedy(facts, WORTHWHILE_PERCENT) })
 }
 
-/// Returns the remedy, counting only a clear gain. The status keeps reporting that no round would help
-/// until the gain is clear, so a borderline gain causes no status writes.
+/// Returns the remedy, counting only a clear gain. Use this while the status reports that no round would
+/// help, so that a borderline gain does not make the status flap.
 pub fn remedy_with_clear_gain(facts: &LoadFacts) -> BalanceRemedy {
     remedy(facts, CLEARLY_WORTHWHILE_PERCENT)
 }

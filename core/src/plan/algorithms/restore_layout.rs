@@ -70,7 +70,8 @@ pub struct TooLarge {
 /// Chooses the layout for the task's slots. `current` lists those slots by owning primary. `maxmemory`
 /// is the lowest setting among these primaries, or 0 if none has a limit.
 ///
-/// The new layout does not depend on the current layout, so the next Pod keeps it.
+/// The new layout does not depend on the current layout, so the loading Pod that starts after the slots have
+/// moved computes the same layout and keeps it.
 pub fn choose_layout(task: &Task, current: &[Slots], maxmemory: u64, data: &SourceData) -> LayoutChoice {
     let check = CapacityCheck { slots: &task.slots, memory: task.memory, maxmemory, data };
     let can_keep_layout = task.reshard_to.is_none() && check.fits(current, 100);
@@ -110,6 +111,7 @@ impl CapacityCheck<'_> {
         self.data.largest_value.saturating_mul(2)
     }
 
+    /// Returns the bytes that a shard can hold both during loading and afterwards; `None` without a limit.
     fn capacity(&self) -> Option<u64> {
         let while_loading = self.memory.map(|memory| memory.limit.saturating_sub(self.loading_bytes()));
         self.room().into_iter().chain(while_loading).min()
@@ -153,7 +155,8 @@ impl CapacityCheck<'_> {
         let needed_maxmemory = needed.saturating_mul(100) / TARGET_FILL_PERCENT;
         let limit = MemoryBudget::limit_for(needed_maxmemory)
             .max(needed_maxmemory.saturating_add(self.loading_bytes()));
-        // The operator raises a closed member's `maxmemory` above the default, unless the spec sets it.
+        // Unless the spec sets `maxmemory`, the operator raises it above the default (`memory.data`) while
+        // the member is closed. So a value at or below the default comes from the spec.
         let is_from_spec =
             self.maxmemory > 0 && self.memory.is_none_or(|memory| self.maxmemory <= memory.data);
         TooLarge {

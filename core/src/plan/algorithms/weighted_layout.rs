@@ -141,8 +141,8 @@ impl<'f> LoadShifter<'f> {
         self.by_load.iter().take_while(|((target_load, _), _)| *target_load < load).find_map(
             |((target_load, to), free_bytes)| {
                 let (load_gap, free_bytes) = (load - target_load, *free_bytes);
-                // The less busy shards could not take any slots, so only try a shard that has more free
-                // memory.
+                // The targets tried so far were less busy and still could not take any slots. This one can
+                // only do better if it has more free memory.
                 if max_free_bytes >= Some(free_bytes) {
                     return None;
                 }

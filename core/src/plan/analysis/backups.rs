@@ -26,7 +26,8 @@ pub fn next_backup(s: &Snapshot) -> Option<(Moment, &'static str)> {
     if last.run.failures == 0 && s.rewind_without_backup().is_some() {
         return Some((s.now, FOR_JOURNAL));
     }
-    // A later restore can learn of the release only from a new backup's manifest.
+    // The spec has released a backup that was held (exempt from deletion). Take a new backup, because a later
+    // restore can only learn of the release from a backup's manifest.
     if last.run.failures == 0 && !last.held.is_disjoint(&settings.keep.released) {
         return Some((s.now, "a held backup was released"));
     }
@@ -34,7 +35,8 @@ pub fn next_backup(s: &Snapshot) -> Option<(Moment, &'static str)> {
     // A backup that is already due also satisfies the journal's request.
     let for_journal = next_for_journal(s, last).filter(|_| planned.is_none_or(|(at, _)| at > s.now));
     let planned = for_journal.into_iter().chain(planned).min()?;
-    // Otherwise a timestamp from a wrong clock would suspend the schedule until that time.
+    // If the last backup seems to have started in the future, a clock was wrong. Back up now instead of
+    // suspending the schedule until that time.
     Some(if last.started.since(s.now) > MAX_CLOCK_SKEW_MS {
         (s.now, "the last backup has a timestamp in the future")
     } else {

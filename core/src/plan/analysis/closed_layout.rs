@@ -39,7 +39,8 @@ impl ClosedLayout {
         Some(Self { owners, receivers })
     }
 
-    /// Returns the number of receiving shards, or `None` if they already match the slot owners.
+    /// Returns the number of shards to spread the slots over, or `None` if the receivers are exactly the
+    /// shards that own slots now.
     pub(crate) fn reshard_to(&self) -> Option<u16> {
         u16::try_from(self.receivers.len()).ok().filter(|_| !self.owners.keys().eq(&self.receivers))
     }

@@ -7,9 +7,9 @@
 //! come from a restore. Replacement Pods never had the restore user, but their readiness gate shows
 //! that a new cluster has been opened.
 //!
-//! There are two exceptions, both recorded with conditional status writes. A shard that is missing
-//! confirmed writes counts as closed based on its in-sync set, until its nodes confirm that they are
-//! closed. A rewind record closes all shards.
+//! There are two exceptions, both recorded with conditional status writes. A shard that is missing confirmed
+//! writes counts as closed as soon as its entry in `status.inSync` says so, even before its nodes are closed.
+//! And while a rewind (an in-place restore to an earlier time) is loading, all shards count as closed.
 
 use std::collections::BTreeSet;
 
@@ -36,7 +36,8 @@ pub fn closed_shards(v: &ClusterView<'_>) -> BTreeSet<Shard> {
     if v.snapshot.is_loading_rewind() {
         return v.shards().map(|(shard, _)| shard).collect();
     }
-    // No client can have written before formation.
+    // A disabled restore user shows that a shard was opened, but only once formation has started: no client
+    // can have written before that.
     let opened = v.responding().filter(|(_, node)| admits_restore(node) == Some(false));
     let opened = opened.filter(|(member, node)| !is_excluded_copy(v, member, node));
     let opened = opened.filter(|_| v.snapshot.recorded.formation_started);

@@ -1,8 +1,8 @@
 //! Nodes that a user declares dead with an annotation on the cluster.
 //!
-//! For a podless node, this may be the only possible proof of death, because its worker can be tainted only
-//! if the worker is still known. A declaration applies to a node that is unreachable and has no Pod. It has
-//! no effect on a node ID that no node lists any more.
+//! For a node whose Pod is gone, this may be the only way to prove that it is dead. The alternative, tainting
+//! its worker as out of service, requires knowing which worker that was. A declaration applies to a node that
+//! is unreachable and has no Pod. It has no effect on a node ID that no node lists any more.
 
 use std::net::IpAddr;
 

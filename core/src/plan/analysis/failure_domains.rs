@@ -1,8 +1,9 @@
 //! Failure domains: the parts of the Kubernetes cluster that fail as a unit, and how the primaries are spread
 //! across them.
 //!
-//! Without a quorum, replicas take over only from primaries in a single domain. A majority that spans two
-//! domains can therefore never be replaced, and does not need the Lease to keep serving.
+//! When too few primaries are left for an election, the operator forces takeovers, but only if all lost
+//! primaries are in a single domain. So it never replaces a majority that spans two domains, and such a
+//! majority can keep serving even if the operator loses its leader Lease.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -126,9 +127,9 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
         self.missing.len() >= election_quorum(self.view) || self.may_have_elected_majority()
     }
 
-    /// With `Safe`, whether the unreachable nodes may have become a majority through elections that the
-    /// operator did not see. A primary that is now dead may have voted or been replaced in those
-    /// elections.
+    /// With the `Safe` failover policy, whether the unreachable nodes may have become a majority through
+    /// elections that the operator did not see. A primary that is now dead may have voted or been replaced in
+    /// those elections.
     fn may_have_elected_majority(&self) -> bool {
         let (v, quorum) = (self.view, election_quorum(self.view));
         let had_majority =

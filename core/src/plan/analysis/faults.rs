@@ -6,8 +6,8 @@ use crate::model::advice::Warning;
 use crate::model::{Version, known_faults};
 use crate::view::{ClusterView, Member};
 
-/// Returns the known bugs in each running version. A setting applies if any node has it, so that the
-/// message stays stable while new nodes are being configured.
+/// Returns the known bugs in each running version. A bug that depends on a setting is reported if any node
+/// has that setting, so that the message stays stable while new nodes are being configured.
 pub(crate) fn running_faults(v: &ClusterView<'_>) -> Vec<Warning> {
     let versions: BTreeSet<Version> = v.responding().map(|(_, node)| node.version).collect();
     let setting =

@@ -71,8 +71,9 @@ impl OtherCopies {
     }
 }
 
-/// Whether an unresponsive replica may be promoted even though its Pod suggests otherwise: it was in
-/// sync and is leaving, or this process cannot reach the API server and has not seen the newest Pods.
+/// Whether an unresponsive replica may be promoted although no known Pod counts as a copy of the shard. It
+/// must not be proven dead, and either it was in sync before it began leaving, or this process cannot reach
+/// the API server and so may have missed its Pod.
 fn may_be_promoted<'a>(v: &ClusterView<'a>, replica: &'a NodeId, primary: &NodeReport) -> bool {
     let was_in_sync = v.snapshot.history.synced_with(replica, &primary.id).is_some();
     (was_in_sync || !may_renew_fences(v.snapshot))

@@ -1,5 +1,5 @@
-//! A primary's forks: how much memory they may use, and what delays the next full sync. A fork guard
-//! throttles writes during a fork to keep the node within its memory limit.
+//! A primary's `fork()` calls for full syncs: how much memory they may use, and what delays the next full
+//! sync. A fork guard throttles writes during a fork to keep the node within its memory limit.
 
 use crate::model::full_sync::{GuardState, SyncAttempts};
 use crate::model::memory_budget::MemoryBudget;
@@ -42,7 +42,8 @@ pub(crate) fn cannot_sync_while_holding_keys(
     replica_node.keys > 0 && !(fits && replica_node.modules.support_async_load())
 }
 
-/// Whether the replica is waiting for its primary's next fork but must not receive a full sync.
+/// Whether the primary's next fork would send this replica a full sync that it must not receive, because it
+/// is stale or cannot load the sync alongside its existing keys.
 pub(crate) fn blocks_next_sync(replica: &Member<'_>, primary: &NodeReport, desired: &Desired) -> bool {
     let awaits_fork = replica.pod.ip.is_some_and(|ip| primary.syncs.is_due_for(ip))
         && replica.link().is_none_or(|(_, link)| !link.up)

@@ -23,7 +23,7 @@ pub(crate) fn all_nodes_respond(v: &ClusterView<'_>) -> bool {
     let has_started_or_is_stuck = |m: &Member<'_>| {
         let cannot_start = m.pod.phase == Phase::Pending
             && (m.pod.problem.is_some() || v.snapshot.now.since(m.pod.created) > START_TIMEOUT_MS);
-        // A replica that is loading a full sync is already past this stage.
+        // A loading node normally does not count as started, but a replica that is loading a full sync does.
         m.node().is_some_and(|n| !n.loading || m.link().is_some()) || cannot_start
     };
     // A shard removed from the spec may already have slots, and an unreachable member may own them.
@@ -85,8 +85,8 @@ pub fn is_complete(v: &ClusterView<'_>) -> bool {
 pub(crate) fn is_listed_by_all(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let has_staying_holder =
         |list: &&PeerList<'_>| list.holders.iter().any(|(m, _)| m.is_staying() && !m.is_prestarted());
-    // A peer list held by a single node has no entry for that node. A list shared by several nodes has
-    // an entry for every node.
+    // Nodes with the same view of the cluster share one peer list, and are called its holders. A list with a
+    // single holder has no entry for that node, so skip it. A shared list has an entry for every node.
     let is_own_list =
         |list: &PeerList<'_>| matches!(list.holders.as_slice(), [(_, only)] if only.id == node.id);
     v.peer_lists()

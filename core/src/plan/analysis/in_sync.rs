@@ -31,7 +31,8 @@ pub(crate) fn may_promote(
     replica: &NodeReport,
 ) -> bool {
     let Some(set) = in_sync_set_for(v, primary) else { return true };
-    // While recovery is pending, every copy is missing the same writes as its primary.
+    // If the set is in doubt, the shard is already known to lack confirmed writes. Every copy lacks the same
+    // ones as its primary, so that does not disqualify the replica.
     set.members.contains_key(&replica.id) && (set.is_in_doubt() || missing_branch(v, set, replica).is_none())
 }
 
@@ -57,7 +58,8 @@ pub(crate) fn unseen_successor<'a>(v: &ClusterView<'a>, shard: Shard) -> Option<
     if is_older && is_unaccounted_for(v, set, &set.primary) { Some(&set.primary) } else { None }
 }
 
-/// Returns the journal branch with confirmed writes that the node is missing.
+/// Returns the branch of the shard's write history in which the backup journal has confirmed writes that the
+/// node is missing.
 pub(crate) fn missing_branch<'a>(
     v: &ClusterView<'a>,
     set: &InSyncSet,
@@ -102,7 +104,8 @@ pub(crate) fn has_unseen_successor<'a>(v: &ClusterView<'a>, set: &'a InSyncSet) 
 /// based on an outdated record. It also stops any operator process from later letting the old primary
 /// continue without that replica.
 ///
-/// `Fast` skips this after a crash, so that the failover does not wait for the API server.
+/// The `Fast` failover policy skips this after a crash, so that the failover does not wait for the API
+/// server.
 pub fn required_successor_claim(s: &Snapshot, step: &Step) -> Option<SetChanges> {
     let Step::Node(NodeStep::ForceFailover { on, by, .. }) = step else { return None };
     let is_needed = if s.desired.failover.is_safe {

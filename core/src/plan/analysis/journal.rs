@@ -37,8 +37,9 @@ pub(crate) fn storage_with_keys(s: &Snapshot, settings: &BackupSettings) -> Fing
     fingerprint_of(&(&settings.storage, &s.secrets.backup_keys_version))
 }
 
-/// Identifies the storage whose journal may confirm writes. The result matches no Pod while a refill
-/// would still read the previous storage or stop at a rewind's target time.
+/// Returns the fingerprint of the storage that a journal Pod must write to in order to confirm writes. While
+/// a refill of a lost shard would read the previous storage or stop at a rewind's target time, new writes
+/// could not be recovered, so this returns a value that matches no Pod.
 pub(crate) fn confirming_storage(s: &Snapshot) -> Fingerprint {
     match journal_settings(s) {
         Some(settings) if !is_changing_storage(s) && s.rewind_without_backup().is_none() => {

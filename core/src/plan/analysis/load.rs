@@ -45,7 +45,7 @@ pub fn load_facts(v: &ClusterView<'_>) -> Option<LoadFacts> {
     })
 }
 
-/// Returns the CPU available to the main thread, in millicores.
+/// Returns the CPU available to Valkey's main thread, in millicores.
 fn usable_millicores(v: &ClusterView<'_>) -> u64 {
     let limit = v.snapshot.desired.template.resources.limits.as_ref().and_then(|limits| limits.get("cpu"));
     let limit = limit.and_then(|limit| u64::try_from(parse_thousandths(&limit.0)?).ok());

@@ -15,7 +15,8 @@ const SMALL_SHARD_BYTES: u64 = 256 << 20;
 /// How long a small shard's member must be unreachable before it is replaced early, in milliseconds.
 const SMALL_SHARD_TIMEOUT_MS: i64 = 1000;
 
-/// How long backups yield to a member that a quota or the scheduler rejects, in milliseconds.
+/// How long backups are suspended to free capacity for a member that a quota or the scheduler rejects, in
+/// milliseconds.
 const BACKUP_YIELD_MS: i64 = 60_000;
 
 /// Returns a shard's current and future copies: staying members that are neither missing nor stale.
@@ -49,9 +50,9 @@ fn is_left_behind(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     m.pod.terminating && v.snapshot.is_unacknowledged(m.pod) && !v.is_alive(m)
 }
 
-/// Whether the member needs a replacement because neither the operator nor a majority of the slot
-/// owners can reach it. The timeout is long, unless its worker is lost and an unnecessary full sync
-/// would be cheap.
+/// Whether the member needs a replacement because neither the operator nor a majority of the slot owners can
+/// reach it. This normally takes `UNREACHABLE_MS`, but only `SMALL_SHARD_TIMEOUT_MS` if its worker is lost
+/// and the shard is so small that replacing it needlessly costs little.
 pub(crate) fn is_missing(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let has_no_reply = *m.observed == Observed::Unreachable(ProbeFailure::Timeout);
     if !(has_no_reply && v.snapshot.recorded.formation_complete && m.pod.phase == Phase::Running) {

@@ -115,9 +115,9 @@ fn reachability_of(
     }
 }
 
-/// With `Safe`, a refused connection is treated as a timeout, because firewalls refuse connections too.
-/// Once the Pod is deleted, no exit will be reported, so this only applies until a partitioned primary
-/// would have stopped accepting writes.
+/// Whether a refused connection must be treated as a timeout because a firewall may have refused it. Only the
+/// `Safe` failover policy assumes that. A deleted Pod can never report an exit, so without a Pod this only
+/// holds until a partitioned primary would have stopped accepting writes.
 fn may_be_behind_firewall(v: &ClusterView<'_>, id: &NodeId, pod: Option<&Member<'_>>) -> bool {
     let s = v.snapshot;
     if !s.desired.failover.is_safe {
@@ -348,7 +348,8 @@ pub(crate) fn may_run_unseen(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
         && proof_for_member(v, m).is_none()
 }
 
-/// Like [`may_run_unseen`], by the stricter standard of [`MissingPrimary::proof_of_loss`].
+/// Like [`may_run_unseen`], but with a backup journal, a refused connection never proves the member dead (see
+/// [`MissingPrimary::proof_of_loss`]).
 pub(crate) fn may_have_data(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     if v.snapshot.desired.has_journal() {
         matches!(m.observed, Observed::Unreachable(_)) && proof_for_member(v, m).is_none()

@@ -31,7 +31,8 @@ pub(crate) fn missing_writes_on_primary<'a>(
     let s = v.snapshot;
     let branch = missing_branch(v, set, primary);
     let recovery = if set.recovery() == Some(Recovery::Closing) && admits_restore(primary) == Some(true) {
-        // The primary no longer serves, so the decision stands.
+        // The primary is already closed to clients, so keep the decision to refill. The refill starts once
+        // all of the shard's nodes are closed.
         if is_closed_on_nodes(v, shard) { Recovery::Refill } else { Recovery::Closing }
     } else if lost_migration_partner(v, shard, primary).is_some() && is_journal_current(s, primary) {
         Recovery::Closing
@@ -73,7 +74,8 @@ pub(crate) fn missing_writes_on_last_replica<'a>(
     } else if can_refill(s) && (branch.is_some() || closed_shards(v).contains(&shard)) {
         Recovery::Closing
     } else if has_all_confirmed_writes(s, set, replica) || is_given_up(s) {
-        // The replica may have much more data than an interrupted journal.
+        // Keep the replica's data instead of refilling: it may have much more than a journal that was
+        // interrupted.
         Recovery::Accepted
     } else {
         return None;
@@ -132,8 +134,8 @@ fn has_all_confirmed_writes(s: &Snapshot, set: &InSyncSet, replica: &NodeReport)
     report.confirmed.branch_of(&ancestry).is_some_and(|branch| !branch.is_missing_from(&ancestry))
 }
 
-/// Whether Valkey has elected a replica from outside the set. If the previous primary responds, its
-/// writes are compared exactly instead.
+/// Whether Valkey has elected a replica from outside the set. Returns false if the previous primary responds,
+/// because the two nodes' writes can then be compared to see whether any were lost.
 fn was_elected_out_of_sync(v: &ClusterView<'_>, set: &InSyncSet, primary: &NodeReport) -> bool {
     let podless = v.snapshot.valkey.podless_nodes.get(&set.primary);
     let can_be_compared =

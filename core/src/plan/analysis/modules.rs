@@ -6,9 +6,9 @@ use crate::model::modules::{ON_WRITE_ERROR, PANIC_ON_REPLICAS};
 use crate::model::{BlockReason, Blocked, NodeReport, Shard};
 use crate::view::{ClusterView, Member};
 
-/// Whether the operator configures the node to exit on a write that it cannot apply. It does so while the
-/// node is missing a module that another member has, and continues while that member may merely be
-/// unresponsive.
+/// Whether the node must be configured to exit on a replicated write that it cannot apply, rather than skip
+/// it. This applies while it lacks a module that another member has. Once set, it stays set while any node is
+/// unresponsive, because that node may have the module.
 ///
 /// A stale member is left as it is, since the setting would hide that it may have skipped writes.
 pub(crate) fn must_exit_on_write_error(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> bool {

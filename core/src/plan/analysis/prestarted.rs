@@ -1,8 +1,8 @@
 //! Prestarted Pods are replacements created ahead of their turn in a rolling update. This module
 //! decides which one joins next, and when they must free their resources.
 //!
-//! They hold no data and exist only to save time, so they are deleted whenever anything else happens. The
-//! rolling update then creates its replacements one at a time.
+//! They hold no data and exist only to save time, so they are deleted as soon as a new Pod fails, a member is
+//! missing or a worker drains. The rolling update then creates its replacements one at a time.
 
 use crate::model::{Reason, Shard};
 use crate::plan::analysis::members::expected_members;

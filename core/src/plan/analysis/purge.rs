@@ -25,8 +25,8 @@ pub fn is_purge_pending(v: &ClusterView<'_>) -> bool {
 /// Whether the keys were purged for the current spec, so that there is no need to update one shard at a
 /// time.
 ///
-/// If no member has an older revision, there was no purge for a rolling update. The recorded layout
-/// then just describes the steady state, in which Pods can be outdated for other reasons.
+/// A matching recorded layout does not prove a purge, because it also matches in the steady state, in which
+/// Pods can be outdated for other reasons. So also require a member on an older revision.
 pub(crate) fn was_purged(v: &ClusterView<'_>) -> bool {
     let has_earlier_revision = |m: &Member<'_>| needs_purge(v, m) && m.pod.revision != v.snapshot.revision;
     v.snapshot.desired.purge
@@ -55,8 +55,8 @@ pub(crate) fn has_desired_layout(v: &ClusterView<'_>) -> bool {
         && !v.all_members().any(|m| needs_purge(v, m))
 }
 
-/// Whether the spec requires a new Pod for this member's data. A change that can be made in place never
-/// deletes keys, even if Kubernetes then refuses the resize.
+/// Whether this running member is outdated and must be replaced rather than resized in place. A change that
+/// can be made in place never deletes keys, even if Kubernetes then refuses the resize.
 fn needs_purge(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     m.is_staying()
         && m.pod.phase == Phase::Running

@@ -21,7 +21,7 @@ pub enum HandOverProgress {
     Done(String),
 }
 
-/// Returns the shard that the request targets. The user has chosen its primary.
+/// Returns the shard whose primary the user has chosen with a valid failover request.
 pub(crate) fn requested_shard(v: &ClusterView<'_>) -> Option<Shard> {
     requested_target(v, v.snapshot.requests.hand_over.as_ref()?).ok().map(|(shard, _)| shard)
 }
@@ -75,6 +75,8 @@ pub(crate) fn requested_successor<'v, 'a>(v: &'v ClusterView<'a>) -> Option<&'v 
     }
 }
 
+/// Whether the named member is now the primary or, if the request only names a shard, whether that shard's
+/// primary has changed since the request was recorded.
 pub(crate) fn is_done(request: &HandOverRequest, primary: &Member<'_>, to: Option<&Member<'_>>) -> bool {
     match to {
         Some(to) => to.pod.uid == primary.pod.uid,

@@ -81,8 +81,8 @@ pub(crate) fn required_check(s: &Snapshot) -> Option<(Work, Fingerprint)> {
     Some((work, inputs))
 }
 
-/// Whether backups must wait, because their retention could delete what the rewind needs. A backup that
-/// the journal depends on comes first, and the check is repeated afterwards.
+/// Whether backups must wait, because their retention could delete what the rewind needs. A backup that the
+/// journal needs may still run during the rewind's feasibility check, and the check is repeated afterwards.
 pub(crate) fn blocks_backups(s: &Snapshot) -> bool {
     let has_gap = journal_report(s).is_some_and(|report| !report.is_whole && report.wants_backup.is_some());
     let needs_backup = has_gap || s.rewind_without_backup().is_some() || is_changing_storage(s);
@@ -106,7 +106,9 @@ pub(crate) fn time_covering(s: &Snapshot, offsets: &BTreeMap<String, u64>) -> Op
     report.windows.last().filter(|_| is_stored).map(|window| window.until)
 }
 
-/// Whether the journal can neither record half-loaded shards, nor confirm writes as soon as they open.
+/// Whether every node has the ACL of a closed shard, and every primary only accepts write confirmations for
+/// the currently valid storage. The journal then cannot record half-loaded shards, or confirm writes as soon
+/// as the shards reopen.
 pub(crate) fn is_journal_locked_out(v: &ClusterView<'_>) -> bool {
     let (users, storage) = (UserRules::new(v), confirming_storage(v.snapshot));
     v.responding().all(|(_, node)| has_closed_acl(&users, node))

@@ -1,5 +1,5 @@
-//! Fencing in `Safe` mode: which nodes need a permanent `min-replicas-to-write`, and when a lost
-//! primary is known to reject writes.
+//! Fencing with the `Safe` failover policy: which nodes need a fence (a permanent `min-replicas-to-write`),
+//! and when a lost primary is known to reject writes.
 //!
 //! A primary that is partitioned from the majority stops serving after the node timeout. Only nodes
 //! without that protection get a fence, so a cluster that is spread widely enough can accept writes
@@ -37,6 +37,8 @@ pub(crate) fn desired_fence<'a>(
     needed.min(v.snapshot.desired.replicas)
 }
 
+/// Whether the member could accept writes while cut off from the other failure domains, because the node
+/// timeout would not stop it.
 fn could_serve_in_isolation<'a>(
     v: &ClusterView<'a>,
     domains: &FailureDomains<'_, 'a>,
@@ -75,7 +77,8 @@ pub(crate) fn stop_evidence<'a>(
     let is_fenced = if domains.is_majority_missing() {
         is_lost_majority_fenced(v, domains)
     } else if fence_of(v, primary) == 0 {
-        // The node timeout applies, because it is only ever suspended on fenced nodes.
+        // This unfenced primary is in a minority, so it stops serving after the node timeout. The operator
+        // suspends that timeout only on fenced nodes.
         return Some((StopEvidence::Minority, s.desired.minority_stops_after_ms()));
     } else {
         lacks_replicas(v, primary)

@@ -164,8 +164,8 @@ pub(crate) fn memory_settings(
     values
 }
 
-/// Returns the settings that differ between closed and open members, except those that the spec
-/// overrides.
+/// Returns the settings that depend on whether the member is closed to clients while its data loads, except
+/// those that the spec overrides.
 ///
 /// A closed member may use its client buffer budget for data. Otherwise a full node's backup would not
 /// fit alongside the restore's buffers.

@@ -36,12 +36,13 @@ pub(crate) fn largest_backlog(v: &ClusterView<'_>, shard: Shard) -> u64 {
 /// rule, because they can be promoted at any time.
 pub(crate) fn default_maxmemory(v: &ClusterView<'_>, member: &Member<'_>, limit: u64) -> u64 {
     let shard = member.pod.shard;
-    // Lowering `maxmemory` below the data size would evict keys or block writes.
+    // If the data already exceeds what the smallest member can hold, keep the current `maxmemory`. Lowering
+    // it would evict keys or block writes.
     let mut cap = match overfull_member(v, shard).and_then(current_maxmemory) {
         Some(current) => current,
         None => maxmemory_for_limit(smallest_limit(v, shard).unwrap_or(limit)),
     };
-    // The limit of a missing replica is unknown until its Pod exists.
+    // Do not raise `maxmemory` while a replica is missing: its memory limit is unknown until its Pod exists.
     if v.staying(shard).filter(|member| !is_leaving(member)).count() < v.snapshot.desired.copies() {
         cap = current_maxmemory(member).map_or(cap, |current| current.min(cap));
     }

@@ -97,8 +97,8 @@ pub(crate) fn primary_or_designated<'v, 'a>(
     })
 }
 
-/// Whether formation has already assigned all slots to other shards. This shard gets its slots once
-/// formation completes.
+/// Whether this shard came too late for cluster formation, which has already assigned all slots. It gets its
+/// slots once formation completes.
 ///
 /// Its members are still attached to a primary in the meantime, because a replica of a dead primary
 /// would prevent the nodes from ever agreeing on the topology.

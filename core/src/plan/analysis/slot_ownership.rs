@@ -149,9 +149,9 @@ pub(crate) fn desired_moves(v: &ClusterView<'_>) -> Vec<SlotMove> {
 /// Returns the moves to the desired layout. Shards with two slot owners are skipped until the owners
 /// are merged. Returns no moves while a purge is pending or shards are closed.
 ///
-/// A recorded layout skips moves that no longer fit, unless they empty a shard that is being removed or give
-/// a shard its first slots. Until a layout is recorded and the sizes are measured, nothing is checked and
-/// [`next_moves`] returns no moves.
+/// If the desired layout is the one recorded in `status.balance`, moves that no longer fit are skipped,
+/// unless they empty a shard that is being removed or give a shard its first slots. Until a layout is
+/// recorded and the sizes are measured, nothing is checked and [`next_moves`] returns no moves.
 ///
 /// # Errors
 /// If a shard could not hold its slots.
@@ -208,8 +208,9 @@ pub(crate) fn awaits_layout(v: &ClusterView<'_>) -> bool {
 
 /// Returns the [`desired_moves`] that may start now.
 ///
-/// A layout can make a shard both a source and a target. It never acts as both at once, because the
-/// fork guard does not throttle incoming migrations.
+/// A layout can make a shard both a source and a target. It never acts as both at once: a source forks, and
+/// the fork guard, which throttles writes to limit copy-on-write memory, does not throttle incoming
+/// migrations.
 pub(crate) fn next_moves(v: &ClusterView<'_>) -> Vec<SlotMove> {
     if awaits_layout(v) || awaits_sizes(v) {
         return Vec::new();

@@ -37,7 +37,8 @@ pub(crate) fn awaits_sizes(v: &ClusterView<'_>) -> bool {
         .is_some_and(|since| v.snapshot.now.since(since) < MEASUREMENT_TIMEOUT_MS)
 }
 
-/// Returns the migration size that justifies a fork, in bytes. `data` is the source's data size.
+/// Returns the migration size that justifies the cost of the source's fork, in bytes. `data` is the source's
+/// data size.
 fn bytes_worth_a_fork(data: u64) -> u64 {
     (data / DATA_SIZE_DIVISOR).max(BYTES_PER_MIGRATION)
 }

@@ -65,7 +65,7 @@ pub(crate) fn surviving_replicas<'v, 'a>(
 struct PromotionRank {
     /// The replica is not stale.
     is_current: bool,
-    /// The replica has not been released, so its process is not about to exit.
+    /// The operator has not released the replica, that is, allowed its process to exit.
     keeps_running: bool,
     /// The most data wins even if that member is about to leave: it may be the only one with a write
     /// that two nodes acknowledged.

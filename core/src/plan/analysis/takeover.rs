@@ -1,6 +1,6 @@
-//! Takeover without a majority: when too few primaries are left to elect a replica, Kubernetes is the
-//! witness. Only one side of a partition can renew the Lease, and the primaries on the other side stop
-//! accepting writes.
+//! Takeover without a majority: when too few primaries are left to elect a replica, the operator's leader
+//! Lease decides which side of a partition continues. Only one side can renew the Lease, and the primaries on
+//! the other side stop accepting writes.
 
 use super::failure_domains::FailureDomains;
 use super::fences::{is_lost_majority_fenced, will_be_fenced};
@@ -70,8 +70,8 @@ pub(crate) fn decide_takeover<'a>(
     Takeover::Now(evidence)
 }
 
-/// With `Fast`, returns why the primary stops accepting writes, and how many milliseconds after its
-/// loss a replica may rely on that.
+/// With the `Fast` failover policy, returns why the primary stops accepting writes, and how many milliseconds
+/// after its loss a replica may rely on that.
 fn stop_evidence<'a>(
     v: &ClusterView<'a>,
     domains: &FailureDomains<'_, 'a>,

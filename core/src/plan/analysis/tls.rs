@@ -108,8 +108,8 @@ pub(crate) fn members_not_in_mode<'v, 'a>(
 /// Returns what prevents the switch from starting. The switch reopens every link, so no other operation
 /// may be in progress.
 ///
-/// Switching back to plain text has no further preconditions, because lost members are recreated
-/// without certificates and cannot join until the switch.
+/// Switching back to plain text does not wait for healthy shards, because lost members are recreated without
+/// certificates and cannot join until the switch.
 pub(crate) fn switch_obstacle(v: &ClusterView<'_>, to: TlsMode) -> Option<String> {
     let history = &v.snapshot.history;
     let electing =

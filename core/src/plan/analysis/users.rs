@@ -26,7 +26,8 @@ const FILE_COMMANDS: [&str; 3] = ["-save", "-bgsave", "-bgrewriteaof"];
 /// 9.1.2).
 const DENY_KEY_ACCESS: [&str; 5] = ["resetkeys", "clearselectors", "-flushall", "-flushdb", "-swapdb"];
 
-/// Rules that also deny listing and counting keys, which would expose a partly completed rewind.
+/// Rules that also deny listing and counting keys, which would expose a partly completed rewind (an in-place
+/// restore to an earlier time).
 const LISTING_COMMANDS: [&str; 4] = ["-scan", "-keys", "-randomkey", "-dbsize"];
 
 /// The ACL rules for the users in the spec and for the `default` user.
@@ -100,7 +101,8 @@ impl<'v, 'a> UserRules<'v, 'a> {
     }
 
     pub(crate) fn change_on(&self, node: &NodeReport, node_users: &AclList, user: &str) -> UserChange {
-        // Setting the user would enable it too early.
+        // The node's users were disabled to reject clients during a planned failover. Setting this user would
+        // re-enable it too early.
         if node.refuses_clients() && !self.is_closed(node) {
             return UserChange::InEffect;
         }

@@ -23,8 +23,8 @@ pub(crate) fn copy_function_libraries(v: &ClusterView<'_>) -> Plan {
         };
         let source = owners().find(|(_, loaded)| desired.is_some() && loaded.libraries.get(name) == desired);
         let from = source.and_then(|(m, _)| m.target());
-        // The library exists only in the record of the last agreed state, so no node has source code to
-        // copy.
+        // No responsive node has the desired version, which is only known from the recorded last agreed
+        // state. So there is no source code to copy.
         if desired.is_some() && from.is_none() {
             continue;
         }

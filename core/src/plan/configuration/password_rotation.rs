@@ -42,8 +42,8 @@ pub(super) fn rotate_passwords(v: &ClusterView<'_>, accounts: &SystemUserHashes,
         let acl_line = n.users.as_ref().and_then(|u| u.get(OPERATOR_USER));
         acl_line.is_some_and(|acl_line| password_digests(acl_line).eq([accounts.operator.as_str()]))
     };
-    // The watch can lag, so a Pod that appears pending or missing may already have started with the
-    // previous files.
+    // Keep the previous password while any Pod is pending or missing. The watch can lag, so that Pod may
+    // already have started with an ACL file that has only the previous password.
     let starting = v.all_members().find(|m| m.pod.phase == Phase::Pending);
     let running_count = |shard| v.members(shard).iter().filter(|m| m.pod.phase == Phase::Running).count();
     let all_running =

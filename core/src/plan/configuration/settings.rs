@@ -232,8 +232,8 @@ fn apply_spec_settings(
             SettingChange::Set(value) => value,
         };
         let Some(on) = member.target() else { continue };
-        // This step comes first in its lane: a key that is set before its original value is
-        // recorded can never be restored.
+        // Record the original value before setting the key, or it could never be restored. A member's steps
+        // run in order.
         if let Some(original) = node.config.get(key).filter(|_| !member.pod.original_config.contains_key(key))
         {
             save_original(plan, member, key, Some(original), "saved before spec.config sets it");

@@ -72,8 +72,9 @@ fn apply_system_users<'a>(
     }
 }
 
-/// Enables the restore user on closed shards, and the backup and journal users on open shards. A user
-/// that is no longer needed is reset, which also revokes the permissions of its open connections.
+/// Enables the restore user on closed shards, which clients cannot use until their data is loaded, and the
+/// backup and journal users on open shards. A user that is no longer needed is reset, which also revokes the
+/// permissions of its open connections.
 fn apply_transfer_users(
     v: &ClusterView<'_>,
     member: &Member<'_>,
@@ -86,7 +87,8 @@ fn apply_transfer_users(
         return;
     };
     let has_backups = v.snapshot.desired.backup.is_some() && !is_closed;
-    // If the status was erased during a restore, keep the shards closed until they are recorded again.
+    // An erased status makes the cluster look new, with no shard recorded as closed. If a restore may be
+    // running, leave its user enabled so that the shards stay closed until they are recorded again.
     let may_be_new = v.snapshot.desired.restore.is_some() && !v.snapshot.recorded.formation_started;
     let pods = &v.snapshot.kubernetes.transfers;
     let has_journal = has_backups && journal_settings(v.snapshot).is_some();
@@ -154,6 +156,7 @@ fn set_user(member: &Member<'_>, user: &str, rules: Vec<String>, note: &str, pla
 struct SystemUser<'a> {
     user: &'static str,
     on: bool,
+    /// Whether the user gets the permissions to import slots during a slot migration.
     imports: bool,
     digests: Vec<&'a str>,
 }

@@ -37,7 +37,8 @@ pub(crate) fn plan_fences(v: &ClusterView<'_>) -> Plan {
     }
     let domains = FailureDomains::new(v);
     let spread = domains.spread();
-    // After a switch from `Safe`, a fence must be removed from the in-sync record before it is lifted.
+    // Skip members whose fence from `Safe` mode is still recorded in `status.inSync`. That record must be
+    // removed before the fence is lifted.
     for member in v.all_members().filter(|member| recorded_fence(v.snapshot, member) == 0) {
         let Some((node, on)) = member.node().zip(member.target()) else {
             if !v.snapshot.desired.failover.is_unfenced {
@@ -131,12 +132,13 @@ fn decide<'a>(
         return Decision::Remove;
     }
     if copies.unresponsive > 0 && domains.is_majority_missing() {
-        // The missing majority will elect this node's replica, whose epoch wins unless that majority
-        // is itself replaced.
+        // The unreachable majority will elect this node's unresponsive replica. When the partition heals,
+        // that replica's higher epoch wins (unless the operator replaces that majority), so this node must
+        // stop accepting writes.
         return Decision::LetTrip;
     }
-    // There are no takeovers without a majority while reconciliation is paused, so a fence could only
-    // do harm.
+    // A fence only protects against a takeover without a majority. There are none while reconciliation is
+    // paused, so it would only block writes needlessly.
     if s.desired.paused || s.desired.deleting || !allows_fence(node) {
         return Decision::Remove;
     }

@@ -243,7 +243,9 @@ fn lost_by_majority(
     if possibly_alive_replicas(v, primary).next().is_some() || may_have_unreplicated_imports(v, primary) {
         return None;
     }
-    // A majority within a single domain may itself be the partitioned side that is being replaced.
+    // If the responding majority is within one failure domain, it may be the side that is cut off, and
+    // another operator process may be replacing it. So require that it spans domains, or that this process
+    // has reached the API server since the loss.
     let majority_spans_domains =
         v.responding_owners().next().is_some_and(|voter| domains.reaches_multi_domain_majority(voter));
     let has_reached_api =

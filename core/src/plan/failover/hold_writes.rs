@@ -28,7 +28,8 @@ pub(crate) fn pause_writes_on_candidates(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Returns how long this primary's replicas must pause writes, in milliseconds.
+/// Returns how long this primary's replicas must pause writes, in milliseconds. Returns `None` if it is too
+/// early for an election, or if the primary can no longer accept writes.
 fn pause_ms<'a>(v: &ClusterView<'a>, primary: &'a NodeId, contested_since: Moment) -> Option<u64> {
     let s = v.snapshot;
     if s.now.since(contested_since) < s.desired.minority_stops_after_ms() - MAX_REPLICA_PAUSE_MS {

@@ -103,7 +103,8 @@ fn set_with_primary<'a>(
         members.extend(id.map(|id| (id, member)));
     }
     for (id, member) in &members {
-        // A fence must not wait for a replica that is still connecting.
+        // A member's fence is the number of replicas that it needs to accept writes. Do not count replicas
+        // that are still connecting, or they would block writes.
         let is_other = |other: &&Member<'_>| {
             other.pod.uid != member.pod.uid && (other.node().is_none() || is_linked(other, primary))
         };

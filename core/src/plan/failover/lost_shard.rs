@@ -155,8 +155,8 @@ fn ownerless_shards(v: &ClusterView<'_>, missing: &[MissingPrimary<'_, '_>]) -> 
 
 /// Returns an unresponsive member that may still own the orphaned slots or hold their data.
 ///
-/// New nodes list their peers before they learn which slots those own. Only a slot owner's list
-/// counts, and even that may omit the slots of a member that stopped responding long ago.
+/// Peer lists cannot rule this out. A new node lists its peers before it learns their slots, and even a slot
+/// owner's list may omit the slots of a member that stopped responding long ago.
 fn possible_unseen_owner<'v, 'a>(v: &'v ClusterView<'a>, ownerless: &[Shard]) -> Option<&'v Member<'a>> {
     let no_owner_replies = v.responding_owners().next().is_none();
     for member in v.all_members() {

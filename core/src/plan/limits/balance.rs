@@ -1,4 +1,5 @@
-//! A `spec.balance` round is optional, so it only starts when the cluster has no other work.
+//! A `spec.balance` round (a batch of slot moves that evens out the load) is optional, so it only starts when
+//! the cluster has no other work.
 //!
 //! A round is not a step. It starts when its slot layout is recorded in the status, so this limit
 //! rejects that record.
@@ -17,8 +18,8 @@ pub(super) fn postpone_round(_: &ClusterView<'_>, review: &mut Review<'_>) {
     }
 }
 
-/// A configuration mistake or a missing stable address can last indefinitely and does not affect
-/// slot migration, so a round does not wait for those.
+/// Whether this problem keeps a round from starting. A configuration mistake or a missing stable address can
+/// last indefinitely and does not affect slot migration, so a round does not wait for those.
 fn prevents_round(blocked: &Blocked) -> bool {
     if blocked.failure.as_ref().is_some_and(|failure| failure.is_for_address) {
         return false;

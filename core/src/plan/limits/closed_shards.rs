@@ -72,8 +72,9 @@ impl ClosedShards<'_, '_> {
             Step::Node(
                 NodeStep::MigrateSlots { on, to, .. } | NodeStep::MigrateSlotsByKey { on, to, .. },
             ) => self.allows_migration(on, to),
-            // Each of these steps ends the migration, and the journal would then record the slots
-            // without the lost keys.
+            // The dead node was migrating slots with another shard. Each of these steps would end that
+            // migration, and the backup journal would then record the slots without the keys that died with
+            // the node. So wait until the other shard is closed for a refill.
             Step::Node(
                 NodeStep::Forget { id: dead, .. }
                 | NodeStep::ForgetLostPrimary { id: dead, .. }

@@ -11,7 +11,8 @@ pub(super) fn stop_changes(v: &ClusterView<'_>, review: &mut Review<'_>) {
     }
 }
 
-/// Without this step, the preStop hook would hold each Pod until its grace period runs out.
+/// Whether the step lets a terminating Pod exit. Without it, the preStop hook would hold each Pod until its
+/// grace period runs out.
 fn lets_pod_terminate(proposal: &Proposal) -> bool {
     matches!(proposal.step, Step::Node(NodeStep::AllowTermination { .. }))
 }

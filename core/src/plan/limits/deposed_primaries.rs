@@ -1,6 +1,7 @@
-//! Leaves a shard alone while only its deposed primary responds. The rules mistake that node for the
-//! primary: they would delete the real primary as an unreachable replica, and attach new replicas that
-//! satisfy the deposed primary's fence.
+//! Leaves a shard alone if a replica may have taken over and is now unresponsive, while the deposed primary
+//! still responds and claims the slots. The rules mistake the deposed node for the primary: they would delete
+//! the real primary as an unreachable replica, and attach new replicas that satisfy the deposed primary's
+//! fence.
 
 use super::review::Review;
 use crate::model::ids::short_id;
@@ -35,7 +36,8 @@ fn affects(step: &Step, shard: Shard, successor: &NodeId) -> bool {
             true
         }
         Step::Node(NodeStep::RaiseEpochs { on, .. }) => on.iter().any(|target| target.shard == shard),
-        // A refill starts from the newest backup, which would lack the successor's writes.
+        // A backup taken now would lack the successor's writes, and a lost shard is reloaded from the newest
+        // backup.
         Step::Api(ApiStep::StartTransfer(task)) => matches!(task.work, Work::Backup { .. }),
         _ => step.member().is_some_and(|(_, step_shard)| step_shard == shard),
     }

@@ -34,7 +34,8 @@ impl Budget {
         // Rejected proposals count too: they show what state a shard is in, whether or not they run now.
         for proposal in review.all_proposals() {
             match &proposal.step {
-                // A cancelled retirement means that the shard's update is not finished.
+                // The shard is taking back a replica that was marked for removal, so its update is not
+                // finished.
                 Step::Node(NodeStep::CancelRetirement { on }) => {
                     disrupted.insert(on.shard);
                 }

@@ -20,7 +20,8 @@ pub(super) fn record_first(_: &ClusterView<'_>, review: &mut Review<'_>) {
         Step::Node(
             NodeStep::HandOver { on, .. } | NodeStep::Retire { on } | NodeStep::AllowTermination { on, .. },
         ) => pending.contains_key(&on.shard),
-        // These ACL rules would still close the shard, which would trigger the cancelled refill.
+        // The pending change cancels a refill (a reload from backup), but this step's ACL rules were computed
+        // before that. They would lock clients out of the shard, which would start the refill after all.
         Step::Node(NodeStep::SetUser { on, .. }) => pending.get(&on.shard).is_some_and(cancels_refill),
         _ => false,
     });

@@ -1,5 +1,6 @@
-//! With incomplete input, the planner could mistake a member for missing or outdated. It is then
-//! limited to failovers and keeping clients connected, which rely on node reports.
+//! If the spec is only partly usable or a Kubernetes object could not be read, the planner could mistake a
+//! member for missing or outdated. It is then limited to failovers and keeping clients connected, which rely
+//! on node reports.
 
 use super::pause::{protects_clients, protects_data};
 use super::review::Review;

@@ -5,8 +5,8 @@
 //! is safe to repeat. So if the leader fails together with a primary, the failover does not wait for a
 //! leader election.
 //!
-//! With `Fast`, a crashed primary is also replaced when no voters are left, provided that every
-//! operator process would choose the same replica.
+//! With the `Fast` failover policy, a crashed primary is also replaced when no voters are left, provided that
+//! every operator process would choose the same replica.
 //!
 //! A process that has never been the leader gives the leader a head start: two processes that ask
 //! different replicas at the same time could split the votes.
@@ -50,7 +50,8 @@ fn is_safe_without_lease(v: &ClusterView<'_>, step: &Step) -> bool {
     }
     let is_proven = match proof {
         DeathEvidence::ContainerExited => true,
-        // A standby behind a firewall would overrule a healthy leader.
+        // A standby must not trust a refused connection: it may be behind a firewall itself, and would then
+        // overrule a healthy leader.
         DeathEvidence::Refused => s.leadership == LeadershipState::LeaseExpired,
         _ => false,
     };

@@ -17,7 +17,8 @@ pub(super) fn avoid_interrupted_migrations(_: &ClusterView<'_>, review: &mut Rev
         Step::Node(NodeStep::HandOver { on, .. }) => {
             migrating.contains(&on.shard) && !losing_primary.contains(&on.shard)
         }
-        // The backup would be stopped as soon as the migration is observed.
+        // Do not start a backup alongside a migration: it would be stopped as soon as the migration is
+        // observed.
         Step::Api(ApiStep::StartTransfer(task)) => {
             task.work.kind() == TransferKind::Backup && !migrating.is_empty()
         }

@@ -16,7 +16,7 @@ pub(super) fn stop_changes(v: &ClusterView<'_>, review: &mut Review<'_>) {
     }
 }
 
-/// Valkey still fails over during a pause, and clients must find the nodes that serve afterwards.
+/// Whether the step keeps clients routed to serving nodes. Valkey can still fail over during a pause.
 pub(super) fn protects_clients(proposal: &Proposal) -> bool {
     match &proposal.step {
         Step::Api(
@@ -28,6 +28,7 @@ pub(super) fn protects_clients(proposal: &Proposal) -> bool {
     }
 }
 
+/// Whether the step is needed to avoid losing data.
 pub(super) fn protects_data(v: &ClusterView<'_>, proposal: &Proposal) -> bool {
     match &proposal.step {
         // The PodDisruptionBudgets keep a drain from evicting the last copy of a shard.

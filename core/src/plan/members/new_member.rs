@@ -80,7 +80,8 @@ impl Indexes<'_, '_> {
         });
         if matches!(reason, Reason::Upgrade | Reason::Evacuate | Reason::Placement) {
             baseline.retain(|&index| self.has_service_address(index));
-            // A gateway may still find the Pods by their internal names.
+            // Without external Services, clients come through a gateway that may look up the Pods by
+            // hostname, so also avoid names that may still be in a DNS cache.
             if !has_external_services(&v.snapshot.kubernetes) {
                 baseline.retain(|&index| !self.may_be_in_dns_cache(index));
             }
@@ -114,8 +115,9 @@ impl Indexes<'_, '_> {
             && s.history.may_be_in_dns_cache(&pod_name(&s.desired.key.name, self.shard, index), s.now)
     }
 
-    /// Whether a stable address still selects this index, or a member still announces its name while
-    /// the cluster returns to Pod addresses.
+    /// Whether a new Pod with this index would get another node's clients: a stable address (a per-node
+    /// Service) still routes to this index or, during a switch back to Pod addresses, a member still
+    /// announces the Service with this Pod's name.
     fn is_taken_by_address(&self, index: u16) -> bool {
         for address in addresses::of_shard(self.view, self.shard) {
             let Some(route) = address.route else { continue };

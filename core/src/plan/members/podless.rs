@@ -2,7 +2,8 @@
 //! deleted.
 //!
 //! Pods on a lost worker are force-deleted. If the worker comes back, its kubelet gives their servers the
-//! full grace period, and their preStop hooks wait to be released, which requires a Pod object.
+//! full grace period, and their preStop hooks wait for the operator's permission to exit, which it can only
+//! give while the Pod object exists.
 
 use crate::model::ids::short_id;
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason, Role};

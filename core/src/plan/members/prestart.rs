@@ -66,7 +66,8 @@ fn is_worthwhile(v: &ClusterView<'_>) -> bool {
     !has_lost_member && v.all_members().any(|m| proves_spec_starts(v, m))
 }
 
-/// Whether the member proves that Pods with the current spec can start. This limits a bad image to one Pod.
+/// Whether the member proves that Pods with the current spec can start. Prestarting waits for this proof, so
+/// that a bad image only breaks one Pod.
 fn proves_spec_starts(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     m.is_staying()
         && m.node().is_some()

@@ -211,9 +211,10 @@ fn is_primary_next(v: &ClusterView<'_>, shard: Shard, primary: &Member<'_>) -> b
     is_last_to_replace || primary_should_go_first(v, shard, primary)
 }
 
-/// Whether the primary should fail over early. With Pod addresses, a former primary must keep
-/// redirecting clients for a while. If the next Pod needs its capacity, it fails over first and does
-/// the redirecting as a replica. The old members must then be able to replicate from the successor.
+/// Whether the primary should fail over early. Without stable addresses, a former primary must keep
+/// redirecting clients for a while before it exits. If the next Pod needs its capacity, that would stall the
+/// update, so it fails over before the replicas are replaced. This requires that the old members can
+/// replicate from the new primary.
 fn should_redirect_early(v: &ClusterView<'_>, primary: &Member<'_>) -> bool {
     if addresses::are_enabled(v) || !prestarted::lacks_capacity(v) {
         return false;

@@ -182,8 +182,8 @@ fn deletion_precondition(m: &Member<'_>) -> DeletionPrecondition {
 /// that must remain in sync.
 fn delete_if_safe(m: &Member<'_>, required_replicas: u16, note: &str) -> Option<Proposal> {
     let retired = m.node().is_some_and(NodeReport::is_retiring) && m.link().is_some();
-    // A retired replica can be promoted by a terminating primary. It then has no replicas, and must not
-    // be deleted while it holds data.
+    // A terminating primary can hand over to a retired replica. The member is then no longer a replica, so
+    // `retired` is false, and it must not be deleted while it holds data.
     let only_if = match deletion_precondition(m) {
         DeletionPrecondition::Empty if retired => DeletionPrecondition::Retired { others: required_replicas },
         DeletionPrecondition::Empty if !is_empty(m) => return None,

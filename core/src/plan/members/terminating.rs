@@ -41,7 +41,8 @@ pub(crate) fn release_terminating_members(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Releases a stopping member, hands its role over, or reports what it is waiting for.
+/// Releases a stopping member (lets its preStop hook finish), hands its role over, or reports what it is
+/// waiting for.
 fn release_when_safe<'a>(v: &ClusterView<'a>, member: &Member<'a>, node: &NodeReport, plan: &mut Plan) {
     if v.snapshot.desired.deleting {
         plan.steps.extend(release_step(member, None, "the cluster is being deleted"));
@@ -121,8 +122,8 @@ fn release_stopping_replica(v: &ClusterView<'_>, m: &Member<'_>, primary_id: &No
         plan.waiting.push(still_serving_wait(m, Stage::Electing, "until it replicates from its primary"));
         return;
     };
-    // Do this even while the replica itself is out of sync: a primary that has just handed over is
-    // out of sync for a moment.
+    // Only the other replicas must be in sync, not this one: it may be a former primary that has just handed
+    // over.
     let desired = v.snapshot.desired.replicas;
     if v.synced_replicas(shard).len() >= usize::from(desired) {
         let only_if = DeletionPrecondition::Replaced { others: desired };

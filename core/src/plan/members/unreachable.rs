@@ -26,15 +26,16 @@ pub(crate) fn delete_unreachable_members(v: &ClusterView<'_>) -> Plan {
     if v.responding_owners().count() < election_quorum(v) {
         return plan;
     }
-    // A node that got a higher epoch during a partition would take the slots when it returns, and
-    // then be terminated.
+    // Wait until the current primaries' epochs are raised. Otherwise a node that got a higher epoch during
+    // the partition would take the slots when it returns, and then exit with their data because its Pod was
+    // deleted.
     if epoch_to_exceed(v).is_some() {
         return plan;
     }
     let mut missing_owners: Vec<_> =
         missing_primaries(v).iter().filter_map(|primary| primary.address).collect();
-    // The same applies to an unreachable successor that the returning primary still lists as its
-    // replica.
+    // Keep the Pods of unreachable slot owners. That includes a replica that may have taken over, even though
+    // its former primary is back and still lists it as a replica.
     let successors = v.snapshot.history.unrecorded_successors.values();
     missing_owners.extend(successors.filter_map(|id| v.peer_lists().address(id)));
     for member in v.all_members() {

@@ -73,7 +73,8 @@ fn replacement_queue(v: &ClusterView<'_>) -> Vec<(Reason, Shard)> {
         if !closed.contains(&shard) && !is_worth_replacing(v, shard, reason) {
             continue;
         }
-        // A spec change waits for a pending purge, and for resizes, which give the primary room for its fork.
+        // A spec change waits for a pending purge, and for resizes, which give the primary the memory to fork
+        // for the replacement's full sync.
         let is_resizing = v.staying(shard).any(|m| v.snapshot.is_resizing(m.pod));
         if reason == Reason::Upgrade && (is_resizing || purge::is_purge_pending(v)) {
             continue;

@@ -60,8 +60,8 @@ pub(crate) fn assign_workers(v: &ClusterView<'_>, plan: &mut Plan) {
     plan.blocked.sort();
 }
 
-/// Excludes the prestarted Pods that this plan deletes from the counts. They would otherwise keep a repair
-/// off the best workers.
+/// Excludes the prestarted Pods that this plan deletes from the counts. They would otherwise make their
+/// workers look occupied to a Pod that replaces a lost member.
 fn leave_out_deleted_prestarts(v: &ClusterView<'_>, plan: &Plan, occupancy: &mut Occupancy<'_>) {
     let is_deleted = |m: &Member<'_>| {
         let mut steps = plan.steps.iter().map(|p| &p.step);

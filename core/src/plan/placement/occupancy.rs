@@ -9,8 +9,8 @@ use crate::plan::analysis::members;
 use crate::plan::analysis::replacement_backoff::was_oom_killed_or_evicted;
 use crate::view::{ClusterView, Member};
 
-/// With at most this many available workers, every cluster starts at the first worker. Most clusters
-/// use all of them anyway, and this keeps placement predictable.
+/// With at most this many available workers, round-robin placement starts at the first worker for every
+/// cluster. Most clusters use all of them anyway, and this keeps placement predictable.
 const FEW_WORKERS: usize = 4;
 
 /// Member counts per worker and zone. An unscheduled Pod counts towards its requested worker.
@@ -31,8 +31,9 @@ pub(crate) struct Occupancy<'a> {
     in_zone: Counts,
     /// Members that are about to be replaced. They only break ties between workers.
     leaving: Counts,
-    /// The subset of `leaving` whose Pods were simply deleted. A replacement that avoided their workers
-    /// would upset the spread, and another member would have to move later.
+    /// The subset of `leaving` whose Pods were deleted although they could have stayed on their workers. A
+    /// replacement that avoided their workers would upset the spread, and another member would have to move
+    /// later.
     deleted: Counts,
     /// The number of members recently `OOMKilled` or evicted on each worker.
     killed: Vec<usize>,

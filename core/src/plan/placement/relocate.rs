@@ -26,7 +26,8 @@ pub(crate) fn misplaced_member(v: &ClusterView<'_>) -> Option<Misplaced> {
     if !v.snapshot.recorded.formation_complete || v.snapshot.desired.deleting {
         return None;
     }
-    // A planned failover would restart a restore or import.
+    // Do not start a relocation during a restore or import: it may need a planned failover, which would
+    // restart the load.
     let is_loading = v.snapshot.recorded.restore.is_some();
     let may_begin =
         || !is_loading && is_cluster_stable(v) && !v.snapshot.history.is_in_move_backoff(v.snapshot.now);

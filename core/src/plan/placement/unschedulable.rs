@@ -51,7 +51,7 @@ pub(crate) fn no_worker_problem(
     };
     let blocked = Blocked::new(BlockReason::NoWorker, Some(shard), message);
     if !v.snapshot.has_schedulable_worker() && !exclusions.is_empty() {
-        // The spec may exclude an additional worker, too.
+        // Do not suggest adding a worker, because the spec may exclude that one too.
         return blocked;
     }
     blocked.with_remedies([Remedy::AddWorker, Remedy::UncordonWorker])

@@ -38,9 +38,9 @@ pub(crate) fn guard_full_syncs(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Starts a fork guard on each node, whatever its current role, that was marked by a guard which is
-/// no longer running. The old guard's write pause lasts far longer than the fork, and only a guard
-/// can tell when it is safe to lift.
+/// Starts a fork guard on each node, whatever its current role, whose config still has the marker of a guard
+/// that is no longer running. That guard may have left writes paused for far longer than the fork lasts, and
+/// only a new guard can tell when it is safe to resume them.
 fn take_over_abandoned_pauses(v: &ClusterView<'_>, plan: &mut Plan) {
     for (member, _) in v.responding().filter(|(_, node)| is_marked_by_guard(&node.config)) {
         if forks::running_guard(v, member).is_none() && !starts_guard_on(plan, member) {

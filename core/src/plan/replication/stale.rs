@@ -4,9 +4,9 @@
 //! have skipped a module's writes. So is a primary that was deposed while still running: if a script
 //! continues after the demotion, its writes survive a partial sync (measured on Valkey 9.1.2).
 //!
-//! The mark is set on the node itself, which stops its sync attempts and excludes it from elections. It no
-//! longer counts as a copy, so the rule for missing members creates a replacement. The stale replica is kept
-//! as a last resort until the replacement is in sync.
+//! The replica is marked as stale in its own configuration, which stops its sync attempts and excludes it
+//! from elections. It no longer counts as a copy, so the rule for missing members creates a replacement. The
+//! stale replica is kept as a last resort until the replacement is in sync.
 
 use crate::model::step::DeletionPrecondition;
 use crate::model::{ApiStep, NodeReport, NodeStep, Plan, Proposal, Reason, Stage};

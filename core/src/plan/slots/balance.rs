@@ -70,8 +70,8 @@ fn settled_owners(v: &ClusterView<'_>) -> Option<Layout> {
     })
 }
 
-/// Returns the layout of a round that may start. The limits also hold it back while there is any
-/// other work.
+/// Returns the target layout of a balancing round that is due. The planner's limits still postpone the round
+/// while there is any other work.
 fn due_round_layout(v: &ClusterView<'_>) -> Option<Layout> {
     let s = v.snapshot;
     let settings = s.desired.balance.filter(|settings| settings.is_automatic)?;

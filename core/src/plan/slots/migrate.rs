@@ -68,7 +68,8 @@ fn migration_blocker(v: &ClusterView<'_>) -> Option<&'static str> {
     if FailureDomains::new(v).is_majority_missing() {
         return Some("while most primaries are unreachable");
     }
-    // Epochs must be raised first, because that cannot happen during a migration.
+    // After a takeover, the primaries' config epochs must be raised above any that the partitioned nodes may
+    // have. Wait for that, because it cannot be done during a migration.
     epoch_to_exceed(v).map(|_| "until all primaries have higher epochs than the unreachable nodes")
 }
 

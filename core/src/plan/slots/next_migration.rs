@@ -63,7 +63,8 @@ pub(crate) fn propose_migrations(
     let is_backing_up = v.snapshot.kubernetes.transfers.is_backing_up();
     let failures = failures_in_a_row(node, &to, is_backing_up);
     let default_bytes = migration_bytes(v, [m.source, m.target], data_size(node));
-    // Under a memory limit, sources take turns with large migrations: each one costs a fork.
+    // If the target has a memory limit, its sources share its replica buffer. They take turns with large
+    // migrations rather than run small ones in parallel, because each migration costs a fork.
     let serializes_sources = m.target.pod.memory_limit.is_some();
     let is_sole_source =
         failures.is_empty() && (serializes_sources || (m.is_only_source && !receiver.runs_slot_migration()));
@@ -83,7 +84,7 @@ pub(crate) fn propose_migrations(
         if node.runs_slot_migration() || receiver.runs_slot_migration() {
             return 0;
         }
-        // Another attempt would stop the backup.
+        // Do not retry a stalled migration while a backup runs, because moving slots would abort the backup.
         if is_backing_up && let Some(failure) = v.snapshot.history.stalls.between(on.shard, to.shard) {
             plan.block(BlockReason::SlotsStuck, Some(on.shard), failure.to_string());
             return 0;

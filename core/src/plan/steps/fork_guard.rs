@@ -1,5 +1,5 @@
-//! Builds the step that starts a fork guard, which keeps a primary within its memory limit while it
-//! has forked.
+//! Builds the step that starts a fork guard, which throttles a primary's writes while it has forked, so that
+//! copy-on-write does not exceed its memory limit.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

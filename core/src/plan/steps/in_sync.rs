@@ -33,6 +33,8 @@ pub(crate) fn change_to(
         if to.is_some() && !is_member_of(to.as_ref()) {
             continue;
         }
+        // `strict` satisfies both the old and the new set, and is applied before the new set is recorded.
+        // `desired` only satisfies the new set, and is applied afterwards.
         let (strict, desired) = (
             settings_for(s, node, &old_and_new, storage),
             settings_for(s, node, &Vec::from_iter(&to), storage),
@@ -58,7 +60,9 @@ pub(crate) fn change_to(
     Some(SetChange { from: from.cloned(), to, ..change })
 }
 
-/// Returns the node settings that satisfy all the given sets. The first set is the one in effect.
+/// Returns the node settings that satisfy all the given sets: how many replicas it needs to accept writes,
+/// and which replicas must have a write before the backup journal confirms it. The first set is the one in
+/// effect.
 fn settings_for(
     s: &Snapshot,
     node: &NodeReport,

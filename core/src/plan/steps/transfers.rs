@@ -72,8 +72,8 @@ pub(crate) fn start_step(
     Some(Proposal::new(ApiStep::StartTransfer(Box::new(task)), Reason::Transfer, note))
 }
 
-/// Returns the backup that must exist when restoring from a storage other than the recorded one, which
-/// might otherwise supply an outdated backup of this cluster.
+/// If the restore reads a different storage than `status.backup.refillFrom` records, returns the backup that
+/// must exist there. Without this check, that storage might supply an outdated backup of this cluster.
 fn required_backup(s: &Snapshot, work: &Work) -> Option<String> {
     let (Work::Restore { storage, .. }, Some(refill_source)) = (work, &s.recorded.refill_from) else {
         return None;
@@ -108,8 +108,9 @@ fn is_module_limit(name: &str, value: &str) -> bool {
     name.contains('.') && parse_bytes(without_quotes(value)).is_some()
 }
 
-/// Returns the initial findings for an import that must follow its source. Once one Pod has followed it, all
-/// later Pods do too, because a one-off snapshot would open the cluster without the cutover checks.
+/// For an import that must keep replicating from (follow) its source, returns the findings recorded so far.
+/// Returns `None` for a one-off import. Once one Pod has followed the source, all later Pods do too, because
+/// a one-off snapshot would open the cluster without the cutover checks.
 fn findings_to_continue(s: &Snapshot, work: &Work) -> Option<Findings> {
     let restore = s.desired.restore.as_ref().filter(|_| matches!(work, Work::Import(_)))?;
     match s.recorded.restore.as_ref().and_then(|record| record.findings.clone()) {

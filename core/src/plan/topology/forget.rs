@@ -131,8 +131,9 @@ fn reason_to_keep_listed<'a>(v: &ClusterView<'a>, id: &'a NodeId) -> Option<Stri
     v.replicas_of(id).first().map(|m| format!("{} still replicates from it", m.pod.name))
 }
 
-/// Whether only new nodes respond, which have not learned who owns some slots. They would pass a
-/// `CLUSTER FORGET` on to the unreachable nodes that do know.
+/// Whether no slot owner responds, and the responsive nodes do not know who owns some slots although an
+/// unreachable node may. Forgetting a node is then unsafe: it may be that owner, and gossip would pass the
+/// `CLUSTER FORGET` on to the unreachable nodes.
 fn has_unknown_owners(v: &ClusterView<'_>) -> bool {
     v.snapshot.recorded.formation_complete
         && v.responding_owners().next().is_none()

@@ -173,7 +173,8 @@ fn is_split_formation(a: &NodeReport, b: &NodeReport) -> bool {
 /// Whether `a` owns slots that `b` still lists for another node, such as a dead owner that is not
 /// forgotten yet. Introducing them now would create conflicting claims.
 ///
-/// The executor also rejects this, which would skip the shard's remaining steps in this pass.
+/// The executor would reject such a step too, but that failure would skip the shard's remaining steps in this
+/// pass.
 fn claims_listed_slots(a: &NodeReport, b: &NodeReport) -> bool {
     let mut others = b.peers.iter().filter(|(id, p)| !p.handshake && **id != a.id);
     !a.slots().is_empty()

@@ -1,5 +1,6 @@
-//! Raises every primary's epoch above [any rival's](crate::plan::analysis::rival_epochs) on the other side of
-//! a network partition.
+//! After a takeover during a network partition, this rule raises every primary's config epoch above any that
+//! [the other side](crate::plan::analysis::rival_epochs) may have reached, so that the current primaries keep
+//! their slots when the partition heals.
 
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason};
 use crate::plan::analysis::rival_epochs::epoch_to_exceed;

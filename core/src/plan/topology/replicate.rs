@@ -21,7 +21,8 @@ pub(crate) fn attach_replicas(v: &ClusterView<'_>) -> Plan {
             Some((source, primary)) => {
                 let replicate_steps: Vec<Proposal> =
                     members.iter().filter_map(|m| replicate_step(v, m, primary, uses_host_names)).collect();
-                // A pre-approved sync forks immediately; otherwise it can wait up to a second.
+                // Approve the full sync before attaching the replicas. The primary then forks immediately,
+                // instead of up to a second later.
                 plan.steps.extend(
                     replicate_steps.first().and_then(|p| fork_guard::allow_sync_step(v, source, p.why)),
                 );
@@ -66,15 +67,15 @@ fn replicate_step(
         })
 }
 
-/// The uptime after which `Fast` lets a shard's only replica sync without knowing all voters, in
-/// milliseconds.
+/// The uptime after which the `Fast` failover policy lets a shard's only replica sync without knowing all
+/// voters, in milliseconds.
 const VOTERS_TIMEOUT_MS: i64 = 15_000;
 
 /// Whether a new node has yet to learn the slots of a responding primary.
 ///
 /// Valkey derives the election quorum from the slot owners that the candidate knows. After a network
-/// partition, such a replica could win with half of the votes and give its side a second majority. With
-/// a quorum of two, it cannot.
+/// partition, such a replica could win with half of the votes and give its side a second majority. That
+/// cannot happen with a quorum of two, so there is no need to wait then.
 fn awaits_voters(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> bool {
     if !v.snapshot.recorded.formation_complete || election_quorum(v) <= 2 {
         return false;

@@ -70,8 +70,9 @@ fn stop_backup(v: &ClusterView<'_>, pod: &TransferPod) -> Option<Proposal> {
     stop_step(v, TransferKind::Backup, s.recorded.backup.as_ref().map(|last| &last.run), cancel_reason)
 }
 
-/// Fingerprints the settings that a Pod may be stuck on, and the backups that it must not delete. Other
-/// settings take effect with the next backup.
+/// Fingerprints the settings whose change cancels a running backup: the storage and Pod settings, since wrong
+/// ones can leave the Pod stuck, and the pinned backups, which it must not delete. Other settings take effect
+/// with the next backup.
 fn settings_fingerprint(settings: &BackupSettings) -> Fingerprint {
     fingerprint_of(&(&settings.storage, &settings.pod, &settings.keep.pinned))
 }
@@ -109,8 +110,8 @@ fn backup_blocker(v: &ClusterView<'_>) -> Option<&'static str> {
     if blocks_backups(v.snapshot) {
         return Some(REWINDING);
     }
-    // The backup's retention could delete the confirmed writes, and a refill would start from that
-    // backup.
+    // A new backup would lack those writes. Its retention could delete the files that still have them, and a
+    // refill would start from the new backup.
     if v.snapshot.recorded.in_sync.iter().any(|(shard, set)| is_missing_writes(v, *shard, set)) {
         return Some("a shard is missing confirmed writes");
     }

@@ -1,8 +1,8 @@
 //! Keeps one journal Pod running, which records the replication streams for continuous backup.
 //!
 //! Replacement works the same way no matter who deleted the Pod. The old Pod keeps recording while it
-//! terminates, the new one starts under the alternate name, and the old one exits once it sees its successor
-//! in storage.
+//! terminates, the new one starts under the alternate name, and the old one exits once it sees in the backup
+//! storage that its successor is recording.
 
 use crate::model::backoff::doubled_delay;
 use crate::model::transfer::{

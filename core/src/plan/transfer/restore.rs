@@ -1,8 +1,9 @@
 //! Restore, import and refill: starts the Pod that loads the closed shards, and retries until it succeeds.
 //!
-//! Each Pod starts with empty shards, so there is never anything to resume. The report opens the shards once
-//! a Pod has loaded exactly their current primaries. A Pod may instead request a different slot layout, in
-//! which case the next Pod starts after the slots have moved.
+//! Each Pod starts with empty shards, so there is never anything to resume. The shards are closed to clients
+//! until the status report opens them, which it does once a Pod has loaded the data into the nodes that are
+//! still their primaries. A Pod may instead request a different slot layout, in which case the next Pod
+//! starts after the slots have moved.
 
 use std::collections::BTreeSet;
 

@@ -18,7 +18,8 @@ const QUIET_MS: i64 = 5_000;
 /// topology at most every 30 s (`adaptiveRefreshTriggersTimeout`).
 const MAX_REDIRECTING_MS: i64 = 35_000;
 
-/// How long a departing node must go without new clients after a late connection, in milliseconds.
+/// How long a departing node must go without a new client connection before it counts as unused, in
+/// milliseconds.
 const NO_NEW_CLIENTS_MS: i64 = 2_500;
 
 /// Returns the primary that clients expect behind this Service, once the Service routes to it.
@@ -68,7 +69,8 @@ pub(crate) fn rerouted_services(
 ) -> Vec<(ServiceTarget, Moment)> {
     let mut rerouted = Vec::new();
     for (target, route_use) in visits(v, &node.id) {
-        // The new route may reach the clients' workers before the operator's.
+        // Also count a route that still looks open to the operator, because the clients' workers may have
+        // applied the change already.
         let (RouteUse::Open(at) | RouteUse::Ended(at)) = route_use;
         let has_ended = route_use == RouteUse::Ended(at);
         let is_recent = target == ServiceTarget::Primary || v.snapshot.now.since(at) < CLIENT_WATCH_MS;

@@ -99,7 +99,8 @@ impl<'a> DesiredEndpoints<'a> {
             let current = node.endpoint();
             let listed = v.peer_lists().iter().filter_map(|list| list.line(&node.id)?.endpoint.as_deref());
             let mut advertised = current.iter().chain(listed);
-            // Its internal hostname has not been resolved yet.
+            // There is no desired endpoint until the internal hostname has been looked up. Until then, the
+            // member counts as switching if an external name is still advertised for it.
             let Some(desired) = self.of(v, member, node) else { return advertised.any(is_external) };
             advertised.any(|advertised| {
                 !endpoints_match(&desired, advertised) && (is_external(&desired) || is_external(advertised))

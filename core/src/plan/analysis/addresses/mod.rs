@@ -27,7 +27,8 @@ pub(crate) struct Address<'a> {
     pub(crate) shard: Shard,
     pub(crate) index: u16,
     pub(crate) ip: IpAddr,
-    /// `None` if the Service still selects the Pod with the same name.
+    /// The Pod that the operator has pointed the Service at, and the node that holds (is assigned) the
+    /// address. `None` if the Service still selects the Pod with the same name.
     pub(crate) route: Option<&'a Route>,
 }
 
@@ -119,8 +120,8 @@ fn uses_host_names(v: &ClusterView<'_>, shard: Shard) -> bool {
         || v.members(shard).iter().filter_map(Member::node).any(NodeReport::redirects_by_hostname)
 }
 
-/// Whether the only address that the member can keep permanently is the one named after its Pod, because DNS
-/// resolves that name to the Pod's address, or will.
+/// Whether the member needs the address whose Service has the same name as its Pod. That hostname resolves to
+/// the Pod itself (now, or after a switch to Pod addresses), so no other member may use it.
 pub(crate) fn is_bound_to_name(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     let has_ended = matches!(member.pod.phase, Phase::Finished { .. });
     (member.pod.hostname_is_pod_name || !are_enabled(v)) && !has_ended && uses_host_names(v, member.pod.shard)

@@ -38,7 +38,9 @@ pub(crate) fn is_address_known(v: &ClusterView<'_>, member: &Member<'_>, node: &
         || announced_ms(v, member, node) >= SERVICE_TIMEOUT_MS
 }
 
-/// Whether clients that discover the member get a stable address for it, where one is required.
+/// Whether the member announces a stable address that routes to it and is known to its peers. Also true if
+/// there is nothing to wait for: stable addresses are disabled, the member is unresponsive, or it timed out
+/// waiting for one.
 pub(crate) fn has_stable_address(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     let Some(node) = member.node().filter(|_| addresses::are_enabled(v)) else { return true };
     match addresses::announced_by(v, member) {

@@ -1,4 +1,4 @@
-//! Per-node Services: which should exist, and which Pod names they are ready for.
+//! Per-node Services: which should exist, and of what type.
 
 use std::collections::BTreeSet;
 
