@@ -38,8 +38,8 @@ pub(super) fn backup_status(
     Some(status)
 }
 
-/// Returns the spec's storage as the refill source, once it has all the data that the previous storage
-/// had.
+/// Returns the spec's storage as the place to reload (refill) lost shards from, once it has all the data that
+/// the previous storage had.
 fn new_refill_source(s: &Snapshot, status: &BackupStatus) -> Option<RefillFrom> {
     let storage = &s.desired.backup.as_ref()?.storage;
     let task = s.kubernetes.transfers.active_journal().and_then(|(_, pod)| pod.task.as_ref());
@@ -65,7 +65,8 @@ fn record_finished_backup(status: &mut BackupStatus, EndedRun { task, result, ru
     }
     status.request.clone_from(&task.order.request);
     status.last_run = Some(run);
-    // Do not count an extra backup, which would postpone a schedule such as `@every 6h`.
+    // An extra backup that the journal requested does not update `last_scheduled`, because that would
+    // postpone a schedule such as `@every 6h`.
     if status.last_scheduled.is_none() || !task.journal.as_ref().is_some_and(|link| link.is_extra) {
         status.last_scheduled = Some(api_time(task.order.at));
     }

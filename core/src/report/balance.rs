@@ -133,8 +133,8 @@ pub(super) fn unbalanced(
     })
 }
 
-/// Returns the remedy to report. A remedy that requires user action is kept until rebalancing would
-/// clearly help.
+/// Returns the remedy to report. If the condition already reports that rebalancing cannot help (`HotSlot` or
+/// `NoRoom`), that is kept until rebalancing would clearly help, so that the status does not flap.
 fn sticky_remedy(
     facts: &LoadFacts,
     computed: BalanceRemedy,

@@ -48,9 +48,9 @@ fn allows_any_password(rules: &[String]) -> bool {
     rules.iter().any(|rule| rule == "nopass")
 }
 
-/// Whether applying `rules` removes a manually added password. That is assumed if they remove a
-/// password and either contain `nopass` or were already applied to this node, which rules out a
-/// password change in a Secret.
+/// Whether applying `rules` removes a manually added password. A password that they remove counts as manually
+/// added if the rules contain `nopass`, or if the same rules were applied to this node before. In the latter
+/// case, it cannot be the old value of a changed Secret.
 fn removes_foreign_password(s: &Snapshot, on: &Target, user: &str, rules: &[String]) -> bool {
     let acl_line =
         s.valkey.nodes.get(&on.uid).and_then(|observed| observed.reported()?.users.as_ref()?.get(user));

@@ -156,8 +156,9 @@ fn has_changed(current: &Condition, previous_conditions: &[Condition]) -> bool {
         .is_none_or(|last| last.status != current.status || last.reason != current.reason)
 }
 
-/// Whether the condition is identical in both statuses. It then needs no event even if
-/// `status.reported` is missing, as it is after an operator upgrade or with an outdated CRD.
+/// Whether the condition is identical in both statuses. It then needs no event even if `status.reported`,
+/// which records what was already announced, is missing, as it is after an operator upgrade or with an
+/// outdated CRD.
 fn is_identical(type_: &str, status: &ValkeyClusterStatus, previous: &ValkeyClusterStatus) -> bool {
     find_condition(&status.conditions, type_) == find_condition(&previous.conditions, type_)
 }

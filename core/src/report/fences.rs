@@ -35,8 +35,9 @@ fn has_tripped(health: &Health<'_, '_>, member: &Member<'_>, node: &NodeReport) 
     if !is_tripped(v, node) {
         return false;
     }
-    // A recorded fence is always in force, and briefly rejects writes after a planned failover too. So
-    // only count it while a member is unresponsive.
+    // With the `Safe` failover policy, a fence (recorded in `status.inSync`) permanently requires replicas,
+    // so it always looks tripped. It also rejects writes briefly after a planned failover. So only report it
+    // if it rejects writes while a member is unresponsive.
     if v.snapshot.desired.failover.is_safe || recorded_fence(v.snapshot, member) > 0 {
         return matches!(node.write_refusal(), Some(WriteRefusal::TooFewReplicas { .. }))
             && v.members(member.pod.shard)

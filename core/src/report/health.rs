@@ -147,6 +147,7 @@ impl<'v, 'a> Health<'v, 'a> {
         }
     }
 
+    /// Returns the difference between the highest and the lowest number of primaries on a worker.
     fn worker_spread(&self) -> i64 {
         let schedulable = self.view.snapshot.kubernetes.workers.values().filter(|w| w.schedulable);
         let mut loads: BTreeMap<_, i64> = schedulable.map(|w| (&w.name, 0)).collect();

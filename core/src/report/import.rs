@@ -1,4 +1,4 @@
-//! `status.restore.import`: the state of an import that follows its source.
+//! `status.restore.import`: the state of an import that keeps replicating from its source server.
 
 use super::types::api_count;
 use crate::api::import_status::{ImportStatus, ReadinessReport};
@@ -29,7 +29,8 @@ pub(super) fn import_status(
     Some(ImportStatus { readiness, source_replicas, source_problem, cut_over_refused: refusal, last_restart })
 }
 
-/// Reads the findings back from the status, so that the next import Pod can continue from them.
+/// Reads the import's findings (cluster-incompatible commands, and the source's replicas) back from the
+/// status, so that the next import Pod can continue from them.
 pub(super) fn recorded_findings(status: &ImportStatus) -> Findings {
     let readiness = Readiness {
         cross_slot_commands: status.readiness.cross_slot_commands.unsigned_abs(),

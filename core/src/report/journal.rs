@@ -55,9 +55,10 @@ pub(super) fn continuous_status(
     Some(status)
 }
 
-/// Records the last segment whenever the restorable time changes, and on every new segment while a
-/// shard may be lost. A new Pod's segments only count once its journal is complete; otherwise they
-/// would hide a truncated previous run.
+/// Records the journal's last stored segment in the status. While the journal is complete (`is_whole`), that
+/// happens when the restorable time changes or a new Pod starts a new run. While it is incomplete, as when a
+/// shard may be lost, every segment of the recorded run is recorded. A new run's segments are then skipped,
+/// because they would hide that the previous run was truncated.
 fn record_last_segment(status: &mut ContinuousStatus, report: &JournalReport, before: &JournalRecord) {
     let Some(last) = &report.last_segment else { return };
     let is_same_run = before.last_segment.as_ref().is_some_and(|known| known.run == last.run);
@@ -73,7 +74,8 @@ fn parse_segment(text: &str) -> Option<SegmentId> {
     Some(SegmentId { run: run.to_owned(), sequence: sequence.parse().ok()? })
 }
 
-/// Rounds a window inwards, because status timestamps have one-second resolution.
+/// Rounds a restorable time span's start up and its end down, because status timestamps have one-second
+/// resolution.
 fn round_inwards(window: &Span) -> Option<(Time, Time)> {
     let (from, until) = (api_time(window.from.plus_ms(999)), api_time(window.until));
     (from <= until).then_some((from, until))

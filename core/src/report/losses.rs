@@ -44,6 +44,7 @@ pub(super) fn new_losses(
         .collect()
 }
 
+/// Whether `status.lastLoss` already shows these lost writes or a later loss.
 fn is_reported(writes: &LostWrites, last: Option<&DataLoss>) -> bool {
     let Some(last) = last else { return false };
     let recorded_later_by_s = last.time.0.as_second() - api_time(writes.at).0.as_second();

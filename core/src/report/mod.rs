@@ -148,8 +148,9 @@ pub fn report(
     Report { status, events, gauges, unwanted_losses, load: health.load, problems, refusal_remedies }
 }
 
-/// Whether it is safe to write the status after these steps. A failed purge may or may not have written
-/// its record, which the next pass needs to read and this status would overwrite.
+/// Whether it is safe to write the status after these steps. It is not after a failed purge, which may or may
+/// not have recorded itself in the status. Writing now could overwrite that record before the next pass reads
+/// it.
 pub fn can_write_status(step_results: &[StepResult]) -> bool {
     !step_results.iter().any(|result| {
         matches!(

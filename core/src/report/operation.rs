@@ -176,7 +176,8 @@ fn replacement_kind(
         return Some(most_urgent);
     }
     let previous_kind = previous.and_then(|p| p.operation.as_ref()).map(|o| o.kind);
-    // Members that the operator itself has removed, emptied or retired do not count as evacuated.
+    // A stopping member normally indicates an eviction, but not if the operator itself is removing it: its
+    // shard is being scaled in, or it is retired.
     let removed = |m: &Member<'_>| {
         !v.snapshot.desired.wants(m.pod.shard) || m.node().is_some_and(crate::model::NodeReport::is_retiring)
     };

@@ -358,7 +358,8 @@ fn stuck_pods(view: &ClusterView<'_>) -> Vec<Problem> {
         .collect()
 }
 
-/// Whether the Pod is starting only to improve the spread, and its shard is fully replicated without it.
+/// Whether the Pod is a pending replacement that only relocates a member to a better worker, and its shard is
+/// fully replicated without it.
 fn is_for_optional_move(view: &ClusterView<'_>, pod: &Pod) -> bool {
     let is_replaced = |member: &Member<'_>| pod.placement.replaces.as_ref() == Some(&member.pod.uid);
     pod.phase == Phase::Pending

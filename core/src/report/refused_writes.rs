@@ -26,8 +26,8 @@ struct ErrorReply {
 const NOREPLICAS: ErrorReply = ErrorReply { prefix: "NOREPLICAS", reason: StatusReason::TooFewReplicas };
 const MISCONF: ErrorReply = ErrorReply { prefix: "MISCONF", reason: StatusReason::PersistenceFailed };
 
-/// All error replies that map to a status reason. The operator detects the last four elsewhere, not
-/// from a primary's write state.
+/// All error replies that map to a status reason. This module only reports `NOREPLICAS` and `MISCONF` itself.
+/// The others are listed so that a client's error can be mapped to its reason.
 const ERROR_REPLIES: [ErrorReply; 6] = [
     NOREPLICAS,
     MISCONF,

@@ -56,6 +56,8 @@ fn next_record(health: &Health<'_, '_>, is_open: bool) -> Option<RewindRecord> {
             RewindPhase::Loading | RewindPhase::Done | RewindPhase::Refused(_) => {}
         }
         let is_loading = record.phase == RewindPhase::Loading || s.recorded.restore.is_some();
+        // `refill_to` makes a lost shard reload only up to the rewind's time. It is no longer needed once the
+        // rewound data has its own backup.
         if !is_loading && has_backed_up_current_data(s, health.step_results) {
             record.refill_to = None;
         }
@@ -79,8 +81,9 @@ fn is_long_transfer_running(s: &Snapshot, record: &RewindRecord) -> bool {
             .is_some_and(|task| s.now.since(task.order.at.max(record.since)) > TIMEOUT_RESET_INTERVAL_MS)
 }
 
-/// Whether a new request can replace the last one. It waits for a load in progress, because it cannot
-/// be checked until the journal is recording again. A failing load can be replaced.
+/// Whether a new request can replace the last one. While the last one is loading, the new one must wait,
+/// because it cannot be checked until the journal is recording again. A failing load can be replaced if the
+/// new time is no later than `undo_to`, the time that restores the data from before the rewind.
 fn can_replace(s: &Snapshot, last: Option<&RewindRecord>, request: &RewindRequest) -> bool {
     let Some(loading) = last.filter(|last| last.phase == RewindPhase::Loading) else { return true };
     let has_failed = s.recorded.restore.as_ref().is_some_and(|restore| restore.error.is_some());
@@ -173,8 +176,8 @@ fn advance_closing(health: &Health<'_, '_>, record: &mut RewindRecord, recorded:
         record.phase =
             RewindPhase::Refused(obstacle.unwrap_or("the last writes were not stored in time").to_owned());
     } else if !offsets.keys().eq(recorded.keys()) {
-        // Record new offsets: the nodes have just been closed, or a write may have slipped through
-        // since.
+        // Record the primaries' replication offsets, which the journal must reach before loading starts. They
+        // are new if the nodes have just been closed, or if a write may have slipped through since.
         record.phase = RewindPhase::Closing(offsets);
     } else if let Some(time) = time_covering(s, recorded).filter(|_| !recorded.is_empty()) {
         record.phase = RewindPhase::Loading;

@@ -109,6 +109,7 @@ fn describe_wait(health: &Health<'_, '_>) -> Option<String> {
     Some(format!("{}{pods}; {}", first.message, stage_advice(first.stage)))
 }
 
+/// Describes a step that is held back by the disruption budget, or because it would remove a needed copy.
 fn describe_delay(health: &Health<'_, '_>) -> Option<String> {
     let is_delay = |code| matches!(code, BlockReason::WouldLoseCopy | BlockReason::DisruptionBudget);
     let first = health.plan.blocked.iter().find(|blocked| is_delay(blocked.code))?;

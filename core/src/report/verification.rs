@@ -17,8 +17,8 @@ pub(super) fn last_verification(
     ended_verification(s, step_results).or_else(|| previous?.last_verification.clone())
 }
 
-/// Updates `status.backup.failedVerification`. A mistyped name or an old backup says nothing about the
-/// newest one, so it neither sets nor clears the failure.
+/// Updates `status.backup.failedVerification`. Only a verification of the newest backup sets or clears it.
+/// The result for an older backup or a mistyped name is ignored.
 pub(super) fn record_failed_verification(
     s: &Snapshot,
     step_results: &[StepResult],
