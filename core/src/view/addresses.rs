@@ -18,9 +18,10 @@ fn members(s: &Snapshot) -> impl Iterator<Item = (&Pod, &NodeReport)> {
     s.kubernetes.pods.values().filter_map(|pod| Some((pod, s.valkey.nodes.get(&pod.uid)?.reported()?)))
 }
 
-/// Initializes the history for nodes seen for the first time, assuming that a previous operator process
-/// left work unfinished. A node with a role label may still have clients that expect a primary, and any
-/// node may have clients from the primary Service.
+/// Initializes the history for nodes seen for the first time, assuming that a previous operator process left
+/// work unfinished. A node whose Pod has a role label is or was a primary, so it may still have clients that
+/// expect one. That node, or one that has redirected or is refusing clients, may also still have clients from
+/// the primary Service.
 fn record_new_nodes(history: &mut ClientHistory, s: &Snapshot) {
     for (pod, node) in members(s).filter(|(_, node)| !history.announced.contains_key(&node.id)) {
         let was_primary = pod.role_label.is_some();
@@ -101,6 +102,8 @@ fn record_announcements(history: &mut ClientHistory, s: &Snapshot) {
         if known.is_some_and(|known| known.ip == ip && known.endpoint == endpoint) {
             continue;
         }
+        // If a node is already in service when this process first sees it, assume that its address is not
+        // new.
         let is_unchanged = known.is_none() && pod.gate == Some(true);
         let since = (s.recorded.formation_complete && !is_unchanged).then_some(s.now);
         history.announced.insert(node.id.clone(), Announced { ip, endpoint, since });
@@ -138,7 +141,7 @@ fn record_services(history: &mut ClientHistory, s: &Snapshot) {
     }
 }
 
-/// Records which node each Service routes to, and when it stopped routing to its previous nodes.
+/// Records in `visits` which node each Service routes to, and when it stopped routing to its previous nodes.
 fn record_route_uses(history: &mut ClientHistory, s: &Snapshot) {
     if !s.recorded.formation_complete {
         return;

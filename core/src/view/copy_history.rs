@@ -32,8 +32,9 @@ pub(super) fn record_copies(history: &mut ObservationHistory, s: &Snapshot) {
     record_durations(&mut history.copies, &nodes, s.now);
 }
 
-/// Records the replicas whose Pods are labelled as primaries when the operator starts. It cannot tell
-/// whether they were demoted in a planned failover or deposed.
+/// Records the replicas whose Pods are labelled as primaries when the operator starts. It cannot tell whether
+/// they were demoted in a planned failover or deposed (replaced while unresponsive), so it assumes that they
+/// were deposed and may have diverged.
 pub(super) fn record_former_primaries(history: &mut CopyHistory, s: &Snapshot) {
     let labelled = s.kubernetes.pods.values().filter(|pod| pod.is_labelled_primary());
     let nodes = labelled.filter_map(|pod| s.valkey.nodes.get(&pod.uid)?.reported());
@@ -65,9 +66,9 @@ fn primary_of<'a>(node: &NodeReport, nodes: &Nodes<'a>) -> Option<&'a NodeReport
     nodes.get(of).map(|(_, primary)| *primary)
 }
 
-/// Counts each primary's failed full syncs, meaning sync requests beyond one per member. Extra requests
-/// are attributed to a backup or export if every member is in sync and none was disconnected for
-/// lagging.
+/// Counts each primary's failed full syncs. Each member should need only one, so any further sync request
+/// means that an earlier one failed. The exception is a request from a backup or export, which is assumed if
+/// every member is in sync and none was disconnected for lagging.
 fn record_attempts(history: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot) {
     let (now, has_backup) = (s.now, s.kubernetes.transfers.backup.is_some());
     let mut shards: BTreeMap<Shard, Vec<&NodeReport>> = BTreeMap::new();
@@ -173,7 +174,8 @@ fn record_unresponsive_owners(history: &mut CopyHistory, nodes: &Nodes<'_>, s: &
     }
     let listed = one_per_peer_list(nodes.values().map(|(_, node)| *node)).flat_map(|node| node.peers.iter());
     let unresponsive = listed.filter(|(id, peer)| !peer.slots.is_empty() && !nodes.contains_key(id));
-    // If no node responds, the owners are only known from earlier passes.
+    // If no node responds, there are no peer lists. So also include the slot owners seen in earlier passes,
+    // each of which has an entry in `attempts`.
     let known = history.attempts.keys().filter(|id| !nodes.contains_key(id));
     let unresponsive: BTreeSet<&NodeId> = unresponsive.map(|(id, _)| id).chain(known).collect();
     let is_responding =

@@ -1,4 +1,5 @@
-//! Updates the observation history from each snapshot, and provides queries that need both.
+//! Updates the observation history from each snapshot, and provides queries that combine the history with the
+//! current snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -103,8 +104,9 @@ fn record_replication(history: &mut ObservationHistory, s: &Snapshot, reports: &
     history.version_behind_primary_since = older_replicas;
 }
 
-/// Records the listed nodes on lost workers, until their address refuses connections, their worker
-/// is removed, or it has been back for some time.
+/// Remembers the nodes on lost workers, so that they can still be probed after their Pods are deleted. An
+/// entry is dropped when its address refuses connections, or its worker is removed or has been back for some
+/// time.
 fn record_departed_nodes(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     let is_lost = |worker: &WorkerName| s.kubernetes.workers.get(worker).is_some_and(Worker::is_given_up);
     for (id, worker) in history.node_workers.iter().filter(|(_, worker)| is_lost(worker)) {

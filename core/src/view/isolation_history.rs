@@ -21,14 +21,15 @@ pub(super) fn record_isolation(history: &mut ObservationHistory, s: &Snapshot, r
 }
 
 /// Records when each slot owner was lost: its worker does not acknowledge the operator's packets or is
-/// unreachable according to Kubernetes, and no responsive node can reach the owner. With `Safe`,
-/// refused connections also count, and the time starts when a replica last received data.
+/// unreachable according to Kubernetes, and no responsive node can reach the owner. With the `Safe` failover
+/// policy, refused connections also count, and the time starts when a replica last received data.
 fn record_lost_primaries(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     if history.primary_missing_since.is_none() {
         history.lost_primaries.clear();
         return;
     }
-    // An inferred list shows every node as reachable.
+    // Skip peer lists that were inferred rather than read from the node, because they show every peer as
+    // reachable.
     let direct_reports = || reports.iter().copied().filter(|node| !node.peers.is_inferred());
     let peers = || one_per_peer_list(direct_reports()).flat_map(|node| node.peers.lines());
     let mut lost = BTreeMap::new();
@@ -57,6 +58,8 @@ fn record_lost_primaries(history: &mut ObservationHistory, s: &Snapshot, reports
     history.lost_primaries = lost;
 }
 
+/// With the `Safe` failover policy, records since when each primary has been contested (a majority of the
+/// slot owners may have lost contact with it) or outnumbered (at least half are known to have).
 fn record_outnumbered_primaries(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     let contested = std::mem::take(&mut history.contested_since);
     let outnumbered = std::mem::take(&mut history.outnumbered_since);
@@ -85,6 +88,7 @@ fn record_outnumbered_primaries(history: &mut ObservationHistory, s: &Snapshot, 
     }
 }
 
+/// Records the last time at which no node was serving each shard's slots.
 fn record_unserved_shards(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     if history.primary_missing_since.is_none() {
         return;
@@ -103,8 +107,8 @@ fn record_unserved_shards(history: &mut ObservationHistory, s: &Snapshot, report
     }
 }
 
-/// Stops tracking a successor once the in-sync set or its peers reflect the takeover, or it turns out
-/// to be a replica.
+/// Stops tracking a replica that was told to take over (a successor) once the in-sync set or its peers
+/// reflect the takeover, or it turns out to be a replica.
 fn drop_settled_takeovers(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     history.unrecorded_successors.retain(|shard, id| {
         let is_replica = reports.iter().any(|node| node.id == *id && node.slots().is_empty());

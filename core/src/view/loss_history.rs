@@ -69,8 +69,9 @@ fn record_absences(history: &mut ObservationHistory, s: &Snapshot, reports: &[&N
     }
 }
 
-/// Records the former primaries that return without a Pod, and were replaced before this process
-/// started. Only the replication stream shows their shard and their loss.
+/// Records the former primaries that return without a Pod, and were replaced before this process started.
+/// Without a Pod, their shard and their lost writes can only be found by comparing their replication history
+/// with each current primary's.
 fn record_unknown_podless(losses: &mut LossHistory, s: &Snapshot) {
     let podless: Vec<_> = s.valkey.podless_nodes.values().filter_map(Observed::reported).collect();
     if podless.is_empty() {

@@ -55,7 +55,8 @@ impl<'a> Member<'a> {
         self.pod.placement.prestarted && self.pod.gate.is_none() && self.is_staying() && is_waiting_to_join()
     }
 
-    /// Whether the member still participates in the cluster: it is staying, or still owns slots.
+    /// Whether the member still participates in the cluster: it is neither stopping nor exited, or it still
+    /// owns slots.
     pub fn takes_part(&self) -> bool {
         self.is_staying() || self.node().is_some_and(|node| !node.slots().is_empty())
     }

@@ -53,8 +53,8 @@ impl<'a> PeerList<'a> {
         missing_from(listed, ids).into_iter().map(|(_, value)| value).collect()
     }
 
-    /// Returns the number of slot owners that reported this list in this pass. Inferred lists do not
-    /// count, because they are not independent evidence.
+    /// Returns the number of slot owners that reported this list in this pass. Owners whose list was inferred
+    /// rather than read from the node do not count, because that is not independent evidence.
     pub fn witnesses(&self) -> usize {
         self.witnesses
     }

@@ -1,4 +1,5 @@
-//! Decides when repairs fall back to the previous Pod template.
+//! Decides when missing members are created from the previous Pod template, because Pods with the new
+//! template fail to start.
 
 use crate::model::spec_source::TemplateFallback;
 use crate::model::{Phase, Pod, Snapshot, SpecSource};
