@@ -27,8 +27,8 @@ const NAMESPACE_PREFIX: &str = "scenario-";
 /// The environment variable that seeds a scenario's random timing, so that a run can be reproduced.
 const SEED: &str = "SEED";
 
-/// Number of namespaces created. It is shared by all contexts, because namespace names are also used as
-/// file names.
+/// Number of namespaces created. All contexts share it, so that namespace names, which also serve as file
+/// names, are unique across sandboxes.
 static NAMESPACE_COUNT: AtomicUsize = AtomicUsize::new(0);
 
 /// The environment in which scenarios run.
@@ -94,8 +94,8 @@ impl TestContext {
         Ok(self.kubernetes.sandbox().ok_or_else(|| Skipped(format!("needs the sandbox: it {why}")))?)
     }
 
-    /// Checks that the scenario can safely stop or kill the operator. `why` completes the skip message
-    /// "…: it …".
+    /// Checks that the scenario can safely stop or kill the operator. `why` says what the scenario does
+    /// to the operator, and follows the word "it" in the skip message.
     ///
     /// # Errors
     /// [`Skipped`], if the operator also manages `ValkeyCluster`s that do not belong to a scenario.
@@ -124,7 +124,8 @@ impl TestContext {
         }
     }
 
-    /// Counts a part of a scenario as skipped if its prerequisite is [`Skipped`]. Other errors remain errors.
+    /// Returns the prerequisite's value. If it failed with [`Skipped`], records the part `what` as
+    /// skipped and returns `None`. Other errors are passed on.
     pub(crate) fn unless_skipped<T>(&self, what: &str, prerequisite: Result<T>) -> Result<Option<T>> {
         match prerequisite {
             Err(why) if why.is::<Skipped>() => {

@@ -10,8 +10,8 @@ use valkey_cluster_operator::resources::system_users::{OPERATOR_USER, SYSTEM_USE
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::DEFAULT_TIMEOUT;
 
-/// A user for reading the ACL log, which the operator's users cannot do. The operator ignores users
-/// whose name starts with an underscore.
+/// A user for reading the ACL log, which the operator's users cannot do. Its name starts with an
+/// underscore, so the operator does not remove it.
 const LOG_READER_USER: &str = "_refusals";
 /// An `ACL LOG` count large enough to return every entry.
 const ALL_ENTRIES: &str = "1000";

@@ -40,8 +40,8 @@ pub trait Environment: Send + Sync {
     fn access(&self, namespace: &str) -> Access;
     /// Starts a write checker against `nodes`, running as close to them as the environment allows.
     ///
-    /// A write counts as acknowledged once `copies` replicas also have it. Client library lanes cannot
-    /// confirm that, so they only run if `copies` is 0.
+    /// A write counts as acknowledged once `copies` replicas also have it. Writers that use a client
+    /// library cannot confirm that, so they only run if `copies` is 0.
     fn start_write_checker<'a>(
         &'a self,
         client: Application,
@@ -66,10 +66,10 @@ pub trait Environment: Send + Sync {
 
 /// A running write checker, in this process or in a Pod.
 pub trait RunningChecker {
-    /// Records a named mark in the report.
+    /// Records the current time under `name` in the report.
     fn mark(&self, name: &str);
-    /// Waits until every plain lane (a writer that uses no client library) has acknowledged writes
-    /// again.
+    /// Waits until each of the checker's own writers (those that use no client library) gets its writes
+    /// acknowledged again.
     fn flowing(&self) -> LocalBoxFuture<'_, Result<()>>;
     /// Stops the write checker and returns its report.
     fn stop(self: Box<Self>) -> LocalBoxFuture<'static, Result<WriteReport>>;

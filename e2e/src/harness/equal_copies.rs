@@ -11,7 +11,7 @@ use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 
-/// Timeout for the copies to converge after writes stop. A full cache may still be evicting keys.
+/// Timeout for the replicas to match their primary after writes stop. A full cache may still be evicting keys.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Bytes read per script call, which blocks the server for a few milliseconds.
 const STEP_BYTES: u64 = 2 << 20;

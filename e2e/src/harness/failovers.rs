@@ -85,7 +85,7 @@ impl<'a> Failovers<'a> {
         let replicas = self.nodes.values().filter(|node| node.shard == *shard && !node.is_primary);
         let checks: Vec<_> = replicas.map(|replica| ensure_requested(replica).boxed_local()).collect();
         ensure!(!checks.is_empty(), "{primary} had no replica");
-        // A replica that was lost with the primary does not reply.
+        // One successful check is enough, because a replica that was lost with the primary does not reply.
         select_ok(checks).await.map(drop).with_context(|| format!("no forced failover replaced {primary}"))
     }
 
@@ -102,7 +102,7 @@ impl<'a> Failovers<'a> {
             }
         }
         ensure!(promotions > 0, "no primary has moved");
-        // Events also cover the nodes that no longer exist.
+        // The counters of deleted nodes are gone, so also look for a forced failover in the events.
         let forced = "--field-selector=reason=FailoverForced";
         let events =
             context.kubectl(&["get", "events", "-n", &self.cluster.namespace, forced, "-oname"]).await?;

@@ -77,7 +77,7 @@ pub(crate) fn reject_valkey_ports(sandbox: &Sandbox, name: &str) -> Result<Fault
     Ok(FaultGuard::new(format!("the firewall of {name}"), move || sandbox.reject(target, PORTS, false)))
 }
 
-/// Emulates another platform's network.
+/// Makes the sandbox's network behave like that of `platform`. Repairing the fault restores the previous one.
 ///
 /// # Errors
 /// If the sandbox cannot emulate it.
@@ -90,7 +90,7 @@ pub(crate) fn imitate(sandbox: &Sandbox, platform: Platform) -> Result<FaultGuar
     Ok(guard)
 }
 
-/// Suspends a worker's kube-proxy, which freezes its routes.
+/// Suspends a worker's kube-proxy, so that the worker's Service routing rules are no longer updated.
 ///
 /// # Errors
 /// If there is no such worker.

@@ -13,6 +13,7 @@ use crate::harness::valkey_cluster::Cluster;
 /// A running `kubectl get vkc -w`, which is stopped on drop.
 pub(crate) struct KubectlWatch {
     child: Child,
+    /// The temporary file that receives kubectl's output.
     lines: PathBuf,
 }
 
@@ -40,7 +41,7 @@ impl KubectlWatch {
         let mut text = String::new();
         File::open(&self.lines)?.read_to_string(&mut text)?;
         let mut lines: Vec<String> = text.lines().map(|l| l.trim_end().to_owned()).collect();
-        // Ignore the last column, the age.
+        // Compare the lines without their last column, the age.
         let without_age =
             |l: &String| l.rsplit_once(' ').map_or(l.clone(), |(rest, _)| rest.trim_end().to_owned());
         lines.dedup_by_key(|l| without_age(l));

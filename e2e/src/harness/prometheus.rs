@@ -27,11 +27,11 @@ const ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCAL
 /// The working directory within the sandbox. It contains `TARGETS`, which lists the operator Pods.
 const FOLDER: &str = "prometheus";
 const TARGETS: &str = "operator.json";
-/// The scrape interval, which is also the scrape timeout. It must exceed the second that the operator
-/// waits for a dead node.
+/// The scrape interval, which is also the scrape timeout. It must exceed one second, which is how long
+/// the operator waits for a dead node during a scrape.
 const SCRAPE_INTERVAL: &str = "2s";
-/// Minimum duration in a sped-up expression or `for` clause, in milliseconds. It spans three scrapes,
-/// as one minute does in production, so a single sample can neither fire an alert nor fill a range.
+/// Minimum duration in a sped-up expression or `for` clause, in milliseconds. Like the one-minute minimum
+/// in production, it spans three scrapes, so that no alert or range depends on a single sample.
 const MIN_DURATION_MS: u32 = 5000;
 /// The rule evaluation interval.
 const EVALUATION_INTERVAL: &str = "1s";

@@ -57,6 +57,7 @@ impl ReadyWatch {
     }
 }
 
+/// Probes the clusters until one has reported healthy but been unusable for too long, and returns that error.
 async fn first_violation(client: Client, clusters: Arc<Mutex<Vec<Cluster>>>) -> anyhow::Error {
     let mut failing_since: BTreeMap<String, Instant> = BTreeMap::new();
     loop {

@@ -1,4 +1,5 @@
-//! Tracks which Pod each stable address routes to.
+//! Tracks which Pod each stable address routes to. A *stable address* is a Service that a node announces
+//! instead of its Pod IP, so that the address survives Pod replacement.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -80,6 +81,7 @@ fn is_stable(service: &Service) -> bool {
     service.annotations().contains_key(labels::SELECTED_POD)
 }
 
+/// Returns the IP of the Pod that the Service is assigned to, as recorded on the Service.
 fn holder(service: &Service) -> Option<IpAddr> {
     Some(recorded_route(service)?.holder?.pod_ip)
 }

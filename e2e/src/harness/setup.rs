@@ -1,5 +1,5 @@
-//! Prepares a Kubernetes cluster with the operator installed. For the sandbox, both are built from this
-//! source tree.
+//! Prepares a Kubernetes cluster with the operator installed. The sandbox is a local Kubernetes cluster,
+//! and runs an operator built from this source tree.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -72,8 +72,8 @@ pub(crate) async fn prepare_sandbox(name: &str, progress: &Progress) -> Result<T
     Ok(context)
 }
 
-/// Waits until the sandbox's Services are reachable. At startup, the control plane's kube-proxy spends
-/// 30 s looking for its Node.
+/// Waits until the sandbox's Services are reachable. After startup this takes 30 s, which the control
+/// plane's kube-proxy spends looking for its Node object.
 async fn wait_for_services(context: &TestContext) -> Result<()> {
     let Some(sandbox) = context.kubernetes().sandbox() else { return Ok(()) };
     let api_server = SocketAddr::new(sandbox.shape().ip_family.primary().api_service, 443);

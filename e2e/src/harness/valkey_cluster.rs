@@ -192,7 +192,7 @@ impl Cluster {
         Ok(staying.filter_map(|(name, p)| Some((name, SocketAddr::new(address(&p)?, CLIENT_PORT)))).collect())
     }
 
-    /// Starts tracking which Pod each stable address routes to.
+    /// Starts tracking which Pod each stable address (a Service that a node announces) routes to.
     pub(crate) async fn routes(&self) -> Result<Routes> {
         Routes::watch(&self.client, &self.namespace, &self.name).await
     }
@@ -319,7 +319,8 @@ impl Cluster {
         Ok(check)
     }
 
-    /// Waits until the nodes themselves report the expected state, including their node timeouts.
+    /// Waits until the nodes themselves report a healthy cluster of the given size, with the expected
+    /// node timeout.
     ///
     /// # Errors
     /// On timeout. The error lists the remaining problems.

@@ -58,6 +58,7 @@ impl Balancers {
     }
 }
 
+/// The state of the controller's background task.
 struct Cloud {
     client: Client,
     namespace: String,

@@ -23,7 +23,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 const FIELD_BYTES: usize = 100;
 /// A TTL, in seconds, that outlasts every scenario.
 const TTL: &str = "86400";
-/// More than the 64 MiB of `/dev/shm`, the only place where a server could write an RDB file.
+/// A fill level too large for the 64 MiB of `/dev/shm`, the only place where a server could write an RDB file.
 const BEYOND_SHARED_MEMORY: Level = Level::Bytes(70_000_000);
 
 /// The field names used in every hash.
@@ -214,7 +214,7 @@ async fn percent_used(server: &mut Server) -> Result<u64> {
     Ok(used.saturating_sub(not_counted) * 100 / maxmemory)
 }
 
-/// Fills one shard with more data than its servers can write to a file.
+/// Fills one shard with more data than fits in `/dev/shm`, so that its servers cannot write an RDB file.
 pub(crate) async fn fill_one_shard(cluster: &Cluster, shard: u16) -> Result<()> {
     let data = BulkData::of(Values::Strings(20_000)).in_shard(cluster, shard).await?;
     data.fill(cluster, BEYOND_SHARED_MEMORY).await.map(drop)

@@ -22,7 +22,7 @@ const SCRIPT: &str = "local x = 0; for i = 1, tonumber(ARGV[1]) do x = x + i end
 const PERIOD: Duration = Duration::from_millis(100);
 /// Timeout for one script run, allowing for a busy machine.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
-/// Number of iterations used for calibration, which takes a few tenths of a second.
+/// Number of script iterations ("steps") used for calibration, which takes a few tenths of a second.
 const CALIBRATION_STEPS: u64 = 20_000_000;
 
 /// The fraction of the difference between target and measured CPU usage that each adjustment corrects.
@@ -105,6 +105,7 @@ async fn generate_load(
     let mut ticker = interval(PERIOD);
     ticker.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let mut connections: Vec<(SocketAddr, Connection)> = Vec::new();
+    // The CPU that the scripts should use on all primaries together, in cores.
     let mut script_cores = 0.0;
     loop {
         let target_cores = f64::from(millicores.load(Ordering::Relaxed)) / 1000.0;

@@ -1,5 +1,5 @@
 //! Additional data that must survive slot migration: functions, keys in a non-default database, and
-//! `HyperLogLog`s that clients keep counting.
+//! `HyperLogLog`s on which a client keeps running `PFCOUNT`.
 
 use std::time::Duration;
 

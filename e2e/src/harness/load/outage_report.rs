@@ -50,8 +50,8 @@ impl OutageReport {
     /// Within one event loop iteration, a primary can lose its network after replying to the client but
     /// before sending the write to its replica. It has then acknowledged a write that no replica has.
     ///
-    /// Each lane has only one write in flight, and no later reply gets through, so at most one write
-    /// per lane is lost.
+    /// A lane waits for each reply before it writes again, and the disconnected primary cannot reply
+    /// again. So at most one write per lane is lost.
     ///
     /// # Errors
     /// If a lane lost more than one write.

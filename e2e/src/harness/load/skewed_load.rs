@@ -109,8 +109,8 @@ async fn send_until_slots_move(
 /// Returns the slots for the next pipeline, given the number of pipelines already sent.
 fn slots_of(skew: Skew, pipelines_sent: usize) -> impl Iterator<Item = u16> {
     let hot = PIPELINE_SIZE * skew.percent / 100;
-    // The step is coprime with the number of cold slots, so it visits them all, and large enough for
-    // each pipeline to reach every shard.
+    // The multiplier 197 is coprime with the number of cold slots, so every cold slot is visited. It is
+    // also large enough for each pipeline to reach every shard.
     let cold = (0..PIPELINE_SIZE - hot).map(move |n| {
         (pipelines_sent * (PIPELINE_SIZE - hot) + n) * 197 % usize::from(SLOTS / COLD_SLOT_STRIDE)
     });

@@ -160,8 +160,8 @@ impl Client {
                 self.fenced += usize::from(error.starts_with("NOREPLICAS"));
                 is_accepting = false;
             } else {
-                // A period runs from the first successful reply until the last successful request was
-                // sent.
+                // Count only the time in which the node certainly accepted writes: from receiving the
+                // first successful reply to sending the last successful request.
                 match self.periods.last_mut().filter(|_| is_accepting) {
                     Some((_, end)) => *end = sent,
                     None => self.periods.push((Instant::now(), Instant::now())),
@@ -176,6 +176,7 @@ impl Client {
         Ok(())
     }
 
+    /// Whether the required replicas confirmed the last write in time. Always false if none are required.
     async fn confirm(&self, node: &mut Connection) -> Result<bool, Fault> {
         if self.replicas == 0 {
             return Ok(false);

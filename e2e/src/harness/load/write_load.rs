@@ -1,4 +1,5 @@
-//! Runs a write load during a scenario while sampling each shard's redundancy.
+//! Runs a write load during a scenario while sampling each shard's redundancy: how many of its nodes
+//! (*copies*) are in sync, including the primary.
 //!
 //! The load consists of *lanes*, each writing sequentially to one slot. A *plain* lane uses the write
 //! checker's own client rather than a client library. A *gap* is a period without an acknowledged
@@ -28,9 +29,9 @@ pub(crate) const MAX_WRITE_GAP: Duration = Duration::from_millis(250);
 /// reconnects with a partial sync (15 to 103 ms, measured on 8.0.1, 8.1.1 and 9.1.2). It has all the
 /// data, but a sample taken meanwhile shows it as out of sync.
 const RESYNC_GRACE: Duration = Duration::from_millis(250);
-/// Like `RESYNC_GRACE`, for a machine that may be busy (1.6 s measured while two cores started nine Pods).
-/// Replacing a copy that is really missing takes longer on such a machine, since it needs a Pod start,
-/// a sync and a round of gossip.
+/// Like `RESYNC_GRACE`, for a machine that may be busy (1.6 s measured while two cores started nine
+/// Pods). A copy that is really missing is still detected: on such a machine, the Pod start, sync and
+/// round of gossip that replace it take longer than this.
 const BUSY_RESYNC_GRACE: Duration = Duration::from_secs(2);
 
 /// Writes per second per connection when scenarios run concurrently. The load does not back off under
@@ -38,7 +39,7 @@ const BUSY_RESYNC_GRACE: Duration = Duration::from_secs(2);
 pub(crate) const SHARED_RATE: f64 = 25.0;
 /// The sampling interval when scenarios run concurrently, an eighth of [`BUSY_RESYNC_GRACE`].
 const SHARED_INTERVAL: Duration = Duration::from_millis(250);
-/// Writes per second per connection for a light load, which gives a resolution of 20 ms.
+/// Writes per second per connection for a light load, which measures gaps to within 20 ms.
 const LIGHT_RATE: f64 = 50.0;
 /// Added to the sampler's reply timeout when scenarios run concurrently. The sampler reconnects after a
 /// timeout, and with TLS that also delays subsequent replies.
@@ -109,12 +110,12 @@ impl Load {
         Ok(Self { checker, sampler })
     }
 
-    /// Records a named mark in the report.
+    /// Records the current time under `name` in the report.
     pub(crate) fn mark(&self, name: &str) {
         self.checker.mark(name);
     }
 
-    /// Waits until every plain lane has acknowledged writes again.
+    /// Waits until every plain lane gets its writes acknowledged again.
     ///
     /// # Errors
     /// If any lanes are stalled. The error lists them.
@@ -201,7 +202,7 @@ pub(crate) async fn light_options(cluster: &Cluster, copies: u16) -> Result<Opti
     Ok(Options { access: cluster.open_access(), copies, rate: LIGHT_RATE, ..Options::new(nodes) })
 }
 
-/// Formats the results of the client library lanes. Apart from lost writes, they are informational.
+/// Formats the results of the client library lanes. Only their lost writes can fail a scenario.
 fn client_lane_summary(what: &str, client: &Totals) -> String {
     format!(
         "{what}, {} additional redis-rs lanes: {} acknowledged, {} lost, longest gap {:.0} ms, \

@@ -54,7 +54,8 @@ pub(crate) async fn wait_until_observed(context: &TestContext, cluster: &Cluster
         let trigger = json!({ "metadata": { "annotations": { "e2e": rand::random::<u64>().to_string() } } });
         cluster.api().patch(&cluster.name, &PatchParams::default(), &Patch::Merge(trigger)).await?;
         for (pod, count) in counts().await? {
-            // The first observation may have started earlier.
+            // Require two more observations, because the first may have started before this function was
+            // called.
             ensure!(count >= before.get(&pod).unwrap_or(&0) + 2, "{pod} has {count} observations");
         }
         Ok(())

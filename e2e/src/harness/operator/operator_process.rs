@@ -1,8 +1,8 @@
 //! Runs the operator as a local process, for scenarios that kill it at arbitrary times and restart it
 //! immediately.
 //!
-//! In a Pod, repeated kills would cause `CrashLoopBackOff`, and a new identity would have to wait for
-//! the Lease to expire.
+//! In a Pod, repeated kills would cause `CrashLoopBackOff`, and a replacement Pod, which has a new name,
+//! would have to wait for the Lease to expire.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};

@@ -37,14 +37,14 @@ pub(crate) struct EarlierBuild {
     is_release: bool,
 }
 
-/// The baseline for the empty slot migration benchmark.
+/// The version that the benchmark of migrating empty slots compares against.
 pub(crate) const SLOTS_BASELINE: EarlierBuild =
     EarlierBuild { commit: "cc1a9384a4d0211686cef7838354d2f590c1e001", is_release: true };
 
-/// The baseline for the crash and `WAITAOF` benchmarks.
+/// The version that the crash and `WAITAOF` benchmarks compare against.
 pub(crate) const GUARANTEES_BASELINE: EarlierBuild = EarlierBuild { commit: LAST_RELEASE, is_release: false };
 
-/// The baseline for the `changes` benchmark.
+/// The version that the `changes` benchmark compares against.
 pub(crate) const CHANGES_BASELINE: EarlierBuild = EarlierBuild { commit: RELEASE_0_2, is_release: false };
 
 /// Returns the earlier versions from which a suite tests upgrades.
@@ -116,8 +116,8 @@ fn build(
     std::fs::create_dir_all(&source)?;
     let mut archive = git(&["archive", commit]).stdout(Stdio::piped()).spawn()?;
     let tar_stream = archive.stdout.take().context("git has no output")?;
-    // Touch the sources, so that cargo rebuilds the workspace crates instead of reusing the copied
-    // artifacts.
+    // Touch the sources, so that cargo rebuilds the workspace crates instead of reusing any artifacts
+    // that are copied from this checkout below.
     let unpacked =
         Command::new("tar").args(["-x", "--touch"]).current_dir(&source).stdin(tar_stream).status()?;
     ensure!(archive.wait()?.success() && unpacked.success(), "the sources of {commit} cannot be unpacked");
@@ -127,9 +127,10 @@ fn build(
     if is_release {
         compile.arg("--release");
     } else if [GUARANTEES_BASELINE.commit, CHANGES_BASELINE.commit].contains(&commit) {
-        // A baseline needs the same development profile as the current operator.
+        // For a fair benchmark, build with the same development profile as the current operator.
         use_current_profiles(&source)?;
-        // With a shared target directory, the two builds would overwrite each other's binaries.
+        // Copy this checkout's compiled dependencies instead of sharing its target directory, where the
+        // two builds would overwrite each other's binaries.
         copy_compiled_libraries(&target)?;
         // Including `e2e` enables the same dependency features as in the copied artifacts.
         compile.args(["--package", "e2e"]);
