@@ -197,7 +197,8 @@ const MOSTLY_IDLE: [&str; 33] = [
     "valkey_io_manifests",
     "worker_failure",
 ];
-/// If two CPU-heavy scenarios share this many cores, healthy nodes reply too slowly for the checks.
+/// The cores that one CPU-heavy scenario needs. If two have to share them, healthy nodes reply too slowly
+/// for the checks.
 const CORES_PER_SCENARIO: usize = 2;
 
 /// Whether a scenario is in `names` or, if no names are given, part of the suite.

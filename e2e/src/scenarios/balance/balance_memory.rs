@@ -43,8 +43,8 @@ async fn create_nearly_full(context: &TestContext) -> Result<(BalancedCluster<'_
     Ok((balanced, tagged))
 }
 
-/// Rebalances while a client overwrites keys at full speed. The fork guard pauses such writers, so the
-/// write gap is only printed, as it is when full nodes are scaled.
+/// Rebalances while a client overwrites keys at full speed. While a node has forked, its fork guard
+/// pauses such writers to avoid an OOM kill. So the write gap is printed but not checked.
 async fn balance_under_heavy_writes(context: &TestContext) -> Result<()> {
     let (balanced, tagged) = create_nearly_full(context).await?;
     let cluster = &balanced.cluster;

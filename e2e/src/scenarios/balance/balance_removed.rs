@@ -1,4 +1,5 @@
-//! `spec.balance` is removed from a cache whose data fits only in the balanced layout.
+//! Removing `spec.balance` normally restores even slot counts. If a cache's data would not fit that way,
+//! the operator must keep the balanced layout until the cache gets more memory.
 
 use std::time::Instant;
 
@@ -21,7 +22,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// The number of hash tags. Each holds more data than a single migration should move.
+/// The number of tenants, each with its own hash tag. Each holds more data than a single migration should move.
 const TENANTS: usize = 6;
 
 async fn run(context: &TestContext) -> Result<()> {

@@ -1,5 +1,6 @@
-//! Balances by traffic. Covers load that must not trigger rebalancing, how a proposed round is
-//! reported, the round itself, scaling with the resulting weights, and returning to even slot counts.
+//! Balances by traffic. Checks that a single hot key or short bursts move no slots, and that hot hash
+//! tags cause one round of rebalancing. Then checks that the load stays balanced when scaling, and that
+//! removing `spec.balance` restores even slot counts.
 
 use anyhow::{Result, ensure};
 use futures::FutureExt;
@@ -60,7 +61,8 @@ async fn check_hot_key_reported(balanced: &BalancedCluster<'_>, plugin: &Plugin)
     let cluster_labels = format!(r#"valkey_cluster="demo",valkey_namespace="{namespace}""#);
     let labels = format!(r#"{{cluster="demo",namespace="{namespace}",{cluster_labels}}}"#);
     let series = format!("valkey_operator_hottest_slot{labels} {HOT_SLOT}");
-    // Metrics are published before the status, but a later observation may have failed, so retry.
+    // The series is published before the status, but can be missing again if the operator's next
+    // observation of the cluster failed. So retry.
     eventually("the hottest slot in the metrics", LIMIT, async || {
         let pages = pages_by_pod(balanced.context, "/metrics").await?;
         let exporting_pods = pages.values().filter(|page| page.lines().any(|line| line == series)).count();

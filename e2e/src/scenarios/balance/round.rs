@@ -23,7 +23,7 @@ use crate::harness::valkey_cluster::Cluster;
 
 /// Timeout for each wait.
 pub(super) const LIMIT: Duration = Duration::from_mins(3);
-/// The shortest window that the spec allows.
+/// The period over which the operator measures load: the shortest `windowSeconds` that the spec allows.
 pub(super) const WINDOW: Duration = Duration::from_secs(10);
 /// Simulates six hot hash tags: six slots in the first of three shards get half of the requests.
 pub(super) const HOT_TAGS: Skew = Skew { slots: &[101, 902, 1703, 2504, 3305, 4106], percent: 50 };
@@ -89,7 +89,8 @@ impl<'c> BalancedCluster<'c> {
         self.check_balanced("after the round").await.map(|()| gap)
     }
 
-    /// Approves the round, and returns its duration and the longest write gap.
+    /// Starts the proposed round by switching to `Automatic` mode, and returns its duration and the
+    /// longest write gap.
     async fn approve_round(&self) -> Result<(Duration, Duration)> {
         let load = Load::start(self.context, &self.cluster).await?;
         self.set(3, Some("Automatic")).await?;
@@ -188,6 +189,8 @@ impl<'c> BalancedCluster<'c> {
         Ok(mul_div(100 * u64::try_from(loads.len())?, busiest, loads.iter().sum()))
     }
 
+    /// Reads the balancing measure from each primary: total CPU time, total client traffic or current
+    /// data size.
     async fn counters(&self) -> Result<Vec<u64>> {
         let mut counters = Vec::new();
         for primary in self.cluster.primaries().await? {

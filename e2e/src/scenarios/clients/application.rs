@@ -1,5 +1,6 @@
-//! Drives a program from `e2e/clients/defaults/` and measures how changes affect its three clients. The
-//! README in that directory describes the protocol.
+//! Drives a program from `e2e/clients/defaults/` and measures how changes affect its three clients: a
+//! busy one that keeps writing and reading, an idle one that is only used after a change, and a
+//! subscriber. The README in that directory describes the protocol.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

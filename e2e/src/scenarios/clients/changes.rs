@@ -18,6 +18,7 @@ pub(super) const LIMIT: Duration = Duration::from_mins(4);
 /// The worker whose network namespace the applications run in. It is never powered off.
 pub(super) const CLIENT_WORKER: &str = "w1";
 
+/// How long kube-proxy stays suspended after the failover in `Change::LateRoute`.
 const ROUTE_DELAY: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -151,7 +152,7 @@ async fn drain(context: &TestContext, cluster: &Cluster) -> Result<FaultGuard> {
     let others = workers_without_leader(context).await?;
     let (.., worker) = match primary_on(cluster, |worker| others.iter().any(|other| other == worker)).await {
         Ok(found) => found,
-        // The only primary shares its worker with the leader.
+        // No primary runs on another worker than the operator leader's, so drain that one.
         Err(_) => primary_on(cluster, |_| true).await?,
     };
     let cordon = cordon_worker(context, &worker).await?;

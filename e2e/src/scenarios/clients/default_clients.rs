@@ -31,15 +31,15 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// The target gap for a planned change. Exceeding it is only reported, because the programs compete
-/// with the cluster for CPU.
+/// The target for a client's longest interruption (gap) during a planned change. Exceeding it is only
+/// reported, because the programs compete with the cluster for CPU.
 const TARGET_GAP: Duration = Duration::from_secs(2);
 /// The maximum gap for a planned change. Anything longer means that the library waited for a timeout.
 const MAX_GAP: Duration = Duration::from_secs(20);
 /// Timeout for a client to recover from a change. Lettuce's command timeout is one minute.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
-/// The maximum number of starts to get a subscriber onto a given worker. Each has a one-in-three
-/// chance.
+/// How often to start a program until its subscriber happens to connect to a node on a given worker. Each
+/// start has a one-in-three chance.
 const MAX_STARTS: usize = 40;
 /// Idle connections to open per node. This exceeds what all the programs together open to one node.
 const IDLE_CONNECTIONS: usize = 150;
@@ -154,7 +154,7 @@ async fn create_cluster(context: &TestContext) -> Result<Cluster> {
 }
 
 /// Opens idle connections to the nodes of all other workers. Lettuce subscribes on the node with the
-/// fewest clients.
+/// fewest clients, so this steers it to `worker`.
 async fn crowd_other_workers(cluster: &Cluster, worker: &str) -> Result<Vec<Server>> {
     let (workers, mut connections) = (cluster.workers().await?, Vec::new());
     for (pod, address) in cluster.addresses().await? {

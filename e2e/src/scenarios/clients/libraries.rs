@@ -1,4 +1,4 @@
-//! The libraries that run with their default settings. Their programs are in
+//! The client libraries that are tested with their default settings. Their programs are in
 //! `e2e/clients/defaults/`.
 
 use super::changes::Change;

@@ -47,7 +47,8 @@ async fn run(context: &TestContext) -> Result<()> {
         if matches!(platform, Platform::KubeDns | Platform::RestrictedSlices) {
             fall_back_to_pod_hostnames(context, sandbox).await.context(name)?;
         }
-        // The control plane's kube-proxy takes 30 s to restart, and would miss route changes meanwhile.
+        // Delete the clusters first. Restoring the network restarts kube-proxy, which takes 30 s on the
+        // control plane and would miss route changes meanwhile.
         context.clean().await?;
         imitation.repair()?;
     }

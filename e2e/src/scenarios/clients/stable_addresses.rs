@@ -80,7 +80,7 @@ async fn count_planned_failovers(context: &TestContext, cluster: &Cluster) -> Re
 async fn delete_services(context: &TestContext, cluster: &Cluster, hosts: &BTreeSet<String>) -> Result<()> {
     let name = |index| format!("valkey-{}-0-{index}", cluster.name);
     let delayed_ip = service_address(context, cluster, &name(0)).await?.ip().to_string();
-    // A cluster IP stays allocated for as long as its `IPAddress` object exists.
+    // A finalizer delays the release, because a cluster IP stays allocated while its `IPAddress` object exists.
     let finalizer_result =
         context.set_finalizers(&["ipaddress", &delayed_ip], json!(["valkey.io/e2e"])).await;
     if let Err(why) = &finalizer_result {
@@ -99,7 +99,7 @@ async fn delete_services(context: &TestContext, cluster: &Cluster, hosts: &BTree
     }
     deleted?;
     ensure_all_serve(cluster, hosts).await?;
-    // A node may have used the spare address meanwhile.
+    // Retry, because a node may have announced its shard's spare address while its own Service was missing.
     let check_announced = async || ensure_announces(cluster, hosts, "after its Services were deleted").await;
     eventually("the nodes to announce their addresses", LIMIT, check_announced).await?;
     wait_until_settled(cluster).await?;

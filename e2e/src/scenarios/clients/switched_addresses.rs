@@ -1,5 +1,5 @@
-//! Switches a running cluster between Pod addresses and stable addresses under write load. Covers IP
-//! addresses, hostnames, and a quota that allows no Services.
+//! Switches a running cluster between Pod addresses and stable addresses (one Service per node) under
+//! write load. Covers IP addresses, hostnames, and a quota that allows no Services.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -57,8 +57,8 @@ async fn with_addresses(context: &TestContext) -> Result<()> {
     load.stop_and_check(context, "switching addresses and back", 2, MAX_WRITE_GAP).await
 }
 
-/// Switches with hostnames. The Pods start with their own hostnames and lose them in the restart after
-/// the switch.
+/// Tests the switch on a cluster that announces hostnames. The Pods start with per-Pod hostnames, and
+/// their replacements after the switch no longer have them.
 async fn with_host_names(context: &TestContext) -> Result<()> {
     let mut cluster =
         context.apply_tls(&context.namespace().await?, "demo", json!({ "shards": 2, "replicas": 1 })).await?;

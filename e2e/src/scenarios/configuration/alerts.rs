@@ -57,7 +57,7 @@ const WRITE_DURATION: Duration = Duration::from_secs(12);
 /// The size of each write in bytes, and the pause after writing once to every primary.
 const WRITE_SIZE_AND_PAUSE: (usize, Duration) = (50_000, Duration::from_millis(20));
 
-/// The clusters are named after their faults.
+/// The clusters are named after their faults: unschedulable Pods, full memory and an expiring certificate.
 const STARVED_CLUSTER: &str = "starved";
 const FULL_CLUSTER: &str = "full";
 const EXPIRING_CLUSTER: &str = "expiring";
@@ -96,7 +96,8 @@ async fn run(context: &TestContext) -> Result<()> {
     )?;
     delete(context, &prometheus, &expiring).await?;
     check_operator_down(context, &prometheus).await?;
-    // This would time out if the deleted cluster were reported as unmanaged.
+    // This also checks that the deleted cluster does not raise the alert for a cluster that no operator
+    // manages.
     wait_until_quiet(&prometheus, EVALUATION_PERIOD).await?;
     let fired = prometheus.fired().await?;
     let expected = EXPECTED_ALERTS.map(|(alert, cluster)| (alert.to_owned(), cluster.to_owned()));

@@ -1,5 +1,5 @@
-//! Tests the network policies on a network that enforces them, in a namespace that denies all
-//! connections by default. Once the policies exclude the host, all checks connect from Pods.
+//! Tests the network policies on a network that enforces them, in a namespace that denies all connections
+//! by default. Once the policies block the machine that runs the test, all checks connect from Pods.
 
 use std::time::{Duration, Instant};
 

@@ -62,8 +62,9 @@ fn exporter(image: &str) -> Value {
     json!({ "enabled": true, "image": image, "args": ["nc", "-ll", "-p", port, "-e", "sh", "-c", script] })
 }
 
-/// The test exporter runs as PID 1 and ignores SIGTERM, so its Pods linger for the whole grace period.
-/// This spec keeps that period short, and nothing may block on those Pods.
+/// Returns a spec with the given exporter. The test exporter runs as PID 1 and ignores SIGTERM, so its
+/// Pods linger for the whole grace period. The spec keeps that period short, and the test must not wait
+/// for terminating Pods.
 fn spec(exporter: &Value) -> Value {
     json!({ "shards": 2, "replicas": 1, "exporter": exporter, "terminationGracePeriodSeconds": 30 })
 }

@@ -98,7 +98,8 @@ impl ManualRunner<'_> {
         let printed = self.plugin.shell(&self.fill_in_names(script).await?)?;
         ensure!(failures_in(&printed) == failures_in(documented), "{script}\nprints:\n{printed}");
         if script.contains("-k manifests") {
-            // These manifests have a default image that the sandbox does not have.
+            // The script installed the operator with its default image, which the sandbox lacks, so
+            // reinstall it.
             operator_install::install_operator(self.sandbox, &self.context.client).await?;
         }
         Ok(())

@@ -46,8 +46,8 @@ async fn run(context: &TestContext) -> Result<()> {
     cluster.ready(cluster.applied, LIMIT).await?;
     cluster.wait_healthy(1, 1, LIMIT).await?;
     wait_for_policies(context, &cluster).await.context("with all clients allowed")?;
-    // Without enforcement every connection works, which shows that the checks can tell the two
-    // cases apart.
+    // Without enforcement, the connections that the policy forbids must succeed. That shows that a failed
+    // connection is really caused by the policy.
     let is_unenforced = !is_enforced(context, &allowed_pod, &denied_pod).await?;
     wait_for_reachability(&denied_pod, &cluster, CLIENT_PORT, true).await?;
     wait_for_reachability(&denied_pod, &cluster, BUS_PORT, is_unenforced).await?;
@@ -70,7 +70,8 @@ async fn run(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-/// Waits until the member and transfer policies match the current spec.
+/// Waits until the network policies for the members and for the transfer (backup and restore) Pods match
+/// the current spec.
 async fn wait_for_policies(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let policies: Api<NetworkPolicy> = Api::namespaced(context.client.clone(), &cluster.namespace);
     eventually("the policies to match the spec", LIMIT, async || {
@@ -97,8 +98,8 @@ async fn deny_ingress(context: &TestContext, namespace: &str, pod: &str) -> Resu
     Ok(())
 }
 
-/// Whether the network blocks connections to a Pod with a deny-all policy. The sandbox enforces
-/// policies only in `default_deny`. On other networks without enforcement, the remaining checks count
+/// Whether the network blocks connections to a Pod with a deny-all policy. The sandbox enforces policies
+/// only in the `default_deny` scenario. On other networks without enforcement, the remaining checks count
 /// as skipped.
 async fn is_enforced(context: &TestContext, restricted: &Outsider<'_>, from: &Outsider<'_>) -> Result<bool> {
     let ip = restricted.address().await?;

@@ -159,7 +159,7 @@ async fn check_invalid_users(context: &TestContext, cluster: &Cluster) -> Result
     cluster.change(spec(&app_users(&["@read"], &["second", "third"]))).await?;
     wait_for_error("key third").await?;
     wait_for_password(context, cluster, THIRD_PASSWORD, true).await?;
-    // A new node has the user as well.
+    // While the spec is still invalid, a replacement node must also get the user's last valid definition.
     let corrected = Instant::now();
     let primary = cluster.primary_of(0).await?;
     cluster.delete_pod(&cluster.replica_of(0, &primary).await?).await?;
@@ -244,8 +244,8 @@ async fn wait_for_password(
     .await
 }
 
-/// Checks whether the user may read `key`. Any node can tell, because permissions are checked before
-/// redirecting.
+/// Checks whether the user may read `key`. Every node can answer for any key, because permissions are
+/// checked before redirecting.
 async fn check_key_access(cluster: &Cluster, password: &str, key: &str, is_readable: bool) -> Result<()> {
     for (pod, answer) in call_every_node(cluster, &cluster.access_as("app", password), &["GET", key]).await? {
         ensure!(answer.contains("NOPERM") != is_readable, "{pod} answers {answer:?} to GET {key}");

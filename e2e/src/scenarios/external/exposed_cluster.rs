@@ -44,7 +44,7 @@ pub(super) struct ExposedCluster<'a> {
 
 impl<'a> ExposedCluster<'a> {
     /// Creates a namespace and the `app` user's password Secret. The cluster itself is created by the
-    /// first change, and needs a certificate.
+    /// first call to `apply` or `change`. The caller must issue its certificate.
     pub(super) async fn prepare(context: &'a TestContext) -> Result<Self> {
         let sandbox = context.require_sandbox("runs a client in a network without a route to Pods")?;
         if sandbox.shape().ip_family == IpFamily::Ipv6 {

@@ -56,8 +56,8 @@ async fn run(context: &TestContext) -> Result<()> {
     load.verify(&exposed, "external access disabled").await
 }
 
-/// Checks that exposing a cluster without authentication is rejected: by the API server without TLS,
-/// and by the operator with TLS.
+/// Checks that exposing a cluster without authentication is rejected: at admission if the spec has no
+/// TLS, and by the operator if it has.
 async fn ensure_authentication_required(context: &TestContext, namespace: &str) -> Result<()> {
     let mut insecure = Cluster::existing(context.kubernetes(), &context.client, namespace, "open");
     let mut networking = serde_json::Map::new();

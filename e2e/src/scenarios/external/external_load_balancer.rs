@@ -1,4 +1,4 @@
-//! An external client writes through one load balancer per Pod name. A fake controller assigns their
+//! An external client writes through one load balancer per node. A fake controller assigns their
 //! addresses late, and until then no client is redirected to an unreachable hostname.
 
 use std::time::{Duration, Instant};
@@ -28,7 +28,8 @@ const ASSIGNMENT_DELAY: Duration = Duration::from_secs(3);
 /// or two.
 const WATCH_DURATION: Duration = Duration::from_secs(10);
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// The number of Services for three shards with one replica each, including the seed Service.
+/// The number of Services for three shards: three per shard (primary, replica and a spare for
+/// replacements), plus the seed Service that clients connect to first.
 const SERVICE_COUNT: usize = 10;
 /// The client's CIDR, the only source range that the load balancers allow.
 const CLIENT_CIDR: &str = "10.200.0.250/32";

@@ -1,5 +1,6 @@
-//! An external client writes through node ports. The cluster announces IP addresses before and after,
-//! so the nodes change their endpoint type, hostname and port all at once.
+//! An external client writes through node ports. Without external access the cluster announces IP
+//! addresses, so enabling or disabling it makes the nodes change their endpoint type, hostname and port
+//! all at once.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

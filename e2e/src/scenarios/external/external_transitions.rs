@@ -1,6 +1,5 @@
-//! Takes a cluster that is exposed from creation through the remaining `external` transitions: a
-//! Service name conflict, a mode change, a domain change, and removing both external access and the
-//! password.
+//! Tests these events on a cluster that has external access from the start: a Service name conflict, a
+//! mode change, a domain change, and removing both external access and the password.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -113,7 +112,7 @@ async fn remove_access_and_password(exposed: &mut ExposedCluster<'_>) -> Result<
 
     exposed.context.set_finalizers(&service, Value::Null).await?;
     exposed.change(json!({ "replicas": 1 })).await?;
-    // The stable address that was added for the second replica is kept.
+    // Four Services remain, because the per-node Service that was added for the second replica is kept.
     ensure_services(exposed, "ClusterIP", 4).await?;
     ensure_open_nodes(&exposed.cluster, 2).await
 }

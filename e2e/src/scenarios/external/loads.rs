@@ -1,5 +1,5 @@
 //! Two write loads: an external load that runs during changes, and an internal load that runs while
-//! external access is enabled or disabled.
+//! external access is being turned on or off.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -20,7 +20,7 @@ use crate::harness::valkey_cluster::CLIENT_PORT;
 
 /// The write checker's maximum rate, in writes per second per connection.
 const FULL_RATE: f64 = 1000.0;
-/// The manual tells applications to retry for this long. After a longer gap they would fail.
+/// Longest acceptable write gap: the retry period that the manual recommends to applications.
 const MAX_GAP: Duration = Duration::from_secs(5);
 
 /// An external write checker that knows only `status.endpoints`.
@@ -84,6 +84,7 @@ impl ExternalLoad {
 /// rewrite rule in the cluster DNS.
 pub(super) struct InternalLoad {
     load: Load,
+    /// The Pod UIDs when the load started, for detecting replacements.
     pods: BTreeSet<String>,
     /// Invalid announced endpoints that combine an internal host with an external port.
     invalid_endpoints: Arc<Mutex<BTreeSet<String>>>,
@@ -127,8 +128,8 @@ impl InternalLoad {
     }
 }
 
-/// Returns the UIDs of the Pods, except those that only moved a member to a better worker. Such moves can follow
-/// a drain or a scale-in at any time.
+/// Returns the UIDs of the Pods, except replacement Pods created only to relocate a member to another
+/// worker. Such relocations can follow a drain or a scale-in at any time.
 async fn pod_uids_excluding_relocations(exposed: &ExposedCluster<'_>) -> Result<BTreeSet<String>> {
     let pods = exposed.cluster.pods().await?.into_values();
     Ok(pods.filter(|pod| !pod.annotations().contains_key(REPLACES)).filter_map(|pod| pod.uid()).collect())

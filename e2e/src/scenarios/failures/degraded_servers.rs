@@ -114,7 +114,8 @@ async fn check_loading_replicas(context: &TestContext, cluster: &Cluster) -> Res
     write_keys(context, cluster, KEYS.0, KEYS.1).await?;
     let before = cluster.uids().await?;
     let load = Load::start(context, cluster).await?;
-    // Clients get replies after every few keys, as they do after every two megabytes of real data.
+    // A loading server normally answers clients only after every two megabytes. Lower that interval, so
+    // that it stays responsive despite the delay per key.
     let slow_loading =
         json!({ "key-load-delay": KEY_LOAD_DELAY, "loading-process-events-interval-bytes": "1024" });
     cluster.change(json!({ "shards": 3, "replicas": 2, "config": slow_loading })).await?;
@@ -175,7 +176,7 @@ async fn suspend_repeatedly(sandbox: &Sandbox, server: &Running) -> Result<()> {
 async fn begin_script(cluster: &Cluster, pod: &str) -> Result<tokio::task::JoinHandle<()>> {
     let mut connection = open(cluster, pod).await?;
     Ok(tokio::spawn(async move {
-        // The call ends with an error in any case.
+        // Ignore the result: the script never finishes, so the call always fails.
         let _ = connection.call(&["EVAL", ENDLESS_SCRIPT, "0"], LIMIT).await;
     }))
 }
@@ -186,7 +187,7 @@ async fn disable_operator_user(cluster: &Cluster, pod: &str) -> Result<Connectio
     let at = cluster.address(pod).await?;
     let mut connection = Connection::open(&cluster.access().await?, at, REPLY_TIMEOUT).await?;
     let create_user = ["ACL", "SETUSER", RESCUE_USER, "on", "nopass", "+acl|setuser", "+client|kill"];
-    // Otherwise the operator would use an open connection to re-enable its user.
+    // Close the operator's open connections, which it would otherwise use to re-enable its user.
     let disconnect = ["CLIENT", "KILL", "USER", OPERATOR_USER];
     let commands: [&[&str]; 4] = [
         &create_user,

@@ -84,7 +84,7 @@ struct TestCluster {
 }
 
 impl TestCluster {
-    /// Creates a cluster with data in shard 0, which each kind of failure hits first.
+    /// Creates a cluster with data in shard 0, the first shard that each kind of failure is tested on.
     async fn with_data(context: &TestContext, replicas: usize) -> Result<Self> {
         let fixture = Self::create(context, replicas, json!({ "shards": 3, "replicas": replicas })).await?;
         fill_one_shard(&fixture.cluster, 0).await?;
@@ -271,8 +271,8 @@ async fn kill_shard(context: &TestContext, fixture: &TestCluster) -> Result<()> 
     .await
 }
 
-/// Kills all primaries. No node is left to vote, so the replicas take over when their primaries are
-/// proven dead.
+/// Kills all primaries. No node is left to vote, so the operator promotes the replicas once it has proof
+/// that their primaries are dead.
 async fn kill_all_primaries(context: &TestContext, fixture: &TestCluster) -> Result<()> {
     let cluster = &fixture.cluster;
     let mut names = Vec::new();

@@ -44,9 +44,9 @@ const MAX_WRITE_GAP: Duration = Duration::from_secs(3);
 /// The lost nodes may still be running, so their IDs stay listed until Kubernetes gives up on the
 /// worker or it returns.
 const MAX_DEGRADED_TIME: Duration = Duration::from_secs(17);
-/// Like `MAX_DEGRADED_TIME`, but when the operator leader is lost too. The 15 s Lease must expire first, and
-/// the standby tries to acquire it every 2 s. The standby already knows how long the members have been
-/// unreachable.
+/// Like `MAX_DEGRADED_TIME`, but when the operator leader is lost too. The 15 s Lease must expire first,
+/// and the standby tries to acquire it every 2 s. The 2 s wait does not apply again, because the standby
+/// already knows how long the members have been unreachable.
 const MAX_DEGRADED_TIME_AFTER_LEADER_LOSS: Duration = Duration::from_secs(32);
 /// An outage that ends before the worker's Pods are deleted.
 const BRIEF_OUTAGE: Duration = Duration::from_secs(10);
@@ -114,8 +114,8 @@ async fn lose_worker(
         "{loss:?} loss on {worker}, 3x{replicas}{}",
         if with_leader { " with the operator leader" } else { "" }
     );
-    // An operator only promotes a replica that it has seen in sync, and the standby observes less
-    // often.
+    // Wait until both operator Pods have seen the replicas in sync, or they would not promote them. The
+    // standby observes the cluster less often than the leader.
     wait_until_observed(context, &cluster).await?;
     let failovers = Failovers::snapshot(&cluster).await?;
     let mut fault = None;
@@ -215,10 +215,10 @@ async fn active_pods(cluster: &Cluster) -> Result<BTreeMap<String, ActivePod>> {
     Ok(active.filter_map(to_entry).collect())
 }
 
-/// Returns the Pods that were created or deleted, except for moves to a better worker.
+/// Returns the Pods that were created or deleted, except those that only relocate a member to another worker.
 ///
-/// A returning worker has spare capacity. Members are rebalanced one minute after the last Pod was
-/// created, which can be at any point in this scenario.
+/// Relocations are expected, because the operator moves members back to a worker that has returned. It
+/// starts one minute after the last Pod was created, which can be at any point in this scenario.
 fn unexplained_changes(
     before: &BTreeMap<String, ActivePod>,
     after: &BTreeMap<String, ActivePod>,

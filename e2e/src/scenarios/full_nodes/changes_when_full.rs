@@ -30,7 +30,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// Writes per second on each write checker connection. This low rate leaves CPU for the overwrites and
-/// measures gaps with 20 ms resolution.
+/// measures write gaps to within 20 ms.
 const WRITE_CHECKER_RATE: f64 = 50.0;
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -106,8 +106,8 @@ struct Target {
 }
 
 impl Target {
-    /// Picks the target. A partition avoids the operator leader, since losing it would only add the
-    /// Lease duration.
+    /// Picks the target. For a partition, it avoids the operator leader's worker, because losing the
+    /// leader would only delay recovery until the Lease expires.
     async fn choose(trial: &Trial<'_>, cluster: &Cluster, change: Change) -> Result<Self> {
         let leader = leader_worker(trial.context).await?;
         let (shard, pod, worker) =

@@ -24,8 +24,8 @@ pub(super) async fn restart_at_maxmemory(trial: &Trial<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Gives a full cache of small values its first replica. Each write during the sync copies one to
-/// three pages of 4 kB.
+/// Gives a full cache of small values its first replica. While the primary has forked for the sync, each
+/// write makes the kernel copy one to three 4 kB pages (copy-on-write).
 pub(super) async fn replica_for_busy_cache(trial: &Trial<'_>) -> Result<()> {
     let spec = with_policy(&spec_with_memory_limit(1, 0, "256Mi"), "allkeys-lru");
     let cluster = trial.cluster(spec.clone()).await?;
@@ -38,7 +38,8 @@ pub(super) async fn replica_for_busy_cache(trial: &Trial<'_>) -> Result<()> {
     trial.ensure_cache_recovers(&cluster, before).await
 }
 
-/// Disconnects a replica that holds 100 MB, and overflows the backlog before it can reconnect.
+/// Forces a second full sync of a replica that holds 100 MB, by disconnecting it and overflowing the
+/// backlog before it can reconnect.
 pub(super) async fn second_full_sync(trial: &Trial<'_>) -> Result<()> {
     const BURST: &str = "for _ = 1, ARGV[1] / 50000 do server.call('SET', KEYS[1], ('x'):rep(100000)) end";
     let cluster = trial.cluster(spec_with_memory_limit(1, 1, "256Mi")).await?;

@@ -18,7 +18,7 @@ use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 use crate::scenarios::failures::workers::{leader_worker, primary_on, wait_for_worker};
 
-/// A sync duration above the 15 s that a terminating Pod with a 30 s grace period waits for a sync.
+/// How long the slowed-down sync takes. A terminating Pod with a 30 s grace period waits only 15 s for a sync.
 const SLOW_SYNC: Duration = Duration::from_secs(18);
 /// A partition long enough for the worker's Pods to be deleted. Kubernetes gives up on a worker after
 /// 50 s.
@@ -86,8 +86,8 @@ pub(super) async fn unwitnessed_death(trial: &Trial<'_>) -> Result<()> {
     trial.ensure_recovers_with_keys(&cluster, before).await
 }
 
-/// Runs a script that writes, blocks its primary for longer than the node timeout, and writes
-/// again. All copies have both writes, or none.
+/// Runs a script that writes, blocks its primary for longer than the node timeout, and writes again.
+/// Afterwards, all nodes of the shard must have both writes or neither.
 pub(super) async fn long_script(trial: &Trial<'_>) -> Result<()> {
     const SCRIPT: &str = "server.call('SET', KEYS[1], 2)
         local start = server.call('TIME')[1]

@@ -40,13 +40,13 @@ const ALL_CASES: [FnCase; 3] = [
     fn_case("full-worker", Full, |t| full_worker(t).boxed_local()),
 ];
 
-/// 65% of 1Gi, in bytes.
+/// The expected `maxmemory` after the resize, in bytes: 65% of the new 1Gi limit.
 const NEW_MAXMEMORY: u64 = 697_932_185;
 /// The unreserved memory left on the full worker, in bytes: enough for its Pods, but not for a resize.
 const LEFT_ON_WORKER: u64 = 1200 << 20;
 
-/// Resizes all Pods or, before Kubernetes 1.33, replaces them. `kubectl valkey plan` must predict
-/// which.
+/// Checks that all Pods are resized in place (or replaced, before Kubernetes 1.33), and that
+/// `kubectl valkey plan` predicts this.
 async fn as_planned(trial: &Trial<'_>) -> Result<()> {
     let context = trial.context;
     let plugin = Plugin::new(context, context.require_sandbox("runs the plugin")?, &trial.namespace).await?;

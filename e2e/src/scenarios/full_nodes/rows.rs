@@ -96,7 +96,8 @@ pub(super) const QUICK: [Row; 3] = [
     row(KilledPrimary, MI_128, LARGE, Cache, V8_1),
 ];
 
-/// A node with more than 4 GB of data. Three copies of it exist at once.
+/// A node with more than 4 GB of data. During the restart, the primary, the replica and a replacement all
+/// hold that data at once.
 pub(super) const HUGE: Row = row(Restart, "7Gi", MEDIUM, Store, V9_1);
 
 const fn row(

@@ -1,4 +1,5 @@
-//! Scales in full nodes. Either the data fits, all copies evict the excess, or the change is rejected.
+//! Scales in clusters whose nodes are full. Acceptable outcomes are that the data fits, that primary and
+//! replicas evict the same excess keys, or that the change is rejected.
 
 use anyhow::Result;
 use valkey_cluster_operator::api::ValkeyCluster;
@@ -20,8 +21,9 @@ pub(super) async fn without_ttl(trial: &Trial<'_>, version: &str) -> Result<()> 
     trial.ensure_recovers_with_keys(&cluster, before).await
 }
 
-/// Scales in to one nearly full and one empty shard. There is enough room in total, but the full shard
-/// cannot take half of the migrated data. The change must be rejected or use a layout that fits.
+/// Removes one of three shards, when one of the remaining shards is nearly full and the other is empty.
+/// There is enough room in total, but the full shard cannot take half of the migrated data. The change
+/// must be rejected or use a layout that fits.
 pub(super) async fn uneven_targets(trial: &Trial<'_>) -> Result<()> {
     let spec = spec_with_memory_limit(3, 0, "128Mi");
     let cluster = trial.cluster(spec.clone()).await?;

@@ -61,7 +61,8 @@ impl Fault {
 
     fn can_follow(self, first: Self) -> bool {
         match self {
-            // The replica may have been promoted, and the guarantees exclude stalled primaries.
+            // Never the second fault: the first may have promoted the replica, and the guarantees do not
+            // cover stalled primaries.
             Self::StalledReplica => false,
             Self::LeaderExit | Self::NewStoragePath => first != Self::ApiOutage,
             Self::FrozenLeader => first != Self::LeaderExit,
@@ -184,6 +185,7 @@ impl<'a> Targets<'a> {
     }
 }
 
+/// Finds the process of the cluster's journal Pod, which records writes for the continuous backup.
 async fn running_journal(sandbox: &Sandbox, cluster: &Cluster) -> Result<Running> {
     let prefix = format!("{}-journal-", labels::common_name(&cluster.name));
     let running = ListParams::default().labels(labels::TRANSFER_OF).fields("status.phase=Running");

@@ -54,6 +54,7 @@ impl History {
 /// Counts the writes in `old` that were sent after `new` took over. Delayed requests and replies never
 /// count, because write A precedes write B only if A was acknowledged before B was sent.
 fn count_late_writes(old: &[Write], new: &[Write]) -> usize {
+    // `new` took over with its first write that was sent after `old` began acknowledging writes.
     let Some(began) = old.iter().map(|write| write.acknowledged).min() else { return 0 };
     let later = new.iter().filter(|write| write.sent > began);
     let Some(takeover) = later.map(|write| write.acknowledged).min() else { return 0 };

@@ -1,5 +1,5 @@
-//! The guarantees of `Safe` and `WAITAOF`: a shard never has two writers, and keeps every confirmed
-//! write.
+//! Tests the guarantees of the `Safe` failover mode with a continuous backup: a shard never has two nodes
+//! that accept writes, and keeps every write that `WAITAOF` confirmed.
 
 mod faults;
 mod history;

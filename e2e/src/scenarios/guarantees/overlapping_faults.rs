@@ -32,8 +32,8 @@ const SHAPES: [(u16, u16); 3] = [(1, 1), (1, 2), (3, 1)];
 const MINUTES_ENV_VAR: &str = "MINUTES";
 /// The default duration in minutes, which is enough for about ten rounds.
 const DEFAULT_MINUTES: u64 = 10;
-/// Delays between the two faults, in milliseconds. They range from no time to react to more than the 20
-/// s that a primary takes to drop an unresponsive replica.
+/// Delays between the two faults, in milliseconds. The shortest leaves no time to react, and the longest
+/// exceeds the 20 s that a primary takes to drop an unresponsive replica.
 const DELAYS_MS: [u64; 5] = [0, 500, 3000, 8000, 25_000];
 /// How long both faults overlap, in seconds: from shorter than a failover to much longer.
 const OVERLAP_S: std::ops::Range<u64> = 3..25;
@@ -46,7 +46,8 @@ async fn run(context: &TestContext) -> Result<()> {
     let bucket = BackupStorage::bucket(context, &namespace).await?;
     let mut safe_clusters =
         try_join_all(SHAPES.map(|shape| SafeCluster::apply(context, &namespace, &bucket, shape))).await?;
-    // Behind a firewall, a cluster can be healthy although the host cannot reach it.
+    // Unregister the clusters from the background check that a healthy cluster accepts writes. Behind a
+    // firewall, a cluster can be healthy although the test cannot reach it.
     context.forget_clusters();
     let mut pairs = Fault::pairs();
     pairs.shuffle(&mut random);

@@ -29,7 +29,8 @@ async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.require_sandbox("changes the firewall of a worker")?;
     let namespace = context.namespace().await?;
     let bucket = BackupStorage::bucket(context, &namespace).await?;
-    // A leader on the primary's side of the firewall would have no reason for a failover.
+    // Keep the members off the operator leader's worker. If it were behind the firewall too, it could
+    // still reach the primary and would not fail over.
     let cordon = cordon_worker(context, &leader_worker(context).await?).await?;
     let mut safe_cluster = SafeCluster::apply(context, &namespace, &bucket, (1, 1)).await?;
     safe_cluster.start_writers(context, sandbox).await?;

@@ -1,4 +1,5 @@
-//! A cluster with `Safe` and a continuous backup, whose guarantees are checked after each recovery.
+//! A cluster with the `Safe` failover mode and a continuous backup, whose guarantees are checked after
+//! each recovery.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -20,7 +21,8 @@ use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::{DEFAULT_TIMEOUT, eventually};
 use crate::scenarios::transfer::steps::{condition, patch};
 
-/// Timeout for recovery, which may include a refill and a new backup on a busy machine.
+/// Timeout for recovery, which may include restoring a lost shard from the backup (a refill) and taking a
+/// new backup, on a busy machine.
 const RECOVERY_TIMEOUT: Duration = Duration::from_mins(5);
 /// The annotation that lets a user restore the confirmed writes instead of keeping a stale primary's
 /// data.
@@ -98,7 +100,8 @@ impl SafeCluster {
         .await
     }
 
-    /// Sets the annotation that the status suggests, as a user would.
+    /// If the status asks for consent to restore a shard from the backup, gives it by annotation, as a
+    /// user would.
     async fn consent_to_refill(&self, context: &TestContext, cr: &ValkeyCluster) -> Result<()> {
         let Some(status) = &cr.status else { return Ok(()) };
         let Some((_, rest)) = status.message.split_once(&format!("{REFILL_ANNOTATION}=")) else {

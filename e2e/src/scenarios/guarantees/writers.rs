@@ -22,7 +22,8 @@ use crate::harness::valkey_cluster::Cluster;
 
 /// Pause after a plain write.
 const PAUSE: Duration = Duration::from_millis(50);
-/// Pause after a rejected write, and after `WAITAOF`, which costs a storage request.
+/// Pause after a rejected write, and after `WAITAOF`, which makes the continuous backup send a request to
+/// its storage.
 const LONG_PAUSE: Duration = Duration::from_millis(250);
 /// The interval between checks for new members.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(2);
@@ -68,8 +69,8 @@ impl Writers {
     }
 }
 
-/// Runs a copy of `clients` against each member. They keep running after the Pod is deleted, because
-/// its server might too.
+/// Runs a copy of `clients` against each member. They keep running after the Pod is deleted, because its
+/// server might still be running and accepting writes.
 async fn follow_members(cluster: Cluster, shard: Shard, clients: Vec<Client>) {
     let (mut known, mut running) = (BTreeSet::new(), JoinSet::new());
     loop {
@@ -92,6 +93,7 @@ async fn follow_members(cluster: Cluster, shard: Shard, clients: Vec<Client>) {
 struct Client {
     access: Access,
     key: String,
+    /// Whether the client confirms each write with `WAITAOF`.
     is_durable: bool,
     history: Arc<Mutex<History>>,
 }

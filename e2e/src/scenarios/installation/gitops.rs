@@ -85,8 +85,9 @@ async fn labels_with_overlay(context: &TestContext, name: &str) -> Result<BTreeM
     Ok(serde_json::from_value(labels.context("there is no Deployment")?.clone())?)
 }
 
-/// With `updateMode: "Off"`, the autoscaler measures the Pods that the scale subresource selects, and
-/// the user copies its recommendation into the spec.
+/// Checks that a CPU request set in the spec reaches the Pods that the scale subresource selects. A
+/// `VerticalPodAutoscaler` with `updateMode: "Off"` measures those Pods, and the user copies its
+/// recommendation into the spec.
 async fn recommendation_applies(cluster: &Cluster) -> Result<()> {
     let scale = cluster.api().get_scale(&cluster.name).await?;
     let selector = scale.status.and_then(|status| status.selector).context("scale has no selector")?;

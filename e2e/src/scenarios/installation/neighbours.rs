@@ -61,8 +61,8 @@ async fn run(context: &TestContext) -> Result<()> {
     result
 }
 
-/// Registers a large, empty Windows worker. It has no kubelet, since that would reset the OS label to
-/// `linux`, so it only stays Ready for 40 s.
+/// Registers a large, empty Windows worker. It has no kubelet, which would reset its OS label to `linux`.
+/// Without one, it only stays Ready for 40 s.
 async fn add_windows_worker(context: &TestContext) -> Result<()> {
     remove_windows_worker(context).await?;
     let capacity = json!({ "cpu": "64", "memory": "256Gi", "pods": "250" });
@@ -83,8 +83,8 @@ async fn remove_windows_worker(context: &TestContext) -> Result<()> {
     context.kubectl(&["delete", "node", WINDOWS_WORKER, "--ignore-not-found"]).await.map(drop)
 }
 
-/// Creates a cluster with required spread, in a namespace where Velero has restored an earlier
-/// cluster's Service without its owner reference.
+/// Creates a cluster whose shards must be spread over workers, in a namespace where Velero has restored
+/// an earlier cluster's Service without its owner reference.
 async fn create_over_restored_service(context: &TestContext, namespace: &str) -> Result<Cluster> {
     let services: Api<Service> = Api::namespaced(context.client.clone(), namespace);
     let labels = json!({ "app.kubernetes.io/managed-by": "valkey-cluster-operator" });
@@ -140,8 +140,8 @@ async fn check_compatibility(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// The Cluster Autoscaler removes a worker only if each of its Pods has a known controller or is
-/// marked as safe to evict.
+/// Checks that the Pod does not block the Cluster Autoscaler, which removes a worker only if each of its
+/// Pods has a known controller or is marked as safe to evict.
 fn ensure_evictable(pod: &Pod) -> Result<()> {
     const REPLICATED: [&str; 4] = ["ReplicationController", "Job", "ReplicaSet", "StatefulSet"];
     let safe = pod.annotations().get("cluster-autoscaler.kubernetes.io/safe-to-evict");

@@ -50,8 +50,9 @@ async fn run(context: &TestContext) -> Result<()> {
             );
         }
     }
-    // Seeing each behaviour once is enough. On a busy machine, polling can miss the low timeout, and
-    // gossip can connect the nodes before the operator does.
+    // To form clusters faster, the operator lowers the node timeout and introduces nodes directly. Seeing
+    // each once is enough: on a busy machine, polling can miss the low timeout, and gossip can connect
+    // the nodes before the operator does.
     ensure!(formations.iter().any(|f| f.had_low_timeout), "no cluster formed with a low node timeout");
     ensure!(
         formations.iter().any(|f| f.met_directly),
@@ -76,11 +77,13 @@ async fn run(context: &TestContext) -> Result<()> {
 pub(crate) struct Formation {
     /// When the last server started. This can be up to one second early.
     started: Duration,
+    /// When the last server first replied.
     answered: Duration,
     formed: Duration,
     /// Whether a node ran with less than the final node timeout.
     had_low_timeout: bool,
-    /// Whether the operator introduced more pairs of nodes than gossip needs to connect the rest.
+    /// Whether the operator sent more `CLUSTER MEET` commands than the minimum (one fewer than the number
+    /// of nodes), instead of leaving the other pairs to gossip.
     met_directly: bool,
 }
 

@@ -33,8 +33,8 @@ const MAX_NAMESPACE_DELAY: Duration = Duration::from_secs(1);
 const KILL_TIMEOUT: Duration = Duration::from_secs(20);
 /// How many clusters to delete during startup, in the CI suite and the full suite.
 const STARTUP_DELETIONS: (usize, usize) = (2, 4);
-/// A grace period in seconds. Unless the operator releases it, a terminating Pod waits until 15 s
-/// before the period ends.
+/// A short grace period, in seconds, for the test without an operator. A terminating Pod waits for the
+/// operator's permission to exit, but only until 15 s before the period ends.
 const SHORT_GRACE: i64 = 25;
 /// Extra time for the garbage collector. Without the operator, Pods can take their whole grace period
 /// to exit.

@@ -88,8 +88,8 @@ async fn run(context: &TestContext) -> Result<()> {
     }
 }
 
-/// Creates a cluster whose write checker user has a per-namespace password. Otherwise the write checker
-/// would write to any node that reuses an address.
+/// Creates a cluster whose write checker user has a per-namespace password. Without that password, the
+/// write checker could write to another cluster's node that has reused an address.
 async fn apply(context: &TestContext, namespace: &str, name: &str) -> Result<Cluster> {
     let spec = json!({ "shards": 3, "replicas": 1, "users": [{ "name": USER, "permissions": "~* &* +@all",
         "passwordSecret": { "name": LOGIN_SECRET, "keys": [USER] } }] });

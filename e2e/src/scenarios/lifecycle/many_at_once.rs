@@ -84,7 +84,7 @@ async fn time_clusters(context: &TestContext) -> Result<(Duration, Duration)> {
     let spec = json!({ "shards": 3, "replicas": 1 });
     let clusters =
         try_join_all(names.iter().map(|name| context.apply(&namespace, name, spec.clone()))).await?;
-    // Not `status.formed`, which is set when the formation begins.
+    // Use the condition, because `status.formed` is already set when formation begins.
     let is_formed = |cluster: &ValkeyCluster| {
         let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
         conditions.any(|c| c.type_ == "ClusterFormed" && c.status == "True")

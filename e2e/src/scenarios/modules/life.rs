@@ -53,7 +53,7 @@ impl Lifecycle {
         let mut subject = ModuleCluster::create(trial, self.version, &spec).await?;
         ensure!(search_peers(&subject).await?.is_empty(), "port {SEARCH_PORT} is open without modules");
 
-        // The writer does not wait for Ready, so a replica without the module may get notes.
+        // Notes are written throughout this change, so a replica that still lacks the module may receive some.
         subject.change("adding the module", Modules::Note.in_spec(&subject.spec)).await?;
         if self.is_full {
             subject.notes.fill(&subject.cluster, FILL_PERCENT).await?;
@@ -121,7 +121,8 @@ async fn ensure_search_port(subject: &ModuleCluster<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Checks that a planned failover waits until the target replica has finished building its indexes.
+/// Checks that a planned failover waits until the target replica has finished building its search
+/// indexes. The test module's `FT.BACKFILL` toggles whether it reports that it is still building them.
 async fn check_failover_waits_for_indexes(subject: &ModuleCluster<'_>) -> Result<()> {
     let (cluster, limit) = (&subject.cluster, subject.trial.limit);
     cluster.wait_healthy(2, 1, limit).await?;

@@ -17,7 +17,7 @@ use crate::scenarios::full_nodes::trial::{Trial, with_field};
 
 const NOTE_PATH: &str = "/usr/lib/valkey/libnote.so";
 const SEARCH_PATH: &str = "/usr/lib/valkey/libsearch.so";
-/// An argument that a shell, Kubernetes or Valkey's parser would change if it were not quoted.
+/// A module argument that a shell, Kubernetes or Valkey's parser would change if it were not quoted.
 pub(super) const LABEL: &str = r#"two "words" $(POD_NAME) $HOME \n --port"#;
 /// A setting of the module, with a value that is not its default.
 pub(super) const SETTING: (&str, &str) = ("note.max-length", "20000");

@@ -90,9 +90,9 @@ impl Case for Row {
     }
 }
 
-/// Makes a replica with data fall behind the backlog. With this module, as with the JSON and Bloom
-/// filter modules, a replica cannot load a full sync while keeping its old keys. The shard must still
-/// recover.
+/// Forces a second full sync by making a replica that has data fall behind the replication backlog. With
+/// this module, as with the JSON and Bloom filter modules, a replica cannot load a full sync while
+/// keeping its old keys. The shard must still recover.
 async fn second_sync(trial: &Trial<'_>, version: &str, has_limit: bool) -> Result<()> {
     let spec =
         if has_limit { spec_with_memory_limit(1, 1, "256Mi") } else { json!({ "shards": 1, "replicas": 1 }) };

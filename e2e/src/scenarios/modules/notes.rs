@@ -1,4 +1,4 @@
-//! Writes notes (the test module's keys) as an application would, and verifies them on every copy.
+//! Writes notes (the test module's keys) as an application would, and verifies them on primaries and replicas.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -175,6 +175,8 @@ struct Client<'a> {
 impl Client<'_> {
     async fn write(&mut self, new_note: Note, copies: u16) -> Result<()> {
         let (key, text, copies_text) = (new_note.key(), new_note.text(), copies.to_string());
+        // Every write is preceded by one command: `ASKING` after an `ASK` redirect, otherwise a harmless
+        // `PING`.
         let (mut node, mut preamble) = (self.first_node().await?, "PING");
         for _ in 0..4 {
             let connection = match self.connections.entry(node) {

@@ -29,9 +29,9 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const KILL_WINDOW: Duration = Duration::from_secs(6);
 /// The size of each value, in bytes.
 const VALUE_BYTES: usize = 2000;
-/// The number of writes that a killed primary may lose before replicating them: at most one in flight
-/// per write checker connection to its slots. That is close to the number of connections across all
-/// shards.
+/// The number of writes that a killed primary may lose before replicating them: at most one in flight per
+/// write checker connection to its slots. As an upper bound, this is about the number of connections to
+/// all shards.
 const MAX_LOST_WRITES: u64 = 12;
 
 async fn run(context: &TestContext) -> Result<()> {

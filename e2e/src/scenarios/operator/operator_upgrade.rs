@@ -130,7 +130,7 @@ async fn upgrade_from_release(
 }
 
 /// Fills a cache created by an old release, then starts the current version. The nodes must get the
-/// memory budget settings while keeping their Pods and all their keys.
+/// current memory settings, such as `maxmemory-clients`, while keeping their Pods and all their keys.
 async fn upgrade_with_full_cache(
     context: &TestContext,
     sandbox: &Sandbox,

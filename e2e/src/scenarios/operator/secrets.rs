@@ -7,7 +7,7 @@ use crate::harness::context::TestContext;
 use crate::harness::operator::operator_install;
 use crate::harness::valkey_cluster::Cluster;
 
-/// Shorter secrets could match unrelated text by chance.
+/// The minimum length of a secret to search for. Shorter secrets could match unrelated text by chance.
 const MIN_SECRET_LENGTH: usize = 12;
 /// The resources that a user without Secret access can read.
 const OBJECTS: &str = "vkc,pods,services,configmaps,events";

@@ -161,8 +161,8 @@ async fn broken_cluster(
     let (addresses, workers) = (cluster.addresses().await?, cluster.workers().await?);
     let location =
         addresses.get(&replica).zip(workers.get(&replica)).context("the replica has no address or worker")?;
-    // The other nodes still reach it over the cluster bus, so the operator does not replace it, and
-    // the fault lasts until it is repaired.
+    // Block only the replica's client port. The other nodes still reach it over the cluster bus, so the
+    // operator does not replace it, and the fault lasts until it is repaired.
     let firewall = block_port(sandbox, location.1, location.0.ip(), CLIENT_PORT)?;
     wait_for_finding(context, plugin, "network: ").await?;
     firewall.repair()

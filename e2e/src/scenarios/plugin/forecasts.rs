@@ -16,8 +16,8 @@ use crate::harness::load::test_data::{count_keys, write_keys};
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 
-/// Each change as a `plan --set` argument, with the resulting shard and replica counts. CI runs only
-/// the fastest.
+/// Each change as a `plan --set` argument, with the resulting shard and replica counts. CI runs only the
+/// first four, which are the fastest.
 const CHANGES: [(&str, u16, u16); 8] = [
     ("config.maxmemory-policy=allkeys-lru", 3, 1),
     ("image=docker.io/valkey/valkey:9.1", 3, 1),

@@ -57,7 +57,8 @@ async fn run_all(context: &TestContext) -> Result<()> {
         check_permissions(&plugin, context, command, extra_args, code).await.with_context(|| command)?;
     }
     context.say(format_args!("{} commands in {:.1} s", COMMANDS.len(), began.elapsed().as_secs_f64()));
-    // Pods from before the restart must not count as the cost of a later change.
+    // Wait for the `restart` command's old Pods to go, or `check_forecasts` would count them as deleted
+    // by its first change.
     wait_until_settled(&cluster).await?;
     check_typo_suggestions(&plugin)?;
     check_kubectl_conventions(&plugin)?;
@@ -78,7 +79,7 @@ async fn run_all(context: &TestContext) -> Result<()> {
     result
 }
 
-/// Runs a command without permissions, and with exactly those that `rights` prints.
+/// Runs a command without permissions, and with exactly those that `kubectl valkey rights` prints for it.
 async fn check_permissions(
     plugin: &Plugin,
     context: &TestContext,

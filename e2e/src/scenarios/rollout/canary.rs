@@ -1,5 +1,6 @@
-//! Holds an update at zero shards and then at one, while Pods crash and a worker is drained. The update is rolled
-//! back, and finally completed.
+//! Uses `spec.canaryShards` to limit an image update to zero shards and then to one. The other shards
+//! must keep the old image, even when Pods crash or a worker is drained. The update is rolled back, and
+//! finally completed.
 
 use std::time::Duration;
 
@@ -90,8 +91,8 @@ async fn ensure_images(cluster: &Cluster, expected: [&str; 3]) -> Result<()> {
 }
 
 /// Deletes both of a shard's Pods while the cluster is paused, so that only the status still records
-/// their image. That also removes the proof that the nodes are dead, so they are declared dead by
-/// annotation.
+/// their image. Without their terminated Pods the operator cannot tell that the nodes are dead, so the
+/// `valkey.io/gone` annotation declares it.
 async fn lose_shard(context: &TestContext, cluster: &Cluster, shard: u16) -> Result<()> {
     patch(cluster, json!({ "paused": true })).await?;
     wait_until_settled(cluster).await?;

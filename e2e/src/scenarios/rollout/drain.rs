@@ -1,5 +1,5 @@
-//! Drains workers with plain `kubectl drain` under a write load, while the operator controls the
-//! evacuation.
+//! Drains workers with plain `kubectl drain` under a write load, while the operator moves the members to
+//! other workers.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -33,7 +33,8 @@ async fn run(context: &TestContext) -> Result<()> {
     for evict in [false, true] {
         lose_primary(context, &cluster, 3, 1, evict).await?;
     }
-    // No replacement could start within this grace period, so the operator must extend it.
+    // The requested grace period is too short for a replacement to start, so the operator must use a
+    // longer one.
     let single_node =
         context.cluster(json!({ "shards": 1, "replicas": 0, "terminationGracePeriodSeconds": 10 })).await?;
     single_node.ready(single_node.applied, LIMIT).await?;

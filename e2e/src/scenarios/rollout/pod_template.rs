@@ -203,7 +203,7 @@ async fn check_zone_pinning(context: &TestContext, zones: &[String]) -> Result<(
     Ok(())
 }
 
-/// Checks the zones of the copies. Every shard starts one zone after the previous shard.
+/// Checks that the two members of shard `n` are in zones `n` and `n + 1`, wrapping around.
 async fn ensure_pinned_zones(cluster: &Cluster, zones: &[String]) -> Result<()> {
     let pods = cluster.pods().await?;
     let mut zones_by_shard: BTreeMap<usize, BTreeSet<String>> = BTreeMap::new();

@@ -1,5 +1,5 @@
-//! Tests required spread, where a shard's copies must never share a worker, with exactly as many
-//! workers as copies.
+//! Tests required spread, where a shard's copies (its primary and replicas) must never share a worker,
+//! with exactly as many workers as copies.
 //!
 //! An upgrade still succeeds. A cordoned worker keeps its copies, with an explanation in the status,
 //! until `kubectl drain` evicts them. They are recreated once the worker is uncordoned.
@@ -32,11 +32,11 @@ const OLD_IMAGE: &str = "docker.io/valkey/valkey:9.1.2";
 const NEW_IMAGE: &str = "docker.io/valkey/valkey:9.1";
 /// Timeout for the status to report why members cannot be scheduled.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
-/// A grace period in seconds. A terminating member that cannot be replaced waits until 15 s before the
-/// period ends.
+/// A short grace period, in seconds. A terminating member that cannot be replaced keeps serving until 15
+/// s before the period ends.
 const SHORT_GRACE: u16 = 20;
-/// The minimum time that such a member waits: 5 s, minus up to 1 s because its clock counts whole
-/// seconds.
+/// The minimum time that a terminating member without a replacement keeps serving: 5 s of `SHORT_GRACE`,
+/// minus up to 1 s because its clock counts whole seconds.
 const MIN_TERMINATION_WAIT: Duration = Duration::from_secs(4);
 
 fn spec(image: &str) -> Value {

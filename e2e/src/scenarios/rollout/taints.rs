@@ -136,8 +136,8 @@ async fn check_cancelled_removal(context: &TestContext, cluster: &Cluster) -> Re
     load.stop_and_check(context, "cancelled worker removal", 2, MAX_WRITE_GAP).await
 }
 
-/// Powers off a worker and taints it out of service. Unlike unresponsiveness, the taint proves that its
-/// nodes are dead.
+/// Powers off a worker and taints it out of service. The taint proves that the worker's nodes are dead,
+/// whereas an unresponsive node might still be running.
 async fn check_out_of_service(context: &TestContext, sandbox: &Sandbox, cluster: &Cluster) -> Result<()> {
     let leader = leader_worker(context).await?;
     let (shard, primary, worker) = primary_on(cluster, |w| w != leader).await?;

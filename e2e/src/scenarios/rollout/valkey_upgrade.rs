@@ -30,7 +30,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 /// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(5);
-/// How long failing replacements are counted.
+/// How long to count the retries of a replacement Pod that cannot start.
 const WATCH_DURATION: Duration = Duration::from_secs(15);
 
 /// The images before and after an upgrade.
@@ -222,7 +222,8 @@ async fn check_downgrade(context: &TestContext) -> Result<()> {
     for image in [new, old, new] {
         let began = Instant::now();
         cluster.change(spec(size, 1, image)).await?;
-        // Streams with a field of certain lengths cannot be copied between these versions.
+        // The status must warn about a known Valkey bug: streams with a field of certain lengths cannot
+        // be copied between these versions.
         let warned = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
             let conditions = cr.status.as_ref().map(|s| s.conditions.as_slice()).unwrap_or_default();
             conditions.iter().any(|c| c.type_ == "KnownFault" && c.message.contains(image))

@@ -32,8 +32,8 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 /// The shard count before and after the load.
 const MIN_SHARDS: u16 = 3;
-/// The shard count under load: three shards at 1.6 times their target, rounded up. If replicas were
-/// counted, the autoscaler would ask for ten.
+/// The shard count under load: three shards at 1.6 times their CPU target need 4.8 shards, rounded up. If
+/// replicas were counted, the autoscaler would ask for ten.
 const SHARDS_UNDER_LOAD: u16 = 5;
 /// The CPU request, in millicores.
 const REQUEST_MILLICORES: u32 = 200;

@@ -25,7 +25,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// Another tag for the same version, so that Pods are replaced and slot migration stays atomic.
+/// Another tag for the default version, so that Pods are replaced but still support atomic slot migration.
 const OTHER_IMAGE: &str = "docker.io/valkey/valkey:9.1";
 /// Enough keys to distinguish an emptied cluster from one that was not emptied.
 const KEY_COUNT: usize = 3000;

@@ -25,7 +25,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 /// The maximum time that the operator may add to scaling an empty cluster.
 const MAX_OVERHEAD: Duration = Duration::from_secs(2);
-/// A new primary does not accept writes until 2 s after it starts.
+/// How long Valkey makes a newly started primary reject writes. It does not count as the operator's overhead.
 const WRITABLE_DELAY: Duration = Duration::from_secs(2);
 /// Number of keys in the full suite.
 const FULL_SUITE_KEYS: usize = 125_000;

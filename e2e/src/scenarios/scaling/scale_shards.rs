@@ -54,8 +54,8 @@ fn spec(shards: u16, extra_fields: &Value) -> Value {
     spec
 }
 
-/// Scales from `first` shards to each count in `next`. Uses `kubectl scale` unless `new_image` is set,
-/// in which case the image changes too and slots move between two versions.
+/// Scales from `initial_shards` to each count in `targets`. Uses `kubectl scale` unless `new_image` is
+/// set, in which case the image changes too and slots move between two versions.
 async fn change_shards(
     context: &TestContext,
     method: &str,
@@ -123,7 +123,7 @@ async fn change_shards(
     Ok(())
 }
 
-/// Keeps clients incrementing counters until the future is dropped. They restart if a Pod disappears.
+/// Keeps running `PFADD` and `PFCOUNT` until the future is dropped, reconnecting if a Pod disappears.
 async fn increment_forever(cluster: &Cluster) -> Result<()> {
     loop {
         if functions_and_databases::keep_counting(cluster).await.is_err() {

@@ -70,7 +70,7 @@ async fn run(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-/// Leaves the slot half-migrated, as an operator would if it did not check key sizes first. The `heavy`
+/// Leaves the slot half-migrated, as a migration would that did not check key sizes first. The `heavy`
 /// key is too large to move back.
 async fn half_migrate_slot(cluster: &Cluster, small: &str, heavy: &str) -> Result<()> {
     patch(cluster, json!({ "spec": { "paused": true } })).await?;

@@ -228,7 +228,7 @@ async fn check_unusable_certificate(context: &TestContext, cluster: &Cluster, pk
 /// connections succeed only with a client certificate.
 async fn check_mutual_tls(context: &TestContext, cluster: &Cluster, pki: &Pki, load: &Load) -> Result<()> {
     let access = cluster.access().await?;
-    // Use the last Pod: the primary of the first shard is replaced below.
+    // Probe the last Pod, because the primary of the first shard is replaced below.
     let last = *cluster.addresses().await?.values().last().context("there is no Pod")?;
     let wait_for_acceptance = async |expected: bool| {
         eventually(

@@ -35,8 +35,8 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 /// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(5);
-/// The maximum write gap at the switch, for a client that immediately tries the other transport. Nodes
-/// learn each other's new ports within about 1.5 s.
+/// The maximum write gap at the switch, for a client that immediately tries the other transport (TLS or
+/// plain text). Nodes learn each other's new ports within about 1.5 s.
 const MAX_SWITCH_GAP: Duration = Duration::from_secs(3);
 /// The maximum time that a replica may be out of sync while it reconnects at the switch. It keeps its
 /// data and needs only a partial sync.
@@ -77,7 +77,8 @@ async fn run(context: &TestContext) -> Result<()> {
         }
         wait_for_transport(context, (&stop, &sampler), cluster, tls).await?;
         context.say(format_args!("TLS {what}: {:.1} s", began.elapsed().as_secs_f64()));
-        // Otherwise TLS could be disabled again while the client is still waiting on a handshake.
+        // Wait for the client to follow the switch. Otherwise TLS could be disabled again while it is
+        // still waiting on a handshake.
         eventually("the client to write over the new transport", LIMIT, async || {
             ensure!(*last_transport.borrow() == usize::from(tls), "the last write used the old transport");
             Ok(())
@@ -190,6 +191,7 @@ struct WriteStats {
 /// A client that writes counters one after another, and tries the other transport when the current
 /// one is refused.
 struct Writer {
+    /// The connection settings for plain text and for TLS, in that order.
     transports: [Access; 2],
     transport: usize,
     /// The index in `transports` that the last acknowledged write used.

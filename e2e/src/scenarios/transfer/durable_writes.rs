@@ -1,4 +1,5 @@
-//! Runs the manual's `WAITAOF` recipes. Their programs and protocol are in `e2e/clients/durable/`.
+//! Runs the manual's recipes for durable writes, in which `WAITAOF` confirms that a write has reached the
+//! backup bucket. Their programs and protocol are in `e2e/clients/durable/`.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -66,7 +67,8 @@ const PASSWORD: &str = "password-of-the-scenario";
 /// The timeout for a `WAITAOF` that should return before it expires. The programs' sockets time out
 /// after 15 s.
 const LONG_WAIT: Duration = Duration::from_secs(10);
-/// The timeout of a `WAITAOF` that should expire. A false confirmation arrives at once.
+/// The timeout of a `WAITAOF` that should expire. It can be short, because a wrong confirmation would
+/// arrive at once.
 const SHORT_WAIT: Duration = Duration::from_secs(1);
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -143,7 +145,8 @@ async fn expect_timeouts(recipes: &mut [RecipeProgram], key: &str) -> Result<()>
         eventually(&format!("{} to time out on {key}", recipe.name), LIMIT, async || {
             match recipe.write_without_bucket(key, SHORT_WAIT).await {
                 Ok(answer) if answer != "timeout" => bail!("{answer}"),
-                // A confirmation ends the wait too, and fails the scenario.
+                // A confirmation is an error here. Wrapping it in `Ok` stops the retries, so that it
+                // fails the scenario.
                 outcome => Ok(outcome),
             }
         })
@@ -203,7 +206,8 @@ impl RecipeProgram {
         }
     }
 
-    /// Fails if the write is confirmed. The member is always the same, so only the first call changes the set.
+    /// Writes while the bucket is down, and fails if the write is confirmed. It always adds the same set
+    /// member, so only the first call changes the set.
     async fn write_without_bucket(&mut self, key: &str, timeout: Duration) -> Result<String> {
         let answer = self.write(key, "unstored", timeout).await?;
         ensure!(answer != "confirmed", "{} confirmed a write to {key} while the bucket was down", self.name);

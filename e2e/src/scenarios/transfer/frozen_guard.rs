@@ -29,8 +29,9 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// The forked child's delay per key, in microseconds. It makes the snapshot outlast the fork guard's
-/// dead man's switch.
+/// The forked child's delay per key, in microseconds. It makes the snapshot last until the fork guard's
+/// dead man's switch fires: commands queued on the node that abort the fork unless the guard keeps
+/// postponing them.
 const KEY_SAVE_DELAY_US: &str = "100";
 
 async fn run(context: &TestContext) -> Result<()> {

@@ -195,7 +195,8 @@ async fn load_files(
     expected.ensure_equal(&contents_when_ready(&cluster).await?).context("after loading the RDB files")
 }
 
-/// Runs `check` and `import cut` while the source is being written to.
+/// Checks that while the source is being written to, `check` reports the running import and `import cut`
+/// refuses the cutover.
 fn ensure_cutover_rejected(plugin: &Plugin) -> Result<()> {
     let checked = plugin.run(&["check", "demo", "--verbose"])?;
     ensure!(checked.contains("closed to clients while the import follows"), "{checked}");

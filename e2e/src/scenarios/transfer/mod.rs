@@ -1,4 +1,4 @@
-//! Backups, restores and imports.
+//! Scenarios for transferring data: backups, restores and imports.
 
 pub(crate) mod backup_after_loss;
 pub(crate) mod backup_and_restore;

@@ -1,5 +1,6 @@
-//! A client writes a sequence of steps while the cluster goes through every kind of change. Restores to
-//! random points in time must match a model cluster that replayed the steps up to that point.
+//! A client writes a numbered sequence of steps (transactions that update keys of every type) while the
+//! cluster goes through every kind of change. Restores to random points in time must match a model
+//! cluster that replayed the steps up to that point.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
@@ -44,7 +45,7 @@ const LIBRARY: &str = include_str!("point_in_time/step.lua");
 /// The names of the keys that each step writes, without the hash tag prefix.
 const KEY_NAMES: [&str; 10] =
     ["last", "text", "list", "set", "sorted", "hash", "stream", "estimate", "session", "former"];
-/// The number of hash tags. Each change moves some of them.
+/// The number of hash tags. Each change in the shard count migrates some of their slots.
 const TAGS: usize = 16;
 /// The pause after each step.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -99,6 +100,8 @@ async fn load_library(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
+/// Puts the cluster through a rolling update, a primary crash, scaling, a password rotation, and a drain
+/// of the worker that runs the continuous backup's journal Pod.
 async fn change(context: &TestContext, cluster: &Cluster, image: &str) -> Result<()> {
     let settle = async |shards| {
         cluster.ready(Instant::now(), LIMIT).await?;

@@ -46,8 +46,8 @@ async fn run(context: &TestContext) -> Result<()> {
     let initial = Contents::of(&cluster).await?;
     for round in 0..context.times(1, 10) {
         wait_for_journal(&cluster).await?;
-        // `WAITAOF` also flushes other clients' writes to the journal, so the durable writers stop
-        // early in every second round.
+        // `WAITAOF` also flushes other clients' writes to the backup, which would hide how many of them
+        // can be lost. So the writers that use it stop early in every second round.
         run_power_outage(context, &cluster, round % 2 == 0).await?;
         initial.ensure_subset_of(&contents_when_ready(&cluster).await?)?;
     }

@@ -38,8 +38,8 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// The precision of a rewind. The journal samples the primaries every 100 ms, and sampling can take 250
-/// ms.
+/// The precision of a rewind. To map times to replication offsets, the continuous backup samples the
+/// primaries every 100 ms, and a sample can take 250 ms.
 const PRECISION: Duration = Duration::from_millis(350);
 
 /// The process to kill while the shards are being loaded.
@@ -92,7 +92,8 @@ async fn run(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-/// Runs `work` while an application writes on the same connections throughout. Its only errors may be `NOPERM`.
+/// Runs `work` while an application writes on the same connections throughout. The only error that it may
+/// get is `NOPERM`, while a rewind locks clients out.
 pub(crate) async fn while_writing(
     cluster: &Cluster,
     writes: &RefCell<Vec<Write>>,
@@ -173,7 +174,7 @@ impl RewindTest<'_> {
         })
         .await?;
 
-        // Simulate a Git revert that brings back the first request.
+        // Set the first rewind's annotation again, as a Git revert would. It must be ignored.
         request_rewind(cluster, 1, before).await?;
         cluster
             .wait_for_status("the old request to be ignored", LIMIT, |cr| {

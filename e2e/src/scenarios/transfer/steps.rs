@@ -77,8 +77,8 @@ pub(crate) async fn wait_for_journal(cluster: &Cluster) -> Result<Duration> {
     cluster.wait_for_status("the journal to store all writes", LIMIT, is_recording).await
 }
 
-/// Sends commands for one key, followed by `WAITAOF`. Returns their replies if the journal confirmed
-/// the writes.
+/// Sends commands for one key, followed by `WAITAOF`. Returns their replies if `WAITAOF` confirmed that
+/// the continuous backup has stored the writes.
 pub(crate) async fn write_durably(
     pipelines: &mut Pipelines,
     key: &str,

@@ -9,8 +9,9 @@
 //! The write checker counts a write as acknowledged only once a replica has it too (`WAIT 1`), and no
 //! fault removes the last in-sync copy, so none of these writes may be lost.
 //!
-//! With full nodes, the rounds also include planned work. Additional runs on small clusters contain
-//! only planned work, and must keep every acknowledged write even without `WAIT`.
+//! With `--full`, the nodes are filled to `maxmemory` and the rounds also include planned work, such as
+//! drains and backups. That option adds runs on small clusters, which contain only planned work, and must
+//! keep every acknowledged write even without `WAIT`.
 
 mod act;
 mod schedule;
@@ -240,6 +241,7 @@ async fn initial_spec(
 /// Fills all nodes, and starts a client that keeps them full even after a scale-out.
 async fn fill_and_overwrite(cluster: &Cluster) -> Result<Overwrites> {
     let mut data = BulkData::of(VALUES).in_tags(TAGS).with_ttl(true).fill(cluster, Level::Full).await?;
+    // Write twice as many keys as currently fit, so that new shards fill up too.
     data.count *= 2;
     Overwrites::start(cluster, &data).await
 }

@@ -198,7 +198,8 @@ impl Schedule {
                 Work::Balance(self.is_balanced)
             }
             13 => {
-                // Failures need a second shard for an election.
+                // Keep at least two shards if the run includes failures, because an election needs
+                // another primary.
                 let minimum = if self.mix == Mix::PlannedWork { 1 } else { 2 };
                 self.size.shards = self.rng.random_range(minimum..=3);
                 return Fault::Resize(self.size);

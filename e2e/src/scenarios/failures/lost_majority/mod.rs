@@ -45,7 +45,8 @@ pub(crate) const MAX_GAP_WITH_LEADER: Duration = Duration::from_secs(20);
 pub(crate) const MAX_OVERLAP: Duration = Duration::from_secs(3);
 /// Longer than the node timeout, after which nodes without a majority would answer `CLUSTERDOWN`.
 const PAST_NODE_TIMEOUT: Duration = Duration::from_secs(9);
-/// How long the cache waits before giving up on a lost shard.
+/// The test cache's `giveUpShardAfterSeconds`: how long the operator waits before recreating a lost shard
+/// empty.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(8);
 /// Timeout for a new Pod to start and join.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
@@ -105,8 +106,9 @@ fn check_outcome(context: &TestContext, round: Round, outcome: &Outcome) -> Resu
     Ok(())
 }
 
-/// Partitions one of two shards that have no replicas. A data store waits for the shard and keeps
-/// serving the other. A cache gives up on it and recreates it empty.
+/// Partitions one of two shards that have no replicas. By default (a data store), the cluster waits for
+/// that shard and keeps serving the other. With `giveUpShardAfterSeconds` (a cache), the shard is
+/// recreated empty.
 async fn check_unreplicated_shards(context: &TestContext) -> Result<()> {
     let [lost_worker, surviving_worker] = two_workers(context).await?;
     let store = context.cluster(spec_on([&lost_worker, &surviving_worker], 2, 0, &json!({}))).await?;
@@ -163,7 +165,8 @@ async fn check_unreplicated_shards(context: &TestContext) -> Result<()> {
     context.clean().await
 }
 
-/// Freezes the leader until the fence trips, and later kills the replica. No write may be rejected.
+/// Freezes the operator leader until the fence trips, which makes the primary require a replica for
+/// writes, and later kills the replica. No write may be rejected.
 async fn frozen_operator_and_dead_replica(context: &TestContext) -> Result<()> {
     let sandbox = context.require_sandbox("stops the operator")?;
     let [first, second] = two_workers(context).await?;
@@ -189,6 +192,7 @@ async fn frozen_operator_and_dead_replica(context: &TestContext) -> Result<()> {
     context.clean().await
 }
 
+/// Waits until the primary's `min-replicas-to-write` is `expected`: 1 while the fence is tripped, otherwise 0.
 async fn wait_for_needed_replicas(cluster: &Cluster, expected: &str) -> Result<()> {
     let mut primary = Server::primary(cluster, 0).await?;
     eventually("the fence to trip or reset", LIMIT, async || {

@@ -99,7 +99,9 @@ pub(super) fn spec_on(workers: [&str; 2], shards: u16, replicas: u16, failover: 
     })
 }
 
-/// Waits until the leader has renewed every primary's fence often enough for the standby to notice.
+/// Waits until the operator leader has renewed every primary's fence three times, often enough for the
+/// standby operator to notice. A fence makes a primary reject unreplicated writes once the renewals stop.
+/// Each renewal counts as a `CLIENT KILL` call.
 pub(super) async fn wait_for_fences(cluster: &Cluster) -> Result<()> {
     let armed = cluster.primaries().await?.into_iter().map(async |pod| {
         let mut server = Server::of_pod(cluster, &pod).await?;
@@ -133,7 +135,8 @@ impl Round {
         let loads = clusters.iter().map(|(cluster, data)| Clients::start(context, cluster, data.as_ref()));
         let loads = try_join_all(loads).await?;
         let mut expected_failovers = Vec::new();
-        // Without a majority of the primaries, Valkey's own election cannot win.
+        // If the lost worker hosts at least half of the primaries, Valkey's own election cannot win, so
+        // the operator must force the failover.
         for (cluster, _) in clusters.iter().filter(|_| self.with_most_primaries) {
             let (_, primary, _) = primary_on(cluster, |worker| worker == lost_worker).await?;
             expected_failovers.push((Failovers::snapshot(cluster).await?, primary));

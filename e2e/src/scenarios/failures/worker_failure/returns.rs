@@ -24,7 +24,8 @@ const RETURNS_ENV_VAR: &str = "RETURNS";
 /// The number of clusters that measure each return concurrently.
 const CONCURRENT_CLUSTERS: usize = 5;
 /// How long the worker is partitioned. TCP retransmits 12.6 s and 25.4 s after the partition starts, so
-/// healing it in between leaves connections stalled on a working network.
+/// if the partition ends between those times, open connections stay stalled although the network works
+/// again.
 const PARTITION_DURATION: Duration = Duration::from_secs(17);
 /// How long writes are observed after a return.
 const WATCH_DURATION: Duration = Duration::from_mins(1);

@@ -139,7 +139,8 @@ fn apply_with_kubectl(sandbox: &Sandbox) -> Result<()> {
     )
 }
 
-/// Installs a release under a different name from the release that left the CRD behind.
+/// Checks that a release with a new name can adopt the CRD that an uninstalled release left behind, but
+/// only with `--take-ownership`.
 async fn install_under_another_name(context: &TestContext, helm: &Helm, chart: &str) -> Result<()> {
     let install = ["install", "another", chart, "--namespace", NAMESPACE];
     helm.expect_failure(&install, "invalid ownership metadata")?;

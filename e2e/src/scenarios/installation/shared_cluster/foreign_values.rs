@@ -13,9 +13,10 @@ use valkey_cluster_operator::resources::{PodIds, labels};
 /// The marker, which stands for a resource that belongs to another team.
 const FOREIGN: &str = "foreign";
 
-/// The paths where any value is harmless, as JSON pointer fragments without array indices.
+/// The fields of the generated objects in which no value can give access to another team's resources, as
+/// JSON pointer fragments without array indices.
 const HARMLESS_PATHS: [&str; 36] = [
-    // How a container with a permitted image is run.
+    // These only affect how a container runs, and its image is already restricted.
     "/containers/args",
     "/containers/command",
     "/containers/env/name",
@@ -44,7 +45,7 @@ const HARMLESS_PATHS: [&str; 36] = [
     "/spec/loadBalancerClass",
     // Clients in the cluster's own namespace.
     "/spec/ingress/from/podSelector",
-    // Transfer options, which only apply to a permitted endpoint with permitted credentials.
+    // Backup, restore and import options, which only apply to a permitted endpoint with permitted credentials.
     "/place/azure/account",
     "/place/azure/name",
     "/place/gcs/name",

@@ -1,7 +1,7 @@
-//! Tests the `sharedCluster.enabled` chart value, as a user who may only write `ValkeyClusters`. Each
-//! spec field in turn gets a foreign value, which refers to another team's resource. Either the API
-//! server rejects it, or it must reach only harmless fields of the objects that the operator would
-//! create.
+//! Tests the admission policy that the `sharedCluster.enabled` chart value installs, as a user who may
+//! only write `ValkeyClusters`. Each spec field in turn gets a foreign value, which refers to another
+//! team's resource. Either the API server rejects it, or it must reach only harmless fields of the
+//! objects that the operator would create.
 
 mod foreign_values;
 
@@ -179,8 +179,8 @@ async fn every_field(context: &TestContext, author: &Author) -> Result<()> {
     Ok(())
 }
 
-/// The policy leaves security contexts to Pod Security, which must reject a privileged Pod that the
-/// operator creates.
+/// Checks that Pod Security rejects a privileged Pod that the operator creates. The admission policy
+/// relies on this and does not check security contexts itself.
 async fn pod_security_refuses_privileges(context: &TestContext, namespace: &str) -> Result<()> {
     let server = json!({ "name": "server", "securityContext": { "privileged": true, "allowPrivilegeEscalation": true } });
     let cluster =

@@ -51,8 +51,9 @@ struct ActiveFault {
 
 /// How an active fault is repaired.
 enum Remedy {
+    /// A process, network or power fault, which its guard repairs.
     Machine(FaultGuard),
-    /// The API server hangs. Nothing else can be repaired until it replies.
+    /// The API server hangs. No other fault can be repaired until it is resumed.
     Api(FaultGuard),
     Cordon(String),
     Pause,

@@ -1,4 +1,5 @@
-//! Starts the schedule's planned work and the disruptions that interfere with it.
+//! Starts the chaos schedule's planned work, such as drains and backups, and the disruptions that
+//! interfere with it, such as a frozen operator or an exhausted quota.
 
 use std::time::Duration;
 
