@@ -150,9 +150,9 @@ fn migrations(text: &str) {
     ] {
         let Some(migrations) = check_parsed(parse_slot_migrations(&reply, now)) else { continue };
         assert!(migrations.len() <= blocks().count());
-        for as_map in migrations {
-            assert_valid_slots(&as_map.slots);
-            assert!(as_map.age_ms >= 0, "{}", as_map.age_ms);
+        for migration in migrations {
+            assert_valid_slots(&migration.slots);
+            assert!(migration.age_ms >= 0, "{}", migration.age_ms);
         }
     }
 }

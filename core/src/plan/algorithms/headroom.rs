@@ -89,7 +89,7 @@ impl Headroom {
         let size = |slots: &Slots| {
             let move_sizes =
                 slots.ranges().iter().flat_map(|range| bytes_by_move.range(range.first..=range.last));
-            move_sizes.map(|(_, move_bytes)| *move_bytes).fold(0, u64::saturating_add)
+            move_sizes.map(|(_, bytes)| *bytes).fold(0, u64::saturating_add)
         };
         first_shortage(&incoming, size, |shard| free_bytes(self.memory.get(&shard)?, may_evict))
     }
@@ -99,7 +99,7 @@ impl Headroom {
         // A shard that has no node yet is assumed to be empty and to have the cluster's lowest
         // `maxmemory`.
         let lowest_limit =
-            || self.memory.values().map(|memory| memory.limit).filter(|lowest_limit| *lowest_limit > 0).min();
+            || self.memory.values().map(|memory| memory.limit).filter(|limit| *limit > 0).min();
         let assumed_memory = || Memory { limit: lowest_limit().unwrap_or(0), ..Memory::default() };
         let memory = self.memory.get(&shard).copied().unwrap_or_else(assumed_memory);
         free_bytes(&memory, self.may_evict()).map_or(u64::MAX, |free| free / HEADROOM_PERCENT * 100)

@@ -21,12 +21,8 @@ pub(crate) fn shut_down_podless_nodes(v: &ClusterView<'_>) -> Plan {
             continue;
         };
         if !is_needed(v, node) {
-            let explanation = format!("node {} has no Pod, and other nodes have its data", short_id(id));
-            plan.steps.push(Proposal::new(
-                NodeStep::Shutdown { id: id.clone(), at },
-                Reason::Repair,
-                explanation,
-            ));
+            let why = format!("node {} has no Pod, and other nodes have its data", short_id(id));
+            plan.steps.push(Proposal::new(NodeStep::Shutdown { id: id.clone(), at }, Reason::Repair, why));
         }
     }
     plan

@@ -96,8 +96,8 @@ impl Machines {
             if image(pod).contains("crashing") && server.started.elapsed() > CRASH_AFTER {
                 server.process.kill();
             }
-            if sync_volumes && let Some(sync_volumes) = volume_files(&self.api, pod) {
-                self.bound_pods[&uid].server.as_ref().unwrap().update_files(&sync_volumes);
+            if sync_volumes && let Some(files) = volume_files(&self.api, pod) {
+                self.bound_pods[&uid].server.as_ref().unwrap().update_files(&files);
             }
         }
     }

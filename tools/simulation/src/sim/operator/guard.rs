@@ -194,8 +194,8 @@ impl World {
             shard_pods.filter_map(|o| self.valkey.nodes.get(o.process.as_ref()?)).filter(|n| n.owns_slots());
         // A partitioned primary still claims its slots after a replica was elected. The highest epoch
         // wins.
-        let Some(shard_pods) = owners.max_by_key(|n| n.epoch) else { return Vec::new() };
-        let copies = members.iter().filter(|n| n.repl.up && n.repl.partner.as_ref() == Some(&shard_pods.id));
+        let Some(primary) = owners.max_by_key(|n| n.epoch) else { return Vec::new() };
+        let copies = members.iter().filter(|n| n.repl.up && n.repl.partner.as_ref() == Some(&primary.id));
         copies.filter(|n| !n.is_marked_stale()).map(|n| n.id.clone()).collect()
     }
 }

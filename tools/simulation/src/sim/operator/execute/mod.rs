@@ -273,9 +273,9 @@ impl World {
             self.checks
                 .record_violation(self.now, format!("keys are dropped for {shape}, and nothing has changed"));
         }
-        let live_layout = self.now;
+        let now = self.now;
         for target in on {
-            let dropped = self.valkey.drop_keys(&target.node, live_layout);
+            let dropped = self.valkey.drop_keys(&target.node, now);
             self.clients.record_purge(&dropped);
         }
         if self.rng.random_bool(0.1) {
