@@ -22,16 +22,16 @@ fn library(reply: &str) -> String {
     format!("#!lua name=lib\nserver.register_function('f', function(keys) return '{reply}' end)")
 }
 
-async fn client(cluster: &TestCluster, i: usize) -> Box<dyn Connection> {
-    FredConnector.connect(cluster.servers[i].addr(), &ConnectOptions::default()).await.unwrap()
+async fn client(env: &TestCluster, i: usize) -> Box<dyn Connection> {
+    FredConnector.connect(env.servers[i].addr(), &ConnectOptions::default()).await.unwrap()
 }
 
 /// Calls the function with `key` on server `i`. Retries on `CLUSTERDOWN`, which a new primary returns
 /// for 2 s.
-async fn call_function(cluster: &TestCluster, i: usize, key: &str) -> String {
+async fn call_function(env: &TestCluster, i: usize, key: &str) -> String {
     let start_time = Instant::now();
     loop {
-        match client(cluster, i).await.call(&["FCALL", "f", "1", key]).await {
+        match client(env, i).await.call(&["FCALL", "f", "1", key]).await {
             Ok(reply) => return reply.text().unwrap().to_owned(),
             Err(ValkeyError::Server(why)) if why.starts_with("CLUSTERDOWN") => {
                 assert!(start_time.elapsed() < Duration::from_secs(10), "{why}");
@@ -43,22 +43,18 @@ async fn call_function(cluster: &TestCluster, i: usize, key: &str) -> String {
 }
 
 /// Adds an empty server and introduces it to all others.
-async fn add_empty_server(cluster: &mut TestCluster, peers: &[usize]) -> usize {
-    cluster.add(1);
-    let new = cluster.servers.len() - 1;
-    let nodes = cluster.wait_until("the new node responds", |_| true).await;
-    cluster.ids.push(nodes.iter().find(|n| !cluster.ids.contains(&n.id)).unwrap().id.clone());
-    cluster.run_ok(NodeStep::EnableReplication { on: cluster.target(new) }).await;
-    cluster
-        .run_ok(NodeStep::Meet {
-            on: cluster.target(new),
-            with: peers.iter().map(|i| cluster.target(*i)).collect(),
-        })
+async fn add_empty_server(env: &mut TestCluster, peers: &[usize]) -> usize {
+    env.add(1);
+    let new = env.servers.len() - 1;
+    let nodes = env.wait_until("the new node responds", |_| true).await;
+    env.ids.push(nodes.iter().find(|n| !env.ids.contains(&n.id)).unwrap().id.clone());
+    env.run_ok(NodeStep::EnableReplication { on: env.target(new) }).await;
+    env.run_ok(NodeStep::Meet { on: env.target(new), with: peers.iter().map(|i| env.target(*i)).collect() })
         .await;
     let peer_count = peers.len();
     let knows_all_peers =
         |n: &crate::model::NodeReport| n.peers.len() == peer_count && n.peers.values().all(|p| !p.handshake);
-    cluster.wait_until("all nodes know the new node", |n| n.iter().all(knows_all_peers)).await;
+    env.wait_until("all nodes know the new node", |n| n.iter().all(knows_all_peers)).await;
     new
 }
 
@@ -66,83 +62,78 @@ async fn add_empty_server(cluster: &mut TestCluster, peers: &[usize]) -> usize {
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn functions_load_before_slots_on_real_servers() {
     for program in server_binaries() {
-        let mut cluster = TestCluster::new(&program);
-        cluster.add(2);
-        let nodes = cluster.wait_until("two nodes respond", |n| n.len() == 2).await;
-        cluster.ids = nodes.iter().map(|n| n.id.clone()).collect();
-        cluster.wait_until("all nodes are 3 s old", |n| n.iter().all(|n| n.uptime_ms >= 3000)).await;
-        form(&cluster, 1).await;
-        client(&cluster, 0).await.call(&["FUNCTION", "LOAD", &library("one")]).await.unwrap();
-        let new = add_empty_server(&mut cluster, &[0, 1]).await;
-        client(&cluster, new)
+        let mut env = TestCluster::new(&program);
+        env.add(2);
+        let nodes = env.wait_until("two nodes respond", |n| n.len() == 2).await;
+        env.ids = nodes.iter().map(|n| n.id.clone()).collect();
+        env.wait_until("all nodes are 3 s old", |n| n.iter().all(|n| n.uptime_ms >= 3000)).await;
+        form(&env, 1).await;
+        client(&env, 0).await.call(&["FUNCTION", "LOAD", &library("one")]).await.unwrap();
+        let new = add_empty_server(&mut env, &[0, 1]).await;
+        client(&env, new)
             .await
             .call(&["FUNCTION", "LOAD", "#!lua name=old\nserver.register_function('o', function() end)"])
             .await
             .unwrap();
 
         let slots: Slots = "3300".parse().unwrap();
-        let (on, to) = (cluster.target(0), cluster.target(new));
+        let (on, to) = (env.target(0), env.target(new));
         let is_atomic = nodes[0].version >= SLOT_MIGRATION_SINCE;
         let step = if is_atomic {
             NodeStep::MigrateSlots { on, to, slots }
         } else {
             NodeStep::MigrateSlotsByKey { on, to, slots }
         };
-        cluster.run_ok(step).await;
-        cluster
-            .wait_until("the slot has moved", |n| !n[new].slots().is_empty() && n[0].slots().len() == 16383)
+        env.run_ok(step).await;
+        env.wait_until("the slot has moved", |n| !n[new].slots().is_empty() && n[0].slots().len() == 16383)
             .await;
-        assert_eq!(call_function(&cluster, new, KEYS[0]).await, "one", "{program}");
-        let remaining = functions::list_libraries(client(&cluster, new).await.as_ref()).await.unwrap();
+        assert_eq!(call_function(&env, new, KEYS[0]).await, "one", "{program}");
+        let remaining = functions::list_libraries(client(&env, new).await.as_ref()).await.unwrap();
         assert_eq!(remaining.into_keys().collect::<Vec<_>>(), ["lib"], "extra libraries should be deleted");
 
-        check_changed_library(&cluster, new).await;
-        check_lost_shard(&mut cluster, new).await;
+        check_changed_library(&env, new).await;
+        check_lost_shard(&mut env, new).await;
     }
 }
 
 /// Replaces and deletes a library on one primary, and then on the other.
-async fn check_changed_library(cluster: &TestCluster, new: usize) {
+async fn check_changed_library(env: &TestCluster, new: usize) {
     let old_digest = Some(library_digest(library("one").as_bytes()));
     let step = |old_digest, from| NodeStep::Library {
-        on: cluster.target(0),
+        on: env.target(0),
         name: "lib".to_owned(),
         was: old_digest,
         from,
     };
-    client(cluster, new).await.call(&["FUNCTION", "LOAD", "REPLACE", &library("two")]).await.unwrap();
-    cluster.run_ok(step(old_digest.clone(), Some(cluster.target(new)))).await;
-    assert_eq!(call_function(cluster, 0, KEYS[1]).await, "two");
+    client(env, new).await.call(&["FUNCTION", "LOAD", "REPLACE", &library("two")]).await.unwrap();
+    env.run_ok(step(old_digest.clone(), Some(env.target(new)))).await;
+    assert_eq!(call_function(env, 0, KEYS[1]).await, "two");
     // A step planned before the change must not overwrite the newer library.
-    assert!(matches!(
-        cluster.executor.run(&step(old_digest, Some(cluster.target(new)))).await,
-        Outcome::Stale(_)
-    ));
+    assert!(matches!(env.executor.run(&step(old_digest, Some(env.target(new)))).await, Outcome::Stale(_)));
     let new_digest = Some(library_digest(library("two").as_bytes()));
-    cluster.run_ok(step(new_digest, None)).await;
-    assert!(call_function(cluster, 0, KEYS[1]).await.contains("not found"));
-    cluster.run_ok(step(None, Some(cluster.target(new)))).await;
-    assert_eq!(call_function(cluster, 0, KEYS[1]).await, "two");
+    env.run_ok(step(new_digest, None)).await;
+    assert!(call_function(env, 0, KEYS[1]).await.contains("not found"));
+    env.run_ok(step(None, Some(env.target(new)))).await;
+    assert_eq!(call_function(env, 0, KEYS[1]).await, "two");
 }
 
 /// Kills all copies of a shard and reassigns its slots to an empty server.
-async fn check_lost_shard(cluster: &mut TestCluster, survivor: usize) {
-    let dead: Vec<NodeId> = cluster.ids[..2].to_vec();
-    let slots = cluster.wait_until("all nodes respond", |n| n.len() == 3).await[0].slots().clone();
-    cluster.servers[0].kill();
-    cluster.servers[1].kill();
-    let dead_ips = [cluster.servers[0].ip, cluster.servers[1].ip];
-    cluster.run_ok(NodeStep::Forget { id: dead[1].clone(), on: [cluster.target(survivor)].into() }).await;
-    cluster
-        .run_ok(NodeStep::ForgetLostPrimary {
-            id: dead[0].clone(),
-            at: Some(dead_ips[0]),
-            on: vec![cluster.target(survivor)],
-        })
-        .await;
-    let new = add_empty_server(cluster, &[survivor]).await;
-    cluster.run_ok(NodeStep::ReassignLostSlots { on: cluster.target(new), slots }).await;
-    assert_eq!(call_function(cluster, new, KEYS[1]).await, "two");
+async fn check_lost_shard(env: &mut TestCluster, survivor: usize) {
+    let dead: Vec<NodeId> = env.ids[..2].to_vec();
+    let slots = env.wait_until("all nodes respond", |n| n.len() == 3).await[0].slots().clone();
+    env.servers[0].kill();
+    env.servers[1].kill();
+    let dead_ips = [env.servers[0].ip, env.servers[1].ip];
+    env.run_ok(NodeStep::Forget { id: dead[1].clone(), on: [env.target(survivor)].into() }).await;
+    env.run_ok(NodeStep::ForgetLostPrimary {
+        id: dead[0].clone(),
+        at: Some(dead_ips[0]),
+        on: vec![env.target(survivor)],
+    })
+    .await;
+    let new = add_empty_server(env, &[survivor]).await;
+    env.run_ok(NodeStep::ReassignLostSlots { on: env.target(new), slots }).await;
+    assert_eq!(call_function(env, new, KEYS[1]).await, "two");
 }
 
 #[test]

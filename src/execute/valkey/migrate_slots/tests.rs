@@ -23,14 +23,14 @@ const KEYS: usize = 3000;
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn slots_move_on_real_servers() {
     for program in server_binaries() {
-        let (mut cluster, version) = TestCluster::formed(&program, &[]).await;
-        write_keys(&cluster).await;
+        let (mut env, version) = TestCluster::formed(&program, &[]).await;
+        write_keys(&env).await;
         let slots: Slots = "0-99 3290-3310 5000".parse().unwrap();
         let is_atomic = version >= SLOT_MIGRATION_SINCE;
         let start_time = Instant::now();
-        move_all(&cluster, &slots, is_atomic).await;
+        move_all(&env, &slots, is_atomic).await;
         eprintln!("{version}: {} slots moved in {:?}", slots.len(), start_time.elapsed());
-        let nodes = cluster
+        let nodes = env
             .wait_until("the slots have moved", |n| {
                 slots.is_subset(n[1].slots())
                     && n[0].slots().and(&slots).is_empty()
@@ -39,40 +39,38 @@ async fn slots_move_on_real_servers() {
             .await;
         assert!(nodes.iter().all(|n| n.open_slots.is_empty()), "{nodes:#?}");
         assert!(nodes[1].keys >= KEYS as u64, "{} keys arrived", nodes[1].keys);
-        cluster
-            .wait_until("the replicas catch up", |n| n[3].keys == n[1].keys && n[2].keys == n[0].keys)
-            .await;
+        env.wait_until("the replicas catch up", |n| n[3].keys == n[1].keys && n[2].keys == n[0].keys).await;
         // Repeating a completed step is a no-op.
-        cluster.run_ok(step(&cluster, &slots, is_atomic)).await;
-        check_rejections(&cluster, is_atomic).await;
-        check_slot_open_on_replica(&cluster).await;
-        check_dead_source(&mut cluster).await;
+        env.run_ok(step(&env, &slots, is_atomic)).await;
+        check_rejections(&env, is_atomic).await;
+        check_slot_open_on_replica(&env).await;
+        check_dead_source(&mut env).await;
     }
 }
 
 /// Kills the source and its replica during a key-by-key migration. The keys that have arrived must
 /// stay on the target and its replica.
-async fn check_dead_source(cluster: &mut TestCluster) {
+async fn check_dead_source(env: &mut TestCluster) {
     let access = ConnectOptions { username: None, password: None, ..ConnectOptions::default() };
-    let target_node = FredConnector.connect(cluster.servers[1].addr(), &access).await.unwrap();
-    let owned = cluster.wait_until("all nodes respond", |n| n.len() == 4).await[0].slots().clone();
+    let target_node = FredConnector.connect(env.servers[1].addr(), &access).await.unwrap();
+    let owned = env.wait_until("all nodes respond", |n| n.len() == 4).await[0].slots().clone();
     let (slot, key) = key_in(target_node.as_ref(), &owned).await;
-    let set_importing = ["CLUSTER", "SETSLOT", &slot.to_string(), "IMPORTING", cluster.ids[0].as_str()];
+    let set_importing = ["CLUSTER", "SETSLOT", &slot.to_string(), "IMPORTING", env.ids[0].as_str()];
     target_node.call(&set_importing).await.unwrap().ok().unwrap();
     let replies = target_node.call_many(&[vec!["ASKING"], vec!["SET", &key, "came"]]).await;
     assert!(replies.iter().all(Result::is_ok), "{replies:?}");
-    let keys = cluster.wait_until("the replica has the key", |n| n[1].keys == n[3].keys).await[1].keys;
+    let keys = env.wait_until("the replica has the key", |n| n[1].keys == n[3].keys).await[1].keys;
     let slots: Slots = slot.to_string().parse().unwrap();
-    let (from, at) = (cluster.ids[0].clone(), Some(cluster.servers[0].ip));
-    let step = NodeStep::ClaimImportedSlots { on: cluster.target(1), from, at, slots: slots.clone() };
-    match cluster.executor.run(&step).await {
+    let (from, at) = (env.ids[0].clone(), Some(env.servers[0].ip));
+    let step = NodeStep::ClaimImportedSlots { on: env.target(1), from, at, slots: slots.clone() };
+    match env.executor.run(&step).await {
         Outcome::Failed(why) | Outcome::Stale(why) => assert!(why.contains("it is alive"), "{why}"),
         Outcome::Done => panic!("the step should be rejected while the source is alive"),
     }
-    cluster.servers[0].kill();
-    cluster.servers[2].kill();
-    cluster.run_ok(step).await;
-    let nodes = cluster
+    env.servers[0].kill();
+    env.servers[2].kill();
+    env.run_ok(step).await;
+    let nodes = env
         .wait_until("the target owns the slot", |n| {
             n.len() == 2 && slots.is_subset(n[0].slots()) && n[0].keys == n[1].keys
         })
@@ -94,46 +92,41 @@ async fn key_in(node: &dyn Connection, slots: &Slots) -> (u16, String) {
 
 /// Closes a slot that only a replica has open. This happens when the client of `CLUSTER SETSLOT`
 /// disconnects while the primary waits for the replica.
-async fn check_slot_open_on_replica(cluster: &TestCluster) {
-    let connect = || FredConnector.connect(cluster.servers[1].addr(), &cluster.executor.access);
+async fn check_slot_open_on_replica(env: &TestCluster) {
+    let connect = || FredConnector.connect(env.servers[1].addr(), &env.executor.access);
     let (client, primary) = (connect().await.unwrap(), connect().await.unwrap());
     let id = commands::client_id(client.as_ref()).await.unwrap();
-    cluster.servers[3].signal("STOP");
+    env.servers[3].signal("STOP");
     // The primary closes the connection itself. If the client did, the replica's acknowledgement
     // could arrive first, and the primary would open the slot too.
     let disconnect = async {
         while !is_blocked(&commands::client_line(primary.as_ref(), &id).await.unwrap()) {}
         primary.call(&["CLIENT", "KILL", "ID", &id]).await.unwrap();
     };
-    let set_importing = ["CLUSTER", "SETSLOT", "200", "IMPORTING", cluster.ids[0].as_str(), "TIMEOUT", "0"];
+    let set_importing = ["CLUSTER", "SETSLOT", "200", "IMPORTING", env.ids[0].as_str(), "TIMEOUT", "0"];
     let both = async { tokio::join!(client.call(&set_importing), disconnect) };
     let (reply, ()) =
         timeout(Duration::from_secs(20), both).await.expect("SETSLOT should block on the replica");
     assert_eq!(reply, Err(ValkeyError::Reset));
-    cluster.servers[3].signal("CONT");
-    let observations = cluster
-        .wait_until("the replica opens the slot", |n| n.len() == 4 && !n[3].open_slots.is_empty())
-        .await;
+    env.servers[3].signal("CONT");
+    let observations =
+        env.wait_until("the replica opens the slot", |n| n.len() == 4 && !n[3].open_slots.is_empty()).await;
     assert!(observations[1].open_slots.is_empty(), "{observations:#?}");
     let slots: Slots = "200".parse().unwrap();
-    match cluster
-        .executor
-        .run(&NodeStep::ClearMigrationState { on: cluster.target(3), slots: slots.clone() })
-        .await
-    {
+    match env.executor.run(&NodeStep::ClearMigrationState { on: env.target(3), slots: slots.clone() }).await {
         Outcome::Stale(why) if why.contains("become a replica") => {}
         other => panic!("{other:?}"),
     }
-    cluster.run_ok(NodeStep::ClearMigrationState { on: cluster.target(1), slots }).await;
-    cluster.wait_until("the replica closes the slot", |n| n.len() == 4 && n[3].open_slots.is_empty()).await;
+    env.run_ok(NodeStep::ClearMigrationState { on: env.target(1), slots }).await;
+    env.wait_until("the replica closes the slot", |n| n.len() == 4 && n[3].open_slots.is_empty()).await;
 }
 
 fn total_keys() -> u64 {
     KEYS as u64 + 2
 }
 
-fn step(cluster: &TestCluster, slots: &Slots, is_atomic: bool) -> NodeStep {
-    let (on, to, slots) = (cluster.target(0), cluster.target(1), slots.clone());
+fn step(env: &TestCluster, slots: &Slots, is_atomic: bool) -> NodeStep {
+    let (on, to, slots) = (env.target(0), env.target(1), slots.clone());
     if is_atomic {
         NodeStep::MigrateSlots { on, to, slots }
     } else {
@@ -143,9 +136,9 @@ fn step(cluster: &TestCluster, slots: &Slots, is_atomic: bool) -> NodeStep {
 
 /// Writes many keys to slot 3300 (hash tag `{b}`), including a key with a non-UTF-8 name and a key that
 /// is larger than a burst.
-async fn write_keys(cluster: &TestCluster) {
+async fn write_keys(env: &TestCluster) {
     let access = ConnectOptions { username: None, password: None, ..ConnectOptions::default() };
-    let node = FredConnector.connect(cluster.servers[0].addr(), &access).await.unwrap();
+    let node = FredConnector.connect(env.servers[0].addr(), &access).await.unwrap();
     let names: Vec<String> = (0..KEYS).map(|n| format!("{{b}}{n}")).collect();
     let burst: Vec<Vec<&str>> = names.iter().map(|n| vec!["SET", n, "x"]).collect();
     assert!(node.call_many(&burst).await.iter().all(Result::is_ok));
@@ -154,10 +147,10 @@ async fn write_keys(cluster: &TestCluster) {
         vec![vec![b"SET", b"{b}\xff\x00\xfe", b"z"], vec![b"SET", b"{b}large", &large]];
     let results = node.call_many_bytes(&unusual_writes).await;
     assert!(results.iter().all(Result::is_ok), "{results:?}");
-    cluster.wait_until("the replica has the keys", |n| n[2].keys == total_keys()).await;
+    env.wait_until("the replica has the keys", |n| n[2].keys == total_keys()).await;
 }
 
-async fn move_all(cluster: &TestCluster, slots: &Slots, is_atomic: bool) {
+async fn move_all(env: &TestCluster, slots: &Slots, is_atomic: bool) {
     if is_atomic {
         // Start the second migration before the first has finished. The server runs them sequentially.
         let (first, second) = (
@@ -165,13 +158,13 @@ async fn move_all(cluster: &TestCluster, slots: &Slots, is_atomic: bool) {
             Slots::from_ranges(slots.ranges()[1..].iter().copied()),
         );
         for part in [&first, &second] {
-            cluster.run_ok(step(cluster, part, true)).await;
+            env.run_ok(step(env, part, true)).await;
         }
         let have_both_ended = |n: &[NodeReport]| {
             n[0].slot_migrations.len() == 2
                 && n[0].slot_migrations.iter().all(|migration| migration.state != MigrationState::Running)
         };
-        let nodes = cluster.wait_until("both migrations have ended", have_both_ended).await;
+        let nodes = env.wait_until("both migrations have ended", have_both_ended).await;
         let migrations: Vec<_> =
             nodes[0].slot_migrations.iter().map(|migration| (&migration.slots, migration.state)).collect();
         assert_eq!(
@@ -183,25 +176,24 @@ async fn move_all(cluster: &TestCluster, slots: &Slots, is_atomic: bool) {
         return;
     }
     // Simulate an operator crash that left the slot open on the target only.
-    let target_node =
-        FredConnector.connect(cluster.servers[1].addr(), &cluster.executor.access).await.unwrap();
-    let set_importing = ["CLUSTER", "SETSLOT", "3300", "IMPORTING", cluster.ids[0].as_str()];
+    let target_node = FredConnector.connect(env.servers[1].addr(), &env.executor.access).await.unwrap();
+    let set_importing = ["CLUSTER", "SETSLOT", "3300", "IMPORTING", env.ids[0].as_str()];
     target_node.call(&set_importing).await.unwrap().ok().unwrap();
-    let observations = cluster.wait_until("the target opens the slot", |n| !n[1].open_slots.is_empty()).await;
-    assert_eq!(observations[1].open_slots.incoming[&cluster.ids[0]].to_string(), "3300");
+    let observations = env.wait_until("the target opens the slot", |n| !n[1].open_slots.is_empty()).await;
+    assert_eq!(observations[1].open_slots.incoming[&env.ids[0]].to_string(), "3300");
     for _ in 0..100 {
-        cluster.run_ok(step(cluster, slots, false)).await;
-        if cluster.wait_until("all nodes respond", |n| n.len() == 4).await[0].slots().and(slots).is_empty() {
+        env.run_ok(step(env, slots, false)).await;
+        if env.wait_until("all nodes respond", |n| n.len() == 4).await[0].slots().and(slots).is_empty() {
             return;
         }
     }
     panic!("the slots have not moved after 100 steps");
 }
 
-async fn check_rejections(cluster: &TestCluster, is_atomic: bool) {
+async fn check_rejections(env: &TestCluster, is_atomic: bool) {
     for (on, to, slots, expected_message) in [
-        (cluster.target(1), cluster.target(2), "0-9", "become a replica"),
-        (cluster.target(3), cluster.target(0), "0-9", "become a replica"),
+        (env.target(1), env.target(2), "0-9", "become a replica"),
+        (env.target(3), env.target(0), "0-9", "become a replica"),
     ] {
         let slots: Slots = slots.parse().unwrap();
         let description = format!("{slots} of {} to {}", on.pod, to.pod);
@@ -210,7 +202,7 @@ async fn check_rejections(cluster: &TestCluster, is_atomic: bool) {
         } else {
             NodeStep::MigrateSlotsByKey { on, to, slots }
         };
-        match cluster.executor.run(&step).await {
+        match env.executor.run(&step).await {
             Outcome::Stale(why) if why.contains(expected_message) => {}
             other => panic!("{description}: expected Stale with {expected_message:?}, got {other:?}"),
         }

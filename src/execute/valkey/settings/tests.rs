@@ -45,61 +45,61 @@ const REJECTED: &[(&str, &str, &str)] = &[
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn setting_comparison_matches_real_servers() {
     for program in server_binaries() {
-        let mut cluster = TestCluster::new(&program);
-        cluster.add(1);
-        cluster.ids = cluster
+        let mut env = TestCluster::new(&program);
+        env.add(1);
+        env.ids = env
             .wait_until("the node responds", |n| n.len() == 1)
             .await
             .iter()
             .map(|n| n.id.clone())
             .collect();
         for (key, value) in ACCEPTED.iter().flat_map(|(key, values)| values.iter().map(move |v| (*key, *v))) {
-            assert_eq!(set(&cluster, key, value).await, Outcome::Done, "{key} {value:?}");
-            let node = report_with(&cluster, &[key]).await;
+            assert_eq!(set(&env, key, value).await, Outcome::Done, "{key} {value:?}");
+            let node = report_with(&env, &[key]).await;
             // Compare without recorded values, because they are lost when the operator restarts.
             let is_set = is_in_effect(&node, key, value, &AppliedValues::new());
             assert!(is_set, "{}: {key} {value:?} is shown as {:?}", node.version, node.config[key]);
         }
         for (key, value, expected_error) in REJECTED {
-            let outcome = set(&cluster, key, value).await;
+            let outcome = set(&env, key, value).await;
             assert!(matches!(outcome, Outcome::Failed(_)), "{key} {value:?}: {outcome:?}");
             let (node, applied) =
-                (report_with(&cluster, &[key]).await, cluster.executor.applied.lock().unwrap().clone());
+                (report_with(&env, &[key]).await, env.executor.applied.lock().unwrap().clone());
             let refusal = stored_refusal(&node, key, value, &applied).unwrap_or_default();
             assert!(
                 refusal.contains(expected_error) && !is_in_effect(&node, key, value, &applied),
                 "{key} {value:?}: {refusal}"
             );
         }
-        check_uppercase_values(&cluster).await;
-        check_startup_only_settings(&cluster).await;
-        check_full_server(&cluster).await;
+        check_uppercase_values(&env).await;
+        check_startup_only_settings(&env).await;
+        check_full_server(&env).await;
     }
 }
 
-async fn set(cluster: &TestCluster, key: &str, value: &str) -> Outcome {
+async fn set(env: &TestCluster, key: &str, value: &str) -> Outcome {
     let settings = BTreeMap::from([(key.to_owned(), value.to_owned())]);
-    cluster.executor.run(&NodeStep::Configure { on: cluster.target(0), settings, only_empty: false }).await
+    env.executor.run(&NodeStep::Configure { on: env.target(0), settings, only_empty: false }).await
 }
 
-async fn report_with(cluster: &TestCluster, keys: &[&str]) -> NodeReport {
+async fn report_with(env: &TestCluster, keys: &[&str]) -> NodeReport {
     let setting_names: Vec<String> = keys.iter().map(|k| (*k).to_owned()).collect();
-    let node = cluster.executor.node(cluster.servers[0].ip).await.unwrap();
+    let node = env.executor.node(env.servers[0].ip).await.unwrap();
     read_report(node.as_ref(), &setting_names).await.unwrap()
 }
 
 /// Sets each runtime-changeable setting in `config-set.txt` to its current value in uppercase, and checks
 /// that `is_in_effect` compares the result correctly.
-async fn check_uppercase_values(cluster: &TestCluster) {
+async fn check_uppercase_values(env: &TestCluster) {
     let table = include_str!("../../../../core/tests/golden/config-set.txt");
     let names = table.lines().filter(|l| !l.starts_with('#')).filter_map(|l| l.split_whitespace().next());
     let mut checked = 0;
     for key in names
         .filter(|key| matches!(crate::api::config_keys::owner(key), crate::api::config_keys::Owner::Live))
     {
-        let Some(current) = report_with(cluster, &[key]).await.config.remove(key) else { continue };
-        if set(cluster, key, &current.to_uppercase()).await == Outcome::Done {
-            let node = report_with(cluster, &[key]).await;
+        let Some(current) = report_with(env, &[key]).await.config.remove(key) else { continue };
+        if set(env, key, &current.to_uppercase()).await == Outcome::Done {
+            let node = report_with(env, &[key]).await;
             assert_eq!(
                 is_in_effect(&node, key, &current, &AppliedValues::new()),
                 node.config[key] == current || current.to_uppercase() == current,
@@ -108,16 +108,15 @@ async fn check_uppercase_values(cluster: &TestCluster) {
             );
             checked += 1;
         }
-        assert_eq!(set(cluster, key, &current).await, Outcome::Done, "{key}");
+        assert_eq!(set(env, key, &current).await, Outcome::Done, "{key}");
     }
     assert!(checked > 50, "{checked}");
 }
 
-async fn check_startup_only_settings(cluster: &TestCluster) {
+async fn check_startup_only_settings(env: &TestCluster) {
     for (key, value) in [("databases", "4"), ("io-threads", "2"), (CLUSTER_DATABASES, "4")] {
-        let outcome = set(cluster, key, value).await;
-        let (node, applied) =
-            (report_with(cluster, &[key]).await, cluster.executor.applied.lock().unwrap().clone());
+        let outcome = set(env, key, value).await;
+        let (node, applied) = (report_with(env, &[key]).await, env.executor.applied.lock().unwrap().clone());
         assert_eq!(outcome == Outcome::Done, is_live_on(key, node.version), "{key}: {outcome:?}");
         let is_known = key != CLUSTER_DATABASES || node.version >= Version::new(9, 0, 0);
         assert_eq!(node.config.contains_key(key), is_known, "{key}");
@@ -127,14 +126,14 @@ async fn check_startup_only_settings(cluster: &TestCluster) {
     }
 }
 
-async fn check_full_server(cluster: &TestCluster) {
-    let memory = async || report_with(cluster, &[]).await.memory.unwrap();
-    cluster.run_ok(NodeStep::AssignSlots { on: cluster.target(0), slots: Slots::all() }).await;
-    cluster.wait_until("the cluster state is ok", |n| n[0].state_ok).await;
+async fn check_full_server(env: &TestCluster) {
+    let memory = async || report_with(env, &[]).await.memory.unwrap();
+    env.run_ok(NodeStep::AssignSlots { on: env.target(0), slots: Slots::all() }).await;
+    env.wait_until("the cluster state is ok", |n| n[0].state_ok).await;
     let memory_limit = memory().await.used + (2 << 20);
-    assert_eq!(set(cluster, "maxmemory", &memory_limit.to_string()).await, Outcome::Done);
-    let access = ConnectOptions { username: None, password: None, ..cluster.executor.access.clone() };
-    let client = FredConnector.connect(cluster.servers[0].addr(), &access).await.unwrap();
+    assert_eq!(set(env, "maxmemory", &memory_limit.to_string()).await, Outcome::Done);
+    let access = ConnectOptions { username: None, password: None, ..env.executor.access.clone() };
+    let client = FredConnector.connect(env.servers[0].addr(), &access).await.unwrap();
     let value = "x".repeat(100_000);
     let mut accepted = Vec::new();
     for n in 0..40 {
@@ -144,10 +143,10 @@ async fn check_full_server(cluster: &TestCluster) {
     drop(client);
     let full: Memory = memory().await;
     assert!(full.is_full(false) && full.refused > 0 && full.databases == 1, "{full:?}");
-    assert_eq!(set(cluster, "maxmemory-policy", "allkeys-lru").await, Outcome::Done);
+    assert_eq!(set(env, "maxmemory-policy", "allkeys-lru").await, Outcome::Done);
     assert!(!memory().await.is_full(true));
-    assert_eq!(set(cluster, "maxmemory-policy", "volatile-lru").await, Outcome::Done);
+    assert_eq!(set(env, "maxmemory-policy", "volatile-lru").await, Outcome::Done);
     assert!(memory().await.is_full(true), "keys without a TTL should not be evictable");
-    assert_eq!(set(cluster, "maxmemory", "0").await, Outcome::Done);
+    assert_eq!(set(env, "maxmemory", "0").await, Outcome::Done);
     assert!(!memory().await.is_full(true));
 }

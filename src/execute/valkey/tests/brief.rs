@@ -26,9 +26,9 @@ fn comparable(report: &NodeReport) -> NodeReport {
     NodeReport { role, peers, write_history, uptime_ms: 0, memory: None, ..report.clone() }
 }
 
-pub(super) async fn assert_sampled_matches_full(cluster: &TestCluster) {
+pub(super) async fn assert_sampled_matches_full(env: &TestCluster) {
     let uid = |i: usize| PodUid::new(i.to_string());
-    let probes: Vec<Probe> = cluster
+    let probes: Vec<Probe> = env
         .servers
         .iter()
         .enumerate()
@@ -38,8 +38,8 @@ pub(super) async fn assert_sampled_matches_full(cluster: &TestCluster) {
     let options = ProbeOptions {
         pod_addresses: &PodAddresses::default(),
         settings: &["cluster-node-timeout".to_owned(), NO_FAILOVER_SETTING.to_owned()],
-        access: &cluster.executor.access,
-        connector: cluster.executor.connector.as_ref(),
+        access: &env.executor.access,
+        connector: env.executor.connector.as_ref(),
         connection_pool: &pool,
         probe_limits: ProbeLimits::default(),
         sampling: Sampling { node_threshold: 1, owners: 1, others: 0 },
@@ -54,7 +54,7 @@ pub(super) async fn assert_sampled_matches_full(cluster: &TestCluster) {
         let observations = observe_sampled(&probes, &mut sampler, &context, &options).await;
         let sampled_reports: Vec<NodeReport> =
             observations.into_values().filter_map(|s| s.reported().cloned()).collect();
-        let full = cluster.wait_until("all nodes respond", |n| n.len() == probes.len()).await;
+        let full = env.wait_until("all nodes respond", |n| n.len() == probes.len()).await;
         let inferred = sampled_reports.iter().filter(|n| n.peers.is_inferred()).count();
         let reports_match = sampled_reports.iter().map(comparable).eq(full.iter().map(comparable));
         if inferred + 1 == probes.len() && reports_match {

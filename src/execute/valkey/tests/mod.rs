@@ -61,13 +61,13 @@ impl TestCluster {
     /// Starts a cluster of two primaries with one replica each, and returns it with its Valkey version.
     /// `settings` are extra `--name value` arguments.
     pub(in crate::execute) async fn formed(program: &str, settings: &[&str]) -> (Self, Version) {
-        let mut cluster = Self::new(program);
-        cluster.add_with(4, settings);
-        let nodes = cluster.wait_until("four nodes respond", |n| n.len() == 4).await;
-        cluster.ids = nodes.iter().map(|n| n.id.clone()).collect();
-        cluster.wait_until("all nodes are 3 s old", |n| n.iter().all(|n| n.uptime_ms >= 3000)).await;
-        form(&cluster, 2).await;
-        (cluster, nodes[0].version)
+        let mut env = Self::new(program);
+        env.add_with(4, settings);
+        let nodes = env.wait_until("four nodes respond", |n| n.len() == 4).await;
+        env.ids = nodes.iter().map(|n| n.id.clone()).collect();
+        env.wait_until("all nodes are 3 s old", |n| n.iter().all(|n| n.uptime_ms >= 3000)).await;
+        form(&env, 2).await;
+        (env, nodes[0].version)
     }
 
     pub(in crate::execute) fn add(&mut self, nodes: u8) {
@@ -167,57 +167,50 @@ impl TestCluster {
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn cluster_lifecycle_on_real_servers() {
     for program in server_binaries() {
-        let mut cluster = TestCluster::new(&program);
-        cluster.add(4);
-        let nodes = cluster.wait_until("four nodes respond", |n| n.len() == 4).await;
-        cluster.ids = nodes.iter().map(|n| n.id.clone()).collect();
+        let mut env = TestCluster::new(&program);
+        env.add(4);
+        let nodes = env.wait_until("four nodes respond", |n| n.len() == 4).await;
+        env.ids = nodes.iter().map(|n| n.id.clone()).collect();
         assert!(nodes.iter().all(|n| !n.replication_enabled && n.is_isolated() && n.keys == 0));
         // A primary never reports the cluster as ok during its first 2 s (hard-coded in Valkey).
-        cluster.wait_until("all nodes are 3 s old", |n| n.iter().all(|n| n.uptime_ms >= 3000)).await;
-        form(&cluster, 2).await;
-        brief::assert_sampled_matches_full(&cluster).await;
-        check_rejects_unsafe_steps(&mut cluster).await;
-        check_replica_loss(&mut cluster).await;
+        env.wait_until("all nodes are 3 s old", |n| n.iter().all(|n| n.uptime_ms >= 3000)).await;
+        form(&env, 2).await;
+        brief::assert_sampled_matches_full(&env).await;
+        check_rejects_unsafe_steps(&mut env).await;
+        check_replica_loss(&mut env).await;
     }
 }
 
 /// Forms a cluster with one replica per primary, using the steps that the planner would propose. Runs
 /// every step twice to test idempotence.
-pub(in crate::execute) async fn form(cluster: &TestCluster, primaries: usize) {
+pub(in crate::execute) async fn form(env: &TestCluster, primaries: usize) {
     let (all, shard_count) = (2 * primaries, u16::try_from(primaries).unwrap());
     let shares: Vec<Slots> = (0..shard_count).map(|i| Slots::share(i, shard_count)).collect();
     for _ in 0..2 {
-        join_all((0..all).map(|i| cluster.run_ok(cluster.timeout(i, "500")))).await;
-        join_all((0..all).map(|i| cluster.run_ok(NodeStep::EnableReplication { on: cluster.target(i) })))
-            .await;
-        join_all((0..primaries).map(|i| {
-            cluster.run_ok(NodeStep::AssignSlots { on: cluster.target(i), slots: shares[i].clone() })
-        }))
-        .await;
+        join_all((0..all).map(|i| env.run_ok(env.timeout(i, "500")))).await;
+        join_all((0..all).map(|i| env.run_ok(NodeStep::EnableReplication { on: env.target(i) }))).await;
         join_all(
-            (0..all)
-                .map(|i| cluster.run_ok(NodeStep::SetEpoch { on: cluster.target(i), epoch: i as u64 + 1 })),
+            (0..primaries)
+                .map(|i| env.run_ok(NodeStep::AssignSlots { on: env.target(i), slots: shares[i].clone() })),
         )
         .await;
+        join_all((0..all).map(|i| env.run_ok(NodeStep::SetEpoch { on: env.target(i), epoch: i as u64 + 1 })))
+            .await;
     }
     for _ in 0..2 {
         let meet = |i: usize| NodeStep::Meet {
-            on: cluster.target(i),
-            with: (i + 1..all).map(|j| cluster.target(j)).collect(),
+            on: env.target(i),
+            with: (i + 1..all).map(|j| env.target(j)).collect(),
         };
-        join_all((0..all - 1).map(|i| cluster.run_ok(meet(i)))).await;
+        join_all((0..all - 1).map(|i| env.run_ok(meet(i)))).await;
     }
-    cluster
-        .wait_until("all nodes know each other", |n| {
-            n.iter().all(|n| n.peers.len() == all - 1 && n.peers.values().all(|p| !p.handshake))
-        })
-        .await;
+    env.wait_until("all nodes know each other", |n| {
+        n.iter().all(|n| n.peers.len() == all - 1 && n.peers.values().all(|p| !p.handshake))
+    })
+    .await;
     for _ in 0..2 {
         join_all((primaries..all).map(|i| {
-            cluster.run_ok(NodeStep::Replicate {
-                on: cluster.target(i),
-                primary: cluster.ids[i - primaries].clone(),
-            })
+            env.run_ok(NodeStep::Replicate { on: env.target(i), primary: env.ids[i - primaries].clone() })
         }))
         .await;
     }
@@ -229,9 +222,9 @@ pub(in crate::execute) async fn form(cluster: &TestCluster, primaries: usize) {
     let knows_roles = |n: &NodeReport| {
         let is_replica =
             |id: &NodeId| n.id == *id || n.peers.get(id).is_some_and(|peer| peer.replica_of.is_some());
-        cluster.ids[primaries..all].iter().all(is_replica)
+        env.ids[primaries..all].iter().all(is_replica)
     };
-    let nodes = cluster
+    let nodes = env
         .wait_until("the cluster has formed", |n| {
             n.iter().all(|n| n.state_ok && known_slots(n) == Slots::all() && knows_roles(n))
                 && n.iter().filter(|n| in_sync(n)).count() == primaries
@@ -239,191 +232,147 @@ pub(in crate::execute) async fn form(cluster: &TestCluster, primaries: usize) {
         })
         .await;
     assert_eq!(nodes.iter().fold(Slots::none(), |all, n| all.or(n.slots())), Slots::all());
-    join_all((0..all).map(|i| cluster.run_ok(cluster.timeout(i, "2000")))).await;
-    let nodes = cluster
+    join_all((0..all).map(|i| env.run_ok(env.timeout(i, "2000")))).await;
+    let nodes = env
         .wait_until("the node timeout is restored", |n| {
             n.iter().all(|n| n.config["cluster-node-timeout"] == "2000")
         })
         .await;
     assert!(nodes.iter().all(|n| n.replication_enabled));
-    let recorded_value = cluster.executor.applied.lock().unwrap()
-        [&(cluster.ids[0].clone(), "cluster-node-timeout".to_owned())]
+    let recorded_value = env.executor.applied.lock().unwrap()
+        [&(env.ids[0].clone(), "cluster-node-timeout".to_owned())]
         .clone();
     assert_eq!(recorded_value, ("2000".to_owned(), "2000".to_owned()));
 }
 
-async fn check_rejects_unsafe_steps(cluster: &mut TestCluster) {
-    cluster.write(0, 10).await;
-    cluster.wait_until("the replica has the keys", |n| n[2].keys == 10).await;
-    let mut wrong_id = cluster.target(0);
-    wrong_id.node = cluster.ids[1].clone();
-    cluster
-        .assert_stale(NodeStep::EnableReplication { on: wrong_id.clone() }, "a different node responds")
+async fn check_rejects_unsafe_steps(env: &mut TestCluster) {
+    env.write(0, 10).await;
+    env.wait_until("the replica has the keys", |n| n[2].keys == 10).await;
+    let mut wrong_id = env.target(0);
+    wrong_id.node = env.ids[1].clone();
+    env.assert_stale(NodeStep::EnableReplication { on: wrong_id.clone() }, "a different node responds").await;
+    env.assert_stale(
+        NodeStep::Replicate { on: wrong_id, primary: env.ids[1].clone() },
+        "a different node responds",
+    )
+    .await;
+    env.assert_stale(NodeStep::Replicate { on: env.target(0), primary: env.ids[1].clone() }, "owns slots")
         .await;
-    cluster
-        .assert_stale(
-            NodeStep::Replicate { on: wrong_id, primary: cluster.ids[1].clone() },
-            "a different node responds",
-        )
-        .await;
-    cluster
-        .assert_stale(
-            NodeStep::Replicate { on: cluster.target(0), primary: cluster.ids[1].clone() },
-            "owns slots",
-        )
-        .await;
-    cluster
-        .assert_stale(
-            NodeStep::Replicate { on: cluster.target(2), primary: cluster.ids[1].clone() },
-            "still owns slots",
-        )
-        .await;
-    cluster
-        .assert_stale(NodeStep::AssignSlots { on: cluster.target(0), slots: Slots::all() }, "holds 10 keys")
-        .await;
-    cluster
-        .assert_stale(NodeStep::AssignSlots { on: cluster.target(1), slots: Slots::all() }, "lists slots")
-        .await;
-    cluster.assert_stale(NodeStep::Retire { on: cluster.target(0) }, "has become a primary").await;
-    cluster
-        .assert_stale(
-            NodeStep::Forget {
-                id: cluster.ids[2].clone(),
-                on: [cluster.target(0), cluster.target(1), cluster.target(3)].into(),
-            },
-            "it is alive",
-        )
-        .await;
+    env.assert_stale(
+        NodeStep::Replicate { on: env.target(2), primary: env.ids[1].clone() },
+        "still owns slots",
+    )
+    .await;
+    env.assert_stale(NodeStep::AssignSlots { on: env.target(0), slots: Slots::all() }, "holds 10 keys").await;
+    env.assert_stale(NodeStep::AssignSlots { on: env.target(1), slots: Slots::all() }, "lists slots").await;
+    env.assert_stale(NodeStep::Retire { on: env.target(0) }, "has become a primary").await;
+    env.assert_stale(
+        NodeStep::Forget { id: env.ids[2].clone(), on: [env.target(0), env.target(1), env.target(3)].into() },
+        "it is alive",
+    )
+    .await;
     let failover_from_live_primary = NodeStep::ForceFailover {
-        on: cluster.target(2),
-        dead: cluster.ids[0].clone(),
-        at: Some(cluster.servers[0].ip),
+        on: env.target(2),
+        dead: env.ids[0].clone(),
+        at: Some(env.servers[0].ip),
         by: FailoverBasis::ConnectionRefused,
         offset: 0,
-        witnesses: vec![cluster.target(1)],
+        witnesses: vec![env.target(1)],
     };
-    cluster.assert_stale(failover_from_live_primary, "it is alive").await;
+    env.assert_stale(failover_from_live_primary, "it is alive").await;
     let invalid_settings = BTreeMap::from([("maxmemory".to_owned(), "plenty".to_owned())]);
-    let outcome = cluster
+    let outcome = env
         .executor
-        .run(&NodeStep::Configure { on: cluster.target(0), settings: invalid_settings, only_empty: false })
+        .run(&NodeStep::Configure { on: env.target(0), settings: invalid_settings, only_empty: false })
         .await;
     assert!(
         matches!(&outcome, Outcome::Failed(why) if why.contains("must be a memory value")),
         "{outcome:?}"
     );
+    assert!(env.executor.check_removable(env.servers[0].ip, DeletionPrecondition::Unused).await.is_err());
     assert!(
-        cluster.executor.check_removable(cluster.servers[0].ip, DeletionPrecondition::Unused).await.is_err()
-    );
-    assert!(
-        cluster
-            .executor
-            .check_removable(cluster.servers[0].ip, DeletionPrecondition::Retired { others: 0 })
+        env.executor
+            .check_removable(env.servers[0].ip, DeletionPrecondition::Retired { others: 0 })
             .await
             .is_err()
     );
-    assert!(
-        cluster
-            .executor
-            .check_removable(cluster.servers[0].ip, DeletionPrecondition::NotRunning)
-            .await
-            .is_err()
-    );
+    assert!(env.executor.check_removable(env.servers[0].ip, DeletionPrecondition::NotRunning).await.is_err());
 
     // Simulate a node from another cluster, which owns slots and holds a key.
-    cluster.add(1);
-    let nodes = cluster.wait_until("five nodes respond", |n| n.len() == 5).await;
-    cluster.ids.push(nodes[4].id.clone());
-    assert_eq!(
-        cluster.executor.check_removable(cluster.servers[4].ip, DeletionPrecondition::Unused).await,
-        Ok(())
-    );
-    cluster.run_ok(NodeStep::AssignSlots { on: cluster.target(4), slots: Slots::all() }).await;
-    cluster
-        .assert_stale(
-            NodeStep::Meet { on: cluster.target(4), with: vec![cluster.target(0)] },
-            "would have two owners",
-        )
-        .await;
-    cluster
-        .assert_stale(
-            NodeStep::Meet { on: cluster.target(0), with: vec![cluster.target(4)] },
-            "would have two owners",
-        )
-        .await;
-    cluster.wait_until("the isolated node's cluster state is ok", |n| n[4].state_ok).await;
-    cluster.write(4, 1).await;
-    cluster
-        .assert_stale(
-            NodeStep::Meet { on: cluster.target(4), with: vec![cluster.target(0)] },
-            "could merge two clusters",
-        )
-        .await;
-    let nodes = cluster.wait_until("five nodes respond", |n| n.len() == 5).await;
+    env.add(1);
+    let nodes = env.wait_until("five nodes respond", |n| n.len() == 5).await;
+    env.ids.push(nodes[4].id.clone());
+    assert_eq!(env.executor.check_removable(env.servers[4].ip, DeletionPrecondition::Unused).await, Ok(()));
+    env.run_ok(NodeStep::AssignSlots { on: env.target(4), slots: Slots::all() }).await;
+    env.assert_stale(
+        NodeStep::Meet { on: env.target(4), with: vec![env.target(0)] },
+        "would have two owners",
+    )
+    .await;
+    env.assert_stale(
+        NodeStep::Meet { on: env.target(0), with: vec![env.target(4)] },
+        "would have two owners",
+    )
+    .await;
+    env.wait_until("the isolated node's cluster state is ok", |n| n[4].state_ok).await;
+    env.write(4, 1).await;
+    env.assert_stale(
+        NodeStep::Meet { on: env.target(4), with: vec![env.target(0)] },
+        "could merge two clusters",
+    )
+    .await;
+    let nodes = env.wait_until("five nodes respond", |n| n.len() == 5).await;
     assert!(nodes[4].is_isolated() && nodes.iter().take(4).all(|n| n.peers.len() == 3));
-    assert!(
-        cluster.executor.check_removable(cluster.servers[4].ip, DeletionPrecondition::Unused).await.is_err()
-    );
-    cluster.servers.pop();
-    cluster.ids.pop();
+    assert!(env.executor.check_removable(env.servers[4].ip, DeletionPrecondition::Unused).await.is_err());
+    env.servers.pop();
+    env.ids.pop();
 }
 
-async fn check_replica_loss(cluster: &mut TestCluster) {
-    let check_retired = async |cluster: &TestCluster| {
-        cluster
-            .executor
-            .check_removable(cluster.servers[2].ip, DeletionPrecondition::Retired { others: 0 })
-            .await
+async fn check_replica_loss(env: &mut TestCluster) {
+    let check_retired = async |env: &TestCluster| {
+        env.executor.check_removable(env.servers[2].ip, DeletionPrecondition::Retired { others: 0 }).await
     };
-    assert!(check_retired(cluster).await.unwrap_err().contains("is not retired"));
-    cluster.run_ok(NodeStep::Retire { on: cluster.target(2) }).await;
-    cluster.wait_until("the node is retired", |n| n[2].is_retiring()).await;
-    assert_eq!(check_retired(cluster).await, Ok(()));
-    let others = cluster
-        .executor
-        .check_removable(cluster.servers[2].ip, DeletionPrecondition::Retired { others: 1 })
-        .await;
+    assert!(check_retired(env).await.unwrap_err().contains("is not retired"));
+    env.run_ok(NodeStep::Retire { on: env.target(2) }).await;
+    env.wait_until("the node is retired", |n| n[2].is_retiring()).await;
+    assert_eq!(check_retired(env).await, Ok(()));
+    let others =
+        env.executor.check_removable(env.servers[2].ip, DeletionPrecondition::Retired { others: 1 }).await;
     assert!(others.unwrap_err().contains("1 must remain"));
-    cluster.run_ok(NodeStep::CancelRetirement { on: cluster.target(2) }).await;
-    cluster.wait_until("the retirement is cancelled", |n| !n[2].is_retiring()).await;
+    env.run_ok(NodeStep::CancelRetirement { on: env.target(2) }).await;
+    env.wait_until("the retirement is cancelled", |n| !n[2].is_retiring()).await;
 
     // Run a planned failover, and then kill the old primary.
-    let node = cluster.executor.node(cluster.servers[2].ip).await.unwrap();
+    let node = env.executor.node(env.servers[2].ip).await.unwrap();
     commands::cluster_failover(node.as_ref(), Failover::Planned).await.unwrap();
-    cluster
-        .wait_until("the roles have swapped", |n| {
-            !n[2].slots().is_empty() && matches!(n[0].role, Role::Replica { .. })
-        })
-        .await;
-    cluster
-        .wait_until("the old primary counts the failover", |n| n[0].hand_overs == 1 && n[2].hand_overs == 0)
+    env.wait_until("the roles have swapped", |n| {
+        !n[2].slots().is_empty() && matches!(n[0].role, Role::Replica { .. })
+    })
+    .await;
+    env.wait_until("the old primary counts the failover", |n| n[0].hand_overs == 1 && n[2].hand_overs == 0)
         .await;
     let (events, mut changes) = tokio::sync::mpsc::unbounded_channel();
     let never = Duration::from_hours(1);
     let without_pings = MonitorSettings { interval: never, heartbeat: never, ..MonitorSettings::default() };
     let monitors = HealthMonitors::new(without_pings, events);
-    monitors.set_members(&(), &[(0, cluster.servers[0].addr())], &cluster.executor.access);
+    monitors.set_members(&(), &[(0, env.servers[0].addr())], &env.executor.access);
     assert_eq!(changes.recv().await.unwrap().change, Change::Up);
-    cluster.servers[0].kill();
+    env.servers[0].kill();
     let lost = tokio::time::timeout(Duration::from_secs(20), changes.recv()).await.unwrap().unwrap();
     assert_eq!(lost.change, Change::Lost(ValkeyError::Reset));
     assert_eq!(
-        cluster.executor.check_removable(cluster.servers[0].ip, DeletionPrecondition::NotRunning).await,
+        env.executor.check_removable(env.servers[0].ip, DeletionPrecondition::NotRunning).await,
         Ok(())
     );
-    let dead_id = cluster.ids[0].clone();
-    let others = || [cluster.target(1), cluster.target(2), cluster.target(3)].into();
-    cluster.run_ok(NodeStep::Forget { id: dead_id.clone(), on: others() }).await;
-    cluster
-        .wait_until("the dead node is forgotten", |n| n.iter().all(|n| !n.peers.contains_key(&dead_id)))
-        .await;
-    cluster.run_ok(NodeStep::Forget { id: dead_id.clone(), on: others() }).await;
-    cluster.assert_stale(NodeStep::EnableReplication { on: cluster.target(0) }, "could not be queried").await;
-    let outcome = cluster
-        .executor
-        .run(&NodeStep::Forget { id: dead_id, on: [cluster.target(0), cluster.target(1)].into() })
-        .await;
+    let dead_id = env.ids[0].clone();
+    let others = || [env.target(1), env.target(2), env.target(3)].into();
+    env.run_ok(NodeStep::Forget { id: dead_id.clone(), on: others() }).await;
+    env.wait_until("the dead node is forgotten", |n| n.iter().all(|n| !n.peers.contains_key(&dead_id))).await;
+    env.run_ok(NodeStep::Forget { id: dead_id.clone(), on: others() }).await;
+    env.assert_stale(NodeStep::EnableReplication { on: env.target(0) }, "could not be queried").await;
+    let outcome =
+        env.executor.run(&NodeStep::Forget { id: dead_id, on: [env.target(0), env.target(1)].into() }).await;
     assert!(matches!(&outcome, Outcome::Failed(why) if why.contains("pod-0")), "{outcome:?}");
-    let nodes = cluster.wait_until("three nodes respond", |n| n.len() == 3).await;
+    let nodes = env.wait_until("three nodes respond", |n| n.len() == 3).await;
     assert_eq!(nodes.iter().map(|n| n.keys).max(), Some(10));
 }

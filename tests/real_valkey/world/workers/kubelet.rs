@@ -17,7 +17,7 @@ use crate::world::workers::{Machines, SHUTDOWN_GRACE_PERIOD};
 /// Delay between binding a Pod and starting its server, in milliseconds. Matches the simulation.
 const START_DELAY_MS: std::ops::RangeInclusive<u64> = 300..=1200;
 /// Delay between a server exiting and its Pod being removed.
-const REMOVED_AFTER: Duration = Duration::from_millis(500);
+const POD_REMOVAL_DELAY: Duration = Duration::from_millis(500);
 /// How long a process keeps running after its Pod is force-deleted.
 const ORPHAN_LIFETIME: Duration = Duration::from_secs(3);
 /// Minimum time from SIGTERM to SIGKILL.
@@ -69,16 +69,16 @@ impl Machines {
         if machine.unreachable_since.is_some() {
             return;
         }
-        let shuts_down = machine.shutdown.is_some();
+        let worker_is_shutting_down = machine.shutdown.is_some();
         let starts_at = Instant::now() + Duration::from_millis(self.rng.random_range(START_DELAY_MS));
         let bound = self.bound_pods.entry(uid.clone()).or_insert_with(|| BoundPod::new(worker, starts_at));
         if bound.server.as_mut().and_then(PodServer::exit_code).is_some() {
-            self.report_exit(pod, &uid, shuts_down).await;
+            self.report_exit(pod, &uid, worker_is_shutting_down).await;
             return;
         }
         let deleted = pod.metadata.deletion_timestamp.is_some();
         if deleted && bound.server.is_none() {
-            let at = *bound.removed_at.get_or_insert_with(|| Instant::now() + REMOVED_AFTER);
+            let at = *bound.removed_at.get_or_insert_with(|| Instant::now() + POD_REMOVAL_DELAY);
             if Instant::now() >= at {
                 self.bound_pods.remove(&uid);
                 self.api.remove::<Pod>(NAMESPACE, &pod.name_any());
@@ -86,9 +86,9 @@ impl Machines {
         } else if deleted {
             let grace = u64::try_from(pod.metadata.deletion_grace_period_seconds.unwrap_or(30)).unwrap_or(0);
             bound.terminate(pod, Duration::from_secs(grace));
-        } else if shuts_down && bound.server.is_some() {
+        } else if worker_is_shutting_down && bound.server.is_some() {
             bound.terminate(pod, SHUTDOWN_GRACE_PERIOD);
-        } else if shuts_down && !bound.ended {
+        } else if worker_is_shutting_down && !bound.ended {
             self.report_exit(pod, &uid, true).await;
         } else if bound.server.is_none() && !bound.ended && Instant::now() >= bound.starts_at {
             self.start(pod, &uid).await;
@@ -125,7 +125,7 @@ impl Machines {
     }
 
     /// Reports that the server has exited or never started.
-    async fn report_exit(&mut self, pod: &Pod, uid: &str, shuts_down: bool) {
+    async fn report_exit(&mut self, pod: &Pod, uid: &str, worker_is_shutting_down: bool) {
         let bound = self.bound_pods.get_mut(uid).unwrap();
         bound.ended = true;
         let mut body = match bound.server.take() {
@@ -143,7 +143,7 @@ impl Machines {
             body = status_patch("Failed", &json!({ "terminated": { "exitCode": 137, "reason": "Unknown" } }));
             (body["status"]["podIP"], body["status"]["podIPs"]) = (Value::Null, Value::Null);
         }
-        if shuts_down {
+        if worker_is_shutting_down {
             body["status"]["conditions"] =
                 json!([{ "type": "DisruptionTarget", "status": "True", "reason": "TerminationByKubelet" }]);
         }

@@ -30,81 +30,73 @@ fn valkey_9_binaries() -> Vec<String> {
     binaries
 }
 
-async fn client(cluster: &TestCluster, i: usize, database: &str) -> Box<dyn Connection> {
-    let node = FredConnector.connect(cluster.servers[i].addr(), &ConnectOptions::default()).await.unwrap();
+async fn client(env: &TestCluster, i: usize, database: &str) -> Box<dyn Connection> {
+    let node = FredConnector.connect(env.servers[i].addr(), &ConnectOptions::default()).await.unwrap();
     node.call(&["SELECT", database]).await.unwrap().ok().unwrap();
     node
 }
 
-async fn write_keys(cluster: &TestCluster, database: &str) {
+async fn write_keys(env: &TestCluster, database: &str) {
     let names: Vec<String> = (0..KEYS_PER_DATABASE).map(|n| format!("{{b}}{n}")).collect();
     let burst: Vec<Vec<&str>> = names.iter().map(|n| vec!["SET", n, database]).collect();
-    assert!(client(cluster, 0, database).await.call_many(&burst).await.iter().all(Result::is_ok));
+    assert!(client(env, 0, database).await.call_many(&burst).await.iter().all(Result::is_ok));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn migrates_all_databases_on_real_servers() {
     for program in valkey_9_binaries() {
-        let (cluster, _) = TestCluster::formed(&program, &["--cluster-databases", "16"]).await;
+        let (env, _) = TestCluster::formed(&program, &["--cluster-databases", "16"]).await;
         for database in ["0", "5", "11"] {
-            write_keys(&cluster, database).await;
+            write_keys(&env, database).await;
         }
         // Simulate a migration started by another tool that only handles one database.
-        let (source_node, target_node) = (client(&cluster, 0, "0").await, client(&cluster, 1, "0").await);
-        let setslot = |state, id: usize| ["CLUSTER", "SETSLOT", SLOT, state, cluster.ids[id].as_str()];
+        let (source_node, target_node) = (client(&env, 0, "0").await, client(&env, 1, "0").await);
+        let setslot = |state, id: usize| ["CLUSTER", "SETSLOT", SLOT, state, env.ids[id].as_str()];
         target_node.call(&setslot("IMPORTING", 0)).await.unwrap().ok().unwrap();
         source_node.call(&setslot("MIGRATING", 1)).await.unwrap().ok().unwrap();
         let slots: Slots = SLOT.parse().unwrap();
         let has_slot_moved = |n: &[crate::model::NodeReport]| slots.is_subset(n[1].slots());
         for _ in 0..20 {
-            cluster
-                .run_ok(NodeStep::MigrateSlotsByKey {
-                    on: cluster.target(0),
-                    to: cluster.target(1),
-                    slots: slots.clone(),
-                })
-                .await;
-            if has_slot_moved(&cluster.wait_until("four nodes respond", |n| n.len() == 4).await) {
+            env.run_ok(NodeStep::MigrateSlotsByKey {
+                on: env.target(0),
+                to: env.target(1),
+                slots: slots.clone(),
+            })
+            .await;
+            if has_slot_moved(&env.wait_until("four nodes respond", |n| n.len() == 4).await) {
                 break;
             }
         }
-        assert_has_all_keys(&cluster, 1, 3).await;
+        assert_has_all_keys(&env, 1, 3).await;
         // Migrate back with `MigrateSlots`, which must fall back to key-by-key migration because
         // several databases have keys.
         for _ in 0..20 {
-            cluster
-                .run_ok(NodeStep::MigrateSlots {
-                    on: cluster.target(1),
-                    to: cluster.target(0),
-                    slots: slots.clone(),
-                })
+            env.run_ok(NodeStep::MigrateSlots { on: env.target(1), to: env.target(0), slots: slots.clone() })
                 .await;
-            if slots.is_subset(cluster.wait_until("four nodes respond", |n| n.len() == 4).await[0].slots()) {
+            if slots.is_subset(env.wait_until("four nodes respond", |n| n.len() == 4).await[0].slots()) {
                 break;
             }
-            cluster
-                .run_ok(NodeStep::MigrateSlotsByKey {
-                    on: cluster.target(1),
-                    to: cluster.target(0),
-                    slots: slots.clone(),
-                })
-                .await;
+            env.run_ok(NodeStep::MigrateSlotsByKey {
+                on: env.target(1),
+                to: env.target(0),
+                slots: slots.clone(),
+            })
+            .await;
         }
-        assert_has_all_keys(&cluster, 0, 2).await;
+        assert_has_all_keys(&env, 0, 2).await;
     }
 }
 
 /// Checks that the server and its replica have all keys, each in its database.
-async fn assert_has_all_keys(cluster: &TestCluster, primary: usize, replica: usize) {
+async fn assert_has_all_keys(env: &TestCluster, primary: usize, replica: usize) {
     let total_keys = 3 * KEYS_PER_DATABASE as u64;
-    cluster
-        .wait_until("the primary and its replica have all keys", |n| {
-            n[primary].keys == total_keys && n[replica].keys == total_keys && n[primary].open_slots.is_empty()
-        })
-        .await;
+    env.wait_until("the primary and its replica have all keys", |n| {
+        n[primary].keys == total_keys && n[replica].keys == total_keys && n[primary].open_slots.is_empty()
+    })
+    .await;
     for database in ["0", "5", "11"] {
-        let node = client(cluster, primary, database).await;
+        let node = client(env, primary, database).await;
         for key in ["{b}0", "{b}499"] {
             assert_eq!(node.call(&["GET", key]).await.unwrap().text().unwrap(), database);
         }
@@ -115,25 +107,24 @@ async fn assert_has_all_keys(cluster: &TestCluster, primary: usize, replica: usi
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn migrates_during_pfcount_on_real_servers() {
     for program in valkey_9_binaries() {
-        let (cluster, _) = TestCluster::formed(&program, &[]).await;
-        write_keys(&cluster, "0").await;
-        let node = client(&cluster, 0, "0").await;
+        let (env, _) = TestCluster::formed(&program, &[]).await;
+        write_keys(&env, "0").await;
+        let node = client(&env, 0, "0").await;
         // Slow down the snapshot.
         node.call(&["CONFIG", "SET", "rdb-key-save-delay", "1000"]).await.unwrap().ok().unwrap();
         node.call(&["PFADD", "{b}", "0"]).await.unwrap();
-        cluster
-            .run_ok(NodeStep::MigrateSlots {
-                on: cluster.target(0),
-                to: cluster.target(1),
-                slots: SLOT.parse().unwrap(),
-            })
-            .await;
+        env.run_ok(NodeStep::MigrateSlots {
+            on: env.target(0),
+            to: env.target(1),
+            slots: SLOT.parse().unwrap(),
+        })
+        .await;
         let (start_time, mut pfcount_calls) = (Instant::now(), 0);
         while node.call(&["PFADD", "{b}", &pfcount_calls.to_string()]).await.is_ok() {
             pfcount_calls += usize::from(node.call(&["PFCOUNT", "{b}"]).await.is_ok());
             assert!(start_time.elapsed() < Duration::from_secs(20), "the slot has not moved");
         }
-        let nodes = cluster
+        let nodes = env
             .wait_until("the migration has ended", |n| {
                 n[0].slot_migrations.iter().all(|migration| migration.state != MigrationState::Running)
             })
@@ -152,29 +143,28 @@ async fn migrates_during_pfcount_on_real_servers() {
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn rolls_back_all_databases_on_real_servers() {
     for program in valkey_9_binaries() {
-        let (cluster, _) = TestCluster::formed(&program, &["--cluster-databases", "16"]).await;
+        let (env, _) = TestCluster::formed(&program, &["--cluster-databases", "16"]).await;
         for database in ["0", "5", "11"] {
-            write_keys(&cluster, database).await;
+            write_keys(&env, database).await;
         }
-        let setslot = |state, id: usize| ["CLUSTER", "SETSLOT", SLOT, state, cluster.ids[id].as_str()];
-        client(&cluster, 1, "0").await.call(&setslot("IMPORTING", 0)).await.unwrap().ok().unwrap();
-        client(&cluster, 0, "0").await.call(&setslot("MIGRATING", 1)).await.unwrap().ok().unwrap();
-        let target = cluster.servers[1].addr();
+        let setslot = |state, id: usize| ["CLUSTER", "SETSLOT", SLOT, state, env.ids[id].as_str()];
+        client(&env, 1, "0").await.call(&setslot("IMPORTING", 0)).await.unwrap().ok().unwrap();
+        client(&env, 0, "0").await.call(&setslot("MIGRATING", 1)).await.unwrap().ok().unwrap();
+        let target = env.servers[1].addr();
         let (host, port) = (target.ip().to_string(), target.port().to_string());
         for (database, key) in [("0", "{b}0"), ("5", "{b}499"), ("11", "{b}0")] {
-            let source = client(&cluster, 0, database).await;
+            let source = client(&env, 0, database).await;
             source.call(&["MIGRATE", &host, &port, key, database, "5000"]).await.unwrap().ok().unwrap();
         }
         let slots = SLOT.parse().unwrap();
-        cluster
-            .run_ok(NodeStep::RollBackSlots {
-                on: cluster.target(0),
-                to: cluster.target(1),
-                slots,
-                max_bytes: 1 << 20,
-            })
-            .await;
-        assert_has_all_keys(&cluster, 0, 2).await;
-        cluster.wait_until("the target is empty", |n| n[1].keys + n[3].keys == 0).await;
+        env.run_ok(NodeStep::RollBackSlots {
+            on: env.target(0),
+            to: env.target(1),
+            slots,
+            max_bytes: 1 << 20,
+        })
+        .await;
+        assert_has_all_keys(&env, 0, 2).await;
+        env.wait_until("the target is empty", |n| n[1].keys + n[3].keys == 0).await;
     }
 }

@@ -186,15 +186,15 @@ const COUNTERS: [&str; 5] = ["{b}count", "{b}script1", "{b}script2", "{b}multi1"
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn migrates_mixed_workload_on_real_servers() {
     for program in server_binaries() {
-        let (cluster, version) = TestCluster::formed(&program, &[]).await;
+        let (env, version) = TestCluster::formed(&program, &[]).await;
         let (sizes, is_atomic) = (sizes(), version >= SLOT_MIGRATION_SINCE);
         eprintln!("{version}: {} MB in a list, {} keys", sizes.list >> 20, sizes.keys);
-        check_clients(&cluster, &sizes, is_atomic).await;
+        check_clients(&env, &sizes, is_atomic).await;
     }
 }
 
-async fn check_clients(cluster: &TestCluster, sizes: &DatasetSize, is_atomic: bool) {
-    let (source, target) = (cluster.servers[0].addr(), cluster.servers[1].addr());
+async fn check_clients(env: &TestCluster, sizes: &DatasetSize, is_atomic: bool) {
+    let (source, target) = (env.servers[0].addr(), env.servers[1].addr());
     write_dataset(source, sizes).await;
     let stop = Arc::new(AtomicBool::new(false));
     let applications = [INCR, SCRIPT, MULTI].map(|commands| spawn_workload(source, &stop, commands));
@@ -208,7 +208,7 @@ async fn check_clients(cluster: &TestCluster, sizes: &DatasetSize, is_atomic: bo
     let mut ttl_client = RawClient::open(source).await;
     assert_eq!(ttl_client.call(&["SET", "{b}ttl", "x", "PX", &TTL_MS.to_string()]).await, "OK");
 
-    migrate_slot(cluster, sizes, is_atomic).await;
+    migrate_slot(env, sizes, is_atomic).await;
     eprintln!("  moved in {:?}", began.elapsed());
     // Both clients are notified when the slot changes owner, and no earlier.
     let moved_error = format!("-MOVED {SLOT} {target}");
@@ -316,36 +316,31 @@ fn spawn_publisher(node_addr: SocketAddr, stop: Arc<AtomicBool>) -> JoinHandle<u
     })
 }
 
-async fn set_node_timeout(cluster: &TestCluster, node_timeout: Duration) {
+async fn set_node_timeout(env: &TestCluster, node_timeout: Duration) {
     let ms = node_timeout.as_millis().to_string();
     let settings = BTreeMap::from([("cluster-node-timeout".to_owned(), ms)]);
     for i in 0..4 {
-        cluster
-            .run_ok(NodeStep::Configure {
-                on: cluster.target(i),
-                settings: settings.clone(),
-                only_empty: false,
-            })
+        env.run_ok(NodeStep::Configure { on: env.target(i), settings: settings.clone(), only_empty: false })
             .await;
     }
 }
 
-async fn migrate_slot(cluster: &TestCluster, sizes: &DatasetSize, is_atomic: bool) {
-    let (on, to, slots): (_, _, Slots) = (cluster.target(0), cluster.target(1), SLOT.parse().unwrap());
+async fn migrate_slot(env: &TestCluster, sizes: &DatasetSize, is_atomic: bool) {
+    let (on, to, slots): (_, _, Slots) = (env.target(0), env.target(1), SLOT.parse().unwrap());
     if is_atomic {
         // When the migration ends, the source deletes the slot's keys synchronously (6 s for a million
         // keys on a machine with eightfold overload). If nodes suspect each other during that time,
         // they reply `CLUSTERDOWN` to clients.
         if sizes.keys > 100_000 {
-            set_node_timeout(cluster, Duration::from_secs(30)).await;
+            set_node_timeout(env, Duration::from_secs(30)).await;
         }
-        cluster.run_ok(NodeStep::MigrateSlots { on, to, slots }).await;
+        env.run_ok(NodeStep::MigrateSlots { on, to, slots }).await;
         let has_migration_ended = |n: &[NodeReport]| {
             !n[0].slot_migrations.is_empty()
                 && n[0].slot_migrations.iter().all(|migration| migration.state != MigrationState::Running)
         };
         let nodes =
-            cluster.wait_until("the migration has ended", |n| n.len() == 4 && has_migration_ended(n)).await;
+            env.wait_until("the migration has ended", |n| n.len() == 4 && has_migration_ended(n)).await;
         assert_eq!(nodes[0].slot_migrations[0].state, MigrationState::Done, "{:?}", nodes[0].slot_migrations);
         return;
     }
@@ -353,10 +348,10 @@ async fn migrate_slot(cluster: &TestCluster, sizes: &DatasetSize, is_atomic: boo
     // A key that would block its nodes for longer than `cluster-node-timeout` is not moved, and the
     // error names it.
     let blocking_time = Duration::from_millis(sizes.list as u64 * 1000 / BYTES_PER_SECOND);
-    set_node_timeout(cluster, blocking_time / 2).await;
+    set_node_timeout(env, blocking_time / 2).await;
     let until_failure = async {
         loop {
-            if let Outcome::Failed(why) = cluster.executor.run(&step).await {
+            if let Outcome::Failed(why) = env.executor.run(&step).await {
                 return why;
             }
         }
@@ -365,12 +360,12 @@ async fn migrate_slot(cluster: &TestCluster, sizes: &DatasetSize, is_atomic: boo
         .await
         .expect("the large list should be rejected");
     assert!(why.contains(r#"the key "{b}list" is"#) && why.contains("cluster-node-timeout"), "{why}");
-    set_node_timeout(cluster, (blocking_time * 4).max(Duration::from_secs(2))).await;
+    set_node_timeout(env, (blocking_time * 4).max(Duration::from_secs(2))).await;
     // With the short timeout, nodes may have suspected each other, and then reply `CLUSTERDOWN`.
-    cluster.wait_until("the cluster state is ok", |n| n.iter().all(|n| n.state_ok)).await;
+    env.wait_until("the cluster state is ok", |n| n.iter().all(|n| n.state_ok)).await;
     for _ in 0..3000 {
-        cluster.run_ok(step.clone()).await;
-        if cluster.wait_until("all nodes respond", |n| n.len() == 4).await[0].slots().and(&slots).is_empty() {
+        env.run_ok(step.clone()).await;
+        if env.wait_until("all nodes respond", |n| n.len() == 4).await[0].slots().and(&slots).is_empty() {
             return;
         }
     }

@@ -19,10 +19,9 @@ const MOVED_KEYS: u64 = 8000;
 struct Client([Box<dyn Connection>; 2]);
 
 impl Client {
-    async fn connect(cluster: &TestCluster) -> Self {
+    async fn connect(env: &TestCluster) -> Self {
         let access = ConnectOptions::default();
-        let connect =
-            async |i: usize| FredConnector.connect(cluster.servers[i].addr(), &access).await.unwrap();
+        let connect = async |i: usize| FredConnector.connect(env.servers[i].addr(), &access).await.unwrap();
         Self([connect(0).await, connect(1).await])
     }
 
@@ -42,12 +41,12 @@ impl Client {
 
     /// Retries a rejected command. Reconnects after `CLUSTERDOWN`, because the client library closes
     /// the connection.
-    async fn call_with_retry(&mut self, cluster: &TestCluster, command: &[&str]) -> Reply {
+    async fn call_with_retry(&mut self, env: &TestCluster, command: &[&str]) -> Reply {
         loop {
             match self.try_call(command).await {
                 Err(ValkeyError::Server(text)) if text.starts_with("MOVED") => {}
                 Err(error) if error.is_connection_error() || error.to_string().contains("CLUSTERDOWN") => {
-                    *self = Self::connect(cluster).await;
+                    *self = Self::connect(env).await;
                 }
                 reply => return reply.unwrap(),
             }
@@ -57,23 +56,23 @@ impl Client {
 
 /// Opens the slot with one key on the source and many 201-byte keys on the target.
 async fn half_migrated(program: &str) -> (TestCluster, Client) {
-    let (cluster, _) = TestCluster::formed(program, &[]).await;
-    let client = Client::connect(&cluster).await;
+    let (env, _) = TestCluster::formed(program, &[]).await;
+    let client = Client::connect(&env).await;
     client.call(&["SET", "{b}stays", "x"]).await;
-    commands::set_slots(client.0[1].as_ref(), &[SLOT], SlotState::Importing(&cluster.ids[0])).await.unwrap();
-    commands::set_slots(client.0[0].as_ref(), &[SLOT], SlotState::Migrating(&cluster.ids[1])).await.unwrap();
+    commands::set_slots(client.0[1].as_ref(), &[SLOT], SlotState::Importing(&env.ids[0])).await.unwrap();
+    commands::set_slots(client.0[0].as_ref(), &[SLOT], SlotState::Migrating(&env.ids[1])).await.unwrap();
     let keys: Vec<String> = (0..MOVED_KEYS).map(|key| format!("{{b}}{key}")).collect();
     for chunk in keys.chunks(1000) {
         let writes = chunk.iter().flat_map(|key| [vec!["ASKING"], vec!["SETRANGE", key, "200", "x"]]);
         client.0[1].call_many(&writes.collect::<Vec<_>>()).await.pop().unwrap().unwrap();
     }
-    (cluster, client)
+    (env, client)
 }
 
-fn roll_back(cluster: &TestCluster, max_bytes: u64) -> NodeStep {
+fn roll_back(env: &TestCluster, max_bytes: u64) -> NodeStep {
     NodeStep::RollBackSlots {
-        on: cluster.target(0),
-        to: cluster.target(1),
+        on: env.target(0),
+        to: env.target(1),
         slots: [SLOT].into_iter().collect(),
         max_bytes,
     }
@@ -81,25 +80,17 @@ fn roll_back(cluster: &TestCluster, max_bytes: u64) -> NodeStep {
 
 /// Increments a counter, creates keys and reads keys until `stop` is set. Returns the number of
 /// rounds.
-async fn run_workload(cluster: &TestCluster, client_id: usize, stop: &AtomicBool) -> u64 {
-    let (mut client, mut rounds) = (Client::connect(cluster).await, 0);
+async fn run_workload(env: &TestCluster, client_id: usize, stop: &AtomicBool) -> u64 {
+    let (mut client, mut rounds) = (Client::connect(env).await, 0);
     while !stop.load(Relaxed) {
         rounds += 1;
         assert_eq!(
-            client
-                .call_with_retry(cluster, &["INCR", &format!("{{b}}count{client_id}")])
-                .await
-                .int()
-                .unwrap(),
+            client.call_with_retry(env, &["INCR", &format!("{{b}}count{client_id}")]).await.int().unwrap(),
             rounds
         );
-        client.call_with_retry(cluster, &["SET", &format!("{{b}}new{client_id}-{rounds}"), "x"]).await;
+        client.call_with_retry(env, &["SET", &format!("{{b}}new{client_id}-{rounds}"), "x"]).await;
         assert_eq!(
-            client
-                .call_with_retry(cluster, &["STRLEN", &format!("{{b}}{}", rounds % 3000)])
-                .await
-                .int()
-                .unwrap(),
+            client.call_with_retry(env, &["STRLEN", &format!("{{b}}{}", rounds % 3000)]).await.int().unwrap(),
             201
         );
     }
@@ -108,10 +99,10 @@ async fn run_workload(cluster: &TestCluster, client_id: usize, stop: &AtomicBool
 
 /// Rolls the slot back. The rollback uses optimistic locking, so on a busy machine a write can abort it.
 /// The planner then repeats the step, which must succeed.
-async fn roll_back_under_load(cluster: &TestCluster) {
-    let step = roll_back(cluster, 64 << 20);
-    match cluster.executor.run(&step).await {
-        Outcome::Failed(why) if why.contains("changed while being read") => cluster.run_ok(step).await,
+async fn roll_back_under_load(env: &TestCluster) {
+    let step = roll_back(env, 64 << 20);
+    match env.executor.run(&step).await {
+        Outcome::Failed(why) if why.contains("changed while being read") => env.run_ok(step).await,
         outcome => assert_eq!(outcome, Outcome::Done),
     }
 }
@@ -120,25 +111,23 @@ async fn roll_back_under_load(cluster: &TestCluster) {
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn rolls_back_busy_slot_on_real_servers() {
     for program in server_binaries() {
-        let (cluster, client) = half_migrated(&program).await;
+        let (env, client) = half_migrated(&program).await;
         client.call(&["SET", "{b}expires", "x", "PXAT", "99999999999999"]).await;
         // An interrupted `MIGRATE` leaves a key on both nodes.
         client.0[1].call_many(&[vec!["ASKING"], vec!["SET", "{b}stays", "outdated"]]).await;
         let stop = AtomicBool::new(false);
         let operator = async {
-            cluster.wait_until("clients write", |n| n[1].keys > MOVED_KEYS + 100).await;
-            roll_back_under_load(&cluster).await;
+            env.wait_until("clients write", |n| n[1].keys > MOVED_KEYS + 100).await;
+            roll_back_under_load(&env).await;
             let keys_after_rollback =
-                cluster.wait_until("the slot is closed", |n| n[0].open_slots.is_empty()).await[0].keys;
-            cluster.wait_until("clients keep writing", |n| n[0].keys > keys_after_rollback + 100).await;
+                env.wait_until("the slot is closed", |n| n[0].open_slots.is_empty()).await[0].keys;
+            env.wait_until("clients keep writing", |n| n[0].keys > keys_after_rollback + 100).await;
             stop.store(true, Relaxed);
         };
-        let (rounds, ()) = tokio::join!(
-            join_all((0..4).map(|client_id| run_workload(&cluster, client_id, &stop))),
-            operator
-        );
+        let (rounds, ()) =
+            tokio::join!(join_all((0..4).map(|client_id| run_workload(&env, client_id, &stop))), operator);
         let total_keys = MOVED_KEYS + 2 + 4 + rounds.iter().sum::<u64>();
-        let nodes = cluster
+        let nodes = env
             .wait_until("the replicas catch up", |n| {
                 n.iter().map(|n| n.keys).eq([total_keys, 0, total_keys, 0])
             })
@@ -155,14 +144,14 @@ async fn rolls_back_busy_slot_on_real_servers() {
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn failed_rollback_keeps_keys_readable_on_real_servers() {
     for program in server_binaries() {
-        let (cluster, client) = half_migrated(&program).await;
+        let (env, client) = half_migrated(&program).await;
         let assert_fails = async |max_bytes, expected_message: &str| {
-            let outcome = cluster.executor.run(&roll_back(&cluster, max_bytes)).await;
+            let outcome = env.executor.run(&roll_back(&env, max_bytes)).await;
             assert!(
                 matches!(&outcome, Outcome::Failed(why) if why.contains(expected_message)),
                 "{outcome:?}"
             );
-            cluster.wait_until("the slot is open", |n| n.iter().all(|n| !n.open_slots.is_empty())).await;
+            env.wait_until("the slot is open", |n| n.iter().all(|n| !n.open_slots.is_empty())).await;
             assert_eq!(client.call(&["STRLEN", "{b}7"]).await.int().unwrap(), 201);
         };
         assert_fails(1 << 20, "stays open").await;
@@ -173,8 +162,8 @@ async fn failed_rollback_keeps_keys_readable_on_real_servers() {
         // of memory.
         commands::set_slots(client.0[1].as_ref(), &[SLOT], SlotState::Stable).await.unwrap();
         client.0[0].call(&["CONFIG", "SET", "min-replicas-to-write", "0", "maxmemory", "1mb"]).await.unwrap();
-        cluster.run_ok(roll_back(&cluster, 64 << 20)).await;
-        let nodes = cluster
+        env.run_ok(roll_back(&env, 64 << 20)).await;
+        let nodes = env
             .wait_until("all keys are back", |n| {
                 n.iter().map(|n| n.keys).eq([MOVED_KEYS + 1, 0, MOVED_KEYS + 1, 0])
             })
@@ -184,64 +173,61 @@ async fn failed_rollback_keeps_keys_readable_on_real_servers() {
 }
 
 /// Swaps the roles in a shard, and checks that the new primary has the slot open.
-async fn hand_over(cluster: &TestCluster, primary: usize, replica: usize) {
-    cluster.wait_until("the replicas catch up", |n| n[2].keys + n[3].keys == MOVED_KEYS + 1).await;
-    cluster.run_ok(NodeStep::HandOver { on: cluster.target(replica), from: cluster.target(primary) }).await;
+async fn hand_over(env: &TestCluster, primary: usize, replica: usize) {
+    env.wait_until("the replicas catch up", |n| n[2].keys + n[3].keys == MOVED_KEYS + 1).await;
+    env.run_ok(NodeStep::HandOver { on: env.target(replica), from: env.target(primary) }).await;
     let lists_with_role = |n: &NodeReport, i: usize, as_replica: bool| {
-        n.id == cluster.ids[i]
-            || n.peers.get(&cluster.ids[i]).is_some_and(|p| p.replica_of.is_some() == as_replica)
+        n.id == env.ids[i] || n.peers.get(&env.ids[i]).is_some_and(|p| p.replica_of.is_some() == as_replica)
     };
     let knows_roles =
         |n: &NodeReport| lists_with_role(n, primary, true) && lists_with_role(n, replica, false);
-    cluster.wait_until("all nodes know the new roles", |n| n.iter().all(knows_roles)).await;
+    env.wait_until("all nodes know the new roles", |n| n.iter().all(knows_roles)).await;
     let nodes =
-        cluster.wait_until("the old primary is a replica", |n| n[replica].online_replicas.len() == 1).await;
+        env.wait_until("the old primary is a replica", |n| n[replica].online_replicas.len() == 1).await;
     assert!(nodes[replica].open_slots.all().contains(SLOT));
 }
 
 /// Closes the slot on the target's replica but not on the target, as a source failover occasionally does.
 /// `CLUSTER SETSLOT` runs on the replica first, and the primary discards it if the replica's acknowledgement
 /// times out.
-async fn close_slot_on_target_replica(cluster: &TestCluster, target: &dyn Connection) {
-    let replica = FredConnector.connect(cluster.servers[3].addr(), &ConnectOptions::default()).await.unwrap();
+async fn close_slot_on_target_replica(env: &TestCluster, target: &dyn Connection) {
+    let replica = FredConnector.connect(env.servers[3].addr(), &ConnectOptions::default()).await.unwrap();
     replica.call(&["CLIENT", "PAUSE", "60000", "WRITE"]).await.unwrap();
     target.call(&["CLUSTER", "SETSLOT", &SLOT.to_string(), "STABLE", "TIMEOUT", "1"]).await.unwrap_err();
     replica.call(&["CLIENT", "UNPAUSE"]).await.unwrap();
-    cluster.wait_until("the replica has closed the slot", |n| n[3].open_slots.is_empty()).await;
+    env.wait_until("the replica has closed the slot", |n| n[3].open_slots.is_empty()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn fails_over_with_open_slot_on_real_servers() {
     for program in server_binaries() {
-        let (cluster, client) = half_migrated(&program).await;
-        hand_over(&cluster, 0, 2).await;
-        close_slot_on_target_replica(&cluster, client.0[1].as_ref()).await;
+        let (env, client) = half_migrated(&program).await;
+        hand_over(&env, 0, 2).await;
+        close_slot_on_target_replica(&env, client.0[1].as_ref()).await;
 
         // The operator keeps resuming the migration. That repairs the replica even if no key can move.
         client.0[1].call(&["CONFIG", "SET", "min-replicas-to-write", "2"]).await.unwrap();
         let resume = NodeStep::MigrateSlotsByKey {
-            on: cluster.target(2),
-            to: cluster.target(1),
+            on: env.target(2),
+            to: env.target(1),
             slots: [SLOT].into_iter().collect(),
         };
-        let outcome = cluster.executor.run(&resume).await;
+        let outcome = env.executor.run(&resume).await;
         assert!(matches!(&outcome, Outcome::Failed(why) if why.contains("NOREPLICAS")), "{outcome:?}");
-        hand_over(&cluster, 1, 3).await;
+        hand_over(&env, 1, 3).await;
 
         let slots = [SLOT].into_iter().collect();
-        cluster
-            .run_ok(NodeStep::RollBackSlots {
-                on: cluster.target(2),
-                to: cluster.target(3),
-                slots,
-                max_bytes: 64 << 20,
-            })
-            .await;
-        cluster
-            .wait_until("all keys are back", |n| {
-                n.iter().map(|n| n.keys).eq([MOVED_KEYS + 1, 0, MOVED_KEYS + 1, 0])
-            })
-            .await;
+        env.run_ok(NodeStep::RollBackSlots {
+            on: env.target(2),
+            to: env.target(3),
+            slots,
+            max_bytes: 64 << 20,
+        })
+        .await;
+        env.wait_until("all keys are back", |n| {
+            n.iter().map(|n| n.keys).eq([MOVED_KEYS + 1, 0, MOVED_KEYS + 1, 0])
+        })
+        .await;
     }
 }
