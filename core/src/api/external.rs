@@ -93,6 +93,7 @@ pub(super) const SNI_NEEDS_TLS: (&str, &str) = (
      enable TLS or choose another mode",
 );
 /// CEL rule and message for `spec.networking`: TLS cannot be toggled while external access is enabled.
+#[cfg(feature = "crd")]
 pub(super) const TLS_IMMUTABLE: (&str, &str) = (
     "!has(self.external) || !has(oldSelf.external) || has(self.tls) == has(oldSelf.tls)",
     "networking.tls cannot be added or removed while networking.external is set; remove external in the same \
@@ -122,6 +123,7 @@ pub(super) const CLASS: (&str, &str) = (
     "networking.external: loadBalancerClass applies only to mode LoadBalancer; remove it",
 );
 /// CEL rule and message for `spec.networking.external`: a Service's `loadBalancerClass` is immutable.
+#[cfg(feature = "crd")]
 pub(super) const CLASS_IMMUTABLE: (&str, &str) = (
     "self.mode != 'LoadBalancer' || oldSelf.mode != 'LoadBalancer' || (has(self.loadBalancerClass) ? has(oldSelf.loadBalancerClass) && self.loadBalancerClass == oldSelf.loadBalancerClass : !has(oldSelf.loadBalancerClass))",
     "networking.external: Kubernetes cannot change the loadBalancerClass of a load balancer; remove external, wait until the cluster is Ready, and add it again",
@@ -133,6 +135,7 @@ pub(super) const DOMAIN: &str = "networking.external.domain must be a lowercase 
 /// CEL rule and message for `spec`: an exposed cluster without TLS must require passwords. With TLS,
 /// the operator does the check, because `clientAuth` is either a string or an object, which CEL cannot
 /// read.
+#[cfg(feature = "crd")]
 pub(super) const REQUIRES_AUTH: (&str, &str) = (
     "!has(self.networking) || !has(self.networking.external) || has(self.networking.tls) || (\
      (has(self.acl) || (has(self.users) && self.users.exists(u, u.name == 'default'))) \

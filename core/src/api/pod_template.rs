@@ -148,6 +148,7 @@ fn open_object(_: &mut SchemaGenerator) -> Schema {
 }
 
 /// Fields of the operator's containers that users cannot change.
+#[cfg(feature = "crd")]
 pub(super) const FIXED_CONTAINER_FIELDS: [&str; 16] = [
     "image",
     "command",

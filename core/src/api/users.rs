@@ -297,6 +297,7 @@ pub(super) const DATABASES: (&str, &str) = (
 );
 /// CEL rule and message: `spec.users` must not use fields specific to `acl.users`. Silently dropping
 /// them could leave a user enabled that was meant to be disabled.
+#[cfg(feature = "crd")]
 pub(super) const NO_ACL_USER_FIELDS: (&str, &str) = (
     "self.all(u, !has(u.password) && !has(u.state))",
     "users: password and state are not supported: use passwordSecret with name and keys (or nopass or \
@@ -313,6 +314,7 @@ pub(super) const GENERATED: (&str, &str) = (
 );
 
 /// CEL rule and message: `acl.users` must not use fields specific to `spec.users`.
+#[cfg(feature = "crd")]
 pub(super) const NO_SPEC_USER_FIELDS: (&str, &str) = (
     "self.all(u, !has(u.enabled) && !has(u.nopass) && !has(u.resetpass) && !has(u.passwordSecret))",
     "acl.users: enabled, nopass, resetpass and passwordSecret are valid only in spec.users; use state: \

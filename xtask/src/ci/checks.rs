@@ -71,8 +71,8 @@ pub(crate) fn check_lints(background: &Background, progress: &Progress) -> Resul
 /// Checks that the core compiles without the `crd` feature, as it does in the Dockerfile. A workspace build always
 /// enables that feature, so it would not catch this.
 pub(crate) fn check_without_crd(background: &Background, progress: &Progress) -> Result<Count> {
-    let mut check =
-        cargo_command(["check", "--locked", "--no-default-features", "--package", "valkey-cluster-core"]);
+    let mut check = cargo_command(["clippy", "--locked", "--package", "valkey-cluster-core"]);
+    check.args(["--no-default-features", "--", "-D", "warnings"]);
     check.env("CARGO_TARGET_DIR", prepare_background_target()?);
     run_check("the core without the crd feature", background.command(check), progress)
 }
