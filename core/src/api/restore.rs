@@ -164,6 +164,7 @@ pub(super) const ONE_SOURCE: &str = "restore requires exactly one of backup, rdb
 pub(super) const NO_STORAGE: &str =
     "restore.backup requires storage: set spec.restore.backup.storage or spec.backup.storage";
 
+/// Converts `spec.restore`. The storage and Pod settings default to those in `backup`, the converted `spec.backup`.
 pub(super) fn desired_restore(
     spec: &RestoreSpec,
     backup: Option<&BackupSettings>,

@@ -40,7 +40,7 @@ pub struct SchedulingSpec {
 
     /// Pod spread constraints. Triggers a rolling update.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(schema_with = "spread_constraints")]
+    #[schemars(schema_with = "spread_constraints_schema")]
     pub topology_spread_constraints: Vec<serde_json::Value>,
 
     /// The Pods' PriorityClass. Triggers a rolling update.
@@ -208,6 +208,6 @@ fn affinity_schema(_: &mut SchemaGenerator) -> Schema {
     schema::open_field()
 }
 
-fn spread_constraints(_: &mut SchemaGenerator) -> Schema {
+fn spread_constraints_schema(_: &mut SchemaGenerator) -> Schema {
     schema::atomic_list(8, &schema::open_object("A constraint, as in a Pod."))
 }

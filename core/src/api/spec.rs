@@ -283,8 +283,8 @@ pub struct ValkeyClusterSpec {
 }
 
 impl ValkeyClusterSpec {
-    /// Whether the spec references the Secret `secret`, given the cluster's name. A change to that
-    /// Secret is treated like a spec change.
+    /// Whether the spec references the Secret `secret`. A change to that Secret is treated like a spec change.
+    /// `cluster` is the cluster's name, which determines the default name of the users' Secret.
     pub fn names_secret(&self, cluster: &str, secret: &str) -> bool {
         if self.backup.as_ref().is_some_and(|backup| backup.storage.names_secret(secret)) {
             return true;

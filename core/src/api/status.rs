@@ -171,7 +171,7 @@ pub struct ValkeyClusterStatus {
 }
 
 impl ValkeyClusterStatus {
-    /// Returns the shards in `inSync` that have no replica eligible for promotion.
+    /// Returns the shards whose in-sync set, which includes the primary, has no replica to promote.
     pub fn shards_without_promotable_replica(&self) -> impl Iterator<Item = i32> {
         self.in_sync.iter().filter(|set| set.members.len() < 2).map(|set| set.shard)
     }

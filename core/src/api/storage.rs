@@ -210,7 +210,7 @@ pub struct EncryptionSpec {
     pub secret_name: String,
 }
 
-/// Error for a storage that does not have exactly one backend.
+/// Error for a `storage` field that does not set exactly one backend.
 pub(super) const ONE_BACKEND: &str =
     "storage requires exactly one of s3, gcs, azure and persistentVolumeClaim";
 /// Error for a GCS bucket that does not have exactly one authentication method.

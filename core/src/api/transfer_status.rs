@@ -287,7 +287,7 @@ pub struct LastRestore {
 }
 
 impl LastRestore {
-    /// Whether all source data was loaded.
+    /// Whether all source data was loaded: either there is no warning, or `complete` is set despite one.
     pub fn is_complete(&self) -> bool {
         self.complete || self.warning.is_none()
     }

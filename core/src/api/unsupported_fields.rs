@@ -41,7 +41,7 @@ impl Refused {
         [self.within, &[self.field]].concat().join(".")
     }
 
-    /// Returns the only accepted value, if there is one.
+    /// Returns the other operator's default, which is the only value that admission accepts, if the field has one.
     pub(super) fn accepted_value(&self) -> Option<&'static str> {
         if let Kind::Default(value) = self.kind { Some(value) } else { None }
     }

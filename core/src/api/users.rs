@@ -144,7 +144,7 @@ impl UserSpec {
         }
     }
 
-    /// Returns the name of the user's password Secret, if it needs one.
+    /// Returns the name of the user's password Secret, if it needs one. `cluster` is the cluster's name.
     pub fn secret(&self, cluster: &str) -> Option<String> {
         match desired_user(cluster, self).ok()?.passwords {
             Passwords::In { secret, .. } | Passwords::Generated { secret } => Some(secret),
@@ -381,6 +381,7 @@ fn desired_user(cluster: &str, u: &UserSpec) -> Result<User, String> {
     Ok(User { enabled: u.enabled, passwords, rules, databases: allowed_databases(u)? })
 }
 
+/// Returns the databases that the user is limited to; `None` allows all.
 fn allowed_databases(u: &UserSpec) -> Result<Option<BTreeSet<u32>>, String> {
     let DatabasesSpec { ids, all_dbs, reset_dbs } = u.databases.clone().unwrap_or_default();
     match (ids, all_dbs, reset_dbs) {

@@ -305,7 +305,7 @@ pub(super) fn replicas_schema(_: &mut SchemaGenerator) -> Schema {
     json_schema!({"type": "integer", "format": "int32", "minimum": 0, "maximum": 5})
 }
 
-/// Returns the schema of `acl`. It is not nullable, for the same reason as in [`replicas_schema`].
+/// Returns the schema of `acl`. Like [`replicas_schema`], it is not nullable, so the API server drops a null.
 pub(super) fn acl_schema(generator: &mut SchemaGenerator) -> Schema {
     AclSpec::json_schema(generator)
 }
@@ -378,7 +378,7 @@ pub(super) fn budget_schema(_: &mut SchemaGenerator) -> Schema {
 /// Such a schema is untyped and must preserve unknown fields, or the API server would prune the string. Unknown
 /// fields are rejected through `maxProperties` instead: every property must have a default, so a stored object
 /// always has the maximum number of fields and any extra one exceeds it. The `not` clause rejects all other
-/// types.
+/// types: its limits do not apply to them, so they always match it.
 fn string_or_object(string_pattern: &str, properties: &Value) -> Schema {
     json_schema!({
         "x-kubernetes-preserve-unknown-fields": true,

@@ -38,7 +38,8 @@ pub fn choose(
     })
 }
 
-/// Returns the next value of `status.lastWorkingSpec`.
+/// Returns the next value of `status.lastWorkingSpec`, given its current value, `stored`. `source` is the spec that
+/// was reconciled, and `proven` is how much of the current Pod template has produced a working Pod.
 pub fn to_store(
     cluster: &ValkeyCluster,
     stored: Option<&str>,
@@ -58,7 +59,7 @@ pub fn to_store(
     serde_json::to_string(&spec).ok().filter(|text| text.len() <= MAX_STORED_BYTES)
 }
 
-/// Returns the effective cluster, substituting the last working spec if the current spec is invalid.
+/// Returns the cluster, with the last working spec substituted if the current spec is invalid.
 pub fn in_effect(cluster: &ValkeyCluster) -> Cow<'_, ValkeyCluster> {
     let stored = parse(cluster.status.as_ref().and_then(|status| status.last_working_spec.as_deref()));
     match stored {
@@ -92,8 +93,9 @@ fn fallback_for_invalid_spec(
     Some(Desired { source: SpecSource::LastWorking(why.to_owned()), ..desired_with_spec(cluster, spec)? })
 }
 
-/// Builds a fallback from the current spec by omitting the fields that the CRD does not validate. Used when no
-/// working spec is stored, because the spec became invalid under a release without `status.lastWorkingSpec`.
+/// Builds a fallback for a formed cluster by omitting the fields that embed parts of a Pod spec, which the CRD does
+/// not fully validate. Used when no working spec is stored, as when the spec became invalid under a release without
+/// `status.lastWorkingSpec`.
 fn without_pod_fragments(cluster: &ValkeyCluster, why: &str) -> Option<Desired> {
     if !cluster.status.as_ref()?.formed {
         return None;

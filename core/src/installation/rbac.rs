@@ -95,7 +95,7 @@ pub const WATCHING_ALL_NAMESPACES: &[Permission] = &[Permission::new(
     "Detect terminating namespaces, and read the IDs that OpenShift assigns to a namespace's Pods.",
 )];
 
-/// Permissions for cluster-scoped objects.
+/// Permissions for cluster-scoped objects, needed whichever namespaces the operator watches.
 pub const CLUSTER_SCOPED: &[Permission] =
     &[Permission::new("", &["nodes"], &["list", "watch"], "Decide where to place Valkey Pods.")];
 

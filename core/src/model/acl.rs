@@ -47,7 +47,7 @@ fn needs_no_password<'a>(mut rules: impl Iterator<Item = &'a str>) -> bool {
 /// The passwords that a user can log in with.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Passwords {
-    /// No password: the user cannot log in.
+    /// No password is accepted.
     None,
     /// Any password is accepted (`nopass`).
     Any,
@@ -65,7 +65,7 @@ pub enum Passwords {
     },
 }
 
-/// Password hashes of the system users that nodes may currently have.
+/// Password hashes of the system users, which the operator creates for its own components.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SystemUserHashes {
     /// Password of the operator's user.
@@ -103,6 +103,7 @@ pub fn applied_key(user: &str) -> String {
 pub struct AclRules {
     /// The `ACL SETUSER` arguments, one rule per element.
     pub words: Vec<String>,
+    /// The expected `ACL LIST` line after the username; `None` if it cannot be computed.
     line: Option<String>,
 }
 
@@ -123,7 +124,8 @@ pub fn encode_refusal(error: &str) -> String {
     format!("{REFUSAL_PREFIX}{error}")
 }
 
-/// Settings and users that were set and read back: `(node, key) → (value set, value read back)`.
+/// The outcome of each `CONFIG SET` or `ACL SETUSER`: `(node, key) → (value set, value read back or encoded error)`.
+/// The key is a setting's name or a user's `applied_key`.
 pub type AppliedValues = BTreeMap<(NodeId, String), (String, String)>;
 
 /// Returns the node's error message if it rejected exactly these rules.
@@ -142,7 +144,8 @@ pub fn decode_refusal(reply: &str) -> Option<&str> {
     reply.strip_prefix(REFUSAL_PREFIX)
 }
 
-/// Whether the user's `ACL LIST` line on this node matches the rules.
+/// Whether the user's `ACL LIST` line on this node matches the rules: it equals either the computed line or the
+/// line that was read back after these rules were set.
 pub fn is_in_effect(
     node: &NodeId,
     user: &str,

@@ -84,15 +84,15 @@ pub struct Certificates {
     pub uncovered_external_names: Option<String>,
     /// The certificates that are published to the nodes; `None` before the first publication.
     pub published: Option<PublishedCertificates>,
-    /// Whether the mounted Secret must be rewritten with the same contents, because it was deleted or
-    /// has a label from an earlier release.
+    /// Whether the Secret that the Pods mount was deleted or has a label from an earlier release. Either way, it
+    /// must be written again with the same certificates.
     pub missing: bool,
     /// The earliest expiry time in the published certificate's chain of trust.
     pub expires: Option<Moment>,
 }
 
 impl PublishedCertificates {
-    /// Returns the next state in the rotation to the desired certificates, and the reason for it.
+    /// Returns the next state in the rotation to `wanted` and the reason for it, or `None` if the rotation is done.
     ///
     /// Publish it only once every node uses the current state. Nodes in any two consecutive states accept each
     /// other's certificates, so they can reconnect in any order during the rotation.

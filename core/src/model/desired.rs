@@ -38,7 +38,7 @@ pub struct Desired {
     pub max_disrupted_shards: u16,
     /// How many shards may get a new image; `None` means all.
     pub canary_shards: Option<u16>,
-    /// Whether a `PodDisruptionBudget` is created.
+    /// Whether each shard gets a `PodDisruptionBudget`.
     pub budget: bool,
     /// The Pod template.
     pub template: Template,
@@ -136,8 +136,8 @@ pub struct Template {
     pub client_certificates: ClientCertificates,
     /// `ServiceAccount` of the Pods; `None` means `default`, without a token.
     pub service_account: Option<String>,
-    /// Overrides which settings are written to `valkey.conf`. The default is the settings in `spec.config`
-    /// that are known to require a restart.
+    /// The startup settings to write to `valkey.conf`, derived from `spec.config` and the running nodes. `None`
+    /// means the settings in `spec.config` that are known to require a restart.
     pub at_start: Option<BTreeMap<String, String>>,
 }
 
@@ -255,8 +255,7 @@ impl Desired {
         self.config.get("io-threads").is_some_and(|threads| threads.trim_matches('"') != "1")
     }
 
-    /// Whether any user can log in without a password. The `default` user can, unless the spec lists
-    /// it.
+    /// Whether any user can log in without a password. This includes the `default` user if the spec omits it.
     pub fn has_open_user(&self) -> bool {
         !self.users.contains_key("default") || self.users.values().any(User::is_open)
     }
@@ -267,7 +266,7 @@ impl Desired {
         self.has_open_user() && tls.is_none_or(|tls| tls.client_auth != ClientAuth::Required)
     }
 
-    /// Returns the message about a paused cluster.
+    /// Returns the message for a paused cluster, which names the annotation or field that paused it.
     pub fn pause_message(&self) -> &'static str {
         if self.paused_by_annotation {
             "Reconciliation is paused (annotation valkey.io/pause-reconciliation is true)"

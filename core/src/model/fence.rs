@@ -21,8 +21,8 @@ pub const RENEWAL_MS: u64 = 1_500;
 /// How long after its last renewal a fence trips, in milliseconds.
 pub const TRIPS_AFTER_MS: u64 = 3_000;
 
-/// The queued fence commands wait twice, for [`TRIPS_AFTER_MS`] in total. This is the second wait, in milliseconds.
-/// It gives a node that was busy during the first wait time to read the renewal and its replicas' acknowledgements.
+/// The second of two waits that make up [`TRIPS_AFTER_MS`], in milliseconds. If a node stalls throughout the first
+/// wait, the second lets it read the pending renewal and its replicas' acknowledgements before the fence trips.
 pub const LAST_WAIT_MS: u64 = 500;
 
 /// A tripped fence stops counting a replica after this many seconds without an acknowledgement.
@@ -38,9 +38,9 @@ pub const FENCED_AFTER_MS: i64 = (LAG_S.cast_signed() + 2) * 1000;
 /// replica, and stops acknowledging this long after the real replicas do.
 pub const JOURNAL_DELAY_MS: i64 = 2_000;
 
-/// How long a replica's writes may be paused while waiting for its lost primary to detect that it is in a minority
-/// and stop serving, in milliseconds. The pause starts late, because it also delays replication if the primary
-/// returns.
+/// The longest write pause on a lost primary's replicas, in milliseconds. It keeps a newly elected replica from
+/// accepting writes before the old primary detects that it is in a minority and stops serving. The pause starts
+/// only this long before that deadline, because it also delays replication if the primary returns.
 pub const MAX_REPLICA_PAUSE_MS: i64 = 4_500;
 
 /// How long the leader keeps renewing fences after it last renewed its Lease, in milliseconds. This
@@ -119,7 +119,7 @@ fn numeric_setting(config: &BTreeMap<String, String>, key: &str) -> Option<u64> 
 /// Parameters for the fence commands queued on a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Fence {
-    /// The normal condition, from the spec.
+    /// The condition from the spec, which applies while the fence is not tripped.
     pub open: WriteCondition,
     /// The condition that is set when the fence trips.
     pub tripped: WriteCondition,
@@ -134,13 +134,13 @@ pub struct Fence {
 /// What this process should do with a node's fence. A fence with no `FenceOrder` is disarmed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FenceOrder {
-    /// Arms the fence and keeps renewing it. A late renewal also resets it.
+    /// Arms the fence and keeps renewing it. A late renewal also resets the fence, in case it has tripped.
     Arm(Fence),
     /// Lets the fence trip by neither renewing nor disarming it.
     LetTrip,
 }
 
-/// The last state that a node's monitor read before it lost its connection.
+/// A node's last known state before the operator's monitoring connection to it was lost.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct LastContact {
     /// Whether an operator was renewing the node's fence.
@@ -149,8 +149,8 @@ pub struct LastContact {
     pub changes: u64,
 }
 
-/// When each primary's worker was lost, meaning that all responsive nodes and either the operator or
-/// Kubernetes have lost contact with it.
+/// When each primary's worker was lost. A worker is lost once no responsive node can reach it, and the operator or
+/// Kubernetes has lost contact with it too.
 pub type LostPrimaries = BTreeMap<NodeId, Moment>;
 
 #[cfg(test)]

@@ -205,6 +205,7 @@ const METADATA: &[(&str, &[&str], bool)] = &[
     ("service-annotations", &["spec", "serviceMetadata", "annotations"], false),
 ];
 
+/// Returns two rules for each label or annotation map: its keys must not be reserved, and must be well-formed.
 fn metadata_rules() -> impl Iterator<Item = Placed> {
     METADATA.iter().flat_map(|(id, path, is_labels)| {
         let or_app_prefix = " || k.startsWith('app.kubernetes.io/') && k != 'app.kubernetes.io/version'";
@@ -212,13 +213,13 @@ fn metadata_rules() -> impl Iterator<Item = Placed> {
         let is_reserved =
             format!("k.startsWith('valkey.io/') || k.startsWith('before.valkey.io/'){or_app_prefix}");
         let explanation = "is reserved for the operator to identify members; use a different prefix";
-        let reserved = ValidationRule {
+        let reserved_keys_rule = ValidationRule {
             rule: format!("!self.exists(k, {is_reserved})"),
             message: Some(format!("a key in {id} {explanation}")),
             message_expression: Some(format!("self.filter(k, {is_reserved})[0] + \" {explanation}\"")),
             ..Default::default()
         };
-        [Placed { id: format!("{id}-reserved"), path, rule: reserved }, names::metadata_keys(id, path)]
+        [Placed { id: format!("{id}-reserved"), path, rule: reserved_keys_rule }, names::metadata_keys(id, path)]
     })
 }
 
@@ -286,6 +287,7 @@ fn unique_modules() -> Placed {
     )
 }
 
+/// Rejects combining the search module's coordinator with `networking.external`.
 fn coordinator_excludes_external() -> Placed {
     rule_at(
         "modules-outside",
@@ -314,6 +316,7 @@ fn config_name_length() -> Placed {
     )
 }
 
+/// Rejects `clientMode: Standalone` unless the cluster has one shard and does not announce Pod IPs.
 fn standalone_clients() -> Placed {
     rule_at("standalone-clients", SPEC, networking::STANDALONE_CLIENTS.0, networking::STANDALONE_CLIENTS.1)
 }
@@ -364,6 +367,7 @@ fn user_permissions() -> Placed {
     rule_at("user-permissions", USERS, users::PERMISSIONS.0, users::PERMISSIONS.1)
 }
 
+/// Rejects `password` and `state` in `spec.users`, because they belong to `spec.acl.users`.
 fn user_passwords() -> Placed {
     rule_at("user-passwords", USERS, users::NO_ACL_USER_FIELDS.0, users::NO_ACL_USER_FIELDS.1)
 }
@@ -412,9 +416,9 @@ fn single_user_list() -> Placed {
     )
 }
 
-/// Returns the rule that rejects a group of managed settings. The message only names the first
-/// offending setting. Listing them all would exceed the CEL cost budget, because the API server assumes
-/// that map keys have unbounded length.
+/// Returns the rule that rejects a group of operator-managed settings in `spec.config`. The message only names the
+/// first offending setting. Listing them all would exceed the CEL cost budget, because the API server assumes that
+/// map keys have unbounded length.
 fn managed_settings_rule(class: &ManagedClass) -> Placed {
     let quoted_keys = class.keys.iter().map(|k| format!("'{k}'")).collect::<Vec<_>>().join(", ");
     let is_managed = class

@@ -9,7 +9,7 @@ use crate::api::{restore, storage};
 
 type Path = &'static [&'static str];
 
-/// The `storage` fields, as (rule ID prefix, path).
+/// Every place where the spec has a `storage` field, as (rule ID prefix, path).
 const STORAGES: [(&str, Path); 3] = [
     ("backup", &["spec", "backup", "storage"]),
     ("restore", &["spec", "restore", "backup", "storage"]),

@@ -291,8 +291,9 @@ fn admitted(spec: &Value) -> Result<ValkeyCluster, String> {
         "metadata": {"name": "c", "namespace": "ns", "uid": "u"}, "spec": spec
     });
     for field in FIELDS {
-        let actual = field.path().split('.').fold(&object, |parent, name| &parent[name]).clone();
-        if !actual.is_null() && actual.as_str() != field.accepted_value().or(Some("\0")) {
+        let field_value = field.path().split('.').fold(&object, |parent, name| &parent[name]).clone();
+        // If no value is accepted, compare with NUL. A non-string would otherwise pass, as `None == None`.
+        if !field_value.is_null() && field_value.as_str() != field.accepted_value().or(Some("\0")) {
             return Err(field.sentence.to_owned());
         }
     }
@@ -300,7 +301,8 @@ fn admitted(spec: &Value) -> Result<ValkeyCluster, String> {
     serde_json::from_value(object).map_err(|error| error.to_string())
 }
 
-/// Applies defaults and checks types, enum values, unknown fields and `maxProperties`.
+/// Applies defaults and checks types, enum values, unknown fields and `maxProperties`. `in_list` is whether `value`
+/// is nested in a list item, where the schema must not have defaults.
 fn validate(value: &mut Value, schema: &Value, path: &str, in_list: bool) -> Result<(), String> {
     let has_valid_type = match schema["type"].as_str() {
         Some("object") => value.is_object(),
@@ -309,6 +311,7 @@ fn validate(value: &mut Value, schema: &Value, path: &str, in_list: bool) -> Res
         Some("boolean") => value.is_boolean(),
         Some("integer") => value.is_i64(),
         _ if schema["x-kubernetes-int-or-string"] == true => value.is_i64() || value.is_string(),
+        // The schema that `string_or_object` builds.
         _ if schema["not"] == json!({"maxLength": 0, "maxProperties": 0}) => {
             value.is_string() || value.is_object()
         }

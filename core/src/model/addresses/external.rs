@@ -16,7 +16,7 @@ pub const CLIENT_PORTS_SINCE: Version = Version::new(9, 0, 0);
 pub struct Access {
     /// `spec.networking.addresses`. If it is unset, `resources::addresses` chooses the value.
     pub addresses: Option<Addresses>,
-    /// Whether the cluster should have a Service that follows the primary.
+    /// Whether the cluster should have a *primary Service*, which routes to the current primary of its only shard.
     pub has_primary_service: bool,
     /// Whether `spec.networking.clientMode` is `Standalone`.
     pub has_standalone_clients: bool,
@@ -38,7 +38,7 @@ impl Access {
     }
 }
 
-/// Why the operator holds back passwordless users while the cluster is reachable from outside Kubernetes.
+/// Why the operator postpones applying passwordless users while the cluster is reachable from outside Kubernetes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OpenUserHold {
     /// The spec would allow unauthenticated access.
@@ -53,7 +53,7 @@ pub enum OpenUserHold {
 pub struct External {
     /// How clients reach a node.
     pub mode: ExternalMode,
-    /// Each node announces the name of its Service in this domain.
+    /// The external DNS domain. Each node announces the hostname `SERVICE.DOMAIN`, where `SERVICE` is its Service.
     pub domain: String,
     /// Annotations of the Services.
     pub service_annotations: BTreeMap<String, String>,
@@ -185,8 +185,8 @@ pub struct ExistingService {
     pub uid: Option<String>,
 }
 
-/// The address that clients know for a deleted Service. The recreated Service reuses it if it is still
-/// available.
+/// The former address of a deleted Service, which clients still use. The recreated Service reuses it if it is
+/// still available.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct KnownAddress {
     /// The cluster IP.

@@ -31,8 +31,8 @@ pub enum Addresses {
 pub struct Route {
     /// The shard and the index of the Pod that the Service selects.
     pub to: (Shard, u16),
-    /// The node that may announce this Service's IP as its own address. For the primary Service, the current
-    /// primary.
+    /// The node that may announce this Service's IP as its own address. For the Service that routes to a
+    /// single-shard cluster's primary, this is the current primary.
     pub holder: Option<Holder>,
 }
 
@@ -58,7 +58,7 @@ pub struct Holder {
 pub struct PodAddresses(pub BTreeMap<NodeId, IpAddr>);
 
 impl PodAddresses {
-    /// Returns a copy that also includes the holders of `routes`.
+    /// Returns a copy that also has the Pod IP of each route's `holder`.
     #[must_use]
     pub fn with_holders<'r>(&self, routes: impl Iterator<Item = &'r Route>) -> Self {
         let holders = routes.filter_map(|route| route.holder.as_ref());
@@ -71,7 +71,7 @@ impl PodAddresses {
         )
     }
 
-    /// Returns the node's Pod IP, falling back to the `listed` address.
+    /// Returns the node's Pod IP, falling back to `listed`, its address in `CLUSTER NODES`.
     pub fn locate(&self, id: &NodeId, listed: IpAddr) -> IpAddr {
         self.0.get(id).copied().unwrap_or(listed)
     }
@@ -83,8 +83,8 @@ impl PodAddresses {
             return;
         }
         for (id, peer) in peers.entries_mut() {
-            if let Some(listed) = peer.ip.filter(|listed| self.locate(id, *listed) != *listed) {
-                (peer.ip, peer.announced) = (Some(self.locate(id, listed)), Some(listed));
+            if let Some(listed_ip) = peer.ip.filter(|listed_ip| self.locate(id, *listed_ip) != *listed_ip) {
+                (peer.ip, peer.announced) = (Some(self.locate(id, listed_ip)), Some(listed_ip));
             }
         }
     }

@@ -15,8 +15,8 @@ const RECHECK_MS: i64 = 30_000;
 /// reconciliation.
 const RETRY_BROKEN_MS: i64 = 5_000;
 
-/// The retry interval when no client is waiting for the result, in milliseconds. It also delays the
-/// first probe of a new hostname, because DNS would cache a negative answer.
+/// The retry interval for a target that is not yet considered broken, in milliseconds. It also delays the first
+/// probe of a new hostname, because DNS would cache a negative answer.
 const RETRY_MS: i64 = 1_000;
 
 /// The maximum number of probes per reconciliation.
@@ -64,16 +64,18 @@ impl Record {
     }
 
     /// Whether the result, or the lack of one, has stayed the same for at least `BROKEN_AFTER_MS`.
-    fn is_overdue(&self) -> bool {
+    fn is_settled(&self) -> bool {
         self.tried_at.since(self.since) >= BROKEN_AFTER_MS
     }
 
     fn interval_ms(&self, probe: &Probe) -> i64 {
         match (self.result, probe) {
             (Some(true), _) => RECHECK_MS,
-            (None, Probe::Name(..) | Probe::Domain(_)) if self.is_overdue() => RECHECK_MS,
-            _ if self.is_overdue() => RETRY_BROKEN_MS,
+            (None, Probe::Name(..) | Probe::Domain(_)) if self.is_settled() => RECHECK_MS,
+            _ if self.is_settled() => RETRY_BROKEN_MS,
+            // Clients are waiting for a new route, so probe it in every reconciliation.
             (_, Probe::Route(..)) if !self.has_worked => 0,
+            // Unlike a new hostname, the domain already exists, so its first probe need not wait.
             (None, Probe::Domain(_)) if self.tried_at == self.since => 0,
             _ => RETRY_MS,
         }
@@ -112,8 +114,8 @@ impl Probes {
         let Some(record) = self.0.get(probe) else { return Verdict::Works };
         match (record.result, probe) {
             (Some(true), _) => Verdict::Works,
-            (Some(false), _) if record.is_overdue() => Verdict::Broken,
-            (None, Probe::Name(..) | Probe::Domain(_)) if record.is_overdue() => Verdict::Works,
+            (Some(false), _) if record.is_settled() => Verdict::Broken,
+            (None, Probe::Name(..) | Probe::Domain(_)) if record.is_settled() => Verdict::Works,
             _ => Verdict::Pending,
         }
     }
@@ -125,7 +127,7 @@ impl Probes {
 
     /// Whether more probes are needed soon to reach a verdict.
     pub fn are_pending(&self) -> bool {
-        self.0.values().any(|record| record.result != Some(true) && !record.is_overdue())
+        self.0.values().any(|record| record.result != Some(true) && !record.is_settled())
     }
 }
 
@@ -133,7 +135,7 @@ impl Probes {
 mod tests {
     use super::*;
 
-    /// Runs a pass every 500 ms, and returns how many probes were made.
+    /// Simulates a reconciliation every 500 ms, recording `result` whenever `probe` is due. Returns how often it was.
     fn run(probes: &mut Probes, probe: &Probe, seconds: std::ops::Range<i64>, result: Option<bool>) -> usize {
         let mut count = 0;
         for now in (seconds.start * 1000..seconds.end * 1000).step_by(500).map(Moment) {

@@ -77,9 +77,9 @@ pub fn mul_div(amount: u64, part: u64, whole: u64) -> u64 {
 /// The load over the last sampling window. It is stored per slot, so it stays valid when slots migrate.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Load {
-    /// What was measured, which is also the unit of the weights.
+    /// What was measured, which determines the unit of `weights`.
     pub by: Measure,
-    /// The mean load of each slot.
+    /// Each slot's *weight*: its mean load over the window.
     pub weights: PerSlot,
     /// The estimated size of each slot, in bytes.
     pub bytes: PerSlot,
@@ -87,7 +87,7 @@ pub struct Load {
     pub keys: PerSlot,
     /// The slot layout while the samples were taken.
     pub owners: Layout,
-    /// The samples: per-shard load in up to [`super::SAMPLES_PER_WINDOW`] recent intervals, oldest
+    /// Load samples: per-shard load in up to [`super::SAMPLES_PER_WINDOW`] recent intervals, oldest
     /// first. Cleared by a failed sample, a failover or a slot migration.
     pub looks: Vec<BTreeMap<Shard, u64>>,
 }

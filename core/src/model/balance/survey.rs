@@ -15,10 +15,10 @@ const REFRESH_MS: i64 = 30_000;
 /// The retry interval for unmeasured slots, in milliseconds.
 const RETRY_MS: i64 = 1000;
 
-/// An amount of data that easily fits in a single slot migration, in bytes.
+/// The most data that counts as negligible, in bytes. It easily fits in a single slot migration.
 const NEGLIGIBLE_BYTES: u64 = 16 << 20;
 
-/// Data is negligible if the free memory is this many times larger.
+/// The cluster's data is only negligible if every primary has this many times as much free memory.
 const FREE_MEMORY_FACTOR: u64 = 32;
 
 /// Tracks slot size measurements during a layout change.
@@ -81,7 +81,7 @@ impl SizeSurvey {
         sizes.keys.extend(reading.slots.iter().map(|stats| (stats.slot, stats.keys)));
     }
 
-    /// Returns the sizes known for this snapshot.
+    /// Returns the sizes measured so far, and tracks how long any primary has had unmeasured slots.
     pub fn observe(&mut self, s: &Snapshot) -> SizeObservation {
         let is_complete = slot_owners(s).all(|(_, node)| self.observation.latest.covers(node));
         self.observation.incomplete_since =
@@ -92,6 +92,7 @@ impl SizeSurvey {
 
 /// Whether all of the cluster's data would fit in one migration and on any primary. If so, its
 /// distribution cannot affect any decision and is not worth up to five commands per slot to measure.
+/// Always false with `spec.balance`.
 fn has_negligible_data(s: &Snapshot) -> bool {
     let (mut total, mut threshold) = (0_u64, NEGLIGIBLE_BYTES);
     for (pod, node) in slot_owners(s) {

@@ -101,8 +101,9 @@ impl LoadWindow {
         settings.sample_interval_ms().min(max_ms)
     }
 
-    /// Whether this sample should also measure key sizes. That costs five commands per slot, so it
-    /// happens every window only when balancing by memory or when the load is uneven.
+    /// Whether this sample should also measure key sizes, which costs five commands per slot. They are refreshed
+    /// once per window when balancing by memory or when the load is uneven. Otherwise the interval is the longer
+    /// pause between rebalancing rounds.
     pub fn needs_key_sizes(&self, settings: &BalanceSettings, now: Moment) -> bool {
         let is_uneven = |load: &Arc<Load>| {
             load.owners.keys().any(|shard| load.samples_above(*shard, settings.tolerance_percent) > 0)
@@ -147,6 +148,7 @@ impl LoadWindow {
         }));
     }
 
+    /// Discards the window's intervals. The last computed weights and sizes remain available.
     fn restart(&mut self) {
         self.intervals.clear();
         if let Some(load) = &mut self.load {

@@ -13,7 +13,7 @@
 //!
 //! 1. its [`GuardRequest`] asks for one,
 //! 2. the fork fits into the memory limit, at least without writes,
-//! 3. the request is confirmed, so writes are already throttled if they need to be, and
+//! 3. the request is *confirmed*: the guard has started any throttling that the fork needs, and
 //! 4. no replica that the request excludes is waiting for the same fork.
 //!
 //! # States
@@ -68,7 +68,7 @@ const THROTTLED_LINGER_MS: u64 = 10_000;
 pub const CHILD_EXIT_MS: u64 = 2000;
 /// The number of samples taken before confirming a request that needs throttling. Measuring the write
 /// rate takes two.
-const FIRST_SAMPLES: u32 = 2;
+const SAMPLES_TO_CONFIRM: u32 = 2;
 /// The renewal interval for the dead man's switch, in milliseconds.
 const RENEWAL_MS: u64 = 500;
 
@@ -93,11 +93,12 @@ pub struct ForkGuard {
     fork: Option<Fork>,
     has_completed_fork: bool,
     allows_sync: bool,
-    /// The replicas that the last [`SyncPermission::AllowOne`] excluded. That permission can outlive its request.
+    /// Replicas that must not join the allowed sync, from the last [`SyncPermission::AllowOne`]. Stored separately
+    /// because an unused permission remains when the request is replaced.
     excluded: BTreeSet<IpAddr>,
     /// When the dead man's switch was last armed.
     armed_at_ms: Option<u64>,
-    /// When the guard ends if no fork is left.
+    /// Until when the operator's guard keeps running without a fork, so that replicas can catch up.
     linger_until_ms: u64,
     phase: Phase,
     failure: Option<GuardFailure>,
@@ -129,7 +130,8 @@ enum Phase {
 }
 
 impl ForkGuard {
-    /// Creates a guard. If the node `is_marked`, it takes over the pause of an earlier guard.
+    /// Creates a guard. `is_marked` is whether an earlier guard marked the node's write pause as its own. If so,
+    /// the new guard takes over that pause.
     pub fn new(owner: Owner, request: GuardRequest, is_marked: bool) -> Self {
         Self {
             owner,
@@ -255,7 +257,7 @@ impl ForkGuard {
         self.writers.delayed_ms()
     }
 
-    /// Whether writes were delayed several seconds longer than the fork's progress justifies.
+    /// Whether the total write delay is several seconds over its budget, which grows as the fork progresses.
     pub fn has_excess_delay(&self) -> bool {
         self.writers.has_excess_delay()
     }
@@ -358,7 +360,7 @@ impl ForkGuard {
     fn advance_confirmation(&mut self) -> bool {
         let Some(samples) = &mut self.unconfirmed_samples else { return false };
         *samples += 1;
-        if self.writers.is_active() && *samples < FIRST_SAMPLES {
+        if self.writers.is_active() && *samples < SAMPLES_TO_CONFIRM {
             return false;
         }
         self.unconfirmed_samples = None;
@@ -381,7 +383,8 @@ impl ForkGuard {
         Some(Action::AllowSync(false))
     }
 
-    /// Keeps the dead man's switch armed during any fork, because new data can outgrow even a small one.
+    /// Keeps the dead man's switch armed while a fork is running or expected, even an unthrottled one: new writes
+    /// can still exhaust the node's memory.
     fn renew_switch(&mut self, sample: &ForkSample) -> Option<Action> {
         if self.fork.is_none() {
             return self.disarm_switch();

@@ -30,6 +30,7 @@ fn full_memory(at_ms: u64, percent_done: Option<u64>) -> Reading {
 #[test]
 fn operator_pause_outlasts_fork() {
     let mut guard = new_guard(Owner::Operator, false);
+    // The fork takes 50 s, and every pause must end more than 20 s after it.
     for at_ms in (0..50_000).step_by(100) {
         for action in guard.next_actions(&full_memory(at_ms, Some(at_ms / 500))) {
             match action {
@@ -124,8 +125,8 @@ fn lifts_long_pause_only_when_marked() {
     );
 }
 
-/// Returns when the guard aborts a backup that takes `copy_ms` under heavy writes. `reports_progress` is whether
-/// the child reports its progress, which it never does on a shard with only a few large keys.
+/// Simulates a backup that takes `copy_ms` under heavy writes, and returns when the guard aborts it, if it does.
+/// `reports_progress` is false to model a shard with only a few large keys, whose child never reports progress.
 fn backup_fails_at_ms(data_bytes: u64, copy_ms: u64, reports_progress: bool) -> Option<u64> {
     let limits = ForkLimits {
         memory: data_bytes / 65 * 100,

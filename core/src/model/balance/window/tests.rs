@@ -38,6 +38,7 @@ fn window_after(by: Measure, samples: impl IntoIterator<Item = LoadSample>) -> L
     window
 }
 
+/// Returns shard 0's load in each interval of the window, oldest first.
 fn first_shard_samples(window: &LoadWindow) -> Vec<u64> {
     window.load().unwrap().looks.iter().map(|sample| sample[&Shard(0)]).collect()
 }
@@ -173,6 +174,7 @@ fn initial_samples_use_shorter_interval() {
 
 #[test]
 fn samples_key_sizes_only_when_needed() {
+    // Returns the seconds until key sizes are due again. Any traffic makes the load uneven, as it is all in slot 7.
     let next_sample_s = |by, bytes| {
         let mut window = window_after(by, [idle(0), traffic(10, bytes)]);
         assert!(window.needs_key_sizes(&SETTINGS, Moment(0)));
