@@ -40,8 +40,8 @@ impl FullSyncs {
 /// Whether a fork guard lets a full sync start.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum SyncPermission {
-    /// Allows no sync, and only guards a fork that is started by other means. An earlier request's
-    /// unused permission remains, with its exclusions.
+    /// Grants no sync, and only guards a fork that is started by other means. Does not revoke an earlier, unused
+    /// `AllowOne` or its `excluded` list.
     GuardOnly,
     /// Allows one full sync.
     AllowOne {
@@ -83,8 +83,8 @@ pub struct CopyHistory {
     pub unresponsive_owners: BTreeSet<NodeId>,
     /// The last observed state of each responsive slot owner.
     pub last_seen_primaries: BTreeMap<NodeId, LastSeenPrimary>,
-    /// Replicas that were not deposed primaries (see `unresponsive_owners`) when last seen. If such a replica's
-    /// role label still says that it was deposed, the label is outdated.
+    /// Nodes last seen as ordinary replicas, meaning not in `unresponsive_owners`. A "deposed" role label on one of
+    /// them is outdated.
     pub trusted_replicas: BTreeSet<NodeId>,
     /// When each previously in-sync replica lost its link to a primary that kept running.
     pub unlinked_since: BTreeMap<NodeId, Moment>,
@@ -92,7 +92,7 @@ pub struct CopyHistory {
     pub behind: BTreeSet<NodeId>,
     /// When the fork for each replica's full sync was first seen.
     pub copying_since: BTreeMap<NodeId, Moment>,
-    /// The last completed full sync, or a sync in progress that is already slower.
+    /// The sample for estimating sync times: the last completed full sync, or a running one that is already slower.
     pub measured: Option<MeasuredSync>,
 }
 

@@ -72,11 +72,11 @@ impl Functions {
         if self.by_node.is_empty() {
             return self.agreed.clone();
         }
-        let agreed = |name: &str| {
+        let common_digest = |name: &str| {
             let common = self.by_node.values().next().filter(|_| self.is_common(name));
             common.map_or(&self.agreed, |node| &node.libraries).get(name).cloned()
         };
-        self.names().into_iter().filter_map(|name| Some((name.to_owned(), agreed(name)?))).collect()
+        self.names().into_iter().filter_map(|name| Some((name.to_owned(), common_digest(name)?))).collect()
     }
 
     fn names(&self) -> BTreeSet<&str> {
@@ -84,13 +84,15 @@ impl Functions {
         per_node.chain([&self.agreed]).flat_map(|l| l.keys().map(String::as_str)).collect()
     }
 
-    /// Whether all slot owners have the library in the same state, or none has it.
+    /// Whether all slot owners have the same version of the library, or none has it.
     fn is_common(&self, name: &str) -> bool {
         let mut states = self.by_node.values().map(|node| node.libraries.get(name));
         let first = states.next();
         states.all(|state| Some(state) == first)
     }
 
+    /// Returns the one change that nodes made to the library since `agreed`, or the agreed version if there is
+    /// none. Conflicting changes give `Unclear`.
     fn newest(&self, name: &str) -> NewestLibrary<'_> {
         let before = self.agreed.get(name);
         let states = self.by_node.values().map(|node| (node.libraries.get(name), node.deleted));
@@ -111,8 +113,8 @@ impl Functions {
 mod tests {
     use super::*;
 
-    /// Builds the common state and each slot owner's libraries from `name=state` pairs. A `-` marks a
-    /// node on which a deletion was observed.
+    /// Builds the common state and each slot owner's libraries from `name=digest` pairs. A `-` marks a node on
+    /// which a deletion was observed.
     fn functions(agreed: &str, nodes: &[&str]) -> Functions {
         let parse = |text: &str| -> Libraries {
             let pairs = text.split_whitespace().filter_map(|pair| pair.split_once('='));

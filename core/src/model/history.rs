@@ -1,8 +1,8 @@
 //! Observations from earlier reconciliations, kept in memory only.
 //!
-//! A missing entry usually only delays an action. A replica that is not known to have been in sync is
-//! left to Valkey's own election, and a member that has only just become unreachable gets more
-//! time. The exceptions are `departed` and `unrecorded_successors`; see `docs/contribute/design/in-sync.md`.
+//! Losing this history usually only delays an action. For example, a replica that is not known to have been in sync
+//! is left to Valkey's own election, and an unreachable member's timeout starts over. Losing `departed` or
+//! `unrecorded_successors` can do more harm; see `docs/contribute/design/in-sync.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -61,7 +61,7 @@ pub struct ObservationHistory {
     /// Pods whose hosts have stopped acknowledging the operator's TCP packets. The kernel acknowledges
     /// them even if Valkey is busy, so these workers are down or partitioned from the operator.
     pub unacknowledged: BTreeSet<PodUid>,
-    /// The last reading from each Pod whose monitor is disconnected.
+    /// The last reading from each Pod to which the operator has lost its monitoring connection.
     pub last_contacts: BTreeMap<PodUid, LastContact>,
     /// The primaries on lost workers.
     pub lost_primaries: LostPrimaries,
@@ -74,14 +74,14 @@ pub struct ObservationHistory {
     /// When each shard was last seen with its recorded primary missing and no other node serving its
     /// slots.
     pub unserved_at: BTreeMap<Shard, Moment>,
-    /// The replica that this process told to take over each shard, because `Fast` failover mode does not record a
-    /// crashed primary's successor in the status in advance. Kept until the shard's in-sync set shows the outcome
-    /// or, if there is no set, until another node reports it.
+    /// The replica that this process told to take over each shard. In `Fast` failover mode, the status does not
+    /// name a crashed primary's successor in advance, so this is the only record. Kept until the shard's in-sync
+    /// set shows the failover's outcome or, if there is no set, until another node reports that outcome.
     pub unrecorded_successors: BTreeMap<Shard, NodeId>,
     /// Workers that recently had an unresponsive Pod, and when.
     pub unresponsive_workers: BTreeMap<WorkerName, Moment>,
-    /// The highest config epoch when a primary was last lost. Kept until all former primaries respond
-    /// or are gone.
+    /// The cluster's highest config epoch at the time of the most recent loss of a primary. Kept until all former
+    /// primaries respond or are gone.
     pub epoch_before_loss: Option<u64>,
     /// Whether an atomic slot migration may have been running when that primary was lost.
     pub was_migrating_at_loss: bool,
@@ -151,7 +151,8 @@ impl RefusedWorker {
     const INITIAL_BACKOFF_MS: i64 = 600_000;
     /// The maximum backoff, in milliseconds: 640 minutes, reached at the seventh failure.
     const MAX_BACKOFF_MS: i64 = 64 * Self::INITIAL_BACKOFF_MS;
-    /// The initial backoff for moves to any other worker, in milliseconds.
+    /// A failure also delays all of the cluster's moves, whatever the worker. This is the initial delay, in
+    /// milliseconds.
     const CLUSTER_BACKOFF_MS: i64 = 60_000;
 
     fn backoff_ms(&self) -> i64 {
@@ -254,7 +255,7 @@ impl ObservationHistory {
         }
     }
 
-    /// Records a step whose success becomes visible only later.
+    /// Records a step that succeeded or may have, because later observations do not show its effect right away.
     pub fn record_success(&mut self, step: &Step, now: Moment) {
         if let Step::Node(
             NodeStep::ReassignLostSlots { on, .. }

@@ -1,7 +1,7 @@
 //! Identifiers, with a separate type for each kind so that they cannot be confused.
 //!
-//! Clones share the underlying string, because plans for large clusters repeat the same node IDs ten
-//! thousand times.
+//! Clones share the underlying string, because a plan for a large cluster can contain ten thousand copies of the
+//! same node IDs.
 
 use std::fmt;
 use std::str::FromStr;

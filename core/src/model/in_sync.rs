@@ -43,7 +43,7 @@ pub struct InSyncMember {
     pub fence: u16,
 }
 
-/// Writes that a shard's primary, or its last copy, does not have.
+/// A case of writes that are missing from a shard's primary or from its last remaining copy.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct MissingWrites {
     /// When this was noticed, in whole seconds.

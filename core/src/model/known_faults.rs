@@ -26,8 +26,8 @@ type Range = (Version, Version);
 
 const MIN_VERSION: Version = Version::new(0, 0, 0);
 const MAX_VERSION: Version = Version::new(u16::MAX, u16::MAX, u16::MAX);
-/// The first version that encodes the lengths 16383, 2097151 and 268435455 with one byte fewer, which makes some
-/// streams incompatible with earlier versions.
+/// The first version that encodes the lengths 16383, 2097151 and 268435455 with one byte fewer. Stream keys with an
+/// entry of such a length are incompatible between this version and earlier ones.
 const LENGTH_ENCODING_CHANGED: Version = Version::new(9, 1, 0);
 /// The first version that fixes the length encoding incompatibility, according to its release notes.
 const LENGTH_ENCODING_FIXED: Version = Version::new(9, 1, 3);
@@ -72,7 +72,7 @@ const RUNNING_FAULTS: [RunningFault; 3] = [
     STATISTICS_CRASH,
 ];
 
-/// Measured with Valkey 8.0.1.
+/// A crash caused by per-slot statistics, reproduced with Valkey 8.0.1.
 const STATISTICS_CRASH: RunningFault = RunningFault {
     id: "slot-stats",
     fixed: &[Version::new(8, 0, 3), Version::new(8, 1, 1)],

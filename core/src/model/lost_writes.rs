@@ -27,7 +27,7 @@ pub struct StreamPosition {
 pub struct WriteHistory {
     /// The current end of the node's replication stream.
     pub end: StreamPosition,
-    /// Where the stream branched off from the previous stream. A full sync clears this.
+    /// The previous stream's ID and the offset at which a failover ended it. A full sync clears this.
     pub branch: Option<StreamPosition>,
     /// The node's key change counter.
     pub changes: u64,
@@ -73,8 +73,9 @@ impl WriteHistory {
         if theirs.id == self.end.id {
             return Some(self.end.offset.saturating_sub(theirs.offset));
         }
-        // If this node now follows `other`'s stream from the same branch point, it rejoined by partial sync. That
-        // is only granted to a node with no writes past the branch point, so nothing is missing.
+        // If this node now follows `other`'s stream and both branched off the same earlier stream, it rejoined by
+        // partial sync. Valkey only grants that to a node with no writes past the branch point, so nothing is
+        // missing.
         let has_continued =
             self.end.id == other.end.id && self.branch.as_ref().is_some_and(|own| own.id == theirs.id);
         has_continued.then_some(0)

@@ -20,7 +20,7 @@ const SMALLEST_BACKLOG: u64 = 1 << 20;
 const EMPTY_SERVER_BYTES: u64 = 8 << 20;
 /// The allowance for fragmentation, as a percentage of the data.
 const FRAGMENTATION_PERCENT: u64 = 5;
-/// The percentage of spare memory used for the replica buffer.
+/// The percentage of spare memory (the limit minus data and server overhead) used for the replica buffer.
 const REPLICA_PERCENT: u64 = 45;
 /// The percentage of spare memory used for client buffers. The remainder is reserved for forks.
 const CLIENT_PERCENT: u64 = 30;
@@ -36,7 +36,7 @@ pub struct MemoryBudget {
     pub data: u64,
     /// `repl-backlog-size`: recent writes for replicas that reconnect. Valkey counts it as data.
     pub backlog: u64,
-    /// The server itself, and fragmentation.
+    /// Overhead: the memory of an empty server, plus an allowance for fragmentation.
     pub server: u64,
     /// The shared buffer for writes that replicas have not read yet. A replica that falls further
     /// behind is disconnected.
@@ -57,22 +57,22 @@ impl MemoryBudget {
             Some(size) if size <= limit => Some(size_or_limit(size, limit)),
             _ => None,
         };
-        let share = (limit / BACKLOG_DIVISOR).max(SMALLEST_BACKLOG);
-        // Any backlog beyond `DEFAULT_BACKLOG` is added to `maxmemory`, so that it does not displace
-        // keys.
-        let default_backlog = if configured_maxmemory.is_some() { share.min(DEFAULT_BACKLOG) } else { share };
-        let default_data = percent_of(limit, DATA_PERCENT) + share.saturating_sub(DEFAULT_BACKLOG);
+        let backlog_share = (limit / BACKLOG_DIVISOR).max(SMALLEST_BACKLOG);
+        // The backlog counts towards `maxmemory`, so the default `maxmemory` grows by any backlog beyond
+        // `DEFAULT_BACKLOG`. An explicit `maxmemory` cannot grow, so the backlog is capped instead.
+        let default_backlog = if configured_maxmemory.is_some() { backlog_share.min(DEFAULT_BACKLOG) } else { backlog_share };
+        let default_data = percent_of(limit, DATA_PERCENT) + backlog_share.saturating_sub(DEFAULT_BACKLOG);
         let data = configured_maxmemory.unwrap_or(default_data);
         let default_spare = spare_memory(limit, default_data);
-        let free = spare_memory(limit, data).clamp(default_spare / 2, default_spare);
+        let spare_bytes = spare_memory(limit, data).clamp(default_spare / 2, default_spare);
         let client_buffers = match setting(config, CLIENT_MEMORY).and_then(|value| client_memory(value, data))
         {
             Some(size) => size_or_limit(size, limit),
-            None => percent_of(free, CLIENT_PERCENT),
+            None => percent_of(spare_bytes, CLIENT_PERCENT),
         };
         let replica_buffer = match setting(config, BUFFER_LIMITS).and_then(replica_limit) {
             Some(size) => size_or_limit(size, limit),
-            None => percent_of(free, REPLICA_PERCENT),
+            None => percent_of(spare_bytes, REPLICA_PERCENT),
         };
         Self {
             limit,
@@ -81,7 +81,7 @@ impl MemoryBudget {
             server: server_overhead(limit, data),
             replica_buffer,
             client_buffers,
-            migration: share.min(data / 8).min(replica_buffer / MIGRATIONS_IN_BUFFER),
+            migration: backlog_share.min(data / 8).min(replica_buffer / MIGRATIONS_IN_BUFFER),
         }
     }
 

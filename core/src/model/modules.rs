@@ -44,10 +44,10 @@ pub fn is_module_setting(key: &str) -> bool {
 /// Module capabilities that affect full syncs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ModuleOptions {
-    /// `handle-io-errors`. If a module defines a data type but lacks this option, the node syncs
-    /// through a file.
+    /// `handle-io-errors`. If a module defines a data type but lacks this option, a replica saves a full sync to a
+    /// file before loading it.
     pub handles_io_errors: bool,
-    /// `handle-repl-async-load`. Without it, a node syncs through a file unless it is empty.
+    /// `handle-repl-async-load`. Without it, a replica that has keys saves a full sync to a file before loading it.
     pub handles_async_load: bool,
 }
 

@@ -120,14 +120,14 @@ pub struct NodeReport {
     pub hand_overs: u64,
     /// Whether the node is loading its data and cannot serve requests.
     pub loading: bool,
-    /// Whether the replication user is enabled, which the operator does when it adopts the process.
+    /// Whether the ACL user for replication is enabled. It is disabled until the operator has set up the node.
     pub replication_enabled: bool,
     /// The node's users. `None` if the operator lacks permission to list them, which happens on nodes
     /// set up by an earlier operator version.
     pub users: Option<AclList>,
     /// Hash of the password that the node sends to its primary.
     pub primary_password: Option<Digest>,
-    /// Requested settings, as `CONFIG GET` shows them.
+    /// The settings that the operator queried, as `CONFIG GET` shows them.
     pub config: BTreeMap<String, String>,
 }
 
@@ -218,8 +218,8 @@ impl NodeReport {
 
     /// Whether slots are migrating away from this node.
     ///
-    /// Outgoing slots that a primary does not own are ignored, because the replica that took over
-    /// during a partition has finished migrating them. A replica reports its primary's outgoing slots.
+    /// A primary's outgoing slots only count while it owns them. If it does not, a replica took over during a
+    /// partition and has finished the migration. A replica reports its primary's outgoing slots.
     pub fn is_exporting_slots(&self) -> bool {
         let mut outgoing_slots = self.open_slots.outgoing.values();
         let is_source = match &self.role {

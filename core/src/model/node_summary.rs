@@ -1,9 +1,9 @@
 //! Summary of a node's own state in a few hundred bytes, and how the rest of its report is
 //! inferred.
 //!
-//! In a large cluster, fetching every node's peer list in every reconciliation is too expensive. Nodes
-//! with the same cluster counters have the same list, apart from brief transitions. A node's list is
-//! therefore inferred from the entries common to all sampled nodes with the same counters.
+//! In a large cluster, fetching every node's peer list in every reconciliation is too expensive, so only a sample
+//! of nodes is asked for it. Nodes with the same cluster counters have the same list, apart from brief transitions.
+//! A node's list is therefore inferred from the entries common to all sampled nodes with its counters.
 //!
 //! An inferred list never contains failure flags, even if the samples do, because only a node's own
 //! list counts as evidence that a peer is dead. State that only commands can change (users, open slots,
@@ -48,11 +48,11 @@ pub struct NodeSummary {
     pub memory: Option<Memory>,
     /// Hash of the password that the node sends to its primary.
     pub primary_password: Option<PasswordDigest>,
-    /// Values of the requested settings.
+    /// The settings that the operator queried, as `CONFIG GET` shows them.
     pub config: BTreeMap<String, String>,
 }
 
-/// Result of a request to a node.
+/// The result of querying a node for a full report or a summary.
 #[derive(Clone, PartialEq, Debug)]
 pub enum ProbeResult {
     /// Full report, including the list of other nodes.
@@ -84,14 +84,14 @@ impl NodeSummary {
         if std::mem::discriminant(&role) != std::mem::discriminant(&last.role) {
             return None;
         }
-        let aged = |job: &SlotMigration| SlotMigration {
+        let with_current_age = |job: &SlotMigration| SlotMigration {
             age_ms: job.age_ms.saturating_add(elapsed_ms),
             ..job.clone()
         };
         let report = NodeReport {
             role,
             uptime_ms: last.uptime_ms.saturating_add(elapsed_ms),
-            slot_migrations: last.slot_migrations.iter().map(aged).collect(),
+            slot_migrations: last.slot_migrations.iter().map(with_current_age).collect(),
             memory: self.memory.or(last.memory),
             state_ok: self.state_ok,
             epoch: self.epoch,
@@ -105,6 +105,8 @@ impl NodeSummary {
         is_settled(&report).then_some(report)
     }
 
+    /// Returns the node's role, or `None` if the summary disagrees with `listed`, the node's own entry in
+    /// `entries`.
     fn role(&self, listed: &Peer, entries: &PeerEntries) -> Option<Role> {
         match (&self.primary_link, &listed.replica_of) {
             (None, None) => (self.slots == listed.slots).then(|| Role::Primary { slots: self.slots.clone() }),

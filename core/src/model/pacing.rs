@@ -34,8 +34,8 @@ pub const ASSUMED_SPEED: u64 = 50_000;
 const CYCLE_MS: u64 = 100;
 /// Longest admission, in milliseconds.
 const LONGEST_ADMISSION_MS: u64 = 50;
-/// Writes stay paused if the headroom allows fewer than this many milliseconds of writing. Even the
-/// shortest admission (1 ms) would then use more than half of it.
+/// Writes stay paused if the headroom (free memory and replica buffer) would last for fewer than this many
+/// milliseconds of writing. Even the shortest admission (1 ms) would then use more than half of it.
 const MIN_AFFORDABLE_MS: u64 = 2;
 /// An admission is sized to use at most the headroom divided by this, which leaves most of it for the
 /// rest of the fork.
@@ -51,16 +51,16 @@ const EARLY_WAIT_MS: u64 = 900;
 /// Wait between admissions while replicas are far behind, in milliseconds. Writes are never stopped
 /// completely for a replica, because it may be dead.
 const CATCH_UP_MS: u64 = 25;
-/// The longest write pause that a fork guard sets without recording on the node that the pause is its own, in
-/// milliseconds. Longer pauses without that record are assumed to come from an administrator.
+/// A fork guard marks pauses longer than this many milliseconds as its own on the node. A longer, unmarked pause is
+/// attributed to an administrator.
 pub const LONGEST_PAUSE_MS: u64 = 20_000;
 /// Time without any admission after which the fork is aborted, in milliseconds.
 const ABORT_AFTER_PAUSE_MS: u64 = 30_000;
-/// A backup's base allowance for delaying writes, in milliseconds. Progress earns more: the time that
-/// the copied bytes would have taken at [`SLOWEST_STORAGE`].
+/// How long a backup may delay writes in total, in milliseconds. The budget grows as the backup progresses, by the
+/// time that storing the bytes copied so far would take at [`SLOWEST_STORAGE`].
 pub const DELAY_BUDGET_MS: u64 = 30_000;
-/// The lowest speed at which a backup never exhausts its delay budget, in bytes per millisecond: a
-/// quarter of a node's slowest sending speed.
+/// Minimum storage throughput that keeps a backup within its delay budget, in bytes per millisecond: a quarter of
+/// the slowest measured fork throughput.
 pub const SLOWEST_STORAGE: u64 = 10_000;
 
 /// The limits that a fork must stay within. Sizes are in bytes.
@@ -72,8 +72,8 @@ pub struct ForkLimits {
     pub replica_buffer: u64,
     /// The amount of data that the child sends.
     pub copy: u64,
-    /// Whether an earlier source in this shard died during a fork. If so, the estimated memory cost of
-    /// writes is quadrupled.
+    /// Whether a primary in this shard previously stopped responding while forking. If so, the estimated memory
+    /// cost of writes is quadrupled.
     pub cautious: bool,
 }
 
@@ -86,7 +86,7 @@ pub struct ForkSample {
     pub resident: u64,
     /// Allocated memory (`used_memory`).
     pub allocated: u64,
-    /// Writes that replicas have not read; 0 while the backlog holds them.
+    /// Bytes buffered for replicas; 0 while they still fit in the replication backlog.
     pub unread: u64,
     /// Total bytes written (`master_repl_offset`).
     pub written: u64,
@@ -275,7 +275,7 @@ struct Fork {
     number: u64,
     /// The last sample before the fork.
     start: ForkSample,
-    /// Time and memory cost of each sample that the child's report may not include yet.
+    /// The `(at_ms, bytes)` estimates of memory used by writes that `Child::copied` may not include yet.
     unreported: VecDeque<(u64, u64)>,
 }
 

@@ -14,6 +14,7 @@ use crate::model::slots::Slots;
 /// entry. Analyses read each shared list only once, which keeps planning linear in the number of nodes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Peers {
+    /// The parsed lines of `CLUSTER NODES`, by node ID.
     pub(crate) lines: Arc<BTreeMap<NodeId, Peer>>,
     /// The reporting node's ID, if `lines` may include its own entry.
     own_id: Option<NodeId>,
@@ -51,7 +52,7 @@ impl Peers {
         self.lines.get(id).filter(|_| self.own_id.as_ref() != Some(id))
     }
 
-    /// Whether this node is listed.
+    /// Whether `id` is one of the peers.
     pub fn contains_key(&self, id: &NodeId) -> bool {
         self.get(id).is_some()
     }
@@ -61,7 +62,7 @@ impl Peers {
         self.lines.iter().filter(|(id, _)| self.own_id.as_ref() != Some(id))
     }
 
-    /// Returns the listed node ids.
+    /// Iterates over the peers' IDs.
     pub fn keys(&self) -> impl Iterator<Item = &NodeId> {
         self.iter().map(|(id, _)| id)
     }
@@ -117,7 +118,7 @@ pub struct Peer {
     pub ip: Option<IpAddr>,
     /// The address announced to clients, if it differs from the Pod IP.
     pub announced: Option<IpAddr>,
-    /// Listed primary, if the node is listed as a replica.
+    /// The peer's primary, if it is listed as a replica.
     pub replica_of: Option<NodeId>,
     /// Listed slots.
     pub slots: Slots,

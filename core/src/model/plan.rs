@@ -128,7 +128,7 @@ pub enum BlockReason {
     AddressInUse,
     /// A node that never owned slots has keys.
     NotEmpty,
-    /// A Pod exists and its node is unreachable.
+    /// A Pod is running, but its node does not respond. This blocks formation, because the node may hold data.
     Unseen,
     /// The data would not fit in the target shard or under the new memory limit.
     WouldNotFit,
@@ -298,8 +298,8 @@ pub struct Plan {
     pub fences: BTreeMap<PodUid, FenceOrder>,
     /// Whether this process is a standby that postpones a forced failover, so that the leader can perform it.
     pub is_left_to_leader: bool,
-    /// Lost shards that the status must record as closed to clients before their slots are reassigned to an empty
-    /// node.
+    /// Shards that have lost all copies. The status must record them as closed to clients before their slots are
+    /// reassigned to an empty node.
     pub shards_to_close: BTreeSet<Shard>,
     /// A new value for `status.balance`. Slots only move once the layout is recorded there.
     pub balance_record: Option<BalanceRecord>,

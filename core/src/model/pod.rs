@@ -48,13 +48,14 @@ pub struct Pod {
     pub has_certificates: bool,
     /// Whether the Pod has a DNS name. Pods created by earlier releases do not.
     pub has_host_name: bool,
-    /// Whether the Pod's hostname is its Pod name. If not, the DNS name made from the Pod name is free to point at
-    /// a Service IP (a stable address).
+    /// Whether the Pod's hostname equals its Pod name. If so, the DNS name built from the Pod name resolves to the
+    /// Pod IP. If not, it can point at a Service IP (a stable address) instead.
     pub hostname_is_pod_name: bool,
     /// Whether the Pod has an exporter. The exporter keeps using the password that was current when the
     /// Pod was created.
     pub has_exporter: bool,
-    /// The certificates that the Pod's kubelet was last notified of.
+    /// The certificates named in the Pod annotation that the operator changes to make the kubelet refresh the
+    /// mounted files.
     pub notified_certificates: Option<Fingerprint>,
     /// The value of the role label; a replica has none.
     pub role_label: Option<RoleLabel>,
@@ -106,7 +107,7 @@ impl Pod {
         PodRef { name: self.name.clone(), uid: self.uid.clone(), shard: self.shard }
     }
 
-    /// Creates a Pod without any state or placement requests. For simulations without Kubernetes.
+    /// Creates a pending, unscheduled Pod with default values, for simulations without Kubernetes.
     pub fn new(name: PodName, uid: PodUid, (shard, index): (Shard, u16), revision: Revision) -> Self {
         Self {
             name,

@@ -50,16 +50,17 @@ impl Progress {
     }
 }
 
-/// Returns a key for each of the plan's steps, waits and delayed actions.
+/// Returns a key for each of the plan's steps and waits, and for each action that is blocked by a failed step, too
+/// few copies or the disruption budget. Backup and stable address steps are left out.
 fn pending_items(plan: &Plan) -> impl Iterator<Item = String> {
-    let delayed = plan.blocked.iter().filter_map(|blocked| match (&blocked.failure, blocked.code) {
+    let blocked_items = plan.blocked.iter().filter_map(|blocked| match (&blocked.failure, blocked.code) {
         (Some(failure), _) => (!failure.is_for_address).then(|| failure.activity.clone()),
         (None, BlockReason::WouldLoseCopy | BlockReason::DisruptionBudget) => Some(blocked.message.clone()),
         (None, _) => None,
     });
     let steps = plan.steps.iter().filter(|p| !p.step.is_for_backup() && !p.step.is_for_address());
     let steps = steps.map(|proposal| proposal.step.backoff_key());
-    steps.chain(plan.waiting.iter().map(|waiting| waiting.message.clone())).chain(delayed)
+    steps.chain(plan.waiting.iter().map(|waiting| waiting.message.clone())).chain(blocked_items)
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ const MAX_DELAY_MS: i64 = 30_000;
 /// A change is considered stable after this many milliseconds without a repeat.
 const STABLE_AFTER_MS: i64 = 75_000;
 
-/// The recent steps that correct drift.
+/// Counts how often each step that corrects drift has recently succeeded.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Repeats {
     /// A hash of the cluster state, such as the spec and the members. When it changes, repeating a step is
@@ -36,9 +36,9 @@ impl Repeats {
     /// Forgets changes that are now stable. After a failover or any other change in `context_hash`,
     /// forgets all changes, so that a repair is never delayed.
     pub fn observe(&mut self, context_hash: u64, now: Moment) {
-        let before = std::mem::replace(&mut self.context_hash, context_hash);
+        let previous_hash = std::mem::replace(&mut self.context_hash, context_hash);
         self.series
-            .retain(|_, series| before == self.context_hash && now.since(series.last) < STABLE_AFTER_MS);
+            .retain(|_, series| previous_hash == self.context_hash && now.since(series.last) < STABLE_AFTER_MS);
     }
 
     /// Records a step that has succeeded.

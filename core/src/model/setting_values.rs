@@ -72,7 +72,7 @@ pub fn parse_bytes(text: &str) -> Option<u64> {
     digits.bytes().all(|b| b.is_ascii_digit()).then(|| digits.parse::<u64>().ok()?.checked_mul(unit))?
 }
 
-/// Parses event flags. Their order does not matter, and `A` stands for most of them.
+/// Parses `notify-keyspace-events` flags into a set, expanding the alias `A`.
 fn parse_event_flags(flags: &str) -> BTreeSet<char> {
     flags.replace('A', ALL_EVENTS).chars().collect()
 }

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::ids::NodeId;
 use super::slots::Slots;
 
-/// Slots in a key-by-key migration (`[slot->-id]`, `[slot-<-id]`), the only kind before
-/// Valkey 9.0.
+/// Slots in a key-by-key migration, which `CLUSTER NODES` shows as `[slot->-id]` or `[slot-<-id]`. This is the only
+/// kind of migration before Valkey 9.0.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct OpenSlots {
     /// Slots migrating away from this node, by target.

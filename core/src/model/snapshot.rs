@@ -60,8 +60,8 @@ pub struct Snapshot {
     /// Milliseconds between the last Lease request that the API server answered (a renewal, for the
     /// leader) and `now`. Negative if the request was sent during the observation.
     pub api_silence_ms: i64,
-    /// How many of this cluster's nodes may use the minimum node timeout during formation. The operator
-    /// caps the total across all clusters.
+    /// A low node timeout speeds up formation but causes more pings. A new cluster only uses the lowest timeout if
+    /// it has at most this many members. The operator shares one such budget among all clusters.
     pub low_timeout_budget: usize,
 }
 
@@ -120,7 +120,7 @@ impl KubernetesState {
         self.service(target)?.version.as_deref()
     }
 
-    /// Returns the Services that the operator routes.
+    /// Returns the Services for which the operator chooses the target Pod, each with that choice.
     pub fn routes(&self) -> impl Iterator<Item = (ServiceTarget, &Route)> {
         self.services.iter().filter_map(|(target, state)| Some((*target, state.present()?.route.as_ref()?)))
     }
@@ -201,7 +201,7 @@ pub struct RecordedState {
     pub shards_with_slots: BTreeSet<Shard>,
     /// Each shard's slots according to `status.topology`.
     pub slots: Layout,
-    /// The layout that the data was last distributed for (`status.shape`); `None` before the
+    /// The shard count and Pod revision that the data was last distributed for (`status.shape`); `None` before the
     /// formation is complete.
     pub shape: Option<DataLayout>,
     /// The last image that reached every shard (`status.image`).
@@ -226,7 +226,8 @@ pub struct RecordedState {
     pub in_sync: InSyncSets,
     /// The shards that are closed to clients until their data is restored (`status.restore`).
     pub restore: Option<RestoreRecord>,
-    /// `status.rewind`, which may have been copied from another cluster. Use [`Snapshot::rewind`].
+    /// The last rewind, which restores the running cluster to an earlier time (`status.rewind`). Read it through
+    /// [`Snapshot::rewind`], because the status may have been copied from another cluster.
     pub rewind: Option<RewindRecord>,
     /// Whether any shard has ever been restored and reopened (`status.lastRestore`).
     pub was_restored: bool,
@@ -251,7 +252,7 @@ pub struct UserRequests {
     pub backup: Option<String>,
     /// Value of the annotation that requests the verification of a backup.
     pub verification: Option<String>,
-    /// Value of the annotation that requests a rewind.
+    /// Value of the annotation that requests a rewind, which restores the running cluster to an earlier time.
     pub rewind: Option<String>,
     /// Value of the annotation that requests new generated passwords; empty if there is none.
     pub password_rotation: String,
@@ -286,8 +287,8 @@ impl Snapshot {
         self.api_silence_ms <= self.now.since(time)
     }
 
-    /// Whether this Pod's host has stopped acknowledging TCP packets. Setting the ping interval to 0
-    /// (Valkey's default) in the spec disables this signal, so that only the node timeout counts.
+    /// Whether this Pod's host has stopped acknowledging TCP packets. Always false if `spec.config` sets
+    /// `cluster-ping-interval` to 0 (Valkey's default), which leaves failure detection to the node timeout.
     pub fn is_unacknowledged(&self, pod: &Pod) -> bool {
         self.history.unacknowledged.contains(&pod.uid)
             && self.desired.config.get(PING_INTERVAL).is_none_or(|ms| ms != "0")
@@ -310,11 +311,11 @@ impl Snapshot {
     /// Whether the Pod must be replaced, because it comes from an earlier spec and cannot be resized to
     /// match, or because an earlier release created it without the hostname that the spec needs.
     pub fn is_outdated(&self, pod: &Pod) -> bool {
-        let differs = match self.rollout.resizes.get(&pod.uid) {
+        let needs_new_revision = match self.rollout.resizes.get(&pod.uid) {
             Some(resize) => matches!(resize, Resize::Failed(_)),
             None => pod.revision != *self.revision_of(pod.shard),
         };
-        differs || (self.desired.host_names.is_some() && !pod.has_host_name)
+        needs_new_revision || (self.desired.host_names.is_some() && !pod.has_host_name)
     }
 
     /// Whether the Pod is being resized in place, or is about to be.
@@ -327,7 +328,7 @@ impl Snapshot {
         self.secrets.certificates.as_ref()?.expires.filter(|at| *at < self.now)
     }
 
-    /// Whether any Pod created from the current spec is in service.
+    /// Whether any Pod created from the current spec is in service, meaning that its readiness gate is true.
     pub fn is_revision_in_service(&self) -> bool {
         self.has_pod_in_service(&self.revision)
     }

@@ -1,5 +1,6 @@
-//! Turns a [`Pace`] into the fork guard's actions. Writes are throttled by pausing them and letting
-//! them through in short *admissions*.
+//! Turns a [`Pace`] into actions for the fork guard, which keeps a forking node within its memory limit. The
+//! operator and backup Pods both run guards. Writes are throttled by pausing them and letting them through in short
+//! *admissions*. An admission either lasts a set time or is a *batch*, which runs only the queued writes.
 //!
 //! A guard normally lifts or renews each pause long before it expires, so the length is chosen to
 //! protect the node if the guard dies. The exception is a backup that yields to one of the operator's
@@ -23,7 +24,7 @@ const SHORT_PAUSE_MS: u64 = 200;
 const SNAPSHOT_PAUSE_MS: u64 = 1000;
 /// How long a pause is relied on, in milliseconds. An older one may have expired or been lifted.
 const PAUSE_TRUSTED_MS: u64 = 1000;
-/// The shortest time from which a fork's progress is extrapolated, in milliseconds.
+/// Extrapolating a fork's progress assumes that it has run for at least this many milliseconds.
 const SHORTEST_ELAPSED_MS: u64 = 1000;
 /// Placeholder for the unknown length of a pause that was taken over from a previous guard.
 const UNKNOWN_LENGTH: u64 = u64::MAX;
@@ -38,7 +39,7 @@ const SAFETY_FACTOR: u64 = 3;
 const MIN_FORK_ESTIMATE_MS: u64 = 20_000;
 /// How long a child normally takes to first report its progress, in milliseconds.
 const FIRST_REPORT_MS: u64 = 2500;
-/// A backup is not retried if it delayed writes this much longer than its progress justifies, in
+/// A backup is not retried if its total write delay exceeds `justified_delay_ms` by more than this many
 /// milliseconds.
 const MAX_EXCESS_DELAY_MS: u64 = 5000;
 
@@ -50,6 +51,7 @@ pub(super) struct WriteThrottle {
     pace: Pace,
     /// This guard's write pause, if any.
     pause: Option<Pause>,
+    /// Whether the node carries the marker that identifies the write pause as a guard's (see `needs_mark`).
     is_marked: bool,
     /// Whether someone else has set a longer pause, which the guard must not lift.
     has_foreign_pause: bool,
@@ -62,6 +64,7 @@ pub(super) struct WriteThrottle {
     forked_at_ms: Option<u64>,
     /// [`Reading::sent`] when the guard began.
     first_sent: Option<u64>,
+    /// The total time for which this guard has delayed writes, in milliseconds.
     delayed_ms: u64,
     /// How long the slowest supported storage would need for the data copied so far, in milliseconds. Delaying
     /// writes for this long counts as justified.
@@ -104,6 +107,7 @@ impl WriteThrottle {
         }
     }
 
+    /// Whether writes are being throttled.
     pub(super) fn is_active(&self) -> bool {
         self.pace != Pace::Free
     }
@@ -201,7 +205,7 @@ impl WriteThrottle {
         Ok(actions)
     }
 
-    /// Returns the pause that lasts until the node has forked.
+    /// Records and returns the write pause for a cluster-wide snapshot, which must last until the node has forked.
     pub(super) fn pause_for_snapshot(&mut self, at_ms: u64, limits: &ForkLimits) -> Action {
         let ms =
             if self.is_active() { self.backup_pause_ms(limits) } else { SNAPSHOT_PAUSE_MS + fork_ms(limits) };
@@ -213,7 +217,7 @@ impl WriteThrottle {
         if self.is_active() { None } else { self.lift() }
     }
 
-    /// Unpauses writes, then removes the mark.
+    /// Stops throttling: unpauses writes, then removes the marker from the node (see `needs_mark`).
     pub(super) fn leave(&mut self) -> Vec<Action> {
         self.next_reading = NextReading::DecidesPace;
         let mut actions = Vec::new();
@@ -349,7 +353,8 @@ impl WriteThrottle {
         SAFETY_FACTOR * remaining_ms + u64::from(REPLICATION_TIMEOUT_S) * 1000 + MARGIN_MS
     }
 
-    /// Returns the length of a backup's pause, which only has to outlast the dead man's switch.
+    /// Returns the length of a backup's pause, in milliseconds. It only has to outlast the dead man's switch: the
+    /// timeout that aborts the fork if the guard stops renewing it.
     fn backup_pause_ms(&self, limits: &ForkLimits) -> u64 {
         (self.owner.switch_timeout_s() * 1000 + MARGIN_MS + fork_ms(limits)).min(LONGEST_PAUSE_MS)
     }

@@ -39,6 +39,7 @@ fn entries() -> BTreeMap<NodeId, Peer> {
 
 const UP: ReplicationLink = ReplicationLink { up: true, syncing: false, offset: 50, idle_seconds: 0 };
 
+/// Returns the previous full report of node `n`. Node 2 is a replica of node 1, and all others are primaries.
 fn last_report(n: u8) -> NodeReport {
     NodeReport {
         uptime_ms: 1000,
@@ -117,9 +118,9 @@ fn rejects_summary_contradicting_peer_list() {
     );
     let unlisted = NodeSummary { id: id(9), ..summary(1, "0-99", None) };
     assert!(unlisted.infer_report(&last_report(9), 0, &entries).is_none(), "should reject an unlisted node");
-    let promoted = NodeReport { role: last_report(2).role, ..last_report(1) };
+    let was_replica = NodeReport { role: last_report(2).role, ..last_report(1) };
     assert!(
-        summary(1, "0-99", None).infer_report(&promoted, 0, &entries).is_none(),
+        summary(1, "0-99", None).infer_report(&was_replica, 0, &entries).is_none(),
         "should reject a newly promoted replica"
     );
     let moving = NodeReport {

@@ -15,7 +15,7 @@ struct Load {
     fill_percent: u64,
     /// Size of a value, in bytes.
     value_bytes: u64,
-    /// Writes per millisecond.
+    /// Writes per millisecond while clients are not paused.
     writes: u64,
     /// Writes that paused clients have sent, and that run at once in the next admission.
     queued: u64,
@@ -27,8 +27,11 @@ struct Load {
 /// The result of a simulated full sync.
 #[derive(Default, Debug)]
 struct Run {
+    /// The highest memory usage during the fork, in bytes.
     peak: u64,
+    /// Bytes written during the fork, which stay in the replica buffer.
     buffered: u64,
+    /// The longest time without any write.
     longest_gap_ms: u64,
     paused_ms: u64,
     aborted: Option<GuardFailure>,

@@ -20,7 +20,8 @@ use crate::model::transfer::{Follow, Task, TransferKind, Work};
 /// A step that writes to the Kubernetes API server.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ApiStep {
-    /// Writes `status.formed` (with a copy on the Secret) before the first slot is assigned.
+    /// Records that formation has started, before the first slot is assigned. Writes `status.formed`, and a copy of
+    /// that flag on the system users Secret.
     MarkFormed,
     /// Changes in-sync sets in the status, together with the settings that enforce them on the nodes.
     RecordInSync(SetChanges),
@@ -36,16 +37,16 @@ pub enum ApiStep {
         kind: ServiceKind,
         /// The address that clients already know, to be reused if possible.
         known: KnownAddress,
-        /// The route; `None` derives the selector from `target`.
+        /// The Pod to route to; `None` derives the selector from `target`.
         route: Option<Route>,
     },
-    /// Changes only the route of a Service.
+    /// Points a Service at another Pod, and changes nothing else.
     RouteService {
         /// The Service name.
         name: String,
         /// Identifies the Service.
         target: ServiceTarget,
-        /// The new route; `None` derives the selector from `target`.
+        /// The Pod to route to; `None` derives the selector from `target`.
         route: Option<Route>,
     },
     /// Sets `publishNotReadyAddresses` on a Service.
@@ -144,12 +145,11 @@ pub enum ApiStep {
         /// Record of the labels and annotations that are set.
         added: String,
     },
-    /// Deletes all keys in the cluster, as the spec requests, and records the layout that triggered the
-    /// purge.
+    /// Deletes all keys in the cluster, as the spec requests, and records the new `shape`.
     PurgeKeys {
         /// All primaries.
         on: Vec<Target>,
-        /// The new data layout.
+        /// The shard count and Pod revision whose change triggered the purge.
         shape: DataLayout,
     },
     /// Writes new system user passwords to the Secret, or fills in missing entries.

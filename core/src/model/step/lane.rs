@@ -8,8 +8,8 @@ use crate::model::ids::{NodeId, Shard};
 /// A group of steps that run sequentially. Different lanes run concurrently.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ExecutionLane {
-    /// Runs before all other lanes, and the pass continues even if it fails: replacing a dead
-    /// primary must not wait.
+    /// Forced failovers. They run before all other lanes, because replacing a dead primary must not wait. The other
+    /// lanes run even if one fails.
     Urgent,
     /// Runs before the remaining lanes. If a step fails, those that [need it](Step::is_needed_by) are skipped.
     First,
@@ -72,8 +72,8 @@ impl Step {
 
     /// Whether the rest of the lane continues if this step does not succeed.
     ///
-    /// A failed `GuardFork` lets the lane continue only if it was for a full sync, which simply waits for a guard.
-    /// A slot migration later in the lane would fork without the guard's protection.
+    /// A failed `GuardFork` stops the lane unless it was for a full sync. A full sync cannot start without a guard,
+    /// but a slot migration later in the lane would fork unprotected.
     pub fn lane_continues_on_failure(&self) -> bool {
         matches!(
             self,

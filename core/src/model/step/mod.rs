@@ -118,8 +118,9 @@ impl Step {
         matches!(self, Self::Node(NodeStep::KeepServing { .. } | NodeStep::HoldWrites { .. }))
     }
 
-    /// Whether the step may run without the Lease: either it is a failover that the other primaries must vote for,
-    /// or it only controls when a node accepts writes and was planned with this process's leadership state in mind.
+    /// Whether the step may run without the Lease. This holds for a forced failover that the other primaries must
+    /// vote for. It also holds for steps that only control when a node accepts writes, because the planner already
+    /// takes into account whether this process is the leader.
     pub fn needs_no_lease(&self) -> bool {
         self.keeps_serving()
             || matches!(self, Self::Node(NodeStep::ForceFailover { by, .. }) if by.needs_votes())

@@ -89,7 +89,7 @@ pub enum NodeStep {
         /// cluster.
         only_empty: bool,
     },
-    /// Adopts a node by enabling its replication user. From then on, it can take part in replication.
+    /// Enables the node's ACL user for replication, so that the node can take part in replication.
     EnableReplication {
         /// The node.
         on: Target,
@@ -240,7 +240,8 @@ pub enum NodeStep {
         /// Which connections to close.
         which: Clients,
     },
-    /// Re-enables the users that were disabled during a planned failover for standalone clients.
+    /// Re-enables the users that a planned failover temporarily disabled. It does so for standalone clients, which
+    /// are not cluster-aware.
     AdmitClients {
         /// The node.
         on: Target,
@@ -269,8 +270,8 @@ pub enum NodeStep {
         /// replicas.
         witnesses: Vec<Target>,
     },
-    /// Forgets a dead node that is still listed with slots, because no copy of its data is left or
-    /// because its slot claim blocks its successor.
+    /// Forgets a dead node that is still listed with slots. This is needed if no copy of its data is left, or if
+    /// its claim to the slots keeps its successor from taking them over.
     ForgetLostPrimary {
         /// The dead node's ID.
         id: NodeId,

@@ -33,8 +33,8 @@ impl FailoverBasis {
 /// Evidence that a primary has stopped taking writes, even though it may still be running.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum StopEvidence {
-    /// Its fence (`min-replicas-to-write`) was either set permanently or armed to apply on losing the operator, and
-    /// it has lost a replica that the fence requires.
+    /// Its fence (`min-replicas-to-write`) blocks writes, because it has lost a replica that the fence requires.
+    /// The fence was either always in force, or armed to trip once the node lost contact with the operator.
     Fence,
     /// It has been unable to reach a majority of the slot owners for longer than the node timeout.
     Minority,
@@ -77,7 +77,7 @@ pub enum DeletionPrecondition {
     /// Its worker has been unreachable for a long time or is tainted as out of service. Its node is
     /// unreachable and owns no slots according to all other nodes.
     Unreachable,
-    /// The node is unreachable, and its shard is either complete without it or was given up. The Pod
+    /// The node is unreachable, and its shard either has all its copies without it or was given up as lost. The Pod
     /// gets a grace period of a few seconds.
     Unresponsive,
     /// The node is a retired replica, and its primary still has enough other replicas online.

@@ -10,8 +10,8 @@ const MAX_LISTED: usize = 4;
 const NAME_BACKUP_HINT: &str = "set spec.restore.backup.name to the backup that you want";
 
 impl Catalog {
-    /// Resolves `latest`, returning `None` if the directory has no backups. Unless `may_be_foreign` is
-    /// set, the backup must come from a cluster with the same namespace and name.
+    /// Returns the backup that the name `latest` refers to, or `None` if the directory has no backups. Unless
+    /// `may_be_foreign` is set, the backup must come from a cluster with the same namespace and name.
     ///
     /// # Errors
     /// Fails with a list of candidates if the user has to choose.
@@ -89,8 +89,8 @@ impl Catalog {
     }
 }
 
-/// Whether an unreadable backup might be a better choice for `latest` than `newest`. Judging by its name, which
-/// sorts by time, it is either newer or predates the data loss that started the lineage of `newest`.
+/// Whether the unreadable backup `name` might be a better choice for `latest` than `newest`. Names sort by time, so
+/// this is the case if it is newer, or if it predates a data loss that started the lineage of `newest`.
 fn may_take_precedence(name: &str, newest: &Backup) -> bool {
     let may_follow_loss = !matches!(newest.lineage.cause, LineageCause::Restored | LineageCause::Unknown);
     name > newest.name.as_str() || (may_follow_loss && name < newest.lineage.id.as_str())

@@ -21,7 +21,7 @@ pub struct Lineage {
     /// One more than the highest sequence number in the directory when the backup was made. Unlike the
     /// backup name, it does not depend on a clock.
     pub sequence: u64,
-    /// The sequence number of the first backup of the same cluster, which may have expired.
+    /// The sequence number of the first backup that the same cluster made. That backup may since have expired.
     #[serde(default)]
     pub first_sequence: u64,
 }
@@ -62,7 +62,7 @@ pub struct Continuation {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Ledger {
-    /// Lineage overrides by backup name, for manifests whose lineage is missing or outdated.
+    /// Maps backup names to lineage IDs, overriding manifests whose lineage is missing or outdated.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub assigned: BTreeMap<String, String>,
     /// For each lineage, the newest backup that a cluster of the same name has restored completely.

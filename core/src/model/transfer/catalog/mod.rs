@@ -1,10 +1,10 @@
 //! The backups in a storage directory, grouped into lineages to decide which to delete and which to
 //! restore.
 //!
-//! A lineage is a series of backups of one cluster with no data loss between them. A later backup only
-//! supersedes earlier backups in the same lineage. A lineage is *open* until the user releases it or
-//! another cluster *continues* it by fully restoring its last backup. The last backup of an open
-//! lineage is never deleted, and `latest` requires exactly one open lineage.
+//! A lineage is a series of backups of one cluster with no data loss between them. A later backup only supersedes
+//! earlier backups in the same lineage. A lineage is *open* until the user releases it or another cluster
+//! *continues* it by fully restoring its last backup. The last backup of an open lineage is never deleted.
+//! Restoring the backup named `latest` fails if several lineages are open.
 //!
 //! All of this is derived from the manifests, because the cluster may no longer exist when a restore is
 //! needed.
@@ -58,7 +58,8 @@ impl Backup {
         Position { sequence: self.lineage.sequence, name: self.name.clone() }
     }
 
-    /// Returns the backup's entry for the status of the `reader` cluster.
+    /// Describes the backup for the status of the cluster `reader`. Names the source cluster only if its namespace
+    /// or name differs from the reader's.
     pub fn entry(&self, reader: &ClusterKey) -> BackupEntry {
         BackupEntry {
             name: self.name.clone(),
@@ -157,13 +158,15 @@ impl Catalog {
             .collect()
     }
 
+    /// Returns why a backup is held. `OtherCluster` means that its cluster has a different name, or has the same
+    /// name but made it after `cluster` had begun making backups. Otherwise, it precedes the start of a new lineage.
     fn hold_reason(&self, lineage_end: &Backup, cluster: &ClusterKey) -> HoldReason {
-        let is_before_end = |own: &Backup| {
+        let predates_end = |own: &Backup| {
             own.position() < lineage_end.position()
                 || own.lineage.first_sequence < lineage_end.lineage.sequence
         };
         let is_from_concurrent_cluster = !lineage_end.is_made_by(cluster)
-            && self.backups.iter().find(|backup| backup.is_made_by(cluster)).is_some_and(is_before_end);
+            && self.backups.iter().find(|backup| backup.is_made_by(cluster)).is_some_and(predates_end);
         if is_from_concurrent_cluster || !lineage_end.is_from_cluster_named(cluster) {
             return HoldReason::OtherCluster;
         }
@@ -193,8 +196,8 @@ impl Catalog {
         self.newest_first().filter(|backup| seen.insert(&backup.lineage.id)).collect()
     }
 
-    /// Returns the last backup of each open lineage, newest first. A rewind closes the preceding
-    /// lineage, because the user has already chosen which data to keep.
+    /// Returns the last backup of each open lineage, newest first. A rewind (restoring a running cluster to an
+    /// earlier time) closes the preceding lineage, because the user has already chosen which data to keep.
     fn open_lineage_ends(&self) -> Vec<&Backup> {
         let mut lineage_ends = self.lineage_ends();
         lineage_ends.retain(|lineage_end| !self.is_continued(lineage_end) && !self.is_released(lineage_end));

@@ -110,14 +110,14 @@ impl ConfirmedWrites {
         self.0.push(new);
     }
 
-    /// Merges in the writes that the previous Pod confirmed.
+    /// Merges in the writes that the previous journal Pod confirmed. A branch that lacks any of them is dropped.
     pub(super) fn merge(&mut self, earlier: &Self) {
         for branch in std::mem::replace(self, earlier.clone()).0 {
             self.extend(branch);
         }
     }
 
-    /// Drops the branch that ends in this stream.
+    /// Drops the branch whose newest stream has the replication ID `id`.
     pub(super) fn forget(&mut self, id: &str) {
         self.0.retain(|branch| branch.end.id != id);
     }

@@ -1,5 +1,5 @@
-//! The journal's view of a primary, and the rules for when its stream reader may connect and
-//! acknowledge writes.
+//! The journal's view of a primary, and the rules for when its *reader* may connect and acknowledge writes. The
+//! reader is the journal Pod's connection to the primary, which receives the replication stream like a replica.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -41,9 +41,10 @@ pub struct Primary {
     pub maxmemory: u64,
     /// The bytes that count against `maxmemory`.
     pub used_memory: u64,
-    /// See [`Replicas::confirmable`].
+    /// The highest offset that may be reported to clients as durable. See [`Replicas::confirmable`].
     pub confirmable: u64,
-    /// See [`ConfirmationPolicy::waived`].
+    /// The replication ID of a stream whose confirmed writes this node may lack. See
+    /// [`ConfirmationPolicy::waived`].
     pub waived: Option<String>,
 }
 
@@ -81,8 +82,8 @@ impl Replicas {
     }
 
     /// Whether the reader may acknowledge the primary's stream, which it does only while the real replicas are
-    /// responsive. Valkey counts the reader towards `min-replicas-to-write` (the fence), so this keeps it from
-    /// extending a cut-off primary's writes by more than 2 s, even if the Pod freezes.
+    /// responsive. Valkey counts an acknowledging reader towards `min-replicas-to-write` (the fence). With this
+    /// rule, the reader keeps an isolated primary writable for at most 2 s longer, even if the journal Pod freezes.
     pub fn allow_acknowledgement(&self) -> bool {
         let is_responsive = |replica: &&Replica| replica.lag_s <= RESPONSIVE_LAG_S;
         let responsive = self.online.iter().filter(is_responsive).count();
@@ -92,9 +93,9 @@ impl Replicas {
         self.promotable().all(|replica| is_responsive(&replica))
     }
 
-    /// Returns the highest offset that a Pod writing to `storage` may confirm, which is the lowest
-    /// offset among the promotable replicas. Until the operator has set a policy, every listed replica
-    /// counts as promotable.
+    /// Returns the highest offset that a journal Pod writing to `storage` may report to clients as durable: the
+    /// lowest offset among the promotable replicas, or 0 if one is offline or the policy names another storage.
+    /// Until the operator has set a policy, every listed replica counts as promotable.
     pub fn confirmable(&self, storage: &Fingerprint) -> u64 {
         let are_all_online = match &self.confirm_policy {
             Some(policy) if policy.storage != *storage => return 0,
