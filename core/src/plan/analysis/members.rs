@@ -19,7 +19,7 @@ const SMALL_SHARD_TIMEOUT_MS: i64 = 1000;
 /// milliseconds.
 const BACKUP_YIELD_MS: i64 = 60_000;
 
-/// Returns a shard's current and future copies: staying members that are neither missing nor stale.
+/// Returns a shard's current and future copies: members that are not stopping, exited, missing or stale.
 pub(crate) fn expected_members<'v, 'a>(
     v: &'v ClusterView<'a>,
     shard: Shard,
@@ -85,8 +85,8 @@ pub(crate) fn recently_lacked_capacity(v: &ClusterView<'_>) -> bool {
     if s.history.quota_refusals.is_some_and(|refusals| s.now.since(refusals.first) < BACKUP_YIELD_MS) {
         return true;
     }
-    let mut needed = v.all_members().filter(|m| !m.is_prestarted() && m.pod.placement.replaces.is_none());
-    needed.any(|m| m.pod.is_unschedulable() && s.now.since(m.pod.created) < BACKUP_YIELD_MS)
+    let mut required_members = v.all_members().filter(|m| !m.is_prestarted() && m.pod.placement.replaces.is_none());
+    required_members.any(|m| m.pod.is_unschedulable() && s.now.since(m.pod.created) < BACKUP_YIELD_MS)
 }
 
 /// Whether the node has not responded to this operator for a long time.
@@ -102,7 +102,7 @@ pub(crate) fn has_migrating_slots(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     !without_primary && m.node().is_some_and(NodeReport::is_moving_slots)
 }
 
-/// Whether this is a disconnected replica whose primary has no Pod and is listed without slots.
+/// Whether this is a disconnected replica whose primary has no Pod and, according to the peer lists, no slots.
 pub(crate) fn replicates_no_slot_owner(v: &ClusterView<'_>, role: &Role) -> bool {
     let Role::Replica { of: primary, link } = role else { return false };
     !link.up && !link.syncing && v.by_id(primary).is_none() && v.listed_slots(primary).is_empty()
@@ -116,7 +116,7 @@ pub(crate) fn holds_obsolete_data(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     }
     let is_leftover = match &node.role {
         Role::Primary { .. } => is_left_over_primary(v, m.pod.shard, node),
-        // In a shard that has an owner, the replica is attached to that owner instead.
+        // If its shard still has a primary, the replica is kept and attached to that primary.
         Role::Replica { .. } => {
             is_shard_removed(v, m.pod.shard)
                 && replicates_no_slot_owner(v, &node.role)
@@ -129,7 +129,7 @@ pub(crate) fn holds_obsolete_data(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 /// Whether a primary has no slots, and its shard has another owner or was removed. Otherwise it may
 /// hold the shard's only remaining data, or be about to get its first slots.
 fn is_left_over_primary(v: &ClusterView<'_>, shard: Shard, node: &NodeReport) -> bool {
-    // Imports do not count here: those slots now go to the shard's current owner.
+    // Ignore incoming migrations: those slots now go to the shard's current primary.
     if !node.slots().is_empty() || node.is_exporting_slots() {
         return false;
     }

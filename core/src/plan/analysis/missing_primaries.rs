@@ -116,8 +116,8 @@ fn reachability_of(
 }
 
 /// Whether a refused connection must be treated as a timeout because a firewall may have refused it. Only the
-/// `Safe` failover policy assumes that. A deleted Pod can never report an exit, so without a Pod this only
-/// holds until a partitioned primary would have stopped accepting writes.
+/// `Safe` failover policy assumes that. A deleted Pod can never report an exit, so without a Pod the refusal is
+/// distrusted only until a partitioned primary would have stopped accepting writes.
 fn may_be_behind_firewall(v: &ClusterView<'_>, id: &NodeId, pod: Option<&Member<'_>>) -> bool {
     let s = v.snapshot;
     if !s.desired.failover.is_safe {
@@ -128,9 +128,9 @@ fn may_be_behind_firewall(v: &ClusterView<'_>, id: &NodeId, pod: Option<&Member<
     pod.is_some() || (may_serve && !v.listed_slots(id).is_empty())
 }
 
-/// Whether an unresponsive member may be a node that others list only by its stable address. That
-/// happens if its Service was deleted before this process started, and that address then refuses
-/// connections.
+/// Whether an unresponsive member may hold a copy although no node lists its Pod IP. Peers may know it only by
+/// a stable address whose Service was deleted before this process started. That address refuses connections
+/// even if the node is alive.
 fn has_unidentified_member(v: &ClusterView<'_>) -> bool {
     v.all_members().any(|member| may_hold_copy(v, member) && !is_listed(v, member))
 }
@@ -279,6 +279,7 @@ pub(crate) fn has_stale_epoch(v: &ClusterView<'_>, replica: &NodeReport, primary
     count_votes_if(v, &replica.id, primary, |p| p.epoch <= known_epoch) < election_quorum(v)
 }
 
+/// Like `count_votes`, but counts only the voters whose peer entry for the primary passes `grants_vote`.
 fn count_votes_if(
     v: &ClusterView<'_>,
     replica: &NodeId,

@@ -96,6 +96,7 @@ fn updated_record(
     MissingWrites { since, branch, recovery }
 }
 
+/// Returns the recovery that the user chose for this node with the `accept-loss` or `refill` annotation.
 fn requested_recovery(s: &Snapshot, node: &NodeReport) -> Option<Recovery> {
     if s.requests.accept_loss.contains(&node.id) {
         Some(Recovery::Accepted)
@@ -121,11 +122,12 @@ fn is_given_up(s: &Snapshot) -> bool {
 
 /// Returns an upper bound for how long a stale primary has been serving, in milliseconds.
 fn served_ms(s: &Snapshot, shard: Shard, branch: &ConfirmedBranch) -> i64 {
-    let by_journal = journal_report(s).map_or(i64::MAX, |report| report.at.since(branch.seen_at));
-    let by_operator = s.history.unserved_at.get(&shard).map_or(i64::MAX, |at| s.now.since(*at));
-    by_journal.min(by_operator)
+    let journal_bound_ms = journal_report(s).map_or(i64::MAX, |report| report.at.since(branch.seen_at));
+    let operator_bound_ms = s.history.unserved_at.get(&shard).map_or(i64::MAX, |at| s.now.since(*at));
+    journal_bound_ms.min(operator_bound_ms)
 }
 
+/// Whether the journal no longer follows the recorded primary, and the replica has every confirmed write.
 fn has_all_confirmed_writes(s: &Snapshot, set: &InSyncSet, replica: &NodeReport) -> bool {
     let Some(report) = journal_report(s).filter(|report| !report.followed.contains(&set.primary)) else {
         return false;
@@ -134,8 +136,8 @@ fn has_all_confirmed_writes(s: &Snapshot, set: &InSyncSet, replica: &NodeReport)
     report.confirmed.branch_of(&ancestry).is_some_and(|branch| !branch.is_missing_from(&ancestry))
 }
 
-/// Whether Valkey has elected a replica from outside the set. Returns false if the previous primary responds,
-/// because the two nodes' writes can then be compared to see whether any were lost.
+/// Whether Valkey has elected a replica from outside the in-sync set. Returns false if the previous primary
+/// responds, because the two nodes' writes can then be compared to see whether any were lost.
 fn was_elected_out_of_sync(v: &ClusterView<'_>, set: &InSyncSet, primary: &NodeReport) -> bool {
     let podless = v.snapshot.valkey.podless_nodes.get(&set.primary);
     let can_be_compared =
@@ -185,7 +187,8 @@ pub(crate) fn lost_migration_partner<'a>(
     })
 }
 
-/// Whether the shard is closed already, or the journal cannot replace its data.
+/// Whether a refill is ruled out: the journal cannot recover the shard's data, the shard has no in-sync set, or
+/// it is already closed.
 fn is_exempt_from_refill(v: &ClusterView<'_>, shard: Shard, primary: &NodeReport) -> bool {
     let s = v.snapshot;
     let has_gap = journal_report(s)
@@ -193,6 +196,7 @@ fn is_exempt_from_refill(v: &ClusterView<'_>, shard: Shard, primary: &NodeReport
     has_gap || !s.recorded.in_sync.contains_key(&shard) || admits_restore(primary) == Some(true)
 }
 
+/// Whether the journal is healthy, follows this primary and can recover its data.
 fn is_journal_current(s: &Snapshot, primary: &NodeReport) -> bool {
     journal_report(s).is_some_and(|report| {
         report.has_begun

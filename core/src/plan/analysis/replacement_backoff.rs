@@ -75,7 +75,7 @@ pub(crate) fn delays_next_pod(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     v.snapshot.now.since(at) < pause_ms(v, m)
 }
 
-/// Returns the newest up-to-date member created since this exited Pod.
+/// Returns the shard's newest up-to-date member that is no older than this exited Pod.
 pub(crate) fn replacement_of<'v, 'a>(v: &'v ClusterView<'a>, m: &Member<'_>) -> Option<&'v Member<'a>> {
     v.staying(m.pod.shard)
         .filter(|next| v.replacement_reason(next).is_none() && next.pod.created >= m.pod.created)
@@ -109,6 +109,6 @@ pub(crate) fn first_failing_shard(v: &ClusterView<'_>) -> Option<Shard> {
 
 /// Whether the Pod was `OOMKilled` or evicted. Another worker may have more memory.
 pub(crate) fn was_oom_killed_or_evicted(m: &Member<'_>) -> bool {
-    let ended = matches!(m.pod.phase, Phase::Finished { .. });
-    ended && m.pod.problem.as_ref().is_some_and(|t| matches!(t.reason.as_str(), "OOMKilled" | "Evicted"))
+    let has_exited = matches!(m.pod.phase, Phase::Finished { .. });
+    has_exited && m.pod.problem.as_ref().is_some_and(|t| matches!(t.reason.as_str(), "OOMKilled" | "Evicted"))
 }

@@ -87,6 +87,7 @@ pub(crate) fn is_done(request: &HandOverRequest, primary: &Member<'_>, to: Optio
 /// The shard, and the member to promote if the annotation names one.
 pub(crate) type RequestedTarget<'v, 'a> = (Shard, Option<&'v Member<'a>>);
 
+/// Resolves the annotation, a shard number or Pod name. Returns a message for the user if it matches neither.
 pub(crate) fn requested_target<'v, 'a>(
     v: &'v ClusterView<'a>,
     request: &HandOverRequest,

@@ -37,7 +37,7 @@ pub fn new_request(
     }
 }
 
-/// Returns the journal's report if a restore would reproduce the current data.
+/// Returns the journal's report, but only if restoring from the journal would reproduce the current data.
 fn healthy_journal(s: &Snapshot) -> Option<&JournalReport> {
     if s.rewind_without_backup().is_some() || is_changing_storage(s) {
         return None;
@@ -89,7 +89,8 @@ pub(crate) fn blocks_backups(s: &Snapshot) -> bool {
     s.is_closed_for_rewind() || (required_check(s).is_some() && !needs_backup)
 }
 
-/// Returns the offset of each primary's replication stream, once no client can write on any node.
+/// Returns the offset of each primary's replication stream, keyed by replication ID. Returns `None` until
+/// clients are locked out of every responsive node.
 pub(crate) fn closed_offsets(v: &ClusterView<'_>) -> Option<BTreeMap<String, u64>> {
     let users = UserRules::new(v);
     if !v.responding().all(|(_, node)| users.has_only_desired_users(node)) {
@@ -117,7 +118,8 @@ pub(crate) fn is_journal_locked_out(v: &ClusterView<'_>) -> bool {
             .all(|policy| policy.storage == storage)
 }
 
-/// Whether this is a replica that may have missed the load, and would serve the discarded data.
+/// Whether this is a closed node with keys that is not replicating from its primary during a rewind. It may
+/// have missed the restored data, and would serve the discarded data if reopened.
 pub(crate) fn is_detached_replica(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     let Some(node) = member.node().filter(|_| v.snapshot.rewind().is_some()) else { return false };
     node.keys > 0

@@ -30,8 +30,9 @@ pub(crate) fn desired_fence<'a>(
     {
         return 0;
     }
-    // Require one more replica than shares its failure domain. Cap that at `spec.replicas`, because a
-    // rolling update's extra members are about to leave.
+    // Require one more replica than the member has in its own failure domain, so that every write needs a
+    // replica outside it. Cap that at `spec.replicas`, because a rolling update's extra members are about to
+    // leave.
     let in_domain = others.iter().filter(|other| domains.of(other) == domains.of(member)).count();
     let needed = u16::try_from((in_domain + 1).min(others.len())).unwrap_or(u16::MAX);
     needed.min(v.snapshot.desired.replicas)
@@ -47,7 +48,7 @@ fn could_serve_in_isolation<'a>(
     let Some(node) = member.node() else { return false };
     let is_in_majority_domain = domains.has_most_primaries(domains.of(member));
     if node.slots().is_empty() {
-        // An isolated majority holds its own elections.
+        // A replica can only accept writes if it is elected, which takes a majority on its side.
         return is_in_majority_domain && v.peer_lists().voters() >= 3;
     }
     let is_outnumbered = !domains.missing().is_empty() && v.responding_owners().count() < election_quorum(v);
@@ -151,6 +152,8 @@ fn is_lost_majority_fenced<'a>(v: &ClusterView<'a>, domains: &FailureDomains<'_,
     if !domains.can_elect_across_partition() {
         return true;
     }
+    // That majority can also elect replicas. Each replica on its side needs a fence that the shard's other
+    // copies on that side cannot satisfy.
     for (shard, members) in
         v.shards().filter(|(_, members)| members.iter().any(|member| member.node().is_some()))
     {

@@ -72,7 +72,7 @@ pub(crate) fn setting_change(
         return SettingChange::Set(value.to_owned());
     };
     let error_text: String =
-        message.chars().take(REPORTED_CHARACTERS).map(|c| if c.is_control() { ' ' } else { c }).collect();
+        message.chars().take(MAX_ERROR_CHARACTERS).map(|c| if c.is_control() { ' ' } else { c }).collect();
     let advice = match corrected_spelling(value, reported, message, lower_memory_limit(v, member)) {
         _ if is_module_setting(key) && is_reported_immutable(node, key, &v.snapshot.valkey.applied) => {
             "pass it to the module through args in spec.modules".to_owned()
@@ -84,7 +84,7 @@ pub(crate) fn setting_change(
 }
 
 /// The maximum number of characters quoted from a Valkey error message.
-const REPORTED_CHARACTERS: usize = 400;
+const MAX_ERROR_CHARACTERS: usize = 400;
 
 /// Whether the setting is in the configuration file that nodes start with.
 fn is_in_file(v: &ClusterView<'_>, key: &str) -> bool {
@@ -167,8 +167,8 @@ pub(crate) fn memory_settings(
 /// Returns the settings that depend on whether the member is closed to clients while its data loads, except
 /// those that the spec overrides.
 ///
-/// A closed member may use its client buffer budget for data. Otherwise a full node's backup would not
-/// fit alongside the restore's buffers.
+/// A closed member's `maxmemory` also includes its budget for client buffers. Otherwise the backup of a node
+/// that was full would not fit alongside the restore's buffers.
 pub(crate) fn restore_settings(
     v: &ClusterView<'_>,
     member: &Member<'_>,
@@ -218,8 +218,8 @@ fn maxmemory_for_replay(v: &ClusterView<'_>, member: &Member<'_>) -> Option<u64>
     })
 }
 
-/// Whether the operator overrides the spec for this key on the member: to keep a full sync from killing it or
-/// never finishing, to prevent wrong replies, or for its fence.
+/// Whether the operator ignores the spec's value for this key on the member. It does so to keep a full sync
+/// from killing the node or never finishing, to prevent wrong replies, and to fence the node.
 pub(crate) fn is_overridden(v: &ClusterView<'_>, member: &Member<'_>, key: &str) -> bool {
     match key {
         SYNC_LOAD => true,
@@ -237,8 +237,9 @@ pub(crate) fn is_overridden(v: &ClusterView<'_>, member: &Member<'_>, key: &str)
     }
 }
 
-/// Whether `maxmemory` is derived from the memory limit. If the spec's value is rejected, the current
-/// value is kept unless it is too high.
+/// Whether `maxmemory` is derived from the memory limit: the spec sets none, or its value does not fit another
+/// member yet. If the spec's value is rejected, the current value is kept unless it is unlimited or above
+/// `limit`.
 fn maxmemory_follows_limit(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport, limit: u64) -> bool {
     let Some(requested) =
         v.snapshot.desired.config.get(MAXMEMORY).map(|value| setting_values::without_quotes(value))

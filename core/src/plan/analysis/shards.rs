@@ -35,8 +35,8 @@ pub(crate) fn has_slots(v: &ClusterView<'_>, shard: Shard) -> bool {
     v.primary(shard).is_some() || (!v.owned_slots().is_all() && recorded())
 }
 
-/// Returns how many shards the formed cluster has. Recorded shards count, too, because a shard
-/// stays even if its owner is unreachable or missing.
+/// Returns the highest ordinal of a shard with slots, plus one. Shards recorded in the status count too,
+/// because a shard still exists while its primary is unreachable or missing.
 pub(crate) fn count_shards_with_slots(v: &ClusterView<'_>) -> u16 {
     let owners = v.responding().filter(|(_, n)| !n.slots().is_empty());
     let observed = owners.map(|(m, _)| m.pod.shard.0.saturating_add(1)).max().unwrap_or(0);
@@ -52,7 +52,7 @@ pub(crate) fn balance_record<'a>(v: &ClusterView<'a>) -> Option<&'a BalanceRecor
     v.snapshot.desired.balance.and(v.snapshot.recorded.balance.as_ref())
 }
 
-/// Returns the recorded layout, if it is for this number of shards.
+/// Returns the layout (each shard's slots) from `status.balance`, if it is for this number of shards.
 pub(crate) fn recorded_layout<'a>(v: &ClusterView<'a>, shards: u16) -> Option<&'a Layout> {
     balance_record(v).map(|record| &record.layout).filter(|layout| layout.len() == usize::from(shards))
 }

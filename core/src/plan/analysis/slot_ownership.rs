@@ -16,8 +16,8 @@ use crate::view::{ClusterView, Member};
 /// Whether slots are migrating to or from this shard. A planned failover would cancel the migration:
 /// the slots stay on the source, and the migration starts over (measured).
 ///
-/// Stalled key-by-key migrations do not count, because a promoted replica inherits the partly migrated
-/// slots.
+/// Stalled key-by-key migrations do not count, because a failover loses no progress: the promoted replica
+/// inherits the partly migrated slots.
 pub fn is_migrating_slots(v: &ClusterView<'_>, shard: Shard) -> bool {
     let has_stalled = v.snapshot.history.stalls.involve_shard(shard);
     let is_progressing =
@@ -55,10 +55,10 @@ pub(crate) fn owners_after_migration(v: &ClusterView<'_>) -> Option<BTreeMap<Sha
         }
     }
     for shard in &unreachable {
-        if let Some(listed) = v.snapshot.recorded.slots.get(shard) {
+        if let Some(recorded_slots) = v.snapshot.recorded.slots.get(shard) {
             let assigned = owners.entry(*shard).or_default();
-            *assigned = assigned.or(&listed.and(&unowned));
-            unowned = unowned.minus(listed);
+            *assigned = assigned.or(&recorded_slots.and(&unowned));
+            unowned = unowned.minus(recorded_slots);
         }
     }
     for (i, shard) in unreachable.iter().enumerate() {
@@ -115,7 +115,7 @@ pub(crate) fn has_unreadable_keys(v: &ClusterView<'_>, shard: Shard) -> bool {
         && desired_primaries(v).any(|receiver| !can_read_all_keys(receiver, node))
 }
 
-/// Whether some slot owners have keys that this node could not read.
+/// Whether a desired shard's primary may have keys that this node's version or modules cannot read.
 pub(crate) fn is_too_old(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     desired_primaries(v).any(|owner| !can_read_all_keys(node, owner))
 }

@@ -7,14 +7,14 @@ use crate::plan::algorithms::headroom::{bytes_in_slots, can_take};
 use crate::plan::analysis::forks::member_budget;
 use crate::view::{ClusterView, Member};
 
-/// The bytes per migration from a node that forks quickly. Each migration has 0.2 s of overhead on top of the
-/// transfer, and then blocks all of the source's clients while the moved keys are deleted: 120–130 ms for
-/// 200 MB (measured on Valkey 9.1.2). At this size, the overhead is a tenth of the time and the pause stays
-/// well under a second.
+/// The bytes per migration from a small node, whose forks are quick. Each migration has 0.2 s of overhead on
+/// top of the transfer, and then blocks all of the source's clients while the moved keys are deleted: 120–130
+/// ms for 200 MB (measured on Valkey 9.1.2). At this size, the overhead is a tenth of the time and the pause
+/// stays well under a second.
 const BYTES_PER_MIGRATION: u64 = 256 << 20;
 
-/// A node that forks slowly moves its data size divided by this number per migration. Forking blocks the
-/// source for 30 to 45 µs per MB of data, so at this size the fork takes as long as the deletion.
+/// A large node forks slowly, so each of its migrations moves its data size divided by this number. Forking
+/// blocks the source for 30 to 45 µs per MB of data, so at this size the fork takes as long as the deletion.
 const DATA_SIZE_DIVISOR: u64 = 20;
 
 /// The maximum number of keys per [`KEY_LIMIT_UNIT_BYTES`] in a migration, because deletion also has a
@@ -56,8 +56,9 @@ pub(crate) fn migration_bytes<'m, 'a: 'm>(
     budgets.map(|budget| budget.migration).min().unwrap_or(without_limit).min(bytes_worth_a_fork(data))
 }
 
-/// Like [`migration_bytes`], for the target's only source. It may use the target's entire replica
-/// buffer, unless the longer fork would delay the source's writers.
+/// Like [`migration_bytes`], when no other shard migrates to the target. The migration may then fill the
+/// target's entire replica buffer, provided that the target has room and the source has enough memory to fork
+/// without throttling writes.
 pub(crate) fn sole_source_migration_bytes<'a>(
     v: &ClusterView<'_>,
     source: &Member<'a>,

@@ -65,13 +65,13 @@ pub(crate) fn surviving_replicas<'v, 'a>(
 struct PromotionRank {
     /// The replica is not stale.
     is_current: bool,
-    /// The operator has not released the replica, that is, allowed its process to exit.
+    /// The operator has not yet allowed the replica's process to exit.
     keeps_running: bool,
     /// The most data wins even if that member is about to leave: it may be the only one with a write
     /// that two nodes acknowledged.
     offset: u64,
     is_staying: bool,
-    /// The replica is not retired.
+    /// The replica is not retired (excluded from elections ahead of its removal).
     is_electable: bool,
     lowest_index: Reverse<u16>,
 }

@@ -94,8 +94,8 @@ fn stop_evidence<'a>(
     None
 }
 
-/// Returns how long a partition must last before a takeover that could lose replicated or migrated
-/// data, in milliseconds.
+/// Returns how long to delay a takeover in case the partition heals, in milliseconds. It is 0 unless the
+/// takeover could lose replicated or migrated data.
 fn min_partition_ms(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> i64 {
     if may_have_unreplicated_imports(v, primary) {
         return i64::from(v.snapshot.desired.node_timeout_ms());

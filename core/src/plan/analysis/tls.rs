@@ -18,7 +18,7 @@ pub fn nodes_with_old_certificates(v: &ClusterView<'_>) -> usize {
     members.count() + podless.count()
 }
 
-/// Returns the podless nodes that own slots.
+/// Returns the slot owners that still respond although they have no Pod.
 pub(crate) fn podless_slot_owners<'a>(v: &ClusterView<'a>) -> impl Iterator<Item = &'a NodeReport> {
     v.snapshot.valkey.podless_nodes.values().filter_map(Observed::reported).filter(|n| !n.slots().is_empty())
 }
@@ -53,7 +53,8 @@ pub(crate) fn certificate_settings_to_set(
     if is_current { BTreeMap::new() } else { desired }
 }
 
-/// Returns the target TLS mode, given the spec and whether the existing members have certificates.
+/// Returns the mode to switch to: TLS if the spec asks for it and every responsive member in use has
+/// certificates, otherwise plain text.
 pub(crate) fn target_tls_mode(v: &ClusterView<'_>) -> TlsMode {
     let lacks_certificates = v.responding().any(|(m, _)| !m.pod.has_certificates && !m.is_unused());
     if v.snapshot.desired.template.tls.is_some() && !lacks_certificates {
@@ -67,11 +68,11 @@ pub(crate) fn target_tls_mode(v: &ClusterView<'_>) -> TlsMode {
 /// old mode, so that new members can join.
 pub(crate) fn current_tls_mode(v: &ClusterView<'_>) -> TlsMode {
     let goal = target_tls_mode(v);
-    let mut members = tls_capable_members(v)
+    let mut switched_flags = tls_capable_members(v)
         .filter(|(m, _)| !m.is_unused())
         .map(|(_, n)| TlsMode::of(n) == Some(goal))
         .peekable();
-    let has_started = members.peek().is_none() || members.any(|has_switched| has_switched);
+    let has_started = switched_flags.peek().is_none() || switched_flags.any(|has_switched| has_switched);
     match goal {
         _ if has_started || switch_obstacle(v, goal).is_none() => goal,
         TlsMode::Tls => TlsMode::Plain,
@@ -140,6 +141,7 @@ pub(crate) fn switch_obstacle(v: &ClusterView<'_>, to: TlsMode) -> Option<String
 /// How long a shard without a primary is assumed to be holding an election, in milliseconds.
 pub(crate) const ELECTION_WINDOW_MS: i64 = 30_000;
 
+/// Returns why TLS cannot be enabled yet: some node does not have the spec's certificates.
 pub(crate) fn certificate_obstacle(v: &ClusterView<'_>) -> Option<String> {
     let lacks_certificates =
         |m: &&Member<'_>| !m.pod.has_certificates && !matches!(m.pod.phase, Phase::Finished { .. });

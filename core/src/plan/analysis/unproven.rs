@@ -16,8 +16,8 @@ pub(crate) fn has_only_stale_copies(primary: &MissingPrimary<'_, '_>) -> bool {
     copies.peek().is_some() && copies.all(|m| m.is_stale())
 }
 
-/// Explains which of the shard's unresponsive nodes are not proven dead, and what the user can do.
-/// Returns `None` if all are proven dead, or if any is known to be running.
+/// Explains which of the shard's unresponsive nodes are not proven dead, and what the user can do. `cause` says
+/// why no replica can take over. Returns `None` if all are proven dead, or if any is known to be running.
 pub(crate) fn explain_unconfirmed_failures(
     v: &ClusterView<'_>,
     primary: &MissingPrimary<'_, '_>,
@@ -79,7 +79,7 @@ fn manual_remedy(v: &ClusterView<'_>, unproven: &[MissingPrimary<'_, '_>], conse
     remedies.join("; ")
 }
 
-/// Returns instructions for giving up the node through its Pod or worker, if either still exists.
+/// Returns instructions for declaring the node dead through its Pod or, without one, through its lost worker.
 fn pod_or_worker_advice(
     v: &ClusterView<'_>,
     node: &MissingPrimary<'_, '_>,

@@ -71,6 +71,7 @@ impl<'v, 'a> UserRules<'v, 'a> {
             || (!self.closed.is_empty() && is_in_closed_shard())
     }
 
+    /// Returns `rules`, plus the rules that deny key access if the node is closed.
     fn rules_on_node<'r>(&self, node: &NodeReport, rules: &'r AclRules) -> Cow<'r, AclRules> {
         if self.v.snapshot.is_closed_for_rewind() {
             Cow::Owned(with_more_rules(rules, &[&DENY_KEY_ACCESS[..], &LISTING_COMMANDS].concat()))
@@ -90,8 +91,8 @@ impl<'v, 'a> UserRules<'v, 'a> {
             .is_some_and(|node_users| !self.rules.keys().any(|user| needs_update(node_users, user)))
     }
 
-    /// Whether each client user on the node has the rules from the spec. A user that was added
-    /// manually, or that is left unchanged, may still have access to keys.
+    /// Whether each client user on the node has the rules from the spec. A user that was added manually, or
+    /// whose rules cannot be applied, may still have access to keys.
     pub(crate) fn has_only_desired_users(&self, node: &NodeReport) -> bool {
         let Some(node_users) = &node.users else { return false };
         node_users.keys().filter(|user| !user.starts_with('_')).all(|user| {
@@ -100,6 +101,7 @@ impl<'v, 'a> UserRules<'v, 'a> {
         })
     }
 
+    /// Returns what it takes to give `user` its desired rules on this node.
     pub(crate) fn change_on(&self, node: &NodeReport, node_users: &AclList, user: &str) -> UserChange {
         // The node's users were disabled to reject clients during a planned failover. Setting this user would
         // re-enable it too early.
@@ -142,12 +144,12 @@ impl<'v, 'a> UserRules<'v, 'a> {
             return UserChange::InEffect;
         }
         let holders = self.v.responding().filter_map(|(m, n)| Some((m, n, n.users.as_ref()?.get(user)?)));
-        let must_stay_closed = self.v.snapshot.desired.hold.is_some() && !requires_certificates(node);
-        let established = holders
-            .filter(|(.., acl_line)| !must_stay_closed || !is_open(acl_line))
+        let requires_password = self.v.snapshot.desired.hold.is_some() && !requires_certificates(node);
+        let donor = holders
+            .filter(|(.., acl_line)| !requires_password || !is_open(acl_line))
             .filter(|(_, n, _)| !self.is_closed(n) && !n.refuses_clients())
             .min_by_key(|(m, n, _)| (!m.is_in_service(), n.keys == 0, m.pod.created, &m.pod.name));
-        match established
+        match donor
             .map(|(.., acl_line)| self.rules_on_node(node, &rules_from_line(acl_line)).into_owned())
         {
             Some(rules)
@@ -160,8 +162,8 @@ impl<'v, 'a> UserRules<'v, 'a> {
     }
 }
 
-/// Returns the users to keep although the spec omits them. Such a spec is rejected because it would leave an
-/// exposed cluster unauthenticated, and without these users no client could log in.
+/// Returns the existing users to keep while the spec is rejected for leaving an exposed cluster
+/// unauthenticated. Without them, no client could log in.
 fn kept_users<'a>(v: &ClusterView<'a>) -> BTreeSet<&'a str> {
     let desired = &v.snapshot.desired;
     if desired.hold != Some(OpenUserHold::SpecIsOpen) || desired.access.external.is_none() {

@@ -35,6 +35,7 @@ pub(super) fn rotate_passwords(v: &ClusterView<'_>, accounts: &SystemUserHashes,
             }
         }
     }
+    // Nothing is left to do unless the Secret still holds the operator's previous password.
     if !accounts.former {
         return;
     }
@@ -72,7 +73,8 @@ pub(super) fn rotate_passwords(v: &ClusterView<'_>, accounts: &SystemUserHashes,
     }
 }
 
-/// Returns the system users whose previous passwords are no longer in use.
+/// Returns the system users whose current password every node accepts, and whose previous passwords are no
+/// longer in use.
 pub(super) fn fully_rotated_users<'a>(v: &ClusterView<'_>) -> BTreeSet<&'a str> {
     let Some(accounts) = &v.snapshot.secrets.system_users else { return BTreeSet::new() };
     let is_old_password_unused = |user: &str| match user {
@@ -96,8 +98,8 @@ pub(super) fn hash_of<'a>(accounts: &'a SystemUserHashes, user: &str) -> &'a Dig
     }
 }
 
-/// Whether every running node responds and there are no podless nodes, which would not get a new
-/// password.
+/// Whether every running member responds, and no node is still responding without a Pod. Such a node would not
+/// get a new password.
 fn all_nodes_reply(v: &ClusterView<'_>) -> bool {
     v.snapshot.valkey.podless_nodes.values().all(|g| g.reported().is_none())
         && v.all_members()

@@ -1,10 +1,11 @@
 //! Runtime settings: every pass corrects drift and, most importantly, restores the node timeout after
 //! formation.
 //!
-//! A node uses the low node timeout only while an empty cluster is forming, or while the node is empty and
-//! waiting for its first slots. The timeout is restored when the node reports the cluster as ok and, in a new
-//! cluster, its peers list its current state (see docs/contribute/design/member-replacement.md). A lost
-//! `CONFIG SET` is also repaired here: the configuration file has the final value.
+//! A low node timeout speeds up gossip. A node uses it only while an empty cluster is forming, or while the
+//! node is empty and waiting for its first slots. The timeout is restored when the node reports the cluster as
+//! ok and, in a new cluster, its peers list its current state (see
+//! docs/contribute/design/member-replacement.md). A lost `CONFIG SET` is also repaired here: the configuration
+//! file has the final value.
 //!
 //! Before a `spec.config` key is first set on a node, its original value is recorded on the Pod. Removing the
 //! key from `spec.config` restores that value, even after an operator restart, because the Pod lives as long
@@ -36,7 +37,7 @@ pub(crate) fn apply_live_settings(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     let forming = formation::all_nodes_respond(v) && v.responding().all(|(_, n)| n.keys == 0);
     let has_few_new_shards =
-        v.snapshot.desired.shards().filter(|s| shards::is_new_shard(v, *s)).count() <= FAST_NEW_SHARDS;
+        v.snapshot.desired.shards().filter(|s| shards::is_new_shard(v, *s)).count() <= MAX_LOW_TIMEOUT_SHARDS;
     let (mut cache, closed) = (ManagedSettingsCache::new(), closed_shards(v));
     let mut refused: BTreeSet<String> = settings::databases_in_use(v).into_iter().collect();
     for (member, node) in v.responding().filter(|(_, n)| !n.config.is_empty()) {
@@ -73,10 +74,11 @@ fn is_new_shard_primary(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeRep
         && shards::primary_or_designated(v, shard).is_some_and(|(m, _)| m.pod.uid == member.pod.uid)
 }
 
-/// The maximum number of new shards for which the low formation node timeout is used.
-const FAST_NEW_SHARDS: usize = 10;
+/// If more shards than this are added at once, their primaries do not get the low node timeout.
+const MAX_LOW_TIMEOUT_SHARDS: usize = 10;
 
-/// Returns the node timeout that this node should currently use, in milliseconds.
+/// Returns the node timeout that this node should currently use, in milliseconds. `forming` says whether it may
+/// use the low timeout.
 pub(crate) fn node_timeout(v: &ClusterView<'_>, node: &NodeReport, forming: bool) -> u32 {
     let final_timeout = v.snapshot.desired.node_timeout_ms();
     if !forming || (node.state_ok && !peers_have_old_state(v, node)) {
@@ -116,6 +118,7 @@ const PROPAGATION_TIMEOUT_MS: i64 = 30_000;
 /// Caches the managed settings by version and node timeout, which are the same for nearly all nodes.
 type ManagedSettingsCache = BTreeMap<(Version, u32), BTreeMap<String, String>>;
 
+/// Corrects the settings that the operator owns, including the node timeout.
 fn apply_managed_settings(
     v: &ClusterView<'_>,
     member: &Member<'_>,
@@ -128,12 +131,12 @@ fn apply_managed_settings(
     let expected = cache
         .entry((node.version, timeout))
         .or_insert_with(|| managed_settings(&v.snapshot.desired, node.version, timeout));
-    let differs = |(key, value): &(&String, &String)| {
+    let needs_update = |(key, value): &(&String, &String)| {
         let is_suspended = *key == NODE_TIMEOUT && has_suspended_timeout(node);
         !is_suspended && !is_in_effect(node, key, value, &v.snapshot.valkey.applied)
     };
     let changed: BTreeMap<String, String> =
-        expected.iter().filter(differs).map(|(k, value)| (k.clone(), value.clone())).collect();
+        expected.iter().filter(needs_update).map(|(k, value)| (k.clone(), value.clone())).collect();
     let Some(on) = member.target().filter(|_| !changed.is_empty()) else { return };
     plan.steps.push(Proposal::new(
         NodeStep::Configure {
@@ -159,12 +162,12 @@ fn apply_memory_settings(
     is_closed: bool,
     plan: &mut Plan,
 ) {
-    let differs = |(key, bytes): &(String, String)| {
-        node.config.contains_key(key) && !is_in_effect(node, key, bytes, &v.snapshot.valkey.applied)
+    let needs_update = |(key, value): &(String, String)| {
+        node.config.contains_key(key) && !is_in_effect(node, key, value, &v.snapshot.valkey.applied)
     };
     let mut expected = settings::memory_settings(v, member, node);
     expected.extend(settings::restore_settings(v, member, node, is_closed));
-    let settings: BTreeMap<String, String> = expected.into_iter().filter(differs).collect();
+    let settings: BTreeMap<String, String> = expected.into_iter().filter(needs_update).collect();
     let Some(on) = member.target().filter(|_| !settings.is_empty()) else { return };
     plan.steps.push(Proposal::new(
         NodeStep::Configure { on, settings, only_empty: false },
@@ -278,7 +281,8 @@ fn restore_removed_settings(v: &ClusterView<'_>, member: &Member<'_>, node: &Nod
     }
 }
 
-/// Adds a key's original value to this Pod's `SaveOriginalSetting` step, creating the step if needed.
+/// Adds a key's original value to this Pod's `SaveOriginalSetting` step, creating the step if needed. A `value`
+/// of `None` removes the saved value.
 fn save_original(plan: &mut Plan, member: &Member<'_>, key: &str, value: Option<&String>, note: &str) {
     let (pod, entry) = (member.pod.reference(), (key.to_owned(), value.cloned()));
     let targets_member = |p: &&mut Proposal| p.step.member().is_some_and(|(name, _)| *name == pod.name);

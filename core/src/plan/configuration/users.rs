@@ -164,6 +164,7 @@ struct SystemUser<'a> {
 impl SystemUser<'_> {
     fn rules(&self, is_safe: bool) -> AclRules {
         let mut rules = system_rules(self.user, self.on, self.imports, &self.digests);
+        // With the `Safe` failover policy, the preStop hook must not start a failover itself.
         if is_safe && self.on {
             rules.retain(|rule| rule != HAND_OVER_PERMISSION);
         }
@@ -171,8 +172,8 @@ impl SystemUser<'_> {
     }
 }
 
-/// Returns the desired state of a system user on this node: the current password, plus previous
-/// passwords that are still in use.
+/// Returns the desired state of a system user on this node: the current password, plus the node's previous
+/// passwords unless the rotation is complete (`rotated`).
 fn desired_system_user<'a>(
     accounts: &'a SystemUserHashes,
     node: &NodeReport,

@@ -4,9 +4,9 @@
 //! This rule arms a fence on every primary that a replica could replace during a network partition, and
 //! resets a tripped fence once its node may accept writes again.
 //!
-//! A node may accept writes if all copies of its shard are seen following the primary, if it belongs to a
-//! majority that cannot be replaced, or if this process has just renewed the Lease. Only the last case
-//! depends on the API server.
+//! A node may accept writes if the operator sees all of its shard's replicas following the primary, if the node
+//! reaches a majority of primaries that spans failure domains, or if this process has just renewed the Lease.
+//! Only the last case depends on the API server.
 
 use crate::model::fence::{Fence, FenceOrder, WriteCondition};
 use crate::model::{LeadershipState, NodeReport, NodeStep, Plan, Proposal, Reason};
@@ -137,13 +137,14 @@ fn decide<'a>(
         // stop accepting writes.
         return Decision::LetTrip;
     }
-    // A fence only protects against a takeover without a majority. There are none while reconciliation is
-    // paused, so it would only block writes needlessly.
+    // A fence only protects against a takeover without a majority. No such takeover happens while
+    // reconciliation is paused, so the fence would block writes needlessly.
     if s.desired.paused || s.desired.deleting || !allows_fence(node) {
         return Decision::Remove;
     }
     let baseline = WriteCondition::from_spec(&s.desired);
-    // With a wide spread, a partitioned primary is in the minority and stops after the node timeout.
+    // With a wide spread, no failure domain hosts half of the primaries. A partitioned primary is then in the
+    // minority and stops after the node timeout, so its fence may expire.
     let expires_after_ms = match spread {
         Spread::Wide => Some(u64::from(s.desired.node_timeout_ms())),
         Spread::Halved | Spread::Concentrated => None,

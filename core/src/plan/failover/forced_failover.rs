@@ -220,8 +220,8 @@ fn has_enough_voters(v: &ClusterView<'_>, replica: &NodeReport, primary: &Missin
     count_votes(v, &replica.id, primary.id) >= election_quorum(v)
 }
 
-/// Returns the evidence that a majority of the slot owners has lost contact with an unresponsive
-/// primary.
+/// Returns the basis for a failover if a majority of the slot owners has lost contact with an unresponsive
+/// primary, and replacing it now is safe.
 fn lost_by_majority(
     v: &ClusterView<'_>,
     domains: &FailureDomains<'_, '_>,
@@ -305,8 +305,8 @@ fn decide_without_synced_replica(
     }
     let is_electable = !only_stale
         && replicas.iter().filter_map(|m| m.node()).any(|node| has_enough_voters(v, node, primary));
-    // The wait is limited, because Valkey never elects a demoted primary whose successor died before
-    // they synced: it has the data, but counts as never having replicated.
+    // Do not wait forever. If a new primary dies before its predecessor has synced from it, Valkey never elects
+    // the predecessor: it has the data, but counts as never having replicated.
     if is_electable && !is_election_overdue(v) {
         return Decision::Wait("waiting for the replicas to elect a new primary");
     }

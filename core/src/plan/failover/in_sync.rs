@@ -66,7 +66,7 @@ pub(crate) fn record_in_sync_sets(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Returns the set for a shard whose primary responds; `None` if the record must stay as it is.
+/// Returns the in-sync set for a shard whose primary responds; `None` if the record must stay as it is.
 fn set_with_primary<'a>(
     v: &ClusterView<'a>,
     domains: &FailureDomains<'_, 'a>,
@@ -105,10 +105,10 @@ fn set_with_primary<'a>(
     for (id, member) in &members {
         // A member's fence is the number of replicas that it needs to accept writes. Do not count replicas
         // that are still connecting, or they would block writes.
-        let is_other = |other: &&Member<'_>| {
+        let counts_for_fence = |other: &&Member<'_>| {
             other.pod.uid != member.pod.uid && (other.node().is_none() || is_linked(other, primary))
         };
-        let others: Vec<&Member<'a>> = members.iter().map(|(_, other)| *other).filter(is_other).collect();
+        let others: Vec<&Member<'a>> = members.iter().map(|(_, other)| *other).filter(counts_for_fence).collect();
         let fence = match member.node() {
             Some(node) if node.id == primary.id || node.slots().is_empty() => {
                 desired_fence(v, domains, member, &others)
@@ -191,6 +191,7 @@ fn set_with_last_replica(v: &ClusterView<'_>, shard: Shard, plan: &mut Plan) -> 
         return None;
     };
     let mut set = InSyncSet { loss: Some(loss), ..recorded.clone() };
+    // Until the recovery is settled, no responsive member may be promoted.
     if set.is_in_doubt() {
         set.members.retain(|id, _| v.by_id(id).is_none());
     } else {

@@ -83,7 +83,7 @@ fn claim_partly_migrated_slots(
     Some(Proposal::new(step, Reason::Repair, note))
 }
 
-/// Assigns orphaned slots to the shards without an owner.
+/// Assigns orphaned slots, which no node claims or lists, to the shards without a primary.
 fn reassign_lost_slots(v: &ClusterView<'_>, missing: &[MissingPrimary<'_, '_>], plan: &mut Plan) {
     if v.owned_slots().is_all() {
         return;
@@ -142,7 +142,7 @@ fn reassign_lost_slots(v: &ClusterView<'_>, missing: &[MissingPrimary<'_, '_>], 
     }
 }
 
-/// Returns the shards that should have slots but have no primary, not even a missing one.
+/// Returns the shards that should have slots but have no primary, not even an unresponsive one.
 fn ownerless_shards(v: &ClusterView<'_>, missing: &[MissingPrimary<'_, '_>]) -> Vec<Shard> {
     let with_missing_primary: BTreeSet<Shard> = missing.iter().filter_map(MissingPrimary::shard).collect();
     (0..count_shards_with_slots(v))
@@ -170,8 +170,8 @@ fn possible_unseen_owner<'v, 'a>(v: &'v ClusterView<'a>, ownerless: &[Shard]) ->
     None
 }
 
-/// Returns each shard's share of the orphaned slots: its slots from the status, or else an even share.
-/// Any remainder, such as recently migrated slots, goes to the first shard.
+/// Returns each ownerless shard's share of the orphaned slots: its slots from the status, or else an even
+/// share. Any remainder, such as recently migrated slots, goes to the first shard.
 fn split_orphaned_slots(v: &ClusterView<'_>, orphaned: &Slots, ownerless: &[Shard]) -> Vec<Slots> {
     let shard_count = count_shards_with_slots(v);
     let mut unassigned = orphaned.clone();

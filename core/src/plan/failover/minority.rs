@@ -19,7 +19,7 @@ pub(crate) fn serve_without_majority(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     let domains = FailureDomains::new(v);
     let is_outnumbered = v.responding_owners().count() < election_quorum(v);
-    let is_needed = is_outnumbered && domains.lost_domain().is_some() && !v.snapshot.desired.paused;
+    let should_suspend = is_outnumbered && domains.lost_domain().is_some() && !v.snapshot.desired.paused;
     for (member, node) in v.responding() {
         let (timeout, note) = if has_suspended_timeout(node) {
             let why = if has_majority_again(v, node) {
@@ -30,7 +30,7 @@ pub(crate) fn serve_without_majority(v: &ClusterView<'_>) -> Plan {
                 continue;
             };
             (v.snapshot.desired.node_timeout_ms(), why)
-        } else if is_needed && node.state_ok && may_keep_serving(v, &domains, member, node) {
+        } else if should_suspend && node.state_ok && may_keep_serving(v, &domains, member, node) {
             (SUSPENDED_TIMEOUT_MS, "it must keep serving while at least half of the primaries are lost")
         } else {
             continue;
@@ -68,8 +68,8 @@ fn may_keep_serving<'a>(
     node.slots().is_empty() || is_fence_renewed || is_tripped(v, node)
 }
 
-/// Whether the node would see a majority with the normal timeout. Its own links recover slowly after
-/// a long partition, but messages that it receives from the others count as well.
+/// Whether the node would see a majority with the normal timeout. Contact in either direction counts, because
+/// its outgoing links recover slowly after a long partition.
 fn has_majority_again(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let in_contact = v
         .responding_owners()

@@ -23,8 +23,8 @@ pub(crate) fn spread_primaries(v: &ClusterView<'_>) -> Plan {
         return plan;
     }
     let Some(choices) = possible_primaries(v, |shard| failover_candidates(v, shard)) else { return plan };
-    // Wait until clients reach every replica: with fewer candidates, the same spread may take more
-    // failovers.
+    // Wait until clients can reach every replica. Choosing among only the reachable ones could take more
+    // failovers to achieve the same spread.
     let awaits_clients = has_replica(v, |m| !reach::can_take_clients(v, m));
     let is_delayed = awaits_clients || has_replica(v, has_stalled_link);
     if !awaits_clients && let Some((from, to)) = next_hand_over(v, &choices) {
@@ -72,8 +72,8 @@ fn possible_primaries<'v, 'a>(
     Some(choices)
 }
 
-/// Returns the current and new primary for the first of the fewest failovers that achieve the most even
-/// spread.
+/// Finds the fewest failovers that achieve the most even spread, and returns the current and new primary for
+/// the first of them.
 fn next_hand_over<'v, 'a>(
     v: &ClusterView<'a>,
     choices: &Choices<'v, 'a>,

@@ -31,8 +31,8 @@ pub(super) fn protect_closed_shards(v: &ClusterView<'_>, review: &mut Review<'_>
     plan.shards_to_close = shards_joining_refill(v);
     let closing = v.shards().map(|(shard, _)| shard).filter(|shard| is_closing(v, *shard));
     plan.shards_to_close.extend(closing.filter(|shard| !closed.recorded.contains(shard)));
-    // Remove these steps instead of deferring them, because later limits make other steps wait for a
-    // deferred step.
+    // Drop disallowed steps from the plan instead of postponing them, because later limits make other steps
+    // wait for a postponed step.
     for proposal in std::mem::take(&mut plan.steps) {
         if let Some(shard) = closed.shard_to_close_before(&proposal.step) {
             plan.shards_to_close.insert(shard);
@@ -121,7 +121,8 @@ impl ClosedShards<'_, '_> {
             return true;
         }
         if source.shard == target.shard && is_refilling(self.view) {
-            // A second slot owner in a lost shard may have keys that are in no backup.
+            // This would merge two slot owners of a lost shard. The source may have keys that are in no backup,
+            // and the refill would erase them.
             return false;
         }
         let target_node = self.view.by_id(&target.node).and_then(Member::node);

@@ -21,7 +21,7 @@ struct Budget {
     max_disrupted: usize,
     /// The shards that are disrupted now, or will be by the steps allowed so far.
     disrupted: BTreeSet<Shard>,
-    /// The disrupted shards that have all their copies, and a replacement that cannot be scheduled.
+    /// The disrupted shards that have all their copies and are only waiting for an unschedulable replacement.
     waiting_for_worker: BTreeSet<Shard>,
     /// Whether `spec.purgeKeysOnRebalance` has deleted all keys for this change.
     keys_were_purged: bool,
@@ -81,6 +81,7 @@ impl Budget {
         others
     }
 
+    /// Whether the step is allowed even though the budget is used up.
     fn may_exceed(&self, shard: Shard, proposal: &Proposal) -> bool {
         // Without keys, a rolling update has no reason to go shard by shard.
         if self.keys_were_purged && proposal.why == Reason::Upgrade {

@@ -38,6 +38,9 @@ pub(super) fn restrict_to_role(v: &ClusterView<'_>, review: &mut Review<'_>) {
     }
 }
 
+/// Whether a process that is not the leader may run this step. A failover without votes qualifies only if the
+/// primary is proven to have just crashed, the replica was in sync, and no unresponsive replica could be
+/// promoted instead.
 fn is_safe_without_lease(v: &ClusterView<'_>, step: &Step) -> bool {
     let s = v.snapshot;
     let Step::Node(NodeStep::ForceFailover { on, dead, by: FailoverBasis::WithoutVotes(proof), .. }) = step

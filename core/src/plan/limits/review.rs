@@ -34,7 +34,7 @@ impl<'a> Review<'a> {
     /// Asks for a verdict on each remaining step, in the order of the rules, and applies it.
     ///
     /// A step that only keeps a node serving or records in-sync sets is exempt unless it has just failed:
-    /// clients are waiting for it, even during a pause.
+    /// clients depend on it, even while reconciliation is paused.
     pub(super) fn judge_steps(&mut self, mut verdict_on: impl FnMut(&Proposal) -> Verdict) {
         let mut allowed = Vec::with_capacity(self.plan.steps.len());
         for proposal in std::mem::take(&mut self.plan.steps) {
@@ -102,7 +102,7 @@ impl<'a> Review<'a> {
 }
 
 /// Whether a rejection of this step is shown in the status. Backups have a condition of their own, and a
-/// prestart only saves time.
+/// prestart (creating a replacement Pod ahead of its turn) is only an optimization.
 fn is_reported(step: &Step) -> bool {
     !step.is_for_backup() && !step.is_prestart()
 }

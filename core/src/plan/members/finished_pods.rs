@@ -54,8 +54,9 @@ fn recreate_if_empty(v: &ClusterView<'_>, m: &Member<'_>, plan: &mut Plan) {
 /// Returns a step that deletes a replica whose primary died during formation, since it cannot be
 /// assigned slots.
 ///
-/// The replica is deleted if its shard has only such replicas, or if it cannot be introduced to the new
-/// owner because it still lists the dead primary's slots.
+/// If the shard has no primary, one replica is deleted once all its members are such replicas. If it has a new
+/// primary, a replica is deleted if it cannot be introduced to that primary because it still lists the dead
+/// one's slots.
 fn unusable_replica(v: &ClusterView<'_>, shard: Shard) -> Option<Proposal> {
     let members: Vec<_> = v.staying(shard).collect();
     let mut orphans: Vec<_> = members.iter().filter(|m| follows_dead_primary(v, m)).collect();

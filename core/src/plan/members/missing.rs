@@ -20,7 +20,7 @@ pub(crate) fn create_missing_members(v: &ClusterView<'_>) -> Plan {
     // round is spread evenly across the workers.
     for round in 0..v.snapshot.desired.copies() {
         for shard in
-            (0..shards_that_get_pods(v)).map(Shard).filter(|s| round < copies_to_fill(v, *s, target_shards))
+            (0..shards_that_get_pods(v)).map(Shard).filter(|s| round < copies_to_maintain(v, *s, target_shards))
         {
             let current_count = members::expected_members(v, shard).count() + count_in_backoff(v, shard);
             if current_count <= round {
@@ -57,7 +57,8 @@ fn pending_member(m: &Member<'_>) -> Option<Waiting> {
     Some(Waiting { shard: Some(m.pod.shard), stage: Stage::AddingPods, message })
 }
 
-/// Counts the exited Pods whose replacement is in backoff. They count as members until it expires.
+/// Counts the exited Pods whose replacement is in backoff. They count as members until the backoff expires, so
+/// that no Pod is created for them yet.
 fn count_in_backoff(v: &ClusterView<'_>, shard: Shard) -> usize {
     v.members(shard)
         .iter()
@@ -76,7 +77,7 @@ fn shards_that_get_pods(v: &ClusterView<'_>) -> u16 {
 
 /// Returns how many copies to maintain for the shard. A shard that is being removed only needs one
 /// member, to take its slots if all copies are lost.
-fn copies_to_fill(v: &ClusterView<'_>, shard: Shard, target_shards: u16) -> usize {
+fn copies_to_maintain(v: &ClusterView<'_>, shard: Shard, target_shards: u16) -> usize {
     match shard {
         s if s.0 < target_shards => v.snapshot.desired.copies(),
         s if v.snapshot.recorded.formation_complete && has_slots(v, s) => 1,

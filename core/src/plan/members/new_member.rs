@@ -33,7 +33,7 @@ pub(crate) fn create_step(
     Some(Proposal::new(step, reason, note))
 }
 
-/// Returns the index of the `nth` new member, lowest first, or `None` if the member must wait.
+/// Returns the index of the `nth` new member, or `None` if the member must wait. Lower indexes are preferred.
 fn next_index(v: &ClusterView<'_>, shard: Shard, nth: usize, reason: Reason) -> Option<u16> {
     if reason == Reason::Upgrade
         && let Some(version) = known_faults::parse_image_version(&v.snapshot.desired.template.image)
@@ -68,8 +68,9 @@ impl Indexes<'_, '_> {
         (0..=u16::MAX).filter(|&index| self.is_free(index) && !self.may_be_in_dns_cache(index))
     }
 
-    /// Chooses an index when clients connect through Services that select Pods by name. A planned
-    /// replacement waits for an index whose Service has an address, but a missing copy never waits.
+    /// Chooses an index when clients connect through Services that select Pods by name. The baseline indexes,
+    /// which get such Services in advance, are preferred. A planned replacement waits for an index whose
+    /// Service has an address, but a missing copy never waits.
     fn nth_behind_service(&self, nth: usize, reason: Reason) -> Option<u16> {
         let v = self.view;
         let range = baseline_indexes(&v.snapshot.desired);
@@ -115,9 +116,9 @@ impl Indexes<'_, '_> {
             && s.history.may_be_in_dns_cache(&pod_name(&s.desired.key.name, self.shard, index), s.now)
     }
 
-    /// Whether a new Pod with this index would get another node's clients: a stable address (a per-node
-    /// Service) still routes to this index or, during a switch back to Pod addresses, a member still
-    /// announces the Service with this Pod's name.
+    /// Whether a new Pod with this index would get another node's clients: either a stable address still routes
+    /// to this index, or the cluster is switching back to Pod addresses and a member still announces the
+    /// Service named after this Pod.
     fn is_taken_by_address(&self, index: u16) -> bool {
         for address in addresses::of_shard(self.view, self.shard) {
             let Some(route) = address.route else { continue };

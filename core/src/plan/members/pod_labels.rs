@@ -36,8 +36,8 @@ pub(crate) fn set_anti_affinity_labels(v: &ClusterView<'_>) -> Plan {
 
 /// Keeps the role label up to date, so that exactly one Pod per shard is labelled `primary`.
 ///
-/// The selector of the scale subresource includes this label, because an autoscaler multiplies by
-/// the number of Pods that the selector matches.
+/// The selector of the scale subresource includes this label, because an autoscaler takes the number of
+/// matching Pods as the current scale, which must be the number of shards.
 pub(crate) fn set_role_labels(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     if !v.snapshot.recorded.formation_complete {

@@ -13,7 +13,7 @@ use crate::plan::analysis::prestarted::{
 use crate::plan::members::new_member::create_step;
 use crate::view::{ClusterView, Member};
 
-/// How many extra Pods a rolling update may have, beyond one per shard allowed by `spec.maxDisruptedShards`.
+/// How many extra Pods a rolling update may have on top of the `spec.maxDisruptedShards` regular replacements.
 /// An empty node joins in about a third of the time it takes to start a Pod.
 pub const MAX_PRESTARTED: usize = 3;
 

@@ -23,7 +23,7 @@ pub(crate) enum Removal<'v, 'a> {
     WaitForSpread { replica: &'v Member<'a>, pending: &'v PodName },
     /// Delete this replica, which is already retired.
     Delete(&'v Member<'a>),
-    /// Retire this replica as the first step of its removal.
+    /// Retire this replica (exclude it from elections) as the first step of its removal.
     Retire(&'v Member<'a>),
 }
 
@@ -116,12 +116,12 @@ fn next_replica_to_remove<'v, 'a>(
 
 /// Whether the primary should be replaced before the next replica.
 fn primary_should_go_first(v: &ClusterView<'_>, shard: Shard, primary: &Member<'_>) -> bool {
-    replica_keeps_spread(v, shard, primary) || should_redirect_early(v, primary)
+    is_replica_needed_for_spread(v, shard, primary) || should_redirect_early(v, primary)
 }
 
 /// Whether removing the next replica would leave all synced copies on one worker, and removing the
 /// primary would not.
-fn replica_keeps_spread(v: &ClusterView<'_>, shard: Shard, primary: &Member<'_>) -> bool {
+fn is_replica_needed_for_spread(v: &ClusterView<'_>, shard: Shard, primary: &Member<'_>) -> bool {
     let Some(primary_node) = primary.node() else { return false };
     let Some(replica) = next_replica_to_remove(v, shard, primary_node) else { return false };
     let is_retired = replica.node().is_some_and(NodeReport::is_retiring);
@@ -211,19 +211,19 @@ fn is_primary_next(v: &ClusterView<'_>, shard: Shard, primary: &Member<'_>) -> b
     is_last_to_replace || primary_should_go_first(v, shard, primary)
 }
 
-/// Whether the primary should fail over early. Without stable addresses, a former primary must keep
-/// redirecting clients for a while before it exits. If the next Pod needs its capacity, that would stall the
-/// update, so it fails over before the replicas are replaced. This requires that the old members can
-/// replicate from the new primary.
+/// Whether the primary should fail over early. Without stable addresses, a former primary must keep redirecting
+/// clients for a while before it exits. When capacity is short, the next Pod would have to wait for that exit.
+/// Failing over first lets the redirects overlap with the replacement of the replicas, but requires that the
+/// old members can replicate from the new primary.
 fn should_redirect_early(v: &ClusterView<'_>, primary: &Member<'_>) -> bool {
     if addresses::are_enabled(v) || !prestarted::lacks_capacity(v) {
         return false;
     }
     v.staying(primary.pod.shard).all(|member| {
-        let (Some(node), Some(old)) = (member.node(), primary.node()) else { return false };
-        node.version == old.version
+        let (Some(node), Some(primary_node)) = (member.node(), primary.node()) else { return false };
+        node.version == primary_node.version
             && member.pod.module_paths.is_empty()
-            && node.config.get(CLUSTER_DATABASES) == old.config.get(CLUSTER_DATABASES)
+            && node.config.get(CLUSTER_DATABASES) == primary_node.config.get(CLUSTER_DATABASES)
             && member.pod.memory_limit == primary.pod.memory_limit
     })
 }

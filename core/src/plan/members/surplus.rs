@@ -31,8 +31,8 @@ pub(crate) fn remove_surplus_members(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Deletes the empty members of a removed shard that has no slots left. Only the slot owners' reports
-/// can prove that other shards own all slots; a missing reply is not proof.
+/// Deletes the empty members of a removed shard that has no slots left. A replica of a slot owner or of an
+/// unresponsive primary is kept until responsive nodes own all slots.
 fn remove_empty_shard(v: &ClusterView<'_>, shard: Shard, plan: &mut Plan) {
     let remaining_pods = v.staying(shard).count();
     if remaining_pods > 0 {
@@ -113,7 +113,8 @@ fn reduce_shard(v: &ClusterView<'_>, shard: Shard, surplus_count: usize, plan: &
         format!("Shard {shard} has {surplus_count} surplus {members}"),
     );
     if is_replacing(v, shard) {
-        // The spec change or drain was reverted, so different members are now due for removal.
+        // Only members that need replacing are removed. Any other may have been retired for a spec change or
+        // drain that was since reverted.
         for member in v.staying(shard).filter(|m| v.replacement_reason(m).is_none()) {
             plan.steps.extend(cancel_retirement(v, member));
         }

@@ -1,9 +1,9 @@
 //! Terminating members: a stopping member keeps serving until its shard is fully replicated without it.
 //!
-//! The preStop hook keeps a deleted or evicted Pod serving. The member no longer counts as staying, so its
-//! replacement is created immediately. A primary hands over to a replica that is staying, and the member may
-//! exit once enough other copies are in sync. The Pod's grace period bounds the wait, so no disruption budget
-//! applies.
+//! The preStop hook keeps a deleted or evicted Pod serving. The member no longer counts towards its shard's
+//! copies, so its replacement is created immediately. A primary hands over to a replica that is staying, and
+//! the member may exit once enough other copies are in sync. The Pod's grace period bounds the wait, so no
+//! disruption budget applies.
 
 use crate::model::addresses::activity::Activity;
 use crate::model::step::DeletionPrecondition;
@@ -21,8 +21,8 @@ use crate::plan::placement::successor::successor;
 use crate::plan::steps::hand_over::hand_over_step;
 use crate::view::{ClusterView, Member};
 
-/// With this many milliseconds of its grace period left, a primary hands over even to a replica that
-/// clients cannot reach. The preStop hook gives up halfway through this time.
+/// Once only this many milliseconds of its grace period are left, a primary hands over even to a replica that
+/// clients cannot reach. The preStop hook stops waiting when half of this time is left.
 const LAST_RESORT_GRACE_MS: i64 = 30_000;
 
 pub(crate) fn release_terminating_members(v: &ClusterView<'_>) -> Plan {

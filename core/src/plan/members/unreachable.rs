@@ -26,20 +26,20 @@ pub(crate) fn delete_unreachable_members(v: &ClusterView<'_>) -> Plan {
     if v.responding_owners().count() < election_quorum(v) {
         return plan;
     }
-    // Wait until the current primaries' epochs are raised. Otherwise a node that got a higher epoch during
-    // the partition would take the slots when it returns, and then exit with their data because its Pod was
-    // deleted.
+    // An unreachable node may have got a higher epoch during the partition. Wait until the current primaries'
+    // epochs exceed it. Otherwise the node would take the slots when it returns, and then exit with their data
+    // because its Pod was deleted.
     if epoch_to_exceed(v).is_some() {
         return plan;
     }
-    let mut missing_owners: Vec<_> =
+    let mut missing_owner_ips: Vec<_> =
         missing_primaries(v).iter().filter_map(|primary| primary.address).collect();
     // Keep the Pods of unreachable slot owners. That includes a replica that may have taken over, even though
     // its former primary is back and still lists it as a replica.
     let successors = v.snapshot.history.unrecorded_successors.values();
-    missing_owners.extend(successors.filter_map(|id| v.peer_lists().address(id)));
+    missing_owner_ips.extend(successors.filter_map(|id| v.peer_lists().address(id)));
     for member in v.all_members() {
-        let owns_slots = member.pod.ip.is_some_and(|ip| missing_owners.contains(&ip));
+        let owns_slots = member.pod.ip.is_some_and(|ip| missing_owner_ips.contains(&ip));
         if !owns_slots {
             plan.steps.extend(delete_if_unreachable(v, member));
         }

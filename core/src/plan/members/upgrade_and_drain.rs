@@ -73,8 +73,8 @@ fn replacement_queue(v: &ClusterView<'_>) -> Vec<(Reason, Shard)> {
         if !closed.contains(&shard) && !is_worth_replacing(v, shard, reason) {
             continue;
         }
-        // A spec change waits for a pending purge, and for resizes, which give the primary the memory to fork
-        // for the replacement's full sync.
+        // A spec change waits until `spec.purgeKeysOnRebalance` has deleted the keys. It also waits for
+        // in-place Pod resizes, which give the primary the memory to fork for the replacement's full sync.
         let is_resizing = v.staying(shard).any(|m| v.snapshot.is_resizing(m.pod));
         if reason == Reason::Upgrade && (is_resizing || purge::is_purge_pending(v)) {
             continue;
@@ -142,8 +142,8 @@ fn most_urgent_reason(v: &ClusterView<'_>, shard: Shard) -> Option<Reason> {
     Some(first)
 }
 
-/// Whether members of the shard are replaced for this reason. A shard that is being removed gets a
-/// new member only if its slots cannot move without one, or if a drain waits for its last copy.
+/// Whether members of the shard are replaced for this reason. In a shard that is being removed, they are
+/// replaced only for a drain, or if the remaining primaries cannot read the shard's keys.
 fn is_worth_replacing(v: &ClusterView<'_>, shard: Shard, reason: Reason) -> bool {
     v.snapshot.desired.wants(shard) || reason == Reason::Evacuate || has_unreadable_keys(v, shard)
 }

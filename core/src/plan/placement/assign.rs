@@ -36,6 +36,8 @@ pub(crate) fn assign_workers(v: &ClusterView<'_>, plan: &mut Plan) {
             let prestarted = constraints.prestarted;
             *constraints =
                 PlacementConstraints { prestarted, ..placement_constraints(v, &occupancy, *shard) };
+            // The scheduler cannot keep two Pods without the anti-affinity label apart, so create only one per
+            // shard at a time.
             if constraints.skips_anti_affinity
                 && (!shards_with_unlabelled_pod.insert(*shard) || has_unplaced_copy(v, *shard))
             {

@@ -38,8 +38,8 @@ pub(crate) struct Score {
 ///
 /// While a member is leaving, the new one does not get the anti-affinity label, because the scheduler would
 /// also keep it off the leaving member's worker. It still avoids the remaining copies, which have the label.
-/// Zone spreading counts only labelled Pods, so the zones to avoid are listed explicitly. The same applies if
-/// a copy does not have the label yet.
+/// Zone spreading counts only labelled Pods, so the zones to avoid are listed explicitly. The new member also
+/// goes without the label if an existing copy does not have it yet.
 pub(crate) fn placement_constraints(
     v: &ClusterView<'_>,
     occupancy: &Occupancy<'_>,
@@ -174,7 +174,8 @@ pub(crate) fn score_worker(
     }
 }
 
-/// Returns the current or next primary of the shard; `None` if that may be the new member itself.
+/// Returns the shard's primary or, if it is stopping, its likely successor. Returns `None` if the new member
+/// itself may become the primary.
 pub(crate) fn current_or_next_primary<'v, 'a>(
     v: &'v ClusterView<'a>,
     shard: Shard,

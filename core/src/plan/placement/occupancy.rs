@@ -23,7 +23,7 @@ pub(crate) struct Occupancy<'a> {
     pub available: Vec<&'a Worker>,
     workers: NameIndex<WorkerName>,
     zones: NameIndex<Zone>,
-    /// The zone of each worker that Kubernetes lists.
+    /// The zone index of each worker that Kubernetes lists, by worker index.
     worker_zones: Vec<Option<usize>>,
     /// The zones that have an available worker.
     schedulable_zones: BTreeSet<usize>,
@@ -31,9 +31,8 @@ pub(crate) struct Occupancy<'a> {
     in_zone: Counts,
     /// Members that are about to be replaced. They only break ties between workers.
     leaving: Counts,
-    /// The subset of `leaving` whose Pods were deleted although they could have stayed on their workers. A
-    /// replacement that avoided their workers would upset the spread, and another member would have to move
-    /// later.
+    /// The subset of `leaving` whose Pods were deleted from healthy workers. Their replacements may reuse those
+    /// workers: avoiding them would unbalance the spread and force a relocation later.
     deleted: Counts,
     /// The number of members recently `OOMKilled` or evicted on each worker.
     killed: Vec<usize>,
@@ -167,7 +166,7 @@ impl<'a> Occupancy<'a> {
         occupancy
     }
 
-    /// Adds a member. If it has no worker, at least its zone may be known.
+    /// Adds a member. `zone` is used only if the member has no worker, or its worker has no known zone.
     pub(crate) fn add(&mut self, shard: Shard, worker: Option<&WorkerName>, zone: Option<&Zone>) {
         let worker = worker.map(|w| self.workers.index_or_insert(w));
         let worker_zone = worker.and_then(|w| self.zone_of(w));

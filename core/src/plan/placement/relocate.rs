@@ -5,10 +5,9 @@
 //! progress is recognised by its replacement Pod, which refers to the member.
 //!
 //! Every relocation strictly improves placement in the policy's order of priority, so the process terminates.
-//! The scheduler decides where the replacement runs. If that location is no better, the replacement is
-//! removed and the member stays. The requested worker is then skipped with an increasing backoff
-//! (`RefusedWorker`). Relocation also pauses for the whole cluster; with many full workers, the next one
-//! would otherwise be tried immediately.
+//! The scheduler decides where the replacement runs. If that location is no better, the replacement is removed
+//! and the member stays. The requested worker is then skipped with an increasing backoff (`RefusedWorker`). All
+//! other relocations in the cluster pause too; otherwise many full workers would be tried in quick succession.
 
 use super::choice::{best_worker_to_move_to, colocation_counts, pinned_zone, placement_constraints};
 use super::occupancy::{Occupancy, actual_or_requested_worker};
@@ -129,7 +128,7 @@ impl LowestOccupancy {
 /// The reduction in each count of colocated members. The field order defines the policy.
 #[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
 struct SpreadImprovement {
-    /// Whether the member is outside its pinned zone.
+    /// Whether the member is now outside its pinned zone, which the relocation corrects.
     in_wrong_zone: bool,
     shard_on_worker: i64,
     shard_in_zone: i64,
