@@ -56,7 +56,7 @@ pub const SLOT_MIGRATION_SINCE: Version = Version::new(9, 0, 0);
 /// For each of them, `CONFIG SET` replies "can't set immutable config" on at least one of Valkey 8.0.1,
 /// 8.1.1 and 9.1.2. A test checks this list against the replies recorded in
 /// `core/tests/golden/config-set.txt`. Once a cluster has running nodes, `resources::start_settings`
-/// also learns from their replies.
+/// also detects immutable settings from those nodes' replies.
 pub const IMMUTABLE: &[&str] = &[
     "always-show-logo",
     "bgsave-cpulist",
@@ -118,11 +118,12 @@ pub const SYNC_DELAY: &str = "repl-diskless-sync-delay";
 pub const POSTPONE_SYNCS: &str = "2147483647";
 
 /// Setting for the number of waiting replicas that starts a full sync regardless of [`SYNC_DELAY`]. Under a memory
-/// limit, the operator only uses it as a marker: it is either 0 (never) or [`GUARDED`].
+/// limit, the operator uses it only to mark its own write pauses: it is either 0 (disabled) or [`GUARDED`].
 pub const GUARD_MARK: &str = "repl-diskless-sync-max-replicas";
 
-/// The [`GUARD_MARK`] value while a fork guard has paused the node's writes. It is too high to be reached, so it
-/// behaves like 0. It tells the next operator process that it may lift the pause.
+/// The [`GUARD_MARK`] value while a fork guard, which protects a forking node from running out of memory, has
+/// paused the node's writes. It is too high to be reached, so it behaves like 0. It tells the next operator process
+/// that it may lift the pause.
 pub const GUARDED: &str = "2147483647";
 
 /// Whether a node's settings contain the fork guard's mark.
@@ -136,8 +137,8 @@ pub const SYNC_LOAD: &str = "repl-diskless-load";
 /// Setting that streams new writes over a second connection during a full sync.
 pub const DUAL_CHANNEL: &str = "dual-channel-replication-enabled";
 
-/// Settings for a node whose modules do not support `swapdb`. An empty node can still sync without a
-/// file. A non-empty node needs a file, and blocks for 5 s each time it fails to open it. With
+/// Settings for a node whose modules do not support the `swapdb` load mode. An empty node can still sync without
+/// a file. A non-empty node needs a file, and blocks for 5 s each time it fails to open it. With
 /// dual-channel replication, it would retry immediately and never respond (measured on Valkey 8.0.1 to
 /// 9.1.2).
 pub const WITHOUT_SWAP: [(&str, &str); 2] = [(SYNC_LOAD, "on-empty-db"), (DUAL_CHANNEL, "no")];

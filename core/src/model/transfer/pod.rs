@@ -30,7 +30,7 @@ pub struct Transfers {
 pub struct JournalContact {
     /// The report; `None` if the Pod has not replied to this process yet.
     pub report: Option<JournalReport>,
-    /// How long requests have gone unanswered since then, in milliseconds.
+    /// How long requests have gone unanswered since the last reply, in milliseconds.
     pub silent_ms: u64,
 }
 
@@ -102,8 +102,8 @@ impl TransferPod {
         self.task.as_ref().is_some_and(|task| matches!(task.work, Work::CheckRewind { .. }))
     }
 
-    /// Whether the Pod follows a source and runs cutover checks. Pods from earlier releases do not run
-    /// the checks.
+    /// Whether the Pod runs an import that follows its source and checks the data at cutover. Pods from earlier
+    /// releases do not run these checks.
     pub fn checks_cut_over(&self) -> bool {
         self.task.as_ref().is_some_and(|task| task.following.is_some())
     }

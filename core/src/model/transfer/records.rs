@@ -35,8 +35,8 @@ impl LastRun {
         Some(self.ended.plus_ms(if generation == self.generation { delay } else { 0 }))
     }
 
-    /// Returns the latest time to retry a failed run, or `None` after a success. A retry that is waiting for the
-    /// cause to be fixed goes ahead at this time anyway.
+    /// Returns when a failed run is retried even if its cause does not appear to be fixed, or `None` after a
+    /// success.
     pub fn retry_deadline(&self) -> Option<Moment> {
         (self.failures > 0).then(|| self.ended.plus_ms(LONGEST_DELAY_MS))
     }
@@ -71,7 +71,7 @@ pub struct JournalRecord {
     pub last_segment: Option<SegmentId>,
 }
 
-/// The last storage that held a complete copy of the data.
+/// The storage that a refill reads: the last one that held a complete copy of the data.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RefillSource {
     /// The storage settings, which may since have been removed from the spec.
@@ -103,7 +103,7 @@ pub struct RestoreRecord {
     pub error: Option<String>,
     /// The slot layout that the last run requested; empty if there was no request.
     pub layout: Layout,
-    /// The import's findings so far; `None` unless an import has started following its source.
+    /// What the import has learned about its source; `None` unless it has started following the source.
     pub findings: Option<Findings>,
 }
 

@@ -27,8 +27,7 @@ pub enum TransferResult {
     RewindChecked(Result<(), String>),
     /// The data is loaded.
     Loaded(Loaded),
-    /// The shards are still empty. The task's slots must be redistributed like this before the data can
-    /// be loaded.
+    /// Nothing was loaded. The operator must first redistribute the task's slots according to this layout.
     NeedsLayout(EncodedLayout),
     /// The journal Pod stored its buffered writes and shut down on request.
     Stopped,
@@ -110,8 +109,8 @@ pub struct BackupEntry {
     pub cluster: Option<String>,
 }
 
-/// A backup that is held back from deletion: the last one in a lineage that has been neither fully restored into a
-/// successor cluster nor released by the user.
+/// A backup that is protected from deletion because it is the last of its lineage. The hold ends when the user
+/// releases it, or when it has been fully restored into a successor cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct HeldBackup {

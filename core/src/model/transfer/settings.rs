@@ -227,13 +227,14 @@ pub enum BackupChoice {
     Named(String),
     /// The newest backup, provided that it is unambiguous and comes from a cluster with the same name.
     Latest,
-    /// Like `Latest`, but accepts a backup from any cluster. Used when the spec names the directory
-    /// only as a restore source.
+    /// Like `Latest`, but accepts a backup from any cluster. Used when `spec.restore` names an explicit path that
+    /// this cluster does not back up to.
     LatestOfAny,
     /// This cluster's newest intact backup (matched by UID), falling back to the backup that it was
     /// restored from.
     LatestOwn,
-    /// A point-in-time restore, using the journal and any backup that the inner choice allows.
+    /// A point-in-time restore to this time. The inner choice selects the backups that the journal may be replayed
+    /// onto.
     At(Moment, Box<BackupChoice>),
 }
 

@@ -135,9 +135,9 @@ pub struct Proxy {
 /// What a Secret is for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SecretUse {
-    /// The storage credentials.
+    /// The credentials for the storage or import source.
     Login,
-    /// The storage endpoint's CA.
+    /// The CA of the storage endpoint or import source.
     Authority,
     /// The encryption keys.
     Encryption,

@@ -44,8 +44,8 @@ pub struct Task {
     /// The journal state that a backup or refill needs; `None` if the cluster has no journal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub journal: Option<JournalLink>,
-    /// For an import that keeps replicating from its source until cutover, what earlier Pods learned about the
-    /// source. With `None`, an import loads a single snapshot.
+    /// Set if an import follows its source until cutover, and holds what earlier Pods learned about that source.
+    /// With `None`, an import loads a single snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub following: Option<Findings>,
     /// What to do.
@@ -97,15 +97,15 @@ pub struct Trigger {
     /// The workers that were not responding, which the Pod avoids.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub avoided_workers: BTreeSet<WorkerName>,
-    /// If a lost shard is reloaded from a different storage than the status records, the backup that must exist in
-    /// that storage.
+    /// A backup that must exist in the storage. Set when a refill reads a different storage than the status
+    /// records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub required_backup: Option<String>,
 }
 
 impl Trigger {
     /// Returns the status record for a run that has just finished. `pod` is the Pod UID, or empty if the Pod
-    /// could not be created.
+    /// could not be created. `before` is the previous run's record.
     pub fn to_last_run(&self, pod: &str, has_failed: bool, before: Option<&LastRun>, now: Moment) -> LastRun {
         let earlier_failures =
             before.filter(|run| run.generation == self.generation).map_or(0, |run| run.failures);

@@ -19,8 +19,8 @@ use crate::plan::analysis::addresses::host_names;
 use crate::plan::analysis::addresses::{external, reach};
 use crate::view::{ClusterView, Member};
 
-/// How long a node keeps announcing an address that it no longer holds, in milliseconds. This is long
-/// enough for a deleted Service to be recreated.
+/// How long a node keeps announcing a stable address that is no longer assigned to it, in milliseconds. This is
+/// long enough for a deleted Service to be recreated.
 const ORPHAN_GRACE_MS: i64 = 3_000;
 
 pub(crate) fn update_announcements(v: &ClusterView<'_>) -> Plan {
@@ -81,6 +81,7 @@ fn address_step(
     let explanation = if ip.is_some() { "it has a stable address" } else { "it has no stable address" };
     let step = configure_step(v, member, node, endpoint.chain(address_settings(ip)), explanation)
         .filter(|_| is_due)?;
+    // A change is routine unless a member whose readiness gate is open gains or loses its stable address.
     let is_routine = member.pod.gate != Some(true) || (ip.is_some() && node.announced_ip().is_some());
     Some(if is_routine { Proposal { why: Reason::Capacity, ..step } } else { step })
 }

@@ -41,6 +41,7 @@ fn broken_route(v: &ClusterView<'_>) -> Option<String> {
     ))
 }
 
+/// Describes the problem if the cluster domain in the spec does not resolve.
 fn wrong_domain(v: &ClusterView<'_>) -> Option<String> {
     let domain = v
         .snapshot
@@ -54,6 +55,7 @@ fn wrong_domain(v: &ClusterView<'_>) -> Option<String> {
     ))
 }
 
+/// Describes an announced stable address whose hostname does not resolve to its Service, if there is one.
 fn unresolved_name(v: &ClusterView<'_>) -> Option<String> {
     let mut announced = v.all_members().filter_map(|m| addresses::announced_by(v, m));
     let address =

@@ -73,8 +73,8 @@ fn as_holder(member: &Member<'_>) -> Option<Holder> {
     Some(Holder { node: member.node()?.id.clone(), pod_ip: member.pod.ip? })
 }
 
-/// Points the primary Service at the primary. Its route is not restored while the primary rejects
-/// standalone clients for a planned failover.
+/// Points the primary Service at shard 0's primary. Does nothing while that primary rejects clients because a
+/// planned failover is about to demote it.
 fn route_to_primary(v: &ClusterView<'_>) -> Option<Proposal> {
     let target = ServiceTarget::Primary;
     let service = v.snapshot.kubernetes.service(target)?;
@@ -93,6 +93,8 @@ fn listed_addresses(v: &ClusterView<'_>) -> BTreeSet<IpAddr> {
     listed.chain(v.responding().filter_map(|(_, node)| node.announced_ip())).collect()
 }
 
+/// Assigns the shard's free addresses to members, and updates the routes that have changed. `listed` holds the
+/// addresses that any node still advertises.
 fn route_shard(v: &ClusterView<'_>, shard: Shard, listed: &BTreeSet<IpAddr>, plan: &mut Plan) {
     let shard_addresses: Vec<Address<'_>> = addresses::of_shard(v, shard).collect();
     let mut holders: BTreeMap<u16, Holder> = shard_addresses
@@ -142,8 +144,9 @@ fn remaining_holder(v: &ClusterView<'_>, address: &Address<'_>, listed: &BTreeSe
     (is_needed || listed.contains(&address.ip)).then(|| holder.clone())
 }
 
-/// Returns the members that may claim an address. Members that already hold one go first, so that a
-/// replacement member on the shard's spare address gets the regular address that its predecessor released.
+/// Returns the members that may claim an address. Those that already hold one go first, so that a replacement can
+/// move from the shard's spare address (the extra one for joining members) to the regular address that its
+/// predecessor released.
 fn claimants<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Vec<&'v Member<'a>> {
     if !addresses::are_needed(v, shard) {
         return Vec::new();
@@ -157,7 +160,7 @@ fn claimants<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Vec<&'v Member<'a>
     eligible
 }
 
-/// Returns the free address that the member should take.
+/// Returns the free address that the member should take, or `None` if it should keep what it has.
 ///
 /// A new member starts on the spare address. The regular addresses, which clients already know,
 /// therefore never route to a node that has not joined or has no data.

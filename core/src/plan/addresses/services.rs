@@ -63,6 +63,7 @@ fn report_obstacle(v: &ClusterView<'_>, plan: &mut Plan) {
     }
 }
 
+/// Creates or updates the desired Services. No Service becomes external while a node allows unauthenticated access.
 fn write_services(v: &ClusterView<'_>, desired: &DesiredServices, plan: &mut Plan) {
     let may_expose = !desired.kind.is_external() || external::unauthenticated_access_obstacle(v).is_none();
     for target in &desired.targets {
@@ -82,7 +83,7 @@ fn write_service(
     may_write: bool,
     plan: &mut Plan,
 ) {
-    let (note, known, route) = match v.snapshot.kubernetes.services.get(&target) {
+    let (note, previous_address, route) = match v.snapshot.kubernetes.services.get(&target) {
         Some(ServiceState::Absent) if may_write => {
             let history = &v.snapshot.history.clients;
             let last_known = history.services.get(&target);
@@ -92,14 +93,16 @@ fn write_service(
             let missing_ms =
                 history.missing_since.get(&target).map_or(0, |since| v.snapshot.now.since(*since));
             let is_awaited = missing_ms < IP_RELEASE_TIMEOUT_MS;
-            let known = KnownAddress { ip: last_known.map(|(ip, _)| *ip), node_port, is_awaited };
-            ("the Service is missing", known, route)
+            let previous_address = KnownAddress { ip: last_known.map(|(ip, _)| *ip), node_port, is_awaited };
+            ("the Service is missing", previous_address, route)
         }
         Some(ServiceState::Present(service)) if may_write && needs_update(service, kind) => {
             let route = service.route.clone().or_else(|| initial_route(v, target));
             ("the Service differs from the spec", KnownAddress::default(), route)
         }
         Some(ServiceState::Foreign(conflict)) => {
+            // An internal Service that the operator routes is optional, so a conflict only makes its address
+            // unusable.
             let is_optional = !kind.is_external() && initial_route(v, target).is_some();
             let reason =
                 if is_optional { BlockReason::AddressUnusable } else { BlockReason::ForeignOperator };
@@ -108,7 +111,7 @@ fn write_service(
         Some(ServiceState::Absent | ServiceState::Present(_)) | None => return,
     };
     let name = service_name(&v.snapshot.desired.key.name, target);
-    let step = ApiStep::ApplyService { name, target, kind, known, route };
+    let step = ApiStep::ApplyService { name, target, kind, known: previous_address, route };
     plan.steps.push(Proposal::new(step, Reason::Settings, note));
 }
 
@@ -116,7 +119,7 @@ fn needs_update(service: &ExistingService, kind: ServiceKind) -> bool {
     (service.kind != kind || !service.is_current) && !service.terminating
 }
 
-/// Returns a Service's initial route, or `None` if the operator does not route it.
+/// Returns the Pod that a new Service should point at, or `None` if the operator does not choose its backend.
 fn initial_route(v: &ClusterView<'_>, target: ServiceTarget) -> Option<Route> {
     let to = match target {
         ServiceTarget::AnyMember => None,

@@ -13,7 +13,7 @@ use crate::model::memory_budget::percent_of;
 /// worth the moves.
 const WORTHWHILE_PERCENT: u64 = 90;
 
-/// A stricter threshold, which differs from [`WORTHWHILE_PERCENT`] by more than the measurement noise.
+/// A stricter [`WORTHWHILE_PERCENT`] that prevents flapping. The two differ by more than the measurement noise.
 const CLEARLY_WORTHWHILE_PERCENT: u64 = 85;
 
 /// A shard that has been above the load tolerance for a whole measurement window.
@@ -36,8 +36,8 @@ pub enum BalanceRemedy {
     HotSlot,
 }
 
-/// Returns the imbalance if the busiest shard's load is significant and exceeded the tolerance in every
-/// sample of the window.
+/// Returns the imbalance if the busiest shard's load is at least `facts.floor` and exceeded the tolerance in
+/// every sample of the window.
 pub fn imbalance(facts: &LoadFacts) -> Option<Imbalance> {
     let (shard, load) = facts.load.busiest(&facts.owners).filter(|_| facts.is_current())?;
     if load < facts.floor
@@ -54,6 +54,7 @@ pub fn remedy_with_clear_gain(facts: &LoadFacts) -> BalanceRemedy {
     remedy(facts, CLEARLY_WORTHWHILE_PERCENT)
 }
 
+/// Returns the remedy. A round only counts if it reduces the peak shard load to `max_percent` of its current value.
 fn remedy(facts: &LoadFacts, max_percent: u64) -> BalanceRemedy {
     let layout_within =
         |room| improve_layout(facts, &Draft { layout: facts.owners.clone(), room }, max_percent);
@@ -92,7 +93,7 @@ pub fn round_layout(facts: &LoadFacts) -> Option<Layout> {
 }
 
 /// Returns the layout for this shard count. It evens out slot counts as far as memory allows, and then the
-/// load, if the load is significant.
+/// load, if the busiest shard's load is at least `facts.floor`.
 pub fn scaled_layout(facts: &LoadFacts, shards: u16) -> Layout {
     let headroom_of = |shard| (shard, facts.room.get(&shard).copied().unwrap_or(facts.room_of_new_shard));
     let mut room: BTreeMap<Shard, u64> = (0..shards).map(Shard).map(headroom_of).collect();

@@ -35,7 +35,8 @@ pub struct BalanceScope {
 const WORKER_WEIGHT: i64 = 1 << 40;
 const ZONE_WEIGHT: i64 = 1 << 20;
 
-/// Returns the index of each shard's chosen location. `current` is the current assignment.
+/// Improves the `current` assignment with as few moves as possible. Both it and the result give each shard's index
+/// into `choices`.
 pub fn even_out(
     choices: &BTreeMap<Shard, Vec<Location<'_>>>,
     current: &BTreeMap<Shard, usize>,
@@ -58,16 +59,21 @@ struct Edge {
     from: usize,
     to: usize,
     cost: i64,
+    /// The move that this edge stands for; `None` if it only adjusts a worker's or zone's shard count.
     moved: Option<Move>,
 }
 
+/// The flow network. `initial` and `chosen` give each shard's index into `choices`, at the start and now.
 struct Flow<'c, 'a> {
     choices: &'c BTreeMap<Shard, Vec<Location<'a>>>,
     initial: &'c BTreeMap<Shard, usize>,
     chosen: BTreeMap<Shard, usize>,
     scope: BalanceScope,
+    /// The vertex number of each worker.
     workers: BTreeMap<&'a str, usize>,
+    /// The vertex number of each zone.
     zones: BTreeMap<&'a str, usize>,
+    /// The zone of each worker.
     zone_of: BTreeMap<&'a str, Option<&'a str>>,
 }
 

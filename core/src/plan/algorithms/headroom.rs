@@ -105,8 +105,9 @@ impl Headroom {
         free_bytes(&memory, self.may_evict()).map_or(u64::MAX, |free| free / HEADROOM_PERCENT * 100)
     }
 
-    /// Whether keys may be evicted to reach the new layout: the cluster is a cache whose data would fill
-    /// these shards in any layout, so it evicts keys anyway. Disabling balancing never evicts keys.
+    /// Whether keys may be evicted to reach the new layout. This is allowed if every remaining shard has an
+    /// eviction policy and the data would fill them in any layout, so that keys are evicted anyway. It is never
+    /// allowed when disabling balancing.
     pub fn may_evict(&self) -> bool {
         let (mut used, mut limit) = (0_u64, 0_u64);
         for shard in (0..self.shards).map(Shard) {
@@ -121,7 +122,7 @@ impl Headroom {
     }
 }
 
-/// Estimates the bytes in some of a node's slots from its average slot size.
+/// Estimates the bytes in `subset`, assuming that a node's `data` bytes are spread evenly over its `owned` slots.
 pub fn bytes_in_slots(data: u64, subset: &Slots, owned: &Slots) -> u64 {
     data.saturating_mul(u64::from(subset.len())) / u64::from(owned.len()).max(1)
 }
@@ -146,6 +147,7 @@ fn unevictable_bytes(bytes: u64, source: &Memory, target: &Memory) -> u64 {
     }
 }
 
+/// Whether the node has `maxmemory` and a policy that evicts keys.
 fn is_cache(node: &Memory) -> bool {
     node.limit > 0 && (node.evicts || node.is_volatile)
 }

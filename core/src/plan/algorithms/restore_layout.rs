@@ -16,7 +16,8 @@ use crate::model::{Shard, Slots};
 /// headroom because sizes are estimates. Suggested remedies target the same level.
 const TARGET_FILL_PERCENT: u64 = 75;
 
-/// A layout counts as equally good if its fullest shard is at most this percentage of the other layout's.
+/// A layout counts as no worse than another if its fullest shard is at most this percentage of the size of the
+/// other's fullest shard.
 const EQUIVALENT_PERCENT: u64 = 105;
 
 /// How many large slots to place individually. The counts are tried in order until the layout can be encoded
@@ -150,6 +151,7 @@ impl CapacityCheck<'_> {
         [even, source_layout].into_iter().filter(is_encodable).find(is_acceptable).unwrap_or(spread)
     }
 
+    /// Describes why even the `best` layout does not fit, and how much memory or how many shards would be enough.
     fn remedies(&self, best: &[Slots]) -> TooLarge {
         let (needed, effective_maxmemory) = (self.fullest_shard_bytes(best), self.room().unwrap_or(0));
         let needed_maxmemory = needed.saturating_mul(100) / TARGET_FILL_PERCENT;

@@ -7,7 +7,8 @@ use std::collections::BinaryHeap;
 use crate::model::balance::PerSlot;
 use crate::model::{SlotRange, Slots};
 
-/// A slot may be placed individually once it reaches the mean part size divided by this number.
+/// A slot is *heavy*, and may be placed individually, if it is larger than the mean shard size divided by this
+/// number. Other slots are *light*, and are placed in consecutive runs.
 const HEAVY_SLOT_DIVISOR: u64 = 200;
 
 /// The shortest run of empty slots that is used to even out slot counts.
@@ -133,6 +134,7 @@ fn even_out_counts(empty_slots: &Slots, parts: &mut [Part]) {
     let mut counts: BinaryHeap<_> = parts.iter().map(|part| part.slots.len()).zip(0..).map(Reverse).collect();
     for _ in empty_slots.iter() {
         if let Some(mut fewest) = counts.peek_mut() {
+            // Each entry is `Reverse((slot count, part index))`.
             fewest.0.0 += 1;
         }
     }

@@ -78,6 +78,7 @@ struct SlotAssignment<'a> {
     owner: Vec<Option<Shard>>,
     /// The ranges of each shard before the first move.
     ranges: &'a BTreeMap<Shard, Slots>,
+    /// The slots moved so far, by source and target shard.
     moved: BTreeMap<(Shard, Shard), Vec<SlotRange>>,
     surplus: BTreeMap<Shard, u16>,
     deficit: BTreeMap<Shard, u16>,
@@ -108,7 +109,8 @@ impl<'a> SlotAssignment<'a> {
         }
     }
 
-    /// Moves one slot to the shard `to`, if its owner has too many slots and `to` has too few.
+    /// Moves one slot to the shard `to`, if its owner has too many slots and `to` has too few. Returns whether
+    /// it moved.
     fn move_slot(&mut self, slot: u16, to: Shard) -> bool {
         let Some(slot_owner) = self.owner.get_mut(usize::from(slot)) else { return false };
         let Some(from) = *slot_owner else { return false };
@@ -136,7 +138,7 @@ impl<'a> SlotAssignment<'a> {
         }
     }
 
-    /// Moves slots in order, stopping at the first that the shard already owns or that cannot move.
+    /// Moves `slots` to the shard `to` in order, stopping at the first that it already owns or that cannot move.
     fn grow(&mut self, to: Shard, slots: impl Iterator<Item = u16>) {
         for slot in slots {
             if self.owner.get(usize::from(slot)) == Some(&Some(to)) || !self.move_slot(slot, to) {

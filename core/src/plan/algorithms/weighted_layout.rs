@@ -1,5 +1,6 @@
 //! Computes a layout that shifts slots from busy shards to idle ones. It moves a few heavy slots if that is
-//! enough, and moves light slots in consecutive runs to keep the number of ranges small.
+//! enough, and moves light slots in consecutive runs to keep the number of ranges small. A slot's *weight*
+//! is its measured load.
 //!
 //! No move makes its target as busy as its source was. Each slot moves at most once, and each shard
 //! keeps a slot.
@@ -22,8 +23,8 @@ const HEAVY_PERCENT: u64 = 1;
 /// target.
 const MAX_LOAD_GAP_PERCENT: u64 = 75;
 
-/// The minimum weight of a run of consecutive slots, as a percentage of the weight of the same number of
-/// average slots. A lighter run would move a lot of data for no benefit.
+/// A run of consecutive slots only moves if its mean slot weight is at least this percentage of the cluster's. A
+/// lighter run would move a lot of data for no benefit.
 const MIN_RUN_WEIGHT_PERCENT: u64 = 10;
 
 /// A layout, and the bytes that may still move to each of its shards.
@@ -69,6 +70,7 @@ struct ShardState {
 /// The working state while slots are moved from busy shards to idle ones.
 struct LoadShifter<'f> {
     facts: &'f LoadFacts,
+    /// The mean shard load.
     mean: u64,
     /// The weight of all slots.
     total: u64,
@@ -164,7 +166,8 @@ impl<'f> LoadShifter<'f> {
         light_enough.find(|slot| self.facts.load.bytes.of(*slot) <= free_bytes)
     }
 
-    /// Returns the highest-numbered light slots whose total weight is within the limit.
+    /// Returns the source's highest-numbered light slots that fit within `max_weight` and `free_bytes`, or `None`
+    /// if they carry too little load to be worth moving.
     fn light_run(&self, source: &ShardState, max_weight: u64, free_bytes: u64) -> Option<Vec<u16>> {
         let load = &self.facts.load;
         let (mut run, mut weight, mut bytes, mut worthwhile_len) = (Vec::new(), 0_u64, 0_u64, 0);
@@ -212,6 +215,7 @@ impl<'f> LoadShifter<'f> {
         });
     }
 
+    /// Modifies a shard's state and keeps `by_load` up to date.
     fn change(&mut self, shard: Shard, change: impl FnOnce(&mut ShardState)) {
         if let Some(state) = self.states.get_mut(&shard) {
             self.by_load.remove(&(state.load, shard));

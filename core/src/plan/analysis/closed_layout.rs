@@ -51,9 +51,9 @@ impl ClosedLayout {
         layout.keys().eq(&self.receivers) && all_slots(layout) == all_slots(&self.owners)
     }
 
-    /// Assigns each slot set in `parts` to the shard that already owns most of its slots, so that two shards
-    /// never wait for each other's last slot. Returns an empty layout unless there is exactly one part per
-    /// shard.
+    /// Assigns each slot set in `parts` to a receiver, preferring the one that already owns most of its slots. This
+    /// avoids a deadlock in which two shards each need the other's last slot. Returns an empty layout unless there
+    /// is exactly one part per receiver.
     pub(crate) fn assign(&self, parts: &[Slots]) -> Layout {
         let mut layout = Layout::new();
         if parts.len() != self.receivers.len() {

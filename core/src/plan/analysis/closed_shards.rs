@@ -54,13 +54,13 @@ pub fn closed_shards(v: &ClusterView<'_>) -> BTreeSet<Shard> {
     }
 }
 
-/// Whether the shard is being closed even though it has keys.
+/// Whether `status.inSync` marks the shard for closing because it lacks confirmed writes. It may still have keys.
 pub(crate) fn is_closing(v: &ClusterView<'_>, shard: Shard) -> bool {
     v.snapshot.recorded.in_sync.get(&shard).is_some_and(|set| set.recovery() == Some(Recovery::Closing))
 }
 
-/// Whether the node may have been unreachable when its shard was closed, in which case its ACL does not
-/// show whether the shard is open.
+/// Whether the shard is being refilled, and the node is neither its primary nor in its in-sync set. Such a node may
+/// have been unreachable when the shard was closed, so its ACL does not show whether the shard is open.
 fn is_excluded_copy(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
     let Some(set) = v.snapshot.recorded.in_sync.get(&member.pod.shard) else { return false };
     let is_primary = v.primary(member.pod.shard).is_some_and(|(_, primary)| primary.id == node.id);
@@ -79,9 +79,9 @@ fn was_in_service(v: &ClusterView<'_>) -> bool {
     v.all_members().any(|member| member.pod.gate.is_some())
 }
 
-/// Whether the shard's slot owner has keys and is not closed. It may be a primary that returned after
-/// being given up, or a node that was assigned the slots manually. If no primary responds, the
-/// in-service replicas are checked instead.
+/// Whether the shard holds keys that did not come from a restore: its slot owner has keys, and the restore user is
+/// not enabled there. The owner may be a primary that returned after being given up, or a node that was assigned
+/// the slots manually. If no primary responds, the in-service replicas are checked instead.
 fn has_user_keys(v: &ClusterView<'_>, shard: Shard) -> bool {
     let has_primary = v.primary(shard).is_some();
     let is_data_holder = |member: &&Member<'_>| {
@@ -128,7 +128,7 @@ pub fn desired_load<'a>(v: &ClusterView<'a>) -> Option<DesiredLoad<'a>> {
             let backup =
                 desired.backup.as_ref().filter(|backup| backup.refills || v.snapshot.is_loading_rewind())?;
             let refill_source = v.snapshot.recorded.refill_from.as_ref();
-            // Every other attempt reads the storage in the spec, in case the files were moved there.
+            // Attempts alternate between the recorded storage and the spec's, in case the files were moved.
             let failures = record.run.as_ref().map_or(0, |run| run.failures);
             let storage = refill_source
                 .filter(|_| failures % 2 == 0)

@@ -13,7 +13,7 @@ use crate::view::{ClusterView, Member};
 /// The result of a declaration.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum DeathConfirmation {
-    /// The node is confirmed dead.
+    /// The declaration is accepted, because nothing suggests that the node is alive.
     Believed,
     /// The node may still be alive. The message explains why, and what to do instead.
     Refused(String),
@@ -70,8 +70,8 @@ fn evidence_of_life(v: &ClusterView<'_>, id: &NodeId) -> Option<String> {
 /// Message fragment that warns about giving up a member that may be the last copy.
 pub(crate) const DATA_LOSS_WARNING: &str = " and lose any data that only it holds";
 
-/// Returns instructions for giving up an unresponsive member. `consequence` describes what would be lost.
-/// They never suggest tainting a Ready worker because of a single server, which may only be paused.
+/// Returns instructions for giving up an unresponsive member. `consequence` is a message fragment that says what
+/// would be lost. Tainting a Ready worker is never suggested, because the server on it may only be paused.
 pub(crate) fn give_up_advice(v: &ClusterView<'_>, member: &Member<'_>, consequence: &str) -> String {
     if let Some(worker) = v.snapshot.worker_of(member.pod).filter(|worker| worker.is_given_up()) {
         return taint_advice(&worker.name, consequence);

@@ -4,7 +4,7 @@
 //! writes for its whole timeout (measured on Valkey 8.0.1, 8.1.1 and 9.1.2). It is therefore sent
 //! only to a replica that will win:
 //!
-//! - It is in sync, and knows the partly migrated slots of the primary.
+//! - It is in sync, and has the same migrating and importing slots as the primary.
 //! - A majority of the slot owners, including every responsive one, lists it as a replica of this
 //!   primary.
 //! - It has working links to and from a majority of the slot owners, because it requests each vote
@@ -118,7 +118,7 @@ fn can_win_election(v: &ClusterView<'_>, candidate: &NodeReport, primary: &NodeR
     };
     let voters = 1 + lists.listed_owners(primary);
     let majority = voters / 2 + 1;
-    // A podless primary votes like any other.
+    // A primary whose Pod is gone but whose node still runs also votes, so count it separately.
     let podless_vote = usize::from(v.by_id(&primary.id).is_none());
     let reachable_voters = lists.reached_owners(candidate);
     let deliverable_votes = lists.count_owners_if(id, |entry| is_reached_replica_of(entry, primary));

@@ -25,7 +25,7 @@ pub(crate) enum Spread {
     Wide,
     /// Exactly half of them, so that neither side of a partition can elect a replica.
     Halved,
-    /// A minority, so that only the lost side of a partition can elect replicas.
+    /// A minority, so that if that domain is partitioned off, only its side can elect replicas.
     Concentrated,
 }
 
@@ -34,7 +34,8 @@ pub(crate) struct FailureDomains<'v, 'a> {
     view: &'v ClusterView<'a>,
     has_zones: bool,
     missing: Vec<MissingPrimary<'v, 'a>>,
-    /// The number of dead primaries that may have been on the other side of a partition.
+    /// The number of dead primaries whose worker has no responsive node, so that they may have been on the other
+    /// side of a partition.
     dead_across_partition: usize,
     /// The number of primaries in each domain.
     primaries: BTreeMap<Option<Domain<'a>>, usize>,
@@ -47,10 +48,10 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
         let has_zones = zones.next().is_some_and(|first| zones.any(|zone| zone != first));
         let (missing, dead): (Vec<_>, Vec<_>) =
             missing_primaries(view).into_iter().partition(|primary| primary.proof_of_death(view).is_none());
-        let is_reached =
+        let has_responsive_node =
             |worker| view.responding().any(|(member, _)| member.pod.worker.as_ref() == Some(worker));
         let dead_across_partition =
-            dead.iter().filter(|primary| !primary.worker(view).is_some_and(is_reached)).count();
+            dead.iter().filter(|primary| !primary.worker(view).is_some_and(has_responsive_node)).count();
         let domains = Self { view, has_zones, missing, dead_across_partition, primaries: BTreeMap::new() };
         Self { primaries: domains.count_primaries(), ..domains }
     }
@@ -116,8 +117,8 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
         &self.missing
     }
 
-    /// Whether the missing primaries can elect replicas on their side. With fewer than three primaries, a
-    /// missing majority includes all of them.
+    /// Whether the missing primaries can elect replicas on their side of a partition. That takes at least three
+    /// primaries: with fewer, no majority is left to vote once one has failed.
     pub(crate) fn can_elect_across_partition(&self) -> bool {
         self.is_majority_missing() && self.view.peer_lists().voters() >= 3
     }
@@ -140,8 +141,8 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
         v.shards().filter(|(_, members)| members.iter().any(|m| may_hold_copy(v, m))).count() >= quorum
     }
 
-    /// Returns the domain of the missing primaries, if all are in the same one and their workers are
-    /// lost.
+    /// Returns the one domain that contains all missing primaries, provided that their workers are lost and they
+    /// cannot have elected a replica in another domain.
     pub(crate) fn lost_domain(&self) -> Option<Domain<'a>> {
         let domain = self.of_missing(self.missing.first()?)?;
         let lost = &self.view.snapshot.history.lost_primaries;

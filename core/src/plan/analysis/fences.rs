@@ -61,8 +61,9 @@ impl OtherCopies {
         copies
     }
 
-    /// Returns how many replicas the fence requires: one more than share the member's failure domain,
-    /// capped at the number of other copies. Returns `None` if no fence is needed.
+    /// Returns how many replicas the fence requires: one more than the in-sync copies in the member's failure
+    /// domain, so that at least one is outside it, but no more than there are other copies. Returns `None` if no
+    /// fence is needed because all copies share a worker.
     pub(crate) fn needed_replicas(&self) -> Option<u64> {
         if !self.spans_workers {
             return None;
@@ -71,9 +72,9 @@ impl OtherCopies {
     }
 }
 
-/// Whether an unresponsive replica may be promoted although no known Pod counts as a copy of the shard. It
-/// must not be proven dead, and either it was in sync before it began leaving, or this process cannot reach
-/// the API server and so may have missed its Pod.
+/// Whether an unresponsive replica could be promoted even though it does not count as one of the shard's copies.
+/// This applies if it is not proven dead, and either it was seen in sync with this primary, or this process may
+/// have missed its Pod because it is not the leader or cannot reach the API server.
 fn may_be_promoted<'a>(v: &ClusterView<'a>, replica: &'a NodeId, primary: &NodeReport) -> bool {
     let was_in_sync = v.snapshot.history.synced_with(replica, &primary.id).is_some();
     (was_in_sync || !may_renew_fences(v.snapshot))
@@ -98,8 +99,9 @@ pub(crate) fn is_reached_by_all_replicas(v: &ClusterView<'_>, shard: Shard) -> b
         .all(|replica| replica.peers.get(&primary.id).is_some_and(Peer::is_reached))
 }
 
-/// Whether this process may renew the fence of a node whose other copies are unreachable. If so, no
-/// other process can acquire the Lease before the renewed fences trip.
+/// Whether this process may renew (postpone the tripping of) the fence of a node whose other copies are
+/// unreachable. It must be the leader and have heard from the API server so recently that the renewed fence would
+/// trip before another process could acquire the Lease.
 pub fn may_renew_fences(s: &Snapshot) -> bool {
     s.leadership == LeadershipState::Leader && s.api_silence_ms <= RENEW_WITHOUT_LEASE_MS
 }
@@ -160,7 +162,8 @@ fn has_effective_fence<'a>(
     true
 }
 
-/// Whether the replica was seen in sync with this primary, and is not recorded as unlinked.
+/// Whether the replica was seen in sync with this primary, and has not since lost its link while the primary kept
+/// running.
 fn was_linked(v: &ClusterView<'_>, replica: &NodeId, primary: &NodeId) -> bool {
     let history = &v.snapshot.history;
     history.synced_with(replica, primary).is_some() && !history.copies.unlinked_since.contains_key(replica)

@@ -42,8 +42,8 @@ pub(crate) fn all_nodes_respond(v: &ClusterView<'_>) -> bool {
     })
 }
 
-/// Returns an unresponsive, stopping member that may own the slots with no known owner. That remains
-/// possible while it is running on a worker that has not been given up.
+/// If some slots have no known owner, returns an unresponsive, stopping member that may own them: one that is still
+/// running on a worker that is neither unreachable nor out of service.
 pub(crate) fn unresponsive_stopping_member<'a, 'v>(v: &'v ClusterView<'a>) -> Option<&'v Member<'a>> {
     if !v.snapshot.recorded.formation_started || v.owned_slots().is_all() {
         return None;
@@ -55,7 +55,8 @@ pub(crate) fn unresponsive_stopping_member<'a, 'v>(v: &'v ClusterView<'a>) -> Op
     })
 }
 
-/// Whether all preparations are done, so that the nodes may be introduced to each other.
+/// Whether the nodes may be introduced with `CLUSTER MEET`: they respond, all slots are assigned, replication is
+/// enabled, and each node that has yet to join its peers has a config epoch.
 pub(crate) fn may_meet(v: &ClusterView<'_>) -> bool {
     v.snapshot.recorded.formation_started
         && all_nodes_respond(v)
@@ -104,6 +105,7 @@ pub(crate) fn lists_as_reported(list: &PeerList<'_>, node: &NodeReport) -> bool 
     list.line(&node.id).is_some_and(|p| !p.handshake && role_matches(p))
 }
 
+/// Whether the node uses the regular `cluster-node-timeout` rather than the short one for formation.
 pub(crate) fn has_final_timeout(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let final_timeout = v.snapshot.desired.node_timeout_ms().to_string();
     valkey_config::is_in_effect(node, "cluster-node-timeout", &final_timeout, &v.snapshot.valkey.applied)

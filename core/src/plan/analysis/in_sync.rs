@@ -31,17 +31,17 @@ pub(crate) fn may_promote(
     replica: &NodeReport,
 ) -> bool {
     let Some(set) = in_sync_set_for(v, primary) else { return true };
-    // If the set is in doubt, the shard is already known to lack confirmed writes. Every copy lacks the same
-    // ones as its primary, so that does not disqualify the replica.
+    // A set is in doubt once the shard is known to lack confirmed writes. Every copy then lacks the same writes as
+    // its primary, so that does not disqualify the replica.
     set.members.contains_key(&replica.id) && (set.is_in_doubt() || missing_branch(v, set, replica).is_none())
 }
 
-/// Whether none of this primary's replicas may be promoted, although some have been in use. If all are
-/// unused, the lost-shard rules apply instead.
+/// Whether none of this primary's replicas may be promoted, although at least one has keys, was opened to clients
+/// after a restore, or is in a shard that lacks confirmed writes. Otherwise the lost-shard rules apply.
 pub(crate) fn has_only_excluded_replicas(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> bool {
     let replicas = || primary.replicas.iter().filter_map(|member| member.node());
-    let is_closing = in_sync_set_for(v, primary).is_some_and(InSyncSet::is_in_doubt);
-    let was_used = |node: &NodeReport| is_closing || node.keys > 0 || admits_restore(node) == Some(false);
+    let lacks_confirmed_writes = in_sync_set_for(v, primary).is_some_and(InSyncSet::is_in_doubt);
+    let was_used = |node: &NodeReport| lacks_confirmed_writes || node.keys > 0 || admits_restore(node) == Some(false);
     replicas().any(was_used) && !replicas().any(|node| may_promote(v, primary, node))
 }
 
@@ -58,8 +58,8 @@ pub(crate) fn unseen_successor<'a>(v: &ClusterView<'a>, shard: Shard) -> Option<
     if is_older && is_unaccounted_for(v, set, &set.primary) { Some(&set.primary) } else { None }
 }
 
-/// Returns the branch of the shard's write history in which the backup journal has confirmed writes that the
-/// node is missing.
+/// Returns the journal branch with confirmed writes that the node lacks, if any. A branch is ignored once the shard
+/// is being reloaded or the loss is accepted.
 pub(crate) fn missing_branch<'a>(
     v: &ClusterView<'a>,
     set: &InSyncSet,

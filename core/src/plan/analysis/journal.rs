@@ -23,11 +23,12 @@ pub fn journal_report(s: &Snapshot) -> Option<&JournalReport> {
     journal_settings(s).and(contact.report.as_ref())
 }
 
-/// Fingerprints everything whose change requires a new Pod, including its password and the operator version.
+/// Fingerprints everything whose change requires a new journal Pod, including its password and the operator
+/// version.
 pub(crate) fn journal_fingerprint(s: &Snapshot, settings: &BackupSettings) -> Fingerprint {
     let password = s.secrets.system_users.as_ref().map(|accounts| &accounts.transfer);
-    let process = (s.desired.template.tls.is_some(), password, env!("CARGO_PKG_VERSION"));
-    fingerprint_of(&(storage_with_keys(s, settings), &settings.pod, settings.journal_interval_ms, process))
+    let process_settings = (s.desired.template.tls.is_some(), password, env!("CARGO_PKG_VERSION"));
+    fingerprint_of(&(storage_with_keys(s, settings), &settings.pod, settings.journal_interval_ms, process_settings))
 }
 
 /// Identifies the storage in the spec and the current version of its encryption keys. The kubelet takes
@@ -37,9 +38,9 @@ pub(crate) fn storage_with_keys(s: &Snapshot, settings: &BackupSettings) -> Fing
     fingerprint_of(&(&settings.storage, &s.secrets.backup_keys_version))
 }
 
-/// Returns the fingerprint of the storage that a journal Pod must write to in order to confirm writes. While
-/// a refill of a lost shard would read the previous storage or stop at a rewind's target time, new writes
-/// could not be recovered, so this returns a value that matches no Pod.
+/// Returns the fingerprint of the storage that a journal Pod must write to in order to confirm writes. Returns a
+/// value that matches no Pod while a refill could not recover new writes, because it would read the previous
+/// storage or stop at a rewind's target time.
 pub(crate) fn confirming_storage(s: &Snapshot) -> Fingerprint {
     match journal_settings(s) {
         Some(settings) if !is_changing_storage(s) && s.rewind_without_backup().is_none() => {
@@ -90,7 +91,7 @@ pub(crate) fn is_journal_starting(v: &ClusterView<'_>) -> bool {
         && journal_report(s).is_none_or(|report| !report.has_begun && report.problem.is_none())
 }
 
-/// Whether a new shard's primary must wait for the journal to follow it before receiving slots.
+/// Whether a new shard's primary must wait for the journal to start recording it before receiving slots.
 /// Otherwise writes to those slots could not be restored until the next backup.
 pub(crate) fn awaits_journal(v: &ClusterView<'_>, primary: &Member<'_>) -> bool {
     let s = v.snapshot;

@@ -37,8 +37,8 @@ pub(crate) fn shortage(v: &ClusterView<'_>, headroom: &Headroom, moves: &[SlotMo
     headroom.shortage(moves, |m| v.primary(m.from).map_or(0, |(_, node)| max_bytes_in(v, node, &m.slots)))
 }
 
-/// Returns a layout for the shards of `headroom` that ignores load: equal slot counts if they fit, and otherwise
-/// as close to equal as the sizes allow.
+/// Returns a layout for `headroom.shards` shards, based on data sizes rather than load. Slot counts are equal if
+/// that fits in memory, and otherwise as close to equal as possible.
 pub(crate) fn layout_by_sizes(v: &ClusterView<'_>, headroom: &Headroom, owners: &Layout) -> Layout {
     let even = balancing_moves(owners, headroom.shards);
     if shortage(v, headroom, &even).is_none() {
@@ -117,6 +117,7 @@ pub(crate) fn layout_refusal(v: &ClusterView<'_>, shortage: Shortage) -> Blocked
     refusal(v, subject, shortage, remedy)
 }
 
+/// Builds the `WouldNotFit` problem for a shortage. Its message starts with `subject` and ends with `remedy`.
 fn refusal(
     v: &ClusterView<'_>,
     subject: &str,

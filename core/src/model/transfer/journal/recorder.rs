@@ -2,7 +2,8 @@
 //! include, and which writes are durable once the segment is stored. The caller reads and buffers the
 //! streams.
 //!
-//! A *claim* states that replaying a stream up to an offset reproduces certain slots at a given time.
+//! A *claim* states that replaying a stream up to an offset reproduces certain slots at a given time. To
+//! *close* a segment is to finalize its contents before it is stored.
 
 mod claims;
 mod confirmations;
@@ -38,13 +39,13 @@ pub struct Recorder {
     round: u64,
     /// The last claim of each slot.
     claimed: SlotMap<ClaimPosition>,
-    /// The last claim of each slot that a replay from `base` reaches.
+    /// The last claim of each slot that a replay from `base` can reach without a gap.
     replayable: SlotMap<ClaimPosition>,
     timeline: Timeline,
     confirmed: ConfirmedWrites,
     /// The newest snapshot, from which a replay starts.
     base: Option<Base>,
-    /// The last use of any encryption key that this Pod no longer has.
+    /// When a key that this Pod no longer has was last used for encryption. Data up to then may be unreadable.
     unreadable_until: Option<Moment>,
     /// Whether the previous Pod may still store data that this Pod missed.
     is_taking_over: bool,
@@ -58,16 +59,15 @@ struct Stream {
     primary: Option<Primary>,
     /// When the stream last had a reader, or was inherited from the previous Pod.
     needed_at: Moment,
-    /// The end of the last whole command that was read.
+    /// The end offset of the last complete command that was read.
     read: u64,
-    /// The end of the last write that was read.
+    /// The end offset of the last write command that was read.
     last_write: u64,
     /// The offset up to which an earlier Pod read the stream. Any of those bytes may be writes.
     inherited: u64,
     /// The last observation round for which writes were confirmed as durable.
     confirmed_round: u64,
-    /// The offset up to which the stream is in closed segments; `None` before its first chunk in this
-    /// run.
+    /// The offset up to which the stream is in closed segments; `None` until this Pod closes a chunk of it.
     closed: Option<u64>,
     /// The end offset and command name of each flush that is not in the timeline yet.
     flushes: Vec<(u64, &'static str)>,
@@ -101,7 +101,9 @@ struct ClaimPosition {
     /// The observation round; 0 for a claim inherited from the previous Pod.
     round: u64,
     at: Moment,
+    /// Whether the claim also names the target of a key-by-key migration.
     has_importer: bool,
+    /// Whether the owner lacked confirmed writes.
     is_stale: bool,
 }
 
@@ -220,6 +222,8 @@ impl Recorder {
         Some(from)
     }
 
+    /// Returns the state to resume from: the primary's own stream, or else the stream that it replicated before its
+    /// promotion, cut off at the promotion.
     fn resumable_stream(&self, primary: &Primary) -> Option<Stream> {
         if let Some(same) = self.streams.get(&primary.end.id) {
             return Some(same.clone());
@@ -302,6 +306,7 @@ impl Recorder {
         });
     }
 
+    /// Whether a replay from the newest snapshot can reach the end of this stream.
     fn is_replayable(&self, id: &str) -> bool {
         let stream_and_base = self.streams.get(id).zip(self.base.as_ref());
         stream_and_base.is_some_and(|(stream, base)| stream.track.is_reached_from(base))

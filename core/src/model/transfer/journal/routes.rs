@@ -111,6 +111,7 @@ pub struct Replay {
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct SlotState {
     owner: Route,
+    /// For a partly migrated slot, the target's route and the offset before which its data is ignored.
     importer: Option<(Route, u64)>,
     /// The time of the slot's claim, and the run (one journal Pod's lifetime) that recorded it.
     claim: Option<(Moment, String)>,
@@ -132,8 +133,11 @@ pub struct Routes {
     until: Option<Moment>,
     /// The longest route that ends in each stream, by replication ID.
     longest_by_stream: BTreeMap<String, Route>,
+    /// Each slot's state in the backup, before any replay.
     in_snapshot: SlotMap<SlotState>,
+    /// Each slot's state after the claims applied so far.
     states: SlotMap<SlotState>,
+    /// Slots with later writes that the journal cannot recover.
     behind: Slots,
     /// Slots that restarted empty after a data loss. Their later writes do not apply to the snapshot.
     abandoned: Slots,
@@ -224,6 +228,8 @@ impl Routes {
         Some(route)
     }
 
+    /// Advances the claim's slots to the claim, or marks them as `behind` if a replay cannot reach it. `run`
+    /// identifies the journal Pod that recorded the claim.
     fn apply(&mut self, claim: &Claim, run: &str) {
         if claim.is_stale && self.until.is_none() {
             return;

@@ -24,7 +24,7 @@ pub struct Header {
     pub claims: Vec<Claim>,
     /// The streams that were being recorded. The next Pod continues them.
     pub tracks: Vec<Track>,
-    /// The history of the whole journal.
+    /// The whole journal's restorable times, gaps and flushes.
     pub timeline: Timeline,
     /// The writes that clients may be told are durable once this segment is stored.
     #[serde(default, skip_serializing_if = "ConfirmedWrites::is_empty")]
@@ -67,7 +67,7 @@ impl Chunk {
 pub struct Claim {
     /// A time shortly after the offset was observed, by the journal Pod's clock.
     pub at: Moment,
-    /// The slots.
+    /// The slots that the claim covers.
     pub slots: Slots,
     /// The slot owner's stream position. It is always on a command boundary and outside any
     /// transaction.

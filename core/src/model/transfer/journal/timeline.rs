@@ -130,8 +130,9 @@ impl Timeline {
         later.map(|(_, slots)| slots.clone()).unwrap_or_default()
     }
 
-    /// Returns the restorable time window for a snapshot that completed at `finished_at`.
-    /// `deleted_from` is the time after which segments were deleted, if any.
+    /// Returns the times that can be restored from a snapshot that completed at `finished_at`. `start` is the
+    /// journal position at which its replay begins. `deleted_from` is the time after which segments were deleted,
+    /// if any.
     pub fn window_of(
         &self,
         start: &Start,

@@ -42,7 +42,8 @@ pub struct Track {
     /// arrived.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub importing: Vec<(Slots, u64)>,
-    /// Whether any gap before `since` has been recorded in the timeline.
+    /// Whether the start of the recording is accounted for: either no writes are missing before `since`, or the gap
+    /// is in the timeline.
     pub is_settled: bool,
     /// The primary's `maxmemory` in bytes, if known. 0 means no limit.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -115,6 +116,7 @@ impl Track {
         self.shrunk_at.is_some_and(|at| at > base.start.bookmark.at)
     }
 
+    /// Records the primary's `maxmemory`, and sets `shrunk_at` if the limit is new or lower.
     pub(super) fn note_maxmemory(&mut self, bytes: u64, at: Moment) {
         if let Some(before) = self.maxmemory.replace(bytes)
             && bytes > 0
@@ -124,6 +126,8 @@ impl Track {
         }
     }
 
+    /// Whether the position lies in the gap-free recording, on this stream or on an ancestor before it branched
+    /// off.
     fn includes(&self, position: &StreamPosition) -> bool {
         let is_shared =
             |former: &StreamPosition| former.id == position.id && position.offset <= former.offset;

@@ -14,8 +14,8 @@ use crate::view::{ClusterView, Member};
 /// How long a previous primary must go without redirecting a client before it may exit, in milliseconds.
 const QUIET_MS: i64 = 5_000;
 
-/// The maximum time that a previous primary keeps redirecting, in milliseconds. Lettuce refreshes the
-/// topology at most every 30 s (`adaptiveRefreshTriggersTimeout`).
+/// The maximum time that a previous primary is kept running to redirect clients, in milliseconds. The Lettuce
+/// client refreshes its topology at most every 30 s (`adaptiveRefreshTriggersTimeout`).
 const MAX_REDIRECTING_MS: i64 = 35_000;
 
 /// How long a departing node must go without a new client connection before it counts as unused, in
@@ -52,8 +52,8 @@ pub(crate) fn visits<'a>(
         .map(|(target, route_use)| (*target, *route_use))
 }
 
-/// Returns when a new route should have propagated to all workers, given that it started working for
-/// the operator at `ended`.
+/// Returns when a route change should have reached all workers. `ended` is when the operator saw the new route
+/// replace the old one.
 pub(crate) fn propagation_deadline(v: &ClusterView<'_>, ended: Moment) -> Moment {
     ended.plus_ms(v.snapshot.desired.access.min_reachable_ms.min(SERVICE_TIMEOUT_MS))
 }
@@ -61,7 +61,8 @@ pub(crate) fn propagation_deadline(v: &ClusterView<'_>, ended: Moment) -> Moment
 /// Returns the Services whose clients may be stuck on this member, each with the time its route
 /// changed.
 ///
-/// A stable address only counts for a while, because some cluster clients cause redirects indefinitely.
+/// Except for the primary Service, a Service is only returned for `CLIENT_WATCH_MS` after the change, because some
+/// cluster clients cause redirects indefinitely.
 pub(crate) fn rerouted_services(
     v: &ClusterView<'_>,
     member: &Member<'_>,
@@ -114,6 +115,7 @@ pub(crate) fn is_still_routed_to(v: &ClusterView<'_>, member: &Member<'_>, node:
     } else {
         s.desired.shards().any(|other| v.primary(other).is_some())
     };
+    // Monitoring has only just started, so there is no connection history yet.
     let is_unobserved =
         s.history.clients.activity.get(&node.id).is_some_and(|activity| activity.since == s.now);
     let may_have_clients = is_unobserved || has_new_connections(v, node);

@@ -23,8 +23,8 @@ pub(crate) struct DesiredEndpoints<'a> {
 enum InternalNames {
     /// Hostnames in this domain.
     InDomain(String),
-    /// Nodes keep their current names, because DNS or their certificates may not cover the new names. A
-    /// node without a name gets one in this domain, because clients are redirected to hostnames.
+    /// Nodes stay in their current domain, because DNS or their certificates may not cover the one in the spec. A
+    /// node without a hostname gets one in this domain, which is already in use.
     Kept(String),
     /// No hostnames.
     Disabled,
@@ -115,8 +115,8 @@ impl<'a> DesiredEndpoints<'a> {
     }
 }
 
-/// Returns the name of the member's Service if that resolves, and otherwise its Pod's hostname. Returns
-/// `None` until that is known.
+/// Returns the first label of the member's hostname: its Service's name if that resolves, and otherwise its Pod's
+/// hostname. Returns `None` while the DNS lookup is pending.
 fn first_dns_label(
     v: &ClusterView<'_>,
     member: &Member<'_>,
@@ -142,7 +142,8 @@ fn has_unresponsive_member(v: &ClusterView<'_>) -> bool {
     v.all_members().any(|m| m.pod.phase == Phase::Running && m.node().is_none())
 }
 
-/// Returns the initial endpoint for external clients, once every member in service is reachable as specified.
+/// Returns the endpoint that external clients connect to first. Returns `None` until every member in service is
+/// reachable at the external endpoint that the spec asks for.
 pub(crate) fn seed_endpoint(v: &ClusterView<'_>) -> Option<Endpoint> {
     let desired = external::is_in_use(v).then(|| DesiredEndpoints::new(v))?;
     let names = desired.external.as_ref().filter(|names| !names.is_frozen)?;

@@ -38,7 +38,7 @@ pub(crate) fn is_in_use(v: &ClusterView<'_>) -> bool {
         && v.responding().any(|(_, node)| external_endpoint(v, node).is_some())
 }
 
-/// Whether external clients can reach this member. Always true without external access.
+/// Whether external clients can reach this member. Always true while external access is not in use.
 pub(crate) fn is_reached(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     if !is_in_use(v) {
         return true;
@@ -54,6 +54,7 @@ pub(crate) fn ignores_ports(v: &ClusterView<'_>, version: Version) -> bool {
     version < CLIENT_PORTS_SINCE && v.snapshot.desired.access.external.is_some() && are_ports_in_use(v)
 }
 
+/// Whether any node announces a port other than the default client port.
 fn are_ports_in_use(v: &ClusterView<'_>) -> bool {
     v.responding().any(|(_, node)| node.endpoint().is_some_and(|endpoint| endpoint.port != CLIENT_PORT))
 }
@@ -125,6 +126,8 @@ pub(crate) fn first_obstacle(v: &ClusterView<'_>, external: &External) -> Option
         return Some(obstacle);
     }
     let s = v.snapshot;
+    // New Pods start from the system users' Secret and the `ConfigMap`. Both must be up to date, with no password
+    // rotation in progress.
     let has_current_files = s.secrets.system_users.as_ref().is_some_and(|u| u.renew.is_none() && !u.former)
         && !s.kubernetes.outdated_objects.contains(&Object::ConfigMap);
     let has_desired_mode = |node: &NodeReport| match s.desired.template.tls {

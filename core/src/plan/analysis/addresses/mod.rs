@@ -45,6 +45,7 @@ impl Address<'_> {
         self.holder().zip(member.node()).is_some_and(|(holder, node)| holder.node == node.id)
     }
 
+    /// Whether the operator has pointed the Service at this member's Pod, whichever node holds the address.
     pub(crate) fn leads_to(&self, member: &Member<'_>) -> bool {
         self.route.is_some_and(|route| route.to == member.pod.place())
     }
@@ -139,12 +140,13 @@ pub(crate) fn fit(v: &ClusterView<'_>, member: &Member<'_>, index: u16) -> Fit {
     }
 }
 
-/// Whether the member announces a temporary address, which most clients do not know.
+/// Whether the member announces an address that it cannot keep, usually the spare, which most clients do not know.
 pub(crate) fn uses_spare_address(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     announced_by(v, member).is_some_and(|address| fit(v, member, address.index) != Fit::Permanent)
 }
 
-/// Whether the hostname of the member's address would resolve to two nodes.
+/// Whether the member announces an address that is named after another Pod, so that its hostname would resolve to
+/// two nodes.
 pub(crate) fn has_ambiguous_name(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     announced_by(v, member).is_some_and(|address| fit(v, member, address.index) == Fit::Reserved)
 }

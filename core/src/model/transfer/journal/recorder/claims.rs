@@ -49,6 +49,8 @@ impl Recorder {
         }
     }
 
+    /// Builds a primary's claims: one for its slots that are not migrating, and one per group of migrating slots.
+    /// Slots that a primary with a higher epoch also reports are left out.
     fn observation_of(&self, primary: &Primary, importers: &[Primary], at: Moment) -> Observation {
         let with_higher_epoch =
             self.connected_streams().map(|(_, other)| other).filter(|other| other.epoch > primary.epoch);
@@ -131,7 +133,8 @@ impl Recorder {
         may_arrive(&observation.primary.end) && importers.all(|importer| may_arrive(&importer.end))
     }
 
-    /// Advances a track to the observed offset.
+    /// Updates the stream's track (its stored recording state) from the observation, and adds any flushes and
+    /// unobserved periods to the timeline.
     fn advance_track(&mut self, observation: &Observation, closed_at: Moment) {
         let Some(stream) = self.streams.get_mut(&observation.primary.end.id) else { return };
         if stream.last.as_ref().is_some_and(|last| last.round > observation.round) {
@@ -168,8 +171,8 @@ impl Recorder {
         stream.last = Some(observation.clone());
     }
 
-    /// Records a claim for the slots that have no later claim. Returns it unless it repeats the
-    /// previous claim.
+    /// Records the claim for those of its slots that no later round has claimed. Returns it for the segment header,
+    /// unless it adds nothing to the previous claim.
     fn emit_claim(&mut self, mut claim: Claim, round: u64) -> Option<Claim> {
         claim.slots = claim.slots.minus(&self.claimed.slots_where(|latest| latest.round > round));
         if claim.slots.is_empty() {

@@ -47,7 +47,8 @@ impl Recorder {
         stream.track.written_to.is_subset(&durable_slots)
     }
 
-    /// Extends a stream's confirmed branch, and returns the offset to acknowledge.
+    /// Records a stream's writes as confirmed, and returns the offset to acknowledge. `is_first` means that the
+    /// journal had no confirmed writes before this segment.
     fn confirm_stream(&mut self, id: &str, is_first: bool) -> Option<u64> {
         let observation = self.streams.get(id)?.last.clone()?;
         let (primary, ancestors) = (&observation.primary, self.ancestors_of(&observation.primary).to_vec());
@@ -88,6 +89,7 @@ impl Recorder {
         }
     }
 
+    /// Returns a journal branch with confirmed writes that this primary lacks, if any.
     fn missing_from(&self, primary: &Primary) -> Option<&ConfirmedBranch> {
         self.confirmed.missing_from(&Ancestry::of_primary(self.ancestors_of(primary), &primary.end.id))
     }
@@ -107,7 +109,8 @@ impl Recorder {
             .collect()
     }
 
-    /// Drops the confirmed writes that the operator allows this primary to lack.
+    /// Forgets the confirmed writes that this primary lacks, if the operator has waived them because the shard was
+    /// reloaded or the user accepted the loss.
     pub(super) fn drop_accepted_loss(&mut self, primary: &Primary) {
         let Some(id) = primary.waived.as_ref().filter(|_| self.is_stale(primary)) else { return };
         self.confirmed.forget(id);
