@@ -34,8 +34,8 @@ pub(super) fn all_rules() -> impl Iterator<Item = &'static Rule> {
 
 /// Applies the objects that Pods depend on, and keeps the running nodes serving.
 ///
-/// This comes first because clients may be waiting for it, so it must not queue behind the other steps
-/// of its shard.
+/// This comes first because clients may be waiting for these steps, so they must not queue behind the other
+/// steps of their shard.
 const ESSENTIALS: &[Rule] = &[
     ("Kubernetes objects", configuration::objects::apply_objects),
     ("in-sync sets", failover::in_sync::record_in_sync_sets),
@@ -108,8 +108,8 @@ const SLOT_LAYOUT: &[Rule] = &[
     ("scale in", slots::scale_in::drain_removed_shards),
 ];
 
-/// Reconciles each shard's members with the spec. Pods are placed in this order, so prestarts, which
-/// only save time, come last.
+/// Reconciles each shard's members with the spec. Pods are assigned to workers in this order, so starting
+/// replacements ahead of their turn (prestarting), which only saves time, comes last.
 ///
 /// This precedes the optimisations because redundancy matters more than an even distribution.
 const MEMBERS: &[Rule] = &[

@@ -18,7 +18,7 @@ const PING_OVERDUE_MS: i64 = 250;
 /// The offset from a member's client port to its cluster bus port.
 const BUS_PORT_OFFSET: u16 = 10_000;
 
-/// An upper bound on the reply length: 16384 slot owners and as many replicas.
+/// The maximum number of lines in a reply: 16384 slot owners and as many replicas.
 const MAX_LINES: usize = 2 * SLOTS as usize;
 
 /// A node as another node (or the node itself) lists it.
@@ -112,7 +112,7 @@ pub struct OpenSlot {
     pub other: NodeId,
 }
 
-/// The direction in which an open slot migrates.
+/// The direction in which a slot is being moved key by key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Direction {
     /// `[7->-id]`: away from the queried node.

@@ -15,8 +15,9 @@ pub const SECTIONS: [&str; 6] = ["clients", "cpu", "memory", "persistence", "rep
 /// The `INFO` field for [`Reading::sent`].
 pub const SENT_BYTES_FIELD: &str = "total_net_repl_output_bytes";
 
-/// The prefix of the nonexistent keys that a dead man's switch blocks on when it runs on a replica. The switch is a
-/// blocked connection with commands queued behind it that abort the fork.
+/// The prefix of the nonexistent keys that a dead man's switch blocks on when it runs on a replica. The switch
+/// is a blocked connection with commands queued behind it, which abort the fork unless the guard closes the
+/// connection in time.
 const SWITCH_KEY_PREFIX: &str = "valkey-operator:switch:";
 
 /// A sleep on the node: append a timeout in milliseconds. It always blocks for the full timeout, because no node
@@ -52,7 +53,8 @@ pub fn admit(admit_ms: u64, pause_ms: u64) -> Pipeline {
     [lift(), pipeline(&format!("{WAIT} {}", admit_ms.max(1))), pause(pause_ms)].concat()
 }
 
-/// Allows or postpones the fork for a full sync.
+/// Allows or postpones the fork for a full sync. Also disables RDB compression, which can make the child
+/// process use as much memory as the dataset.
 pub fn allow_sync(allows: bool) -> Pipeline {
     pipeline(&format!(
         "CONFIG SET {COMPRESSION} no {SYNC_DELAY} {}",
@@ -60,7 +62,8 @@ pub fn allow_sync(allows: bool) -> Pipeline {
     ))
 }
 
-/// Records that the node's pause belongs to a guard, or removes the record.
+/// Sets or clears the marker in the node's config that attributes its write pause to a guard, so that the next
+/// operator process may lift it.
 pub fn mark(is_guarded: bool) -> Pipeline {
     pipeline(&format!("CONFIG SET {GUARD_MARK} {}", if is_guarded { GUARDED } else { "0" }))
 }
@@ -96,7 +99,8 @@ fn countdown(owner: Owner, key: Option<&str>) -> Pipeline {
     commands
 }
 
-/// Blocks the connection for this many milliseconds; on a replica, by waiting for `key`.
+/// Blocks the connection for this many milliseconds. Replicas reject `WAIT`, so for them pass a nonexistent
+/// `key` to block on.
 pub(super) fn wait(ms: u64, key: Option<&str>) -> Pipeline {
     match key {
         Some(key) => pipeline(&format!("XREAD BLOCK {ms} STREAMS {key} $")),
@@ -110,6 +114,7 @@ pub fn switch_key_in(slots: &Slots) -> Option<String> {
     keys.find(|key| slots.contains(slot_of(key.as_bytes())))
 }
 
+/// Splits text into commands at semicolons, and into arguments at whitespace. Quoting is not supported.
 pub(super) fn pipeline(commands: &str) -> Pipeline {
     commands.split(';').map(|command| command.split_whitespace().map(str::to_owned).collect()).collect()
 }

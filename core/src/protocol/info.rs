@@ -8,7 +8,8 @@ use super::error::ValkeyError;
 use crate::model::balance::CommandTime;
 use crate::model::{Memory, Version, WriteState};
 
-/// Far more lines than `INFO` and `CLUSTER INFO` have (Valkey 9.1.2: about 250 with `everything`).
+/// The maximum number of lines in a reply. Real replies are far shorter (Valkey 9.1.2: about 250 for `INFO
+/// everything`).
 const MAX_LINES: usize = 20_000;
 
 /// A parsed `INFO` reply. Only a few fields are ever read, so they are stored as unsorted offsets into
@@ -226,7 +227,7 @@ impl Info {
     }
 }
 
-/// Parses the value for `key` from a `key=value,key=value` line.
+/// Parses the value for `key` from a `key=value,key=value` line. `name` identifies the line in error messages.
 pub(super) fn parse_field<T: FromStr>(name: &str, line: &str, key: &str) -> Result<T, ValkeyError> {
     line.split(',')
         .filter_map(|pair| pair.split_once('='))

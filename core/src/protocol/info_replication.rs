@@ -131,14 +131,15 @@ impl Info {
         }
     }
 
-    /// Returns the writes that the node has applied (sections `replication` and `persistence`).
+    /// Returns the node's position in the replication stream, where that stream branched off the previous one,
+    /// and the number of changes since the last save (sections `replication` and `persistence`).
     pub fn write_history(&self) -> WriteHistory {
         let id = |name| self.get(name).unwrap_or_default().to_owned();
         // `second_repl_offset` is the first byte after the last promotion, or -1 if there was none.
-        let branch = self.count("second_repl_offset").checked_sub(1);
+        let branch_offset = self.count("second_repl_offset").checked_sub(1);
         WriteHistory {
             end: StreamPosition { id: id("master_replid"), offset: self.count("master_repl_offset") },
-            branch: branch.map(|offset| StreamPosition { id: id("master_replid2"), offset }),
+            branch: branch_offset.map(|offset| StreamPosition { id: id("master_replid2"), offset }),
             changes: self.count("rdb_changes_since_last_save"),
         }
     }
@@ -149,8 +150,10 @@ impl Info {
         let changes =
             ["rdb_changes_since_last_save", "evicted_keys", "expired_keys"].map(|name| self.count(name));
         let keys_sent_x100 = self.count("current_save_keys_processed").saturating_mul(100);
-        // Seconds with six decimals.
+        // CPU times are in seconds with six decimals, so removing the point gives microseconds.
         let cpu_us = |name| self.get(name)?.replace('.', "").parse::<u64>().ok();
+        // `mem_clients_slaves` counts only the buffered bytes that exceed the backlog. If that is more than the
+        // slack, a replica has yet to read the whole backlog too.
         let beyond_backlog = self.count("mem_clients_slaves");
         let backlog = if beyond_backlog > BUFFER_SLACK_BYTES { self.count("repl_backlog_size") } else { 0 };
         ForkSample {
@@ -167,7 +170,7 @@ impl Info {
             child: self.is_forked().then(|| Child {
                 number: self.count("total_forks"),
                 copied: self.count("current_cow_size"),
-                // The age is in whole seconds.
+                // The age is truncated to whole seconds, so add one to get an upper bound.
                 copied_age_ms: self.count("current_cow_size_age").saturating_add(1).saturating_mul(1000),
                 percent_done: keys_sent_x100.checked_div(self.count("current_save_keys_total")).unwrap_or(0),
             }),

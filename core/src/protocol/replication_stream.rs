@@ -47,6 +47,7 @@ pub struct Scanner {
     bytes_left: u64,
     /// The first few bytes of the command name.
     name: Vec<u8>,
+    /// Whether the current argument is the first one, which is the command name.
     is_in_name: bool,
 }
 
@@ -80,6 +81,7 @@ impl Scanner {
         Ok(())
     }
 
+    /// Consumes as much of the current argument as `bytes` holds, and returns the number of bytes consumed.
     fn take_arg(&mut self, bytes: &[u8]) -> usize {
         let left = usize::try_from(self.bytes_left).unwrap_or(usize::MAX);
         let used = left.min(bytes.len());
@@ -91,6 +93,8 @@ impl Scanner {
         used
     }
 
+    /// Consumes a length line (`*3` or `$5`), buffering it if it is incomplete. Returns the number of bytes
+    /// consumed.
     fn take_line(&mut self, bytes: &[u8]) -> Result<usize, ValkeyError> {
         let (prefix, buffered) = (if self.args_left == 0 { b'*' } else { b'$' }, self.line.len());
         let parsed = if buffered == 0 { read_length(bytes, prefix)? } else { None };

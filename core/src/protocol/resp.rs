@@ -1,4 +1,5 @@
-//! Encodes commands and parses replies in RESP2, for both the operator's sockets and the blocking streams of transfers.
+//! Encodes commands and parses replies in RESP2. Used by the operator, and by the blocking connections of the
+//! backup, restore and journal Pods.
 
 use std::io::{self, BufRead, ErrorKind, Read as _, Write};
 
@@ -148,7 +149,7 @@ pub fn read_command(from: &mut impl BufRead) -> io::Result<(Vec<Vec<u8>>, u64)> 
     Ok((args, size))
 }
 
-/// Returns the number in a line of this kind, and the size of the line.
+/// Reads a line such as `$12` that starts with the prefix `kind`. Returns its number and its size in bytes.
 fn read_length(from: &mut impl BufRead, kind: &[u8]) -> io::Result<(u64, u64)> {
     let line = read_line(from)?;
     Ok((parse_number(line.strip_prefix(kind).ok_or_else(not_resp)?)?, line.len() as u64 + 2))

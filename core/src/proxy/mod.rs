@@ -136,8 +136,8 @@ mod tests {
             selected_proxy("http://api", "", &[("HTTP_PROXY", "plain:1")]).unwrap(),
             "http://plain:1/"
         );
-        let named = selected_proxy("https://localhost", "socks5h://jump", &[("NO_PROXY", "*")]);
-        assert_eq!(named.unwrap(), "socks5://jump:1080/");
+        let from_kubeconfig = selected_proxy("https://localhost", "socks5h://jump", &[("NO_PROXY", "*")]);
+        assert_eq!(from_kubeconfig.unwrap(), "socks5://jump:1080/");
     }
 
     #[test]

@@ -38,8 +38,9 @@ pub(super) fn backup_status(
     Some(status)
 }
 
-/// Returns the spec's storage as the place to reload (refill) lost shards from, once it has all the data that
-/// the previous storage had.
+/// Returns a new `status.backup.refillFrom`, from which lost shards are refilled: the spec's storage and its
+/// newest backup. Returns `None` if that storage has no backup yet or, during a change of storage, if its
+/// journal cannot yet replay the latest writes of all slots.
 fn new_refill_source(s: &Snapshot, status: &BackupStatus) -> Option<RefillFrom> {
     let storage = &s.desired.backup.as_ref()?.storage;
     let task = s.kubernetes.transfers.active_journal().and_then(|(_, pod)| pod.task.as_ref());
@@ -91,7 +92,7 @@ fn ended_backup<'a>(s: &'a Snapshot, step_results: &'a [StepResult]) -> Option<E
     ended_run(s, step_results, is_backup, s.recorded.backup.as_ref().map(|last| &last.run))
 }
 
-/// Whether a backup started after the last data loss or restore has just completed.
+/// Whether a backup has just completed that was started after the last data loss or restore.
 pub(super) fn has_backed_up_current_data(s: &Snapshot, step_results: &[StepResult]) -> bool {
     ended_backup(s, step_results).is_some_and(|ended| {
         matches!(ended.result, TransferResult::BackedUp(_))

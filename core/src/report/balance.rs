@@ -21,8 +21,8 @@ use crate::plan::analysis::shards::balance_record;
 use crate::plan::analysis::slot_ownership::has_even_slot_counts;
 use crate::plan::analysis::statistics::why_not_measurable;
 
-/// A shard stays in the condition message while it has at least this percentage of the busiest shard's
-/// load.
+/// The `Unbalanced` message keeps naming the same shard while that shard has at least this percentage of the
+/// busiest shard's load.
 const SIMILAR_PERCENT: u64 = 80;
 
 /// Returns `status.balance` after this pass. If `spec.balance` is removed, the record is kept until
@@ -42,6 +42,7 @@ pub(super) fn balance_status(health: &Health<'_, '_>) -> Option<BalanceStatus> {
     })
 }
 
+/// Returns the slot layout record that this pass has planned, or else the one in the status.
 fn newest_record<'h>(health: &'h Health<'_, '_>) -> Option<&'h BalanceRecord> {
     health.plan.balance_record.as_ref().or(balance_record(health.view))
 }
@@ -148,7 +149,8 @@ fn sticky_remedy(
     if computed != reported && remedy_with_clear_gain(facts) == reported { reported } else { computed }
 }
 
-/// Returns the shards above the tolerance that have nearly as much load as the busiest one.
+/// Returns the shards that exceeded the tolerance in at least one sample and have nearly as much load as the
+/// busiest one.
 fn busiest_shards(facts: &LoadFacts) -> Vec<Shard> {
     let loads = facts.load.weights.by_shard(&facts.owners);
     let threshold = mul_div(loads.values().copied().max().unwrap_or(0), SIMILAR_PERCENT, 100);
@@ -189,7 +191,8 @@ fn unbalanced_condition(status: &ValkeyClusterStatus) -> Option<&Condition> {
     status.conditions.iter().find(|c| c.type_ == StatusReason::Unbalanced.as_str())
 }
 
-/// Returns the event for a rebalancing round that has started, completed or been proposed.
+/// Returns the event for a rebalancing round (one planned set of slot moves) that has started, completed or
+/// been proposed.
 pub(super) fn rebalancing_event(
     health: &Health<'_, '_>,
     status: &ValkeyClusterStatus,

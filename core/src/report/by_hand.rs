@@ -27,13 +27,13 @@ fn removed_passwords<'s>(s: &Snapshot, steps: impl Iterator<Item = &'s Step>) ->
     let mut pods: BTreeMap<(&str, bool), Vec<String>> = BTreeMap::new();
     for step in steps {
         if let Step::Node(NodeStep::SetUser { on, user, rules }) = step
-            && removes_foreign_password(s, on, user, rules)
+            && removes_manual_password(s, on, user, rules)
         {
             pods.entry((user, allows_any_password(rules))).or_default().push(on.pod.to_string());
         }
     }
-    let warning = |((user, is_open), pods): ((&str, bool), Vec<String>)| {
-        let effect = if is_open { ", which now requires no password" } else { "" };
+    let warning = |((user, is_passwordless), pods): ((&str, bool), Vec<String>)| {
+        let effect = if is_passwordless { ", which now requires no password" } else { "" };
         let message = format!(
             "{}: removed a password that is not in the spec from user {user}{effect}; set passwords in \
              spec.users",
@@ -48,10 +48,10 @@ fn allows_any_password(rules: &[String]) -> bool {
     rules.iter().any(|rule| rule == "nopass")
 }
 
-/// Whether applying `rules` removes a manually added password. A password that they remove counts as manually
-/// added if the rules contain `nopass`, or if the same rules were applied to this node before. In the latter
-/// case, it cannot be the old value of a changed Secret.
-fn removes_foreign_password(s: &Snapshot, on: &Target, user: &str, rules: &[String]) -> bool {
+/// Whether applying `rules` removes a manually added password. A removed password counts as manually added if
+/// the rules contain `nopass`, or if the same rules were already applied to this node, so that it cannot be the
+/// old value of a changed Secret.
+fn removes_manual_password(s: &Snapshot, on: &Target, user: &str, rules: &[String]) -> bool {
     let acl_line =
         s.valkey.nodes.get(&on.uid).and_then(|observed| observed.reported()?.users.as_ref()?.get(user));
     let is_kept = |hash: &str| rules.iter().any(|rule| rule.strip_prefix('#') == Some(hash));
@@ -60,6 +60,7 @@ fn removes_foreign_password(s: &Snapshot, on: &Target, user: &str, rules: &[Stri
         && (allows_any_password(rules) || last_set.is_some_and(|(set, _)| *set == acl::rules_text(rules)))
 }
 
+/// Returns a warning if the step reassigned slots to a node that had dropped them.
 fn restored_slots(step: &Step) -> Option<Problem> {
     let Step::Node(NodeStep::RestoreSlots { on, slots }) = step else { return None };
     let message = format!(

@@ -103,7 +103,7 @@ fn stalled_conditions(error: &str) -> [ConditionDraft; 3] {
         .map(|(type_, status)| draft_condition(type_, status, StatusReason::InvalidSpec.as_str(), error))
 }
 
-/// Whether the condition tracks progress in applying the spec.
+/// Whether the condition tracks progress in applying the spec. An invalid spec replaces all such conditions.
 fn is_about_spec(type_: &str) -> bool {
     [condition_type::READY, condition_type::PROGRESSING, condition_type::RECONCILING, condition_type::STALLED]
         .contains(&type_)
@@ -118,8 +118,8 @@ pub(super) fn summarize_state(health: &Health<'_, '_>, conditions: &[Condition])
     let find = |type_: &str| conditions.iter().find(|c| c.type_ == type_);
     let if_true = |type_: &str| find(type_).filter(|c| c.status == "True");
     let recorded = &health.view.snapshot.recorded;
-    let is_new = recorded.restore.as_ref().is_some_and(|record| record.reason == RestoreReason::Create);
-    let in_progress_state = if recorded.formation_started && health.was_formed() && !is_new {
+    let is_initial_restore = recorded.restore.as_ref().is_some_and(|record| record.reason == RestoreReason::Create);
+    let in_progress_state = if recorded.formation_started && health.was_formed() && !is_initial_restore {
         State::Reconciling
     } else {
         State::Initializing
@@ -240,6 +240,7 @@ fn progressing_condition(health: &Health<'_, '_>) -> ConditionDraft {
     draft(true, reason, message.unwrap_or_else(|| "Applying the spec".to_owned()))
 }
 
+/// Describes the first thing that the plan is waiting for, or else its first step.
 fn current_activity(health: &Health<'_, '_>) -> Option<String> {
     let waiting = health.first_wait().map(|w| w.message.clone());
     waiting.or_else(|| health.plan.steps.first().map(|p| capitalize_first(&p.note)))

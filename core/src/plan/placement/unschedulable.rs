@@ -116,14 +116,15 @@ pub(crate) fn violated_constraints(v: &ClusterView<'_>) -> Vec<Blocked> {
     }
     let mut occupancy = Occupancy::new(v);
     let mut violations: BTreeMap<Violation, BTreeSet<Shard>> = BTreeMap::new();
-    // Only settled shards are checked, because during a replacement both the old and the new member
-    // would be counted.
+    // Only shards with exactly the desired members, all running and none due for replacement, are checked.
+    // During a replacement, both the old and the new member would be counted.
     let copies = v.snapshot.desired.copies();
     let settled =
         |m: &Member<'_>| m.is_staying() && m.pod.phase == Phase::Running && v.replacement_reason(m).is_none();
     let settled_shards = v.shards().filter(|(_, all)| all.len() == copies && all.iter().all(settled));
     for m in settled_shards.flat_map(|(_, members)| members) {
         let Some(current_worker) = m.pod.worker.as_ref() else { continue };
+        // Leave the member out of the counts, as if it were being placed anew.
         occupancy.remove(m.pod.shard, current_worker);
         if let Some(violation) = unsatisfiable_violation(v, &occupancy, m, current_worker) {
             violations.entry(violation).or_default().insert(m.pod.shard);

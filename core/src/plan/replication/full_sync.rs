@@ -38,9 +38,9 @@ pub(crate) fn guard_full_syncs(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Starts a fork guard on each node, whatever its current role, whose config still has the marker of a guard
-/// that is no longer running. That guard may have left writes paused for far longer than the fork lasts, and
-/// only a new guard can tell when it is safe to resume them.
+/// Starts a fork guard on each node, whatever its current role, that was left paused by a guard that is no
+/// longer running. (A guard marks its pause in the node's config.) The pause may last far longer than the fork,
+/// and only a new guard can tell when it is safe to resume writes.
 fn take_over_abandoned_pauses(v: &ClusterView<'_>, plan: &mut Plan) {
     for (member, _) in v.responding().filter(|(_, node)| is_marked_by_guard(&node.config)) {
         if forks::running_guard(v, member).is_none() && !starts_guard_on(plan, member) {
@@ -56,8 +56,9 @@ fn starts_guard_on(plan: &Plan, member: &Member<'_>) -> bool {
     })
 }
 
-/// Whether the fork belongs to a finished migration. A node notices that a child process has exited only on
-/// its next timer tick, and reports a migration's age in whole seconds.
+/// Whether the reported fork probably belongs to an outgoing slot migration that has just ended. A node notices
+/// that a child process has exited only on its next timer tick. It reports a migration's age in whole seconds,
+/// so an age of up to one second counts.
 fn has_just_migrated(node: &NodeReport) -> bool {
     node.syncs.receivers.is_empty()
         && !node.runs_slot_migration()

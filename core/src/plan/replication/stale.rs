@@ -32,8 +32,8 @@ pub(crate) fn replace_stale_copies(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Marks a replica as stale. A replica that is still waiting for a fork is marked again, which
-/// disconnects it.
+/// Returns the step that marks a replica as stale, if needed. The step also disconnects the replica, so it is
+/// repeated for a marked replica that is still waiting for a full sync.
 fn mark_stale_step(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> Option<Proposal> {
     let (primary_id, _) = m.link()?;
     let primary = v.by_id(primary_id)?;
@@ -54,7 +54,8 @@ fn mark_stale_step(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> Op
     Some(Proposal::new(step, Reason::Repair, explanation))
 }
 
-/// Accepts a stale copy that has become a primary, whether the operator or Valkey has promoted it.
+/// Returns the step that accepts a stale or lagging replica's data as the shard's data, once the operator or
+/// Valkey has promoted that replica.
 fn accept_stale_step(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> Option<Proposal> {
     let was_stale = node.is_marked_stale() || v.snapshot.history.copies.behind.contains(&node.id);
     if !was_stale {
@@ -68,14 +69,14 @@ fn accept_stale_step(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> 
 /// the capacity.
 fn remove_stale_member(v: &ClusterView<'_>, m: &Member<'_>, plan: &mut Plan) {
     let shard = m.pod.shard;
-    let desired = if shard.0 < target_shard_count(v) { v.snapshot.desired.replicas } else { 0 };
+    let desired_replicas = if shard.0 < target_shard_count(v) { v.snapshot.desired.replicas } else { 0 };
     let source = m.link().and_then(|(of, _)| v.by_id(of)?.node());
     let (only_if, note) = match source {
         Some(source) if source.slots().is_empty() && v.owned_slots().is_all() => {
             (DeletionPrecondition::Obsolete, "it is stale, and its keys belong to other nodes")
         }
-        Some(_) if v.synced_replicas(shard).len() >= usize::from(desired) => (
-            DeletionPrecondition::Retired { others: desired },
+        Some(_) if v.synced_replicas(shard).len() >= usize::from(desired_replicas) => (
+            DeletionPrecondition::Retired { others: desired_replicas },
             "it is stale, and its shard is fully replicated without it",
         ),
         Some(_) if blocks_replacement(v, m) => (

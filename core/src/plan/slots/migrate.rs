@@ -61,15 +61,16 @@ pub(crate) fn propose_moves(v: &ClusterView<'_>, desired_moves: &[SlotMove], not
     }
 }
 
-/// Returns the reason if a network partition prevents migrations from starting.
+/// Returns the reason if a network partition prevents migrations from starting, worded to follow "Slot
+/// migration is on hold".
 fn migration_blocker(v: &ClusterView<'_>) -> Option<&'static str> {
     // The unreachable majority may have replaced a source. A new shard would never learn of that, and
     // would serve the same slots concurrently.
     if FailureDomains::new(v).is_majority_missing() {
         return Some("while most primaries are unreachable");
     }
-    // After a takeover, the primaries' config epochs must be raised above any that the partitioned nodes may
-    // have. Wait for that, because it cannot be done during a migration.
+    // After a forced failover, the primaries' config epochs must be raised above any that the partitioned nodes
+    // may have. Wait for that, because it cannot be done during a migration.
     epoch_to_exceed(v).map(|_| "until all primaries have higher epochs than the unreachable nodes")
 }
 
@@ -141,6 +142,7 @@ pub(crate) fn why_not_ready_for_slots(v: &ClusterView<'_>, shard: Shard) -> Opti
     if !host_names::is_known_by_name(v, node) {
         return Some(format!("not all nodes know the hostname of {}", member.pod.name));
     }
+    // An empty node starts with a different node timeout, and must have switched to the one in the spec.
     let final_timeout = v.snapshot.desired.node_timeout_ms().to_string();
     if !valkey_config::is_in_effect(node, "cluster-node-timeout", &final_timeout, &v.snapshot.valkey.applied)
     {
@@ -156,10 +158,10 @@ pub(crate) fn why_not_ready_for_slots(v: &ClusterView<'_>, shard: Shard) -> Opti
 pub(crate) fn is_known_by_owners(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let mut owners = v.responding_owners().filter(|n| n.id != node.id);
     let role_is_known = |n: &NodeReport| {
-        let listed = n.peers.get(&node.id).map(|p| p.replica_of.as_ref());
+        let listed_primary = n.peers.get(&node.id).map(|p| p.replica_of.as_ref());
         match &node.role {
-            Role::Primary { .. } => listed == Some(None),
-            Role::Replica { of, .. } => listed == Some(Some(of)),
+            Role::Primary { .. } => listed_primary == Some(None),
+            Role::Replica { of, .. } => listed_primary == Some(Some(of)),
         }
     };
     owners.all(|n| ClusterView::know_each_other(n, node) && role_is_known(n))

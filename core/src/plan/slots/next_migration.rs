@@ -25,7 +25,8 @@ const INITIAL_BACKOFF_MS: i64 = 500;
 /// The maximum backoff, in milliseconds.
 const MAX_BACKOFF_MS: i64 = 30_000;
 
-/// How long a failure is reported, in milliseconds.
+/// How long after the last failure a series of failures is still reported and slows down retries, in
+/// milliseconds.
 const REPORT_WINDOW_MS: i64 = 120_000;
 
 /// The number of consecutive failures after which the user must intervene.
@@ -40,11 +41,13 @@ pub(crate) struct Move<'m, 'a> {
     pub is_only_source: bool,
     /// The reason to record for the migration steps.
     pub why: Reason,
+    /// The explanation to attach to the migration steps.
     pub note: &'m str,
 }
 
-/// Proposes up to `budget` atomic migrations, or one key-by-key migration, and returns how much of that
-/// budget is used. After a failure, migrations run one at a time, and each failure halves their size.
+/// Proposes up to `budget` atomic migrations and returns their number, or proposes one key-by-key migration,
+/// which uses up the whole `budget`. After a failure, migrations run one at a time, and each failure halves
+/// their size.
 pub(crate) fn propose_migrations(
     v: &ClusterView<'_>,
     m: &Move<'_, '_>,
@@ -173,6 +176,7 @@ fn no_capacity_problem(to: &Target) -> Blocked {
     Blocked::new(BlockReason::WouldNotFit, Some(to.shard), message).with_remedies([Remedy::RaiseMemoryLimit])
 }
 
+/// Explains that slots stay on the source `on` until the target `to` runs a version that can import its keys.
 pub(super) fn waiting_for_newer_target(v: &ClusterView<'_>, on: &Target, to: &Target) -> Waiting {
     let advice = if v.snapshot.rollout.held.contains_key(&to.shard) {
         "; raise or remove spec.canaryShards"
@@ -196,11 +200,11 @@ fn is_exporting_to(node: &NodeReport, to: &Target) -> bool {
 /// Returns the latest consecutive failed migrations to this target, newest first. Returns none if the last
 /// failure is old, unless a backup may have delayed the retry.
 fn failures_in_a_row<'n>(node: &'n NodeReport, to: &Target, is_backing_up: bool) -> Vec<&'n SlotMigration> {
-    let ended = |j: &&SlotMigration| {
+    let is_finished_export = |j: &&SlotMigration| {
         !j.incoming && j.other.as_ref() == Some(&to.node) && j.state != MigrationState::Running
     };
     let failures: Vec<_> =
-        node.slot_migrations.iter().filter(ended).take_while(|j| j.state == MigrationState::Failed).collect();
+        node.slot_migrations.iter().filter(is_finished_export).take_while(|j| j.state == MigrationState::Failed).collect();
     if failures.first().is_some_and(|last| last.age_ms <= REPORT_WINDOW_MS || is_backing_up) {
         failures
     } else {
@@ -218,9 +222,9 @@ fn failed_migration_problem(
     to: &Target,
 ) -> Blocked {
     let source_error = if last.message.is_empty() { "it was cancelled" } else { last.message.trim() };
-    let is_same =
+    let is_matching_import =
         |j: &&SlotMigration| j.incoming && j.state == MigrationState::Failed && j.slots == last.slots;
-    let target_error = target_migrations.iter().find(is_same).map(|j| j.message.trim());
+    let target_error = target_migrations.iter().find(is_matching_import).map(|j| j.message.trim());
     let target_error =
         target_error.filter(|target_error| !target_error.is_empty() && *target_error != source_error);
     let target_error =

@@ -86,7 +86,7 @@ fn current_target(v: &ClusterView<'_>, id: &NodeId) -> Option<Target> {
     v.primary(member.pod.shard).map_or(member, |(primary, _)| primary).target()
 }
 
-/// Whether no other member is the primary of its shard.
+/// Whether this member is its shard's primary, or the shard has no known primary.
 fn may_be_primary(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     v.primary(m.pod.shard).is_none_or(|(primary, _)| primary.pod.uid == m.pod.uid)
 }
@@ -100,6 +100,8 @@ pub(crate) fn clear_stale_migration_state(v: &ClusterView<'_>, plan: &mut Plan) 
     }
 }
 
+/// Returns the slots that nodes still mark as migrating although their migration is over. Slots reported by a
+/// replica are listed under its primary.
 pub(super) fn stale_slots(v: &ClusterView<'_>) -> BTreeMap<Target, Slots> {
     let primaries = v.responding().filter(|(m, _)| m.link().is_none());
     let in_progress = primaries.fold(Slots::none(), |all, (_, n)| all.or(&moving_slots(v, n)));

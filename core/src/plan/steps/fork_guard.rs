@@ -81,6 +81,8 @@ fn is_backing_off(v: &ClusterView<'_>, primary: &NodeReport) -> bool {
     v.snapshot.now.since(attempts.failed_at) < i64::from(attempts.delay_s()) * 1000
 }
 
+/// Whether a node in this shard previously died while forking. Later guards then assume that writes cost more
+/// memory.
 fn has_lost_a_primary_during_fork(v: &ClusterView<'_>, shard: Shard) -> bool {
     let mut guards = v.snapshot.history.guards.values();
     guards.any(|guard| guard.shard == shard && guard.failure == Some(GuardFailure::SourceLost))
@@ -98,7 +100,8 @@ fn replicas_that_must_not_sync(
         .collect()
 }
 
-/// Returns this member's replicas and its shard's unresponsive members.
+/// Returns the members that may be replicating from `source`: its known replicas, and the unresponsive members
+/// of its shard.
 fn possible_replicas<'v, 'a>(
     v: &'v ClusterView<'a>,
     source: &Member<'_>,

@@ -10,8 +10,8 @@ use crate::model::transfer::journal::{CONFIRMATION_POLICY, ConfirmationPolicy};
 use crate::model::{Fingerprint, NodeReport, Shard, Snapshot};
 use crate::view::ClusterView;
 
-/// Returns the change that produces this set, or `None` if the record and the nodes already match it.
-/// `storage` identifies the storage whose journal may confirm writes.
+/// Returns the change that makes `to` the shard's in-sync set, or `None` if the status and the nodes' settings
+/// already match it. `storage` identifies the backup storage whose journal may confirm writes.
 pub(crate) fn change_to(
     v: &ClusterView<'_>,
     shard: Shard,
@@ -60,9 +60,10 @@ pub(crate) fn change_to(
     Some(SetChange { from: from.cloned(), to, ..change })
 }
 
-/// Returns the node settings that satisfy all the given sets: how many replicas it needs to accept writes,
-/// and which replicas must have a write before the backup journal confirms it. The first set is the one in
-/// effect.
+/// Returns the node settings that satisfy all the given sets: how many replicas the node needs to accept
+/// writes, and which replicas must have a write before the backup journal confirms it. Only the first set, the
+/// one in effect when the settings are applied, can excuse the node from having confirmed writes that were
+/// lost.
 fn settings_for(
     s: &Snapshot,
     node: &NodeReport,
@@ -72,6 +73,8 @@ fn settings_for(
     let mut settings = BTreeMap::new();
     if s.desired.failover.is_safe {
         let baseline = WriteCondition::from_spec(&s.desired);
+        // `fence` is the number of replicas that the node must reach to accept writes; 0 if the sets require
+        // none.
         let fence = sets.iter().map(|set| set.fence_of(&node.id)).max().unwrap_or(0);
         settings = if fence > 0 { baseline.tripped(fence.into()) } else { baseline }.settings();
     }

@@ -18,7 +18,8 @@ use crate::view::ClusterView;
 /// The number of seed nodes passed to a Pod. Any one of them lists all the others.
 const MAX_SEEDS: usize = 16;
 
-/// Returns the step that starts this work, or `None` while the nodes are switching TLS mode.
+/// Returns the step that starts a Pod for this work, or `None` while the nodes are switching TLS mode.
+/// `settings` fingerprints the settings whose change makes the Pod obsolete.
 pub(crate) fn start_step(
     v: &ClusterView<'_>,
     work: Work,
@@ -72,8 +73,9 @@ pub(crate) fn start_step(
     Some(Proposal::new(ApiStep::StartTransfer(Box::new(task)), Reason::Transfer, note))
 }
 
-/// If the restore reads a different storage than `status.backup.refillFrom` records, returns the backup that
-/// must exist there. Without this check, that storage might supply an outdated backup of this cluster.
+/// Returns the backup named in `status.backup.refillFrom` if the restore reads a different storage than the one
+/// recorded there. The Pod must find this backup in its storage, which might otherwise supply an outdated
+/// backup of this cluster.
 fn required_backup(s: &Snapshot, work: &Work) -> Option<String> {
     let (Work::Restore { storage, .. }, Some(refill_source)) = (work, &s.recorded.refill_from) else {
         return None;
@@ -108,9 +110,9 @@ fn is_module_limit(name: &str, value: &str) -> bool {
     name.contains('.') && parse_bytes(without_quotes(value)).is_some()
 }
 
-/// For an import that must keep replicating from (follow) its source, returns the findings recorded so far.
-/// Returns `None` for a one-off import. Once one Pod has followed the source, all later Pods do too, because
-/// a one-off snapshot would open the cluster without the cutover checks.
+/// For an import that follows its source, returns the findings of earlier import Pods (empty for the first
+/// Pod). Returns `None` for a one-off import and for other work. Once one Pod has followed the source, all
+/// later Pods do too, because a one-off snapshot would open the cluster without the cutover checks.
 fn findings_to_continue(s: &Snapshot, work: &Work) -> Option<Findings> {
     let restore = s.desired.restore.as_ref().filter(|_| matches!(work, Work::Import(_)))?;
     match s.recorded.restore.as_ref().and_then(|record| record.findings.clone()) {

@@ -66,15 +66,15 @@ fn members_listing<'v, 'a>(v: &'v ClusterView<'a>, id: &'v NodeId) -> impl Itera
     lists.filter(can_forget).map(|(m, _)| m).filter(|m| m.pod.ip.is_some())
 }
 
-/// Caches targets by the set of lists that contain a node ID. Nodes that list one ID nearly always list the
-/// next one too, so their targets are built only once.
+/// Caches the members that should forget a node ID. The key is the indexes of the distinct peer lists that
+/// contain the ID. Most removed IDs appear in the same lists, so they share one entry.
 #[derive(Default)]
 struct TargetCache(BTreeMap<Vec<usize>, Arc<[Target]>>);
 
 impl TargetCache {
     fn of(&mut self, v: &ClusterView<'_>, id: &NodeId) -> Arc<[Target]> {
         let collect = || members_listing(v, id).filter_map(Member::target).collect();
-        // The node's own replicas are excluded, so these targets cannot be cached.
+        // The node's own replicas cannot forget it, so the result is specific to this ID and cannot be cached.
         if !v.replicas_of(id).is_empty() {
             return collect();
         }
@@ -141,7 +141,8 @@ fn has_unknown_owners(v: &ClusterView<'_>) -> bool {
         && !orphaned_slots(v).is_empty()
 }
 
-/// Whether others list the node with slots that a member owns at the same config epoch.
+/// Whether other nodes still list this node as the owner of slots that a member (its successor) now owns at the
+/// same config epoch.
 ///
 /// That happens when a replica takes over without votes after missing its primary's latest epoch. Only
 /// a higher epoch replaces a claim, and Valkey resolves collisions only between running nodes, so the
@@ -154,16 +155,16 @@ fn is_tied_with_successor(v: &ClusterView<'_>, id: &NodeId) -> bool {
     v.snapshot.recorded.formation_complete && claims.peek().is_some() && claims.all(is_tied)
 }
 
-/// Returns this node's primary if the node may hold the last copy of its data, because neither the
-/// primary nor any of its replicas responds. Forgetting the node would give up data that may only be
-/// behind a network partition.
+/// Returns the ID of this node's primary if this node may hold the last copy of that primary's data, because
+/// neither the primary nor any of its replicas responds. Forgetting the node would give up data that may only
+/// be behind a network partition.
 fn last_copy_of<'a>(v: &ClusterView<'a>, id: &'a NodeId) -> Option<&'a NodeId> {
     let owner = v.peer_lists().entries_for(id).find_map(|p| p.replica_of.as_ref())?;
-    let unowned = || !v.listed_slots(owner).minus(v.owned_slots()).is_empty();
+    let has_unserved_slots = || !v.listed_slots(owner).minus(v.owned_slots()).is_empty();
     let has_no_responsive_copy =
         v.snapshot.recorded.formation_complete && v.by_id(owner).is_none() && v.replicas_of(owner).is_empty();
-    let dead = || evidence_about(v, id, Slots::none()).proof_of_death(v).is_some();
-    (has_no_responsive_copy && unowned() && !dead()).then_some(owner)
+    let is_proven_dead = || evidence_about(v, id, Slots::none()).proof_of_death(v).is_some();
+    (has_no_responsive_copy && has_unserved_slots() && !is_proven_dead()).then_some(owner)
 }
 
 /// Whether no data can be lost: the formation is not complete, and no node holds a key. Even a slot

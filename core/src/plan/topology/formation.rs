@@ -36,7 +36,7 @@ pub(crate) fn form_cluster(v: &ClusterView<'_>) -> Plan {
         return plan;
     }
     let unowned = Slots::all().minus(v.owned_slots());
-    // A podless node still owns its slots until it fails over or exits.
+    // A node that has outlived its Pod still owns its slots until it fails over or exits.
     let podless = v.snapshot.valkey.podless_nodes.values().filter_map(Observed::reported);
     let assignable = podless.fold(unowned.clone(), |remaining, n| remaining.minus(n.slots()));
     if !v.snapshot.recorded.formation_started {
@@ -94,11 +94,11 @@ fn assign_slots(v: &ClusterView<'_>, unowned: &Slots) -> Vec<Proposal> {
             assignments.push((on, share));
         }
     }
-    let all_shards = primaries.len() == usize::from(v.snapshot.desired.shards);
+    let has_all_primaries = primaries.len() == usize::from(v.snapshot.desired.shards);
     let smallest_primary = primaries.values().min_by_key(|m| m.node().map_or(0, |n| n.slots().len()));
     if let Some(on) = smallest_primary
         .and_then(|m| m.target())
-        .filter(|_| all_shards && !remaining.is_empty() && assignments.is_empty())
+        .filter(|_| has_all_primaries && !remaining.is_empty() && assignments.is_empty())
     {
         assignments.push((on, remaining));
     }
@@ -111,8 +111,8 @@ fn assign_slots(v: &ClusterView<'_>, unowned: &Slots) -> Vec<Proposal> {
         .collect()
 }
 
-/// Assigns unique epochs while the nodes are isolated. Replicas get one, too; otherwise their
-/// epochs collide at 0 and are bumped for seconds.
+/// Assigns unique epochs while the nodes know no peers. Replicas get one, too; otherwise they all have epoch 0,
+/// and Valkey takes seconds to resolve the collisions.
 ///
 /// New epochs exceed all known epochs, so a dead node's replacement takes over its slots in every peer
 /// list. Primaries get the highest epochs, so that no node discards their replicas' messages as stale

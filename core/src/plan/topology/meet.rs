@@ -2,7 +2,7 @@
 //!
 //! Two nodes may be introduced in one of these cases:
 //!
-//! - At least one of them is isolated and empty.
+//! - At least one of them is isolated (knows no other node) and empty.
 //! - They already list a common node.
 //! - Both are taking part in formation and hold no keys.
 //!
@@ -27,7 +27,7 @@ pub(crate) fn introduce_nodes(v: &ClusterView<'_>) -> Plan {
     let all: Vec<_> =
         v.responding().filter(|(m, n)| m.takes_part() && n.replication_enabled && !n.loading).collect();
     let mode = tls::current_tls_mode(v);
-    let (members, unreachable): (Vec<_>, Vec<_>) =
+    let (members, in_other_tls_mode): (Vec<_>, Vec<_>) =
         all.into_iter().partition(|(m, n)| tls::can_talk_to_cluster(mode, m, n));
     plan.blocked.extend(members.iter().filter_map(|(m, n)| refuse_isolated_node_with_data(v, m, n)));
     // If the only established node is isolated, new nodes must meet it before they meet each other.
@@ -36,7 +36,7 @@ pub(crate) fn introduce_nodes(v: &ClusterView<'_>) -> Plan {
         && members.iter().any(|(m, n)| n.is_isolated() && !m.is_unused());
     let mut meetings: BTreeMap<&PodName, (&Member<'_>, Vec<Target>)> = BTreeMap::new();
     let pairs = unlisted_pairs(v, &members);
-    let pending = pairs.len() + unreachable.iter().filter(|(m, _)| m.is_unused()).count();
+    let pending = pairs.len() + in_other_tls_mode.iter().filter(|(m, _)| m.is_unused()).count();
     let handshakes = if pairs.is_empty() { BTreeSet::new() } else { open_handshakes(v) };
     for (a, b) in pairs {
         let both_are_new = has_isolated_survivor && a.0.is_unused() && b.0.is_unused();
@@ -118,9 +118,9 @@ fn is_handshake_in_progress(
     has_handshake(a.1, b.0) || has_handshake(b.1, a.0)
 }
 
-/// Whether `CLUSTER MEET` is sent to `first` rather than `second`. A new node gets the commands for all
-/// its peers in one batch. If the new nodes already know each other, the established node gets them
-/// instead.
+/// Whether `CLUSTER MEET` is sent to `first` rather than `second`. An isolated node is preferred, so that it
+/// meets all its peers in one batch of commands. If new nodes already know each other, the command goes to the
+/// established node instead.
 fn sends_meet_to_first(v: &ClusterView<'_>, first: &NodeReport, second: &NodeReport) -> bool {
     if first.is_isolated() || second.is_isolated() {
         return first.is_isolated();
@@ -164,10 +164,10 @@ fn holds_nothing(v: &ClusterView<'_>, n: &NodeReport) -> bool {
 /// Whether the network was partitioned during formation: both sides belong to this cluster, hold no
 /// keys and own disjoint slots.
 fn is_split_formation(a: &NodeReport, b: &NodeReport) -> bool {
-    let listed = |n: &NodeReport| {
+    let known_slots = |n: &NodeReport| {
         n.peers.values().filter(|p| !p.handshake).fold(n.slots().clone(), |all, p| all.or(&p.slots))
     };
-    a.keys == 0 && b.keys == 0 && !listed(a).overlaps(&listed(b))
+    a.keys == 0 && b.keys == 0 && !known_slots(a).overlaps(&known_slots(b))
 }
 
 /// Whether `a` owns slots that `b` still lists for another node, such as a dead owner that is not

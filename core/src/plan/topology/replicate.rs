@@ -67,11 +67,13 @@ fn replicate_step(
         })
 }
 
-/// The uptime after which the `Fast` failover policy lets a shard's only replica sync without knowing all
-/// voters, in milliseconds.
+/// The uptime after which a new node stops waiting to learn the slots of all primaries (the voters in an
+/// election), in milliseconds. It applies only with the `Fast` failover policy, and only if the shard has no
+/// in-sync replica.
 const VOTERS_TIMEOUT_MS: i64 = 15_000;
 
-/// Whether a new node has yet to learn the slots of a responding primary.
+/// Whether a new node must wait before it replicates, because it has yet to learn the slots of a responding
+/// primary.
 ///
 /// Valkey derives the election quorum from the slot owners that the candidate knows. After a network
 /// partition, such a replica could win with half of the votes and give its side a second majority. That
@@ -86,8 +88,8 @@ fn awaits_voters(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> bool
     if (is_stopping || is_overdue) && v.synced_replicas(m.pod.shard).is_empty() {
         return false;
     }
-    let known = Slots::from_ranges(node.peers.values().flat_map(|peer| peer.slots.ranges()).copied());
-    v.responding_owners().any(|owner| !owner.slots().overlaps(&known))
+    let known_slots = Slots::from_ranges(node.peers.values().flat_map(|peer| peer.slots.ranges()).copied());
+    v.responding_owners().any(|owner| !owner.slots().overlaps(&known_slots))
 }
 
 /// How long a new node waits for its stable address before it replicates, in milliseconds. That usually
@@ -116,7 +118,7 @@ fn is_discoverable(v: &ClusterView<'_>, node: &NodeReport) -> bool {
 /// The uptime after which a node may replicate without a hostname, in milliseconds.
 const HOST_NAME_TIMEOUT_MS: i64 = 15_000;
 
-/// Whether the node with this ID owns no slots, according to both itself and its peers.
+/// Whether the node `id` owns no slots, according to its own report, to `node`, and to all other peer lists.
 fn owns_nothing(v: &ClusterView<'_>, node: &NodeReport, id: &crate::model::NodeId) -> bool {
     let is_listed_without_slots = node.peers.get(id).is_none_or(|p| p.slots.is_empty());
     let reports_no_slots = v.by_id(id).and_then(Member::node).is_none_or(|n| n.slots().is_empty());

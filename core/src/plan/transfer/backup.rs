@@ -1,9 +1,9 @@
 //! Backups and backup verification: starts the Pod when a run is due, and deletes it once its result is in
 //! the status. Both use the same Pod, so a backup is never deleted while it is being verified.
 //!
-//! A backup waits only until all slots are served and none are migrating, and only a stalled migration waits
-//! for a backup. A backup automatically yields to full syncs, and is stopped when slots move. Verification
-//! does not touch the nodes.
+//! A backup waits until all slots are served and none are migrating. Migrations take priority: a backup is
+//! stopped when slots move, and only the retry of a stalled migration waits for it. A backup also yields to
+//! full syncs. Verification does not touch the nodes.
 
 use crate::model::transfer::{BackupSettings, LATEST, TransferKind, TransferPod, Work, fingerprint_of};
 use crate::model::{Fingerprint, Plan, Proposal, Slots};
@@ -39,8 +39,8 @@ fn start_backup(v: &ClusterView<'_>) -> Option<Proposal> {
         return None;
     }
     let BackupSettings { storage, mut keep, consistency, .. } = settings.clone();
-    // Pin the backup that the rewind restored, because a refill needs it until the new backup is
-    // recorded.
+    // After a rewind (an in-place restore to an earlier time), exempt the restored backup from retention. A
+    // refill needs it until the new backup is recorded.
     if s.rewind_without_backup().is_some() {
         keep.pinned.extend(s.recorded.origin.source.clone());
     }
@@ -110,8 +110,8 @@ fn backup_blocker(v: &ClusterView<'_>) -> Option<&'static str> {
     if blocks_backups(v.snapshot) {
         return Some(REWINDING);
     }
-    // A new backup would lack those writes. Its retention could delete the files that still have them, and a
-    // refill would start from the new backup.
+    // If a shard is missing confirmed writes, a new backup would lack them too. Its retention could delete the
+    // files that still have them, and a refill would start from the new backup.
     if v.snapshot.recorded.in_sync.iter().any(|(shard, set)| is_missing_writes(v, *shard, set)) {
         return Some("a shard is missing confirmed writes");
     }

@@ -42,9 +42,10 @@ pub(crate) fn ensure_journal(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Whether the Pod may still confirm writes that it encrypts with outdated keys. Updating the
-/// primaries' confirmation policy normally prevents that during the Pod's grace period, but a primary
-/// that the operator cannot reach, for example at `maxclients`, keeps the old policy.
+/// Whether the Pod may still confirm writes that it encrypts with outdated keys, and so must be deleted without
+/// a grace period. Normally, the operator updates a setting on each primary (the confirmation policy) that
+/// stops the old Pod from confirming writes. A primary that it cannot reach, for example at `maxclients`, keeps
+/// the old setting.
 fn may_confirm_with_old_keys(v: &ClusterView<'_>, pod: &TransferPod) -> bool {
     let s = v.snapshot;
     let Some((task, settings)) = pod.task.as_ref().zip(journal_settings(s)) else { return false };
@@ -79,6 +80,8 @@ fn has_stopped_responding(v: &ClusterView<'_>) -> bool {
     contact.is_some_and(JournalContact::has_stopped_responding)
 }
 
+/// Whether the Pod has lagged for longer than `DISCOVERY_TIMEOUT_MS` without reporting a problem, and is not
+/// reading from a primary that would accept it.
 fn cannot_find_primaries(v: &ClusterView<'_>, pod: &TransferPod) -> bool {
     let s = v.snapshot;
     let Some((report, task)) = journal_report(s).zip(pod.task.as_ref()) else { return false };

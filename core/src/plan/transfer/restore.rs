@@ -118,6 +118,7 @@ fn move_empty_slots(v: &ClusterView<'_>, layout: &Layout, plan: &mut Plan) {
         if layout.contains_key(&m.from) {
             let owned = owners.get(&m.from).cloned().unwrap_or_default();
             let keeps_a_slot = layout.get(&m.from).is_some_and(|desired| desired.overlaps(&owned));
+            // If the source would lose all its current slots, hold one back until it has received others.
             m.slots = m.slots.minus(&owned.iter().take(usize::from(!keeps_a_slot)).collect());
         }
         let may_begin = !m.slots.is_empty() && !sources.contains(&m.to) && !targets.contains(&m.from);
@@ -153,6 +154,7 @@ fn waiting_message(v: &ClusterView<'_>, record: &RestoreRecord, load: &DesiredLo
     }
 }
 
+/// Returns the reason that the running import Pod gives for refusing the cutover.
 fn cut_over_refusal<'a>(v: &ClusterView<'a>) -> Option<&'a str> {
     match &v.snapshot.kubernetes.transfers.restore.as_ref()?.state {
         TransferState::Running(progress) => progress.import.as_ref()?.refusal.as_deref(),
@@ -160,8 +162,8 @@ fn cut_over_refusal<'a>(v: &ClusterView<'a>) -> Option<&'a str> {
     }
 }
 
-/// Returns why the shards are not loaded yet. Once a Pod reaches the data, the last failure no longer
-/// applies.
+/// Returns why the shards are not loaded yet: the problem that keeps the Pod pending, or else the last recorded
+/// error. That error no longer applies once a Pod is loading data.
 fn last_failure(v: &ClusterView<'_>, record: &RestoreRecord) -> Option<String> {
     match v.snapshot.kubernetes.transfers.restore.as_ref().map(|pod| &pod.state) {
         Some(TransferState::Pending(Some(problem))) => Some(problem.clone()),

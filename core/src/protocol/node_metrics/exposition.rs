@@ -39,7 +39,7 @@ impl Family {
     }
 }
 
-/// Samples by family.
+/// A metrics page being built. Maps each family name to the family and its rendered sample lines.
 #[derive(Default)]
 pub(super) struct Exposition(BTreeMap<&'static str, (Family, String)>);
 
@@ -91,8 +91,8 @@ impl Exposition {
     }
 }
 
-/// Appends labels to `existing`, truncating and escaping their values. Empty labels are omitted, which
-/// Prometheus treats as equivalent.
+/// Appends labels to the rendered list `existing` (`a="1",b="2"`), truncating and escaping their values. Labels
+/// with empty values are omitted, because Prometheus treats them as absent anyway.
 pub(super) fn with_labels(existing: &str, labels: &[(&str, &str)]) -> String {
     let mut text = existing.to_owned();
     for (name, value) in labels.iter().filter(|(_, value)| !value.is_empty()) {

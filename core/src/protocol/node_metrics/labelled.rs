@@ -110,6 +110,7 @@ fn with_prefix<'a>(info: &'a Info, prefix: &'a str) -> impl Iterator<Item = (&'a
         .take(MAX_SERIES)
 }
 
+/// Whether the text has 1 to 9 digits and nothing else, like the index in `db0` or `slave1`.
 fn is_number(text: &str) -> bool {
     !text.is_empty() && text.len() <= 9 && text.bytes().all(|b| b.is_ascii_digit())
 }
@@ -226,6 +227,8 @@ fn is_command(name: &str) -> bool {
     (1..=MAX_COMMAND_BYTES).contains(&name.len()) && name.bytes().all(is_name_byte)
 }
 
+/// Adds the start time, the duration of the last fork, the active time of I/O threads, and the serial numbers
+/// of the TLS certificates.
 fn add_times(page: &mut Exposition, node_labels: &str, info: &Info) {
     let now = field_number(info, "server_time_usec").map(|us| (us / 1e6).floor());
     page.add(

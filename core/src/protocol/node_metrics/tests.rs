@@ -34,7 +34,7 @@ fn page(version: &str, reply_name: &str, detail: Detail) -> String {
     page.text()
 }
 
-/// Parses a metrics page into each family's type and label names.
+/// Parses a metrics page into each family's type and label names. Tests also call it just to validate a page.
 ///
 /// # Panics
 /// If a line is malformed, a series is duplicated, or a family's samples are not contiguous.
@@ -61,6 +61,7 @@ fn families(text: &str) -> BTreeMap<String, (String, BTreeSet<String>)> {
         let mut rest = labels;
         while let Some((label, value)) = rest.split_once("=\"") {
             by_name.get_mut(&current).unwrap().1.insert(label.trim_start_matches(',').to_owned());
+            // Find the first unescaped quote, which ends the label value.
             let end = value.char_indices().scan(false, |escaped, (at, c)| {
                 let ends = c == '"' && !*escaped;
                 *escaped = c == '\\' && !*escaped;

@@ -67,7 +67,8 @@ impl Fields {
     }
 }
 
-/// Converts a Redis hash with expiring fields.
+/// Converts a Redis hash with expiring fields. `is_packed` means that it is stored as a listpack, and
+/// `has_minimum` that it starts with its earliest expiry time.
 pub(super) fn convert_hash(value: &[u8], is_packed: bool, has_minimum: bool) -> Result<Vec<u8>> {
     let (mut original, mut fields) = (Original::new(value), Fields::default());
     let minimum = if has_minimum { i64::from_le_bytes(original.input.array()?) } else { 1 };
@@ -129,11 +130,13 @@ fn convert_group(original: &mut Original<'_>, type_number: u8, stream: &mut Vec<
     let count = original.input.length()?;
     let consumers =
         original.raw_bytes(|input| (0..count).try_for_each(|_| skip_consumer(input, type_number)))?;
+    // Stream type 27 (Redis 8.8) lists the pending entries that `XNACK` has released from their consumers.
     let released = if type_number >= 27 { original.input.length()? } else { 0 };
     write_length(stream, count + u64::from(released > 0));
     stream.extend_from_slice(consumers);
     if released > 0 {
         write_string(stream, RELEASED_CONSUMER);
+        // The placeholder consumer's last-seen and last-active times.
         stream.extend(0_i64.to_le_bytes());
         stream.extend(NEVER.to_le_bytes());
         write_length(stream, released);

@@ -32,7 +32,7 @@ pub(super) struct Input<R, W> {
     /// The number of bytes consumed before the current buffer.
     consumed: u64,
     checksum: Digest,
-    /// Collects every byte read during [`Input::capture`].
+    /// The bytes read so far by the running [`Input::capture`] call; `None` outside such a call.
     captured: Option<Vec<u8>>,
 }
 
@@ -148,6 +148,8 @@ impl<R: BufRead, W: Write> Input<R, W> {
         })
     }
 
+    /// Reads an unsigned integer in the variable-size RDB length encoding, which is also used for counts and
+    /// IDs.
     pub(super) fn length(&mut self) -> Result<u64> {
         match self.encoding()? {
             Encoding::Plain(length) => Ok(length),

@@ -11,7 +11,7 @@ const HEADER_BYTES: usize = 6;
 /// The terminator byte.
 const END: u8 = 0xff;
 
-/// An element.
+/// A listpack element: a byte string or an integer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Element<'a> {
     Text(&'a [u8]),
@@ -44,6 +44,7 @@ impl<'a> Listpack<'a> {
             0x80..0xc0 => Element::Text(self.take((first & 0x3f).into())?),
             0xc0..0xe0 => {
                 let [low] = self.array()?;
+                // The shifts drop the 3-bit tag and sign-extend the 13-bit integer.
                 Element::Number((i16::from_be_bytes([first, low]) << 3 >> 3).into())
             }
             0xe0..0xf0 => {
@@ -57,6 +58,7 @@ impl<'a> Listpack<'a> {
             0xf1 => Element::Number(i16::from_le_bytes(self.array()?).into()),
             0xf2 => {
                 let [low, middle, high] = self.array()?;
+                // The shift sign-extends the 24-bit integer.
                 Element::Number((i32::from_le_bytes([0, low, middle, high]) >> 8).into())
             }
             0xf3 => Element::Number(i32::from_le_bytes(self.array()?).into()),
@@ -78,11 +80,11 @@ impl<'a> Listpack<'a> {
 
     /// Skips an element's trailer, which repeats its size in up to 5 bytes of 7 bits each.
     fn skip_trailer(&mut self, size: usize) -> Result<()> {
-        let mut repeated = 0_u64;
+        let mut decoded_size = 0_u64;
         for _ in 0..5 {
             let [byte] = self.array()?;
-            repeated = repeated << 7 | u64::from(byte & 0x7f);
-            if repeated == size as u64 {
+            decoded_size = decoded_size << 7 | u64::from(byte & 0x7f);
+            if decoded_size == size as u64 {
                 return Ok(());
             }
         }

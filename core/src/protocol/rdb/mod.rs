@@ -29,7 +29,8 @@ const CHECKSUM_VERSION: u16 = 5;
 /// The newest Valkey release whose format this reader supports. It is announced when connecting as a
 /// replica.
 pub const KNOWN_RELEASE: Version = Version::new(9, 2, 0);
-/// The lowest number that is not a value type in any known release.
+/// Each RDB item starts with a byte that is either a value type or an opcode. No known release has a value type
+/// of this number or higher.
 const FIRST_OPCODE: u8 = 37;
 /// How many bytes of a key name are shown in messages.
 const MAX_SHOWN_BYTES: usize = 80;
@@ -128,6 +129,7 @@ pub struct Reader<R, W> {
 
 /// A value whose key has been read, but whose contents have not.
 struct PendingValue {
+    /// The value's type byte in the RDB.
     number: u8,
     kind: Type,
     /// The value's offset in the RDB.
@@ -189,6 +191,7 @@ impl<R: BufRead, W: Write> Reader<R, W> {
                 244 => input.skip_lengths(3)?,
                 245 => return Ok(Some(Entry::Library(input.string()?))),
                 246 => return Err(RdbError::Unsupported(EARLY_FUNCTIONS.to_owned())),
+                // Auxiliary module data.
                 247 => {
                     let name = value::module_type_name(input.length()?);
                     // The first value only says whether this block comes before or after the keys, so there is real
@@ -199,6 +202,7 @@ impl<R: BufRead, W: Write> Reader<R, W> {
                 }
                 248 => key.idle_seconds = Some(input.length()?),
                 249 => key.frequency = Some(input.byte()?),
+                // An auxiliary field: a name and a value.
                 250 => match input.string()?.as_slice() {
                     b"repl-stream-db" => {
                         self.properties.stream_database = parse_property(input)?.unwrap_or(0);

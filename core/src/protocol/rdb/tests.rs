@@ -7,6 +7,7 @@ use crc_fast::CrcAlgorithm::Crc64Redis;
 
 use super::*;
 
+/// Builds an RDB file from a header and a body, adding the end marker and the checksum.
 fn snapshot(header: &str, body: &[u8]) -> Vec<u8> {
     let mut bytes = [header.as_bytes(), body, &[255]].concat();
     bytes.extend(crc_fast::checksum(Crc64Redis, &bytes).to_le_bytes());
@@ -97,13 +98,13 @@ fn oversized_length_does_not_allocate() {
 
 #[test]
 fn error_names_unsupported_feature() {
-    let refusal = |header, body| entries(&snapshot(header, body)).unwrap_err().to_string();
+    let error_message = |header, body| entries(&snapshot(header, body)).unwrap_err().to_string();
     assert!(
-        refusal("REDIS0017", b"\x21\x07session").starts_with("the key \"session\" is a compressed bitmap")
+        error_message("REDIS0017", b"\x21\x07session").starts_with("the key \"session\" is a compressed bitmap")
     );
-    assert!(refusal("REDIS0015", b"\xf2").contains("hash templates"));
-    assert!(refusal("REDIS0010", b"\xf6").contains("functions"));
-    assert!(refusal("VALKEY082", b"").contains("RDB version 82"));
+    assert!(error_message("REDIS0015", b"\xf2").contains("hash templates"));
+    assert!(error_message("REDIS0010", b"\xf6").contains("functions"));
+    assert!(error_message("VALKEY082", b"").contains("RDB version 82"));
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! Skips over encoded values of each type (see `rdbSaveObject` in Valkey 9.2 and Redis 8.8).
+//! Skips over encoded values of each type (see `rdbSaveObject` in Valkey 9.2 and Redis 8.8). Streams have the
+//! type numbers 15, 19, 21, 26 and 27, each of which adds fields to the previous one.
 
 use std::io::{BufRead, Write};
 
@@ -78,6 +79,7 @@ pub(super) fn skip_module_values<R: BufRead, W: Write>(input: &mut Input<R, W>) 
     let mut count = 0;
     loop {
         match input.length()? {
+            // The tags are: 0 end, 1 and 2 integers, 3 float, 4 double, 5 string.
             0 => return Ok(count),
             1 | 2 => input.skip_lengths(1)?,
             3 => input.skip(4)?,
