@@ -17,7 +17,7 @@ use crate::namespace_cache::NamespaceCache;
 /// Credentials for `valkey-cli`. The default value does not log in.
 #[derive(Clone, Default)]
 pub struct Login {
-    /// The user; `None` for `default` without a password.
+    /// The username; `None` to connect as `default` without authenticating.
     pub user: Option<String>,
     /// The user's password.
     pub password: String,
@@ -36,7 +36,7 @@ pub struct AppUser {
     pub name: String,
     /// The credentials, or why the password is unknown.
     pub login: Known<Login>,
-    /// The prefix of the keys that the user can read and write; `None` without a simple prefix pattern.
+    /// A key prefix that the user can read and write; `None` if its ACL has no pattern of the form `prefix*`.
     pub key_prefix: Option<String>,
 }
 
@@ -133,11 +133,13 @@ pub async fn user_password(connection: &Connection, cluster: &ValkeyCluster, use
     }
 }
 
+/// Reads a plaintext password from a Secret. `permission` is the RBAC permission to name if access is denied.
 async fn read_password(cache: &NamespaceCache, secret: &str, key: &str, permission: &str) -> Known<String> {
     let object = cache.secret(secret).await.map_err(|error| describe_error(&error, permission))?;
     let data = object.data.unwrap_or_default();
     let bytes = data.get(key).ok_or_else(|| format!("the Secret {secret} has no key {key}"))?;
     let password = String::from_utf8_lossy(&bytes.0).trim_end_matches(['\r', '\n']).to_owned();
+    // `#` followed by 64 hex digits is the ACL notation for a SHA-256 password hash.
     if password.len() == "#".len() + 64 && password.starts_with('#') {
         return Err(format!("the Secret {secret} has only a hash"));
     }

@@ -59,8 +59,8 @@ pub fn pod_address(pod: &Pod) -> Option<IpAddr> {
     pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok()
 }
 
-/// Lists the Pods and Services. Permission to list Services is only required with stable addresses. Without them, it
-/// still lists the Services but ignores errors, in case stable addresses are enabled during the run.
+/// Returns the IP addresses of the Pods and Services, by name. Services are always listed, in case stable addresses are
+/// enabled while the command runs, but a failure to list them is only an error if `has_stable_addresses` is set.
 async fn read_addresses(
     connection: &Connection,
     cluster: &str,

@@ -63,7 +63,7 @@ pub async fn read_policy_facts(cache: &NamespaceCache, desired: &Desired, needs:
     PolicyFacts { clients, egress_policies }
 }
 
-/// Returns the spec of a policy if it restricts this direction for Pods with these labels.
+/// Returns a policy's spec if it selects Pods with `labels` and applies to `direction` (`Ingress` or `Egress`).
 pub(crate) fn restricting_spec<'a>(
     policy: &'a NetworkPolicy,
     direction: &str,
@@ -88,6 +88,7 @@ pub fn admitted_peers(
     for rule in specs.iter().flat_map(|spec| spec.ingress.iter().flatten()) {
         let ports = rule.ports.as_deref().unwrap_or_default();
         if ports.is_empty() || ports.iter().any(|port| covers_port(port, CLIENT_PORT)) {
+            // A rule without `from` allows everyone, so return `None`.
             let from = rule.from.as_ref().filter(|from| !from.is_empty())?;
             peers.extend(from.iter().filter(|peer| !is_own_peer(peer)).cloned());
         }
@@ -111,6 +112,7 @@ pub(crate) fn contains(block: &IPBlock, ip: IpAddr) -> bool {
     in_cidr(&block.cidr) && !block.except.iter().flatten().any(in_cidr)
 }
 
+/// Returns the names of the policies that restrict the members' egress and are not managed by the operator.
 fn foreign_egress_policies(
     policies: &[NetworkPolicy],
     member_labels: &BTreeMap<String, String>,
@@ -131,22 +133,23 @@ pub async fn match_peers(connection: &Connection, peers: &[NetworkPolicyPeer]) -
     join_all(peers.iter().map(match_peer)).await
 }
 
+/// Whether the peer matches any Pod that the operator does not manage. Always true for an `ipBlock`.
 async fn has_pods(connection: &Connection, peer: &NetworkPolicyPeer) -> Known<bool> {
     if peer.ip_block.is_some() {
         return Ok(true);
     }
     let is_application = |pod: &kube::core::PartialObjectMeta<Pod>| !labels::is_managed(pod);
-    let matching = ListParams::default().labels_from(&selector(peer.pod_selector.as_ref())?);
+    let pod_filter = ListParams::default().labels_from(&selector(peer.pod_selector.as_ref())?);
     let Some(namespace_selector) = &peer.namespace_selector else {
-        return Ok(known(connection.pods().list_metadata(&matching).await, "list pods")?
+        return Ok(known(connection.pods().list_metadata(&pod_filter).await, "list pods")?
             .iter()
             .any(is_application));
     };
-    let selected = ListParams::default().labels_from(&selector(Some(namespace_selector))?);
-    let namespaces = Api::<Namespace>::all(connection.client.clone()).list_metadata(&selected).await;
+    let namespace_filter = ListParams::default().labels_from(&selector(Some(namespace_selector))?);
+    let namespaces = Api::<Namespace>::all(connection.client.clone()).list_metadata(&namespace_filter).await;
     let namespaces: BTreeSet<String> =
         known(namespaces, "list namespaces")?.iter().map(kube::ResourceExt::name_any).collect();
-    let pods = Api::<Pod>::all(connection.client.clone()).list_metadata(&matching).await;
+    let pods = Api::<Pod>::all(connection.client.clone()).list_metadata(&pod_filter).await;
     let is_selected = |namespace: Option<String>| namespace.is_some_and(|name| namespaces.contains(&name));
     Ok(known(pods, "list pods in all namespaces")?
         .iter()

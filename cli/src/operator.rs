@@ -28,7 +28,7 @@ pub struct OperatorState {
     pub namespace: String,
     /// All Deployments of this operator, in any namespace.
     pub deployments: Known<Vec<Deployment>>,
-    /// The leader election Lease of the namespace's operator, if any.
+    /// The leader election Lease of the operator that manages `namespace`, if the Lease exists.
     pub lease: Known<Option<LeaseSpec>>,
 }
 
@@ -59,7 +59,7 @@ impl OperatorState {
     /// Returns why no operator is active; `None` if one is active or the user lacks the permissions to
     /// tell.
     pub fn inactivity(&self, now: Timestamp) -> Option<String> {
-        let absent = self
+        let absence = self
             .deployments
             .as_ref()
             .ok()
@@ -67,7 +67,7 @@ impl OperatorState {
         // A missing Lease does not prove inactivity: the operator may run without leader election, or in a namespace
         // other than the one that was queried.
         let lease = self.lease.as_ref().ok().and_then(Option::as_ref);
-        absent.or_else(|| lease_holder(Some(lease?), now).err())
+        absence.or_else(|| lease_holder(Some(lease?), now).err())
     }
 }
 
@@ -108,8 +108,8 @@ pub fn pod_selector() -> String {
     labels::operator_selector().into_iter().collect::<Selector>().to_string()
 }
 
-/// Lists the operator Deployments in all namespaces. If none has the dedicated operator label, tries a second selector,
-/// because the operator's first release does not set that label.
+/// Lists the operator Deployments in all namespaces. If none has the dedicated operator label, falls back to the
+/// standard `app.kubernetes.io` labels, because the operator's first release does not set the dedicated one.
 ///
 /// # Errors
 /// If they cannot be listed.

@@ -10,7 +10,7 @@ const VALKEY_GROUP: &str = "valkey.io";
 const READ_CLUSTER: Permission = (VALKEY_GROUP, CLUSTERS, &["get", "watch"]);
 const PATCH_CLUSTER: Permission = (VALKEY_GROUP, CLUSTERS, &["get", "patch", "watch"]);
 const PODS: Permission = ("", "pods", &["list"]);
-const NEW_POD: Permission = ("", "pods", &["create"]);
+const CREATE_POD: Permission = ("", "pods", &["create"]);
 const EXEC: Permission = ("", "pods/exec", &["create", "get"]);
 const LOGS: Permission = ("", "pods/log", &["get"]);
 const PORT_FORWARD: Permission = ("", "pods/portforward", &["create", "get"]);
@@ -19,7 +19,7 @@ const SECRETS: Permission = ("", "secrets", &["get"]);
 const CLAIMS: Permission = ("", "persistentvolumeclaims", &["get"]);
 const REFERENCED_OBJECTS: Permission = ("", "configmaps, serviceaccounts, services", &["get"]);
 const SERVICES: Permission = ("", "services", &["list"]);
-const NEW_SERVICE: Permission = ("", "services", &["create"]);
+const CREATE_SERVICE: Permission = ("", "services", &["create"]);
 const ENDPOINTS: Permission = ("discovery.k8s.io", "endpointslices", &["list"]);
 const BUDGETS: Permission = ("policy", "poddisruptionbudgets", &["list"]);
 const NETWORKING_GROUP: &str = "networking.k8s.io";
@@ -30,12 +30,13 @@ pub struct CommandPermissions {
     /// Name of the command.
     pub command: &'static str,
     required: &'static [Permission],
-    /// Optional permissions in the namespace, each with its purpose.
+    /// Optional permissions in the namespace, each with a phrase that the Role prints to say when or why it is needed.
     optional: &'static [(Permission, &'static str)],
     /// A description of the optional permissions outside the namespace.
     outside_namespace: &'static str,
 }
 
+/// Returns the entry for a command that has no optional permissions.
 const fn required_permissions(command: &'static str, required: &'static [Permission]) -> CommandPermissions {
     CommandPermissions { command, required, optional: &[], outside_namespace: "" }
 }
@@ -51,7 +52,7 @@ pub const COMMANDS: &[CommandPermissions] = &[
     CommandPermissions {
         optional: &[
             ((VALKEY_GROUP, CLUSTERS, &["create", "patch"]), "server-side validation (dry run)"),
-            (NEW_POD, "a replacement Pod (dry run)"),
+            (CREATE_POD, "a replacement Pod (dry run)"),
             (EXEC, "the amount of data to move, and setting names"),
             (SECRETS, "referenced Secrets, and logging in if the default user is restricted"),
             (CLAIMS, "the backup volume"),
@@ -59,7 +60,7 @@ pub const COMMANDS: &[CommandPermissions] = &[
             (("", "resourcequotas", &["list"]), "quota for the Pods and Services"),
             (SERVICES, "other Services that select the Pods"),
             (BUDGETS, "other budgets that select the Pods"),
-            (NEW_SERVICE, "a Service (dry run)"),
+            (CREATE_SERVICE, "a Service (dry run)"),
             (
                 (NETWORKING_GROUP, "networkpolicies", &["create", "list"]),
                 "the NetworkPolicy (dry run), and egress to the storage",
@@ -75,13 +76,13 @@ pub const COMMANDS: &[CommandPermissions] = &[
             (LIST_CLUSTERS, "without a name"),
             (PODS, "Pods"),
             (ENDPOINTS, "Service endpoints"),
-            (NEW_POD, "a replacement Pod (dry run)"),
+            (CREATE_POD, "a replacement Pod (dry run)"),
             (("", "pods/eviction", &["create"]), "an eviction (dry run)"),
             (SECRETS, "referenced Secrets, and user logins"),
             (CLAIMS, "the backup volume"),
             (REFERENCED_OBJECTS, "other referenced objects"),
             (SERVICES, "missing Services, and load balancer addresses"),
-            (NEW_SERVICE, "a Service (dry run)"),
+            (CREATE_SERVICE, "a Service (dry run)"),
             ((NETWORKING_GROUP, "networkpolicies", &["list"]), "which clients are allowed"),
             (BUDGETS, "other budgets that select the Pods"),
             (EXEC, "client connectivity, writes and memory usage"),

@@ -49,12 +49,13 @@ pub fn cluster_problems(cluster: &ValkeyCluster) -> Vec<Problem> {
         }
     }
     for problem in &mut problems {
-        problem.advice.problem.insert_str(0, subject_of(&problem.reason));
+        problem.advice.problem.insert_str(0, message_prefix(&problem.reason));
     }
     problems.sort_by_key(|problem| !problem.is_failure);
     problems
 }
 
+/// Whether `later` repeats `earlier`: its text ends with the earlier text, or both are backup failures with one fix.
 fn has_same_cause(earlier: &Problem, later: &Problem) -> bool {
     let are_about_backups = earlier.reason.is_backup_failure() && later.reason.is_backup_failure();
     let has_same_fix = !later.advice.next.is_empty() && later.advice.next == earlier.advice.next;
@@ -62,7 +63,7 @@ fn has_same_cause(earlier: &Problem, later: &Problem) -> bool {
 }
 
 /// Returns a prefix for messages that do not say what failed.
-fn subject_of(reason: &StatusReason) -> &'static str {
+fn message_prefix(reason: &StatusReason) -> &'static str {
     match reason {
         StatusReason::BackupFailed => "backups are failing: ",
         StatusReason::RestoreFailed => "the data cannot be loaded: ",
@@ -89,18 +90,18 @@ fn split_advice(message: &str) -> Advice {
 
 /// Returns the conditions that report a problem.
 pub fn problem_conditions(status: &ValkeyClusterStatus) -> impl Iterator<Item = &Condition> {
-    let degraded = status.conditions.iter().any(|c| c.type_ == "Degraded" && c.status == "True");
+    let is_degraded = status.conditions.iter().any(|c| c.type_ == "Degraded" && c.status == "True");
     status.conditions.iter().filter(move |c| match c.type_.as_str() {
         "Degraded" => c.status == "True",
-        "UsersReady" => c.reason == StatusReason::UsersACLError.as_str() && !degraded,
+        "UsersReady" => c.reason == StatusReason::UsersACLError.as_str() && !is_degraded,
         "BackupReady" | CONTINUOUS_BACKUP_READY => StatusReason::from(c.reason.as_str()).is_backup_failure(),
         "Ready" => c.reason == StatusReason::InvalidSpec.as_str(),
         other => c.status == "True" && StatusReason::from(other).severity() == Severity::Notice,
     })
 }
 
-/// Returns the reason that determines a condition's severity and remedy. For the `Unbalanced` condition, returns its
-/// type instead of its reason.
+/// Returns the code by which a condition's severity and remedy are looked up. That is the condition's reason, except
+/// that an `Unbalanced` condition always maps to `Unbalanced`, whatever its reason.
 fn cause_of(condition: &Condition) -> StatusReason {
     match StatusReason::from(condition.type_.as_str()) {
         StatusReason::Unbalanced => StatusReason::Unbalanced,

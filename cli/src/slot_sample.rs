@@ -12,7 +12,7 @@ use valkey_cluster_core::model::Shard;
 use crate::connection::Connection;
 use crate::in_pod::Nodes;
 
-/// The time between the two readings.
+/// Time between the two readings of the slot counters from which the load is computed.
 pub const INTERVAL: Duration = Duration::from_secs(3);
 
 /// The load of one slot.
@@ -66,12 +66,12 @@ async fn sample_primary(nodes: &Nodes, shard: Shard, pod: &str) -> Result<Vec<Sl
 /// Computes the load from two `CLUSTER SLOT-STATS` replies in JSON; `None` if either is an error.
 pub fn load_between(shard: Shard, (before, after): (&str, &str), elapsed: Duration) -> Option<Vec<SlotLoad>> {
     let (before, after) = (parse_counters(before)?, parse_counters(after)?);
-    let ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX).max(1);
+    let elapsed_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX).max(1);
     let mut loads = Vec::new();
     for (slot, now) in &after {
         let Some(then) = before.get(slot) else { continue };
         let read = |counters: &BTreeMap<String, u64>, name: &str| counters.get(name).copied().unwrap_or(0);
-        let rate = |name| read(now, name).saturating_sub(read(then, name)).saturating_mul(1000) / ms;
+        let rate = |name| read(now, name).saturating_sub(read(then, name)).saturating_mul(1000) / elapsed_ms;
         loads.push(SlotLoad {
             slot: *slot,
             shard,

@@ -10,6 +10,7 @@ use crate::render::text::wrap_sentence;
 
 /// Standard output, with the state needed to redraw it in place.
 pub struct Screen {
+    /// `None` if the output goes to a file or a pipe.
     terminal: Option<Term>,
     /// Number of terminal rows that the previous frame used.
     drawn_rows: usize,
@@ -53,6 +54,7 @@ impl Screen {
             return;
         };
         let (height, width) = terminal.size_checked().unwrap_or((u16::MAX, u16::MAX));
+        // The escape codes move the cursor up to the start of the previous frame and erase everything below.
         let mut text =
             if self.drawn_rows > 0 { format!("\u{1b}[{}F\u{1b}[J", self.drawn_rows) } else { String::new() };
         self.drawn_rows = 0;

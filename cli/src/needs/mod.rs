@@ -1,6 +1,6 @@
 //! Checks a cluster's prerequisites in its namespace without changing anything. Reads the objects that
 //! the cluster references, and dry-runs the creation of the objects it would own. `resources::needs`
-//! lists both.
+//! lists both. Each `try_*` function checks one kind of prerequisite.
 
 pub mod quota;
 mod references;
@@ -51,7 +51,7 @@ fn pods_for<'a>(needs: &'a Needs, purposes: &'a [Purpose]) -> impl Iterator<Item
     needs.pods.iter().filter(|needed| purposes.contains(&needed.purpose))
 }
 
-/// Returns a result for each object that the members refer to.
+/// Checks that the objects referenced by the member Pods, such as Secrets, exist and are usable.
 pub async fn try_member_references(cache: &NamespaceCache, needs: &Needs) -> Vec<CheckResult<Advice>> {
     let mut results = Vec::new();
     for reference in pods_for(needs, &[Purpose::Member]).flat_map(|needed| &needed.references) {
@@ -150,6 +150,7 @@ async fn try_egress(cache: &NamespaceCache, needs: &Needs, needed: &NeededPod) -
     egress_obstacle(&policies, needed).map_or(CheckResult::Allowed, CheckResult::Doubtful)
 }
 
+/// Checks whether the API server would admit a backup, journal or restore Pod.
 async fn try_transfer_pod(connection: &Connection, needed: &NeededPod) -> CheckResult<Advice> {
     // If the real Pod exists, it has already been admitted, and a dry run would count against the quota
     // a second time.
@@ -202,7 +203,8 @@ fn ignore_quota_errors(outcome: CheckResult, subject: &str) -> CheckResult {
     }
 }
 
-/// Dry-runs the creation of the first missing Service; `None` if all required Services exist.
+/// Dry-runs the creation of the first required Service that is not in `live`, the cluster's existing Services. Returns
+/// its name and the result; `None` if all required Services exist.
 pub async fn try_missing_service(
     connection: &Connection,
     needs: &Needs,

@@ -29,7 +29,7 @@ impl Footprint {
 /// The result of the quota check.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct QuotaVerdict {
-    /// Why the change cannot be completed.
+    /// One message for each quota limit that the change would exceed.
     pub refused: Vec<String>,
     /// Warnings about quotas that would have no room left for a replacement Pod.
     pub notes: Vec<String>,
@@ -50,15 +50,17 @@ pub fn check_quotas(
         let name = quota.name_any();
         for (resource, free) in free_amounts(quota) {
             let growth = after.steady_state.of(resource) - before.steady_state.of(resource);
-            let member = after.member.of(resource);
-            let peak = if replaces_pods { member.max(growth + before.member.of(resource)) } else { growth };
+            let new_pod_usage = after.member.of(resource);
+            // The most extra quota needed at once. During a rolling update, that is either at the start (one new Pod)
+            // or at the end (all new Pods, plus the last old one).
+            let peak = if replaces_pods { new_pod_usage.max(growth + before.member.of(resource)) } else { growth };
             if peak > free {
                 let [peak, free] = [peak, free].map(|amount| format_amount(resource, amount));
                 verdict.refused.push(format!(
                     "the ResourceQuota {name} has {free} left for {resource}, but this requires {peak}; \
                      raise it"
                 ));
-            } else if growth > 0 && growth + member > free {
+            } else if growth > 0 && growth + new_pod_usage > free {
                 verdict.notes.push(format!(
                     "the ResourceQuota {name} will not have enough {resource} left for the replacement Pod \
                      that every rolling update and drain needs"

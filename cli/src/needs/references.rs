@@ -15,6 +15,7 @@ use crate::check_result::CheckResult;
 use crate::connection::{Connection, describe_error};
 use crate::namespace_cache::NamespaceCache;
 
+/// Checks that the object exists and is usable. For an optional reference, a failure is only a warning (`Doubtful`).
 pub(super) async fn try_reference(cache: &NamespaceCache, reference: &Reference) -> CheckResult<Advice> {
     let outcome = match reference.kind {
         ReferenceKind::Secret => match cache.secret(&reference.name).await {
@@ -84,6 +85,7 @@ fn config_map_keys(map: ConfigMap) -> BTreeSet<String> {
     map.data.unwrap_or_default().into_keys().chain(map.binary_data.unwrap_or_default().into_keys()).collect()
 }
 
+/// Checks that the object has the required keys. Each entry of `keys` lists alternatives, of which one is enough.
 fn check_keys(
     Reference { kind, name, keys, .. }: &Reference,
     existing_keys: &BTreeSet<String>,

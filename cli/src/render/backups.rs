@@ -13,7 +13,7 @@ use super::{Style, Tone};
 /// Column headers of the backup table.
 const COLUMNS: [&str; 7] = ["NAME", "AGE", "KEYS", "SIZE", "FINISHED", "CLUSTER", "KEPT"];
 
-/// Returns the recent and held backups, without duplicates.
+/// Returns the recent backups, followed by the held backups that are not among them.
 pub fn listed_backups(status: &BackupStatus) -> Vec<RecentBackup> {
     let older = status.held.iter().filter(|held| status.recent.iter().all(|recent| recent.name != held.name));
     let older = older.cloned().map(|HeldBackup { name, finished_at, keys, bytes, cluster, .. }| {
@@ -45,7 +45,7 @@ pub fn render_backups(cluster: &ValkeyCluster, status: &BackupStatus, style: &St
             name,
             age,
             keys,
-            size_of(backup),
+            format_size(backup),
             finished.to_string(),
             source_cluster(backup, cluster),
             retention_label(&backup.name),
@@ -63,7 +63,8 @@ pub fn render_backups(cluster: &ValkeyCluster, status: &BackupStatus, style: &St
     )
 }
 
-/// Names the cluster that took a backup. Backup names end with a prefix of that cluster's UID.
+/// Names the cluster that took a backup. `backup.cluster` is only set if its namespace or name differs. Clusters with
+/// the same name are told apart by the backup's name, which ends with the first characters of the cluster's UID.
 fn source_cluster(backup: &RecentBackup, cluster: &ValkeyCluster) -> String {
     let is_own = backup
         .name
@@ -82,10 +83,10 @@ fn source_cluster(backup: &RecentBackup, cluster: &ValkeyCluster) -> String {
 /// Formats a backup's name, key count and size.
 pub fn describe_backup(backup: &RecentBackup) -> String {
     let keys = format_count(usize::try_from(backup.keys).unwrap_or(0), "key");
-    format!("{} has {keys} ({})", backup.name, size_of(backup))
+    format!("{} has {keys} ({})", backup.name, format_size(backup))
 }
 
-fn size_of(backup: &RecentBackup) -> String {
+fn format_size(backup: &RecentBackup) -> String {
     format_bytes(u64::try_from(backup.bytes).unwrap_or(0))
 }
 

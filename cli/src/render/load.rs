@@ -1,4 +1,6 @@
 //! Renders a cluster's load per shard, its hottest slots, and the operator's rebalancing verdict.
+//!
+//! A *round* is one set of slot moves that the operator plans in order to even out the load.
 
 use kube::ResourceExt as _;
 use valkey_cluster_core::api::ValkeyCluster;
@@ -15,7 +17,7 @@ use crate::layouts::{recorded_layout, slots_by_shard};
 
 /// Maximum number of slots or moves to list.
 const MAX_LISTED: usize = 10;
-/// The label of the first entry.
+/// Label of the line that says whether the load is balanced.
 const VERDICT: &str = "Verdict";
 
 /// Returns the lines that `kubectl valkey top NAME --slots` prints.
@@ -88,8 +90,9 @@ fn slot_rows(facts: &LoadFacts) -> Vec<Vec<Cell>> {
     ranked.into_iter().take(MAX_LISTED).filter(|(_, load)| *load > 0).map(row).collect()
 }
 
+/// Returns the entries that say whether the load is balanced and, if not, what would fix it.
 fn verdict_entries(cluster: &ValkeyCluster, facts: &LoadFacts, style: &Style) -> Vec<Entry> {
-    let Some(Imbalance { shard, remedy }) = imbalance(facts) else { return tolerated_entries(facts) };
+    let Some(Imbalance { shard, remedy }) = imbalance(facts) else { return no_imbalance_entries(facts) };
     let excess = describe_excess(facts, shard);
     let problem_entry = |label, message: String| Entry::new(Tone::Bad, label, message);
     match remedy {
@@ -138,7 +141,7 @@ pub(super) fn list_keys_command(cluster: &ValkeyCluster, shard: Shard, slot: u16
 }
 
 /// Returns the entries that explain why the operator reports no imbalance.
-fn tolerated_entries(facts: &LoadFacts) -> Vec<Entry> {
+fn no_imbalance_entries(facts: &LoadFacts) -> Vec<Entry> {
     let verdict = |tone, message: String| vec![Entry::new(tone, VERDICT, message)];
     let Some((shard, load)) = facts.load.busiest(&facts.owners).filter(|_| facts.is_current()) else {
         let interval = format_duration(facts.settings.sample_interval_ms() / 1000);
@@ -217,6 +220,7 @@ fn describe_move(SlotMove { from, to, slots }: &SlotMove) -> String {
     format!("{slot_text} from shard {from} to {to}")
 }
 
+/// Describes a shard's load as a percentage of the mean.
 fn describe_excess(facts: &LoadFacts, shard: Shard) -> String {
     let load = facts.owners.get(&shard).map_or(0, |slots| facts.load.weights.sum(slots));
     format!("the {} of shard {shard} is {} of the mean", facts.load.by, format_share(facts, load))

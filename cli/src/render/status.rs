@@ -73,15 +73,15 @@ fn addresses_line(cluster: &ValkeyCluster) -> Option<String> {
         .then(|| service_name(&cluster.name_any(), ServiceTarget::Primary));
     let standalone_hint =
         primary.map(|name| format!("; without cluster mode they connect to {name}")).unwrap_or_default();
-    let failovers =
+    let failover_hint =
         if access.has_standalone_clients { ", and planned failovers disconnect them" } else { "" };
     Some(format!(
-        "Clients connect to {}:{CLIENT_PORT} and are given {kind}{standalone_hint}{failovers}",
+        "Clients connect to {}:{CLIENT_PORT} and are given {kind}{standalone_hint}{failover_hint}",
         client_host(&desired)
     ))
 }
 
-/// Returns how `spec.failoverPolicy` differs from the default, and which shards could not fail over.
+/// Describes the non-default settings of `spec.failoverPolicy`, and the shards that have no promotable replica.
 fn failover_lines(cluster: &ValkeyCluster) -> Vec<String> {
     let settings = desired(&in_effect(cluster)).map(|desired| desired.failover).unwrap_or_default();
     let safe = settings.is_safe.then(|| "A replica is promoted only after its primary is fenced".to_owned());
@@ -99,7 +99,7 @@ fn failover_lines(cluster: &ValkeyCluster) -> Vec<String> {
     safe.into_iter().chain(unfenced).chain(give_up).chain(no_replica).collect()
 }
 
-/// Returns the lines about problems, operation, waiting and refused steps, and the next action.
+/// Renders the summary: problems, the current operation, waiting and refused steps, and what the user should do.
 pub fn render_summary(cluster: &ValkeyCluster, inactive_reason: Option<&str>, style: &Style) -> Vec<String> {
     let check_command =
         format!("kubectl valkey check {} -n {}", cluster.name_any(), cluster.namespace().unwrap_or_default());
@@ -338,7 +338,8 @@ fn request_entries(status: &ValkeyClusterStatus) -> impl Iterator<Item = Entry> 
     failover.chain(gone)
 }
 
-/// Returns what the user has to do about a pause, an import, or a refusal that has no next step yet.
+/// Returns the "Action" entries that are not attached to a problem: those for a pause, for an import, and for refused
+/// steps that no problem's advice covers.
 fn remaining_actions(cluster: &ValkeyCluster, status: &ValkeyClusterStatus) -> Vec<Entry> {
     let with_advice: Vec<_> =
         cluster_problems(cluster).into_iter().filter(|problem| !problem.advice.next.is_empty()).collect();
@@ -397,6 +398,7 @@ fn shard_rows(shard: &ShardTopology) -> Vec<Vec<Cell>> {
         vec![r.pod.as_str().into(), "replica".into(), in_sync, r.worker.as_str().into()]
     });
     let mut shard_cells = vec![Cell::from(shard.shard.to_string()), describe_slots(&shard.slots).into()];
+    // Only the first row shows the shard number and slots.
     let rows = std::iter::once(primary).chain(replicas).map(|member| {
         let shard_cells = std::mem::replace(&mut shard_cells, vec![Cell::default(), Cell::default()]);
         shard_cells.into_iter().chain(member).collect()

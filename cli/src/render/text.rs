@@ -7,7 +7,7 @@ pub use valkey_cluster_core::resources::quantity::format_bytes;
 
 use super::{Style, Tone};
 
-/// Width of the labels, in characters.
+/// Width of the label column, in characters.
 const LABEL_WIDTH: usize = 11;
 /// Indentation of continuation lines.
 const HANGING_INDENT: usize = 2;
@@ -44,7 +44,7 @@ pub fn render_entries(style: &Style, entries: &[Entry]) -> Vec<String> {
     lines
 }
 
-/// Wraps a line to the terminal width, indenting continuation lines by `indent` spaces.
+/// Wraps `sentence` to the terminal width. The first line starts with `prefix`, and the others with `indent` spaces.
 pub fn wrap_line(style: &Style, prefix: &str, sentence: &str, indent: usize) -> Vec<String> {
     let text_width = style.width.and_then(|width| width.checked_sub(indent.max(measure_text_width(prefix))));
     let Some(text_width) = text_width.filter(|text_width| *text_width >= MIN_WRAP_WIDTH) else {

@@ -19,7 +19,7 @@ const EXPIRED_ID_TOKEN: &str = "e30.eyJleHAiOjF9.";
 const VALID_ID_TOKEN: &str = "e30.eyJleHAiOjQxMDI0NDQ4MDB9.";
 
 /// Asserts that a command fails with the `expected` message before reaching the API server.
-fn assert_unreadable(env: &TestEnv, args: &str, expected: &str) {
+fn assert_fails_early(env: &TestEnv, args: &str, expected: &str) {
     let (code, text) = outcome(&env.command(args).output().unwrap());
     assert!(code == Some(3) && text.contains(expected), "{args}: {code:?} {text}");
     assert_eq!(env.requests.take(), [""; 0], "{args}");
@@ -54,7 +54,7 @@ fn kubeconfig_proxy_overrides_no_proxy() {
         assert!(proxied.take()[0].contains(&format!("0.0.0.0:{}", env.port)), "{scheme}");
     }
     env.configure(|config| config["clusters"][0]["cluster"]["proxy-url"] = json!("ftp://127.0.0.1"));
-    assert_unreadable(&env, STATUS, "proxy-url in the kubeconfig is not a usable proxy URL");
+    assert_fails_early(&env, STATUS, "proxy-url in the kubeconfig is not a usable proxy URL");
 }
 
 #[test]
@@ -81,19 +81,19 @@ fn empty_kubeconfig_variable_uses_home_directory() {
 #[test]
 fn invalid_selection_fails_without_fallback() {
     let env = TestEnv::new();
-    assert_unreadable(&env, "status --kubeconfig missing", "missing");
-    assert_unreadable(&env, "status --context y", "has no context y");
-    assert_unreadable(&env, "status --cluster d", "has no cluster d");
-    assert_unreadable(&env, "status --user w", "has no user w");
-    assert_unreadable(&env, "status --server localhost", "use https://HOST:PORT");
+    assert_fails_early(&env, "status --kubeconfig missing", "missing");
+    assert_fails_early(&env, "status --context y", "has no context y");
+    assert_fails_early(&env, "status --cluster d", "has no cluster d");
+    assert_fails_early(&env, "status --user w", "has no user w");
+    assert_fails_early(&env, "status --server localhost", "use https://HOST:PORT");
     env.configure(|config| config["current-context"] = json!("deleted"));
-    assert_unreadable(&env, STATUS, "has no context deleted");
+    assert_fails_early(&env, STATUS, "has no context deleted");
     env.configure(|config| config["clusters"][0]["cluster"]["server"] = json!(""));
-    assert_unreadable(&env, STATUS, "has no server");
+    assert_fails_early(&env, STATUS, "has no server");
     env.write("config", "clusters: 5");
-    assert_unreadable(&env, STATUS, "config: failed to parse");
+    assert_fails_early(&env, STATUS, "config: failed to parse");
     env.write("config", "");
-    assert_unreadable(&env, STATUS, "no Kubernetes cluster is selected");
+    assert_fails_early(&env, STATUS, "no Kubernetes cluster is selected");
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn connects_and_verifies_without_kubeconfig() {
     for trust in ["--certificate-authority ca.pem", "--insecure-skip-tls-verify"] {
         assert!(env.first_request(&mut env.command(&args(trust))).contains("Bearer t"));
     }
-    assert_unreadable(&env, &args("--certificate-authority other.pem"), "certificate");
+    assert_fails_early(&env, &args("--certificate-authority other.pem"), "certificate");
 }
 
 #[test]
@@ -172,8 +172,8 @@ fn retries_overloaded_server() {
     assert!(env.first_request(&mut env.command(STATUS)).contains("/demo "));
 }
 
-/// Configures a credential plugin that prints `status`, replacing `RUN` with its invocation count. It
-/// logs its inputs to the file `runs`.
+/// Configures a credential plugin that prints an `ExecCredential` with this `status`, in which the string `RUN` is
+/// replaced by the number of invocations so far. Each invocation logs its inputs as one line of the file `runs`.
 fn use_credential_plugin(env: &TestEnv, status: &Value) {
     env.write("runs", "");
     env.write("credential", &json!({ "kind": "ExecCredential", "status": status }).to_string());
@@ -220,11 +220,11 @@ fn refreshes_expired_token_unless_overridden() {
 fn reports_credential_plugin_errors() {
     let env = TestEnv::new();
     set_user(&env, json!({ "exec": { "command": "login", "installHint": "ask your administrator" } }));
-    assert_unreadable(&env, STATUS, "login cannot be started (ask your administrator)");
+    assert_fails_early(&env, STATUS, "login cannot be started (ask your administrator)");
     env.install("login", "echo the session has ended >&2; exit 1");
-    assert_unreadable(&env, STATUS, "the session has ended\nerror: the credential plugin login failed");
+    assert_fails_early(&env, STATUS, "the session has ended\nerror: the credential plugin login failed");
     env.install("login", "echo hello");
-    assert_unreadable(&env, STATUS, "did not return an ExecCredential");
+    assert_fails_early(&env, STATUS, "did not return an ExecCredential");
 }
 
 #[test]

@@ -32,7 +32,7 @@ fn balanced_by(by: &str, mode: &str) -> ValkeyCluster {
 
 /// Returns the cluster with [`MOVED_LAYOUT`] as the target in `status.balance`. With `is_reached`, the slots have
 /// already moved.
-fn with_record(mut cluster: ValkeyCluster, is_reached: bool) -> ValkeyCluster {
+fn with_target_layout(mut cluster: ValkeyCluster, is_reached: bool) -> ValkeyCluster {
     let status = cluster.status.as_mut().unwrap();
     let reached = if is_reached { json!("2026-01-02T03:04:10Z") } else { Value::Null };
     let record = json!({ "layout": MOVED_LAYOUT, "plannedFor": "Load", "plannedAt": "2026-01-02T03:04:08Z", "reachedAt": reached });
@@ -47,6 +47,7 @@ fn with_record(mut cluster: ValkeyCluster, is_reached: bool) -> ValkeyCluster {
     cluster
 }
 
+/// Adds an `Unbalanced` condition with this reason and message.
 fn with_condition(mut cluster: ValkeyCluster, reason: &str, message: &str) -> ValkeyCluster {
     let conditions = &mut cluster.status.as_mut().unwrap().conditions;
     conditions.push(Condition {
@@ -58,7 +59,8 @@ fn with_condition(mut cluster: ValkeyCluster, reason: &str, message: &str) -> Va
     cluster
 }
 
-/// Returns load facts for a full measurement window, with the given hot slots.
+/// Returns load facts for a full measurement window. `hot` lists (slot, load in millicores); all other slots have the
+/// same low load.
 fn facts(cluster: &ValkeyCluster, hot: &[(u16, u64)]) -> LoadFacts {
     let per_slot = |usual: u64, hot_value: fn(u64) -> u64| -> PerSlot {
         (0..SLOTS)
@@ -95,7 +97,9 @@ fn load_verdicts_match_golden_files() {
         change(&mut facts);
         facts
     };
-    let (moving, moved) = (with_record(automatic.clone(), false), with_record(automatic.clone(), true));
+    let (moving, moved) = (with_target_layout(automatic.clone(), false), with_target_layout(automatic.clone(), true));
+    // `floor` is the lowest shard load that triggers rebalancing, `looks` holds the load samples, and `room` is each
+    // shard's free memory.
     let cases = [
         ("even", &automatic, facts(&automatic, &[])),
         ("no load", &automatic, changed(|facts| facts.load.weights = PerSlot::default())),
@@ -133,7 +137,7 @@ fn lists_hottest_slot_first_with_unit() {
 #[test]
 fn forecast_uses_operator_layout() {
     let (automatic, report) = (balanced_by("CPU", "Automatic"), balanced_by("CPU", "Report"));
-    let (moving, recorded) = (with_record(automatic.clone(), false), with_record(report.clone(), true));
+    let (moving, recorded) = (with_target_layout(automatic.clone(), false), with_target_layout(report.clone(), true));
     let load = |cluster| Some(Ok(facts(cluster, &HOT_SLOTS)));
     let mut large = facts(&recorded, &HOT_SLOTS);
     large.load.bytes.extend([(685, 1 << 30), (1200, 1 << 30)]);
@@ -176,8 +180,8 @@ fn status_shows_imbalance_and_rebalancing() {
     let cases = [
         summary("hot slot", with_condition(cluster(), "HotSlot", "Slot 7000 is too hot")),
         summary("waiting", with_condition(cluster(), "Waiting", "A round starts later")),
-        summary("round", with_record(cluster(), false)),
-        summary("after the round", with_record(cluster(), true)),
+        summary("round", with_target_layout(cluster(), false)),
+        summary("after the round", with_target_layout(cluster(), true)),
     ];
     let summaries = cases.into_iter().flatten();
     expect("status-balance", &summaries.collect::<Vec<_>>());

@@ -38,8 +38,9 @@ fn pod(name: &str, status: &Value) -> Pod {
     serde_json::from_value(json!({ "metadata": { "name": name }, "status": status })).unwrap()
 }
 
-fn lease(age: i64) -> LeaseSpec {
-    let renewed = MicroTime(Timestamp::from_second(NOW - age).unwrap());
+/// Returns a Lease that `pod-1` renewed `age_seconds` ago.
+fn lease(age_seconds: i64) -> LeaseSpec {
+    let renewed = MicroTime(Timestamp::from_second(NOW - age_seconds).unwrap());
     LeaseSpec { holder_identity: Some("pod-1".to_owned()), renew_time: Some(renewed), ..LeaseSpec::default() }
 }
 
@@ -65,6 +66,7 @@ fn format_problems(findings: Vec<Finding>) -> String {
     texts.collect::<Vec<_>>().join("\n")
 }
 
+/// Applies `change` to a healthy installation and returns the problems that `check` reports.
 fn problems_after(change: impl FnOnce(&mut Installation)) -> String {
     let mut installation = healthy();
     change(&mut installation);
@@ -214,6 +216,7 @@ pub(crate) fn facts(conditions: &Value) -> ClusterFacts {
     }
 }
 
+/// Returns the result of an eviction that the named disruption budget blocks.
 fn eviction_held_by(budget: &str) -> EvictionResult {
     let message = format!("The disruption budget {budget} needs 2 healthy pods and has 1 currently");
     let status = json!({ "status": "Failure", "code": 429, "message": "Cannot evict.",
@@ -263,8 +266,8 @@ fn reports_failed_backup_once() {
     assert_eq!(problem_text(&cluster_facts), "Failure: backups are failing: no Secret (BackupFailed)");
 }
 
-/// Returns the facts about a cluster whose only shard rejects clients while its data is restored. `reason` is the
-/// restore's cause, and `import` is its import status.
+/// Returns the facts about a cluster whose only shard rejects clients while its data is restored. The arguments become
+/// `status.restore.reason` and `status.restore.import`.
 pub(crate) fn closed(reason: &str, import: &Value) -> ClusterFacts {
     let mut cluster_facts = ClusterFacts { endpoints: Ok(0), ..facts(&json!([])) };
     cluster_facts.primaries[0].write =
@@ -307,6 +310,7 @@ fn budget_protecting_only_copy_is_ok() {
     assert!(!problem_text(&cluster_facts).contains("a drain would wait"));
 }
 
+/// A modification of a healthy cluster's facts, usually to inject a fault.
 pub(crate) type Change = fn(&mut ClusterFacts);
 
 #[test]

@@ -39,6 +39,7 @@ fn with_spec(patch: &Value) -> ClusterFacts {
     cluster_facts
 }
 
+/// Returns a spec patch that enables external access in `mode`, with `clients` as `allowedClients`.
 fn external(mode: &str, clients: &Value) -> Value {
     json!({ "networking": { "discovery": { "preferredEndpointType": "Hostname" }, "allowedClients": clients,
         "external": { "mode": mode, "domain": "valkey.example.com" } } })
@@ -81,7 +82,7 @@ fn node_ports_require_worker_ip_blocks() {
     let status = json!({ "addresses": [{ "type": "InternalIP", "address": "10.0.0.7" }] });
     let workers =
         Ok(vec![serde_json::from_value(json!({ "metadata": { "name": "w1" }, "status": status })).unwrap()]);
-    for (block, is_missing) in [
+    for (block, is_worker_blocked) in [
         (json!({ "cidr": "10.0.0.0/24" }), false),
         (json!({ "cidr": "192.0.2.0/24" }), true),
         (json!({ "cidr": "0.0.0.0/0", "except": ["10.0.0.0/8"] }), true),
@@ -90,7 +91,7 @@ fn node_ports_require_worker_ip_blocks() {
         let findings = check_cluster(&cluster_facts, &workers, now());
         assert_eq!(
             findings.iter().any(|finding| finding.text.contains("10.0.0.7 (worker w1)")),
-            is_missing,
+            is_worker_blocked,
             "{block}"
         );
     }

@@ -1,5 +1,5 @@
-//! Tests that `check` finds faults that the status does not show, and prints nothing that contradicts a
-//! fault.
+//! Tests that `check` finds faults that the status does not show, and omits any "ok" line that a
+//! fault contradicts.
 
 use kubectl_valkey::check_result::CheckResult;
 use kubectl_valkey::checks::cluster::check_cluster;
@@ -16,6 +16,7 @@ fn check_output(cluster_facts: &ClusterFacts) -> String {
         .join("\n")
 }
 
+/// Returns a condition list with a single true condition.
 fn condition(type_: &str, reason: &str) -> Value {
     json!([{ "type": type_, "status": "True", "reason": reason, "message": "why", "lastTransitionTime": now() }])
 }

@@ -35,12 +35,13 @@ use valkey_cluster_core::api::{Salvage as _, ValkeyCluster};
 use valkey_cluster_core::model::{Memory, Shard, Version};
 
 /// Directories of the operator's golden statuses, relative to this crate.
-const STATUSES: [&str; 2] = ["../core/tests/golden/report", "../tests/golden/report"];
+const STATUS_DIRS: [&str; 2] = ["../core/tests/golden/report", "../tests/golden/report"];
 
 fn style() -> Style {
     Style::plain("2026-01-02T03:04:20Z".parse::<Timestamp>().unwrap())
 }
 
+/// Resolves a path relative to this crate.
 fn folder(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
 }
@@ -74,7 +75,7 @@ fn cluster(path: &Path) -> ValkeyCluster {
 }
 
 fn all_clusters() -> Vec<(String, ValkeyCluster)> {
-    let entries = STATUSES.iter().filter_map(|path| fs::read_dir(folder(path)).ok()).flatten();
+    let entries = STATUS_DIRS.iter().filter_map(|path| fs::read_dir(folder(path)).ok()).flatten();
     let mut paths: Vec<PathBuf> = entries.map(|entry| entry.unwrap().path()).collect();
     paths.sort();
     assert!(paths.len() > 20, "too few golden statuses: {}", paths.len());
@@ -106,19 +107,20 @@ fn status_is_stale_without_operator() {
     expect("no-operator", &render_status(&healthy(), Some("no operator is installed"), &style()));
 }
 
-/// Three shards with one replica each, all in sync.
+/// Returns a cluster of three shards with one replica each, all in sync, from the golden status `22-slow.yaml`.
 fn healthy() -> ValkeyCluster {
     let (_, mut cluster) = all_clusters().into_iter().find(|(name, _)| name.starts_with("22")).unwrap();
     cluster.spec.resources = serde_json::from_value(json!({ "limits": { "memory": "1Gi" } })).unwrap();
     cluster
 }
 
+/// Returns memory measurements for three shards with 400 MiB of data each.
 fn sizes() -> Sizes {
     let memory = Memory { data: 400 << 20, used: 420 << 20, limit: 650 << 20, ..Memory::default() };
     (0..3).map(|shard| (Shard(shard), memory)).collect()
 }
 
-/// Returns the `plan` output for these assignments, headed by the `--set` options.
+/// Returns the `plan` output for the `field=value` assignments in `change`, titled with the matching `--set` options.
 fn plan_output(old: &ValkeyCluster, change: &[&str], measured: &Measured) -> Vec<String> {
     let mut patch = json!({});
     change::add_assignments(&mut patch, &change.iter().map(|text| text.parse().unwrap()).collect::<Vec<_>>());

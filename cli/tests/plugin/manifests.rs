@@ -1,12 +1,13 @@
-//! `plan -f` reads a file as kubectl does.
+//! Tests that `plan -f` reads a manifest as kubectl does.
 
 use kubectl_valkey::forecast::manifest::{kubectl_errors, parse_documents, select_cluster};
 use serde_json::json;
 
 use super::program::{Server, refusal};
 
-const HEAD: &str = "apiVersion: valkey.io/v1alpha1\nkind: ValkeyCluster\nmetadata: {name: a}\n";
+const PREAMBLE: &str = "apiVersion: valkey.io/v1alpha1\nkind: ValkeyCluster\nmetadata: {name: a}\n";
 
+/// Returns the errors that kubectl would report for the first document in `text`.
 fn refusals(text: &str) -> String {
     kubectl_errors(&parse_documents(text.as_bytes()).unwrap()[0]).join("; ")
 }
@@ -47,7 +48,7 @@ fn rejects_manifests_that_kubectl_rejects() {
         ("metadata: {name: a, lables: {a: b}}", "unknown field metadata.lables"),
         ("apiVersion: valkey.io/v1", "apiVersion must be valkey.io/v1alpha1"),
     ] {
-        let errors = refusals(&format!("{HEAD}{rest}"));
+        let errors = refusals(&format!("{PREAMBLE}{rest}"));
         assert!(errors.contains(expected), "{rest}: {errors}");
     }
 }
@@ -55,7 +56,7 @@ fn rejects_manifests_that_kubectl_rejects() {
 #[test]
 fn ignores_empty_namespace_and_requires_kind() {
     let select = |rest: &str| {
-        select_cluster(&parse_documents(format!("{HEAD}{rest}").as_bytes()).unwrap(), None, Some("shop"))
+        select_cluster(&parse_documents(format!("{PREAMBLE}{rest}").as_bytes()).unwrap(), None, Some("shop"))
     };
     select("metadata: {name: a, namespace: ''}\n---\n# the end").unwrap();
     assert!(select("---\nspec: {shards: 1}").unwrap_err().to_string().contains("has no kind"));
@@ -68,7 +69,7 @@ fn dry_run_includes_manifest_labels() {
         _ => (404, json!({ "status": "Failure", "reason": "NotFound", "code": 404 }).to_string()),
     });
     let file = std::env::temp_dir().join(format!("labelled-{}.yaml", std::process::id()));
-    std::fs::write(&file, [HEAD, "metadata: {name: a, labels: {team: my shop}}\nspec: {shards: 1}"].concat())
+    std::fs::write(&file, [PREAMBLE, "metadata: {name: a, labels: {team: my shop}}\nspec: {shards: 1}"].concat())
         .unwrap();
     let (code, text) = server.run(&["plan", "-f", file.to_str().unwrap()]);
     std::fs::remove_file(file).unwrap();
@@ -78,10 +79,10 @@ fn dry_run_includes_manifest_labels() {
 #[test]
 fn accepts_all_valid_specs() {
     for spec in testkit::every_field::permitted_specs() {
-        assert_eq!(refusals(&format!("{HEAD}spec: {spec}")), "");
+        assert_eq!(refusals(&format!("{PREAMBLE}spec: {spec}")), "");
     }
     assert_eq!(
-        refusals(&format!("{HEAD}spec: {{config: {{timeout: 5}}, podDisruptionBudget: Disabled}}")),
+        refusals(&format!("{PREAMBLE}spec: {{config: {{timeout: 5}}, podDisruptionBudget: Disabled}}")),
         ""
     );
 }

@@ -24,15 +24,16 @@ fn footprint(spec: &Value) -> Footprint {
     Footprint::of(&desired, &Needs::of(&desired, "operator", PodIds::default()))
 }
 
+/// Checks a change to the spec `after` against a quota that limits `resource` to `hard`, of which `used` is taken.
 fn quota_verdict(
     resource: &str,
     [hard, used]: [&str; 2],
     before: &Footprint,
     after: &Value,
-    replaces: bool,
+    replaces_pods: bool,
 ) -> QuotaVerdict {
     let quota = json!({ "metadata": { "name": "team" }, "spec": { "hard": { resource: hard } }, "status": { "used": { resource: used } } });
-    check_quotas(&[serde_json::from_value(quota).unwrap()], before, &footprint(after), replaces)
+    check_quotas(&[serde_json::from_value(quota).unwrap()], before, &footprint(after), replaces_pods)
 }
 
 #[test]
@@ -114,6 +115,7 @@ fn backup_requires_egress_rule() {
             let spec = json!({ "podSelector": {}, "policyTypes": ["Egress"], "egress": [rule] });
             serde_json::from_value(json!({ "metadata": { "name": "platform" }, "spec": spec })).unwrap()
         }));
+        // `pods[1]` is the backup Pod.
         egress_obstacle(&policies, &pods[1])
     };
     assert_eq!(obstacle(None, false, None), None);

@@ -76,7 +76,7 @@ fn reads_both_user_and_replica_notations() {
     };
     let names = |spec| spec_users(&cluster(spec)).iter().map(|user| user.name.clone()).collect::<Vec<_>>();
     assert_eq!(names(json!({ "shards": 3, "users": [{ "name": "app" }] })), ["app"]);
-    // With `acl`, the `default` user is added implicitly to lock it down.
+    // With `acl`, a locked-down `default` user is added implicitly.
     assert_eq!(names(json!({ "shards": 3, "acl": { "users": [{ "name": "app" }] } })), ["app", "default"]);
     let lines = render_status(
         &cluster(json!({ "shards": 3, "replicas": 0, "replicasPerShard": 2 })),
@@ -97,10 +97,10 @@ fn shows_and_validates_external_access() {
         parse_cluster(serde_json::from_value(object).unwrap()).unwrap()
     };
     let obstacles = |cluster| spec_obstacles(&valkey_cluster_core::api::desired(&cluster).unwrap()).concat();
-    let closed = || json!([{ "name": "default" }]);
+    let restricted_users = || json!([{ "name": "default" }]);
     assert!(obstacles(cluster("valkey:9.1", json!([]))).contains("exposed without authentication"));
-    assert!(obstacles(cluster("valkey:8.1", closed())).contains("needs Valkey 9.0"));
-    let exposed = cluster("valkey:9.1", closed());
+    assert!(obstacles(cluster("valkey:8.1", restricted_users())).contains("needs Valkey 9.0"));
+    let exposed = cluster("valkey:9.1", restricted_users());
     let lines = render_status(&exposed, None, &Style::plain(Timestamp::UNIX_EPOCH));
     assert!(lines.concat().contains("connect to valkey-demo.example.com:31000"), "{lines:?}");
     assert!(connection_options(&exposed).is_empty(), "redirects should not be followed");

@@ -22,6 +22,7 @@ impl Server {
         Self::with_bodies(move |method, path, _| handler(method, path))
     }
 
+    /// Starts a server whose `handler` receives each request's method, path and body.
     pub(crate) fn with_bodies(
         handler: impl Fn(&str, &str, &str) -> (u16, String) + Send + Sync + 'static,
     ) -> Self {
@@ -88,6 +89,7 @@ fn serve(mut stream: &TcpStream, handler: &Handler) {
     stream.write_all((head + &body).as_bytes()).unwrap();
 }
 
+/// Returns an API server error response: the HTTP status code and a `Status` body.
 pub(crate) fn refusal(code: u16, message: &str) -> (u16, String) {
     let reason = if code == 403 { "Forbidden" } else { "BadRequest" };
     let status =
@@ -95,6 +97,7 @@ pub(crate) fn refusal(code: u16, message: &str) -> (u16, String) {
     (code, status.to_string())
 }
 
+/// Returns a minimal `ValkeyCluster` named `demo` in the namespace `shop`.
 pub(crate) fn demo() -> Value {
     let metadata = json!({ "name": "demo", "namespace": "shop", "resourceVersion": "1" });
     json!({ "apiVersion": "valkey.io/v1alpha1", "kind": "ValkeyCluster", "metadata": metadata,

@@ -1,4 +1,4 @@
-//! The order and wording of problems, and what the plugin says before a rewind or restore.
+//! Tests the order and wording of problems, and the warnings before a rewind or restore.
 
 use kubectl_valkey::check_result::CheckResult;
 use kubectl_valkey::checks::cluster::check_cluster;

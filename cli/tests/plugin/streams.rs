@@ -42,7 +42,7 @@ fn on_channel(channel: u8, bytes: &[u8]) -> Message {
 
 /// Spawns the command from an exec request, with the given directory first on `PATH`.
 fn start_command(head: &str, folder: &Path) -> Child {
-    let decode = |text: &str| {
+    let url_decode = |text: &str| {
         let text = text.replace('+', " ");
         let mut parts = text.split('%');
         let first = parts.next().unwrap().to_owned();
@@ -51,7 +51,7 @@ fn start_command(head: &str, folder: &Path) -> Child {
         })
     };
     let pairs = head.split(' ').nth(1).unwrap().split(['?', '&']);
-    let args: Vec<String> = pairs.filter_map(|pair| pair.strip_prefix("command=")).map(decode).collect();
+    let args: Vec<String> = pairs.filter_map(|pair| pair.strip_prefix("command=")).map(url_decode).collect();
     let mut command = Command::new(&args[0]);
     command.args(&args[1..]).env("PATH", format!("{}:/usr/bin:/bin", folder.display()));
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
@@ -65,6 +65,7 @@ fn serve_exec(mut socket: WebSocket<Tls>, mut process: Child) {
     socket.get_ref().sock.set_read_timeout(Some(Duration::from_millis(10))).unwrap();
     let output = loop {
         match socket.read() {
+            // In protocol version 5, `[255, N]` closes channel N, here stdin.
             Ok(Message::Binary(bytes)) if bytes[..] == [255, 0] => stdin = None,
             Ok(Message::Binary(bytes)) => stdin.as_ref().unwrap().write_all(&bytes[1..]).unwrap(),
             Err(tungstenite::Error::Io(why)) if why.kind() == ErrorKind::WouldBlock => {}
@@ -159,6 +160,7 @@ fn pod_list(name: &str, ip: &str) -> Value {
 /// Serves a port-forward to a fake operator that has not measured the load yet.
 fn serve_port_forward(mut socket: WebSocket<Tls>) {
     let port = u16::try_from(valkey_cluster_core::installation::HTTP_PORT).unwrap().to_le_bytes();
+    // The data channel (0) and the error channel (1) each start with the port number.
     for channel in [0, 1] {
         socket.send(on_channel(channel, &port)).unwrap();
     }

@@ -40,7 +40,7 @@ pub(crate) struct TestEnv {
     pub(crate) folder: PathBuf,
     pub(crate) port: u16,
     pub(crate) ca: Ca,
-    /// The received requests. `certified` is appended to any that came with a client certificate.
+    /// The received request heads. The word `certified` is appended if the client presented a certificate.
     pub(crate) requests: RequestLog,
 }
 
@@ -53,11 +53,11 @@ impl TestEnv {
     /// Starts an API server that passes each request head and its connection to `handler`.
     pub(crate) fn with(handler: impl Fn(&str, Tls) + Send + Sync + 'static) -> Self {
         let (ca, requests) = (Ca::new("kubernetes").unwrap(), RequestLog::default());
-        let (tls, heads) = (server_config(&ca), requests.clone());
+        let (tls, request_log) = (server_config(&ca), requests.clone());
         let port = listen(move |socket| {
             let mut stream = StreamOwned::new(ServerConnection::new(tls.clone()).unwrap(), socket);
             let Some(head) = read_head(&mut stream) else { return };
-            heads.add(head.clone() + stream.conn.peer_certificates().map_or("", |_| "certified"));
+            request_log.add(head.clone() + stream.conn.peer_certificates().map_or("", |_| "certified"));
             handler(&head, stream);
         });
         let folder = std::env::temp_dir().join(format!("kubectl-valkey-{}-{port}", std::process::id()));
@@ -218,6 +218,8 @@ pub(crate) fn socks_proxy(upstream_port: u16) -> (String, RequestLog) {
     })
 }
 
+/// Starts a proxy that relays each connection to the local port `to`. `handshake` speaks the proxy protocol and
+/// returns the text to log.
 fn proxy(to: u16, handshake: fn(&mut TcpStream) -> String) -> (String, RequestLog) {
     let requests = RequestLog::default();
     let heads = requests.clone();

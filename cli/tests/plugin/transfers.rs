@@ -48,6 +48,7 @@ fn serve(object: Value, operator: impl Fn(&Value) -> Value + Send + Sync + 'stat
     })
 }
 
+/// Runs the plugin with the arguments in `line`. Asserts that it exits with `code` and prints `expected`.
 #[track_caller]
 fn expect(server: &Server, line: &str, code: i32, expected: &str) {
     let (exit_code, text) = server.run(&line.split(' ').collect::<Vec<_>>());
@@ -62,14 +63,17 @@ fn ready() -> Value {
     json!({ "state": "Ready", "conditions": [condition("Ready", "True", "ClusterHealthy", "")] })
 }
 
+/// Returns a `status.backup.recent` list with one backup.
 fn backups(name: &str) -> Value {
     json!([{ "name": name, "finishedAt": TIME, "keys": 1200, "bytes": 1536 }])
 }
 
+/// Returns the status record of a backup or verification Pod that ended without failures.
 fn run() -> Value {
     json!({ "endedAt": TIME, "failures": 0, "generation": 1 })
 }
 
+/// Returns a ready cluster with one backup, named `old`, for a request whose annotation value was `earlier`.
 fn backed_up() -> Value {
     let backup = json!({ "storage": { "persistentVolumeClaim": { "claimName": "c" } } });
     let status = merged(
@@ -95,11 +99,13 @@ fn after_data_loss() -> Value {
     )
 }
 
+/// Returns a cluster whose restore found no backup and loaded no keys.
 fn restored_empty() -> Value {
     let restore = json!({ "finishedAt": TIME, "keys": 0, "warning": "s3://backups/taem has no backup for this cluster" });
     merged(demo(), &json!({ "status": merged(ready(), &json!({ "lastRestore": restore })) }))
 }
 
+/// Returns an import's report of the source's commands that would fail in cluster mode.
 fn readiness() -> Value {
     let examples = [r#"LMOVE "queue:default" "queue:working" (CROSSSLOT)"#];
     json!({ "crossSlotCommands": 3, "crossSlotTransactions": 1, "unsupportedCommands": 0, "examples": examples })
@@ -111,6 +117,7 @@ fn with_unresponsive_source() -> Value {
     merged(importing(true), &json!({ "status": { "restore": { "lagBytes": null, "import": import } } }))
 }
 
+/// Returns a cluster with a running import. `follow` is the value of `spec.restore.server.follow`.
 fn importing(follow: bool) -> Value {
     let import =
         json!({ "readiness": readiness(), "lastRestart": "the source ran SWAPDB, which cannot be replayed" });
@@ -211,6 +218,7 @@ fn backup_requires_storage_and_unpaused_cluster() {
 
 #[test]
 fn backup_request_accepts_only_newer_results() {
+    // Whether the request `mine` counts as finished, given the current annotation and the last completed request.
     let is_answered = |annotation: &str, request: &str| {
         let metadata = json!({ "annotations": { "valkey.io/backup": annotation } });
         let change = json!({ "metadata": metadata, "status": { "backup": { "request": request } } });
@@ -350,6 +358,7 @@ fn status_shows_backups_and_imports() {
     crate::expect("transfers", &lines);
 }
 
+/// Joins a forecast's notes and the items that it could not check.
 fn remarks(impact: &Forecast) -> String {
     [impact.notes.as_slice(), &impact.unchecked].concat().join("\n")
 }

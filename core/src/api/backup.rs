@@ -136,6 +136,7 @@ impl ShardLossSpec {
     }
 }
 
+/// Converts `spec.backup` and fills in the defaults. Fails with a user-facing message if the storage is invalid.
 pub(super) fn desired_backup(spec: &BackupSpec, key: &ClusterKey) -> Result<BackupSettings, String> {
     Ok(BackupSettings {
         storage: desired_storage(&spec.storage, key).map_err(|why| format!("spec.backup.{why}"))?,

@@ -139,7 +139,7 @@ pub const MANAGED: &[ManagedClass] = &[
 pub enum Owner {
     /// Managed by the operator and rejected in `spec.config`. Holds the group name.
     Managed(&'static str),
-    /// Set by the user and only read at startup, so it is part of `valkey.conf` and the Pod revision.
+    /// Set by the user and only read at startup, so it is written to `valkey.conf` and changing it replaces the Pods.
     AtStart,
     /// Set by the user and applied at runtime with `CONFIG SET`. Includes unknown settings, because Valkey
     /// itself rejects a name that does not exist.

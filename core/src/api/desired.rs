@@ -122,7 +122,7 @@ fn tls_settings(input: &TlsSpec) -> TlsSettings {
     }
 }
 
-/// Returns the Kubernetes DNS domain if clients connect by hostname.
+/// Returns the DNS domain for the nodes' hostnames, such as `cluster.local`; `None` if nodes announce IP addresses.
 fn host_names(input: &NetworkingSpec) -> Option<String> {
     let uses_hostnames =
         input.discovery.unwrap_or_default().preferred_endpoint_type == EndpointTypeSpec::Hostname;
@@ -133,6 +133,7 @@ fn cluster_domain(input: &NetworkingSpec) -> String {
     input.cluster_domain.clone().unwrap_or_else(|| super::DEFAULT_CLUSTER_DOMAIN.to_owned())
 }
 
+/// Converts the parts of `spec.networking` that determine how clients reach the nodes.
 fn desired_access(input: &NetworkingSpec, shards: i32) -> Result<Access, String> {
     let convert = |external| desired_external(external, input.tls.is_some(), host_names(input).is_some());
     let seconds = input.min_reachable_seconds.unwrap_or(1);
@@ -183,6 +184,8 @@ fn max_disrupted(input: &IntOrString, shards: i32) -> Result<u16, String> {
     })
 }
 
+/// Rejects operator-managed or malformed entries in `spec.config`, and a `cluster-node-timeout` that is out of range
+/// or too short for the `Safe` failover policy.
 fn check_config(desired: &Desired) -> Result<(), String> {
     for (key, value) in &desired.config {
         if let Owner::Managed(class) = config_keys::owner(key) {

@@ -117,7 +117,7 @@ pub(super) const SOURCE_RANGES: (&str, &str) = (
     "networking.external: loadBalancerSourceRanges apply only to mode LoadBalancer and would not restrict \
      access in this mode; remove them",
 );
-/// CEL rule and message for `spec.networking.external`: a class requires `LoadBalancer` mode.
+/// CEL rule and message for `spec.networking.external`: `loadBalancerClass` requires `LoadBalancer` mode.
 pub(super) const CLASS: (&str, &str) = (
     "!has(self.loadBalancerClass) || self.mode == 'LoadBalancer'",
     "networking.external: loadBalancerClass applies only to mode LoadBalancer; remove it",

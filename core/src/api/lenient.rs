@@ -79,9 +79,10 @@ impl<'de> Lenient<'de> {
     }
 }
 
-/// Returns the number as an integer. `3.0` counts as 3, as in the API server.
+/// Returns the number as an integer, if it is one. `3.0` counts as 3, as in the API server.
 fn as_integer(number: &Number) -> Option<i64> {
     number.as_i64().or_else(|| {
+        // An `f64` represents every integer exactly only up to 2^53, just above 9e15.
         let exact = number.as_f64().filter(|f| number.is_f64() && f.fract() == 0.0 && f.abs() < 9e15)?;
         format!("{exact:.0}").parse().ok()
     })

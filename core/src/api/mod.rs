@@ -83,9 +83,9 @@ pub const DEFAULT_GRACE_SECONDS: i64 = 300;
 
 /// Maximum length of a `ValkeyCluster` name, in characters.
 ///
-/// Pods are named `valkey-<name>-<shard>-<n>`, with up to 3 digits for the shard. The Pod name is used
+/// Pods are named `valkey-<name>-<shard>-<index>`, with up to 3 digits for the shard. The Pod name is used
 /// as a hostname and the cluster name as a label value, both limited to 63 characters. A 40-character
-/// name leaves 10 digits for `<n>`.
+/// name leaves 10 digits for `<index>`.
 pub const MAX_NAME: usize = 40;
 
 #[cfg(test)]

@@ -82,7 +82,8 @@ pub enum ClientModeSpec {
     Standalone,
 }
 
-/// CEL rule and message: `Standalone` clients require the primary Service.
+/// CEL rule and message for `spec`: `Standalone` clients require the Service that points at the primary, which only
+/// exists with one shard and `Service` addresses.
 pub(super) const STANDALONE_CLIENTS: (&str, &str) = (
     "!has(self.networking) || !has(self.networking.clientMode) || self.networking.clientMode != 'Standalone' \
      || (self.shards == 1 && (!has(self.networking.addresses) || self.networking.addresses != 'Pod'))",

@@ -99,7 +99,7 @@ pub(super) fn read_containers(input: &[serde_json::Value]) -> Result<Vec<Contain
     input.iter().map(parse_container).collect()
 }
 
-/// Parses a Pod spec fragment that the CRD schema does not validate.
+/// Parses a Pod spec fragment that the CRD schema does not validate. Error messages start with `field_path`.
 pub(super) fn parse_pod_fragment<T: serde::de::DeserializeOwned>(
     field_path: &str,
     input: Option<&serde_json::Value>,
@@ -143,6 +143,7 @@ fn args_schema(_: &mut SchemaGenerator) -> Schema {
     schema::atomic_list(32, &json_schema!({"type": "string", "maxLength": 1024}))
 }
 
+/// Returns the schema of an object that accepts any fields.
 fn open_object(_: &mut SchemaGenerator) -> Schema {
     schema::open_field()
 }

@@ -49,7 +49,7 @@ pub fn crd() -> CustomResourceDefinition {
         if let Some(schema) = version.schema.as_mut().and_then(|s| s.open_api_v3_schema.as_mut()) {
             declare_unsupported_fields(schema);
             set_default_status(schema);
-            default_null_fields(schema);
+            disallow_null_if_defaulted(schema);
             attach_rules(schema);
             join_description_lines(schema);
         }
@@ -83,7 +83,8 @@ fn printer_columns() -> Vec<CustomResourceColumnDefinition> {
     standard.chain(wide).map(definition).collect()
 }
 
-/// Declares the unsupported fields, so that validation rules can reject them.
+/// Adds the unsupported fields to the schema, so that validation rules can reject them. The API server would silently
+/// drop undeclared fields.
 fn declare_unsupported_fields(schema: &mut JSONSchemaProps) {
     for field in unsupported_fields::FIELDS {
         if let Some(parent) = schema_at(schema, field.within) {
@@ -94,12 +95,12 @@ fn declare_unsupported_fields(schema: &mut JSONSchemaProps) {
 
 /// Removes `nullable` from fields with a default, so that the API server replaces a null with the
 /// default instead of storing it.
-fn default_null_fields(schema: &mut JSONSchemaProps) {
+fn disallow_null_if_defaulted(schema: &mut JSONSchemaProps) {
     for property in schema.properties.iter_mut().flatten().map(|(_, property)| property) {
         if property.default.is_some() {
             property.nullable = None;
         }
-        default_null_fields(property);
+        disallow_null_if_defaulted(property);
     }
 }
 
@@ -111,6 +112,7 @@ fn set_default_status(schema: &mut JSONSchemaProps) {
     }
 }
 
+/// Adds each CEL validation rule to the schema of the field that it checks.
 fn attach_rules(schema: &mut JSONSchemaProps) {
     for placed in validation::crd_rules() {
         if let Some(target) = schema_at(schema, placed.path) {
