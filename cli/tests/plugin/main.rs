@@ -34,8 +34,8 @@ use serde_json::{Value, json};
 use valkey_cluster_core::api::{Salvage as _, ValkeyCluster};
 use valkey_cluster_core::model::{Memory, Shard, Version};
 
-/// Directories of the operator's golden statuses, relative to this crate.
-const STATUS_DIRS: [&str; 2] = ["../core/tests/golden/report", "../tests/golden/report"];
+/// Directory of the operator's golden statuses, relative to this crate.
+const STATUS_DIR: &str = "../core/tests/golden/report";
 
 fn style() -> Style {
     Style::plain("2026-01-02T03:04:20Z".parse::<Timestamp>().unwrap())
@@ -75,7 +75,7 @@ fn cluster(path: &Path) -> ValkeyCluster {
 }
 
 fn all_clusters() -> Vec<(String, ValkeyCluster)> {
-    let entries = STATUS_DIRS.iter().filter_map(|path| fs::read_dir(folder(path)).ok()).flatten();
+    let entries = fs::read_dir(folder(STATUS_DIR)).unwrap();
     let mut paths: Vec<PathBuf> = entries.map(|entry| entry.unwrap().path()).collect();
     paths.sort();
     assert!(paths.len() > 20, "too few golden statuses: {}", paths.len());
