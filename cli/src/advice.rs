@@ -57,7 +57,8 @@ pub(crate) fn unreserved_memory(desired: &Desired) -> Option<Advice> {
     })
 }
 
-/// Returns the advice for a spec. `clients` are the network policy peers that may connect; `None` means anyone.
+/// Returns warnings about spec mistakes that break clients or backups. `clients` are the network policy peers that
+/// may connect; `None` means anyone.
 pub fn spec_advice(desired: &Desired, clients: Option<&[NetworkPolicyPeer]>) -> Vec<Advice> {
     let cluster_advice = [
         nobody_can_log_in(desired),
@@ -92,8 +93,8 @@ fn nobody_can_log_in(desired: &Desired) -> Option<Advice> {
     ))
 }
 
-/// Warns about a user that cannot run commands or access keys. Users in the spec start without
-/// permissions, even `default`. Monitoring users need no key access.
+/// Warns about a user that can run no commands, or can run data commands but access no keys. Users in the spec start
+/// without permissions, even `default`. A user without data commands, such as a monitoring user, needs no keys.
 fn user_lacks_permissions(name: &str, user: &User) -> Option<Advice> {
     if user.passwords == Passwords::None {
         return None;
@@ -115,8 +116,8 @@ fn user_lacks_permissions(name: &str, user: &User) -> Option<Advice> {
     None
 }
 
-/// Whether any of the user's ACL rules, including rules in selectors, starts with one of these
-/// prefixes.
+/// Whether any of the user's ACL rules starts with one of these prefixes, ignoring the `(` that opens an ACL
+/// selector.
 fn has_rule(user: &User, prefixes: &[&str]) -> bool {
     let mut rules = user.rules.iter().map(|rule| rule.trim_start_matches('(').to_ascii_lowercase());
     rules.any(|rule| prefixes.iter().any(|prefix| rule.starts_with(prefix)))

@@ -14,8 +14,8 @@ use crate::connection::{Connection, describe_error, lacks_permission};
 use crate::in_pod::{CliOutput, NoReply, Nodes};
 use crate::logins::AppUser;
 
-/// The longest client pause that the operator normally sets, in milliseconds. A pause with more time remaining is
-/// attributed to someone else.
+/// If a node's write pause has more than this many milliseconds left, it is assumed that someone other than the
+/// operator set it.
 const FOREIGN_PAUSE_MS: u64 = valkey_cluster_core::model::pacing::LONGEST_PAUSE_MS;
 
 /// The result of a dry run. `Why` is the API server's message, or an `Advice` (problem and fix).
@@ -32,6 +32,8 @@ pub enum CheckResult<Why = String> {
 }
 
 impl CheckResult {
+    /// Classifies the response to a dry run. The check counts as skipped if the API server is unreachable or the user
+    /// lacks `permission`, the RBAC permission that the request needs.
     pub(crate) fn of<T>(result: kube::Result<T>, permission: &str) -> Self {
         match result {
             Ok(_) => Self::Allowed,
@@ -125,6 +127,7 @@ pub async fn try_write(
 ) -> (Option<Info>, WriteResult) {
     let info = match nodes.reply(pod, &["info"]).await {
         Ok(text) if text.starts_with('#') => Info::parse(&text).ok(),
+        // `INFO` output starts with `#`, so this is not a valid reply. Assume that a login was needed.
         Ok(_) if nodes.is_restricted() => {
             return (
                 None,
@@ -161,7 +164,8 @@ async fn delete_unused_key(nodes: &Nodes, users: &[AppUser], pod: &str, slot: u1
     WriteResult::Skipped("no user with a readable password is allowed to delete a test key".to_owned())
 }
 
-/// Classifies the `DEL` reply. Returns `None` if the next user should be tried.
+/// Classifies the `DEL` reply. Returns `None` if the next user should be tried. `is_named_user` is whether the login
+/// specified a user name.
 fn classify_deletion(output: Result<CliOutput, NoReply>, is_named_user: bool) -> Option<WriteResult> {
     match output {
         // A separate check already reports rejected passwords, so just try the next user.

@@ -19,7 +19,7 @@ use valkey_cluster_core::resources::valkey_conf::{CLIENT_PORT, SOCKET};
 use crate::in_pod::{CliOutput, NoReply, Nodes};
 use crate::logins::{AppUser, Login};
 
-/// Maximum number of users to log in as, and of primaries to connect to.
+/// Maximum number of users to log in as, of primaries to connect to, and of concurrent node ID checks.
 const MAX_PROBES: usize = 8;
 /// Connection timeout in seconds.
 const CONNECT_TIMEOUT_S: &str = "3";
@@ -52,7 +52,7 @@ pub struct ClientPath {
 pub enum LoginResult {
     /// The login succeeded. Maps each primary's `HOST:PORT` to one of its slots.
     Accepted(BTreeMap<String, u16>),
-    /// The login succeeded, but the user has key access without permission to run `CLUSTER SLOTS`.
+    /// The login succeeded, but the user may not run `CLUSTER SLOTS`, which it needs because it has access to keys.
     WithoutTopology,
     /// The node rejected the password.
     Refused,
@@ -152,8 +152,8 @@ fn stable_address(service: &Service) -> Option<String> {
     Some(format!("{}:{CLIENT_PORT}", service.spec.as_ref()?.cluster_ip.as_ref()?))
 }
 
-/// Returns a Service's cluster IP and the ID of its assigned node, provided that it routes to that
-/// node.
+/// Returns a Service's cluster IP and the ID of the node that may announce that IP. Returns `None` unless the Service
+/// currently selects that node's Pod.
 fn expected_node<'a>(service: &'a Service, pods: &[Pod]) -> Option<(&'a str, NodeId)> {
     let holder = recorded_route(service)?.holder?;
     let selected = pods
@@ -165,6 +165,7 @@ fn expected_node<'a>(service: &'a Service, pods: &[Pod]) -> Option<(&'a str, Nod
     Some((service.spec.as_ref()?.cluster_ip.as_ref()?, holder.node))
 }
 
+/// Returns the first user that could run `CLUSTER SLOTS`, and the primaries in its reply.
 fn first_topology<'a>(
     users: &'a [AppUser],
     logins: &'a [LoginResult],
@@ -189,6 +190,7 @@ fn entry_points(desired: &Desired, status: &ValkeyClusterStatus, services: &[Ser
     hosts.into_iter().map(|host| format!("{host}:{CLIENT_PORT}")).chain(status.endpoints.clone()).collect()
 }
 
+/// A test client: `valkey-cli` running in `pod`, whose IP address is `own_ip`.
 struct Client<'a> {
     nodes: Nodes,
     desired: &'a Desired,
@@ -230,6 +232,7 @@ impl Client<'_> {
         }
     }
 
+    /// Asks the local node for a key in `slot`, and returns the endpoint in its `MOVED` reply, if any.
     async fn redirect_for(&self, user: &AppUser, slot: u16) -> Option<String> {
         let command = ["exists", &user.unused_key(slot)?];
         let output = self.query_local_node(user.login.as_ref().ok()?, &command).await.ok()?;
@@ -284,7 +287,8 @@ pub fn is_external_name(desired: &Desired, endpoint: &str) -> bool {
     desired.access.external.as_ref().is_some_and(|external| host.ends_with(&format!(".{}", external.domain)))
 }
 
-/// Classifies the JSON output of `CLUSTER SLOTS`. Only users with key access need that command.
+/// Classifies the JSON output of `CLUSTER SLOTS`. A `NOPERM` reply is only a problem if the user has access to keys
+/// (`has_keys`).
 pub fn classify_login(output: &CliOutput, has_keys: bool) -> LoginResult {
     if output.errors.contains("WRONGPASS") {
         return LoginResult::Refused;

@@ -73,6 +73,7 @@ async fn cluster_names(words: &[String]) -> Vec<String> {
         return Vec::new();
     };
     let Ok(mut selection) = KubeSelection::from_arg_matches(&arg_matches) else { return Vec::new() };
+    // For these commands, `--user` names a Valkey user rather than a kubeconfig user.
     selection.user.take_if(|_| matches!(arg_matches.subcommand_name(), Some("cli" | "probe")));
     let Ok(connection) = Connection::open(&selection).await else { return Vec::new() };
     let clusters = connection.clusters(false).await.unwrap_or_default();

@@ -211,6 +211,7 @@ impl Connection {
                  prints the Role)",
                 self.namespace
             ),
+            // A 404 without the reason `NotFound` means that the resource type itself is unknown.
             kube::Error::Api(status) if status.code == 404 && !status.is_not_found() => {
                 anyhow!("the ValkeyCluster CRD is not installed: install the operator first")
             }
@@ -310,7 +311,8 @@ pub fn parse_cluster(object: DynamicObject) -> Result<ValkeyCluster> {
     Ok(ValkeyCluster::salvage(metadata, &data).0)
 }
 
-/// Returns the status's field manager, unless this operator manages the status.
+/// Returns the name of the other controller that writes the status, according to `managedFields`. Returns `None` if
+/// this operator is among the writers, or there are none.
 fn foreign_manager(object: &DynamicObject) -> Option<String> {
     let fields = object.metadata.managed_fields.as_deref().unwrap_or_default();
     let status_entries = || fields.iter().filter(|f| f.subresource.as_deref() == Some("status"));

@@ -90,7 +90,7 @@ pub struct Nodes {
     pods: Api<Pod>,
     /// Whether the spec defines the `default` user, which restricts its permissions.
     is_restricted: bool,
-    /// A system user, if one is needed and its password can be read.
+    /// A system user's login if `default` is restricted and the password can be read; otherwise no credentials.
     login: Login,
     /// Timeout per command.
     command_timeout: Duration,
@@ -108,7 +108,7 @@ pub struct CliOutput {
 /// Why a node did not reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NoReply {
-    /// The user lacks this permission.
+    /// The Kubernetes user may not exec into the Pod. Contains the error message.
     Denied(String),
     /// The command timed out after this duration.
     TimedOut(Duration),

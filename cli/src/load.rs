@@ -1,5 +1,5 @@
-//! Fetches a cluster's load from the operator over a port-forward. Only the leader has the data, but
-//! querying every operator Pod avoids needing permission to read the Lease.
+//! Fetches a cluster's load (the per-slot measurements for `spec.balance`) from the operator over a port-forward.
+//! Only the leader has the data, but querying every operator Pod avoids needing permission to read the Lease.
 
 use std::time::Duration;
 
@@ -32,8 +32,8 @@ const UNKNOWN_PATH_BODY: &[u8] = b"not found";
 /// The `Unbalanced` condition's reason when the load cannot be measured.
 const NO_STATISTICS: &str = "NoStatistics";
 
-/// Why an operator Pod did not return the load. If the Pods give different reasons, the earliest
-/// variant is reported.
+/// Why an operator Pod did not return the load. Variants are ordered by priority: if the Pods give different reasons,
+/// the one declared first is reported.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LoadError {
     /// The user lacks permission to port-forward.

@@ -78,6 +78,7 @@ impl CredentialPlugin {
         })
     }
 
+    /// Returns the `Authorization` header. Runs the plugin again if the cached token has expired.
     async fn authorization(&self) -> Result<HeaderValue> {
         let mut cached = self.cached.lock().await;
         if cached.expiration_timestamp.as_ref().is_some_and(|expiry| expiry.0 <= Timestamp::now()) {

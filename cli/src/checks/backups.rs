@@ -90,7 +90,7 @@ fn check_next_backup(facts: &ClusterFacts) -> Vec<Finding> {
     findings
 }
 
-/// Notes that the storage is unchecked: the status only proves that the backup was complete when it was
+/// Notes that the backup may no longer be in the storage: the status only proves that it was complete when it was
 /// taken.
 fn unchecked_storage(cluster: &ValkeyCluster, backup: &str) -> Finding {
     let (name, cluster_args) = (cluster.name_any(), cluster_arguments(cluster));
@@ -98,7 +98,7 @@ fn unchecked_storage(cluster: &ValkeyCluster, backup: &str) -> Finding {
         .with_next_step(format!("kubectl valkey backup verify {cluster_args} {backup}"))
 }
 
-/// Warns about Secrets updated since the last backup. Only a backup Pod can test them, so a mistake
+/// Warns about backup Secrets that were updated after the last backup. Only a backup Pod can test them, so a mistake
 /// would go unnoticed until the next backup.
 fn check_changed_secrets(facts: &ClusterFacts, last_backup: Timestamp) -> Vec<Finding> {
     let (name, cluster_args) = (facts.cluster.name_any(), cluster_arguments(&facts.cluster));

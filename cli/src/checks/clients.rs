@@ -93,6 +93,7 @@ pub fn check_peers(desired: &Desired, clients: &[AllowedPeer]) -> Vec<Finding> {
 /// Returns the findings from the login and connection tests.
 pub(super) fn check_path(desired: &Desired, path: &ClientPath) -> Vec<Finding> {
     let mut findings = check_logins(desired, path);
+    // Each group is a result, whether its endpoints are external, and the endpoints.
     let mut failure_groups: Vec<(&Reachability, bool, Vec<&str>)> = Vec::new();
     for (endpoint, reachability) in
         path.connections.iter().filter(|(_, reachability)| **reachability != Reachability::Replied)

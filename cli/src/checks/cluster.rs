@@ -163,6 +163,7 @@ fn check_state(facts: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findin
     findings
 }
 
+/// Reports the last data loss. While it is recent, suggests a next step based on whether the data was restored.
 fn check_last_loss(cluster: &ValkeyCluster, status: &ValkeyClusterStatus, now: Timestamp) -> Option<Finding> {
     let loss = status.last_loss.as_ref()?;
     let refill = status.last_restore.as_ref().filter(|restore| restore.finished_at >= loss.time);
@@ -264,7 +265,7 @@ fn check_writes(facts: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findi
     findings
 }
 
-/// Warns about members in the status whose Pod no longer exists, and about Pods stuck on finalizers.
+/// Warns about members in the status whose Pod no longer exists, and about deleted Pods that finalizers still hold.
 fn check_members(cluster: &ValkeyCluster, status: &ValkeyClusterStatus, pods: &[Pod]) -> Vec<Finding> {
     let name = cluster.name_any();
     let is_stuck = |pod: &&Pod| {

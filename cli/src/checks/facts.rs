@@ -1,5 +1,5 @@
-//! Gathers the input for the checks. Any fact that cannot be read records the required permission
-//! instead.
+//! Gathers the input for the checks. If a fact cannot be read, the reason is stored in its place, such as a missing
+//! permission.
 
 use std::collections::BTreeMap;
 
@@ -77,7 +77,7 @@ pub struct ClusterFacts {
     pub backup_needs: Vec<CheckResult<Advice>>,
     /// When each backup Secret was last updated, if known.
     pub backup_secrets: BTreeMap<String, Timestamp>,
-    /// A result for each object that the members refer to.
+    /// One result per object that the member Pods refer to, such as a Secret.
     pub member_needs: Vec<CheckResult<Advice>>,
     /// One result per prerequisite of `spec.restore`; empty once the data is loaded.
     pub restore_needs: Vec<CheckResult<Advice>>,
@@ -250,7 +250,8 @@ pub async fn read_cluster_facts(
     ClusterFacts { primaries: primaries.into_iter().flatten().collect(), ..facts }
 }
 
-/// Adds the facts about what the cluster needs from its namespace, and about other objects that select its Pods.
+/// Checks the cluster's prerequisites, such as referenced objects and Pod admission, and adds the results to `facts`.
+/// Also adds the network policies and other objects that select its Pods.
 async fn add_needs(
     cache: &NamespaceCache,
     operator: &OperatorState,

@@ -45,8 +45,8 @@ pub(super) fn check_failover(name: &str, desired: &Desired, status: &ValkeyClust
     findings
 }
 
-/// Returns a worker that hosts at least half of the primaries, provided that one of them has a replica on another
-/// worker. If that worker is lost, too few primaries remain for Valkey to elect the replica.
+/// Returns a worker whose loss would leave too few primaries to elect a replica: it hosts at least half of the
+/// primaries, and at least one of those has a replica on another worker.
 fn quorum_critical_worker(status: &ValkeyClusterStatus) -> Option<&str> {
     let mut primaries: BTreeMap<&str, (usize, bool)> = BTreeMap::new();
     for shard in &status.topology {

@@ -36,13 +36,15 @@ pub(crate) async fn find_foreign_selectors(
     [services, budgets, policies].concat()
 }
 
+/// The cluster's member Pods, as a label selector sees them.
 struct MemberPods<'a> {
     desired: &'a Desired,
-    /// The labels of one member.
+    /// The labels of a sample member. `match_any` varies the shard index and role to cover the other members.
     labels: &'a BTreeMap<String, String>,
 }
 
 impl MemberPods<'_> {
+    /// Returns a finding for each of `objects` that selects the Pods and is not managed by the operator.
     fn selected_by<K: Resource<DynamicType = ()>>(
         &self,
         objects: &Known<Vec<K>>,
@@ -65,6 +67,8 @@ impl MemberPods<'_> {
         }
     }
 
+    /// Returns a finding if the object's selector matches a member. It is a warning if the match is likely to cause
+    /// harm.
     fn check_selector(&self, kind: &str, name: &str, selector: &LabelSelector) -> Option<Finding> {
         if !self.match_any(&Selector::try_from(selector.clone()).ok()?) {
             return None;

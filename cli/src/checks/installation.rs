@@ -165,7 +165,8 @@ fn check_crd(installed: Option<&CustomResourceDefinition>, install_step: &str) -
     }
 }
 
-/// Returns the paths of the fields missing from the first schema, omitting their children.
+/// Returns the paths of the fields that `expected` has and `installed` lacks. Children of a missing field are not
+/// listed.
 fn missing_fields(installed: &JSONSchemaProps, expected: &JSONSchemaProps) -> Vec<String> {
     let no_properties = BTreeMap::new();
     let existing = installed.properties.as_ref().unwrap_or(&no_properties);
@@ -228,6 +229,7 @@ fn deployment_obstacle(deployment: &Deployment, facts: &Installation) -> Option<
     facts.pods.iter().flatten().find_map(|pod| pod_obstacle(pod, &operator_ns))
 }
 
+/// Returns why an operator Pod is not ready, and the next step. Ignores Pods that are being deleted.
 fn pod_obstacle(pod: &Pod, operator_ns: &str) -> Option<(String, String)> {
     let status = pod.status.as_ref().filter(|_| pod.metadata.deletion_timestamp.is_none())?;
     let mut conditions = status.conditions.iter().flatten();
@@ -239,6 +241,7 @@ fn pod_obstacle(pod: &Pod, operator_ns: &str) -> Option<(String, String)> {
     container_obstacle(container, &pod.name_any(), operator_ns)
 }
 
+/// Returns why an operator container has terminated or cannot start, and the next step.
 fn container_obstacle(container: &ContainerStatus, pod: &str, operator_ns: &str) -> Option<(String, String)> {
     let mut states = container.state.iter().chain(&container.last_state);
     let Some(termination) = states.find_map(|state| state.terminated.as_ref()) else {

@@ -149,11 +149,13 @@ fn local_policy(spec: &ServiceSpec) -> Option<&'static str> {
     }
 }
 
+/// Reports a Service that was deleted but is still held by finalizers.
 fn check_deleted(name: &str, service: &Service) -> Option<Finding> {
     service.metadata.deletion_timestamp.as_ref()?;
     Some(Finding::held_by_finalizers(name, service))
 }
 
+/// Reports `LoadBalancer` Services that have no address yet.
 fn check_balancers(name: &str, services: &[Service], now: Timestamp) -> Option<Finding> {
     let pending: Vec<&Service> = services.iter().filter(|service| awaits_address(service)).collect();
     let oldest = pending.iter().min_by_key(|service| service.creation_timestamp())?;

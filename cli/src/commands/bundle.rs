@@ -124,9 +124,9 @@ pub fn redacted_yaml(object: impl serde::Serialize) -> Result<String> {
     Ok(serde_saphyr::to_string(&value)?)
 }
 
-/// Redacts environment variable and HTTP header values, and removes manifest copies and
-/// `managedFields`. Also redacts commands and arguments, except in the server container, where the
-/// operator generates them.
+/// Redacts environment variable and HTTP header values. Removes `managedFields` and the copies of the spec in
+/// `LAST_APPLIED` and `lastWorkingSpec`. Also redacts commands and arguments, except in the server container, where
+/// the operator generates them.
 fn redact_secrets(value: &mut Value, in_server_container: bool) {
     match value {
         Value::Object(fields) => {

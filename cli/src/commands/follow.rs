@@ -12,10 +12,10 @@ use crate::operator::OperatorState;
 use crate::render::status::render_status;
 use crate::terminal::{Screen, print_note};
 
-/// Interval for redrawing ages. The operator's liveness is checked every second tick.
+/// Redraw interval, which keeps the displayed ages current. The operator's liveness is checked every two ticks.
 const TICK: Duration = Duration::from_secs(1);
-/// How long to wait for an operator to become active when the status shows a result but is stale. After that, the
-/// command fails. A standby operator takes over within this time.
+/// If the awaited condition is met but no operator has been active for this long, the command fails, because the
+/// status is stale. A standby operator would have taken over by then.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Redraws the status on every change until `check_done` returns `Some(succeeded)`. On timeout, prints
@@ -34,7 +34,7 @@ pub async fn follow_until(
     let mut changes = connection.changes(&cluster);
     let mut screen = Screen::default();
     let deadline = timeout.map(|timeout| Instant::now() + timeout);
-    let (mut checked_at, mut active_at, mut inactive_reason) = (None, Instant::now(), None);
+    let (mut checked_at, mut last_active_at, mut inactive_reason) = (None, Instant::now(), None);
     loop {
         let result = check_done(&cluster);
         if result.is_some() || checked_at.is_none_or(|at: Instant| at.elapsed() >= 2 * TICK) {
@@ -42,9 +42,9 @@ pub async fn follow_until(
             checked_at = Some(Instant::now());
         }
         let result = if inactive_reason.is_some() {
-            (result.is_some() && active_at.elapsed() >= TAKEOVER_TIMEOUT).then_some(false)
+            (result.is_some() && last_active_at.elapsed() >= TAKEOVER_TIMEOUT).then_some(false)
         } else {
-            active_at = Instant::now();
+            last_active_at = Instant::now();
             result
         };
         // When output is redirected, print one line per stage and the full status at the end.

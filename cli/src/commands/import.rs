@@ -39,6 +39,7 @@ pub async fn cut_over(connection: &Connection, args: &RequestArguments, force: b
         return Err(Failure::Refused(format!("{} has no import to cut over: {why}", args.name)).into());
     }
     refuse_if_paused(&cluster)?;
+    // The lag is only reported once the full sync has completed.
     let lag = cluster.status.as_ref().and_then(|status| status.restore.as_ref()?.lag_bytes);
     if !force {
         let Some(import) = current_import(&cluster) else { return Err(unverifiable_error(lag.is_some())) };
@@ -120,7 +121,8 @@ async fn wait_for_cutover(
     }
 }
 
-/// Returns the error for a cutover that cannot be verified because `status.restore.import` is missing.
+/// Returns the error for a cutover that cannot be verified because `status.restore.import` is missing. If the import
+/// is already following its source, an older release must have started it.
 fn unverifiable_error(is_following: bool) -> anyhow::Error {
     let why = if is_following {
         "the import was started by an earlier release, which cannot verify the cutover; make sure that all \

@@ -62,7 +62,8 @@ pub async fn run(connection: &Connection, arguments: &ProbeArguments) -> Result<
     Ok(outcome.is_ok() && report.lost() == 0 && report.judged.unread == 0)
 }
 
-/// Runs the `--while` command during the writes, then waits until writes succeed again.
+/// Runs the `--while` command, if any, while the checker writes. Then waits for the `--for` duration, and until
+/// writes to all test keys succeed.
 async fn run_while_writing(checker: &WriteCheckerHandle, arguments: &ProbeArguments) -> Result<()> {
     print_note(format_args!("writing to {} keys across all shards", checker.lanes().len()));
     let mut succeeded = true;
@@ -89,7 +90,7 @@ fn seed_address(pod: &Pod) -> Option<String> {
     Some(SocketAddr::new(pod_address(pod)?, u16::try_from(CLIENT_PORT).ok()?).to_string())
 }
 
-/// Formats the report as one line.
+/// Formats the acknowledged, lost and unverified writes and the longest gap as one line.
 pub fn result_line(report: &WriteReport) -> String {
     let totals = &report.judged;
     let longest = report.plain().flat_map(|lane| lane.gaps.iter().map(move |gap| (gap, lane.slot)));

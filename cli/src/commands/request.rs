@@ -123,13 +123,12 @@ pub async fn rotate_generated_passwords(connection: &Connection, args: &RequestA
     Ok(is_done)
 }
 
-/// Rotates the system users' passwords. Completion is signalled by an event, because the status
-/// contains nothing about them.
+/// Rotates the system users' passwords. Waits for an event, because the status does not report this rotation.
 ///
 /// # Errors
 /// If the cluster cannot be changed, or its events cannot be read.
 pub async fn rotate_passwords(connection: &Connection, args: &RequestArguments) -> Result<bool> {
-    let before = settled_events(connection, &args.name).await;
+    let before = rotation_event_versions(connection, &args.name).await;
     patch_cluster(
         connection,
         &args.name,
@@ -142,7 +141,7 @@ pub async fn rotate_passwords(connection: &Connection, args: &RequestArguments) 
     let before = before?;
     let deadline = Instant::now() + args.wait.timeout;
     while Instant::now() < deadline {
-        if settled_events(connection, &args.name).await? != before {
+        if rotation_event_versions(connection, &args.name).await? != before {
             print_note("all nodes use the new passwords");
             return Ok(true);
         }
@@ -154,7 +153,7 @@ pub async fn rotate_passwords(connection: &Connection, args: &RequestArguments) 
 
 /// Returns the resource versions of the events that report a completed rotation. The list changes when another rotation
 /// completes.
-async fn settled_events(connection: &Connection, name: &str) -> Result<Vec<Option<String>>> {
+async fn rotation_event_versions(connection: &Connection, name: &str) -> Result<Vec<Option<String>>> {
     let events: Api<Event> = Api::namespaced(connection.client.clone(), &connection.namespace);
     let params =
         ListParams::default().fields(&format!("involvedObject.name={name},reason={PASSWORDS_SETTLED}"));

@@ -51,7 +51,7 @@ pub async fn run(connection: &Connection, arguments: &RewindArguments) -> Result
     }
     let mut final_status = None;
     let check_done = |cluster: &ValkeyCluster| {
-        final_status = outcome(cluster, &request).cloned();
+        final_status = finished_rewind(cluster, &request).cloned();
         final_status.as_ref().map(|_| true)
     };
     follow_until(connection, name, "the rewind, which continues", Some(wait.timeout), check_done).await?;
@@ -70,10 +70,10 @@ pub async fn run(connection: &Connection, arguments: &RewindArguments) -> Result
 
 /// Returns the rewind status once the request is rejected or superseded, or the rewound cluster is
 /// serving again.
-fn outcome<'a>(cluster: &'a ValkeyCluster, request: &RewindRequest) -> Option<&'a RewindStatus> {
+fn finished_rewind<'a>(cluster: &'a ValkeyCluster, request: &RewindRequest) -> Option<&'a RewindStatus> {
     let rewind = own_rewind(cluster).filter(|rewind| rewind.number >= request.number)?;
-    // An unrelated problem may keep the cluster from becoming Ready, so also treat it as serving once it has taken a
-    // backup after the rewind, which clears `refill_to`.
+    // An unrelated problem may keep the cluster from becoming Ready. So also accept a backup taken after the rewind
+    // as proof that it is serving. The operator clears `refill_to` once that backup exists.
     let is_serving = has_condition(cluster, "Ready") || rewind.refill_to.is_none();
     let has_ended = rewind.phase == RewindState::Refused || (rewind.phase == RewindState::Done && is_serving);
     (has_ended || rewind.number > request.number).then_some(rewind)

@@ -51,8 +51,7 @@ pub async fn run(connection: &Connection, arguments: &CliArguments) -> Result<bo
     let is_terminal = cfg!(unix) && std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
     let tty = arguments.arguments.is_empty() && is_terminal;
     let (mut process, can_close_input) = start_valkey_cli(connection, &pod, &args, tty).await?;
-    // If the first argument is a command, `valkey-cli` does not read stdin: that needs an option such as `-x`, which
-    // would have to come before the command.
+    // `valkey-cli` only reads stdin if it has no command, or if an option such as `-x` precedes the command.
     let input = match arguments.arguments.first() {
         Some(arg) if !arg.starts_with('-') => Input::Unused,
         _ if can_close_input || std::io::stdin().is_terminal() => Input::Stream,
@@ -120,9 +119,9 @@ fn chosen_pod(cluster: &ValkeyCluster, arguments: &CliArguments) -> Result<Strin
     }
 }
 
-/// Returns the `valkey-cli` options for the cluster's TLS settings. A node that requires client
-/// certificates is only reachable over its Unix socket. Redirects to external hostnames are printed
-/// instead of followed, since the Pod may not be able to reach them.
+/// Returns the `valkey-cli` options for the cluster's TLS settings. A node that requires client certificates is only
+/// reachable over its Unix socket. Omits `-c` (follow redirects) if the cluster has external hostnames, since the Pod
+/// may not be able to reach them.
 pub fn connection_options(cluster: &ValkeyCluster) -> Vec<String> {
     let tls = cluster.spec.networking.as_ref().and_then(|networking| networking.tls.as_ref());
     let args: &[&str] = match tls.map(|tls| tls.client_auth) {

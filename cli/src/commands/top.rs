@@ -34,13 +34,13 @@ const FULL_PERCENT: u64 = 90;
 pub async fn run(connection: &Connection, name: &str) -> Result<bool> {
     let nodes = Nodes::of(connection, &connection.cluster(name).await?).await;
     let members = connection.members(name).await?;
-    let mut complete = true;
+    let mut all_replied = true;
     let mut samples = Vec::new();
     for sample in join_all(members.iter().map(|pod| sample_member(&nodes, pod))).await {
         match sample {
             Ok(sample) => samples.push(sample),
             Err(error) => {
-                complete = false;
+                all_replied = false;
                 print_note(format_args!("{error:#}"));
             }
         }
@@ -49,7 +49,7 @@ pub async fn run(connection: &Connection, name: &str) -> Result<bool> {
     let rows: Vec<Vec<Cell>> = samples.iter().map(|sample| member_row(sample, &lags)).collect();
     let headers = ["SHARD", "MEMBER", "ROLE", "OPS/S", "CPU", "MEMORY", "MAXMEMORY", "CLIENTS", "LAG"];
     print_line(&render_table(&Screen::default().style(), &headers, &rows).join("\n"));
-    Ok(complete)
+    Ok(all_replied)
 }
 
 /// Runs the command with `--slots`.
@@ -117,13 +117,14 @@ fn member_row(Sample { pod, ip, before, now }: &Sample, lags: &BTreeMap<IpAddr, 
         .and_then(|ip| lags.get(&ip))
         .map_or(if is_primary { "-" } else { "no link" }.to_owned(), |lag| format_bytes(*lag));
     let cpu_us = |info: &Info| info.main_thread_us(false).unwrap_or(0);
-    let used_ms = cpu_us(now).saturating_sub(cpu_us(before)) / 1000;
+    let cpu_time_ms = cpu_us(now).saturating_sub(cpu_us(before)) / 1000;
     vec![
         shard.into(),
         pod.as_str().into(),
         if is_primary { "primary" } else { "replica" }.into(),
         text("instantaneous_ops_per_sec").into(),
-        format!("{}%", used_ms / 10).into(),
+        // The samples are one second apart, so 10 ms of CPU time is 1%.
+        format!("{}%", cpu_time_ms / 10).into(),
         Cell::new(memory_tone, format_bytes(used)),
         if maxmemory > 0 { format_bytes(maxmemory) } else { "none".to_owned() }.into(),
         text("connected_clients").into(),

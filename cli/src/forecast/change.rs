@@ -16,6 +16,7 @@ impl std::str::FromStr for Assignment {
     fn from_str(text: &str) -> Result<Self, String> {
         let (path, value) = text.split_once('=').ok_or("expected path=value, such as shards=5")?;
         let path = path.trim().trim_start_matches("spec.");
+        // Split at dots, except escaped ones (`\.`), which NUL stands in for during the split.
         let path: Vec<String> = path.replace("\\.", "\0").split('.').map(|p| p.replace('\0', ".")).collect();
         if path.iter().any(String::is_empty) {
             return Err("the path is incomplete: use a spec field, such as config.maxmemory=1gb".into());
@@ -71,8 +72,8 @@ pub fn kubectl_apply_patch(manifest: &Value, applied_before: Option<&Value>) -> 
     retained.chain(removed).collect()
 }
 
-/// Replaces the patch's values with their counterparts in `typed`, so that numbers and strings have the
-/// types that the schema expects.
+/// Gives the patch's values the types that the schema expects, such as a string instead of a number. Copies them from
+/// `typed`, which is the patched spec after parsing and serializing it again.
 pub fn with_types(patch: &Value, typed: &Value) -> Value {
     match patch {
         Value::Object(fields) => {

@@ -83,6 +83,7 @@ pub fn kubectl_errors(manifest: &Value) -> Vec<String> {
     errors
 }
 
+/// Returns an error for each unknown metadata field, that is, one that a round trip through `ObjectMeta` drops.
 fn unknown_metadata(provided: &Value) -> Vec<String> {
     let Ok(known) = serde_json::from_value::<ObjectMeta>(provided.clone()).and_then(serde_json::to_value)
     else {

@@ -123,8 +123,8 @@ pub fn forecast_change(
     let pods = pod_changes(old, &before, &after, measured, running_version);
     let replaces_pods = pods.replaced > 0;
     let (live, replacing) = changed_fields(old, new, |desired| {
-        // Always list a changed image as replacing Pods. Applied alone it may replace none, if the same change also
-        // raises `spec.canaryShards`.
+        // `desired` has only one field changed. A new image alone may replace no Pods, because the old
+        // `spec.canaryShards` holds it back, so treat it as replacing Pods whenever the whole change does.
         let single_change = pod_changes(old, &before, desired, measured, running_version);
         replaces_pods
             && (single_change.replaced + single_change.resized > 0
@@ -210,8 +210,8 @@ fn advice_notes(desired: &Desired) -> impl Iterator<Item = String> {
         .map(|advice| advice.to_string())
 }
 
-/// Warns that valkey-search suspends writes during a new Pod's full sync (see `AtForkPrepare` in its
-/// source).
+/// Warns that the valkey-search module suspends writes during a new Pod's full sync (see `AtForkPrepare` in the
+/// module's source).
 fn search_note(desired: &Desired) -> Option<String> {
     desired.template.modules.iter().any(|module| module.path.contains(SEARCH)).then(|| {
         "valkey-search suspends writes to indexed keys during each full sync, by default for up to 60 s"

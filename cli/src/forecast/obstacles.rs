@@ -36,6 +36,8 @@ pub fn spec_obstacles(desired: &Desired) -> Vec<String> {
         .collect()
 }
 
+/// Returns why external access is not possible: clients need no authentication, or Valkey is too old to announce
+/// another port.
 fn external_obstacle(desired: &Desired) -> Option<String> {
     let external = desired.access.external.as_ref()?;
     if desired.is_open() {
@@ -99,6 +101,7 @@ pub fn worker_obstacle(desired: &Desired, nodes: &[Node]) -> Option<String> {
         ("zone", scheduling.zone, zones.len(), "zones"),
     ];
     spreads.into_iter().find_map(|(field, spread, available, unit)| {
+        // Each entry is a spread rule, its mode, and how many workers or zones it needs if it is `Required`.
         let needs = [
             ("shard", spread.shard, desired.copies()),
             ("primaries", spread.primaries, 1),

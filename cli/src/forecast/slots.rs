@@ -1,5 +1,6 @@
-//! Forecasts which slots a change moves and whether their data fits, using the operator's own check.
-//! With `spec.balance`, slots are assigned by load and their sizes are known in advance. Does no I/O.
+//! Forecasts which slots a change moves and whether their data fits, using the operator's own check. A *layout* maps
+//! each shard to its slots. With `spec.balance`, slots are assigned by load, and the operator has measured the size
+//! of each slot. Does no I/O.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +28,7 @@ pub struct Measured {
     pub sizes: Sizes,
     /// The load, or why it is unknown; `None` if it was not queried.
     pub load: Option<Result<LoadFacts, String>>,
-    /// The image of each shard, which is only read while a canary is set.
+    /// The image that each shard runs; empty unless `spec.canaryShards` is set.
     pub images: BTreeMap<Shard, String>,
 }
 
@@ -42,7 +43,7 @@ pub(super) struct SlotForecast {
     pub(super) shortage: Option<Shortage>,
     /// Notes on how the slots were chosen, and on side effects.
     pub(super) notes: Vec<String>,
-    /// An input that the operator would use but the plugin does not have.
+    /// What the forecast could not take into account: the load, or the sizes of individual slots.
     pub(super) unchecked: Option<String>,
 }
 
@@ -72,15 +73,16 @@ pub(super) fn forecast_slots(
         Some(layout) => moves_between(&owners, layout),
         None => balancing_moves(&owners, after.shards),
     };
-    // Whether the operator computes a new slot layout for the new shard count. In `Report` mode, it does so only if the
-    // status already records a layout, and that layout is for a different count.
+    // Whether the operator computes a layout from its measurements for the new shard count. If the status records a
+    // layout, it does so only if that one is for a different count. Otherwise, it does so unless `spec.balance` is in
+    // `Report` mode.
     let computes_layout = after.balance.is_some_and(|settings| match &recorded {
         Some(layout) => !matches_shard_count(&layout),
         None => settings.is_automatic,
     }) && before.shards != after.shards
         && !drops_keys;
     let facts = usable_load(after, measured);
-    let by_load = facts.ok().filter(|_| computes_layout);
+    let layout_load = facts.ok().filter(|_| computes_layout);
     let slot_bytes = measured.load.as_ref().and_then(|load| Some(&load.as_ref().ok()?.load.bytes));
     let bytes_of = |m: &SlotMove| {
         let (Some(size), Some(owned_slots)) = (sizes.get(&m.from), owners.get(&m.from)) else { return 0 };
@@ -91,14 +93,14 @@ pub(super) fn forecast_slots(
     let shortage_of = |moves: &[SlotMove]| capacity.shortage(moves, bytes_of).filter(|_| !drops_keys);
     // The operator uses the first layout that fits: balanced by load, by slot count, or by data size.
     let load_based_moves =
-        by_load.map(|facts| moves_between(&facts.owners, &scaled_layout(facts, after.shards)));
+        layout_load.map(|facts| moves_between(&facts.owners, &scaled_layout(facts, after.shards)));
     let load_based_moves = load_based_moves.filter(|moves| shortage_of(moves).is_none());
     let size_based_moves = slot_bytes.filter(|_| computes_layout && shortage_of(&default_moves).is_some());
     let size_based_moves = size_based_moves
         .map(|bytes| moves_between(&owners, &fitted_layout(&owners, &capacity, |slot| bytes.of(slot))));
     let moves = load_based_moves.as_ref().or(size_based_moves.as_ref()).unwrap_or(&default_moves);
     let shortage = shortage_of(moves);
-    let note = match by_load.filter(|_| load_based_moves.is_some()) {
+    let note = match layout_load.filter(|_| load_based_moves.is_some()) {
         Some(facts) => {
             Some(format!("slots are chosen by their {}, which may change before they move", facts.load.by))
         }
@@ -107,6 +109,7 @@ pub(super) fn forecast_slots(
     };
     let evicts = capacity.may_evict() && shortage.is_none() && !moves.is_empty() && !drops_keys;
     let eviction = evicts.then(|| "with this many shards, the cache will be full and evict keys".to_owned());
+    // Without slot sizes, test the worst case, in which each move carries all of its source shard's data.
     let source_shard_bytes = |m: &SlotMove| sizes.get(&m.from).map_or(0, |source| source.data);
     let depends_on_sizes =
         slot_bytes.is_none() && !drops_keys && capacity.shortage(moves, source_shard_bytes).is_some();

@@ -33,8 +33,8 @@ pub(super) fn explain_unreadable(spec: &Value) -> Option<String> {
     errors.find(|mismatch| mismatch.path.starts_with(&error_path)).map(Mismatch::describe)
 }
 
-/// Returns a message for each manifest value that has the wrong type, since kubectl does not convert
-/// types. Ignores missing fields, which the existing cluster may already have.
+/// Returns a message for each manifest value that has the wrong type. Unlike `--set`, kubectl does not convert types.
+/// Ignores missing fields, which the existing cluster may already have.
 pub(super) fn explain_wrong_types(spec: &Value) -> Vec<String> {
     let errors = spec_schema().map(|schema| mismatches("spec", spec, &schema)).unwrap_or_default();
     let type_errors = errors.into_iter().filter(|mismatch| mismatch.actual.is_some());

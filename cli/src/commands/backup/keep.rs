@@ -104,8 +104,8 @@ pub(super) async fn release(
             );
             return Err(Failure::Refused(why).into());
         }
-        // Drop released backups that are no longer held: the storage has already recorded their
-        // release.
+        // Prune the list: once a released backup is no longer held, the storage has recorded its release, and the
+        // entry is not needed.
         let pending = keep_spec(cluster)
             .released
             .into_iter()

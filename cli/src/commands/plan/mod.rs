@@ -220,9 +220,9 @@ async fn running_version(nodes: &Nodes, cluster: &ValkeyCluster) -> Option<Versi
     reported.await.or_else(|| known_faults::parse_image_version(&cluster.spec.image))
 }
 
-/// Returns the image that each shard runs during a canary update. Like the operator, takes it from the shard's newest
-/// Pod that has the readiness gate condition. Returns an empty map without `spec.canaryShards`, because `spec.image`
-/// then applies to every shard.
+/// Returns the image that each shard runs during a canary update. Like the operator, uses the shard's newest Pod on
+/// which the operator has set the readiness gate condition. Returns an empty map without `spec.canaryShards`, because
+/// `spec.image` then applies to every shard.
 async fn read_canary_images(
     connection: &Connection,
     cluster: &ValkeyCluster,
@@ -249,6 +249,7 @@ async fn check_settings_exist(
     new: &ValkeyCluster,
     forecast: &mut Forecast,
 ) {
+    // If the image changes too, a running node cannot tell which settings the new version has.
     let pod = first_primary(old).filter(|_| old.spec.image == new.spec.image);
     for key in new.spec.config.keys().filter(|key| !old.spec.config.contains_key(*key)) {
         let reply = async { nodes.query(pod?, &["config", "get", key]).await.ok() };

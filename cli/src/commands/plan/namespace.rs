@@ -40,8 +40,8 @@ impl SpecWithNeeds {
     }
 }
 
-/// Checks the prerequisites of `new`. A prerequisite that was already unmet only counts against the change if the
-/// change depends on it.
+/// Checks the prerequisites of `new`. One that was already unmet is only reported as an error if the change depends
+/// on it. For example, a missing Secret matters if the change creates Pods that use it.
 pub(super) async fn try_namespace(
     connection: &Connection,
     old: Option<&ValkeyCluster>,
@@ -179,6 +179,7 @@ async fn try_certificate(
     }
 }
 
+/// If the Services or network policies change, checks that they would be admitted and that clients could connect.
 async fn try_network(
     connection: &Connection,
     before: Option<&SpecWithNeeds>,
@@ -229,6 +230,7 @@ async fn try_quotas(
     }
 }
 
+/// Checks the prerequisites for backups. Problems only reject the change if it modifies the backup settings.
 async fn try_backups(
     cache: &NamespaceCache,
     before: Option<&SpecWithNeeds>,
