@@ -192,7 +192,8 @@ fn start_election(
     (leadership, Some(ElectionTask { task: tokio::spawn(election.run(stop.clone())), stop }))
 }
 
-/// Runs the controllers until a signal arrives or another process holds the lease.
+/// Runs the controllers until a signal arrives, another process takes the lease, or the API server rejects this
+/// Pod's token. Returns the exit code.
 async fn supervise_controllers(
     flags: &Flags,
     ctx: Arc<Ctx>,

@@ -78,8 +78,10 @@ pub async fn run(stop: CancellationToken) -> anyhow::Result<bool> {
     Ok(has_succeeded)
 }
 
+/// Gives the task its TLS configuration and its deadline for exiting.
 #[derive(Default)]
 struct ThisProcess {
+    /// When the task must have finished. Set once a signal arrives.
     deadline: OnceLock<Instant>,
 }
 
@@ -111,7 +113,8 @@ fn members_tls(mounts: &Mounts) -> Result<Tls, Error> {
 
 struct StatusPage {
     progress: Arc<Progress>,
-    /// The only path that serves the import report.
+    /// The only path that serves the import report. The report contains key names and the port is unauthenticated,
+    /// so this path includes the cluster's UID, which takes Kubernetes read access to learn.
     import_path: Option<String>,
 }
 

@@ -63,6 +63,8 @@ pub(super) fn observe_transfers(ctx: &Ctx, key: &ClusterKey, memory: &mut Cluste
     Transfers { contact, ..transfers }
 }
 
+/// Returns the HTTP path to poll for progress. An import that checks its data at cutover has a separate path,
+/// which also serves the import report.
 fn status_path(pod: &TransferPod) -> String {
     match &pod.task {
         Some(task) if pod.checks_cut_over() => import_status_path(task),
@@ -134,6 +136,7 @@ fn transfer_state(name: &str, status: &PodStatus, age_ms: i64) -> TransferState 
     TransferState::Pending(problem.map(|problem| format!("Pod {name} cannot start: {problem}")))
 }
 
+/// Reads the result from the termination message. If the message is not a result, describes the exit instead.
 fn parse_result(name: &str, termination: &ContainerStateTerminated) -> TransferResult {
     let message = termination.message.as_deref().unwrap_or_default();
     serde_json::from_str(message).unwrap_or_else(|_| {

@@ -106,6 +106,8 @@ pub async fn observe_podless_nodes(
     reports
 }
 
+/// Probes nodes concurrently. Each target is a key for the result, an address, and whether the node is expected to
+/// be unresponsive.
 async fn probe_all<K: Ord + Clone + Send + Sync>(
     targets: &[(&K, SocketAddr, bool)],
     setting_names: &[String],
@@ -234,12 +236,12 @@ pub(super) async fn read_report_and_counters(
     Ok((NodeReport { loading, users, primary_password, ..report }, cluster.counters()))
 }
 
-/// Returns the command that reads these settings.
+/// Returns the command that reads these settings and the replication password.
 pub(super) fn config_get_command(setting_names: &[String]) -> Vec<&str> {
     ["CONFIG", "GET", PRIMARY_PASSWORD].into_iter().chain(setting_names.iter().map(String::as_str)).collect()
 }
 
-/// Removes the password from the settings and returns its digest.
+/// Removes the replication password from the settings and returns its digest.
 pub(super) fn primary_password(config: &mut BTreeMap<String, String>) -> Option<Digest> {
     config.remove(PRIMARY_PASSWORD).map(|p| password_digest(p.as_bytes()))
 }

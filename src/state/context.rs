@@ -53,7 +53,7 @@ pub struct Ctx {
     pub urgency: Arc<Urgency>,
     /// Background tasks that write status updates.
     pub status_writers: TaskTracker,
-    /// Cache of workers converted to the planner's model.
+    /// Cache of Kubernetes Nodes converted to the planner's `Worker` type.
     pub converted_workers: ConvertedWorkers,
     /// Per-cluster backoff after failed passes.
     pub backoff: Backoff,
@@ -73,7 +73,8 @@ pub struct Ctx {
     pub sampling: Sampling,
     /// The clock used by all passes.
     pub clock: Clock,
-    /// When the API server last rejected a status field, and which CRD version has been assumed since.
+    /// Set if the installed CRD lacks a status field: when the API server last rejected such a field, and the older
+    /// CRD version that status writes then fell back to.
     pub crd_outdated: Mutex<Option<(Moment, InstalledCrd)>>,
     /// This process's identity. In Kubernetes, it is the Pod name.
     pub instance: String,

@@ -61,7 +61,7 @@ impl PassHistory {
         }
     }
 
-    /// Records the progress of a plan, and which shards the next observation has to read in full.
+    /// Records the progress of a plan, and which shards the next observation must query for full reports.
     pub fn record_plan(&mut self, snapshot: &Snapshot, plan: &Plan, results: &[StepResult]) {
         let shards = ShardMembership::new(snapshot.kubernetes.pods.values(), snapshot.desired.copies());
         let steps = results.iter().map(|result| &result.proposal.step);

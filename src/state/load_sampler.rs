@@ -36,6 +36,7 @@ pub struct LoadSamplerConfig {
 /// Measures one cluster's load until dropped.
 #[derive(Debug)]
 pub struct LoadSampler {
+    /// When measuring started.
     since: Moment,
     config: watch::Sender<LoadSamplerConfig>,
     latest: watch::Receiver<Option<Arc<Load>>>,
@@ -103,6 +104,7 @@ async fn sample_primaries(
     Ok(config.primaries.keys().copied().zip(readings).collect())
 }
 
+/// Returns a primary's load counters and, if `needs_sizes` is set, each slot's mean sampled key size in bytes.
 async fn read_primary(
     config: &LoadSamplerConfig,
     connector: &dyn Connector,

@@ -49,7 +49,7 @@ use user_secrets::UserSecret;
 /// in 0.5 s.
 pub const MAX_LOW_TIMEOUT_NODES: usize = 40;
 
-/// Values that were applied to running nodes and then read back.
+/// For each setting or user applied to a running node: the value sent, and the value read back or the node's error.
 pub type AppliedSettings = Arc<Mutex<acl::AppliedValues>>;
 
 /// One cluster's in-memory state.
@@ -71,13 +71,13 @@ pub struct ClusterMemory {
     pub sizes: Option<SizeSampler>,
     /// Observed slot migrations, for the metrics.
     pub traffic: SlotTraffic,
-    /// When events were last read, and the problem they reported for each stuck Pod.
+    /// When Kubernetes events were last read, and the problem they reported for each Pod that is slow to start.
     pub slow_starts: (Moment, BTreeMap<PodUid, PodProblem>),
-    /// Pod names that turned out to be in use.
+    /// Names under which creating a Pod failed, because a Pod outside this cluster had the name.
     pub taken_names: BTreeSet<PodName>,
     /// Creation times of Pods that have not appeared in the cache yet.
     pub expected_pods: BTreeMap<PodName, tokio::time::Instant>,
-    /// The last pass's start time, and the lost-connection count at that time.
+    /// The last pass's start time, and how many connections to this cluster the monitors had lost by then.
     pub last_pass: Option<(Instant, u64)>,
     /// See [`AppliedSettings`].
     pub applied: AppliedSettings,
@@ -127,7 +127,7 @@ pub struct LastPublished {
     pub formed: bool,
     /// Last status. It may still be queued, and the watch may not show it yet.
     pub status: Option<ValkeyClusterStatus>,
-    /// The in-sync sets as this process last read or wrote them, kept until the cache catches up.
+    /// The in-sync sets as this process last read or wrote them, kept until the watch cache catches up.
     pub in_sync: Option<InSyncSets>,
     /// Whether `status` has yet to be written or queued.
     pub is_deferred: bool,
@@ -310,6 +310,7 @@ pub(crate) type LibraryCounters = (u64, u64);
 /// Function libraries from earlier observations.
 #[derive(Debug, Default)]
 pub struct LibraryCache {
+    /// When the libraries were last checked for changes.
     pub(crate) read_at: Option<Moment>,
     /// When any node's libraries last changed.
     pub(crate) since: Moment,

@@ -42,6 +42,7 @@ pub struct CertificateState {
     /// For each member with certificates, whether it was last reached on the separate TLS port rather
     /// than the standard port.
     pub(crate) on_separate_port: BTreeMap<PodUid, bool>,
+    /// The certificate Secret that the spec references.
     pub(crate) source: Option<SourceSecret>,
     /// The certificate Secret that the operator publishes for the nodes.
     pub(crate) node_secret: Option<NodeSecret>,
@@ -50,19 +51,21 @@ pub struct CertificateState {
     /// CAs trusted to sign node certificates, from the last usable version of the spec's Secret. The
     /// published bundle is unsuitable, because it includes client-only CAs.
     authorities: BTreeMap<Fingerprint, Authority>,
-    /// The certificates that `transport` was built from.
+    /// The certificates that `transport` was built from: those published for the nodes, and those from `source`.
     built_from: Option<(Option<PublishedCertificates>, Option<CertificateSet>)>,
 }
 
 /// The certificate Secret that the spec references, as last read.
 #[derive(Debug)]
 pub(crate) struct SourceSecret {
+    /// When the Secret was read and validated.
     pub(crate) at: Moment,
     pub(crate) name: String,
-    /// `None` if the Secret does not exist.
+    /// The resource version, or `None` if the Secret does not exist.
     pub(crate) version: Option<String>,
     /// The hostname domain that the certificate was validated against.
     pub(crate) host_domain: Option<String>,
+    /// The parsed certificates and the set that the nodes should use, or why the Secret is unusable.
     pub(crate) contents: std::result::Result<(CertificateStore, CertificateSet), String>,
     /// The additional client CAs in the spec, and their Secrets' resource versions.
     pub(crate) clients: (Vec<AuthoritySource>, Vec<Option<String>>),
@@ -88,7 +91,7 @@ impl SourceSecret {
 /// The nodes' certificate Secret, as last read.
 #[derive(Debug)]
 pub(crate) struct NodeSecret {
-    /// `None` if the Secret was deleted.
+    /// The resource version, or `None` if the Secret was deleted.
     pub(crate) version: Option<String>,
     /// `None` if the Secret belongs to an earlier cluster with the same name.
     published_certs: Option<PublishedCertificates>,

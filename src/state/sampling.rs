@@ -10,6 +10,8 @@
 //! - all members of a shard in which a member is unreachable, unsettled, missing or stopping
 //! - a majority of the slot owners while a node has to be proven dead
 //!
+//! A node is *settled* if it owns slots or is an in-sync replica, and nothing about it is changing.
+//!
 //! Losing this state only causes more full reports; no other decision depends on it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -48,6 +50,7 @@ impl Default for Sampling {
 /// Chooses which of a cluster's nodes to sample, and remembers their last full reports.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct ReportSampler {
+    /// Counts the observations, to advance the rotation.
     rotation: usize,
     now: Moment,
     last_reports: BTreeMap<PodUid, CachedReport>,
@@ -111,8 +114,8 @@ impl ReportSampler {
         let owners: Vec<&PodUid> = uids.iter().filter(is_known_settled).filter(is_owner).collect();
         let sample: BTreeSet<PodUid> = self.next_in_rotation(&owners, sampling.owners).cloned().collect();
         let all_uids: Vec<&PodUid> = uids.iter().collect();
-        let unsettled = uids.iter().filter(|uid| !is_known_settled(uid));
-        let needs_full_report = unsettled
+        let due_nodes = uids.iter().filter(|uid| !is_known_settled(uid));
+        let needs_full_report = due_nodes
             .chain(self.next_in_rotation(&all_uids, sampling.others))
             .chain(&sample)
             .cloned()
@@ -284,7 +287,8 @@ fn changed_shards(step: &Step) -> Vec<Shard> {
     }
 }
 
-/// Returns enough slot owners with inferred lists to make up a majority of all slot owners.
+/// Picks a majority of the slot owners to query for their actual peer lists. Only owners whose lists are so far
+/// inferred are picked, so the result may be smaller.
 fn majority_of_owners(
     sampled: &[(ClusterCounters, PeerEntries)],
     inferred: &BTreeMap<PodUid, NodeReport>,
@@ -334,6 +338,7 @@ fn lists_as_alive(lines: &PeerEntries, address: Option<&IpAddr>) -> bool {
 /// stopping or not running.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ShardMembership {
+    /// Each Pod's shard.
     of: BTreeMap<PodUid, Shard>,
     addresses: BTreeMap<PodUid, std::net::IpAddr>,
     unsettled_shards: BTreeSet<Shard>,

@@ -57,6 +57,7 @@ impl ConvertedWorkers {
         // Release the lock while converting, so that passes do not block each other.
         let previous = lock(&self.0).iter().find(|c| matches_template(c)).cloned();
         if let Some(previous) = previous.as_ref().filter(|previous| previous.was_built_from(nodes)) {
+            // Move the entry to the end, as the most recently used.
             lock(&self.0).sort_by_key(|c| Arc::ptr_eq(c, previous));
             return Arc::clone(&previous.by_name);
         }

@@ -20,6 +20,7 @@ const HOTTEST_HELP: &str = "The hottest slot's number, from 0 to 16383.";
 pub struct LoadRatios {
     shards: BTreeMap<Shard, u32>,
     hottest_slot: u16,
+    /// The load of `hottest_slot`, the busiest slot.
     hottest: u32,
 }
 

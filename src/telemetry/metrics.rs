@@ -1,4 +1,4 @@
-//! The operator's metrics registry. Values are kept in memory; only `process` reads `/proc/self`.
+//! The operator's metrics registry. Values are kept in memory, except that `process_*` is read from `/proc`.
 //!
 //! Names follow the Prometheus conventions (<https://prometheus.io/docs/practices/naming/>): base
 //! units, and `_total` on counters. Per-cluster series are labelled with the `ValkeyCluster`'s
@@ -242,8 +242,8 @@ impl Metrics {
     }
 
     fn cluster_counters(&self) -> impl Iterator<Item = &IntCounterVec> {
-        let losses = [&self.forced_failovers, &self.shards_lost, &self.purges];
-        losses.into_iter().chain(self.migrations.per_cluster_counters())
+        let own_counters = [&self.forced_failovers, &self.shards_lost, &self.purges];
+        own_counters.into_iter().chain(self.migrations.per_cluster_counters())
     }
 
     /// Publishes the latest pass's gauges and removes stale series.
@@ -262,7 +262,7 @@ impl Metrics {
         self.gauges.set_tripped_fences(namespace, cluster, tripped);
     }
 
-    /// Removes all series of a deleted cluster, and marks it as deleted.
+    /// Removes all series of a deleted cluster, and exports a temporary `cluster_deleted` series in their place.
     pub fn forget_cluster(&self, namespace: &str, cluster: &str) {
         // An error means that the series does not exist.
         for counter in self.cluster_counters() {

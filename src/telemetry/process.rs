@@ -56,7 +56,7 @@ impl Process {
             fs::read_to_string("/proc/self/limits").ok().and_then(|limits| parse_max_files(&limits));
         let boot_time = fs::read_to_string("/proc/stat").ok().and_then(|stat| parse_boot_time(&stat));
         let start_time =
-            boot_time.zip(stat).map(|(boot_time, stat)| boot_time + stat.started / self.ticks_per_second);
+            boot_time.zip(stat).map(|(boot_time, stat)| boot_time + stat.start_ticks / self.ticks_per_second);
         let values = [
             (OPEN_FILES, open_files),
             (MAX_FILES, max_files),
@@ -106,7 +106,7 @@ struct Stat {
     cpu_ticks: u64,
     threads: u64,
     /// Process start time, in ticks since boot.
-    started: u64,
+    start_ticks: u64,
     virtual_bytes: u64,
     resident_pages: u64,
 }
@@ -122,7 +122,7 @@ impl Stat {
         Some(Self {
             cpu_ticks: field(14)?.checked_add(field(15)?)?,
             threads: field(20)?,
-            started: field(22)?,
+            start_ticks: field(22)?,
             virtual_bytes: field(23)?,
             resident_pages: field(24)?,
         })
@@ -160,7 +160,7 @@ mod tests {
     #[test]
     fn parses_stat_with_parentheses_in_name() {
         let text = "7 (a) b (c) S 1 7 7 0 -1 4194304 100 0 0 0 123 45 6 7 20 0 9 0 1000 8192 3 1";
-        let stat = Stat { cpu_ticks: 168, threads: 9, started: 1000, virtual_bytes: 8192, resident_pages: 3 };
+        let stat = Stat { cpu_ticks: 168, threads: 9, start_ticks: 1000, virtual_bytes: 8192, resident_pages: 3 };
         assert_eq!(Stat::read(text), Some(stat));
         assert_eq!(Stat::read("7 (a"), None);
     }

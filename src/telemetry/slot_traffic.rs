@@ -87,6 +87,8 @@ impl SlotTraffic {
         self.owners.retain(|_, (slots, _)| !slots.is_empty());
     }
 
+    /// Adds the migrations that have completed or failed to `activity`. A migration that is not listed as finished
+    /// is dropped without being counted once its source stops responding.
     fn count_finished_jobs(&mut self, snapshot: &Snapshot, activity: &mut MigrationActivity) {
         let mut ended: BTreeMap<MigrationKey, MigrationState> = BTreeMap::new();
         for node in snapshot.valkey.nodes.values().filter_map(Observed::reported) {

@@ -39,7 +39,7 @@ pub enum Reset {
     Hard,
 }
 
-/// Returns the setting that releases a terminating Pod. The Pod's `preStop` hook watches for it in
+/// Returns the setting that allows a terminating Pod to stop. The Pod's `preStop` hook waits for it to appear in
 /// `nodes.conf`.
 pub fn release_setting(uid: &PodUid) -> BTreeMap<String, String> {
     BTreeMap::from([(NODENAME.to_owned(), format!("{RELEASED}{uid}"))])
@@ -341,7 +341,7 @@ async fn in_database(
 /// A batch of keys from one database, grouped by slot.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeyListing {
-    /// The keys of each slot.
+    /// The keys of each slot, in the order that the slots were requested.
     pub keys: Vec<Vec<Key>>,
     /// Whether the node was still a primary after listing the keys.
     pub is_primary: bool,

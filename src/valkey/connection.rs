@@ -107,7 +107,7 @@ impl ConnectOptions {
         self.username.as_deref().unwrap_or("default")
     }
 
-    /// Returns the options for this address, and the addresses to try, in this order.
+    /// Applies `exceptions` to one node. Returns its options, and its addresses in the order to try them.
     pub fn for_address(&self, addr: SocketAddr) -> (Self, Vec<SocketAddr>) {
         let separate_tls_addr = SocketAddr::new(addr.ip(), SEPARATE_TLS_PORT);
         let candidates = match self.exceptions.separate_port_first.get(&addr.ip()) {

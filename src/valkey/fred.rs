@@ -168,6 +168,7 @@ impl FredNode {
             // This only adds the command to the pipeline; its reply comes from `try_all`.
             pipeline.custom::<Value, _>(name, rest).await.map_err(|e| from_fred(&e))?;
         }
+        // See `LONG_PIPELINE`.
         let trailing_ping = async {
             if commands.len() >= LONG_PIPELINE {
                 drop(Box::pin(self.call_one(&["PING"])).await);

@@ -134,8 +134,8 @@ mod tests {
 
     use super::*;
 
-    /// A mock connection that, like fred, consumes tokio's cooperative budget for each command. It
-    /// fails each burst after building it.
+    /// A mock connection that, like the client library fred, consumes tokio's cooperative budget for each command.
+    /// Every pipeline then fails with `Reset`.
     struct CooperativeConnection;
 
     impl Connection for CooperativeConnection {

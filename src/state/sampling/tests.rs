@@ -31,6 +31,7 @@ fn own_slots(n: u16) -> Slots {
     if n.is_multiple_of(COPIES) { Slots::share(n / COPIES, SHARDS) } else { Slots::none() }
 }
 
+/// Returns the number of node `n`'s primary, or `None` if it is a primary itself.
 fn primary(n: u16) -> Option<u16> {
     (!n.is_multiple_of(COPIES)).then(|| n - n % COPIES)
 }
@@ -41,6 +42,7 @@ const UP: ReplicationLink = ReplicationLink { up: true, syncing: false, offset: 
 /// fields to change the reports.
 struct Cluster {
     sampler: ReportSampler,
+    /// The peer list (`CLUSTER NODES`) that every node reports.
     lines: BTreeMap<NodeId, Peer>,
     shared_counters: ClusterCounters,
     /// Nodes whose probes time out.

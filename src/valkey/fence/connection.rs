@@ -62,6 +62,7 @@ struct Session {
 /// One node's fence connection, plus data cached for the next renewal.
 #[derive(Default)]
 pub(super) struct FenceConnection {
+    /// The connection that holds the currently armed fence.
     armed: Option<Session>,
     /// The last fence and the encoded commands that arm it. They are cached because building them for a
     /// replica searches for a key name that hashes to a given slot, which takes a millisecond.

@@ -23,7 +23,7 @@ pub use connection::{Permit, Renewal};
 /// Retry delay after a renewal failed or was not permitted.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
-/// Renewals run up to this much early, so that they are batched across clusters.
+/// Renewal times are rounded down to a multiple of this since `FIRST_TICK`, so that they are batched across clusters.
 const TICK: Duration = Duration::from_millis(125);
 static FIRST_TICK: LazyLock<Instant> = LazyLock::new(Instant::now);
 

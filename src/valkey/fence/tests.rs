@@ -18,6 +18,7 @@ use crate::valkey::connection::ConnectOptions;
 use crate::valkey::protocol::Info;
 use crate::valkey::{Connection, Connector, FredConnector, commands};
 
+/// The write condition while the fence has not tripped: writes need no replica.
 const UNFENCED: WriteCondition = WriteCondition { replicas: 0, lag_s: 10 };
 
 /// Long enough for an unrenewed fence to trip.
@@ -64,6 +65,7 @@ impl Node {
         };
         let mut fences = Fences::default();
         fences.update([(pod(), Some(Renewal { addr: self.server.addr(), access, fence, permit }))].into());
+        // Every renewal includes a `CLIENT KILL`, which shows up in the command statistics.
         wait_until("the fence is armed", async || self.info().await.get("cmdstat_client|kill").is_some())
             .await;
         fences
@@ -161,6 +163,7 @@ async fn expiring_fence_resets_itself() {
         let mut fences =
             primary.arm(Fence { expires_after_ms: Some(2000), ..fence() }, always_permitted()).await;
         fences.update([(pod(), None)].into());
+        // Tripping and resetting each run one `CONFIG SET`.
         let has_tripped_and_reset = async || {
             primary.info().await.get("cmdstat_config|set").is_some_and(|s| s.starts_with("calls=2,"))
         };

@@ -77,6 +77,7 @@ struct Task {
     guard: ForkGuard,
     /// Notifies the waiting pass once the request has taken effect.
     reply: Option<oneshot::Sender<Result<(), GuardFailure>>>,
+    /// The result of the latest poll of the primary.
     reading: Reading,
     began: Instant,
 }
@@ -90,6 +91,7 @@ pub(super) async fn run_fork_guard(
     mut inbox: mpsc::UnboundedReceiver<Request>,
 ) {
     let settings = commands::config_get(primary.node.as_ref(), &[GUARD_MARK]).await;
+    // A guard marks the node while it pauses writes, so a mark here was left by an earlier guard.
     let is_marked = settings.as_ref().is_ok_and(is_marked_by_guard);
     let mut task = Task {
         primary,

@@ -16,6 +16,7 @@ async fn connect(addr: SocketAddr) -> Result<Box<dyn Connection>, ValkeyError> {
     FredConnector.connect(addr, &access()).await
 }
 
+/// Returns the error's code, or `ok` on success.
 fn code<T>(result: Result<T, ValkeyError>) -> &'static str {
     result.err().map_or("ok", |e| e.code())
 }

@@ -55,8 +55,8 @@ async fn send(stream: &mut tokio::net::TcpStream, raw_reply: &[u8], endless: boo
     }
 }
 
-/// 50,000 nested lists, both unterminated and terminated. This is half the depth that fits on the
-/// stack.
+/// Two replies of lists nested 50,000 deep: one incomplete and one complete. The stack has room for twice this
+/// depth.
 static NESTED: LazyLock<[Vec<u8>; 2]> = LazyLock::new(|| {
     let lists = b"*1\r\n".repeat(50_000);
     [lists.clone(), [lists, b":1\r\n".to_vec()].concat()]

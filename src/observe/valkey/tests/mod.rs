@@ -11,6 +11,7 @@ use crate::valkey::testing::{MockServer, SILENCE, access, bulk};
 use crate::valkey::testing::{VERSIONS, recorded};
 
 /// Returns a handler that answers the observation pipeline with replies recorded from the given Valkey version.
+/// `nodes`, `cluster` and `info` name the recordings of `CLUSTER NODES`, `CLUSTER INFO` and `INFO`.
 fn recorded_server(
     version: &'static str,
     nodes: &'static str,
@@ -69,9 +70,9 @@ async fn parses_recorded_primary() {
         assert!(p.replication_enabled && !p.loading && p.uptime_ms > 0 && p.open_slots.is_empty());
         assert_eq!(p.online_replicas.len(), 1);
         assert_eq!(p.config, BTreeMap::from([("cluster-node-timeout".to_owned(), "2000".to_owned())]));
-        let copies: Vec<&Peer> = p.peers.values().filter(|n| n.replica_of.as_ref() == Some(&p.id)).collect();
-        assert_eq!(copies.len(), 1);
-        assert_eq!(copies[0].ip, p.online_replicas.first().copied());
+        let replicas: Vec<&Peer> = p.peers.values().filter(|n| n.replica_of.as_ref() == Some(&p.id)).collect();
+        assert_eq!(replicas.len(), 1);
+        assert_eq!(replicas[0].ip, p.online_replicas.first().copied());
     }
 }
 

@@ -19,6 +19,7 @@ const FORKED: &str = "rdb_bgsave_in_progress:1\r\n";
 const ALLOW_SYNC: &str = "CONFIG SET rdbcompression no repl-diskless-sync-delay 0";
 const FORBID_SYNC: &str = "CONFIG SET rdbcompression no repl-diskless-sync-delay 2147483647";
 const PAUSE: &str = "CLIENT PAUSE 82000 WRITE";
+/// A guard sets this value to record on the node that the write pause is its own.
 const MARK: &str = "CONFIG SET repl-diskless-sync-max-replicas 2147483647";
 const UNMARK: &str = "CONFIG SET repl-diskless-sync-max-replicas 0";
 const UNPAUSE: &str = "CLIENT UNPAUSE";
@@ -66,7 +67,7 @@ impl Primary {
         Self { server: MockServer::start(script).await, info, commands, guards: ForkGuards::default() }
     }
 
-    /// Allows a full sync, except to these replicas.
+    /// Starts a guard that allows one full sync, except to the replicas at these IPv4 addresses.
     async fn guard(&self, except: &[[u8; 4]]) -> Result<(), Refusal> {
         let (pod, uid, node) = (PodName::new("p"), PodUid::new("u"), NodeId::new("n"));
         let on = Target { pod, uid, shard: Shard(0), node, ip: self.server.addr.ip() };

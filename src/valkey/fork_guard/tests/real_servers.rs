@@ -93,6 +93,7 @@ fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     }
 }
 
+/// Starts a primary that owns all slots, holds `KEYS` keys and postpones full syncs until a guard allows one.
 fn full_primary(program: &str, subnet: &mut Subnet) -> (Server, Client) {
     let permissions = user_permissions(OPERATOR_USER).collect::<Vec<_>>().join(" ");
     let lines = format!(
@@ -109,6 +110,7 @@ fn full_primary(program: &str, subnet: &mut Subnet) -> (Server, Client) {
     (server, client)
 }
 
+/// Injects `fault` into a guard during a fork. Checks that writes stay paused until the fork ends, and then resume.
 fn assert_survives(program: &str, fault: Fault) {
     let mut subnet = Subnet::claim(PORT);
     let (server, mut client) = full_primary(program, &mut subnet);
