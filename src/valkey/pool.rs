@@ -103,6 +103,7 @@ impl Connector for PooledConnector<'_> {
 /// A connection in use. It returns to the pool when it is dropped.
 struct PooledConnection {
     addr: SocketAddr,
+    /// The connection, in the form that the pool stores. Only `None` once `drop` has taken it.
     idle: Option<IdleConnection>,
     pool: ConnectionPool,
     /// Whether the last call hit a connection error or has not completed.

@@ -24,6 +24,7 @@ const MAX_REPLY_BYTES: usize = 64 << 20;
 pub(super) struct Session {
     socket: Socket,
     requests: mpsc::UnboundedReceiver<Request>,
+    /// The handle that passes clone to send `requests`.
     pub(super) shared: SharedConnection,
 }
 
@@ -38,7 +39,9 @@ pub struct SharedConnection {
 /// A pipeline of commands from a pass.
 struct Request {
     encoded: Vec<u8>,
+    /// The number of commands, and so of replies to read.
     count: usize,
+    /// Timeout for the whole pipeline.
     limit: Duration,
     responses: oneshot::Sender<Result<Vec<Response>, ValkeyError>>,
 }

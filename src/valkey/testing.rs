@@ -24,6 +24,7 @@ pub(crate) type Script = dyn Fn(&[String]) -> Option<String> + Send + Sync;
 pub(crate) struct MockServer {
     pub(crate) addr: SocketAddr,
     task: JoinHandle<()>,
+    /// The number of open connections.
     open: watch::Receiver<usize>,
 }
 

@@ -27,6 +27,7 @@ use sha2::{Digest, Sha256};
 /// same certificates.
 #[derive(Clone)]
 pub struct Tls {
+    /// Digests of the trusted and presented certificates and the names, used to compare configurations.
     id: Vec<u8>,
     config: Arc<ClientConfig>,
     /// Fallback configurations that verify nodes in the same way, but present a different client
@@ -129,6 +130,7 @@ impl Tls {
         self.accepted.store(position.unwrap_or(0), Ordering::Relaxed);
     }
 
+    /// Returns the preferred configuration, followed by the fallbacks.
     fn identities(&self) -> impl Iterator<Item = &Arc<ClientConfig>> {
         [&self.config].into_iter().chain(&self.alternatives)
     }

@@ -270,8 +270,8 @@ async fn limits_concurrency_and_deduplicates_triggers() {
     assert!((200..=201).contains(&passes.len()), "{} passes", passes.len());
 }
 
-/// Runs full reconciliations with the real observe, plan, execute and report code. The Pods never get
-/// IP addresses.
+/// Secrets are listed and watched as metadata only. Their contents are read only if a cluster references or owns
+/// them. This runs full reconciliations, but the Pods never get IP addresses.
 #[tokio::test(start_paused = true)]
 async fn reads_only_referenced_secrets() {
     let server = ApiServer::default();

@@ -116,6 +116,7 @@ async fn urgent_pass_bypasses_rate_limit() {
         let direct = direct.clone();
         async move { direct.send(request).await }
     });
+    // One request per second.
     let limited = Client::new(rate_limited(forward, NonZeroU32::MIN), "ns");
     let _controller = run_controller(&ctx, move |cluster, _| {
         let pods: Api<Pod> = Api::default_namespaced(limited.clone());

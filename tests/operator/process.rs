@@ -156,8 +156,8 @@ fn raises_open_file_limit() {
     assert!(log.lines().any(|line| line.contains("open files") && line.contains("\"limit\":512")), "{log}");
 }
 
-/// The API server's address is 0.0.0.0. It reaches this machine like 127.0.0.1, but the operator never uses
-/// a proxy for 127.0.0.1.
+/// The kubeconfig names 0.0.0.0 as the API server, which also reaches this machine, because the operator never
+/// uses a proxy for 127.0.0.1.
 #[test]
 fn honours_proxy_variables_outside_cluster() {
     for (no_proxy, expected_method) in [("127.0.0.1", "CONNECT"), ("0.0.0.0", "GET")] {

@@ -1,4 +1,7 @@
 //! Tests the slot migration metrics.
+//!
+//! In the snapshots, `node 0-0 job=3-0:0-1364` means that member 0 of shard 0 is migrating slots 0-1364 to member 0
+//! of shard 3. The last argument of `world` is the elapsed time in milliseconds.
 
 use testkit::moving_slots::{SCALE_OUT_HALFWAY, SCALE_OUT_START, SLOT_BYTES, world};
 use valkey_cluster_operator::model::{

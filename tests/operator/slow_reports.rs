@@ -132,6 +132,7 @@ async fn full_queue_still_accepts_warnings() {
     }
     recorder.publish(&note("ShardLost", true), &object_ref, None);
     timeout(SETTLE_TIME, recorder.flush()).await.unwrap();
+    // Identical events are merged into one object with a count.
     let count = |event: &Event| event.series.as_ref().map_or(1, |series| series.count);
     let counts: Vec<i32> = server.all::<Event>().iter().map(count).collect();
     assert_eq!(counts, [i32::try_from(MAX_QUEUED).unwrap(), 1]);

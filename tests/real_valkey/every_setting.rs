@@ -39,6 +39,7 @@ async fn connect(world: &mut World, target_pod: TargetPod) -> Box<dyn Connection
     FredConnector.connect(world.member(target_pod).await.1, &ConnectOptions::default()).await.unwrap()
 }
 
+/// Returns the node's current values of all settings that `spec.config` accepts.
 async fn accepted_settings(node: &dyn Connection) -> Settings {
     let command = [&["CONFIG", "GET", "*"][..], &HIDDEN_SETTINGS, &UNCOUNTED_REPLIES].concat();
     let mut all = node.call(&command).await.unwrap().text_fields().unwrap();
@@ -65,8 +66,8 @@ async fn other_value(node: &dyn Connection, key: &str, current: &str) -> String 
     }
 }
 
-/// Returns a different value for each setting. Also asserts that settings which change together are
-/// known aliases.
+/// Returns a different value for each setting. Also asserts that if changing one setting changes
+/// another, the operator knows them as aliases.
 async fn other_values(node: &dyn Connection) -> Settings {
     let (before, mut others) = (accepted_settings(node).await, Settings::new());
     for (key, current) in &before {

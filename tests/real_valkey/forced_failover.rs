@@ -169,6 +169,7 @@ fn forced_failover_steps(world: &World) -> Vec<String> {
 
 async fn wait_until_primary(world: &World, node: &Node, limit: Duration) {
     let began = Instant::now();
+    // Column 2 holds the flags.
     while !node.column_of(node, 2).await.contains("master") {
         assert!(
             began.elapsed() < limit,

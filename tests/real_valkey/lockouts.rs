@@ -14,13 +14,14 @@ use crate::world::{NAMESPACE, World};
 
 const PASSWORD: &str = "ChosenByTheUser0123456789";
 
+/// Asserts that the status neither advises deleting anything nor reports a lost primary.
 fn assert_suggests_no_deletion(world: &World) {
     let status = serde_json::to_string(&world.status()).unwrap();
     assert!(!status.contains("delete") && !status.contains("PrimaryLost"), "{status}");
 }
 
 /// Lets a certificate from CA `old_ca` expire, restarts the operator to drop its connections, and renews
-/// the certificate with CA `new_ca`.
+/// the certificate with CA `new_ca`. `round` makes the certificates' names unique.
 async fn expire_and_renew(world: &mut World, round: &str, old_ca: &str, new_ca: &str) {
     let (expiring, expires_at) = (format!("{round}-expiring"), SystemTime::now() + Duration::from_secs(8));
     world.user.issued.issue_until(&expiring, old_ca, expires_at);

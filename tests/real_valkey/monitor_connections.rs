@@ -146,5 +146,6 @@ fn cpu_time() -> f64 {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap();
     let fields: Vec<&str> = stat.rsplit(')').next().unwrap().split_whitespace().collect();
     let ticks = |index: usize| fields[index].parse::<f64>().unwrap();
+    // `utime` and `stime`, at 100 ticks per second.
     (ticks(11) + ticks(12)) / 100.0
 }

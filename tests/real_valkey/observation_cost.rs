@@ -45,11 +45,12 @@ fn node_at(ip: Ipv4Addr) -> u16 {
     u16::try_from(u32::from(ip) - 0x7F40_0001).unwrap()
 }
 
+/// Returns a node's 40-digit ID. The hashed prefix keeps the IDs from sorting in node order.
 fn id(node: u16) -> String {
     format!("{:08x}{node:032x}", u32::from(node).wrapping_mul(2_654_435_761))
 }
 
-/// Returns a `CLUSTER NODES` line, with `|` as a placeholder for the `myself` flag.
+/// Returns a `CLUSTER NODES` line. A `|` marks where the `myself` flag goes in the node's own reply.
 fn line(shards: u16, node: u16) -> String {
     let (shard, copy) = (node / COPIES, node % COPIES);
     let (role, primary_id) = match copy {

@@ -178,12 +178,13 @@ fn analysis_and_limits_propose_no_steps() {
         assert!(!files.is_empty(), "{directory} has no sources");
         for path in files {
             let text = fs::read_to_string(&path).unwrap();
-            let paths = code(&text).find(|(_, line)| mentions(line, word));
-            assert_eq!(paths, None, "{} uses {word}: move that to a rule or to plan/steps", path.display());
+            let offending_line = code(&text).find(|(_, line)| mentions(line, word));
+            assert_eq!(offending_line, None, "{} uses {word}: move that to a rule or to plan/steps", path.display());
         }
     }
 }
 
+/// Maps each module under `roots` to the modules that it imports, ignoring tests and `bin` directories.
 fn all_imports(roots: &[&str]) -> BTreeMap<Module, BTreeSet<Module>> {
     let is_test = |path: &Path| {
         within_repository(path).components().any(|part| {

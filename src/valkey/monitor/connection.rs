@@ -152,7 +152,7 @@ pub(crate) struct HealthMonitor {
     pub(crate) addr: SocketAddr,
     pub(super) link: Arc<Mutex<Link>>,
     pub(crate) settings: MonitorSettings,
-    /// Records each `INFO` reply.
+    /// Updated on each `INFO` reply, so that the node's last known state is available if the connection is lost.
     pub(super) contact: Arc<Mutex<ContactLog>>,
     /// Limits concurrent connection attempts across all monitors.
     pub(crate) connect_permits: Arc<Semaphore>,
@@ -247,7 +247,8 @@ impl HealthMonitor {
     }
 }
 
-/// Returns the reply to a health check, or `Nil` if the node rejects it. `LOADING` and `BUSY` show that it is alive.
+/// Returns the reply to a health check, or `Nil` for an error reply such as `LOADING` or `BUSY`, which still shows
+/// that the node is alive.
 async fn health_check(node: &mut Session, command: &[u8]) -> Result<Reply, ValkeyError> {
     match node.call(command).await? {
         Err(why) if !why.is_connection_error() => Ok(Reply::Nil),

@@ -7,7 +7,7 @@ use memchr::{memchr, memchr_iter};
 pub(super) const COMMAND: [&str; 6] =
     ["INFO", "clients", "persistence", "stats", "replication", "commandstats"];
 
-/// A state whose onset triggers a pass.
+/// A node state that triggers a pass when it begins.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Alarm {
     SyncWaiting,
@@ -21,7 +21,7 @@ enum Alarm {
 #[derive(Default, Debug)]
 pub(super) struct HealthInfo {
     alarms: Vec<Alarm>,
-    /// The `INFO` lines in which any change triggers a pass: whether the node accepts writes and
+    /// The concatenated `INFO` fields that trigger a pass whenever they change: whether the node accepts writes and
     /// connections, and the administrative command counters.
     watched: String,
     /// Whether the node reports that no RDB save is in progress.

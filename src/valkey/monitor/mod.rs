@@ -37,13 +37,16 @@ pub type Interrupt = Arc<dyn Fn() -> bool + Send + Sync>;
 pub struct HealthMonitors<C, M> {
     settings: MonitorSettings,
     connect_permits: Arc<Semaphore>,
+    /// The start of the first `BATCH_WINDOW`.
     started: Instant,
     events: mpsc::UnboundedSender<Event<C, M>>,
     handles: Mutex<BTreeMap<C, BTreeMap<M, MonitorHandle>>>,
     counts: Arc<Mutex<LinkCounts>>,
+    /// The number of lost connections for each cluster.
     losses: Arc<Mutex<BTreeMap<C, u64>>>,
 }
 
+/// A running monitor and the state that it shares. Dropping this stops the monitor.
 struct MonitorHandle {
     first_tick: Instant,
     addr: SocketAddr,

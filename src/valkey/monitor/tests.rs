@@ -19,6 +19,7 @@ fn monitors() -> (HealthMonitors<&'static str, u8>, Events) {
     (HealthMonitors::new(settings, sender), events)
 }
 
+/// Whether a command is the monitor's periodic `INFO`.
 fn is_poll(argv: &[String]) -> bool {
     argv.contains(&"replication".to_owned())
 }

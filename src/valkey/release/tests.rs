@@ -41,6 +41,7 @@ impl Node {
         self.admin.call(command).await.unwrap();
     }
 
+    /// Waits until this `INFO` field equals `count`.
     async fn wait_for(&self, field: &str, count: u64) {
         let read = async || commands::info(self.admin.as_ref(), &["clients", "replication"]).await.unwrap();
         let poll_until_count = async { while read().await.count(field) != count {} };
@@ -112,7 +113,7 @@ async fn relay_until_killed(listener: TcpListener, server: &Server, segments_lef
     server.signal("CONT");
 }
 
-/// Proxies one connection until the countdown ends. Returns the server-side socket and the final,
+/// Proxies one connection until `segments_left` runs out. Returns the server-side socket and the final,
 /// unsent segment.
 async fn forward(
     mut downstream: TcpStream,

@@ -16,6 +16,7 @@ struct Member {
     shard: u16,
     worker: String,
     ready: bool,
+    /// Whether the Pod is labelled as a primary.
     role_label: bool,
     /// Whether the Pod's identity labels are intact.
     has_identity_labels: bool,
@@ -40,6 +41,7 @@ impl Member {
 struct Node {
     id: NodeId,
     version: String,
+    /// The number of slots that the node owns.
     slots: u16,
     /// The primary's ID, if this node is an in-sync replica.
     synced_with: Option<NodeId>,
@@ -153,6 +155,7 @@ fn describe(script: &Script, members: &[Member]) -> String {
     out
 }
 
+/// Describes one shard. If `strict` is set, its members must run on separate workers, so workers are counted too.
 fn describe_shard(shard: u16, members: &[&Member], strict: bool) -> String {
     let primary = members.iter().find(|m| m.is_primary()).and_then(|m| m.node.as_ref());
     let workers: BTreeSet<&String> = members.iter().map(|m| &m.worker).collect();

@@ -22,6 +22,7 @@ use selection::{DEFAULT_SCRIPTS, EXCLUDED, OLDER_VERSIONS};
 /// A script name and an optional Valkey version override.
 type Run = (String, Option<Version>);
 
+/// Reads all scripts by name, without the expected output that follows the `----` line.
 fn scripts() -> BTreeMap<String, Script> {
     let script = |(name, text): (String, String)| {
         let script = text.split_once("----\n").map_or(&*text, |(script, _)| script);

@@ -42,6 +42,7 @@ async fn apply_events(world: &mut World, script: &Script, simulated: &RunResult)
     let mut previous_tick = 0;
     let mut last_event_at = Instant::now();
     for ((when, action), tick) in script.events.iter().zip(&simulated.world.event_ticks) {
+        // One simulation tick is 100 ms.
         let pause = Duration::from_millis(u64::try_from(tick - previous_tick).unwrap_or(0) * 100);
         match when {
             When::At(_) | When::Round(_) => world.wait_for_pause(last_event_at, pause).await,

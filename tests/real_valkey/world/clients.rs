@@ -30,10 +30,11 @@ pub(crate) struct SharedState {
     pub tls: Option<Tls>,
     /// Whether the cluster has no replicas, in which case writes are recorded without `WAIT`.
     pub without_replicas: bool,
-    /// The highest confirmed counter value for each slot.
+    /// Each slot's latest confirmed counter value: one that reached a replica, or any if there are no replicas.
     acknowledged: BTreeMap<u16, i64>,
     /// Slots whose counter fell below a confirmed value.
     pub regressed: BTreeSet<u16>,
+    /// The number of successful increments, whether or not they were replicated.
     pub writes: u64,
 }
 

@@ -53,6 +53,7 @@ impl World {
             Action::Rotate => self.user.rotate().await,
             Action::Certificate(leaf, authorities) => self.user.set_certificate(leaf, authorities).await,
             Action::Drift => self.user.drift().await,
+            // Nothing more to do: `edit` has applied the spec changes, and there is never a quota to remove.
             Action::Shards(_)
             | Action::Replicas(_)
             | Action::Image(_)

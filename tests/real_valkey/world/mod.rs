@@ -37,7 +37,7 @@ use crate::world::workers::Machines;
 pub(crate) const NAMESPACE: &str = "ns";
 /// Interval between ticks.
 const TICK_INTERVAL: Duration = Duration::from_millis(40);
-/// A run is considered stalled if no new plan appears for this long. It covers the one-minute cooldown
+/// A run is considered stalled if no new plan appears for this long. This exceeds the one-minute cooldown
 /// before a member may be moved, plus a stable cluster's requeue interval, even on a busy machine.
 const STALL_TIMEOUT: Duration = Duration::from_secs(150);
 /// Overall timeout, for runs that never stop producing new plans.
@@ -54,6 +54,7 @@ pub(crate) struct World {
     operators: Vec<Operator>,
     pub faults: Arc<Mutex<PendingFaults>>,
     pub api: ApiServer,
+    /// Whether the operators read only a few nodes' peer lists in each pass, as they do for large clusters.
     sampled_observations: bool,
     log: Log,
     /// The settings that [`World::nodes`] reads.
@@ -104,7 +105,7 @@ impl World {
         }
     }
 
-    /// Runs the workers once, restarts crashed operators and updates the clients.
+    /// Runs the simulated scheduler and kubelets once, restarts crashed operators and updates the clients.
     pub(crate) async fn tick(&mut self) {
         self.machines.tick().await;
         lock(&self.faults).hidden = self.machines.hidden();

@@ -1,4 +1,4 @@
-//! Runs the real operator in-process, including its watches, controller, guards and monitor
+//! Runs the real operator in-process, including its watches, controller, fork guards and monitor
 //! connections. Each operator has its own runtime, so that it can be killed.
 
 use std::num::NonZeroU16;

@@ -47,7 +47,7 @@ pub(crate) struct PendingFaults {
     pub hidden: BTreeSet<IpAddr>,
 }
 
-/// The result of one effect.
+/// What happens to one effect: it succeeds, is rejected without being applied, or is applied but loses its reply.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum EffectResult {
     Succeeds,
@@ -57,6 +57,7 @@ enum EffectResult {
 
 /// One operator's fault state, shared by its API server and node connections.
 pub(crate) struct Process {
+    /// The queued faults, which all operators share.
     shared: Arc<Mutex<PendingFaults>>,
     dead: AtomicBool,
     /// Number of effects in the current pass.

@@ -22,7 +22,9 @@ pub(crate) struct User {
     client: kube::Client,
     /// The test CAs and certificates issued so far.
     pub issued: Issued,
+    /// The current `spec.users`.
     users: Vec<Value>,
+    /// The number of password rotations requested so far.
     rotations: u32,
     /// The current `spec.replicas`.
     pub replicas: u16,
@@ -86,8 +88,8 @@ impl User {
         self.patch(json!({ "spec": spec })).await;
     }
 
-    /// Stores a certificate in the TLS Secret and enables TLS. If `leaf` is `off`, disables TLS
-    /// instead.
+    /// Stores the test certificate named `leaf` and the named CAs in the TLS Secret, and enables TLS. If `leaf` is
+    /// `off`, disables TLS instead.
     pub(crate) async fn set_certificate(&mut self, leaf: &str, authorities: &[String]) {
         if leaf == "off" {
             self.patch(json!({ "spec": { "networking": { "tls": null } } })).await;

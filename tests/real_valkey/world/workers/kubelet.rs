@@ -30,14 +30,16 @@ pub(crate) struct BoundPod {
     pub worker: String,
     pub server: Option<PodServer>,
     starts_at: Instant,
-    /// The server has exited, and the kubelet has reported it.
-    ended: bool,
+    /// Whether the kubelet has reported that the server exited or never started.
+    exit_reported: bool,
     /// The worker lost power, so the kubelet has no details about the server's exit.
     pub lost: bool,
     /// The end of the grace period, once the Pod is terminating.
     grace_ends_at: Option<Instant>,
     sigterm_sent_at: Option<Instant>,
-    removed_at: Option<Instant>,
+    /// When to remove the deleted Pod from the API server.
+    remove_at: Option<Instant>,
+    /// When the kubelet first found the server running although its Pod no longer exists.
     orphaned_at: Option<Instant>,
 }
 
@@ -78,7 +80,7 @@ impl Machines {
         }
         let deleted = pod.metadata.deletion_timestamp.is_some();
         if deleted && bound.server.is_none() {
-            let at = *bound.removed_at.get_or_insert_with(|| Instant::now() + POD_REMOVAL_DELAY);
+            let at = *bound.remove_at.get_or_insert_with(|| Instant::now() + POD_REMOVAL_DELAY);
             if Instant::now() >= at {
                 self.bound_pods.remove(&uid);
                 self.api.remove::<Pod>(NAMESPACE, &pod.name_any());
@@ -88,9 +90,9 @@ impl Machines {
             bound.terminate(pod, Duration::from_secs(grace));
         } else if worker_is_shutting_down && bound.server.is_some() {
             bound.terminate(pod, SHUTDOWN_GRACE_PERIOD);
-        } else if worker_is_shutting_down && !bound.ended {
+        } else if worker_is_shutting_down && !bound.exit_reported {
             self.report_exit(pod, &uid, true).await;
-        } else if bound.server.is_none() && !bound.ended && Instant::now() >= bound.starts_at {
+        } else if bound.server.is_none() && !bound.exit_reported && Instant::now() >= bound.starts_at {
             self.start(pod, &uid).await;
         } else if let Some(server) = &mut bound.server {
             if image(pod).contains("crashing") && server.started.elapsed() > CRASH_AFTER {
@@ -127,7 +129,7 @@ impl Machines {
     /// Reports that the server has exited or never started.
     async fn report_exit(&mut self, pod: &Pod, uid: &str, worker_is_shutting_down: bool) {
         let bound = self.bound_pods.get_mut(uid).unwrap();
-        bound.ended = true;
+        bound.exit_reported = true;
         let mut body = match bound.server.take() {
             Some(mut server) => {
                 let terminated = json!({ "terminated": {
@@ -180,11 +182,11 @@ impl BoundPod {
             worker,
             server: None,
             starts_at,
-            ended: false,
+            exit_reported: false,
             lost: false,
             grace_ends_at: None,
             sigterm_sent_at: None,
-            removed_at: None,
+            remove_at: None,
             orphaned_at: None,
         }
     }

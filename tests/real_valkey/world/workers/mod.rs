@@ -70,7 +70,9 @@ pub(crate) struct Machines {
     pub(super) api: ApiServer,
     pods: Api<Pod>,
     pub workers: BTreeMap<String, Machine>,
+    /// The kubelets' state for each Pod, keyed by UID.
     pub(super) bound_pods: BTreeMap<String, BoundPod>,
+    /// The path of the `valkey-server` binary for each version.
     pub(super) programs: BTreeMap<Version, String>,
     /// The version for images whose tag is not a full version.
     pub(super) version: Version,

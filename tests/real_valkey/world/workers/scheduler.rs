@@ -66,8 +66,8 @@ fn preferred_workers(pod: &Pod) -> BTreeSet<String> {
     let affinity = pod.spec.as_ref().and_then(|s| s.affinity.as_ref()?.node_affinity.as_ref());
     let terms =
         affinity.and_then(|a| a.preferred_during_scheduling_ignored_during_execution.as_ref()).into_iter();
-    let preferred_workers = terms.flatten().flat_map(|t| t.preference.match_expressions.iter().flatten());
-    preferred_workers.flat_map(|w| w.values.iter().flatten().cloned()).collect()
+    let requirements = terms.flatten().flat_map(|t| t.preference.match_expressions.iter().flatten());
+    requirements.flat_map(|w| w.values.iter().flatten().cloned()).collect()
 }
 
 fn is_feasible(pod: &Pod, candidate: &Candidate, schedulable: &[Candidate], pods: &[Pod]) -> bool {
