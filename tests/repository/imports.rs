@@ -162,9 +162,9 @@ impl<'a> Resolver<'a> {
             .collect();
         let private = code.imports.iter().filter(|(_, public)| !public);
         let items = private.filter_map(|(path, _)| self.absolute(path, module, &none));
-        let named = code.paths.iter().filter_map(|path| self.absolute(path, module, &modules));
+        let qualified = code.paths.iter().filter_map(|path| self.absolute(path, module, &modules));
         // Importing a module only counts as a dependency if one of its items is used.
-        let used = items.chain(named).filter_map(|path| self.defining_module(&path));
+        let used = items.chain(qualified).filter_map(|path| self.defining_module(&path));
         used.filter(|defining_module| defining_module != module && !defining_module.is_empty()).collect()
     }
 
@@ -207,7 +207,7 @@ impl<'a> Resolver<'a> {
     }
 }
 
-/// Describes each module that is part of an import cycle.
+/// Returns one line for each module in an import cycle, naming the other modules in the cycle.
 pub(crate) fn cycles(imports: &BTreeMap<Module, BTreeSet<Module>>) -> Vec<String> {
     let reached = |from: &Module| {
         let (mut seen, mut stack) = (BTreeSet::new(), vec![from.clone()]);

@@ -4,9 +4,9 @@
 //! `FAULTS=<n>` sets the number of consecutive faults (default 1), `STATES=<n>` limits the number of
 //! states (default: no limit), and `WORLD=<shards>x<replicas>` selects one cluster size.
 //!
-//! Fault pairs are sampled. `PAIRS=<n>` or `PAIRS=all` sets the sample size, and `SEED=<n>` selects a
-//! different sample. `PAIR=<text>,<text>` filters the pairs by substring, and `LOG=1` prints their
-//! logs.
+//! A second test runs a random sample of pairs of overlapping faults. `PAIRS=<n>` or `PAIRS=all` sets the
+//! sample size, and `SEED=<n>` selects a different sample. `PAIR=<text>,<text>` filters the pairs by
+//! substring, and `LOG=1` prints their logs.
 
 use std::io::Write as _;
 use std::time::Instant;

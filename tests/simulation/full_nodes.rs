@@ -37,7 +37,7 @@ fn has_fault(script: &Script, matches: impl Fn(&Action) -> bool) -> bool {
     script.faults().iter().any(|(_, action)| matches(action))
 }
 
-/// Whether the run replaces all members, each with a full sync.
+/// Whether the run changes the image, which replaces every member and so causes full syncs.
 fn restarts(script: &Script) -> bool {
     has_fault(script, |a| matches!(a, Action::Image(_)))
 }

@@ -68,14 +68,14 @@ fn scripts() -> Vec<(String, Script)> {
     read_text_files(scripts::FOLDER).into_iter().map(parse_entry).collect()
 }
 
-/// Returns the first scripted run that fails.
+/// Returns the name of the first script that fails with this mutant.
 fn failing_script(mutant: Mutant, scripts: &[(String, Script)]) -> Option<String> {
     let fails =
         |(_, script): &(String, Script)| run_script_with(script, Trace::default(), mutant).failure.is_some();
     find_first(scripts, fails).map(|(name, _)| name.clone())
 }
 
-/// Returns the first random run that fails.
+/// Returns the seed of the first random run that fails with this mutant.
 fn failing_seed(mutant: Mutant, runs: u64) -> Option<u64> {
     let seeds: Vec<u64> = (0..runs).collect();
     find_first(&seeds, |seed| {

@@ -36,7 +36,8 @@ const MAX_SLOWDOWN: f64 = 9.0;
 /// including through shared caches, can only add time.
 const MAX_SAMPLES: usize = 40;
 
-/// Returns the fastest planning time for each snapshot, stopping early once `is_acceptable` accepts them.
+/// Returns the fastest planning time for each snapshot, stopping early once `is_acceptable` accepts both
+/// times.
 fn fastest_plan_times(
     small: &Snapshot,
     large: &Snapshot,
@@ -80,6 +81,7 @@ fn fixtures_produce_expected_plans() {
     assert!(joining.contains("299 members do not know it yet"), "{joining}");
 }
 
+/// Builds the snapshot of a test cluster from its shard count and replicas per shard.
 type World = fn(u16, u16) -> Snapshot;
 
 /// Returns the test clusters, each with its planning time limit at 500 shards. The `joining` limit is

@@ -5,13 +5,13 @@
 //!   the parallelism.
 //! - One extra run per 50 exercises `spec.balance`. Their seeds start at 1000000000, so
 //!   `FIRST=1000000000` selects only these runs.
-//! - One extra run per 100 has a restore, a refill, a remedy or a one-way partition. Their seeds start
-//!   at 2000000000.
+//! - One extra run per 100 has a restore, a refill, a one-way partition or a user who follows the
+//!   status's advice. Their seeds start at 2000000000.
 //! - One extra run per 25 has overlapping faults and continuous backup. Their seeds start
 //!   at 3000000000.
 //! - `LOADED=1` selects only runs with nodes near their memory limit.
 //! - `WITH=<text>` selects only runs whose scripts contain this text.
-//! - `BRIEF=1` uses sampled observation in all runs.
+//! - `BRIEF=1` makes the operator in every run fetch full reports from only a sample of the nodes.
 //! - `ENDS=1` prints each run's final state. A pure refactoring must not change this output.
 //! - `WITHOUT=<name>` disables a planner limit, for comparison with a build that lacks it.
 //! - The test prints fault counts by kind. For a failure, it prints the seed, a minimized script and
@@ -34,10 +34,10 @@ use simulation::sim::state::trace::Trace;
 
 use crate::env_number;
 
-/// One rebalancing run (`spec.balance`) is added per this many regular runs, because it takes much longer.
+/// Number of regular runs per run with rebalancing rounds (`spec.balance`), which takes much longer.
 const RUNS_PER_ROUND: u64 = 50;
 
-/// One recovery run, such as a restore from a backup, is added per this many regular runs.
+/// Number of regular runs per run with a recovery, such as a restore from a backup.
 const RUNS_PER_RECOVERY: u64 = 100;
 
 /// Number of regular runs per run with overlapping faults.
@@ -136,7 +136,8 @@ fn run_seeds(seeds: impl Iterator<Item = u64>) -> ThreadResults {
     results
 }
 
-/// Returns the mutant that disables the limit named by `WITHOUT`, if it is set.
+/// Returns the operator variant without the planner limit that `WITHOUT` names, or the unmodified operator if
+/// the variable is not set.
 fn omitted_limit() -> Mutant {
     let Ok(requested) = std::env::var("WITHOUT") else { return Mutant::None };
     let limit = LIMITS.iter().find(|name| **name == requested);

@@ -84,7 +84,7 @@ struct FinalState {
     shards: Vec<(usize, usize, usize, BTreeSet<String>)>,
     /// The shards' slot counts, sorted.
     slots: Vec<u16>,
-    /// The settings of all nodes.
+    /// The nodes' distinct configurations, without the settings that are unique to each node.
     settings: BTreeSet<BTreeMap<String, String>>,
     /// Whether all Pods are Ready.
     ready: bool,
@@ -180,7 +180,8 @@ fn changed_cluster_matches_new_cluster() {
     );
 }
 
-/// Sequences of shard counts. A third count is applied while slots are still moving for the second.
+/// Shard counts to scale through. If there are three, the last is requested while slots are still moving to
+/// reach the second.
 const SHARD_COUNTS: [&[i32]; 7] = [&[3, 4], &[4, 3], &[3, 6], &[6, 3], &[1, 3], &[3, 1], &[3, 6, 4]];
 
 /// Replica counts before and after the first change.

@@ -66,7 +66,7 @@ impl fmt::Display for IpFamily {
 /// The addresses of one family.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Addresses {
-    /// The control plane: runs the API server and routes between the workers.
+    /// The address of the control plane, which runs the API server and is the workers' default gateway.
     pub control: IpAddr,
     /// The prefix length of the subnet shared by the control plane and the workers.
     pub prefix: u8,
@@ -136,7 +136,7 @@ impl Addresses {
 pub struct Worker(u8);
 
 impl Worker {
-    /// Returns the worker with this number, or `None` above [`MAX_WORKERS`].
+    /// Returns the worker with this number, or `None` if it is 0 or above [`MAX_WORKERS`].
     pub fn new(number: u8) -> Option<Self> {
         (1..=MAX_WORKERS).contains(&number).then_some(Self(number))
     }

@@ -119,6 +119,7 @@ fn remove_if_exists(dir: &Path) -> Result<()> {
     }
 }
 
+/// Removes all but the `MAX_ENTRIES` most recently used entries in `parent`.
 fn prune(parent: &Path) -> Result<()> {
     let mut entries = Vec::new();
     for entry in fs::read_dir(parent)? {
@@ -132,8 +133,8 @@ fn prune(parent: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Returns the directory for build results: `$SANDBOX_CACHE`, or `valkey-sandbox` in
-/// `$XDG_CACHE_HOME` or `~/.cache`. `None` if none of the three variables is set.
+/// Returns the cache directory: `$SANDBOX_CACHE`, or `valkey-sandbox` in `$XDG_CACHE_HOME` or `~/.cache`.
+/// `None` if none of the three variables is set.
 fn default_dir() -> Option<PathBuf> {
     let env_path = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     env_path("SANDBOX_CACHE")

@@ -37,7 +37,7 @@ pub fn run_for_stdout(command: &mut Command, timeout: Duration) -> Result<String
     stdout_of_success(command, &output)
 }
 
-/// Like [`run_for_stdout`], but also updates `step` every second.
+/// Like [`run_for_stdout`], but also updates the progress display of `step` every second.
 ///
 /// # Errors
 /// See [`run_for_stdout`].
@@ -98,6 +98,7 @@ pub fn run_for_output(command: &mut Command, timeout: Duration, step: Option<&St
 /// open forever.
 struct OutputCollector {
     text: Arc<Mutex<Vec<u8>>>,
+    /// Disconnects when the thread has finished reading. Nothing is ever sent.
     finished: Receiver<()>,
 }
 

@@ -133,7 +133,8 @@ impl Instance {
         netns_dir().join(self.netns(machine))
     }
 
-    /// Returns the value of [`MARK`] for a part of the sandbox: `<instance>/<part>`.
+    /// Returns the value of [`MARK`] for a part of the sandbox, such as a machine: `<instance>/<part>`. An
+    /// empty `part` gives the prefix that all the sandbox's values share.
     pub fn mark(&self, part: &str) -> String {
         format!("{}/{part}", self.name)
     }

@@ -129,7 +129,7 @@ impl Sandbox {
         Worker::first(self.shape.workers)
     }
 
-    /// Creates an admin client that connects through the relay on 127.0.0.1, with no retries or
+    /// Creates an admin client that connects through a forwarded port on 127.0.0.1, with no retries or
     /// response timeout.
     ///
     /// # Errors
@@ -216,8 +216,8 @@ impl Sandbox {
         fault::set_next_pod_ip(&self.instance, worker, address)
     }
 
-    /// Builds the operator and the write checker, and imports missing images into every running
-    /// worker. Returns the number of imports.
+    /// Builds the operator and the write checker (a test client that detects lost writes), and imports
+    /// missing images into every running worker. Returns the number of imports.
     ///
     /// # Errors
     /// If a program does not compile, or an import fails.

@@ -65,9 +65,9 @@ pub(crate) fn list_leftovers(instance: &Instance) -> Vec<String> {
     leftovers
 }
 
-/// Returns the next group of processes to kill. Init processes come first, since killing one takes down
-/// its whole machine. Next come other marked processes, and finally anything left in the sandbox's
-/// network namespaces and cgroups.
+/// Returns the next group of processes to kill. Init processes come first, since killing one takes down its
+/// whole machine. Next come other processes with the sandbox's environment variable, and finally anything
+/// left in the sandbox's network namespaces and cgroups.
 fn processes(instance: &Instance) -> Vec<i32> {
     let marked = procfs::marked_processes(&instance.mark(""));
     let init_pids: Vec<i32> =

@@ -59,8 +59,8 @@ pub(crate) fn power_on(instance: &Instance, worker: Worker, family: IpFamily, st
         .map_err(|error| crate::actions::logs::with_tail(instance, &error, &format!("{worker}-kubelet")))
 }
 
-/// Makes the worker assign this address to its next Pod, if it is free. The IP allocator continues after
-/// its last reserved address, so this sets that to the preceding one.
+/// Makes the worker assign this address to its next Pod, if it is free. The IP allocator hands out addresses
+/// in order, so this records the preceding address as the last one reserved.
 ///
 /// # Errors
 /// If the allocator's state file cannot be written.
@@ -173,8 +173,8 @@ pub(crate) fn mount_small_disk(instance: &Instance, worker: Worker, folder: &Pat
     run_for_stdout(&mut mount, COMMAND_TIMEOUT).map(drop)
 }
 
-/// Adds or removes rules that drop all packets to and from a Pod. If a port is given, only packets with
-/// that destination port are dropped, in both directions. The Pod and the kubelet keep running.
+/// Adds or removes firewall rules that drop all packets to and from a Pod. If a port is given, only packets
+/// with that destination port are dropped, in both directions. The Pod and the kubelet keep running.
 ///
 /// # Errors
 /// If there is no such worker, or no rule to remove.

@@ -63,7 +63,8 @@ fn restart_proxies(instance: &Instance, shape: &Shape, flag: &str) -> Result<()>
     let mut restarted = Vec::new();
     for machine in machines.filter(|machine| machine::is_running(instance, *machine)) {
         restarted.push((machine, count_starts(instance, machine)?));
-        // kube-proxy is not running if the previous mode was unsupported.
+        // kube-proxy may not be running, if the host does not support its previous proxy mode. The machine's
+        // init process restarts it in either case.
         if let Ok(pid) = proxy_process(instance, machine) {
             kill(pid, Signal::SIGKILL)?;
         }

@@ -31,7 +31,8 @@ pub struct UpOptions {
     pub kubernetes: Option<Kubernetes>,
     /// The IP families. Defaults to the current setting, or IPv4 for a new sandbox.
     pub ip_family: Option<IpFamily>,
-    /// Builds the operator without optimisation, and skips the write checker and older Valkey versions.
+    /// Builds the operator without optimisation, and skips the images of older Valkey versions and of the
+    /// write checker (a test client that detects lost writes).
     pub for_demo: bool,
 }
 
@@ -59,7 +60,7 @@ pub(crate) fn start_sandbox(instance: &Instance, options: UpOptions, progress: &
     let step = progress.step("network");
     network::create_missing(instance, &shape)?;
     step.done(format_args!("{} workers", shape.workers));
-    let started = start(instance, &shape)?;
+    let start_times = start(instance, &shape)?;
     let workers: Vec<Worker> = Worker::first(shape.workers).collect();
     std::thread::scope(|scope| {
         let api = scope.spawn(|| wait_for_api(instance, progress));
@@ -70,7 +71,7 @@ pub(crate) fn start_sandbox(instance: &Instance, options: UpOptions, progress: &
     })?;
     std::thread::scope(|scope| {
         let own_images = scope.spawn(|| import_images(instance, &workers, &own_images?, progress));
-        wait_for_workers_and_dns(instance, &shape, &started, progress)?;
+        wait_for_workers_and_dns(instance, &shape, &start_times, progress)?;
         let own_images = own_images.join().unwrap_or_else(|_| bail!("the image import thread panicked"));
         own_images.context(
             "Kubernetes is up, but this repository's images are missing: run `cargo sandbox load` to retry",
@@ -83,7 +84,8 @@ pub(crate) fn start_sandbox(instance: &Instance, options: UpOptions, progress: &
 struct Artifacts {
     kube: Programs,
     third_party: Vec<Archive>,
-    /// This repository's images. A compile error does not prevent Kubernetes from starting.
+    /// This repository's images. A build error is kept here and reported later, so that Kubernetes starts
+    /// anyway.
     own_images: Result<Vec<Archive>>,
 }
 

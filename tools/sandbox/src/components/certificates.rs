@@ -15,9 +15,13 @@ use crate::instance::{Instance, Shape, write_atomically};
 
 /// The subject of a certificate.
 struct Subject<'a> {
+    /// The file name, without directory or extension.
     file: String,
+    /// The common name, which Kubernetes uses as the user name.
     name: String,
+    /// The organization, which Kubernetes uses as the group.
     group: &'a str,
+    /// The subject alternative names: IP addresses and DNS names.
     addresses: Vec<String>,
 }
 
@@ -36,7 +40,8 @@ pub(crate) fn identity_files(instance: &Instance, name: &str) -> Identity {
     Identity { certificate: file("crt"), key: file("key") }
 }
 
-/// Returns the paths of the key pair that signs service account tokens.
+/// Returns the paths of the key pair that signs service account tokens. Its `certificate` is a bare public
+/// key.
 pub(crate) fn service_accounts(instance: &Instance) -> Identity {
     Identity { certificate: instance.path("pki/sa.pub"), key: instance.path("pki/sa.key") }
 }

@@ -85,8 +85,8 @@ async fn ready(instance: &Instance) -> Result<()> {
     Ok(())
 }
 
-/// Waits until each worker is Ready with a heartbeat newer than its given start time. Kubernetes may
-/// still show a stale Ready condition for a worker that just failed.
+/// Waits until each worker is Ready and, if its start time is given, has sent a heartbeat since then.
+/// Otherwise, a Ready condition from before a restart could end the wait.
 ///
 /// # Errors
 /// If a worker is not Ready in time. The error contains its name and the reason.

@@ -18,7 +18,7 @@ pub(crate) const MARKER_NAME: &str = "relay";
 /// Timeout for the relay to start listening.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Starts the relay unless it is already running in the current network namespace.
+/// Starts the relay unless it is already running in the control plane's network namespace.
 ///
 /// # Errors
 /// If it does not listen in time.
@@ -38,7 +38,8 @@ pub(crate) fn ensure_running(instance: &Instance, shape: &Shape) -> Result<()> {
     })
 }
 
-/// Returns whether a relay is running in the control plane's current network namespace.
+/// Returns whether a relay is running in the control plane's network namespace. A relay left in an earlier
+/// namespace of the same name does not count.
 pub(crate) fn is_running(instance: &Instance) -> bool {
     let Some(netns) = procfs::namespace_identity(&instance.netns_path(Machine::Control)) else {
         return false;
@@ -97,7 +98,7 @@ pub(crate) fn forward_connections(instance: &Instance) -> Result<()> {
     })
 }
 
-/// Opens a connection from inside a machine.
+/// Opens a connection from the network namespace of a machine, such as a worker or the control plane.
 ///
 /// # Errors
 /// If the address does not answer within `limit`.

@@ -14,8 +14,8 @@ use crate::host::machine::{MachineConfig, Service};
 use crate::instance::{Instance, Machine, write_atomically};
 use crate::programs::images::PAUSE;
 
-/// Directories that the kubelet, containerd and CNI hard-code. Each entry is a subdirectory of the worker's
-/// directory, and the hard-coded path that it is bind-mounted on.
+/// Bind mounts that give each worker its own copy of the paths that the kubelet, containerd and CNI
+/// hard-code, as (subdirectory of the worker's directory, hard-coded path).
 const PRIVATE_DIRS: [(&str, &str); 4] = [
     ("kubelet", "/var/lib/kubelet"),
     ("cni-results", "/var/lib/cni"),

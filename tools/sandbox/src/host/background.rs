@@ -11,7 +11,7 @@ pub(crate) const GROUP: &str = "valkey-sandbox-background";
 /// Settings that give a cgroup the lowest CPU priority, in order of preference: for Linux 5.15 and
 /// later, for cgroup v2, and for cgroup v1. If none exists, the hierarchy has no CPU controller.
 const LOWEST_PRIORITY: [(&str, &str); 3] = [("cpu.idle", "1"), ("cpu.weight", "1"), ("cpu.shares", "2")];
-/// A shell script that joins the cgroup and then execs the command.
+/// A shell script that joins a cgroup by writing its PID to the file `$0`, and then execs its arguments.
 const JOIN_SCRIPT: &str = r#"echo $$ > "$0" && exec "$@""#;
 
 /// A low-priority cgroup. It is removed on drop if its commands have exited.
@@ -53,6 +53,7 @@ impl Drop for Background {
     }
 }
 
+/// Creates a cgroup with the lowest CPU priority. Returns `None` if this hierarchy does not allow that.
 fn create(group: &Path) -> Option<PathBuf> {
     fs::create_dir_all(group).ok()?;
     if LOWEST_PRIORITY

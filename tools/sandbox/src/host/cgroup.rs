@@ -14,7 +14,8 @@ use crate::instance::{CGROUP, Instance};
 const ROOT: &str = "/sys/fs/cgroup";
 /// Timeout for processes to exit after SIGKILL.
 pub(crate) const KILL_TIMEOUT: Duration = Duration::from_secs(20);
-/// The cgroup v1 CPU shares of all Pods together. They equal the shares of six workers (two sandboxes).
+/// The cgroup v1 CPU shares of all Pods together. The value matches six workers (two sandboxes) at 1024
+/// shares each.
 ///
 /// The Pods compete with the simulated machines, each of which is a process session and gets 1024 shares
 /// from the kernel's autogrouping. With only 1024 shares for all Pods, a Valkey server on two saturated
@@ -50,7 +51,7 @@ pub(crate) fn ensure_worker_cgroup(instance: &Instance, worker: Worker) -> Resul
     Ok(())
 }
 
-/// Removes all of a sandbox's cgroups. Their processes must have exited.
+/// Removes all of a sandbox's cgroups, and returns how many there were. Their processes must have exited.
 ///
 /// # Errors
 /// If a cgroup is still in use.
@@ -95,7 +96,7 @@ pub(crate) fn pod_cgroups(instance: &Instance, worker: Worker) -> Vec<(String, P
     let relative_path = instance.cgroup().join(worker.to_string()).join("kubepods");
     let qos_dirs =
         |root: PathBuf| ["burstable", "besteffort", ""].map(|class| root.join(&relative_path).join(class));
-    let groups = hierarchy_roots().into_iter().flat_map(qos_dirs).flat_map(|class| children(&class));
+    let groups = hierarchy_roots().into_iter().flat_map(qos_dirs).flat_map(|class| child_cgroups(&class));
     groups.filter_map(|dir| Some((dir.file_name()?.to_str()?.strip_prefix("pod")?.to_owned(), dir))).collect()
 }
 
@@ -115,7 +116,7 @@ pub(crate) fn kill_all(what: &str, dir: &Path) -> Result<()> {
 fn collect(dir: &Path, pids: &mut Vec<i32>) {
     let text = fs::read_to_string(dir.join("cgroup.procs")).unwrap_or_default();
     pids.extend(text.lines().filter_map(|line| line.parse::<i32>().ok()));
-    for child in children(dir) {
+    for child in child_cgroups(dir) {
         collect(&child, pids);
     }
 }
@@ -129,7 +130,7 @@ pub(crate) fn remove_tree(dir: &Path) -> Result<usize> {
         return Ok(0);
     }
     let mut removed = 0;
-    for child in children(dir) {
+    for child in child_cgroups(dir) {
         removed += remove_tree(&child)?;
     }
     match fs::remove_dir(dir) {
@@ -182,7 +183,7 @@ pub(crate) fn pod_memory(instance: &Instance, worker: Worker, uid: &str) -> Opti
     Some(PodMemory {
         peak_percent: peak.zip(limit).map(|(peak, limit)| peak * 100 / limit),
         // cgroup v1 counts a kill only for the container, v2 also for its Pod.
-        kills: own_kills.max(children(&pod).iter().filter_map(|dir| oom_kills(dir)).sum()),
+        kills: own_kills.max(child_cgroups(&pod).iter().filter_map(|dir| oom_kills(dir)).sum()),
     })
 }
 
@@ -201,7 +202,7 @@ fn read_either(dir: &Path, files: [&str; 2]) -> Option<String> {
     files.iter().find_map(|file| fs::read_to_string(dir.join(file)).ok())
 }
 
-fn children(dir: &Path) -> Vec<PathBuf> {
+fn child_cgroups(dir: &Path) -> Vec<PathBuf> {
     let Ok(entries) = fs::read_dir(dir) else { return Vec::new() };
     let dirs = entries.flatten().filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
     dirs.map(|entry| entry.path()).collect()
@@ -212,8 +213,8 @@ pub(crate) fn hierarchy_roots() -> Vec<PathBuf> {
     if is_v2(Path::new(ROOT)) {
         return vec![PathBuf::from(ROOT)];
     }
-    // `children` skips symlinks, so a hierarchy shared by several controllers is listed once.
-    let mut roots = children(Path::new(ROOT));
+    // `child_cgroups` skips symlinks, so a hierarchy shared by several controllers is listed once.
+    let mut roots = child_cgroups(Path::new(ROOT));
     roots.retain(|path| path.join("cgroup.procs").exists());
     roots.sort();
     roots

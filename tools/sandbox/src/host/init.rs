@@ -22,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The polling interval while all services are running.
 const SLOW_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Runs a machine forever.
+/// Runs the machine that the JSON configuration `file` describes, forever.
 ///
 /// # Errors
 /// If this is not the init process of a namespace, or a mount fails.
@@ -111,7 +111,7 @@ fn spawn(service: &Service) -> Result<i32> {
     Ok(i32::try_from(child.id())?)
 }
 
-/// Reaps one exited service or orphan, if there is any.
+/// Reaps one exited service or orphan, if there is any. Returns its PID and how it exited.
 fn reap_child() -> Result<Option<(i32, String)>> {
     match waitpid(None, Some(WaitPidFlag::WNOHANG)) {
         Ok(WaitStatus::Exited(pid, code)) => Ok(Some((pid.as_raw(), format!("exit status {code}")))),

@@ -221,7 +221,8 @@ pub(crate) fn enter_namespace(path: &Path) -> Result<()> {
     setns(file.as_fd(), CloneFlags::CLONE_NEWNET).with_context(|| format!("cannot enter {}", path.display()))
 }
 
-/// Returns all of this sandbox's named network namespaces, including stale ones.
+/// Returns the paths of this sandbox's named network namespaces, including leftover files on which no
+/// namespace is mounted.
 pub(crate) fn list_namespaces(instance: &Instance) -> Vec<PathBuf> {
     let Ok(entries) = fs::read_dir(netns_dir()) else { return Vec::new() };
     let prefix = instance.netns_prefix();

@@ -82,7 +82,8 @@ pub(crate) fn namespace_identity(path: &Path) -> Option<(u64, u64)> {
     fs::metadata(path).ok().map(|meta| (meta.dev(), meta.ino()))
 }
 
-/// Kills all processes that `find` returns, and repeats this until it returns none.
+/// Kills all processes that `find` returns, and repeats this until it returns none. Spares this process and
+/// its ancestors. Returns the number of processes killed. `what` describes them in errors.
 ///
 /// # Errors
 /// If `find` still returns processes after `timeout`. The error contains their ids.

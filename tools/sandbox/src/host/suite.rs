@@ -21,7 +21,7 @@ pub struct Run {
 }
 
 impl Run {
-    /// Kills any earlier run on the named sandbox and begins a new run.
+    /// Kills any processes left by an earlier run on the named sandbox, and begins a new run.
     ///
     /// # Errors
     /// If a process survives SIGKILL, or the user may not create cgroups.

@@ -18,8 +18,8 @@ use crate::progress::Progress;
 /// Timeout for validating one file.
 const VALIDATE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Defines the Go validator for one version. `crd/1.N.mod` pins the release, and `crd/pin 1.N`
-/// generates that file.
+/// Defines the validator, a Go program, for one Kubernetes version. Its `go.mod` is `crd/1.N.mod`, which the
+/// script `crd/pin 1.N` generates.
 macro_rules! release {
     ($version:literal) => {
         GoProgram {

@@ -100,8 +100,8 @@ impl FileTree<'_> {
     }
 }
 
-/// Unpacks packages into a new subdirectory of `dir` and returns its path. The packages come from the
-/// last suite; earlier suites only provide dependencies.
+/// Unpacks packages into a new subdirectory of `dir` and returns its path. The packages come from the last of
+/// `suites` (Debian releases, such as `trixie`); the others only provide dependencies.
 ///
 /// # Errors
 /// If the host has no apt or lacks Debian's keys, or a package cannot be downloaded or unpacked.

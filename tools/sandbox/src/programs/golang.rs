@@ -36,7 +36,7 @@ pub(crate) struct GoProgram {
     pub(crate) linker_flags: &'static str,
     /// The expected build time, shown to the user.
     pub(crate) hint: &'static str,
-    /// A hook that strips unused code from the given vendor directory.
+    /// If set, the dependencies are vendored, and this hook edits the vendor directory before the build.
     pub(crate) patch_vendor: Option<fn(&Path) -> Result<()>>,
 }
 
@@ -103,7 +103,7 @@ pub(crate) const CERT_MANAGER: GoProgram = GoProgram {
     patch_vendor: None,
 };
 
-/// Helm 3, for hosts without micromamba.
+/// Helm 3, for hosts that lack micromamba to download it from conda-forge.
 pub(crate) const HELM_3: GoProgram = GoProgram {
     name: "helm",
     files: &[
@@ -119,7 +119,7 @@ pub(crate) const HELM_3: GoProgram = GoProgram {
     patch_vendor: None,
 };
 
-/// Helm 4, for hosts without micromamba.
+/// Helm 4, for hosts that lack micromamba to download it from conda-forge.
 pub(crate) const HELM_4: GoProgram = GoProgram {
     name: "helm4",
     files: &[

@@ -26,7 +26,7 @@ use crate::progress::{Progress, Step};
 pub const PAUSE: &str = "localhost/pause:1";
 /// The operator image, built from this repository.
 pub const OPERATOR: &str = "localhost/valkey-cluster-operator:dev";
-/// The write checker image, built from this repository.
+/// The image of the write checker (`ledger`), a test client from this repository that detects lost writes.
 pub const LEDGER: &str = "localhost/valkey-ledger:dev";
 /// The repository of the public Valkey images.
 pub const VALKEY: &str = "docker.io/valkey/valkey";
@@ -172,7 +172,7 @@ pub fn operator_digest(target: Option<&Path>, progress: &Progress) -> Result<Str
     Ok(digest)
 }
 
-/// Returns an image that contains a single static binary.
+/// Returns the image `name`, whose only file is the static binary at `path`, installed as `/<program>`.
 fn static_image(
     program: &str,
     arguments: &[&str],

@@ -35,7 +35,7 @@ impl Programs {
         fs::create_dir_all(bin)?;
         for (name, program) in self.paths() {
             let temp_link = bin.join(".half");
-            // A crash between the next two steps can leave this temporary link behind.
+            // An earlier run may have crashed between creating and renaming this temporary link.
             let _ = fs::remove_file(&temp_link);
             symlink(program, &temp_link)?;
             fs::rename(&temp_link, bin.join(name))?;
@@ -112,8 +112,8 @@ const PACKAGES: Packages = Packages {
         "kubernetes-server==1.34.3",
         "kubernetes-node==1.34.3",
         "kubernetes-client==1.34.3",
-        // Replaces Debian's 1.8.1, which compiles the same seccomp filter for every container and
-        // so takes nearly twice the CPU time.
+        // Replaces Debian's crun 1.8.1, which compiles the same seccomp filter for every container and so
+        // takes nearly twice the CPU time.
         "crun==1.27",
         "libcap==2.77",
         "libseccomp==2.6.0",

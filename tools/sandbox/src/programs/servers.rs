@@ -17,7 +17,7 @@ use crate::progress::Progress;
 
 /// Bump this to invalidate the cache whenever the unpacking logic changes.
 const CACHE_VERSION: &str = "1";
-/// Debian 12, whose binaries also run against newer hosts' libraries.
+/// Debian 12, whose binaries also work with the libraries of newer hosts.
 const SUITE: &str = "bookworm";
 /// From conda-forge, because Debian 12's rclone lacks `serve s3`.
 const RCLONE: Packages = Packages { name: "rclone", specs: &["rclone==1.73.3"] };
