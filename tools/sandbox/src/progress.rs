@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 
 /// Minimum interval between a step's progress lines when there is no terminal.
-const HEARTBEAT: Duration = Duration::from_secs(10);
+const MIN_NOTE_INTERVAL: Duration = Duration::from_secs(10);
 /// The refresh interval of the spinner.
 const TICK: Duration = Duration::from_millis(120);
 
@@ -25,7 +25,9 @@ struct Inner {
     started: Instant,
     compile_duration: Duration,
     quiet: bool,
+    /// The spinner display, or `None` if there is no terminal or output is disabled.
     terminal: Option<MultiProgress>,
+    /// The name and duration of each successful step.
     done: Mutex<Vec<(String, Duration)>>,
 }
 
@@ -76,7 +78,7 @@ impl Progress {
             started: now,
             bar,
             last_note: Mutex::new(LastNote { at: now, text: String::new() }),
-            ended: false,
+            has_succeeded: false,
         }
     }
 
@@ -89,7 +91,7 @@ impl Progress {
         }
     }
 
-    /// Returns how long the launcher spent compiling before this process started.
+    /// Returns how long `cargo sandbox` spent compiling before this process started.
     pub fn compile_time(&self) -> Duration {
         self.inner.compile_duration
     }
@@ -112,7 +114,7 @@ pub struct Step {
     started: Instant,
     bar: Option<ProgressBar>,
     last_note: Mutex<LastNote>,
-    ended: bool,
+    has_succeeded: bool,
 }
 
 struct LastNote {
@@ -130,7 +132,7 @@ impl Step {
             return;
         }
         let mut last_note = self.last_note.lock().unwrap_or_else(PoisonError::into_inner);
-        if last_note.at.elapsed() >= HEARTBEAT {
+        if last_note.at.elapsed() >= MIN_NOTE_INTERVAL {
             let seconds = self.started.elapsed().as_secs();
             self.progress.line(format_args!("{}: {text} ({seconds} s so far)", self.name));
             last_note.at = Instant::now();
@@ -140,7 +142,7 @@ impl Step {
 
     /// Ends the step successfully, with an optional detail.
     pub fn done(mut self, detail: impl Display) {
-        self.ended = true;
+        self.has_succeeded = true;
         let took = self.started.elapsed();
         self.progress
             .inner
@@ -167,7 +169,7 @@ impl Step {
 
 impl Drop for Step {
     fn drop(&mut self) {
-        if !self.ended {
+        if !self.has_succeeded {
             let last = self.last_note.lock().unwrap_or_else(PoisonError::into_inner).text.clone();
             self.close("✗", &last, self.started.elapsed());
         }

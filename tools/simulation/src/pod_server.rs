@@ -18,14 +18,15 @@ use valkey_cluster_operator::model::tls_mode::CLIENT_PORT;
 
 use crate::api_server::ApiServer;
 
-/// Container paths that are mapped into the server's directory. `/dev/shm` must be replaced first,
-/// because the server's directory may itself be under `/dev/shm`.
+/// Container paths that are mapped into the server's directory. `/dev/shm` must come first: the server's
+/// directory may itself be under `/dev/shm`, and paths that are already rewritten would match again.
 const MOUNTS: [&str; 2] = ["/dev/shm", "/etc/valkey"];
 
 /// A Pod's Valkey server.
 pub struct PodServer {
     /// The process.
     pub process: Server,
+    /// The preStop hook, once it has started.
     hook: Option<Child>,
     /// The monotonic start time.
     pub started: Instant,

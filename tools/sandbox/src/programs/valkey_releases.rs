@@ -12,8 +12,8 @@ use crate::command::run_for_stdout;
 use crate::programs::debian::{Dependencies, FileTree, unpack_packages};
 use crate::progress::{Progress, Step};
 
-/// A Valkey release line and its Debian suites. The last suite provides Valkey, and the others provide
-/// dependencies.
+/// A Valkey release line and the Debian suites (releases) to download it from. The last suite provides
+/// Valkey, and the others provide dependencies.
 struct ReleaseLine {
     name: &'static str,
     suites: &'static [&'static str],

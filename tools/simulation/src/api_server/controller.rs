@@ -43,7 +43,8 @@ pub async fn start_watches_with_leadership(
     Arc::new(Ctx::new(Clients::all(&client), (stores, triggers), metrics, leadership, "test".into()))
 }
 
-/// A log of a controller's reconcile passes, as cluster name and seconds since the controller started.
+/// A log of a controller's reconcile passes, each with its cluster's name and its start time in seconds since
+/// the controller started.
 #[derive(Clone)]
 pub struct Passes {
     log: Arc<Mutex<Vec<(String, f64)>>>,

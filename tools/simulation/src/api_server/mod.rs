@@ -44,7 +44,7 @@ pub struct Call {
 /// The effect of a fault on a request.
 #[derive(Clone, Debug)]
 pub enum Fault {
-    /// The server returns this error.
+    /// The server returns an error with this HTTP status code and reason.
     Refuse(u16, &'static str),
     /// The server never replies.
     Silence,
@@ -60,6 +60,7 @@ type FaultFn = Box<dyn FnMut(&Call) -> Option<Fault> + Send>;
 
 struct SharedState {
     objects: Mutex<Objects>,
+    /// The latest resource version. Watches wait for it to change.
     version: watch::Sender<u64>,
     /// Incremented to close all open watches.
     watch_generation: watch::Sender<u64>,
@@ -230,6 +231,7 @@ impl ApiServer {
         self.shared.objects.lock().unwrap()
     }
 
+    /// Modifies the objects and wakes the watches.
     fn change<T>(&self, change: impl FnOnce(&mut Objects) -> T) -> T {
         let mut objects = self.objects();
         let result = change(&mut objects);

@@ -45,6 +45,7 @@ pub(crate) struct Objects {
     pub uses_real_time: bool,
     /// The cluster IPs still available for new Services.
     pub service_ips: Vec<IpAddr>,
+    /// The number of objects created so far, used to generate UIDs and names.
     uids: u64,
 }
 
@@ -188,6 +189,8 @@ impl Objects {
         last
     }
 
+    /// Updates one `part` of the object from `old` to `object`. Removes a terminating object, other than a
+    /// Pod, once it has no finalizers.
     fn change(&mut self, key: &Key, part: Part, old: &Value, mut object: Value) -> Value {
         match part {
             Part::Main => {

@@ -90,7 +90,8 @@ impl ApiServer {
             "patch" => {
                 let patch_type = match content_type {
                     "application/merge-patch+json" => PatchType::Merge,
-                    // Both patch types merge the same lists by key.
+                    // This fake treats a strategic merge patch as an apply patch, since both merge the same
+                    // lists by key.
                     "application/apply-patch+yaml" | "application/strategic-merge-patch+json" => {
                         PatchType::Apply
                     }
@@ -244,8 +245,8 @@ impl Target {
     /// Converts a change to a watch event. Returns `None` if it does not match this request's
     /// selectors.
     fn event(&self, change: &Change) -> Option<String> {
-        let covered = |object: &Option<Value>| object.as_ref().is_some_and(|o| self.selects(&change.key, o));
-        let kind = match (covered(&change.before), covered(&change.after)) {
+        let is_selected = |object: &Option<Value>| object.as_ref().is_some_and(|o| self.selects(&change.key, o));
+        let kind = match (is_selected(&change.before), is_selected(&change.after)) {
             (false, false) => return None,
             (false, true) => "ADDED",
             (true, true) => "MODIFIED",

@@ -80,9 +80,9 @@ impl World {
         suffixes.collect::<Vec<_>>().concat()
     }
 
-    /// Converts remedies to the simulation actions that apply them. Scripts select an action by its
-    /// position, so the order is fixed. A remedy that names an amount overrides one that leaves the user to
-    /// guess.
+    /// Converts remedies to the simulation actions that apply them. The order is fixed, because `follow
+    /// advice` in a script selects an action by index. A remedy with an amount, such as `RaiseShardsBy`,
+    /// overrides the same remedy without one.
     fn actions_for(&self, remedies: &[Remedy]) -> Vec<Action> {
         let desired = &self.resource.desired;
         let (mut limit, mut shards, mut revert, mut add, mut uncordon, mut image) =
@@ -114,7 +114,7 @@ impl World {
     }
 }
 
-/// Returns the fix that the user picks from [`StatusReason::remedy`].
+/// Returns the fix that the simulated user would choose after reading the advice in [`StatusReason::remedy`].
 fn general_remedy(reason: &StatusReason) -> Option<Remedy> {
     match reason {
         StatusReason::WouldNotFit | StatusReason::SyncFails => Some(Remedy::RaiseMemoryLimit),

@@ -1,4 +1,5 @@
-//! Simulates clients that write counters and remember the acknowledged values.
+//! Simulates clients that increment one counter in each of a few slots, and remember the acknowledged values
+//! so that lost writes can be detected.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,9 +42,9 @@ pub struct Clients {
 }
 
 impl Clients {
-    /// Tries to increment a random half of the counters. For each write, a seed node names the slot's
-    /// owner, which accepts the write if it agrees. A seed is any node that is in the Service or that
-    /// has keys, since clients stay connected after a node leaves the Service.
+    /// Tries to increment a random half of the counters. For each write, the client asks a random seed node
+    /// for the slot's owner and sends the write there. A seed is any node that is in the Service or that has
+    /// keys, since clients stay connected after a node leaves the Service.
     pub(crate) fn write(
         &mut self,
         valkey: &mut Valkey,

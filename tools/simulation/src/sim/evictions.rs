@@ -36,7 +36,7 @@ impl World {
         self.kube.pods.values().any(|o| o.eviction_requested_at.is_some() && !o.pod.terminating)
     }
 
-    /// Requests the evictions that are due in this tick.
+    /// Attempts the evictions that are due in this tick, and abandons those that have timed out.
     pub(crate) fn run_evictions(&mut self) {
         for object in self.kube.pods.values_mut() {
             let worker = object.pod.worker.as_ref().and_then(|name| self.kube.workers.get(name));

@@ -213,8 +213,8 @@ impl World {
 
     fn add_worker(&mut self) {
         self.kube.add_worker(&format!("w{}", self.kube.workers.len() + 1), None, 100);
-        // Exempt existing Pods from the placement check, because they were placed before this worker
-        // existed.
+        // Exempt existing Pods from the check that a shard's copies are spread over the workers, because they
+        // were placed before this worker existed.
         self.checks.invalidated_at = self.now;
     }
 
@@ -226,7 +226,7 @@ impl World {
         }
     }
 
-    /// Adds an action to the tally, unless it is a no-op.
+    /// Counts an action in the run's statistics, unless it changes nothing.
     fn count(&mut self, action: &Action) {
         let desired = &self.resource.desired;
         let is_no_op = match action {
@@ -254,8 +254,8 @@ impl World {
             Action::Image(name) => desired.template.image != *name,
             _ => false,
         };
-        // A new image changes which members will be removed, so exempt existing Pods from the placement
-        // check.
+        // A new image changes which members will be removed, so exempt existing Pods from the check that
+        // copies are spread over the workers.
         if matches!(action, Action::Image(name) if desired.template.image != *name) {
             self.checks.invalidated_at = self.now;
         }
@@ -398,8 +398,8 @@ impl World {
 
     fn set_schedulable(&mut self, w: u16, is_schedulable: bool) {
         if let Some(object) = self.kube.workers.get_mut(&worker(w)) {
-            // Exempt existing Pods from the placement check, because they were placed when a different set
-            // of workers was schedulable.
+            // Exempt existing Pods from the check that copies are spread over the workers, because they were
+            // placed when a different set of workers was schedulable.
             if object.worker.schedulable != is_schedulable {
                 self.checks.invalidated_at = self.now;
             }

@@ -20,7 +20,7 @@ use crate::sim::{TICK_MS, ticks};
 /// Kubernetes default is 40 s; this value keeps runs short.
 const HEARTBEAT_TIMEOUT_MS: i64 = 4000;
 
-/// A Pod in the API server, with its kubelet's scheduled actions.
+/// A Pod in the API server, with its kubelet's scheduled actions. The `_at` fields are simulation ticks.
 #[derive(Clone, PartialEq, Debug)]
 pub struct PodObject {
     /// The Pod as the operator observes it.
@@ -33,8 +33,8 @@ pub struct PodObject {
     /// Whether the Pod has required anti-affinity to the Pods of its shard that carry the anti-affinity
     /// label.
     pub(crate) strict_workers: bool,
-    /// Whether the Pod's topology spread constraint requires its shard's labelled Pods to be spread evenly
-    /// across zones.
+    /// Whether the Pod has a topology spread constraint that requires an even spread across zones. It counts
+    /// the Pods of its shard that carry the anti-affinity label.
     pub(crate) strict_zones: bool,
     /// When the kubelet starts the server.
     pub(crate) starts_at: Option<i64>,
@@ -62,7 +62,7 @@ impl PodObject {
 }
 
 /// Seconds of the grace period that remain for the server after the preStop hook times out.
-const AFTER_HOOK_SECONDS: i64 = 15;
+const GRACE_AFTER_HOOK_SECONDS: i64 = 15;
 
 /// The time that a kubelet gives its Pods when its worker shuts down (`shutdownGracePeriod`), in
 /// milliseconds.
@@ -98,7 +98,9 @@ impl ResizeOutcome {
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct WorkerObject {
     pub worker: Worker,
+    /// The maximum number of Pods.
     pub capacity: usize,
+    /// The outcome of every Pod resize on this worker.
     pub resizes: ResizeOutcome,
     /// Whether the worker is powered off.
     pub powered_off: bool,
@@ -106,7 +108,7 @@ pub(crate) struct WorkerObject {
     pub shutdown: Option<Shutdown>,
     /// When the kubelet became unreachable.
     pub offline_since: Option<i64>,
-    /// When the worker last became schedulable with ample capacity.
+    /// The tick since which the worker has been online and schedulable, with at least `AMPLE_CAPACITY`.
     pub free_since: Option<i64>,
 }
 
@@ -242,7 +244,7 @@ impl Kubernetes {
     /// Sets `deletionTimestamp`. The preStop hook keeps a running server alive until `stops_at` at the
     /// latest. A Pod whose server has exited or never started is removed shortly afterwards.
     pub(crate) fn delete(&mut self, name: &PodName, now: i64, rng: &mut StdRng) {
-        let hook_deadline = now + ticks((self.grace_seconds - AFTER_HOOK_SECONDS) * 1000);
+        let hook_deadline = now + ticks((self.grace_seconds - GRACE_AFTER_HOOK_SECONDS) * 1000);
         if let Some(object) = self.pods.get_mut(name).filter(|o| !o.pod.terminating) {
             object.pod.terminating = true;
             object.pod.grace_ends = Some(Moment(now * TICK_MS + self.grace_seconds * 1000));
@@ -322,6 +324,7 @@ impl Kubernetes {
         self.pods.values().find(|o| o.pod.uid == *uid)
     }
 
+    /// Releases an IP address for reuse.
     pub(crate) fn free(&mut self, ip: IpAddr) {
         self.free_ips.push(ip);
     }
@@ -356,10 +359,10 @@ impl Kubernetes {
             .map(|w| w.worker.name.clone())
             .collect();
         for (name, object) in &mut self.pods {
-            let ended = matches!(object.pod.phase, Phase::Finished { .. });
+            let has_finished = matches!(object.pod.phase, Phase::Finished { .. });
             // Nothing happens while the kubelet is unreachable, except that finished Pods can be
             // removed.
-            if !ended && object.pod.worker.as_ref().is_some_and(|w| offline.contains(w)) {
+            if !has_finished && object.pod.worker.as_ref().is_some_and(|w| offline.contains(w)) {
                 continue;
             }
             if object.pod.terminating {
@@ -474,6 +477,7 @@ pub(crate) struct NewPod {
     pub constraints: PlacementConstraints,
     pub strict_workers: bool,
     pub strict_zones: bool,
+    /// How many of this Pod's predecessors in a row failed soon after starting.
     pub failures: u16,
     pub applied_metadata: String,
     pub encrypted: bool,

@@ -92,9 +92,9 @@ impl World {
         Some(snapshot)
     }
 
-    /// Returns the Pods whose workers have stopped acknowledging TCP packets on this operator's monitor
-    /// connections. Workers on which the operator has never seen a node are skipped, because it has no
-    /// connection to them.
+    /// Returns the Pods whose workers have stopped acknowledging TCP packets on this operator's monitoring
+    /// connections. The operator keeps these connections open to the nodes that it knows, so workers on which
+    /// it has never seen a node are skipped.
     pub(crate) fn unacknowledged(&self, operator: &Operator) -> BTreeSet<PodUid> {
         let observations = &operator.history.observations;
         let is_unacknowledged = |pod: &&Pod| {

@@ -1,5 +1,5 @@
-//! Simulates a standalone (non-cluster) client whose kube-proxy may lag, and the operator's address
-//! probes.
+//! Simulates a standalone (non-cluster) client whose kube-proxy may lag, and the probes with which the
+//! operator tests Service addresses and DNS names.
 
 use rand::Rng as _;
 use valkey_cluster_operator::model::addresses::activity::ClientSample;
@@ -56,8 +56,8 @@ impl World {
         if self.rng.random_bool(0.2) { Err("interrupted".to_owned()) } else { Ok(()) }
     }
 
-    /// Lets clients log in to the node again. Doing so on a replica is a violation while the client's
-    /// lagging kube-proxy still routes to it.
+    /// Lets clients log in to the node again. It is a violation to do so on a replica while the client's
+    /// lagging kube-proxy still routes to it, because the client would be redirected.
     pub(crate) fn admit_clients(&mut self, on: &NodeId, snapshot: &Snapshot) {
         let is_replica = ClusterView::new(snapshot).by_id(on).is_some_and(|member| member.link().is_some());
         let client = &self.services.client;
@@ -72,6 +72,7 @@ impl World {
         self.close_clients(on);
     }
 
+    /// Returns how many of the client's commands this node rejected because it owned no slots.
     pub(crate) fn rejections_by(&self, node: &NodeId) -> u64 {
         self.services.client.rejections.get(node).copied().unwrap_or(0)
     }

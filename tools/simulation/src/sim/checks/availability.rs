@@ -39,8 +39,8 @@ impl World {
         None
     }
 
-    /// Marks the fences that this exiting operator process could reset as overdue, so that the check fails
-    /// if it leaves them tripped and they later reject writes.
+    /// Requires an operator process that exits cleanly to reset the fences that it can. They are marked as
+    /// overdue, so `needless_outage` fails as soon as one that was left tripped rejects writes.
     pub(crate) fn note_clean_exit(&mut self, process_index: usize) {
         for id in self.tripped_primaries() {
             let node = &self.valkey.nodes[&id];

@@ -1,5 +1,6 @@
 //! Checks load-based rebalancing: rounds respect the cooldown and keep the cluster Ready, and a settled
-//! cluster causes no status writes.
+//! cluster causes no status writes. A round migrates slots to reach the layout (slot assignment) recorded in
+//! `status.balance`. Load is averaged over a measurement window.
 
 use valkey_cluster_operator::api::ValkeyClusterStatus;
 use valkey_cluster_operator::model::balance::{BalanceRecord, Measure, mul_div};
@@ -27,7 +28,7 @@ impl World {
         self.resource.desired.balance.map_or(0, |settings| ticks(settings.window_ms * 7 / 5))
     }
 
-    /// Returns an error if slot statistics are enabled on a Valkey version that they crash, unless
+    /// Returns an error if slot statistics are enabled on a Valkey version that crashes with them, unless
     /// `spec.config` sets them explicitly.
     pub(crate) fn harmful_statistics(&self) -> Option<String> {
         let node = self.valkey.nodes.values().find(|n| n.crashes_with_statistics() && n.has_statistics())?;

@@ -16,8 +16,8 @@ use crate::sim::world::World;
 const REACTION_TICKS: i64 = 30;
 
 impl World {
-    /// Returns an error if an in-sync replica's data differs from its primary's. Skips the replicas for
-    /// which `is_exempt` holds, which are those that are leaving.
+    /// Returns an error if an in-sync replica's data differs from its primary's. The caller uses `is_exempt`
+    /// to skip replicas that are leaving.
     pub(crate) fn unequal_copy(&self, is_exempt: impl Fn(&Node) -> bool) -> Option<String> {
         self.valkey.nodes.values().filter(|n| n.repl.up && !is_exempt(n)).find_map(|replica| {
             let primary = self.valkey.nodes.get(replica.repl.partner.as_ref()?)?;
@@ -26,8 +26,8 @@ impl World {
         })
     }
 
-    /// Whether this Pod was evicted with no fault shortly before or since. If so, stopping it must not
-    /// lose data.
+    /// Whether this Pod was evicted more than `REACTION_TICKS` after the most recent fault. If so, stopping
+    /// it must not lose data.
     pub(crate) fn is_cleanly_evicted(&self, uid: &PodUid) -> bool {
         self.checks.evicted.get(uid).is_some_and(|at| at - self.checks.last_fault_at > REACTION_TICKS)
     }

@@ -1,6 +1,7 @@
-//! Checks three documented guarantees, allowing for their documented exceptions: in failover mode `Safe`,
-//! no two nodes accept writes for one slot; writes that `WAITAOF` confirmed survive; and with `onShardLoss:
-//! Refill`, a lost shard is refilled from its backup instead of starting empty.
+//! Checks three documented guarantees, allowing for their documented exceptions: in failover mode `Safe`, no
+//! two nodes accept writes for one slot; writes that `WAITAOF` confirmed survive; and with `onShardLoss:
+//! Refill`, a lost shard is refilled from its backup instead of starting empty. The simulated data is one
+//! counter per slot, which each write increments.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -124,8 +125,9 @@ impl World {
             || (is_within(new.elected_at, ELECTION_OVERLAP_MS) && !is_reachable_by_operator)
     }
 
-    /// Checks that a writable primary has every confirmed write, unless it has been deposed or Valkey
-    /// itself elected it.
+    /// Checks that a writable primary has every confirmed write, unless a newer primary has replaced it. If
+    /// Valkey elected it, or `forgotten_takeover` applies, a missing write is only recorded. A refill must
+    /// then restore the write, or the status must report its loss.
     fn missing_confirmed_write(&mut self) -> Option<String> {
         for (slot, write) in &self.checks.guarantees.confirmed {
             let owners = self.valkey.nodes.values().filter(|n| n.cluster == 0 && n.slots.contains(*slot));
@@ -159,7 +161,8 @@ impl World {
         None
     }
 
-    /// Returns when `Fast` promoted this node, if the operator exited before it could record that.
+    /// Returns the tick at which the operator promoted this node in failover mode `Fast`, if it then exited
+    /// before recording the new primary in the status.
     fn forgotten_takeover(&self, id: &NodeId) -> Option<i64> {
         let guarantees = &self.checks.guarantees;
         if self.resource.desired.failover.is_safe || !guarantees.unrecorded_successors.contains(id) {
@@ -227,8 +230,8 @@ impl World {
         true
     }
 
-    /// Reports a confirmed write that depends on the old encryption key, unless the key was replaced
-    /// only recently.
+    /// Records a violation for a confirmed write that can only be restored with a replaced backup encryption
+    /// key, unless the operator has not had time to react to the new key.
     pub(crate) fn check_confirmation_with_old_key(&mut self) {
         if self.checks.guarantees.key_reaction_ticks > ticks(KEY_REACTION_MS) {
             self.checks
@@ -236,20 +239,20 @@ impl World {
         }
     }
 
-    /// Checks that a refill contains every confirmed write. `written_in` maps each slot to the
+    /// Checks that a refill contains every confirmed write. `stream_by_slot` maps each slot to the
     /// replication stream that its counter came from.
     pub(crate) fn check_refill(
         &mut self,
         slots: &Slots,
         loaded: &Counters,
-        written_in: &BTreeMap<u16, String>,
+        stream_by_slot: &BTreeMap<u16, String>,
     ) {
         let guarantees = &mut self.checks.guarantees;
         for (slot, write) in &mut guarantees.confirmed {
             if !slots.contains(*slot) || self.clients.purged_slots.contains(slot) {
                 continue;
             }
-            let is_stale = match (guarantees.missing.remove(slot), written_in.get(slot)) {
+            let is_stale = match (guarantees.missing.remove(slot), stream_by_slot.get(slot)) {
                 (Some(branch), Some(stream)) => branch.streams.contains(stream),
                 _ => false,
             };

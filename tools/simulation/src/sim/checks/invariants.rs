@@ -85,14 +85,14 @@ impl World {
         let has_keys = self.cluster_nodes().any(|n| !n.data.is_empty());
         // A low timeout is harmless on an empty node without slots, which has no vote and nothing to
         // lose. It is also tolerated on a node that is, or recently was, unreachable.
-        let is_newcomer = |n: &Node| n.replica_of.is_none() && n.slots.is_empty() && n.data.is_empty();
+        let is_empty_primary = |n: &Node| n.replica_of.is_none() && n.slots.is_empty() && n.data.is_empty();
         let is_unreachable = |w: &WorkerName| {
             self.valkey.partitioned.contains(w) || self.valkey.hidden_from_operator.contains(w)
         };
         let out_of_reach = |n: &Node| {
             is_unreachable(&n.worker) || n.is_blocked() || self.now - self.valkey.healed_at < SETTLING_TICKS
         };
-        let is_harmless = |n: &Node| self.resource.formation_complete && (is_newcomer(n) || out_of_reach(n));
+        let is_harmless = |n: &Node| self.resource.formation_complete && (is_empty_primary(n) || out_of_reach(n));
         let has_low_timeout = |n: &&Node| forming_timeouts.contains(&n.timeout_ms()) && !n.peers.is_empty();
         let offender = self.cluster_nodes().find(|n| has_low_timeout(n) && !is_harmless(n));
         let offender = offender
@@ -111,7 +111,9 @@ impl World {
             .then(|| format!("{id} runs with node-timeout {timeout} while keys exist"))
     }
 
-    /// Checks that each slot has at most one owner and that at least one node lists an owner.
+    /// Checks that no slot has two owners for longer than `SETTLING_TICKS`, and that some node knows each
+    /// slot's owner. Slots whose dead owner was forgotten, or that an administrator unassigned, need no
+    /// owner.
     fn ownership_violation(&mut self) -> Option<String> {
         let claims: Vec<(&NodeId, &Slots)> = self
             .cluster_nodes()
@@ -317,7 +319,8 @@ impl World {
         node.config.iter().find(differs)
     }
 
-    /// Whether the spec itself explains why a step is blocked.
+    /// Whether a step may stay blocked for this reason, because the spec or certificate may ask for something
+    /// impossible, such as a setting that Valkey rejects.
     fn is_expected_block(&self, code: BlockReason) -> bool {
         match code {
             BlockReason::SettingRefused | BlockReason::BackingOff => !self.resource.desired.config.is_empty(),

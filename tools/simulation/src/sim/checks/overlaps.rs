@@ -1,8 +1,9 @@
 //! Checks that planned operations do not overlap: shard disruptions, planned failovers and replica
 //! removals.
 //!
-//! The checks use the actual state when a step takes effect, rather than the observed state. A pass
-//! with a stale snapshot is exempt, but the operations that it starts count against later passes.
+//! The checks use the actual state when a step takes effect, rather than the observed state. A reconcile pass
+//! that planned from an outdated snapshot of the cluster is exempt, but the operations that it starts count
+//! against later passes.
 
 use std::collections::BTreeSet;
 
@@ -22,8 +23,8 @@ fn is_retired(node: &Node) -> bool {
 }
 
 impl World {
-    /// Checks the disruption budget when a replacement is created, a prestarted Pod joins, or a healthy
-    /// shard fails over.
+    /// Checks the disruption budget (`spec.maxDisruptedShards`) when a replacement is created, a replacement
+    /// that was started ahead of its turn joins, or a healthy shard fails over.
     ///
     /// Every impaired shard counts against the budget, whatever the cause. The check is skipped if this
     /// shard was already impaired, or if the operator cannot reach all its copies. During a drain,
@@ -167,16 +168,18 @@ impl World {
             && pods.into_iter().any(|o| o.pod.is_unschedulable())
     }
 
-    /// Whether all keys were dropped, so that there is no data to protect.
+    /// Whether the spec asks to purge the keys on a change, and the status shows that this was done for the
+    /// current shard count and Pod revision. There is then no data to protect.
     fn keys_are_dropped(&self) -> bool {
         let spec = self.current_spec();
         let desired_layout = DataLayout { shards: spec.shards, revision: Self::revision(&spec) };
         spec.purge && self.resource.shape == Some(desired_layout)
     }
 
-    /// Checks that this operator has no other planned failover in progress, because concurrent
-    /// elections compete for votes. Automatic and forced failovers do not count, nor do planned
-    /// failovers by another operator, which this operator cannot know about.
+    /// Checks that this operator has no other planned failover in progress, because concurrent elections
+    /// compete for votes. Automatic and forced failovers do not count, nor do planned failovers by another
+    /// operator, which this operator cannot know about. `granted` means that the new failover won its
+    /// election.
     pub(crate) fn check_hand_over_start(&mut self, shard: Shard, granted: bool) {
         let Some(StepContext { operator, .. }) = self.checks.operations.current_step else { return };
         let now = self.now;

@@ -152,8 +152,8 @@ impl World {
         self.checks.partitions.unfenced = self.checks.partitions.unfenced.or(&slots);
     }
 
-    /// Records that formation is reassigning these slots, if their original owner was deleted before it
-    /// became Ready.
+    /// Allows two owners for any of these slots that formation had already assigned to a node whose Pod was
+    /// deleted before it became Ready. That node may still accept writes.
     pub(crate) fn record_formation_restart(&mut self, slots: &Slots) {
         let deleted =
             self.kube.pods.values().filter(|object| object.pod.terminating && object.pod.gate != Some(true));
@@ -171,6 +171,8 @@ impl World {
             .or_else(|| self.needless_outage())
     }
 
+    /// Returns an error if a primary that was replaced without a majority still accepts writes after its
+    /// deadline.
     fn unfenced_primary(&mut self) -> Option<String> {
         let (valkey, now) = (&self.valkey, self.now);
         let replaced = &mut self.checks.partitions.must_refuse_from;
@@ -187,6 +189,8 @@ impl World {
         Some(format!("{id} was replaced without a majority, and still accepts writes"))
     }
 
+    /// Returns an error if, during a partition, two nodes accept writes for one slot for longer than the node
+    /// timeout plus `OVERLAP_MARGIN_MS`. Skipped if some primary was replaced without a fence.
     fn lasting_overlap(&mut self) -> Option<String> {
         let (mut writable, mut contested) = (Slots::none(), Slots::none());
         if !self.valkey.partitioned.is_empty() {
@@ -254,9 +258,9 @@ impl World {
         })
     }
 
-    /// Whether no operator could compare the node with its successor, because the node exited right
-    /// after rejoining, or the leader that knew of its absence exited. Standbys do not count, since
-    /// they do not write the status.
+    /// Whether the operator may have been unable to detect this former primary's lost writes: the node exited
+    /// right after rejoining, the leader that knew of its absence exited, or some primary was replaced
+    /// without a fence. Standbys do not count, since they do not write the status.
     fn was_loss_undetectable(&self, id: &NodeId, lost_at: i64) -> bool {
         let partitions = &self.checks.partitions;
         let has_exited = !self.valkey.nodes.contains_key(id)

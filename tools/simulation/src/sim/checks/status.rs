@@ -1,8 +1,8 @@
 //! Checks the status that each pass writes.
 //!
-//! Every blocked step and every wait must either be reported in the status or resolve within a time
-//! limit. When the status says Ready, the cluster must match the spec. This is checked at observation
-//! time, because the operator cannot know about changes between observations.
+//! If a step is blocked or the cluster makes no progress, the status must report a problem within a time
+//! limit. When the status says Ready, the cluster must match the spec. This is checked at observation time,
+//! because the operator cannot know about changes between observations.
 
 use valkey_cluster_operator::api::ValkeyClusterStatus;
 use valkey_cluster_operator::model::{BlockReason, Blocked, Snapshot, SpecSource};
@@ -25,8 +25,8 @@ const MAX_FALSE_READY_TICKS: i64 = 30;
 /// Ticks between two checks for an outdated Ready condition.
 const READY_CHECK_TICKS: i64 = 5;
 
-/// Ticks within which every wait must end or be reported, not counting data transfer time and the grace
-/// period.
+/// Ticks for which an unready cluster may make no progress without reporting a problem. Time for data
+/// transfers and for the Pods' termination grace period is added.
 const MAX_WAIT_TICKS: i64 = 2000;
 
 /// The slowest acceptable data transfer, in bytes per second.

@@ -24,7 +24,7 @@ use crate::sim::world::World;
 
 /// Milliseconds after which a guard gives up on an unresponsive node.
 const REPLY_TIMEOUT_MS: i64 = 10_000;
-/// Milliseconds by which a write window (`Action::Admit`) overruns its requested duration.
+/// Milliseconds by which `Action::Admit` lets writes through for longer than requested.
 const ADMIT_OVERRUN_MS: i64 = 1;
 
 impl World {
@@ -127,8 +127,9 @@ impl World {
         }
     }
 
-    /// Runs the queued commands on a task's connections when they are due. The node does this even
-    /// while the guard is frozen.
+    /// Runs the commands that the guard has queued on the node, once they are due: pausing writes again, and
+    /// aborting the fork if the guard has stopped responding. The node runs them even while the guard is
+    /// frozen.
     fn run_waiting_commands(&mut self, task: &mut GuardTask) {
         let now = self.valkey.clock_ms;
         if let Some((_, pause_ms)) = task.admission.take_if(|(ends_at, _)| now >= *ends_at) {
@@ -205,7 +206,7 @@ impl World {
         }
     }
 
-    /// Simulates `CONFIG SET`, unless the mutant disables this setting.
+    /// Simulates `CONFIG SET`, unless a mutation test has disabled this setting.
     pub(crate) fn configure(&mut self, on: &NodeId, key: &str, value: &str) -> Result<(), String> {
         if self.mutant.omits_setting(key) { Ok(()) } else { self.valkey.config_set(on, key, value) }
     }

@@ -160,8 +160,8 @@ impl World {
                 let retired = matches!(only_if, DeletionPrecondition::Retired { .. });
                 let replica_check = guard::check_replica(facts);
                 let verdict = if retired { guard::check_retired(facts) } else { replica_check.clone() };
-                // Even a mutant cannot skip this guard for a non-replica, which has no primary to
-                // check.
+                // A mutation test may disable this guard only for a replica, because the checks below need
+                // the node's primary.
                 let verdict = if replica_check.is_ok() {
                     self.mutant.guarded("retired", verdict, || replica_check.unwrap())
                 } else {
@@ -248,7 +248,8 @@ fn node_line(id: &NodeId, e: &Entry) -> NodeLine {
         primary: e.replica_of.clone(),
         epoch: e.epoch,
         connected: e.connected,
-        // Timestamps are relative, with 0 as the current time.
+        // 0 if the peer answers. Otherwise, a ping has been unanswered for a second, with 0 as the current
+        // time.
         ping_sent: if e.answers() { 0 } else { -1000 },
         slots: e.slots.clone(),
         open_slots: Vec::new(),

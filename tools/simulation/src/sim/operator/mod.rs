@@ -124,6 +124,8 @@ impl World {
         }
     }
 
+    /// Returns the snapshot for a pass, and whether it is current. An API server outage or an injected fault
+    /// makes it stale.
     fn observe(&mut self, operator: &mut Operator) -> (Arc<Snapshot>, bool) {
         if let Some(snapshot) = self.observe_without_api(operator) {
             // Later stale reads must not return node reports from before the outage.
@@ -258,6 +260,8 @@ impl World {
     }
 }
 
+/// Takes a stale-read fault, given as (age in observations, remaining passes), and returns it with one pass
+/// fewer. The caller must put it back if any passes remain.
 fn consume_stale_pass(fault: &mut Option<(usize, usize)>) -> Option<(usize, usize)> {
     fault.take().map(|(age, passes)| (age, passes.saturating_sub(1)))
 }

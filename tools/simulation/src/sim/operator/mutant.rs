@@ -17,12 +17,12 @@ pub enum Mutant {
     None,
     /// A planner rule.
     Rule(&'static str),
-    /// A planner limit.
+    /// One of the `LIMITS` on when the planner may take a step.
     Limit(&'static str),
-    /// An executor guard. The step runs even if the guard rejects it.
+    /// One of the executor's precondition checks, named in `GUARDS`. The step runs even if the check fails.
     Guard(&'static str),
-    /// A protection for nearly full nodes, identified by a Valkey setting name or a constant in this
-    /// module.
+    /// A protection against memory exhaustion, data loss or stalled migrations, identified by a Valkey
+    /// setting name or a constant in this module.
     Protection(&'static str),
 }
 

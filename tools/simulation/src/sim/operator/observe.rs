@@ -119,7 +119,8 @@ impl World {
         snapshot
     }
 
-    /// Observes the node of every running Pod.
+    /// Observes the node of every running Pod. In a large cluster, the first round fetches only a summary
+    /// from most nodes, and `sampler` then selects those that need a full report in a second round.
     fn probe_pods(
         &self,
         pods: &BTreeMap<PodName, Pod>,
@@ -235,7 +236,8 @@ impl World {
         out
     }
 
-    /// Returns the report of the node with this id, if it still has this address.
+    /// Returns the report of the node with this id. If another node now has its address, this counts as a
+    /// refused connection.
     fn probe_by_id(&self, id: &NodeId, ip: IpAddr, addresses: &PodAddresses) -> Observed<NodeReport> {
         match self.probe(ip, addresses) {
             Observed::Reported(other) if other.id != *id => Observed::Unreachable(ProbeFailure::Refused),

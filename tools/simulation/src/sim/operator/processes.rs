@@ -216,8 +216,8 @@ impl World {
             let Some(node) = self.valkey.nodes.get_mut(id) else { continue };
             let trips_at = armed.renewed_at + ticks(TRIPS_AFTER_MS.cast_signed());
             if node.is_blocked() && self.now <= trips_at {
-                // The fence's commands end with a wait of `LAST_WAIT_MS`. A blocked node cannot start that
-                // wait, so the fence trips later.
+                // The fence trips only after a final wait of `LAST_WAIT_MS`, which cannot start while a
+                // script blocks the node. Postpone the trip by moving the renewal time forward.
                 armed.renewed_at =
                     armed.renewed_at.max(self.now - ticks((TRIPS_AFTER_MS - LAST_WAIT_MS).cast_signed()));
             } else if self.now == trips_at {
@@ -232,6 +232,8 @@ impl World {
         }
     }
 
+    /// Every `MONITOR_MS`, polls the reachable nodes, and records each one's write count and whether its
+    /// fence appears to be armed.
     fn monitor(&mut self, index: usize) {
         if self.now % ticks(MONITOR_MS) != 0 {
             return;

@@ -29,10 +29,11 @@ use crate::sim::{TICK_MS, ticks};
 /// Ticks without changes after which a cluster counts as quiet.
 pub const QUIET_TICKS: i64 = 60;
 
-/// Maximum number of ticks from the last event to the final state.
+/// Ticks that the cluster may take to settle after the script's last event.
 pub const SETTLE_TIMEOUT_TICKS: i64 = 3000;
 
-/// Under load, the timeout is extended by the duration of this many full syncs.
+/// In runs that simulate memory usage, `SETTLE_TIMEOUT_TICKS` is extended by the duration of this many full
+/// syncs.
 const EXTRA_FULL_SYNCS: i64 = 30;
 
 /// The tick that [`When::Round`] is relative to if no rebalancing round has started.

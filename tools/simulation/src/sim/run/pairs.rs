@@ -44,8 +44,8 @@ static FAULTS: [TargetedFault; 17] = [
     ("key", Fault::Key, TargetPod::Primary(0)),
 ];
 
-/// Ticks between two faults: before anything reacts, right after the operator's first pass, during its reaction, and
-/// after `repl-timeout`.
+/// Ticks (tenths of a second) between the two faults. The second one starts before anything reacts, right
+/// after the operator's first pass, during its reaction, and after `repl-timeout`.
 const GAP_TICKS: [i64; 4] = [1, AFTER_FIRST_PASS, 15, LONGEST_GAP];
 const AFTER_FIRST_PASS: i64 = 2;
 const LONGEST_GAP: i64 = 250;
@@ -59,6 +59,7 @@ const BRIEF_FAULT_SECONDS: i64 = 3;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Cluster {
+    /// The number of shards, and of replicas per shard.
     size: (u16, u16),
     /// Whether a replacement can be scheduled while the old member still runs.
     has_spare_capacity: bool,
@@ -71,7 +72,8 @@ impl Cluster {
     }
 }
 
-/// Two faults in one cluster. It prints as a name such as `1x1/safe/leader-exit/1.5/cut-primary`.
+/// Two faults in one cluster. It prints as size, mode, first fault, gap in seconds and second fault, such as
+/// `1x1/safe/leader-exit/1.5/cut-primary`. The size ends in `-full` if there is no spare capacity.
 #[derive(Clone, Debug)]
 pub struct Pair {
     cluster: Cluster,

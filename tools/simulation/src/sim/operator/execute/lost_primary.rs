@@ -12,6 +12,8 @@ use super::StepError;
 use crate::sim::world::World;
 
 impl World {
+    /// Executes a `ForceFailover` step. Records a violation if the old primary is still alive, unless the
+    /// step's evidence allows for that and the promoted replica cannot reach it.
     pub(super) fn promote(&mut self, step: &NodeStep) -> Result<(), StepError> {
         let NodeStep::ForceFailover { on, dead, at, by, offset, witnesses } = step else { return Ok(()) };
         let failover_facts = self.failover_facts(on, witnesses, *at, dead).map_err(StepError::Stale)?;
@@ -64,6 +66,8 @@ impl World {
         result.map_err(StepError::Failed)
     }
 
+    /// Makes `targets` forget the dead primary `id` although it still owns slots, and accepts the loss of its
+    /// data.
     pub(super) fn forget_lost_primary(
         &mut self,
         id: &NodeId,
@@ -97,6 +101,7 @@ impl World {
         Ok(())
     }
 
+    /// Makes `target` take ownership of the slots that it was importing when their `source` died.
     pub(super) fn claim_imported_slots(
         &mut self,
         target: &Target,

@@ -1,4 +1,5 @@
-//! Executes steps like the real executor, which checks a step's guard and then performs a single write.
+//! Executes steps like the real executor, which checks a step's guard (its preconditions) and then performs a
+//! single write.
 
 mod api_steps;
 mod in_sync;
@@ -28,6 +29,7 @@ const EPOCH_ROUNDS: usize = 10;
 
 /// Why a step was skipped or failed.
 enum StepError {
+    /// The step was skipped, because a precondition no longer holds.
     Stale(String),
     Failed(String),
 }
@@ -66,8 +68,8 @@ impl World {
         outcome
     }
 
-    /// Returns a guard's result. If the guard fails but the mutant disables it, returns the result of
-    /// `fallback` instead.
+    /// Returns a guard's result. If the guard fails but a mutation test has disabled it, returns the result
+    /// of `fallback` instead.
     fn apply_guard<T>(
         &self,
         guard: &str,
@@ -206,7 +208,7 @@ impl World {
             NodeStep::CancelRetirement { on } => {
                 self.retire(on, false)?;
                 // The spec was reverted after the replacement Pod was placed, so exempt that Pod from the
-                // placement check.
+                // check that copies are spread over the workers.
                 self.checks.invalidated_at = self.now;
             }
             NodeStep::HandOver { on, from } => self.hand_over(on, from, facts)?,
@@ -317,6 +319,7 @@ impl World {
         newer.fold(node.slots.clone(), |left, n| left.minus(&n.slots)).is_empty()
     }
 
+    /// Sets or clears `cluster-replica-no-failover`, which marks a replica for removal.
     fn retire(&mut self, on: &Target, retired: bool) -> Result<(), StepError> {
         let facts = self.verified_facts(on).map_err(StepError::Stale)?;
         if retired {
