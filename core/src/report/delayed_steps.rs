@@ -33,13 +33,14 @@ pub(super) fn waiting_steps(plan: &Plan) -> Vec<DelayedStep> {
     entries
 }
 
-/// Returns the refused steps, starting with those that need user action. Includes steps that just
-/// failed, so that the list does not change when the next pass backs off from them.
+/// Returns the refused steps, starting with those that need user action. A step that just failed is
+/// listed as backing off, as it will be in the next pass, so that the list stays the same.
 ///
 /// Also returns the fixes that these entries suggest.
 pub(super) fn refused_steps(health: &Health<'_, '_>) -> (Vec<DelayedStep>, Vec<Remedy>) {
     let scheduling = &health.view.snapshot.desired.template.scheduling;
     let failed = just_failed(health.step_results).map(backing_off);
+    // The flag means "only a temporary delay", so entries that need user action (`false`) sort first.
     let all = health.plan.blocked.iter().cloned().chain(failed).map(|b| {
         if let Some(problem) = persistent_problem(scheduling, &b) {
             return (

@@ -112,6 +112,7 @@ fn is_promoted_replica(last: &crate::api::ShardTopology, pod: &str) -> bool {
     last.primary.is_none() && last.replicas.iter().any(|r| r.pod == pod)
 }
 
+/// Returns events for changes in `Degraded`, `UsersReady`, `Ready` and the notice conditions.
 fn transition_events(
     health: &Health<'_, '_>,
     status: &ValkeyClusterStatus,
@@ -125,7 +126,7 @@ fn transition_events(
     {
         all.push(warning_event(&degraded.reason.as_str().into(), degraded.message.clone()));
     }
-    if let Some(note) = refused_users(status, previous_conditions) {
+    if let Some(note) = refused_users_message(status, previous_conditions) {
         // Skip this if the `Degraded` event already contains the message.
         let is_repeated = all.iter().any(|(e, _)| e.reason == StatusReason::UserRefused.as_str())
             && listed_problems(health).iter().any(|problem| problem.message == note);
@@ -156,9 +157,8 @@ fn has_changed(current: &Condition, previous_conditions: &[Condition]) -> bool {
         .is_none_or(|last| last.status != current.status || last.reason != current.reason)
 }
 
-/// Whether the condition is identical in both statuses. It then needs no event even if `status.reported`,
-/// which records what was already announced, is missing, as it is after an operator upgrade or with an
-/// outdated CRD.
+/// Whether the condition is identical in both statuses. This prevents repeated events when `status.reported`
+/// (the record of past warnings) is missing, as it is after an operator upgrade or with an outdated CRD.
 fn is_identical(type_: &str, status: &ValkeyClusterStatus, previous: &ValkeyClusterStatus) -> bool {
     find_condition(&status.conditions, type_) == find_condition(&previous.conditions, type_)
 }
@@ -175,7 +175,8 @@ fn have_lost_primaries_changed(
         && !is_identical(condition_type::DEGRADED, status, previous)
 }
 
-/// Returns a warning for each new notice, and for each additional known bug.
+/// Returns a warning for each new notice (an informational condition). `KnownFault` warns again whenever it
+/// lists another Valkey bug.
 fn notice_events(status: &ValkeyClusterStatus, previous: Option<&ValkeyClusterStatus>) -> Vec<Note> {
     let mut events = Vec::new();
     for reason in StatusReason::ALL.iter().filter(|reason| reason.severity() == Severity::Notice) {
@@ -198,13 +199,13 @@ fn has_new_fault(status: &ValkeyClusterStatus, previous: &ValkeyClusterStatus) -
 
 /// Returns the message about users that cannot be applied, if it has changed. It is reported even if
 /// the cluster has more severe problems.
-fn refused_users(status: &ValkeyClusterStatus, previous_conditions: &[Condition]) -> Option<String> {
-    let refused = |all| {
+fn refused_users_message(status: &ValkeyClusterStatus, previous_conditions: &[Condition]) -> Option<String> {
+    let find_acl_error = |all| {
         find_condition(all, condition_type::USERS_READY)
             .filter(|c| c.reason == StatusReason::UsersACLError.as_str())
     };
-    let current = refused(&status.conditions)?;
-    let is_unchanged = refused(previous_conditions).is_some_and(|last| last.message == current.message);
+    let current = find_acl_error(&status.conditions)?;
+    let is_unchanged = find_acl_error(previous_conditions).is_some_and(|last| last.message == current.message);
     (!is_unchanged).then(|| current.message.clone())
 }
 

@@ -31,13 +31,13 @@ pub(super) struct Health<'v, 'a> {
     pub(super) serving_shards: usize,
     /// Number of slots with a known owner, as reported by the owner itself or by its peers.
     pub(super) known_slots: u16,
-    /// Whether every slot has exactly one responsive owner.
+    /// Whether every slot is claimed by exactly one responsive node.
     pub(super) has_unique_slot_owners: bool,
     /// Whether all responsive nodes know each other and report `cluster_state:ok`.
     pub(super) complete: bool,
     /// Number of Pods that run an outdated revision or are being resized.
     pub(super) outdated: usize,
-    /// The measured load.
+    /// The cluster's measured load; `None` while it is unknown.
     pub(super) load: Option<LoadFacts>,
     /// Problems that users should know about, most severe first.
     pub(super) problems: Vec<Problem>,
@@ -93,7 +93,7 @@ impl<'v, 'a> Health<'v, 'a> {
             && !awaits_layout(self.view)
     }
 
-    /// Returns the plan's earliest unfinished wait. Elections take priority.
+    /// Returns what the plan waits for first: an election if there is one, otherwise the earliest unfinished stage.
     pub(super) fn first_wait(&self) -> Option<&'v Waiting> {
         self.plan.unfinished_waits().min_by_key(|w| (w.stage != Stage::Electing, w.stage))
     }
@@ -150,19 +150,19 @@ impl<'v, 'a> Health<'v, 'a> {
     /// Returns the difference between the highest and the lowest number of primaries on a worker.
     fn worker_spread(&self) -> i64 {
         let schedulable = self.view.snapshot.kubernetes.workers.values().filter(|w| w.schedulable);
-        let mut loads: BTreeMap<_, i64> = schedulable.map(|w| (&w.name, 0)).collect();
+        let mut primaries_by_worker: BTreeMap<_, i64> = schedulable.map(|w| (&w.name, 0)).collect();
         for shard in self.view.snapshot.desired.shards() {
             if let Some(worker) = self.view.primary(shard).and_then(|(m, _)| m.pod.worker.as_ref()) {
-                *loads.entry(worker).or_default() += 1;
+                *primaries_by_worker.entry(worker).or_default() += 1;
             }
         }
-        let max_load = loads.values().max().copied().unwrap_or_default();
-        max_load - loads.values().min().copied().unwrap_or_default()
+        let highest = primaries_by_worker.values().max().copied().unwrap_or_default();
+        highest - primaries_by_worker.values().min().copied().unwrap_or_default()
     }
 }
 
 fn known_slots(view: &ClusterView<'_>) -> u16 {
-    let own = view.responding().flat_map(|(_, n)| n.slots().ranges().iter().copied());
-    let listed = view.peer_lists().lines().flat_map(|(_, p)| p.slots.ranges().iter().copied());
-    Slots::from_ranges(own.chain(listed)).len()
+    let self_reported = view.responding().flat_map(|(_, n)| n.slots().ranges().iter().copied());
+    let peer_reported = view.peer_lists().lines().flat_map(|(_, p)| p.slots.ranges().iter().copied());
+    Slots::from_ranges(self_reported.chain(peer_reported)).len()
 }

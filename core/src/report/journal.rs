@@ -42,7 +42,7 @@ pub(super) fn continuous_status(
     {
         (status.last_error, status.last_run) = (Some(why), Some(run));
     } else if let Some(report) = journal_report(s).filter(|report| report.has_begun) {
-        // Keep the record while the failed Pod exists, or its failure would be counted again.
+        // Keep the last failure in the status while the failed Pod exists, or it would be counted again.
         if s.kubernetes.transfers.journals.iter().flatten().all(|pod| pod.result().is_none()) {
             (status.last_error, status.last_run) = (None, None);
         }
@@ -55,16 +55,17 @@ pub(super) fn continuous_status(
     Some(status)
 }
 
-/// Records the journal's last stored segment in the status. While the journal is complete (`is_whole`), that
-/// happens when the restorable time changes or a new Pod starts a new run. While it is incomplete, as when a
-/// shard may be lost, every segment of the recorded run is recorded. A new run's segments are then skipped,
-/// because they would hide that the previous run was truncated.
+/// Updates `status.last_segment`. A run is the series of segments written by one journal Pod.
+///
+/// While all slots are being recorded and can be replayed (`is_whole`), it is updated when the restorable time
+/// or the run changes. Otherwise, as when a shard may be lost, it tracks every segment of the run that it already
+/// names. It does not switch to a new run then, because that would hide that the previous run was truncated.
 fn record_last_segment(status: &mut ContinuousStatus, report: &JournalReport, before: &JournalRecord) {
     let Some(last) = &report.last_segment else { return };
     let is_same_run = before.last_segment.as_ref().is_some_and(|known| known.run == last.run);
     let has_advanced = status.last_restorable_time.as_ref().map(moment_of) != before.stored_until;
-    let is_due = if report.is_whole { has_advanced || !is_same_run } else { is_same_run };
-    if is_due {
+    let should_record = if report.is_whole { has_advanced || !is_same_run } else { is_same_run };
+    if should_record {
         status.last_segment = Some(format!("{}/{}", last.run, last.sequence));
     }
 }
@@ -81,14 +82,16 @@ fn round_inwards(window: &Span) -> Option<(Time, Time)> {
     (from <= until).then_some((from, until))
 }
 
-/// Returns the cluster's own recovery windows, preceded by those of earlier clusters with the same
-/// name.
+/// Returns the cluster's own recovery windows (restorable time spans), preceded by those of earlier clusters
+/// with the same name.
 fn rounded_windows(report: &JournalReport) -> Vec<(Time, Time)> {
     let Some((first, _)) = report.windows.iter().find_map(round_inwards) else { return Vec::new() };
     let earlier = report.earlier_windows.iter().filter(|window| window.until < moment_of(&first));
     earlier.chain(&report.windows).filter_map(round_inwards).collect()
 }
 
+/// Copies the restorable times, gaps and flushes into the status. If the journal is healthy and only the last
+/// restorable time has advanced, that is deferred until it has advanced by `MIN_STATUS_ADVANCE_MS`.
 fn update_windows(status: &mut ContinuousStatus, report: &JournalReport) {
     let windows = rounded_windows(report);
     status.only_restorable_time =
@@ -142,7 +145,7 @@ pub(super) fn journal_readiness(
         let message = "Writes will be confirmed again once the rewound data has a backup";
         return (false, condition_reason::JOURNAL_STARTING.to_owned(), message.to_owned());
     }
-    if let Some(why) = interruption(v, status) {
+    if let Some(why) = interruption_reason(v, status) {
         return (
             false,
             StatusReason::JournalInterrupted.to_string(),
@@ -172,7 +175,7 @@ pub(super) fn journal_readiness(
 }
 
 /// Returns why writes are not being stored; `None` if the journal is healthy or still starting.
-fn interruption(v: &ClusterView<'_>, status: &ContinuousStatus) -> Option<String> {
+fn interruption_reason(v: &ClusterView<'_>, status: &ContinuousStatus) -> Option<String> {
     let (s, pods) = (v.snapshot, &v.snapshot.kubernetes.transfers);
     if let Some(old) = too_old_version(v) {
         return Some(format!("Valkey {old} cannot replay a journal; set spec.image to 8.1 or newer"));
@@ -203,6 +206,7 @@ fn interruption(v: &ClusterView<'_>, status: &ContinuousStatus) -> Option<String
     }
 }
 
+/// Whether every slot has a responsive primary, and the journal Pod is reading from all of them.
 fn is_following_all(v: &ClusterView<'_>, report: &JournalReport) -> bool {
     v.owned_slots().is_all() && v.responding_owners().all(|node| report.followed.contains(&node.id))
 }

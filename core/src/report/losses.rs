@@ -15,7 +15,8 @@ use crate::view::{ClusterView, Member};
 /// recovered over several passes.
 const MERGE_WINDOW_S: i64 = 60;
 
-/// Window for deduplicating a loss that another operator Pod detected and reported first, in seconds.
+/// Lost writes detected up to this many seconds after the same slots were reported count as the same loss,
+/// which another operator Pod saw first.
 const DUPLICATE_WINDOW_S: i64 = 5;
 
 /// A loss that this pass reports.
@@ -53,8 +54,8 @@ fn is_reported(writes: &LostWrites, last: Option<&DataLoss>) -> bool {
     recorded_later_by_s > 0 || (is_same && recorded_later_by_s >= -DUPLICATE_WINDOW_S)
 }
 
-/// Returns the loss recorded in a shard's in-sync set, unless the status already shows it or a later
-/// loss.
+/// Returns the loss recorded in a shard's in-sync set, unless `status.lastLoss` (`last`) already shows it or
+/// a later loss.
 fn recorded_loss(
     v: &ClusterView<'_>,
     shard: Shard,
@@ -68,9 +69,9 @@ fn recorded_loss(
     }
     if let Some(last) = last {
         let recorded_later_by_ms = moment_of(&last.time).since(missing.since);
-        let has_shard = last.reason != StatusReason::WritesLost.as_str()
+        let covers_shard = last.reason != StatusReason::WritesLost.as_str()
             || last.slots.parse().is_ok_and(|lost: Slots| lost.overlaps(slots));
-        if recorded_later_by_ms > 0 || (recorded_later_by_ms == 0 && has_shard) {
+        if recorded_later_by_ms > 0 || (recorded_later_by_ms == 0 && covers_shard) {
             return None;
         }
     }
@@ -152,7 +153,7 @@ pub(super) fn last_loss(
     newest_backup: Option<&str>,
     now: Moment,
 ) -> Option<DataLoss> {
-    let add = |before: Option<DataLoss>, loss: &Loss| {
+    let record_loss = |before: Option<DataLoss>, loss: &Loss| {
         let time = api_time(now);
         let should_merge = |earlier: &DataLoss| {
             earlier.reason == loss.reason.as_str()
@@ -164,7 +165,7 @@ pub(super) fn last_loss(
         let backup = newest_backup.map(str::to_owned);
         Some(DataLoss { time, reason: loss.reason.to_string(), slots, message: loss.message.clone(), backup })
     };
-    losses.iter().fold(before.cloned(), add)
+    losses.iter().fold(before.cloned(), record_loss)
 }
 
 #[cfg(test)]

@@ -148,9 +148,8 @@ pub fn report(
     Report { status, events, gauges, unwanted_losses, load: health.load, problems, refusal_remedies }
 }
 
-/// Whether it is safe to write the status after these steps. It is not after a failed purge, which may or may
-/// not have recorded itself in the status. Writing now could overwrite that record before the next pass reads
-/// it.
+/// Whether it is safe to write the status after these steps. False after a failed `PurgeKeys` step, which may
+/// already have recorded the purge in the status. A write could erase that before the next pass reads it.
 pub fn can_write_status(step_results: &[StepResult]) -> bool {
     !step_results.iter().any(|result| {
         matches!(
@@ -220,7 +219,7 @@ pub fn invalid_spec_status(cr: &ValkeyCluster, error: &str, now: Moment) -> Valk
     }
 }
 
-/// Returns the new data layout if this pass purged the keys.
+/// Returns the new value for `status.shape` if this pass deleted all keys (`spec.purgeKeysOnRebalance`).
 fn purged_layout(step_results: &[StepResult]) -> Option<DataLayout> {
     let steps = step_results
         .iter()
@@ -239,7 +238,8 @@ fn marked_formed(step_results: &[StepResult]) -> bool {
     })
 }
 
-/// Returns `status.reported`, which tells the next pass what the conditions have warned about.
+/// Returns `status.reported`, which lists what has been warned about, so that the next pass only emits
+/// events for what is new.
 fn reported_subjects(health: &Health<'_, '_>, unbalanced: Option<&balance::Unbalanced>) -> Reported {
     let password_warnings = &health.view.snapshot.secrets.password_warnings;
     Reported {

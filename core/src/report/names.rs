@@ -1,4 +1,4 @@
-//! The names of conditions and events that complement [`StatusReason`](crate::api::StatusReason).
+//! Condition types, and the condition and event reasons other than [`StatusReason`](crate::api::StatusReason).
 //! Users' scripts rely on them.
 
 /// Defines a constant for each name, and the list of all names. The list repeats the literals, so
@@ -12,7 +12,8 @@ macro_rules! names {
     };
 }
 
-/// Condition types, apart from notices and `ContinuousBackupReady`, which the API defines.
+/// Condition types. The `api` module defines the others: `ContinuousBackupReady`, and the informational
+/// conditions (notices), whose type is their `StatusReason`.
 pub mod condition_type {
     names! {
         BACKUP_READY = "BackupReady";

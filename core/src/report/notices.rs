@@ -65,8 +65,8 @@ fn functions_differ(v: &ClusterView<'_>) -> Option<String> {
     })
 }
 
-/// Returns a message if a shard holds more data than its smallest member is sized for. A rolling update to a
-/// lower limit has its own check.
+/// Returns a message if a shard holds more data than its smallest member is sized for. Outdated Pods are
+/// skipped, because a rolling update to a lower limit is checked separately.
 fn replica_too_small(v: &ClusterView<'_>) -> Option<String> {
     let overfull = v.shards().filter_map(|(shard, _)| overfull_member(v, shard));
     for pod in overfull.map(|member| member.pod).filter(|pod| !v.snapshot.is_outdated(pod)) {
@@ -113,7 +113,8 @@ fn grace_period_too_short(v: &ClusterView<'_>) -> Option<String> {
     ))
 }
 
-/// Returns a message while fork guards are throttling writes.
+/// Returns a message while the operator throttles writes to keep a fork or a replication buffer within the
+/// memory limit.
 fn writes_slowed(v: &ClusterView<'_>) -> Option<String> {
     let slowed: BTreeSet<_> =
         v.snapshot.history.guards.values().filter(|g| g.slows_writers).map(|g| g.shard).collect();

@@ -69,7 +69,7 @@ fn paused_operation(health: &Health<'_, '_>, previous: Option<&ValkeyClusterStat
 }
 
 /// Returns the progress in bytes. It is only recomputed when slots have moved, so client writes do not
-/// change the status.
+/// change the status. `completed` is the number of slots moved so far, and `since` is when the stage began.
 fn byte_progress(
     v: &ClusterView<'_>,
     before: Option<&Operation>,
@@ -178,10 +178,10 @@ fn replacement_kind(
     let previous_kind = previous.and_then(|p| p.operation.as_ref()).map(|o| o.kind);
     // A stopping member normally indicates an eviction, but not if the operator itself is removing it: its
     // shard is being scaled in, or it is retired.
-    let removed = |m: &Member<'_>| {
+    let is_scaled_in_or_retired = |m: &Member<'_>| {
         !v.snapshot.desired.wants(m.pod.shard) || m.node().is_some_and(crate::model::NodeReport::is_retiring)
     };
-    let any_stopping = v.all_members().any(|m| m.is_stopping() && m.node().is_some() && !removed(m));
+    let any_stopping = v.all_members().any(|m| m.is_stopping() && m.node().is_some() && !is_scaled_in_or_retired(m));
     match previous_kind {
         Some(kind @ (OperationKind::Upgrading | OperationKind::Evacuating))
             if health.without_primary.is_empty() =>
@@ -248,7 +248,7 @@ fn stage_counts(health: &Health<'_, '_>, stage: Stage) -> (i64, i64, &'static st
             (count(tls::count_members_to_switch(v)), count(v.all_members().count()), "nodes")
         }
         Stage::SwitchingEndpoints => {
-            let unreached = v.responding().filter(|(_, n)| {
+            let unexposed = v.responding().filter(|(_, n)| {
                 v.snapshot.desired.access.external.is_some() && external::external_endpoint(v, n).is_none()
             });
             let in_transition = DesiredEndpoints::new(v).count_switching_members(v);
@@ -257,7 +257,7 @@ fn stage_counts(health: &Health<'_, '_>, stage: Stage) -> (i64, i64, &'static st
                 v.responding().filter(|(_, n)| n.announced_ip().is_some() != is_stable).count();
             let left = host_names::count_members_to_switch(v)
                 .max(in_transition)
-                .max(unreached.count())
+                .max(unexposed.count())
                 .max(with_old_address);
             (count(left), count(v.all_members().count()), "nodes")
         }

@@ -21,8 +21,8 @@ use crate::report::types::{Problem, short_list};
 use crate::resources::needs;
 use crate::view::{ClusterView, Member};
 
-/// Grace period before reporting an unhealthy node or a Pod that has not started, even if Kubernetes
-/// gives no reason, in milliseconds.
+/// How long a node may be unhealthy, or a Pod may be pending with no reason from Kubernetes, before it is
+/// reported, in milliseconds.
 const REPORT_GRACE_MS: i64 = 10_000;
 
 /// How long a replica that runs an older version than its primary may take to sync before it is
@@ -65,8 +65,8 @@ pub(super) fn is_healthy(health: &Health<'_, '_>) -> bool {
         && (is_settled || is_only_rebalancing(health))
 }
 
-/// Whether resetting a fence or changing the node timeout failed. Both steps are routine, and only
-/// affect health if they fail.
+/// Whether a step that controls when a node accepts writes, such as resetting a fence or changing the node
+/// timeout, failed or was skipped. Such steps are routine, and otherwise do not affect health.
 fn failed_to_keep_serving(result: &StepResult) -> bool {
     result.proposal.step.keeps_serving() && result.outcome != Outcome::Done
 }
@@ -87,11 +87,11 @@ fn is_only_rebalancing(health: &Health<'_, '_>) -> bool {
     let is_tolerated = |b: &Blocked| b.code == BlockReason::MigrationFailed || is_harmless(health.view, b);
     let s = health.view.snapshot;
     // The source may report a slot as gone before the target reports it as its own.
-    let is_transient =
+    let is_within_grace =
         s.history.slots_unowned_since.is_none_or(|since| s.now.since(since) < UNOWNED_GRACE_MS);
     let is_rebalancing_stage = |stage| {
         matches!(stage, Stage::MovingSlots | Stage::Agreeing)
-            || (stage == Stage::AssigningSlots && is_transient)
+            || (stage == Stage::AssigningSlots && is_within_grace)
     };
     health.is_rebalancing()
         && health.view.responding().all(|(_, node)| node.state_ok)
@@ -105,11 +105,11 @@ pub(super) fn all_problems(health: &Health<'_, '_>) -> Vec<Problem> {
     let mut all: Vec<Problem> =
         expired_certificate(health.view).into_iter().chain(primary_lost(health)).collect();
     let scheduling = &health.view.snapshot.desired.template.scheduling;
-    let (for_addresses, failed): (BTreeSet<StepFailure>, BTreeSet<StepFailure>) =
+    let (service_errors, failed): (BTreeSet<StepFailure>, BTreeSet<StepFailure>) =
         failing_steps(health).partition(|failure| failure.is_for_address);
     // List a Service failure before the missing addresses that it causes, and only once, since it
     // repeats for every Service.
-    all.extend(for_addresses.first().and_then(|failure| address_failure(health.view, failure)));
+    all.extend(service_errors.first().and_then(|failure| address_failure(health.view, failure)));
     let refusals = health.plan.blocked.iter().filter(|blocked| blocked.failure.is_none());
     all.extend(refusals.filter_map(|blocked| persistent_problem(scheduling, blocked)));
     all.extend(failed.iter().filter_map(|failure| persistent_failure(scheduling, failure)));

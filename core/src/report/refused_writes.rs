@@ -74,7 +74,7 @@ pub(super) fn refused_writes(v: &ClusterView<'_>) -> Vec<Problem> {
 }
 
 /// Whether the operator itself caused the rejection: through a fence, or transiently during formation,
-/// a failover or a guarded fork.
+/// a failover, or a fork for which it throttles writes.
 fn is_caused_by_operator(
     v: &ClusterView<'_>,
     member: &Member<'_>,
@@ -145,15 +145,16 @@ fn refusal_problem(v: &ClusterView<'_>, refusal: WriteRefusal, members: &[&Membe
 /// Reports primaries that reject writes because they have reached `maxmemory`. The message shows the
 /// limit rather than the usage, which changes constantly.
 fn memory_full(v: &ClusterView<'_>) -> Option<Problem> {
-    let full = |shard: Shard| {
+    let describe_if_full = |shard: Shard| {
         let (member, node) = v.primary(shard)?;
         let was_full = v.snapshot.history.full.contains(&member.pod.uid);
         let memory = node.memory.filter(|memory| memory.is_full(was_full))?;
         Some(format!("shard {shard} ({})", format_bytes(memory.limit)))
     };
-    let shards: Vec<String> = v.shards().filter_map(|(shard, _)| full(shard)).collect();
+    let shards: Vec<String> = v.shards().filter_map(|(shard, _)| describe_if_full(shard)).collect();
     (!shards.is_empty()).then(|| {
-        // Without a memory limit, `maxmemory` comes from `spec.config` or was set manually.
+        // Raising the memory limit only helps if `maxmemory` is derived from it, rather than set in `spec.config`
+        // or manually.
         let desired = &v.snapshot.desired;
         let is_derived = valkey_conf::memory_limit(desired).is_some()
             && !desired.config.keys().any(|key| key.eq_ignore_ascii_case(MAXMEMORY));

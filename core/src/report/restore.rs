@@ -31,7 +31,7 @@ pub(super) fn restore_status(
     let Some(mut status) = previous.and_then(|previous| previous.restore.clone()) else {
         return (first_record(health), last);
     };
-    // Keep the record while paused, because the operator could not restore the users' access anyway.
+    // Keep the record while paused, because a paused operator cannot reopen the shards to clients.
     if s.desired.paused {
         return (Some(status), last);
     }
@@ -50,12 +50,13 @@ pub(super) fn restore_status(
     let progress = progress.unwrap_or_default();
     status.lag_bytes =
         progress.lag_bytes.filter(|_| progress.phase == TransferPhase::Following).map(api_count);
-    let imports = desired_load(v).is_some_and(|load| matches!(load.work, Work::Import(_)));
-    status.import = import_status(progress.import, status.import.take()).filter(|_| imports);
+    let is_import = desired_load(v).is_some_and(|load| matches!(load.work, Work::Import(_)));
+    status.import = import_status(progress.import, status.import.take()).filter(|_| is_import);
     (Some(status), last)
 }
 
-fn last_restore(v: &ClusterView<'_>, closed: RestoreStatus, mut loaded: Loaded) -> LastRestore {
+/// Builds `status.lastRestore` from the `status.restore` record that is being removed and the load's result.
+fn last_restore(v: &ClusterView<'_>, record: RestoreStatus, mut loaded: Loaded) -> LastRestore {
     if v.snapshot.rewind_without_backup().is_some() && !v.snapshot.is_loading_rewind() {
         loaded.is_complete = false;
         loaded.warning =
@@ -69,11 +70,11 @@ fn last_restore(v: &ClusterView<'_>, closed: RestoreStatus, mut loaded: Loaded) 
         excluded_keys: (loaded.excluded_keys > 0).then(|| api_count(loaded.excluded_keys)),
         complete: loaded.is_complete && loaded.warning.is_some(),
         warning: loaded.warning,
-        stopped: closed.reason == RestoreCause::Create && desired_load(v).is_none(),
+        stopped: record.reason == RestoreCause::Create && desired_load(v).is_none(),
         rewound: v.snapshot.is_loading_rewind(),
         cluster: loaded.cluster,
         comparison: loaded.comparison,
-        readiness: closed.import.map(|import| import.readiness),
+        readiness: record.import.map(|import| import.readiness),
     }
 }
 

@@ -23,7 +23,7 @@ const CLOSE_TIMEOUT_MS: i64 = 120_000;
 /// How far the requested time may be ahead of the operator's clock, in milliseconds.
 const CLOCK_SKEW_MS: i64 = 5_000;
 
-/// Returns `status.rewind` after this pass. `is_open` means that no shard is left to load.
+/// Returns `status.rewind` after this pass. `is_open` means that no shard is closed to clients for loading.
 pub(super) fn rewind_status(
     health: &Health<'_, '_>,
     is_open: bool,
@@ -45,7 +45,7 @@ fn next_record(health: &Health<'_, '_>, is_open: bool) -> Option<RewindRecord> {
         match record.phase.clone() {
             RewindPhase::Checking => {
                 record.phase = after_checking(health, record);
-                if is_long_transfer_running(s, record) {
+                if should_reset_timeout(s, record) {
                     record.since = s.now;
                 }
             }
@@ -70,9 +70,9 @@ fn next_record(health: &Health<'_, '_>, is_open: bool) -> Option<RewindRecord> {
     }
 }
 
-/// Whether the rewind is waiting for a long-running transfer Pod. Reading or taking a large backup can
-/// take hours.
-fn is_long_transfer_running(s: &Snapshot, record: &RewindRecord) -> bool {
+/// Whether the timeout should be reset: the backup or check Pod is running, and `TIMEOUT_RESET_INTERVAL_MS` has
+/// passed since both its creation and the record's last change. A large backup can take hours to read or write.
+fn should_reset_timeout(s: &Snapshot, record: &RewindRecord) -> bool {
     let Some(pod) = &s.kubernetes.transfers.backup else { return false };
     matches!(pod.state, TransferState::Running(_))
         && pod
@@ -107,7 +107,7 @@ fn accept(s: &Snapshot, request: RewindRequest, last: Option<&RewindRecord>) -> 
     RewindRecord { request, phase, since: s.now, undo_to, refill_to }
 }
 
-/// Rejects a rewind if waiting would not make it possible.
+/// Returns the `Refused` phase if the rewind is impossible for a reason that waiting would not fix.
 fn refusal(s: &Snapshot) -> Option<RewindPhase> {
     let why = if s.requests.rewind.is_none() {
         "its annotation was removed"
@@ -127,6 +127,7 @@ fn refusal(s: &Snapshot) -> Option<RewindPhase> {
     Some(RewindPhase::Refused(why.to_owned()))
 }
 
+/// Returns the next phase for a rewind that is in `Checking`.
 fn after_checking(health: &Health<'_, '_>, record: &RewindRecord) -> RewindPhase {
     let s = health.view.snapshot;
     if let Some(refused) = refusal(s) {
@@ -142,8 +143,8 @@ fn after_checking(health: &Health<'_, '_>, record: &RewindRecord) -> RewindPhase
                 return RewindPhase::Closing(BTreeMap::new());
             }
             TransferResult::RewindChecked(Err(why)) => return RewindPhase::Refused(why),
-            // Do not retry a check that ran long enough to reset the timeout, or it could repeat
-            // forever.
+            // Do not retry if the Pod could not be created (empty UID), or if the check ran long enough to
+            // reset the timeout, because it could then repeat forever.
             TransferResult::Failed(why)
                 if ended.run.pod_uid.is_empty() || ended.task.order.at < record.since =>
             {
@@ -164,6 +165,8 @@ fn after_checking(health: &Health<'_, '_>, record: &RewindRecord) -> RewindPhase
     RewindPhase::Refused(delay_reason.unwrap_or_else(|| "it made no progress for five minutes".to_owned()))
 }
 
+/// Moves a rewind from `Closing` to `Loading` once the journal has reached the `recorded` replication offsets,
+/// or to `Refused` if it has become impossible or timed out.
 fn advance_closing(health: &Health<'_, '_>, record: &mut RewindRecord, recorded: &BTreeMap<String, u64>) {
     let s = health.view.snapshot;
     if let Some(refused) = refusal(s) {

@@ -85,18 +85,18 @@ mod tests {
         let constraints = vec![TopologySpreadConstraint::default()];
         let spread = Scheduling { topology_spread_constraints: constraints, ..Scheduling::default() };
         let strict = Spread { shard: SpreadMode::Required, ..Spread::default() };
-        let apart = Scheduling { node: strict, ..Scheduling::default() };
+        let required_spread = Scheduling { node: strict, ..Scheduling::default() };
         let plain = Scheduling::default();
         let unmatched = "0/3 nodes are available: 3 node(s) didn't match Pod's node affinity/selector.";
         let uneven = "0/3 nodes are available: 3 node(s) didn't match pod topology spread constraints.";
-        let together = "0/3 nodes are available: 3 node(s) didn't match pod anti-affinity rules.";
+        let anti_affinity_error = "0/3 nodes are available: 3 node(s) didn't match pod anti-affinity rules.";
         let tainted = "0/1 nodes are available: 1 node(s) had untolerated taint(s).";
         for (text, scheduling, field) in [
             (unmatched, &selector, "scheduling.nodeSelector"),
             (unmatched, &pinned, "scheduling.zone.pinning"),
             (unmatched, &affinity, "scheduling.affinity.nodeAffinity"),
             (uneven, &spread, "scheduling.topologySpreadConstraints"),
-            (together, &apart, "scheduling.node.spread"),
+            (anti_affinity_error, &required_spread, "scheduling.node.spread"),
             (tainted, &plain, "scheduling.tolerations"),
             ("0/3 nodes are available: 3 Insufficient memory.", &plain, "resources"),
             ("is forbidden: no PriorityClass with name x was found", &plain, "scheduling.priorityClassName"),

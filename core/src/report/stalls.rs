@@ -18,8 +18,8 @@ const SLOW_STAGE_TIMEOUT_S: i64 = 180;
 /// Stall timeout in seconds while a node builds its search indexes, which cannot be estimated from the
 /// data size alone.
 const INDEXING_TIMEOUT_S: i64 = 3600;
-/// The slowest transfer rate that counts as normal, in bytes per second. This is 5% of the throughput
-/// with small values on two cores.
+/// The slowest transfer rate that counts as normal, in bytes per second. This is 5% of what a node on two
+/// cores achieves with small values.
 const MIN_BYTES_PER_SECOND: u64 = 2_000_000;
 
 /// Reports a step that keeps failing and has no more specific status reason.
@@ -45,7 +45,7 @@ pub(super) fn undone_step(v: &ClusterView<'_>) -> Option<Problem> {
     Some(Problem::new(StatusReason::StepFails, message))
 }
 
-/// Reports a cluster whose plan has made no progress for too long.
+/// Reports a cluster whose reconciliation has made no progress for too long.
 pub(super) fn no_progress(health: &Health<'_, '_>) -> Option<Problem> {
     let (stalled_s, stall_timeout_s) = (stalled_for_s(health)?, stall_timeout_s(health));
     let cause = (stalled_s >= stall_timeout_s).then(|| stall_cause(health)).flatten()?;
@@ -126,12 +126,12 @@ fn describe_repeated_step(health: &Health<'_, '_>) -> Option<String> {
 /// Lists the Pods that are not in service, within `shard` if given. If all are in service, lists them
 /// all.
 fn affected_pods(v: &ClusterView<'_>, shard: Option<Shard>) -> String {
-    let affected =
+    let candidates =
         || v.all_members().map(|m| m.pod).filter(|pod| shard.is_none_or(|shard| pod.shard == shard));
-    let unready = affected().filter(|pod| pod.gate != Some(true) || pod.terminating);
+    let unready = candidates().filter(|pod| pod.gate != Some(true) || pod.terminating);
     let mut names: Vec<String> = unready.map(|pod| pod.name.to_string()).collect();
     if names.is_empty() {
-        names = affected().map(|pod| pod.name.to_string()).collect();
+        names = candidates().map(|pod| pod.name.to_string()).collect();
     }
     if names.is_empty() { String::new() } else { format!(" ({})", short_list(names)) }
 }

@@ -13,11 +13,11 @@ use crate::model::{
     Target, TlsMode,
 };
 
-/// Maximum length of a list in a note, in bytes, so that the whole note fits into an event.
+/// Maximum length in bytes of the object list in an event message, so that the whole message fits.
 const MAX_LIST_BYTES: usize = 900;
 
-/// The steps of one kind: the message prefix, the changed objects, and the Pod if exactly one was
-/// affected.
+/// The parts of one event that covers all steps of a kind: the message prefix, the changed objects, and the Pod
+/// if exactly one was affected.
 type StepsOfKind = (&'static str, Vec<String>, Option<PodName>);
 
 /// Returns one event per kind of step, listing all affected objects. Batching matters because a large
@@ -40,7 +40,8 @@ pub(super) fn step_events(step_results: &[StepResult], previous: Option<&ValkeyC
     kinds.into_iter().map(to_event).collect()
 }
 
-/// Returns summary events that count the formation steps, using the valkey-io operator's event reasons.
+/// Returns summary events that count the formation steps. They use the same event reasons as the valkey-io
+/// project's operator.
 pub(super) fn formation_events(
     step_results: &[StepResult],
     previous: Option<&ValkeyClusterStatus>,
@@ -311,9 +312,9 @@ pub(super) fn failure_event(result: &StepResult) -> Option<Note> {
     let is_setting =
         matches!(step, Step::Node(NodeStep::Configure { .. })) && result.proposal.why == Reason::Settings;
     let is_user = matches!(step, Step::Node(NodeStep::SetUser { .. }));
-    let refused =
+    let node_rejection =
         is_setting.then_some(StatusReason::SettingFailed).or(is_user.then_some(StatusReason::UserFailed));
     let failure = StepFailure::new(step, error);
-    let reason = reason_of(&failure).filter(|_| !step.creates_optional_pod()).or(refused)?;
+    let reason = reason_of(&failure).filter(|_| !step.creates_optional_pod()).or(node_rejection)?;
     Some((warning_event(&reason, failure.to_string()).0, pod_of(step).cloned()))
 }

@@ -24,10 +24,10 @@ pub(super) fn cluster_topology(
     }
     let recorded = previous_topology.iter().filter_map(|t| u16::try_from(t.shard).ok()).map(Shard);
     let shards: BTreeSet<Shard> = health.view.shards().map(|(shard, _)| shard).chain(recorded).collect();
-    let known = shards
+    let listed_shards = shards
         .into_iter()
         .filter(|s| health.view.snapshot.desired.wants(*s) || is_still_listed(health, *s, previous_topology));
-    within_size_limit(known.map(|shard| shard_topology(health, shard, previous_topology)).collect())
+    within_size_limit(listed_shards.map(|shard| shard_topology(health, shard, previous_topology)).collect())
 }
 
 /// Omits all worker names if together they exceed the size budget.
@@ -46,8 +46,8 @@ fn within_size_limit(mut topology: Vec<ShardTopology>) -> Vec<ShardTopology> {
 /// Whether a shard that is being removed should still be listed. It stays until responsive nodes own
 /// all slots, because its primary may just be unreachable.
 fn is_still_listed(health: &Health<'_, '_>, shard: Shard, previous_topology: &[ShardTopology]) -> bool {
-    let recorded = || previous_topology.iter().any(|t| t.shard == i32::from(shard.0) && !t.slots.is_empty());
-    health.view.primary(shard).is_some() || (!are_all_slots_owned(health) && recorded())
+    let had_slots = || previous_topology.iter().any(|t| t.shard == i32::from(shard.0) && !t.slots.is_empty());
+    health.view.primary(shard).is_some() || (!are_all_slots_owned(health) && had_slots())
 }
 
 fn are_all_slots_owned(health: &Health<'_, '_>) -> bool {
@@ -130,7 +130,7 @@ mod tests {
         fields.into()
     }
 
-    /// Returns the topology of the largest allowed cluster, with maximally fragmented slots.
+    /// Returns the topology of the largest allowed cluster, with maximally fragmented slots and every Pod on `worker`.
     fn largest_topology(copies: u16, worker: &str) -> Vec<ShardTopology> {
         let cluster = "c".repeat(api::MAX_NAME);
         let shard = |shard: u16| {

@@ -22,7 +22,7 @@ pub struct Report {
     pub gauges: Gauges,
     /// The number of data losses in this pass, excluding purges.
     pub unwanted_losses: usize,
-    /// The load, for the metrics and for `kubectl valkey`; `None` while it is not known.
+    /// The cluster's measured load, for the metrics and for `kubectl valkey`; `None` while it is unknown.
     pub load: Option<LoadFacts>,
     /// The problems that the `Degraded` condition lists, worst first.
     pub problems: Vec<Problem>,
@@ -35,7 +35,8 @@ pub struct Report {
 pub struct Gauges {
     /// Desired shards by state: `ready`, `short` (missing replicas) or `lost` (no responsive primary).
     pub shards: BTreeMap<String, i64>,
-    /// Pods by state: `ready`, `joining`, `silent`, `pending`, `ended`, `leaving`.
+    /// Pods by state: `ready`, `joining` (responds but does not serve yet), `silent` (running but unresponsive),
+    /// `pending`, `ended` (exited) or `leaving` (terminating).
     pub members: BTreeMap<String, i64>,
     /// The highest primary count on any worker, minus the lowest on a schedulable worker.
     pub worker_spread: i64,

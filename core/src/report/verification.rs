@@ -38,10 +38,10 @@ fn ended_verification(s: &Snapshot, step_results: &[StepResult]) -> Option<LastV
     let is_verification = |work: &Work| matches!(work, Work::Verify { .. });
     let ended =
         ended_run(s, step_results, is_verification, s.recorded.verification.as_ref().map(|last| &last.run));
-    ended.and_then(outcome_of)
+    ended.and_then(to_verification_status)
 }
 
-fn outcome_of(EndedRun { task, result, run }: EndedRun<'_>) -> Option<LastVerification> {
+fn to_verification_status(EndedRun { task, result, run }: EndedRun<'_>) -> Option<LastVerification> {
     let Work::Verify { name: requested, .. } = &task.work else { return None };
     let (backup, result, message) = match result {
         TransferResult::Verified(Verified { name, keys, damage: None, journal }) => {
@@ -75,7 +75,7 @@ fn outcome_of(EndedRun { task, result, run }: EndedRun<'_>) -> Option<LastVerifi
     Some(LastVerification { request: task.order.request.clone()?, backup, result, message, run })
 }
 
-/// Reads back the last verification.
+/// Parses `status.lastVerification`.
 pub(super) fn recorded_verification(last: &LastVerification) -> VerificationRecord {
     VerificationRecord { request: last.request.clone(), run: recorded_run(&last.run) }
 }

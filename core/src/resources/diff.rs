@@ -40,7 +40,7 @@ fn is_subset(desired: &Value, live: &Value) -> bool {
 fn is_field_unchanged(key: &str, desired: &Value, live: &Value) -> bool {
     match (desired, live) {
         (Value::Object(_) | Value::Array(_), _) if EXACT_FIELDS.contains(&key) => {
-            as_stored(desired) == as_stored(live)
+            without_empty_values(desired) == without_empty_values(live)
         }
         (Value::Array(desired), Value::Array(live)) if SHARED_LISTS.contains(&key) => {
             desired.iter().all(|entry| live.iter().any(|other| is_subset(entry, other)))
@@ -51,7 +51,7 @@ fn is_field_unchanged(key: &str, desired: &Value, live: &Value) -> bool {
 
 /// Strips the empty values that the API server omits from a selector or rule. An empty selector is
 /// kept, because it selects everything.
-fn as_stored(value: &Value) -> Value {
+fn without_empty_values(value: &Value) -> Value {
     let is_omitted = |key: &str, value: &Value| match value {
         Value::Array(items) => items.is_empty(),
         Value::Object(fields) => key == "matchLabels" && fields.is_empty(),
@@ -60,9 +60,9 @@ fn as_stored(value: &Value) -> Value {
     match value {
         Value::Object(fields) => {
             let kept = fields.iter().filter(|(key, value)| !is_omitted(key, value));
-            kept.map(|(key, value)| (key.clone(), as_stored(value))).collect()
+            kept.map(|(key, value)| (key.clone(), without_empty_values(value))).collect()
         }
-        Value::Array(items) => items.iter().map(as_stored).collect(),
+        Value::Array(items) => items.iter().map(without_empty_values).collect(),
         other => other.clone(),
     }
 }

@@ -36,7 +36,7 @@ pub fn client_host(desired: &Desired) -> String {
     format!("{service}.{}.svc", key.namespace)
 }
 
-/// Returns the digests of all valid passwords, or `None` if the current one has been removed.
+/// Returns the digests of all valid passwords, or `None` if there is neither a current nor a next password.
 pub fn valid_passwords(secret: &Secret) -> Option<Vec<Digest>> {
     digest_of(secret, PASSWORD).or_else(|| digest_of(secret, NEXT_PASSWORD))?;
     Some(
@@ -63,7 +63,7 @@ pub struct Binding<'a> {
 }
 
 impl Binding<'_> {
-    /// Returns the state of an existing Secret that has the desired name.
+    /// Classifies an existing Secret. It is `Foreign` unless it was generated for this cluster and user.
     pub fn state_of(&self, live: &Secret) -> GeneratedSecret {
         if live.annotations().get(GENERATED_FOR) != Some(&self.marker()) {
             return GeneratedSecret::Foreign;
@@ -71,12 +71,12 @@ impl Binding<'_> {
         GeneratedSecret::Present {
             rotation: live.annotations().get(ROTATED).cloned().unwrap_or_default(),
             next: digest_of(live, NEXT_PASSWORD),
-            is_outdated: self.refreshed(live.clone()) != *live,
+            is_outdated: self.with_current_details(live.clone()) != *live,
         }
     }
 
     /// Returns the Secret with `change` applied, or `None` if the change is not applicable. `request`
-    /// is the current rotation request, and `password` is a new random password.
+    /// is the value of the annotation that requests a rotation, and `password` is a new random password.
     pub fn changed(
         &self,
         live: Option<&Secret>,
@@ -90,8 +90,8 @@ impl Binding<'_> {
             secret
         };
         let Some(live) = live else {
-            let secret = self.empty().filter(|_| *change == SecretChange::Create)?;
-            return Some(self.refreshed(with_password(secret, PASSWORD)));
+            let secret = self.empty_secret().filter(|_| *change == SecretChange::Create)?;
+            return Some(self.with_current_details(with_password(secret, PASSWORD)));
         };
         let GeneratedSecret::Present { rotation, next, .. } = self.state_of(live) else { return None };
         let mut secret = live.clone();
@@ -111,7 +111,7 @@ impl Binding<'_> {
                 return None;
             }
         }
-        Some(self.refreshed(secret))
+        Some(self.with_current_details(secret))
     }
 
     /// Returns the `GENERATED_FOR` annotation value, which marks a Secret as generated for this cluster and
@@ -120,7 +120,7 @@ impl Binding<'_> {
         format!("{}/{}", self.desired.key.name, self.user)
     }
 
-    fn empty(&self) -> Option<Secret> {
+    fn empty_secret(&self) -> Option<Secret> {
         let name = self.desired.users.get(self.user)?.generated_secret()?;
         let mut metadata = labels::object_metadata(self.desired, name.to_owned());
         metadata.annotations = Some(BTreeMap::from([(GENERATED_FOR.to_owned(), self.marker())]));
@@ -128,7 +128,7 @@ impl Binding<'_> {
     }
 
     /// Updates the owner and the connection details, and keeps all other keys.
-    fn refreshed(&self, mut secret: Secret) -> Secret {
+    fn with_current_details(&self, mut secret: Secret) -> Secret {
         if !secret.owner_references().iter().any(|owner| owner.uid == self.desired.key.uid) {
             secret.metadata.owner_references = Some(labels::owned_by(&self.desired.key));
         }

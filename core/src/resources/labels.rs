@@ -39,9 +39,9 @@ pub const TASK: &str = "valkey.io/task";
 pub const FOLLOW: &str = "valkey.io/follow";
 /// Pod or Service annotation: the labels and annotations added from the spec.
 pub const ADDED_METADATA: &str = "valkey.io/given";
-/// Annotation on an operator-routed Service: the name of the selected Pod.
+/// Service annotation: the name of the Pod that the operator has pointed the Service at.
 pub const SELECTED_POD: &str = "valkey.io/leads-to";
-/// Annotation on an operator-routed Service: the node that holds the address, as `NODE_ID POD_IP`.
+/// Service annotation: the node that may announce the Service's IP as its own, as `NODE_ID POD_IP`.
 pub const HOLDER: &str = "valkey.io/holder";
 /// Pod annotation: the worker that the operator chose.
 pub const WORKER: &str = "valkey.io/worker";
@@ -55,7 +55,7 @@ pub const REPLACES: &str = "valkey.io/instead-of";
 /// Pod annotation: `true` for a replacement Pod that was created early, while its shard still waits for other
 /// shards to be updated.
 pub const PRESTARTED: &str = "valkey.io/prestarted";
-/// Pod annotation: the Pod's revision.
+/// Pod annotation: identifies the version of the spec that the Pod runs, to detect outdated Pods.
 pub const REVISION: &str = "valkey.io/revision";
 /// Pod annotation: the `spec.resources` that the revision was computed from, as JSON.
 pub const RESOURCES: &str = "valkey.io/resources";
@@ -130,7 +130,7 @@ pub fn primary_selector(key: &ClusterKey) -> String {
     format!("{},{ROLE}={PRIMARY}", pod_selector(key))
 }
 
-/// Name of the Service and of the `ConfigMap`.
+/// Name shared by the client Service, the `ConfigMap` and the members' `NetworkPolicy`.
 pub fn common_name(cluster: &str) -> String {
     format!("valkey-{cluster}")
 }
@@ -176,8 +176,8 @@ pub fn pod_name(cluster: &str, shard: Shard, index: u16) -> PodName {
     PodName::new(format!("valkey-{cluster}-{shard}-{index}"))
 }
 
-/// Returns a Pod's hostname for when the DNS record with its Pod name points to its Service IP instead of the
-/// Pod.
+/// Returns the hostname for a Pod with a stable address. It differs from the Pod name, so that the DNS record
+/// with the Pod name can point to the Service IP instead of the Pod IP.
 pub fn alternate_host_name(shard: Shard, index: u16) -> String {
     format!("pod-{shard}-{index}")
 }

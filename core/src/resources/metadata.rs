@@ -46,8 +46,8 @@ pub(super) fn add_metadata(to: &mut ObjectMeta, added: &Metadata) {
     }
 }
 
-/// Returns a merge patch that changes the custom metadata from `before` to `desired` and sets the
-/// operator's labels `operator_labels`.
+/// Returns a merge patch that changes the custom metadata from `before` to `desired` and also sets
+/// `operator_labels`.
 pub fn metadata_patch(
     before: &Metadata,
     desired: &Metadata,

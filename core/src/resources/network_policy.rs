@@ -58,9 +58,9 @@ pub fn build_network_policy(desired: &Desired) -> NetworkPolicy {
     policy(desired, common_name(&desired.key.name), CLUSTER_UID, ingress, egress)
 }
 
-/// Builds the policy for backup and restore Pods, if the spec enables egress rules, or if it uses such Pods and
-/// the operator has default clients configured (for default-deny namespaces). It allows the operator to read
-/// their progress.
+/// Builds the policy for backup and restore Pods, which lets the operator read their progress. It is only needed
+/// if the spec restricts egress, or if the cluster uses such Pods and the operator is configured with default
+/// clients, a setting meant for default-deny namespaces.
 pub fn build_transfer_policy(desired: &Desired) -> Option<NetworkPolicy> {
     let ports = [CLIENT_PORT, i32::from(SEPARATE_TLS_PORT)];
     let egress = desired.egress.as_ref().map(|extra| egress_rules(desired, &ports, &extra.transfers));

@@ -29,7 +29,7 @@ pub fn parse_whole_units(text: &str) -> Option<u64> {
     parse_thousandths(text).map(|m| u64::try_from(m / 1000).unwrap_or_default())
 }
 
-/// Returns bytes as a quantity, in the largest binary unit that gives a whole number.
+/// Returns bytes as a quantity, in the largest of Ki, Mi and Gi that gives a whole number.
 pub fn format_binary(bytes: u64) -> String {
     let units = [(30, "Gi"), (20, "Mi"), (10, "Ki")];
     let exact_unit = units.into_iter().find(|(shift, _)| bytes > 0 && bytes.trailing_zeros() >= *shift);

@@ -49,8 +49,8 @@ pub fn keep_protection(
     system_secret: Option<&Secret>,
 ) -> Option<OpenUserHold> {
     let nodes: Vec<&NodeReport> = running.nodes.values().filter_map(Observed::reported).collect();
-    // Use the status as well as the nodes: if all nodes are lost, the external gateway still routes to their
-    // replacements, so the cluster stays exposed.
+    // The status also counts as evidence of exposure: if all nodes are lost, none reports an external hostname,
+    // but the external gateway still routes to their replacements.
     let was_exposed = desired.access.external.is_some() && recorded.external_port.is_some();
     if has_external_names(&desired.key, &nodes) {
         // Keep announcing hostnames, because a Pod IP combined with an external port is unreachable.
@@ -113,9 +113,9 @@ pub fn has_external_services(kubernetes: &KubernetesState) -> bool {
 fn has_external_names(key: &ClusterKey, nodes: &[&NodeReport]) -> bool {
     let mut checked_lists = BTreeSet::new();
     nodes.iter().filter(|node| node.redirects_by_hostname()).any(|node| {
-        let mut listed = node.peers.lines().values().filter_map(|peer| peer.endpoint.as_deref());
+        let mut peer_endpoints = node.peers.lines().values().filter_map(|peer| peer.endpoint.as_deref());
         node.endpoint().is_some_and(|own| is_external_name(key, &own.host))
             || (checked_lists.insert(node.peers.list_identity())
-                && listed.any(|other| is_external_name(key, &other.host)))
+                && peer_endpoints.any(|other| is_external_name(key, &other.host)))
     })
 }

@@ -31,12 +31,13 @@ pub fn build_endpoint_slices(s: &Snapshot) -> Vec<EndpointSlice> {
     host_names(s).into_iter().filter_map(|(shard, names)| names_slice(&s.desired, shard, &names)).collect()
 }
 
-/// Returns the addresses that need a DNS record from the operator, by shard and index. After a switch
-/// to Pod addresses, these include existing Pods whose hostname differs from their Pod name.
+/// Returns the IPs that need a DNS record from the operator, by shard and Pod index. These are normally Service
+/// IPs. After a switch from stable addresses to Pod addresses, they include the IPs of older Pods whose hostname
+/// differs from their Pod name, because Kubernetes only creates a record for the hostname.
 pub(crate) fn host_names(s: &Snapshot) -> BTreeMap<Shard, BTreeMap<u16, IpAddr>> {
     let mut by_shard: BTreeMap<Shard, BTreeMap<u16, IpAddr>> = BTreeMap::new();
-    let unnamed = s.kubernetes.pods.values().filter(|pod| pod.has_host_name && !pod.hostname_is_pod_name);
-    for pod in unnamed.filter(|pod| pod.phase == Phase::Running && !s.desired.access.has_stable_addresses()) {
+    let lacking_dns = s.kubernetes.pods.values().filter(|pod| pod.has_host_name && !pod.hostname_is_pod_name);
+    for pod in lacking_dns.filter(|pod| pod.phase == Phase::Running && !s.desired.access.has_stable_addresses()) {
         by_shard.entry(pod.shard).or_default().extend(pod.ip.map(|ip| (pod.index, ip)));
     }
     let mut nodes = s.valkey.nodes.values().filter_map(|report| report.reported());

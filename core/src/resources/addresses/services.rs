@@ -96,7 +96,7 @@ pub fn publishes_unready(
     !has_ended && (pod.gate != Some(true) || pod.lacks_ready_condition || pod.terminating)
 }
 
-/// Returns a Service. `publish_all` comes from [`publishes_unready`].
+/// Builds the per-node, primary or seed Service for `target`. `publish_all` comes from [`publishes_unready`].
 ///
 /// The traffic policy stays `Cluster`, so that the health checks of a load balancer pass on every worker as long
 /// as the Service has an endpoint.
@@ -144,9 +144,8 @@ pub fn build_node_service(
 /// Returns a merge patch that sets a Service's route. It conflicts if the Service has changed since the
 /// snapshot.
 pub fn route_patch(s: &Snapshot, target: ServiceTarget, route: Option<&Route>) -> Value {
-    // Omit `resourceVersion` if the patch only withdraws the route, so that the Service no longer selects one
-    // specific Pod. Such a patch records no state, and must not conflict with another patch in the same
-    // reconciliation.
+    // A withdrawal leaves the Service without one specific Pod to select. It omits `resourceVersion`, because it
+    // records no state and must not conflict with another patch in the same reconciliation.
     let is_withdrawal = target.selected_place(route).is_none();
     json!({
         "metadata": {
@@ -178,6 +177,7 @@ fn selector(desired: &Desired, target: ServiceTarget, route: Option<&Route>) -> 
         selector.insert(SHARD_INDEX.to_owned(), shard.to_string());
         selector.insert(NODE_INDEX.to_owned(), index.to_string());
     } else if target == ServiceTarget::Primary {
+        // No Pod has the index "none", so a primary Service without a route selects nothing.
         selector.insert(SHARD_INDEX.to_owned(), "0".to_owned());
         selector.insert(NODE_INDEX.to_owned(), "none".to_owned());
     }

@@ -73,7 +73,7 @@ impl Needs {
     pub fn of(desired: &Desired, operator_image: &str, ids: PodIds) -> Self {
         let mut pods = vec![member_pod(desired, operator_image, ids)];
         for (purpose, work, settings) in transfers(desired) {
-            let task = sample_task(desired, work);
+            let task = placeholder_task(desired, work);
             let pod = build_transfer_pod(desired, &task, settings, operator_image.to_owned(), ids);
             let references = with_transfer_keys(pod_references(desired, &pod), &task.work);
             pods.push(NeededPod { purpose, pod, work: Some(task.work), references });
@@ -148,7 +148,7 @@ fn transfers(desired: &Desired) -> Vec<(Purpose, Work, &PodSettings)> {
 }
 
 /// Returns a task with placeholders for the runtime fields, which do not affect the Pod's requirements.
-fn sample_task(desired: &Desired, work: Work) -> Task {
+fn placeholder_task(desired: &Desired, work: Work) -> Task {
     Task {
         cluster: desired.key.clone(),
         seeds: Vec::new(),
@@ -165,6 +165,7 @@ fn sample_task(desired: &Desired, work: Work) -> Task {
     }
 }
 
+/// Returns the Services that the cluster always needs, regardless of which Pods exist.
 pub(crate) fn services(desired: &Desired) -> Vec<Service> {
     let access = &desired.access;
     let external_kind = access.external.as_ref().and_then(|external| external.mode.service_kind());

@@ -24,7 +24,7 @@ const MEMORY: &str = "memory";
 ///
 /// There are two exceptions:
 ///
-/// - With `purge`, the new limit applies, because the keys are deleted first.
+/// - With `spec.purgeKeysOnRebalance`, the new limit applies, because the keys are deleted first.
 /// - A rolling update that is in progress continues, because reverting it would also replace members.
 ///
 /// `memory_of` returns the memory usage of a Pod's node, if that node owns slots.
@@ -85,15 +85,15 @@ fn lowest_sufficient_limit(desired: &Desired, memory: Memory) -> u64 {
     needed_for_data.max(needed_for_writes)
 }
 
-/// Returns the desired state with this Pod's memory limit. If the Pod's request equalled its limit, the
-/// request is restored too, because both are usually lowered together.
+/// Returns the desired state with this Pod's memory limit. Also sets the memory request to that limit if this
+/// reproduces the Pod's revision, because users usually lower both together.
 fn with_limit_of(desired: &Desired, pod: &Pod) -> Desired {
     let limited = with_limit(desired, pod.memory_limit);
-    let mut guaranteed = limited.clone();
-    if let (Some(requests), Some(bytes)) = (&mut guaranteed.template.resources.requests, pod.memory_limit) {
+    let mut with_equal_request = limited.clone();
+    if let (Some(requests), Some(bytes)) = (&mut with_equal_request.template.resources.requests, pod.memory_limit) {
         requests.insert(MEMORY.to_owned(), Quantity(bytes.to_string()));
     }
-    if pod_revision(&guaranteed) == pod.revision { guaranteed } else { limited }
+    if pod_revision(&with_equal_request) == pod.revision { with_equal_request } else { limited }
 }
 
 fn with_limit(desired: &Desired, bytes: Option<u64>) -> Desired {

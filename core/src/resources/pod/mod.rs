@@ -173,8 +173,8 @@ fn env_from_field(name: &str, path: &str) -> EnvVar {
     }
 }
 
-/// Returns the volumes. They contain only what the node reads: the operator's password stays out of
-/// the Pod.
+/// Returns the volumes. They expose only the files that the node reads, so the operator's password is never
+/// mounted.
 fn pod_volumes(desired: &Desired) -> Vec<Volume> {
     let cluster = &desired.key.name;
     let items = |keys: &[&str]| {

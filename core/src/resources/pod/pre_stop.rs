@@ -14,9 +14,8 @@ use crate::model::node::RELEASED;
 use crate::resources::tls::secret;
 use crate::resources::valkey_conf::{ACCESS_DIR, CLIENT_PORT, PRIMARY_FILE, SOCKET};
 
-/// How many seconds before the grace period expires the hook gives up. This leaves time for [`HAND_OVER`], and
-/// for the node to shut down. If the hook never exited, the node would
-/// get only 2 s (measured).
+/// How many seconds before the grace period expires the hook gives up. This leaves time for [`FAILOVER_SCRIPT`], and
+/// for the node to shut down. If the hook used up the grace period, the node would get only 2 s (measured).
 const RESERVED_SECONDS: i64 = 15;
 
 /// The minimum Pod grace period, in seconds, regardless of the spec. Half is for a replacement to start and
@@ -41,6 +40,9 @@ exit 1
 /// handlers are installed. Without a handler, the kernel drops a SIGTERM sent to a container's PID 1.
 /// The signal is not resent, so the Pod would linger for its whole grace period. (On a busy machine,
 /// this affected 9 of 129 Pods that were deleted within 2 s of being bound.)
+///
+/// `end`, `ask` and `born` are uptimes in seconds: the timeout, the next `PING`, and the deadline for
+/// `nodes.conf`. `own` holds the node's slots. `pre_stop_lifecycle` substitutes `MARK` and `SOCKET`.
 ///
 /// Notes on the shell:
 ///
@@ -76,7 +78,7 @@ done
 ///
 /// `ROLE` lists the address, port and offset of each connected replica. The journal Pod also appears there, but
 /// is skipped because it has no port. A Pod with certificates only sends the password over TLS.
-const HAND_OVER: &str = r#"end=$(( end + 7 )) tls=
+const FAILOVER_SCRIPT: &str = r#"end=$(( end + 7 )) tls=
 while read -r key value; do
   case $key in primaryuser) user=$value ;; primaryauth) export REDISCLI_AUTH="$value" ;; esac
 done < CREDENTIALS
@@ -120,7 +122,7 @@ pub(crate) fn serving_seconds(requested: i64) -> i64 {
 
 /// Builds the preStop hook for the given grace period, in seconds.
 pub(crate) fn pre_stop_lifecycle(grace_seconds: i64) -> Lifecycle {
-    let script = [WAIT_SCRIPT, HAND_OVER]
+    let script = [WAIT_SCRIPT, FAILOVER_SCRIPT]
         .concat()
         .replace("MARK", RELEASED)
         .replace("SOCKET", SOCKET)

@@ -154,8 +154,8 @@ fn shard_labels(desired: &Desired, plan: &PodPlan) -> BTreeMap<String, String> {
     ])
 }
 
-/// Returns the labels that select the copies subject to spreading. This excludes departing members, and
-/// their replacements until they are scheduled.
+/// Returns the labels that select the shard's Pods that count towards `Required` spreading. Departing members
+/// do not count, and their replacements only count once they are scheduled.
 fn counted_copy_labels(desired: &Desired, plan: &PodPlan) -> BTreeMap<String, String> {
     let mut labels = shard_labels(desired, plan);
     labels.insert(ANTI_AFFINITY.to_owned(), "true".to_owned());

@@ -65,7 +65,7 @@ fn exporter_container(desired: &Desired, config: &Exporter) -> Container {
         // starting.
         optional: Some(true),
     };
-    let built_in = SecurityContext {
+    let default_security = SecurityContext {
         allow_privilege_escalation: Some(false),
         read_only_root_filesystem: Some(true),
         capabilities: Some(Capabilities { drop: Some(vec!["ALL".to_owned()]), add: None }),
@@ -97,7 +97,7 @@ fn exporter_container(desired: &Desired, config: &Exporter) -> Container {
             ..ContainerPort::default()
         }]),
         resources: Some(config.resources.clone()),
-        security_context: Some(merged_security_context(built_in, config.security_context.as_ref())),
+        security_context: Some(merged_security_context(default_security, config.security_context.as_ref())),
         ..Container::default()
     }
 }

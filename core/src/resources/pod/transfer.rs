@@ -45,7 +45,7 @@ pub mod folders {
     pub const FOLLOW_FILE: &str = "follow";
     /// The container's memory limit in bytes, or the worker's memory if there is no limit.
     pub const MEMORY_FILE: &str = "memory";
-    /// The replication and exporter users' passwords, from which the Pod builds its password for the members.
+    /// The replication and exporter users' passwords. The Pod derives its own Valkey password from them.
     pub const ACCESS: &str = "access";
     /// The members' TLS certificates.
     pub const CERTIFICATES: &str = "certificates";
@@ -261,8 +261,8 @@ pub fn secret_directory(purpose: SecretUse) -> &'static str {
     }
 }
 
-/// Returns a downward API volume with the task and follow annotations and the memory limit. The kubelet
-/// updates it within seconds.
+/// Returns a downward API volume that exposes the `TASK` and `FOLLOW` annotations and the memory limit as files.
+/// The kubelet updates them within seconds of a change.
 fn task_volume() -> Volume {
     let file = |(path, annotation): (&str, &str)| DownwardAPIVolumeFile {
         path: path.to_owned(),
