@@ -148,8 +148,7 @@ pub fn all_scenarios() -> Vec<Scenario> {
         operator::killed_during_changes::SCENARIO,
         operator::external_cluster::SCENARIO,
         plugin::plugin_commands::SCENARIO,
-        // Last among the CPU-heavy scenarios, so that it runs after the others finish. Its twelve nodes
-        // need both cores.
+        // Listed after most CPU-heavy scenarios, so that it starts late. Its twelve nodes need both cores.
         rollout::required_spread::SCENARIO,
         plugin::broken_installations::SCENARIO,
         installation::reproducible_image::SCENARIO,
@@ -293,8 +292,9 @@ pub fn run(names: &[String], contexts: &[TestContext]) -> Vec<TestResult> {
     results
 }
 
-/// Runs each scenario on a free context. CPU-heavy scenarios go first, on as many contexts as the cores
-/// allow. Each context has its own thread, because scenarios block while running subprocesses.
+/// Runs each scenario on a free context. As many contexts as the cores allow start with the CPU-heavy
+/// scenarios, and the rest run only `MOSTLY_IDLE` ones. Each context has its own thread, because scenarios
+/// block while running subprocesses.
 fn run_concurrently(scenarios: &[Scenario], contexts: &[TestContext], limit: Duration) -> Vec<TestResult> {
     let (mostly_idle, busy): (VecDeque<_>, VecDeque<_>) =
         scenarios.iter().partition(|scenario| MOSTLY_IDLE.contains(&scenario.name()));

@@ -30,7 +30,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// Shard and replica counts. CI uses the first three.
+/// Cluster sizes, as (shards, replicas per shard). CI uses the first three.
 const SHAPES: [(usize, usize); 5] = [(1, 0), (3, 0), (3, 1), (3, 2), (6, 1)];
 /// The maximum median time from the last server starting to the cluster being formed.
 const MAX_FORMATION_TIME: Duration = Duration::from_secs(3);
@@ -79,6 +79,7 @@ pub(crate) struct Formation {
     started: Duration,
     /// When the last server first replied.
     answered: Duration,
+    /// When the nodes first reported a healthy cluster with all its shards.
     formed: Duration,
     /// Whether a node ran with less than the final node timeout.
     had_low_timeout: bool,
@@ -143,7 +144,7 @@ fn expected(shards: usize, replicas: usize) -> Expected {
     }
 }
 
-/// Runs `kubectl wait` right after the apply.
+/// Waits for `Ready` with `kubectl wait`, and returns the time since the spec was applied.
 async fn kubectl_wait(context: &TestContext, cluster: &Cluster) -> Result<Duration> {
     let vkc = format!("vkc/{}", cluster.name);
     let arguments = ["wait", "-n", &cluster.namespace, "--for=condition=Ready", &vkc, "--timeout=120s"];
@@ -173,7 +174,7 @@ async fn measure_formation(cluster: &Cluster, shards: usize, replicas: usize) ->
             {
                 let formed = cluster.applied.elapsed();
                 let started = last_start(cluster).await?.min(last_reply);
-                let met_directly = introduced_pairs(cluster).await? >= u64::try_from(members)?;
+                let met_directly = count_meet_commands(cluster).await? >= u64::try_from(members)?;
                 return Ok(Formation {
                     started,
                     answered: last_reply,
@@ -189,7 +190,7 @@ async fn measure_formation(cluster: &Cluster, shards: usize, replicas: usize) ->
 }
 
 /// Returns the total number of `CLUSTER MEET` commands that the nodes received.
-async fn introduced_pairs(cluster: &Cluster) -> Result<u64> {
+async fn count_meet_commands(cluster: &Cluster) -> Result<u64> {
     let mut pairs = 0;
     for address in cluster.addresses().await?.into_values() {
         pairs += Server::at(cluster, address).await?.command_calls("cluster|meet").await?;

@@ -33,8 +33,8 @@ const MAX_NAMESPACE_DELAY: Duration = Duration::from_secs(1);
 const KILL_TIMEOUT: Duration = Duration::from_secs(20);
 /// How many clusters to delete during startup, in the CI suite and the full suite.
 const STARTUP_DELETIONS: (usize, usize) = (2, 4);
-/// A short grace period, in seconds, for the test without an operator. A terminating Pod waits for the
-/// operator's permission to exit, but only until 15 s before the period ends.
+/// A short grace period, in seconds, for the test without an operator. Pods get the minimum of 30 s instead.
+/// A terminating Pod waits for the operator's permission to exit, but only until 15 s before the period ends.
 const SHORT_GRACE: i64 = 25;
 /// Extra time for the garbage collector. Without the operator, Pods can take their whole grace period
 /// to exit.

@@ -33,7 +33,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const WATCH_DURATION: Duration = Duration::from_mins(1);
 /// How long after Ready the final events and status update may still be written.
 const SETTLE_TIME: Duration = Duration::from_secs(3);
-/// The number of clusters in the scrape measurement.
+/// The number of clusters with which `measure_many_clusters` measures the operator's CPU use.
 const CLUSTER_COUNT: u32 = 20;
 const SCRAPE_INTERVAL: Duration = Duration::from_secs(15);
 /// The CPU limit as a fraction of one core. It is doubled in CI, where machines can be slow. The
@@ -83,8 +83,8 @@ async fn wait_for_budgets(context: &TestContext, cluster: &Cluster) -> Result<()
     .await
 }
 
-/// Measures the operator with many clusters, idle and while Prometheus reads the metrics of all
-/// nodes.
+/// Prints the operator's CPU use with many clusters: first idle, then while its own and all nodes' metrics
+/// are scraped.
 async fn measure_many_clusters(context: &TestContext, first: &Cluster) -> Result<()> {
     for n in 1..CLUSTER_COUNT {
         let spec = json!({ "shards": 3 });

@@ -88,8 +88,8 @@ async fn run(context: &TestContext) -> Result<()> {
     }
 }
 
-/// Creates a cluster whose write checker user has a per-namespace password. Without that password, the
-/// write checker could write to another cluster's node that has reused an address.
+/// Creates a cluster in which the write checker's password is specific to the namespace. Otherwise, the write
+/// checker could write to another cluster's node that has reused an address.
 async fn apply(context: &TestContext, namespace: &str, name: &str) -> Result<Cluster> {
     let spec = json!({ "shards": 3, "replicas": 1, "users": [{ "name": USER, "permissions": "~* &* +@all",
         "passwordSecret": { "name": LOGIN_SECRET, "keys": [USER] } }] });
@@ -246,8 +246,8 @@ async fn write(cluster: &Cluster) -> Result<()> {
 /// Checks that every key on every node belongs to the cluster, and that each exists twice: on the
 /// primary and on its replica.
 ///
-/// The cluster's own write checker keys are allowed, because the replicas may not have deleted them
-/// yet.
+/// Keys of the write checker run `run_id` are allowed but not counted. It deletes them when it stops, but
+/// replicas may lag behind.
 async fn ensure_only_own_keys(cluster: &Cluster, run_id: &str) -> Result<()> {
     let (own_prefix, checker_prefix) =
         (format!("{}:", cluster.namespace), format!("valkey-ledger:{run_id}:"));

@@ -27,8 +27,8 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const CLUSTERS: usize = 10;
 /// The number of Pods in three shards with one replica each.
 const MEMBERS: usize = 6;
-/// The maximum time to form all clusters, as a multiple of the bare Pods' startup time. On two cores it
-/// measures 1.5 to 1.8, because formation follows startup and competes with Kubernetes for CPU.
+/// The maximum time to form all clusters, as a multiple of the bare Pods' startup time. The measured ratio on
+/// two cores is 1.5 to 1.8, because formation follows startup and competes with Kubernetes for CPU.
 const MAX_SLOWDOWN: f64 = 2.0;
 /// Time for the workers to remove a round's containers, so that cleanup does not slow down the next
 /// round.
@@ -61,7 +61,8 @@ async fn cool_down(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-/// Returns the time until all Pods are running.
+/// Starts as many Valkey Pods as the clusters have, without the operator. Returns the time until all are
+/// running.
 async fn time_bare_pods(context: &TestContext) -> Result<Duration> {
     let pods: Api<Pod> = Api::namespaced(context.client.clone(), &context.namespace().await?);
     let restricted = json!({ "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] },

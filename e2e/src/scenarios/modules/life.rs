@@ -1,5 +1,5 @@
-//! Tests the full lifecycle of a cluster with a module, from adding the module to restoring a backup.
-//! The test module's keys are called *notes*.
+//! Tests the full lifecycle of a cluster with a module, from adding the module to restoring a backup. The
+//! test module's keys are called *notes*. A second copy of that module stands in for the `search` module.
 
 use std::time::{Duration, Instant};
 
@@ -23,7 +23,7 @@ use crate::scenarios::transfer::steps::{back_up, delete_cluster, patch, restorin
 
 /// The `search` module's node-to-node port.
 const SEARCH_PORT: u16 = 26673;
-/// The percentage of `maxmemory` that full nodes are filled to. The write load needs the rest.
+/// The percentage of `maxmemory` to fill with notes if `is_full` is set. The write load needs the rest.
 const FILL_PERCENT: u64 = 70;
 /// How long to check that a new shard without indexes gets no slots. With indexes, it gets its first
 /// slots within 1 s.

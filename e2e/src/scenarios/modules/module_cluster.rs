@@ -24,7 +24,7 @@ pub(super) const SETTING: (&str, &str) = ("note.max-length", "20000");
 /// How long to keep writing notes after a change, so that some succeed even if none could during it.
 const EXTRA_WRITE_TIME: Duration = Duration::from_millis(300);
 
-/// Which modules a spec has.
+/// Which modules a spec has. `Search` is a second copy of the test module that imitates the search module.
 #[derive(Clone, Copy)]
 pub(super) enum Modules {
     None,
@@ -83,8 +83,8 @@ impl<'a> ModuleCluster<'a> {
         self.run_and_verify(what, 0, async |cluster| cluster.change(spec).await).await
     }
 
-    /// Runs `act` while strings and notes are written, and waits for the cluster to fully recover. No
-    /// write that the primary and `copies` replicas acknowledged may be lost.
+    /// Runs `act` while the write checker runs and notes are written, and waits for the cluster to fully
+    /// recover. No write that the primary and `copies` replicas acknowledged may be lost.
     pub(super) async fn run_and_verify(
         &mut self,
         what: &str,
@@ -105,8 +105,8 @@ impl<'a> ModuleCluster<'a> {
         Ok(())
     }
 
-    /// Runs `act` while strings and notes are written, verifies only the strings, and returns how long
-    /// it took.
+    /// Runs `act` while the write checker runs and notes are written, and returns how long it took. Fails if
+    /// the write checker lost a write, but does not read the notes back.
     pub(super) async fn run_with_writes(
         &mut self,
         what: &str,

@@ -30,13 +30,19 @@ const VERSIONS: [&str; 2] = ["8.1", "9.1"];
 
 #[derive(Clone, Copy)]
 enum Kind {
+    /// Every kind of change, on nodes that are nearly empty or filled with notes.
     Lifecycle { is_full: bool },
+    /// Tries to remove a module that has keys from shards without replicas.
     NoReplicas,
+    /// Writes the module's first keys while it is being removed.
     LateKeys,
+    /// Removes a module that has no keys.
     NoKeys,
+    /// A full sync to a replica that already has notes, with or without a memory limit.
     SecondSync { has_limit: bool },
 }
 
+/// One test case, on one Valkey minor version.
 struct Row {
     kind: Kind,
     version: &'static str,
@@ -65,7 +71,8 @@ impl Case for Row {
         format!("{kind}-{}", self.version)
     }
 
-    /// Always true, because CI skips this scenario and selecting it by name should run every case.
+    /// The CI suite runs only quick cases. It runs this scenario only if selected by name, and should then
+    /// run every case.
     fn is_quick(&self) -> bool {
         true
     }

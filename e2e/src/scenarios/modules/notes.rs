@@ -49,6 +49,7 @@ impl Note {
 #[derive(Default)]
 pub(super) struct Notes {
     acknowledged: Vec<Note>,
+    /// The number of notes created so far, acknowledged or not. Used to number them.
     attempts: usize,
 }
 
@@ -62,8 +63,9 @@ impl Notes {
         Note { number: self.attempts, bytes }
     }
 
-    /// Writes notes one at a time while `keep_writing` is true. A note counts once `copies` replicas have
-    /// it. Errors are expected, because the module may be missing or a primary may be dead.
+    /// Writes notes one at a time while `keep_writing` is true. A note counts as acknowledged once the
+    /// primary and `copies` replicas have it. Errors are expected, because the module may be missing or a
+    /// primary may be dead.
     pub(super) async fn write_while(&mut self, cluster: &Cluster, copies: u16, keep_writing: &Cell<bool>) {
         let mut client = Client { cluster, node: None, connections: BTreeMap::new() };
         while keep_writing.get() {

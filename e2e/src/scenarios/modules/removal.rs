@@ -19,7 +19,8 @@ use crate::scenarios::full_nodes::trial::Trial;
 /// How long to let the operator retry before the notes are verified.
 const RETRY_PERIOD: Duration = Duration::from_secs(2);
 
-/// Removes the note module from the spec, leaving only `remaining_modules`, and then adds it back.
+/// Removes the note module from the spec, leaving only `remaining_modules`. Expects the operator to block the
+/// removal because notes exist, and then adds the module back.
 pub(super) async fn attempt_removal(
     subject: &mut ModuleCluster<'_>,
     remaining_modules: Modules,

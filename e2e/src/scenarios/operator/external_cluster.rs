@@ -1,4 +1,5 @@
-//! Treats the sandbox as an external Kubernetes cluster, using only its kubeconfig on 127.0.0.1.
+//! Tests that the harness works on an external Kubernetes cluster. The sandbox stands in for one, and is
+//! accessed only through its kubeconfig.
 
 use std::sync::Arc;
 use std::time::Duration;

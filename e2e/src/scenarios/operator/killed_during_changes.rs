@@ -60,6 +60,7 @@ fn spec(image: &str) -> Value {
     json!({ "shards": 3, "replicas": 1, "image": image })
 }
 
+/// Changes the image while the operator is killed repeatedly. Returns a description of the kills.
 async fn upgrade(cluster: &Cluster, image: &str, operator: &mut RestartingOperator<'_>) -> Result<String> {
     let began = Instant::now();
     cluster.change(spec(image)).await?;
@@ -78,6 +79,7 @@ async fn upgrade(cluster: &Cluster, image: &str, operator: &mut RestartingOperat
     result.await.map(|()| kill_summary.clone()).context(kill_summary)
 }
 
+/// Drains `worker` while the operator is killed repeatedly. Returns a description of the kills.
 async fn drain(
     context: &TestContext,
     cluster: &Cluster,

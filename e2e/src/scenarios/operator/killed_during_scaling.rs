@@ -29,9 +29,8 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const KILL_WINDOW: Duration = Duration::from_secs(6);
 /// The size of each value, in bytes.
 const VALUE_BYTES: usize = 2000;
-/// The number of writes that a killed primary may lose before replicating them: at most one in flight per
-/// write checker connection to its slots. As an upper bound, this is about the number of connections to
-/// all shards.
+/// How many acknowledged writes may be lost when a primary is killed before replicating them. Each write
+/// checker connection to it can lose one, so this generously allows about one per connection to any shard.
 const MAX_LOST_WRITES: u64 = 12;
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -40,7 +39,8 @@ async fn run(context: &TestContext) -> Result<()> {
 }
 
 async fn scale_with_kills(context: &TestContext, operator: &mut RestartingOperator<'_>) -> Result<()> {
-    // Each change migrates 30 MB. The key-by-key run below migrates about a sixteenth of that.
+    // Each change migrates 30 MB. The run with `OLD_IMAGE` below, which migrates key by key, has a fifteenth
+    // of the data.
     let filled = FilledCluster::new(context, json!({ "shards": 3, "replicas": 1 }), 60_000).await?;
     for round in 0..context.times(3, 30) {
         let shards = if round % 2 == 0 { 4 } else { 3 };

@@ -60,7 +60,8 @@ async fn run(context: &TestContext) -> Result<()> {
         upgrade_with_full_cache(context, sandbox, &program).await.context("a full cache").context(what)?;
         has_upgraded = true;
     }
-    // Without the Git history, a simulated old release is the only upgrade that can be tested.
+    // Real old releases are built from the Git history. If none was available, test a simulated one in CI
+    // too.
     if context.suite == Suite::Full || !has_upgraded {
         context.clean().await?;
         upgrade_from_simulated_release(context, sandbox)
@@ -144,7 +145,7 @@ async fn upgrade_with_full_cache(
         let spec = json!({ "shards": 3, "replicas": 1, "resources": resources, "config": config });
         let cluster = context.cluster(spec).await?;
         cluster.ready(cluster.applied, LIMIT).await?;
-        // At exactly `maxmemory`, any new connection's buffers would evict a few keys.
+        // Stop just short of `maxmemory`, or any new connection's buffers would evict a few keys.
         BulkData::of(Values::Strings(12_000)).fill(&cluster, Level::Percent(98)).await?;
         Ok::<_, anyhow::Error>((cluster.uids().await?, count_keys(&cluster).await?, cluster))
     };

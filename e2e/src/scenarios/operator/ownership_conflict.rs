@@ -1,5 +1,5 @@
-//! Tests that another manager's objects are left untouched, even if their names conflict with the
-//! operator's.
+//! Tests that objects of another manager (any other tool or controller) are left untouched, even if they have
+//! names that the operator needs.
 
 use std::time::{Duration, Instant};
 
@@ -42,7 +42,7 @@ fn metadata(name: &str) -> Value {
     json!({ "name": name, "labels": { "app.kubernetes.io/managed-by": "other-manager" } })
 }
 
-/// Checks that nothing is created while another manager holds the name.
+/// Waits until the status reports the name conflict with `expected_text`, and checks that no Pod was created.
 async fn ensure_blocked(cluster: &Cluster, expected_text: &str) -> Result<()> {
     let reports_conflict = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
         cr.status.as_ref().is_some_and(|s| s.reason == REASON && s.message.contains(expected_text))
@@ -111,7 +111,7 @@ async fn check_edited_objects(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-/// Tests a foreign Pod that has taken the first member's name.
+/// Checks that the operator picks another name if another manager's Pod has the first member's name.
 async fn check_foreign_pod(context: &TestContext) -> Result<()> {
     let namespace = context.namespace().await?;
     let api: Api<Pod> = Api::namespaced(context.client.clone(), &namespace);

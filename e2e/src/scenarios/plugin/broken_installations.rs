@@ -90,6 +90,7 @@ fn spec(memory: &str) -> Value {
 struct Finding {
     level: String,
     text: String,
+    /// The suggested next step.
     next: String,
 }
 
@@ -131,6 +132,7 @@ async fn check_latent_problems(context: &TestContext, plugin: &Plugin) -> Result
     context.kubectl(&["delete", "-n", &plugin.namespace, "quota,pdb", "other"]).await.map(drop)
 }
 
+/// Checks the findings for full memory, a missing image, an expired certificate and a blocked client port.
 async fn broken_cluster(
     context: &TestContext,
     sandbox: &Sandbox,
@@ -168,6 +170,7 @@ async fn broken_cluster(
     firewall.repair()
 }
 
+/// Checks the findings for a second operator, a stopped operator and each of `BREAKING_COMMANDS`.
 async fn broken_installation(context: &TestContext, plugin: &Plugin) -> Result<()> {
     let deployments: Api<Deployment> = Api::namespaced(context.client.clone(), NAMESPACE);
     let mut second = deployments.get(DEPLOYMENT).await?;

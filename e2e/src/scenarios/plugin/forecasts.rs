@@ -29,7 +29,7 @@ const CHANGES: [(&str, u16, u16); 8] = [
     ("networking.tls.certificates.server.secretName=demo-tls", 3, 1),
 ];
 
-/// Applies each change and compares its cost with the prediction.
+/// Applies each change, and compares the Pods and slots that it affects with the prediction.
 pub(super) async fn check_forecasts(context: &TestContext, plugin: &Plugin, cluster: &Cluster) -> Result<()> {
     let mut cluster = cluster.clone();
     let mut spec = json!({ "shards": 3, "replicas": 1 });

@@ -165,8 +165,8 @@ fn expect_all_reject(plugin: &Plugin, name: &str, expected: &str) -> Result<()> 
     })
 }
 
-/// Checks that while the operator is down, read-only commands still work and the others time out with a
-/// suggested next step.
+/// Checks that while the operator is down, read-only commands still work, `check` reports a failure, and the
+/// others time out with a suggested next step.
 fn without_operator(plugin: &Plugin) -> Result<()> {
     for (command, extra_args, _) in COMMANDS {
         let args = [&[command, "demo"], extra_args].concat();

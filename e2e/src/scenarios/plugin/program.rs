@@ -23,6 +23,7 @@ pub(super) const ACCOUNT: &str = "visitor";
 /// The plugin binary, and a kubectl that finds it on the `PATH`.
 pub(crate) struct Plugin {
     sandbox: Sandbox,
+    /// The `PATH` for commands, which starts with the directories of the plugin and kubectl.
     path: String,
     pub(super) namespace: String,
     /// The administrator's kubeconfig.
@@ -30,8 +31,8 @@ pub(crate) struct Plugin {
     restricted_kubeconfig: PathBuf,
 }
 
-/// Builds the plugin. Selecting the other packages too keeps dependency features the same and avoids a
-/// rebuild.
+/// Builds the plugin. `--workspace` gives dependencies the same features as in a workspace build, which
+/// avoids recompiling them.
 ///
 /// # Errors
 /// If it does not compile.
@@ -102,7 +103,7 @@ impl Plugin {
         tokio::task::block_in_place(|| run_for_output(&mut command, LIMIT, None))
     }
 
-    /// Returns the command whose output is recorded during an upgrade for the documentation.
+    /// Returns the `status -w` command. Its output during an upgrade is recorded for the documentation.
     pub(super) fn upgrade_recording(&self) -> RecordedCommand<'_> {
         let args = ["status", "demo", "-w"];
         RecordedCommand {

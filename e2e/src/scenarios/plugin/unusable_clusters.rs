@@ -1,6 +1,6 @@
-//! Misconfigures a cluster so that it stays Ready while clients cannot use it, and expects
-//! `kubectl valkey check` to report each cause. Also checks that a team can see its hot slots without
-//! access to the operator.
+//! Misconfigures a cluster so that it stays Ready while clients cannot use it, and expects `kubectl valkey
+//! check` to report each cause. Also checks that a user with access only to the cluster's namespace can list
+//! its busiest slots.
 
 use std::time::{Duration, Instant};
 
@@ -97,8 +97,8 @@ async fn wait_until_usable(plugin: &Plugin, texts: &[&str]) -> Result<()> {
     .await
 }
 
-/// Checks that unreachable storage endpoints are reported. Uses `plan`, which shares this check with
-/// `check` but starts no backup.
+/// Checks that unreachable storage endpoints are reported. Uses `plan`, which tests the endpoint as `check`
+/// does, so that the spec need not be applied and no backup starts.
 async fn check_unreachable_storage(context: &TestContext, plugin: &Plugin) -> Result<()> {
     context.kubectl(&["create", "service", "clusterip", "s3", "--tcp=9000", "-n", &plugin.namespace]).await?;
     for (endpoint, expected) in [
@@ -167,6 +167,7 @@ async fn check_hot_slots_as_tenant(context: &TestContext, plugin: &Plugin) -> Re
     .await
 }
 
+/// Changes a password while the cluster is paused, and expects `check` to report that the nodes reject it.
 async fn check_unapplied_password(context: &TestContext, plugin: &Plugin, cluster: &Cluster) -> Result<()> {
     patch(cluster, json!({ "spec": { "paused": true } })).await?;
     wait_for_finding(context, plugin, "the cluster is paused").await?;

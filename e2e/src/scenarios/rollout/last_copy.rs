@@ -100,6 +100,7 @@ async fn wait_for_advice(cluster: &Cluster, advice: &str) -> Result<()> {
     cluster.wait_for_status(&format!("the advice to {advice}"), LIMIT, advises).await.map(drop)
 }
 
+/// Checks that a disruption budget prevents the eviction of `pod`.
 async fn ensure_refused(cluster: &Cluster, pod: &str) -> Result<()> {
     match cluster.pod_api().evict(pod, &EvictParams::default()).await {
         Err(kube::Error::Api(status)) if status.message.contains("disruption budget") => Ok(()),

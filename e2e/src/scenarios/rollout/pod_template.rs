@@ -163,7 +163,7 @@ pub(crate) async fn run_planned_failover(context: &TestContext, cluster: &Cluste
     Ok(())
 }
 
-/// Gives each worker a zone for the duration of the test.
+/// Labels each worker with its own zone, runs `check_zone_pinning`, and removes the labels.
 async fn in_zones(context: &TestContext) -> Result<()> {
     let workers = context.workers().await?;
     let zone = |worker: &str| format!("zone-of-{worker}");

@@ -32,11 +32,11 @@ const OLD_IMAGE: &str = "docker.io/valkey/valkey:9.1.2";
 const NEW_IMAGE: &str = "docker.io/valkey/valkey:9.1";
 /// Timeout for the status to report why members cannot be scheduled.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
-/// A short grace period, in seconds. A terminating member that cannot be replaced keeps serving until 15
-/// s before the period ends.
+/// A short grace period, in seconds, which the operator raises to its minimum of 30 s. A terminating member
+/// that cannot be replaced keeps serving until 15 s before the period ends.
 const SHORT_GRACE: u16 = 20;
-/// The minimum time that a terminating member without a replacement keeps serving: 5 s of `SHORT_GRACE`,
-/// minus up to 1 s because its clock counts whole seconds.
+/// A lower bound on how long a terminating member without a replacement keeps serving: `SHORT_GRACE` minus 15
+/// s, minus 1 s because the preStop hook counts whole seconds.
 const MIN_TERMINATION_WAIT: Duration = Duration::from_secs(4);
 
 fn spec(image: &str) -> Value {

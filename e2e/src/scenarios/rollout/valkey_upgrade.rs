@@ -195,7 +195,8 @@ async fn check_image_without_shell(context: &TestContext, cluster: &Cluster) -> 
         ensure!(began.elapsed() < LIMIT, "the failed Pod was not retried");
         tokio::time::sleep(TICK).await;
         let now = cluster.uids().await?;
-        // Only the six members must remain. The replacement with the previous bad image is deleted.
+        // `before` has seven Pods. The six members must remain, but the replacement with the nonexistent
+        // image is deleted.
         let left = before.intersection(&now).count();
         ensure!(left >= 6, "only {left} of the original members remain");
         seen.extend(now);

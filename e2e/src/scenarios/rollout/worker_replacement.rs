@@ -70,11 +70,11 @@ async fn replace_worker(
     load.mark("drained and removed");
     remove(context, sandbox, old).await?;
     let removed = began.elapsed();
-    ensure!(members_on(&cluster, old.0).await? == 0, "members are still on {}", old.0);
+    ensure!(count_members_on(&cluster, old.0).await? == 0, "members are still on {}", old.0);
     load.flowing().await?;
     cluster.wait_healthy(3, 1, LIMIT).await?;
     cluster.ready(began, LIMIT).await?;
-    let moved = members_on(&cluster, new.0).await?;
+    let moved = count_members_on(&cluster, new.0).await?;
     ensure!(moved > 0, "the new worker got no member");
     context.say(format_args!(
         "{} drained and removed in {:.1} s; the new worker {} has {moved} members",
@@ -86,6 +86,6 @@ async fn replace_worker(
 }
 
 /// Returns the number of members on a worker.
-async fn members_on(cluster: &Cluster, worker: &str) -> Result<usize> {
+async fn count_members_on(cluster: &Cluster, worker: &str) -> Result<usize> {
     Ok(cluster.workers().await?.into_values().filter(|w| w == worker).count())
 }

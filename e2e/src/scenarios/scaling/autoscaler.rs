@@ -39,9 +39,9 @@ const SHARDS_UNDER_LOAD: u16 = 5;
 const REQUEST_MILLICORES: u32 = 200;
 /// The target CPU utilisation, as a percentage of the request.
 const TARGET_PERCENT: u32 = 60;
-/// The total load in millicores, including the servers' other work: 1.6 times the target. If the
-/// autoscaler first stops at four shards, they are still 20% over target, well beyond its 10%
-/// tolerance.
+/// The total load in millicores, including the servers' other work: 1.6 times the CPU target of `MIN_SHARDS`
+/// primaries. If the autoscaler first stops at four shards, they are still 20% over target, well beyond its
+/// 10% tolerance.
 const LOAD_MILLICORES: u32 = MIN_SHARDS as u32 * REQUEST_MILLICORES * TARGET_PERCENT * 160 / 10_000;
 /// Timeout for the metrics server's first results, which take two kubelet scrapes.
 const METRICS_TIMEOUT: Duration = Duration::from_mins(3);

@@ -94,7 +94,7 @@ async fn check_pod_loss_keeps_keys(context: &TestContext, cluster: &Cluster) -> 
     Ok(())
 }
 
-/// Checks that scaling keeps the keys when the flag is off.
+/// Checks that scaling keeps the keys when `purgeKeysOnRebalance` is off.
 async fn check_without_purge(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let before = count_keys(cluster).await?;
     cluster.change(spec(2, false, Some(OTHER_IMAGE))).await?;

@@ -81,7 +81,8 @@ fn spec(shards: u16, memory: &str) -> Value {
     json!({ "shards": shards, "replicas": 0, "config": { "maxmemory": memory } })
 }
 
-/// Whether the status rejects the scale-in, and reports how many bytes a remaining shard needs and has available.
+/// Whether the status rejects the scale-in, and reports how much memory a remaining shard needs and how much
+/// it has.
 fn is_rejected(cr: &ValkeyCluster) -> bool {
     let reports_sizes = |message: &str| {
         ["shard 0 needs", "bytes of free memory", "bytes under maxmemory"].iter().all(|w| message.contains(w))

@@ -81,6 +81,8 @@ async fn measure_overhead(context: &TestContext, cluster: &Cluster, shards: u16)
     let known: Vec<SocketAddr> = cluster.addresses().await?.into_values().collect();
     let began = Instant::now();
     kubectl_scale(context, cluster, shards).await?;
+    // When the operator's overhead starts to count: at once for a scale-in, otherwise once the new shard can
+    // accept writes.
     let started = async {
         if shards < 4 {
             return Ok(began);
@@ -112,7 +114,8 @@ async fn measure_overhead(context: &TestContext, cluster: &Cluster, shards: u16)
     Ok(())
 }
 
-/// Changes the number of shards under a write load, which loses no write and has no long gap.
+/// Changes the number of shards under write load. Checks that no write is lost and no gap exceeds
+/// `MAX_WRITE_GAP`.
 async fn scale_under_load(context: &TestContext, cluster: &Cluster, shards: u16) -> Result<()> {
     let load = Load::start(context, cluster).await?;
     let scaled = Instant::now();

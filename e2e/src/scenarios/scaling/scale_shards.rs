@@ -37,8 +37,8 @@ const NEW_IMAGE: &str = "docker.io/valkey/valkey:9.1.2";
 async fn run(context: &TestContext) -> Result<()> {
     let databases = json!({ "config": { "cluster-databases": "16" } });
     change_shards(context, "jobs", databases, (3, &[4, 3]), None).await?;
-    // CI skips this. The scale-in above already migrates key by key because of the second database, and
-    // the `scale_out_3_to_4` script covers a key-by-key scale-out on real processes.
+    // CI skips this, because it covers key-by-key migration elsewhere: in the scale-in above, which has keys
+    // in a second database, and by running the simulation script `scale_out_3_to_4` on real processes.
     for _ in 0..context.times(0, 1) {
         let old = json!({ "image": OLD_IMAGE });
         change_shards(context, "key by key", old, (4, &[3]), Some(NEW_IMAGE)).await?;
@@ -54,8 +54,9 @@ fn spec(shards: u16, extra_fields: &Value) -> Value {
     spec
 }
 
-/// Scales from `initial_shards` to each count in `targets`. Uses `kubectl scale` unless `new_image` is
-/// set, in which case the image changes too and slots move between two versions.
+/// Scales from `initial_shards` to each count in `targets`. Uses `kubectl scale` unless `new_image` is set,
+/// in which case the image changes too and slots move between two versions. `method` labels the run in
+/// messages: "jobs" stands for atomic slot migration.
 async fn change_shards(
     context: &TestContext,
     method: &str,
@@ -88,7 +89,7 @@ async fn change_shards(
         };
         tokio::select! {
             changed = changed => drop(changed?),
-            counted = increment_forever(&cluster) => counted?,
+            counted = count_forever(&cluster) => counted?,
         }
         let healthy = began.elapsed();
         load.refresh_nodes(&cluster).await?;
@@ -124,7 +125,7 @@ async fn change_shards(
 }
 
 /// Keeps running `PFADD` and `PFCOUNT` until the future is dropped, reconnecting if a Pod disappears.
-async fn increment_forever(cluster: &Cluster) -> Result<()> {
+async fn count_forever(cluster: &Cluster) -> Result<()> {
     loop {
         if functions_and_databases::keep_counting(cluster).await.is_err() {
             tokio::time::sleep(TICK).await;

@@ -58,7 +58,7 @@ fn spec(shards: u16, replicas: u16) -> Value {
     json!({ "shards": shards, "replicas": replicas })
 }
 
-/// Scales the cluster as a user does, and waits for the result.
+/// Runs `kubectl scale`, and waits for the result.
 async fn scale_and_wait(context: &TestContext, cluster: &Cluster, load: &Load, shards: u16) -> Result<()> {
     let began = Instant::now();
     kubectl_scale(context, cluster, shards).await?;

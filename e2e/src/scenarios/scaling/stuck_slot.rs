@@ -70,8 +70,8 @@ async fn run(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-/// Leaves the slot half-migrated, as a migration would that did not check key sizes first. The `heavy`
-/// key is too large to move back.
+/// Puts the slot in mid-migration, as if key sizes had not been checked first. Creates the keys `small` and
+/// `heavy` on the target. `heavy` is too large to move back to the source.
 async fn half_migrate_slot(cluster: &Cluster, small: &str, heavy: &str) -> Result<()> {
     patch(cluster, json!({ "spec": { "paused": true } })).await?;
     let is_paused = |cr: &ValkeyCluster| {

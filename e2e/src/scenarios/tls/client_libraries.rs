@@ -62,7 +62,8 @@ async fn run(context: &TestContext) -> Result<()> {
     report.verify(applications).await
 }
 
-/// Applies this number of shards, and replaces all Pods if `restarted` has changed.
+/// Applies a spec and waits until the cluster is healthy. `restarted` sets `spec.restartedAt`, so a new value
+/// replaces all Pods.
 async fn apply_and_wait(cluster: &Cluster, pki: &Pki, shards: usize, restarted: &str) -> Result<()> {
     let began = Instant::now();
     let networking = networking_spec(pki, "Hostname");

@@ -128,13 +128,13 @@ async fn rotation(context: &TestContext, cluster: &Cluster, pki: &Pki) -> Result
         check_new_certificate(context, cluster, pki, what).await?;
     }
     let what = "certificate and CA rotation";
-    // These failures are expected. A node rejects the new files until the kubelet has mounted them, and
-    // the operator retries to find out when that has happened.
+    // Failed `Configure` steps are expected. A node rejects the new files until the kubelet has mounted them,
+    // and the operator retries to find out when that has happened.
     failures.ensure_none_since(context, what, Some(r#"step="Configure""#)).await?;
     load.stop_and_check(context, what, 2, MAX_WRITE_GAP).await
 }
 
-/// Returns the Secret that the operator gives to the nodes.
+/// Returns the operator's Secret with the certificates that the nodes use, as opposed to the user's Secret.
 async fn node_secret(context: &TestContext, cluster: &Cluster) -> Result<Secret> {
     let secrets: Api<Secret> = Api::namespaced(context.client.clone(), &cluster.namespace);
     Ok(secrets.get(&labels::certificates_name(&cluster.name)).await?)

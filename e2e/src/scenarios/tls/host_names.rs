@@ -211,6 +211,7 @@ struct HostnameClient {
     /// The host name of each slot's owner.
     owners: BTreeMap<u16, String>,
     open: BTreeMap<String, Connection>,
+    /// The client stops when this channel's sender is dropped.
     stopped: watch::Receiver<()>,
     /// The number of acknowledged writes.
     written: u64,
@@ -236,7 +237,7 @@ impl HostnameClient {
         }
     }
 
-    /// Writes to each third of the slots in turn, until the sender is dropped.
+    /// Writes to one slot of each of the three shards in turn, until the `stopped` channel closes.
     async fn run(mut self) -> Self {
         for (slot, value) in [1000, 7000, 13000].into_iter().cycle().zip(0_u64..) {
             let key = format!("named:{{{}}}", tag_for(slot));

@@ -193,12 +193,14 @@ struct WriteStats {
 struct Writer {
     /// The connection settings for plain text and for TLS, in that order.
     transports: [Access; 2],
+    /// The index in `transports` to use for new connections.
     transport: usize,
     /// The index in `transports` that the last acknowledged write used.
     last_transport: watch::Sender<usize>,
     seeds: watch::Receiver<Vec<IpAddr>>,
     map: Option<SlotMap>,
     open: BTreeMap<SocketAddr, Connection>,
+    /// The last acknowledged value of each counter, by key.
     acked: BTreeMap<String, u64>,
     stats: WriteStats,
 }
@@ -287,7 +289,8 @@ impl Writer {
     }
 }
 
-/// Returns the slot owners that this node reports over this transport.
+/// Returns the slot owners that the node at `ip` reports. Passes the `transport` index through, so that the
+/// caller knows which transport worked.
 async fn fetch_slot_map(transport: usize, access: &Access, ip: IpAddr) -> Result<(SlotMap, usize)> {
     let mut node = Connection::open(access, SocketAddr::new(ip, CLIENT_PORT), TIMEOUT).await?;
     let reply = node.call(&["CLUSTER", "SLOTS"], TIMEOUT).await?;
