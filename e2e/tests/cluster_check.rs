@@ -1,5 +1,5 @@
-//! Tests the cluster check against healthy and broken clusters of real Valkey processes, for every
-//! version.
+//! Tests `ClusterCheck` and the redundancy sampler against healthy and broken clusters of real Valkey
+//! processes.
 
 #![allow(
     clippy::unwrap_used,

@@ -35,7 +35,7 @@ use common::{REPLY_TIMEOUT, all_versions, call_node, run_alone, wait_until};
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(1);
 const PASSWORD: &str = "0123456789abcdef";
 
-/// Starts two servers on which `user` has all its permissions except `omitted`.
+/// Starts two servers on which `user` has all its permissions except `omitted`, which may be empty.
 fn servers(root: &ValkeyRoot, user: &str, omitted: &str, config_lines: &str) -> Processes {
     let rules: Vec<&str> = user_permissions(user).filter(|permission| *permission != omitted).collect();
     let acl = format!("user default on nopass ~* &* +@all\nuser {user} on >{PASSWORD} {}\n", rules.join(" "));
@@ -55,6 +55,7 @@ async fn acl_denials(node: SocketAddr, user: &str) -> Vec<String> {
     log.items().unwrap().iter().filter_map(entry).collect()
 }
 
+/// Connects as the operator's user.
 async fn operator(addr: SocketAddr) -> Box<dyn Node> {
     let (username, password) = (Some(OPERATOR_USER.to_owned()), Some(PASSWORD.to_owned()));
     FredConnector
@@ -111,6 +112,8 @@ async fn operator_needs_every_permission() {
     }
 }
 
+/// Checks that the operator is denied a command or key without the permission `omitted`. If `omitted` is
+/// empty, nothing may be denied.
 async fn check_operator_without(root: &ValkeyRoot, omitted: &str) {
     let servers = servers(root, OPERATOR_USER, omitted, "");
     let (first_node, second_node) = (servers.addr(0), servers.addr(1));

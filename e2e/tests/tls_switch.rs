@@ -157,6 +157,7 @@ async fn switches_to_tls_and_back() {
         let before = cluster.snapshot().await;
 
         let mut client = connect_plaintext(cluster.address(0)).await.expect("plaintext should be accepted");
+        // Switch only half of the nodes, as if the operator had crashed halfway through.
         cluster.switch(&all_nodes[..3], TlsMode::Tls).await;
         assert!(
             client.call(&["PING"], PLAINTEXT_TIMEOUT).await.is_err(),

@@ -92,8 +92,8 @@ async fn clean_run_loses_nothing_and_removes_keys() {
     let _alone = run_alone().await;
     let processes = formed_cluster(THREE_SHARDS).await;
     let mut options = Options::new(vec![processes.addr(4).to_string()]);
-    // With a custom connector, the client library connects through the write checker's relays. This covers the
-    // path that is used for nodes in another network namespace.
+    // With a custom connector, the client library connects through the write checker's local TCP relays. This
+    // covers the path that is used for nodes in another network namespace.
     options.access = Access::through(direct_connector());
     options.client_lanes = 3;
     let handle = start(options).await;
@@ -148,6 +148,7 @@ async fn flush_reports_exact_loss() {
     assert_eq!(report.lost(), u64::try_from(stored).unwrap(), "{}", report.summary());
     assert_eq!((report.judged.lost_at_most, client.lost_at_most), (report.judged.lost, client.lost));
     assert!(client.lost > 0, "client lane losses must be counted too: {}", report.summary());
+    // Four of the twelve plain lanes write to the flushed shard.
     assert_eq!(live_regressions, 4, "the loss should be detected while the write checker runs");
     let flushed = shard_reports(&report, THREE_SHARDS, 1);
     let flushed_at_ms = report.mark_ms("flush").unwrap();

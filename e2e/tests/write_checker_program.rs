@@ -77,6 +77,7 @@ async fn stops_on_duration_signal_or_command() {
         timed_report.summary()
     );
 
+    // The program prints "flowing" once its writes are being acknowledged.
     let mut by_signal = program(&base_args).spawn().unwrap();
     wait_for_stderr(&mut by_signal, "flowing: ").await;
     let pid = Pid::from_raw(i32::try_from(by_signal.id().unwrap()).unwrap());

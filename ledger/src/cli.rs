@@ -141,6 +141,7 @@ impl Cli {
         let mut commands = self.stdin.then(|| BufReader::new(tokio::io::stdin()).lines());
         let mut status_tick = interval(Duration::from_secs(1));
         let mut has_started = false;
+        // Pending `flowing NAME` commands. Each waits for a new acknowledged write on every plain lane.
         let mut flowing_waits: FuturesUnordered<BoxFuture<'_, (String, Result<()>)>> =
             FuturesUnordered::new();
         eprintln!("writing on {} plain and {} client lanes", self.lanes, self.client_lanes);
@@ -206,6 +207,7 @@ async fn next_line(commands: &mut Option<Lines<BufReader<Stdin>>>) -> Option<Str
     }
 }
 
+/// Handles `mark NAME`, which adds a named timestamp to the report. Prints a hint for unknown commands.
 fn run_command(handle: &WriteCheckerHandle, line: &str) {
     match line.split_once(' ') {
         Some(("mark", name)) if !name.trim().is_empty() => {

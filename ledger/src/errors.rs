@@ -35,7 +35,8 @@ pub enum ErrorKind {
     Other,
 }
 
-/// The code of the synthetic error for a write that too few replicas confirmed in time.
+/// The first word of the error reply that the write checker itself creates when too few replicas confirm a
+/// write in time.
 pub(crate) const UNCONFIRMED: &str = "UNCONFIRMED";
 
 impl ErrorKind {
@@ -87,7 +88,7 @@ impl Errors {
         }
     }
 
-    /// Merges in another lane's errors.
+    /// Adds the counts and messages of `other`.
     pub fn merge(&mut self, other: &Self) {
         for (kind, count) in &other.by_kind {
             *self.by_kind.entry(*kind).or_default() += count;

@@ -47,7 +47,7 @@ pub struct WriteCheckerHandle {
     lanes: Vec<LiveLane>,
     plain: Vec<JoinHandle<PlainLane>>,
     client: Vec<JoinHandle<ClientLane>>,
-    /// Measures this process's own scheduling delays.
+    /// Measures this process's own scheduling delays, which lengthen gaps but are not caused by the cluster.
     delay_task: Option<JoinHandle<Control>>,
     marks: Mutex<Vec<Mark>>,
     stop: CancellationToken,
@@ -127,8 +127,8 @@ impl WriteCheckerHandle {
         Ok(())
     }
 
-    /// Creates a lane's recorder and returns it with the time of the lane's first write. Lanes of the
-    /// same kind are staggered across one write interval.
+    /// Creates a lane's recorder and returns it with the time when the lane's first write is due. The `count`
+    /// lanes of the same kind are staggered across one write interval.
     fn start_recorder(&mut self, lane: &Lane, count: u16) -> Result<(Recorder, Instant)> {
         let interval = self.options.interval();
         let phase = interval * u32::from(lane.index) / u32::from(count.max(1));

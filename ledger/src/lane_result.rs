@@ -47,7 +47,7 @@ pub(crate) struct Regression {
 /// Write statistics for one connection and its counter field.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct ConnectionStats {
-    /// Acknowledged writes that the counter should still contain.
+    /// The number of acknowledged writes that have not been found lost.
     retained: u64,
     /// The counter's last acknowledged value.
     last: u64,
@@ -201,6 +201,8 @@ impl LaneRecord {
         sums
     }
 
+    /// Records the time from the last acknowledged write to `at`, minus the write interval, as a gap. `open`
+    /// means that the run ended during the gap.
     fn close_gap(&mut self, at: Duration, open: bool) {
         let length = at.saturating_sub(self.last_ack).saturating_sub(self.interval);
         let errors = std::mem::take(&mut self.errors_since_ack);
@@ -226,7 +228,7 @@ impl LaneRecord {
 }
 
 impl ConnectionStats {
-    /// Counts as lost the acknowledged writes that a counter which fell to `value` can no longer contain.
+    /// Records that the counter fell to `value`. Any retained writes in excess of `value` are lost.
     fn record_rollback(&mut self, value: u64) {
         let newly_lost = self.retained.saturating_sub(value);
         self.lost += newly_lost;

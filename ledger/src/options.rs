@@ -39,7 +39,7 @@ pub struct Options {
     pub copies: u16,
     /// The connection and command timeout for plain lanes.
     pub timeout: Duration,
-    /// Gaps shorter than this are not listed.
+    /// The minimum length of a gap between acknowledged writes for the report to list it.
     pub floor: Duration,
     /// The timeout for reading the counters back at the end.
     pub read_back_timeout: Duration,
@@ -120,9 +120,9 @@ impl Options {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LaneKind {
-    /// Uses the write checker's own routing. All limits apply.
+    /// Uses the write checker's own minimal cluster client. All `Limits` apply.
     Plain,
-    /// Uses a client library.
+    /// Uses a client library, as an application would. Only the limit on lost writes applies.
     Client,
 }
 

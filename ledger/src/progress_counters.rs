@@ -79,6 +79,7 @@ impl Recorder {
         self.publish();
     }
 
+    /// Records a failed write. If it was sent, `sent_field` is the hash field that it tried to increment.
     pub(crate) fn failed(&mut self, kind: ErrorKind, message: &str, sent_field: Option<u32>) {
         self.record.failed(kind, message, sent_field);
         if kind == ErrorKind::Other && sent_field.is_some() {
@@ -94,6 +95,7 @@ impl Recorder {
         self.publish();
     }
 
+    /// Copies the longest gap, and whether a counter in Valkey went backwards, to the progress counters.
     fn publish(&self) {
         let longest = u64::try_from(self.record.longest_gap.as_micros()).unwrap_or(u64::MAX);
         self.counters.longest_gap_us.store(longest, Ordering::Relaxed);
@@ -106,7 +108,8 @@ impl LiveLane {
         Self { lane, counters: Arc::default() }
     }
 
-    /// Returns the first rejection, unless the lane has had a write acknowledged.
+    /// Returns the error with which a server first rejected a write, unless the lane has had a write
+    /// acknowledged.
     pub(crate) fn first_refusal(&self) -> Option<&String> {
         self.counters.refusal.get().filter(|_| self.acked() == 0)
     }

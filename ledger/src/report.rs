@@ -114,9 +114,9 @@ pub struct LaneReport {
     pub unread: Option<String>,
     /// The longest gap.
     pub longest_gap_ms: f64,
-    /// The number of gaps. `gaps` contains the first ten thousand.
+    /// The number of gaps that reached the minimum length, `Options::floor`.
     pub gap_count: u64,
-    /// The gaps.
+    /// The first 10,000 of those gaps.
     pub gaps: Vec<GapReport>,
     /// Counters that went backwards.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -184,8 +184,8 @@ impl WriteReport {
         self.marks.iter().find(|mark| mark.name == name).map(|mark| mark.at_ms)
     }
 
-    /// Summarises the plain lanes between two offsets in milliseconds. Gaps below the minimum
-    /// length are not included.
+    /// Summarises the plain lanes between two offsets in milliseconds. Gaps shorter than `Options::floor` are
+    /// not included.
     pub fn window(&self, from_ms: f64, to_ms: f64) -> Window {
         let overlaps = |gap: &&GapReport| gap.start_ms <= to_ms && gap.start_ms + gap.length_ms >= from_ms;
         let gaps: Vec<_> = self.plain().flat_map(|lane| lane.gaps.iter().filter(overlaps)).collect();

@@ -117,6 +117,8 @@ fn name(lane: &LaneReport) -> String {
     }
 }
 
+/// Formats a count of lost writes, as a range if it is uncertain. `unread` means that the final read-back of
+/// the counters failed, so more may be lost.
 fn format_loss(lost: u64, at_most: u64, unread: bool) -> String {
     match (unread, at_most > lost) {
         (true, _) => format!("{lost} + unread"),

@@ -81,7 +81,8 @@ impl StalledLanes {
         StallGuard(Arc::clone(self))
     }
 
-    fn exists(&self) -> bool {
+    /// Returns whether any lane is stalled.
+    fn any_stalled(&self) -> bool {
         self.lanes.load(Ordering::Relaxed) > 0
     }
 }
@@ -127,9 +128,12 @@ pub(crate) struct Topology {
     hints: watch::Sender<Hint>,
     stalled: Arc<StalledLanes>,
     redirects: (mpsc::UnboundedSender<SocketAddr>, mpsc::UnboundedReceiver<SocketAddr>),
+    /// Nodes without a pending request, in the order in which they will be queried.
     idle: VecDeque<Node>,
+    /// All polled nodes, with or without a pending request.
     known: BTreeSet<SocketAddr>,
     in_slot_map: BTreeSet<SocketAddr>,
+    /// Pending node queries and seed lookups.
     running: FuturesUnordered<BoxFuture<'static, TaskResult>>,
     last_reply_at: Option<Instant>,
     last_failure: watch::Sender<String>,
@@ -196,7 +200,7 @@ impl Topology {
     }
 
     fn poll_interval(&self) -> Duration {
-        match (self.stalled.exists(), self.last_reply_at) {
+        match (self.stalled.any_stalled(), self.last_reply_at) {
             (true, _) => FAST_INTERVAL,
             (false, None) => 10 * FAST_INTERVAL,
             (false, Some(_)) => IDLE_INTERVAL,
@@ -292,6 +296,7 @@ async fn query_node(
     TaskResult::Queried(node, result)
 }
 
+/// Returns the slot owners that `node` reports, and the addresses of all primaries and replicas in its reply.
 async fn fetch_slot_map(
     node: &mut Node,
     access: &Access,
@@ -349,8 +354,8 @@ mod tests {
         let stalled = Arc::new(StalledLanes::default());
         let (a, b) = (stalled.enter(), stalled.enter());
         drop(a);
-        assert!(stalled.exists());
+        assert!(stalled.any_stalled());
         drop(b);
-        assert!(!stalled.exists());
+        assert!(!stalled.any_stalled());
     }
 }

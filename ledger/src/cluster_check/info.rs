@@ -1,4 +1,4 @@
-//! Parses the replication, loading and cluster state from `INFO` and `CLUSTER INFO` replies.
+//! Splits `INFO` and `CLUSTER INFO` replies into fields, and parses a node's replication and loading state.
 
 use std::collections::BTreeMap;
 

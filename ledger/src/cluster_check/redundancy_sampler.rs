@@ -56,9 +56,9 @@ pub struct SecondSummary {
     pub second: u64,
     /// The lowest number of in-sync nodes in each shard in this second, including the primary.
     pub copies: BTreeMap<String, usize>,
-    /// The lowest number of covered slots in this second.
+    /// The lowest number of slots with exactly one responsive owner in this second.
     pub covered: usize,
-    /// Whether the cluster was formed in all samples of this second.
+    /// Whether all nodes responded, saw each other as healthy, and agreed on roles and slots in every sample.
     pub formed: bool,
 }
 
@@ -164,6 +164,7 @@ impl SamplerTask {
         index + 1 == samples.len()
     }
 
+    /// Returns the nodes to query: the seeds and, if `follow` is set, the peers listed in the latest check.
     fn nodes(&self) -> BTreeSet<SocketAddr> {
         let mut nodes: BTreeSet<_> = self.seeds.borrow().iter().copied().collect();
         if let Some(map) = &self.follow {

@@ -53,6 +53,7 @@ fn check(nodes: &BTreeMap<usize, NodeFacts>) -> ClusterCheck {
     ClusterCheck { seen: seen.collect() }
 }
 
+/// Returns the problems reported after `change` is applied to a healthy cluster's replies.
 fn problems(change: impl FnOnce(&mut BTreeMap<usize, NodeFacts>)) -> Vec<String> {
     let mut nodes = healthy_nodes();
     change(&mut nodes);
@@ -80,6 +81,7 @@ fn healthy_cluster_reports_topology_without_problems() {
     let expected = Expected { shards: Some(2), replicas: Some(1), node_timeout_ms: Some(2000) };
     assert_eq!(check.problems_against(&expected), Vec::<String>::new());
     let expected = Expected { shards: Some(3), replicas: Some(2), node_timeout_ms: Some(5000) };
+    // One problem for the shard count, one per shard for its copies, and one per node for its timeout.
     assert_eq!(check.problems_against(&expected).len(), 1 + 2 + 4);
 }
 

@@ -133,6 +133,7 @@ impl ClusterCheck {
         counts
     }
 
+    /// Returns each responsive primary, with or without slots, and its own line in `CLUSTER NODES`.
     fn owners(&self) -> impl Iterator<Item = (SocketAddr, &ViewLine)> {
         self.answered().filter(|(_, _, me)| me.primary).map(|(addr, _, me)| (addr, me))
     }
@@ -296,9 +297,9 @@ fn differences(viewer: SocketAddr, addr: SocketAddr, line: &ViewLine, own_line: 
     differences
 }
 
-/// Returns whether the primary lists this replica as online. Ports are only compared if several
-/// replicas share an IP, because during a switch to TLS the announced port depends on whether the
-/// querying connection uses TLS.
+/// Returns whether the primary lists this replica as online. Ports are only compared if several replicas
+/// share an IP, because they can differ during a switch to TLS: the port that a node reports depends on
+/// whether the query used TLS.
 fn is_online(endpoint: Option<&Endpoint>, listed: &[ListedReplica]) -> bool {
     let Some(endpoint) = endpoint else { return false };
     let same_ip: Vec<_> = listed.iter().filter(|l| l.ip == endpoint.host).collect();

@@ -28,8 +28,8 @@ impl fmt::Display for Endpoint {
 }
 
 impl Endpoint {
-    /// Parses `host:port`, splitting at the last colon and stripping IPv6 brackets. An empty host
-    /// refers to the replying node, `sender_host`.
+    /// Parses `host:port`, splitting at the last colon and stripping IPv6 brackets. An empty or `?` host is
+    /// replaced by `sender_host`, the host of the replying node.
     pub fn read(text: &str, sender_host: &str) -> Option<Self> {
         let (host, port) = text.rsplit_once(':')?;
         let host = host.trim_start_matches('[').trim_end_matches(']');
@@ -138,8 +138,8 @@ pub fn key_slot(key: &str) -> u16 {
     crc16::State::<crc16::XMODEM>::calculate(hashed.as_bytes()) % SLOTS
 }
 
-/// Returns the smallest decimal number that hashes to this slot. The search takes about 16,000
-/// attempts, or a few milliseconds.
+/// Returns a hash tag for this slot: the smallest decimal number that hashes to it. The search takes about
+/// 16,000 attempts, or a few milliseconds.
 pub fn tag_for(slot: u16) -> String {
     let target = slot % SLOTS;
     (0..=u32::MAX).map(|n| n.to_string()).find(|tag| key_slot(tag) == target).unwrap_or_default()

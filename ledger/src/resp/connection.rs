@@ -87,7 +87,7 @@ impl Default for Access {
 }
 
 impl Access {
-    /// Uses this connector, without credentials.
+    /// Returns settings for nodes that are only reachable through `connector`, without credentials.
     pub fn through(connector: Connector) -> Self {
         Self { connector, relayed: true, ..Self::default() }
     }

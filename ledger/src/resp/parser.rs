@@ -153,6 +153,7 @@ impl Cursor<'_> {
     }
 }
 
+/// Parses the length of a bulk string or array. Returns `None` for `-1`, which means nil.
 fn length(text: &str, limit: usize) -> Result<Option<usize>, String> {
     if text == "-1" {
         return Ok(None);

@@ -1,6 +1,7 @@
 //! Client lanes, which write through the `redis` crate's cluster client with default settings, as an
-//! application would. They are reported alongside the plain lanes, but only their lost writes count
-//! towards the limits, because the library retries internally.
+//! application would. A lane is a writer for one key. Client lanes are reported alongside the plain lanes,
+//! which do their own routing, but only their lost writes count towards the limits, because the library
+//! retries internally.
 
 use std::time::Duration;
 
@@ -63,8 +64,8 @@ impl ClientLane {
     /// Writes until `stop` is cancelled. The first write is due at `due`.
     pub(crate) async fn run(mut self, mut due: Instant, stop: CancellationToken) -> Self {
         // Writes increment one field of a hash. Switch to a new field after each write with an unknown
-        // outcome, so that such a write cannot mask the loss of a later one. Plain lanes switch with each
-        // connection, but the library hides its connections.
+        // outcome, so that such a write cannot mask the loss of a later one. Plain lanes use one field per
+        // connection instead, but the library hides its connections.
         let (mut field, mut connection, mut started_at) = (1_u32, None, None);
         while !stop.is_cancelled() {
             tokio::select! {

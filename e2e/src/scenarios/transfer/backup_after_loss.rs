@@ -1,5 +1,5 @@
-//! A shard loses its only copy and later backups lack its data. The user recovers it with only the
-//! plugin's guidance.
+//! Tests recovery after a shard loses its only copy, so that later backups lack its data. The last backup
+//! before the loss must be held, and the status and the plugin must point the user to it.
 
 use std::time::Instant;
 
@@ -37,8 +37,8 @@ async fn run(context: &TestContext) -> Result<()> {
     let good = lose_shard(context, &cluster).await?;
     back_up(&cluster).await?;
     back_up(&cluster).await?;
-    let damaged = bucket.backups()?.pop().context("there is no backup")?;
-    ensure!(bucket.backups()? == [&*good, &damaged], "the storage has {:?}", bucket.backups()?);
+    let after_loss = bucket.backups()?.pop().context("there is no backup")?;
+    ensure!(bucket.backups()? == [&*good, &after_loss], "the storage has {:?}", bucket.backups()?);
     expect_output(&plugin, &["backup", "list", "demo"], "held (ShardLost)")?;
     expect_output(&plugin, &["backup", "verify", "demo", &good], "is intact")?;
     context.say(plugin.run(&["status", "demo"])?);
@@ -46,15 +46,15 @@ async fn run(context: &TestContext) -> Result<()> {
     delete_cluster(context, &cluster).await?;
     let cluster = context.apply(&namespace, "demo", spec).await?;
     let mentions_both = |cr: &ValkeyCluster| {
-        condition(cr, "Degraded").is_some_and(|c| c.message.contains(&good) && c.message.contains(&damaged))
+        condition(cr, "Degraded").is_some_and(|c| c.message.contains(&good) && c.message.contains(&after_loss))
     };
     cluster.wait_for_status("the restore of `latest` to be blocked", LIMIT, mentions_both).await?;
     context.say(plugin.run(&["status", "demo"])?);
     patch(&cluster, json!({ "spec": { "restore": { "backup": { "name": good } } } })).await?;
     before.ensure_equal(&contents_when_ready(&cluster).await?)?;
     back_up(&cluster).await?;
-    expect_output(&plugin, &["check", "demo"], &format!("newer backups up to {damaged} were skipped"))?;
-    expect_output(&plugin, &["backup", "release", "demo", &damaged], "is released")?;
+    expect_output(&plugin, &["check", "demo"], &format!("newer backups up to {after_loss} were skipped"))?;
+    expect_output(&plugin, &["backup", "release", "demo", &after_loss], "is released")?;
     ensure!(condition(&cluster.get().await?, "BackupHeld").is_none(), "a backup is still held");
 
     let newest = bucket.backups()?.pop().context("there is no backup")?;

@@ -59,8 +59,8 @@ async fn check_misconfigured_storage(
     write_secret(context, namespace, "wrong", login).await?;
     write_secret(context, namespace, "other-ca", json!({ "ca.crt": Ca::new("other")?.pem })).await?;
     let tiny_volume = BackupStorage::volume(context, namespace, "small", Some(8192)).await?;
-    // Kubernetes may not bind the claim until its next resync, which must not count against the
-    // operator.
+    // Kubernetes may take until its next periodic sync to bind the claim. Wait here, so that this time does
+    // not count towards `REPORT_TIMEOUT`.
     let bound = "--for=jsonpath={.status.phase}=Bound";
     context.kubectl(&["wait", "-n", namespace, bound, "pvc/small", "--timeout=60s"]).await?;
     let bucket_with = |field: &str, value: &str| -> Result<Value> {
@@ -102,8 +102,10 @@ async fn check_misconfigured_storage(
 /// A disruption during a backup.
 #[derive(Clone, Copy, Debug)]
 enum Interruption {
+    /// The backup Pod is deleted.
     PodDeleted,
     OperatorKilled,
+    /// Shard 0's replica, which the backup reads from, is killed.
     SourceKilled,
     PrimaryDeleted,
     ScaleIn,

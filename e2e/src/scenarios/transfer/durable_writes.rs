@@ -1,5 +1,6 @@
-//! Runs the manual's recipes for durable writes, in which `WAITAOF` confirms that a write has reached the
-//! backup bucket. Their programs and protocol are in `e2e/clients/durable/`.
+//! Runs the manual's recipes (example client programs) for durable writes, in which `WAITAOF` confirms that a
+//! write has reached the backup bucket. The programs, and the line protocol that controls them, are in
+//! `e2e/clients/durable/`.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -124,7 +125,7 @@ async fn fail_over(cluster: &Cluster) -> Result<()> {
     .await
 }
 
-/// Retries a write to each shard until it is confirmed, as an application would.
+/// Has each recipe add `member` to a set on each shard, retrying until the write is confirmed.
 async fn expect_confirmations(recipes: &mut [RecipeProgram], member: &str) -> Result<()> {
     for recipe in recipes {
         for (_, key) in KEYS {
@@ -139,7 +140,8 @@ async fn expect_confirmations(recipes: &mut [RecipeProgram], member: &str) -> Re
     Ok(())
 }
 
-/// Retries a write until its `WAITAOF` times out, since an error would not show what `WAITAOF` returns.
+/// Checks that each recipe's `WAITAOF` times out while the bucket is down. A write that fails with an error
+/// says nothing about `WAITAOF`, so it is retried.
 async fn expect_timeouts(recipes: &mut [RecipeProgram], key: &str) -> Result<()> {
     let time_out = async |recipe: &mut RecipeProgram| {
         eventually(&format!("{} to time out on {key}", recipe.name), LIMIT, async || {

@@ -29,9 +29,9 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// The forked child's delay per key, in microseconds. It makes the snapshot last until the fork guard's
-/// dead man's switch fires: commands queued on the node that abort the fork unless the guard keeps
-/// postponing them.
+/// The forked child's delay per key, in microseconds. It keeps the snapshot running until the frozen guard's
+/// dead man's switch fires. That switch is a set of commands queued on the node, which abort the fork unless
+/// the guard keeps postponing them.
 const KEY_SAVE_DELAY_US: &str = "100";
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -73,8 +73,8 @@ async fn freeze_both(context: &TestContext, namespace: &str) -> Result<()> {
     Ok(())
 }
 
-/// Freezes a process once the primary has forked, and keeps it frozen until the fork ends and writes
-/// resume.
+/// Freezes `guard`, the container that runs the fork guard, once the primary has forked, and keeps it frozen
+/// until the fork ends and writes resume.
 async fn freeze_during_fork(context: &TestContext, cluster: &Cluster, guard: &Container<'_>) -> Result<()> {
     let sandbox = context.require_sandbox("freezes processes")?;
     let state = async || {

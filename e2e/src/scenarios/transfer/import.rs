@@ -44,7 +44,7 @@ struct Source {
     nodes: Vec<SocketAddr>,
     primaries: Vec<SocketAddr>,
     writer: Pipelines,
-    /// The source's host processes. Empty if it runs in Pods.
+    /// The source's servers if they run as local processes. Empty if they run in Pods.
     servers: Vec<HostServer>,
 }
 

@@ -45,7 +45,8 @@ const LIBRARY: &str = include_str!("point_in_time/step.lua");
 /// The names of the keys that each step writes, without the hash tag prefix.
 const KEY_NAMES: [&str; 10] =
     ["last", "text", "list", "set", "sorted", "hash", "stream", "estimate", "session", "former"];
-/// The number of hash tags. Each change in the shard count migrates some of their slots.
+/// The number of hash tags that the steps cycle through. Each change in the shard count migrates some of
+/// their slots.
 const TAGS: usize = 16;
 /// The pause after each step.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -127,6 +128,7 @@ async fn change(context: &TestContext, cluster: &Cluster, image: &str) -> Result
         let name = continuous_status(&cluster.get().await?)
             .and_then(|status| status.pod)
             .context("the status names no journal Pod")?;
+        // The password rotation replaces the journal Pod with one whose name ends in `-b`.
         ensure!(name.ends_with("-b"), "the journal Pod is still {name}");
         cluster
             .pod_api()
@@ -170,6 +172,7 @@ async fn write_history(cluster: &Cluster, keep_writing: &Cell<bool>) -> Result<V
     Ok(periods)
 }
 
+/// Creates a cluster that restores to `time`. `source` is the namespace, the backup storage and the image.
 async fn restore(
     context: &TestContext,
     source: (&str, &BackupStorage, &str),
@@ -215,6 +218,7 @@ async fn undo_flush(
     delete_cluster(context, &restored).await
 }
 
+/// Replays the steps on a model cluster. At ten random steps, compares it with a restore to that step's time.
 async fn compare_random_times(
     context: &TestContext,
     source: (&str, &BackupStorage, &str),

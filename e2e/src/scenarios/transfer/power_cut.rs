@@ -29,7 +29,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 /// Hash tags, one for each of three shards.
 const TAGS: [&str; 3] = ["b", "c", "a"];
-/// The maximum window of acknowledged writes that may be lost without `WAITAOF`.
+/// A writer that does not use `WAITAOF` may lose at most this much time's worth of acknowledged writes.
 const MAX_LOSS_WINDOW: Duration = Duration::from_secs(2);
 /// Timeout for a reply. A writer stops once its node has been unresponsive for this long.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(12);
@@ -46,8 +46,8 @@ async fn run(context: &TestContext) -> Result<()> {
     let initial = Contents::of(&cluster).await?;
     for round in 0..context.times(1, 10) {
         wait_for_journal(&cluster).await?;
-        // `WAITAOF` also flushes other clients' writes to the backup, which would hide how many of them
-        // can be lost. So the writers that use it stop early in every second round.
+        // `WAITAOF` also flushes other clients' writes to the backup, which would hide how many of those can
+        // be lost. In every second round, the `WAITAOF` writers therefore stop before the outage.
         run_power_outage(context, &cluster, round % 2 == 0).await?;
         initial.ensure_subset_of(&contents_when_ready(&cluster).await?)?;
     }
@@ -129,8 +129,8 @@ async fn count_up(
     Ok(())
 }
 
-/// Checks that no confirmed write was lost. Returns the number of confirmed writes, and the longest
-/// window of unconfirmed writes that any counter lost.
+/// Checks that no confirmed write was lost. Returns the number of confirmed writes, and the longest time
+/// between any counter's first and last lost write.
 async fn check_counters(
     cluster: &Cluster,
     counters: &[(String, bool, Acknowledged)],

@@ -68,6 +68,7 @@ async fn restore_after_balancing(context: &TestContext) -> Result<()> {
     };
     let cluster = context.apply(&namespace, "demo", manifest(2, false)).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
+    // Each hash tag stands for one tenant of the application.
     let tenants = BulkData::of(Values::Strings(1000)).in_shard(&cluster, 0).await?.in_tags(60);
     let tenants = tenants.fill(&cluster, Level::Bytes(50_000_000)).await?;
     let is_balanced = |cr: &ValkeyCluster| {

@@ -185,6 +185,7 @@ impl RewindTest<'_> {
         self.expect_keys(true, |write| write.sent > second_rewind_at).await
     }
 
+    /// Waits until the application has had a write acknowledged that it sent more than `duration` from now.
     async fn write_for(&self, duration: Duration) -> Result<()> {
         let until = now().plus_ms(duration.as_millis().try_into()?);
         eventually("the application to write", LIMIT, async || {
@@ -197,6 +198,8 @@ impl RewindTest<'_> {
         .await
     }
 
+    /// Rewinds to `to` with the plugin, and kills the victim if there is one. Returns the time to rewind to
+    /// in order to undo this rewind.
     async fn rewind(&self, number: i64, to: Moment) -> Result<Moment> {
         let (context, cluster) = (self.context, self.cluster);
         self.plugin.run(&["rewind", "demo", "--to", &to.rfc_3339(), "--yes", "--no-wait"])?;

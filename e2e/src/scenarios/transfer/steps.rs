@@ -40,7 +40,7 @@ pub(crate) async fn patch(cluster: &Cluster, body: Value) -> Result<()> {
     Ok(())
 }
 
-/// Returns the named condition if it reflects the current generation.
+/// Returns the named status condition if it reflects the current generation.
 pub(crate) fn condition<'a>(cr: &'a ValkeyCluster, name: &str) -> Option<&'a Condition> {
     let conditions = &cr.status.as_ref()?.conditions;
     conditions.iter().find(|c| c.type_ == name && c.observed_generation == cr.metadata.generation)
