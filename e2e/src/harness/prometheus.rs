@@ -30,7 +30,7 @@ const TARGETS: &str = "operator.json";
 /// The scrape interval, which is also the scrape timeout. It must exceed one second, which is how long
 /// the operator waits for a dead node during a scrape.
 const SCRAPE_INTERVAL: &str = "2s";
-/// Minimum duration in a sped-up expression or `for` clause, in milliseconds. Like the one-minute minimum
+/// Minimum for a shortened duration in an expression or `for` clause, in milliseconds. Like the one-minute minimum
 /// in production, it spans three scrapes, so that no alert or range depends on a single sample.
 const MIN_DURATION_MS: u32 = 5000;
 /// The rule evaluation interval.
@@ -147,8 +147,8 @@ impl Prometheus {
     /// If Prometheus does not answer, or the result is not exactly one number.
     pub(crate) async fn value(&self, expression: &str, speed: u32) -> Result<f64> {
         let result = self.get("query", &[("query", &with_shorter_times(expression, speed))]).await?;
-        let only = result.as_array().filter(|all| all.len() == 1).and_then(|_| result.pointer("/0/value/1"));
-        let number = only.and_then(|text| text.as_str()?.parse().ok());
+        let single_value = result.as_array().filter(|all| all.len() == 1).and_then(|_| result.pointer("/0/value/1"));
+        let number = single_value.and_then(|text| text.as_str()?.parse().ok());
         number.with_context(|| format!("{expression} gives {result} instead of one number"))
     }
 
@@ -193,18 +193,18 @@ pub(crate) fn monitoring_file(name: &str) -> Result<Value> {
 /// An autoscaling query from a sample manifest.
 #[derive(Debug)]
 pub(crate) struct ScalingQuery {
-    /// The autoscaler that sends it.
+    /// The autoscaler that sends the query: `HPA` or `KEDA`.
     pub(crate) sender: &'static str,
     /// The metric name, in snake case.
     pub(crate) metric: String,
-    /// The query.
+    /// The query, in `PromQL`.
     pub(crate) expression: String,
 }
 
 /// Returns the queries that the sample autoscalers would send for the given cluster.
 ///
 /// # Errors
-/// If a sample cannot be read, or uses a metric for which the adapter has no rule.
+/// If a sample cannot be read, or uses a metric for which the Prometheus Adapter has no rule.
 pub(crate) fn scaling_queries(namespace: &str, cluster: &str) -> Result<Vec<ScalingQuery>> {
     let matchers = format!(r#"valkey_namespace="{namespace}",valkey_cluster="{cluster}""#);
     let text = |value: &Value, path: &str| {
@@ -346,8 +346,8 @@ mod tests {
     fn durations_span_at_least_three_scrapes() {
         assert_eq!(with_shorter_times("1m", 60), "5000ms");
         assert_eq!(with_shorter_times("a[2m]", 60), "a[5000ms]");
-        let scrapes: u32 = SCRAPE_INTERVAL.strip_suffix('s').unwrap().parse().unwrap();
-        assert!(MIN_DURATION_MS > 2 * scrapes * 1000);
+        let interval_secs: u32 = SCRAPE_INTERVAL.strip_suffix('s').unwrap().parse().unwrap();
+        assert!(MIN_DURATION_MS > 2 * interval_secs * 1000);
     }
 
     #[test]

@@ -28,7 +28,8 @@ use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
 const PROBE_INTERVAL: Duration = Duration::from_secs(3);
 /// How long attempts may keep failing while the status is healthy.
 const FAILURE_TOLERANCE: Duration = Duration::from_secs(15);
-/// Maximum Lease age, in seconds. Beyond it, no operator is active and the status may be stale.
+/// Maximum time since the Lease was renewed, in seconds. After that, the operator counts as inactive and the
+/// status may be stale.
 const MAX_LEASE_AGE_SECS: i64 = 5;
 
 /// Watches a scenario's clusters. It runs in its own task, since scenarios may block their thread.
@@ -101,15 +102,15 @@ async fn healthy_spec(client: &Client, cluster: &Cluster) -> Option<Desired> {
 /// Tests writes by deleting a nonexistent key on each primary, which leaves the scenario's data
 /// untouched.
 async fn write_to_all_shards(client: &Client, cluster: &Cluster, spec: &Desired) -> Result<()> {
-    let entry = endpoint(client, cluster).await?;
+    let seed_address = endpoint(client, cluster).await?;
     let lacks_login = spec.users.contains_key("default") && cluster.login.password.is_none();
     if lacks_login || spec.template.tls.is_some() != cluster.pki.is_some() {
         // The scenario has not registered the credentials or TLS settings needed to connect.
         return Ok(());
     }
-    let slots = Server::at(cluster, entry).await?.call(&["CLUSTER", "SLOTS"]).await?;
-    let map = SlotMap::read(&slots, &entry.ip().to_string()).map_err(anyhow::Error::msg)?;
-    ensure!((0..SLOTS).all(|slot| map.of(slot).is_some()), "{entry} lists slots without an owner");
+    let slots = Server::at(cluster, seed_address).await?.call(&["CLUSTER", "SLOTS"]).await?;
+    let map = SlotMap::read(&slots, &seed_address.ip().to_string()).map_err(anyhow::Error::msg)?;
+    ensure!((0..SLOTS).all(|slot| map.of(slot).is_some()), "{seed_address} lists slots without an owner");
     let primaries: BTreeMap<&str, _> =
         map.ranges().map(|range| (range.primary.host.as_str(), range)).collect();
     for range in primaries.into_values() {
@@ -133,7 +134,7 @@ async fn endpoint(client: &Client, cluster: &Cluster) -> Result<SocketAddr> {
     }
 }
 
-/// Returns the address of a node.
+/// Resolves a node's announced IP or hostname to an address with the standard client port.
 async fn address(cluster: &Cluster, node: &Endpoint) -> Result<SocketAddr> {
     let ip = match node.host.parse() {
         Ok(ip) => ip,

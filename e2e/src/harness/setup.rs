@@ -62,7 +62,7 @@ pub async fn prepare_contexts(
     Ok(contexts)
 }
 
-/// Like [`prepare_contexts`], for a command that has one sandbox to itself.
+/// Like [`prepare_contexts`], but for a single sandbox, using the full suite's settings.
 pub(crate) async fn prepare_sandbox(name: &str, progress: &Progress) -> Result<TestContext> {
     let installation = on_sandbox(name, progress).await?;
     let context =

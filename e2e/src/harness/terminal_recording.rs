@@ -64,7 +64,7 @@ fn start_on_terminal(mut command: Command) -> Result<(Child, JoinHandle<Vec<Fram
     let terminal = openpty(&size, None).context("open a terminal")?;
     command.env("TERM", "xterm").env_remove("NO_COLOR").stdin(Stdio::null());
     command.stdout(terminal.slave.try_clone()?).stderr(terminal.slave);
-    // Consume the command, because its file descriptors would keep the terminal open after the program
+    // Drop `command` after spawning, or its file descriptors would keep the terminal open after the program
     // exits.
     let program = tokio::process::Command::from(command).kill_on_drop(true).spawn()?;
     Ok((program, tokio::task::spawn_blocking(|| read_frames(File::from(terminal.master)))))

@@ -137,7 +137,8 @@ impl Cluster {
         .await
     }
 
-    /// Waits until the resource satisfies `expected`, and returns how long that took.
+    /// Waits until the resource satisfies `expected`, and returns how long that took. `what` describes the
+    /// condition in the timeout error.
     ///
     /// # Errors
     /// On timeout. The error includes the current status.
@@ -187,12 +188,12 @@ impl Cluster {
     /// # Errors
     /// If the Pods cannot be listed.
     pub async fn addresses(&self) -> Result<BTreeMap<String, SocketAddr>> {
-        let staying = self.pods().await?.into_iter().filter(|(_, p)| p.metadata.deletion_timestamp.is_none());
+        let active_pods = self.pods().await?.into_iter().filter(|(_, p)| p.metadata.deletion_timestamp.is_none());
         let address = |p: &Pod| p.status.as_ref()?.pod_ip.as_deref()?.parse().ok();
-        Ok(staying.filter_map(|(name, p)| Some((name, SocketAddr::new(address(&p)?, CLIENT_PORT)))).collect())
+        Ok(active_pods.filter_map(|(name, p)| Some((name, SocketAddr::new(address(&p)?, CLIENT_PORT)))).collect())
     }
 
-    /// Starts tracking which Pod each stable address (a Service that a node announces) routes to.
+    /// Starts tracking which Pod each stable address routes to.
     pub(crate) async fn routes(&self) -> Result<Routes> {
         Routes::watch(&self.client, &self.namespace, &self.name).await
     }
@@ -357,6 +358,7 @@ impl Cluster {
         eventually("a primary to reply", DEFAULT_TIMEOUT, async || self.reported_primary(shard).await).await
     }
 
+    /// Queries the nodes once, and returns the Pod name of the shard's primary.
     async fn reported_primary(&self, shard: u16) -> Result<String> {
         let check = self.check().await?;
         let pods = self.pods().await?;

@@ -62,7 +62,7 @@ pub(crate) enum Level {
     Full,
 }
 
-/// A hash tag and its slot.
+/// A hash tag, which is a number in decimal, and the slot that it hashes to.
 #[derive(Clone)]
 struct Tag {
     number: u16,
@@ -76,7 +76,7 @@ pub(crate) struct BulkData {
     has_ttl: bool,
     /// Hash tags, which are assigned to the keys round robin.
     tags: Vec<Tag>,
-    /// The number of keys.
+    /// The number of keys. Raising it extends the data set without writing the new keys.
     pub(crate) count: usize,
 }
 
@@ -133,8 +133,8 @@ impl BulkData {
         match level {
             Level::Bytes(bytes) => Ok(self.count * self.bytes_per_key() >= bytes),
             Level::Percent(target) => {
-                let shares = try_join_all(primaries.iter_mut().map(percent_used)).await?;
-                Ok(shares.into_iter().any(|share| share >= target))
+                let percentages = try_join_all(primaries.iter_mut().map(percent_used)).await?;
+                Ok(percentages.into_iter().any(|percent| percent >= target))
             }
             Level::Full => {
                 let evicted = try_join_all(primaries.iter_mut().map(|p| p.info(["evicted_keys"]))).await?;

@@ -22,6 +22,7 @@ const BUILD_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// The toolchain that a program requires.
 pub(crate) struct Language {
+    /// The toolchain's name in the message for a skipped test.
     requirement: &'static str,
     /// A shell command that succeeds if the toolchain is installed.
     check: &'static str,

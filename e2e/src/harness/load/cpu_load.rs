@@ -109,14 +109,14 @@ async fn generate_load(
     let mut script_cores = 0.0;
     loop {
         let target_cores = f64::from(millicores.load(Ordering::Relaxed)) / 1000.0;
-        let (began, count, before) =
+        let (began, primary_count, before) =
             (Instant::now(), connections.len(), total_cpu_seconds(&mut connections).await);
         for _ in 0..10 {
             ticker.tick().await;
             run_on_primaries(&mut connections, script_cores * steps_per_cpu_second).await;
         }
         if let (Ok(before), Ok(after)) = (before, total_cpu_seconds(&mut connections).await)
-            && connections.len() == count
+            && connections.len() == primary_count
         {
             let used_cores = (after - before) / began.elapsed().as_secs_f64();
             script_cores = (script_cores + GAIN * (target_cores - used_cores)).clamp(0.0, 2.0 * target_cores);
@@ -142,8 +142,8 @@ async fn total_cpu_seconds(connections: &mut [(SocketAddr, Connection)]) -> Resu
     Ok(total)
 }
 
-/// Runs the script once on each connection. A failed connection is dropped, and reopened later if its
-/// node is still a primary.
+/// Runs the script once on each connection, splitting one `PERIOD`'s worth of iterations evenly among them.
+/// A failed connection is dropped, and reopened later if its node is still a primary.
 async fn run_on_primaries(connections: &mut Vec<(SocketAddr, Connection)>, steps_per_second: f64) {
     if connections.is_empty() {
         return;

@@ -16,7 +16,7 @@ use crate::harness::valkey_cluster::Cluster;
 const REPLY_TIMEOUT: Duration = Duration::from_mins(1);
 /// The number of keys of each type.
 const KEYS_PER_TYPE: usize = 200;
-/// Writes one key of each type. The size argument selects compact or large encodings.
+/// Writes one key of each type. Its size argument determines whether Valkey uses compact or large encodings.
 const WRITE_SCRIPT: &str = include_str!("every_type/write.lua");
 /// Returns a digest of everything that a client can read from a key.
 const DIGEST_SCRIPT: &str = include_str!("every_type/digest.lua");

@@ -19,6 +19,7 @@ const DATABASE: &str = "5";
 const LIBRARY: &str =
     "#!lua name=scenario\nserver.register_function('where', function(keys) return 'here' end)";
 
+/// Opens a connection to each primary.
 async fn connections(cluster: &Cluster) -> Result<Vec<Connection>> {
     let (access, addresses) = (cluster.open_access(), cluster.addresses().await?);
     let mut open = Vec::new();

@@ -66,8 +66,8 @@ impl OutageReport {
     }
 }
 
-/// Injects a fault under write load, waits until the cluster is fully replicated at the given size and
-/// Ready, and reports the results.
+/// Injects a fault under write load, waits until the cluster is Ready and fully replicated at the given
+/// size, and reports the results. `what` names the fault in the output.
 ///
 /// # Errors
 /// If the fault cannot be injected, or the cluster does not recover in time.

@@ -85,6 +85,7 @@ impl SkewedLoad {
     }
 }
 
+/// Sends pipelines until a request fails, typically because its slot has moved. `ASK` redirects are ignored.
 async fn send_until_slots_move(
     cluster: &Cluster,
     requests: Requests,
@@ -118,6 +119,7 @@ fn slots_of(skew: Skew, pipelines_sent: usize) -> impl Iterator<Item = u16> {
     skew.slots.iter().copied().cycle().take(hot).chain(cold)
 }
 
+/// Returns a fixed key that hashes to `slot`.
 fn key_in(slot: u16) -> &'static str {
     static KEYS: LazyLock<BTreeMap<u16, String>> = LazyLock::new(|| {
         let keys = (0..300_000).map(|n| format!("skewed:{n}"));

@@ -54,6 +54,7 @@ pub(crate) struct SplitBrainReport {
 struct Client {
     shard: u16,
     pod: String,
+    /// The set to which each write adds a unique value.
     key: String,
     /// Number of replicas that must confirm each write, or 0 to skip `WAIT`.
     replicas: i32,
@@ -133,7 +134,7 @@ impl SplitBrainChecker {
 
 impl Client {
     async fn run(mut self, access: Access, address: SocketAddr, stop: CancellationToken) -> Self {
-        let writing = async {
+        let write_forever = async {
             let mut attempts = 0..;
             loop {
                 // Keep retrying an unresponsive node, since its worker may come back.
@@ -143,7 +144,7 @@ impl Client {
                 tokio::time::sleep(10 * WRITE_INTERVAL).await;
             }
         };
-        stop.run_until_cancelled(writing).await;
+        stop.run_until_cancelled(write_forever).await;
         self
     }
 

@@ -39,7 +39,7 @@ const BUSY_RESYNC_GRACE: Duration = Duration::from_secs(2);
 pub(crate) const SHARED_RATE: f64 = 25.0;
 /// The sampling interval when scenarios run concurrently, an eighth of [`BUSY_RESYNC_GRACE`].
 const SHARED_INTERVAL: Duration = Duration::from_millis(250);
-/// Writes per second per connection for a light load, which measures gaps to within 20 ms.
+/// Writes per second per connection for `light_options`. At this rate, gaps are measured to within 20 ms.
 const LIGHT_RATE: f64 = 50.0;
 /// Added to the sampler's reply timeout when scenarios run concurrently. The sampler reconnects after a
 /// timeout, and with TLS that also delays subsequent replies.
@@ -83,6 +83,7 @@ impl Load {
         Self::start_with(context, cluster, cluster.access().await?, 0, true).await
     }
 
+    /// A write counts once `copies` replicas also have it. `is_light` selects the `SHARED_*` settings.
     async fn start_with(
         context: &TestContext,
         cluster: &Cluster,
@@ -202,7 +203,8 @@ pub(crate) async fn light_options(cluster: &Cluster, copies: u16) -> Result<Opti
     Ok(Options { access: cluster.open_access(), copies, rate: LIGHT_RATE, ..Options::new(nodes) })
 }
 
-/// Formats the results of the client library lanes. Only their lost writes can fail a scenario.
+/// Formats the results of the client library lanes. Their lost writes can fail a scenario, but their gaps
+/// and errors cannot.
 fn client_lane_summary(what: &str, client: &Totals) -> String {
     format!(
         "{what}, {} additional redis-rs lanes: {} acknowledged, {} lost, longest gap {:.0} ms, \
@@ -217,8 +219,8 @@ fn client_lane_summary(what: &str, client: &Totals) -> String {
 
 /// Returns the longest write gap on any plain lane outside `slots`.
 pub(crate) fn gap_outside(report: &WriteReport, slots: &Slots) -> Duration {
-    let others = report.lanes.iter().filter(|l| l.kind == LaneKind::Plain && !slots.contains(l.slot));
-    Duration::from_secs_f64(others.map(|l| l.longest_gap_ms).fold(0.0, f64::max) / 1000.0)
+    let other_lanes = report.lanes.iter().filter(|l| l.kind == LaneKind::Plain && !slots.contains(l.slot));
+    Duration::from_secs_f64(other_lanes.map(|l| l.longest_gap_ms).fold(0.0, f64::max) / 1000.0)
 }
 
 /// Checks that every shard kept `copies` copies in sync during a planned change.

@@ -59,14 +59,14 @@ pub(crate) async fn has_admission_policies(client: &Client) -> Result<bool> {
 pub(crate) async fn install_on(external: &ExternalCluster, progress: &Progress) -> Result<bool> {
     let client = external.client();
     let api: Api<Deployment> = Api::namespaced(client.clone(), NAMESPACE);
-    let requested = external.options().operator_image.as_deref();
+    let requested_image = external.options().operator_image.as_deref();
     let existing = api.get_opt(DEPLOYMENT).await?;
     let is_new = existing.is_none();
-    match (requested, existing) {
+    match (requested_image, existing) {
         (None, Some(existing)) => {
             progress.line(format_args!("using the existing operator: {}", image_of(&existing)));
         }
-        (requested, _) => {
+        (requested_image, _) => {
             let crds: Api<CustomResourceDefinition> = Api::all(client.clone());
             check_crd_ownership(crds.get_opt(ValkeyCluster::crd_name()).await?.as_ref(), external.context())?;
             let mut manifest = std::fs::read_to_string(crate::root().join(MANIFEST))?;
@@ -74,7 +74,7 @@ pub(crate) async fn install_on(external: &ExternalCluster, progress: &Progress) 
                 manifest = manifest.replace(DEFAULT_IMAGE, SANDBOX_IMAGE);
             }
             let manifest =
-                requested.map_or_else(|| manifest.clone(), |image| manifest.replace(images::OPERATOR, image));
+                requested_image.map_or_else(|| manifest.clone(), |image| manifest.replace(images::OPERATOR, image));
             let file =
                 std::env::temp_dir().join(format!("valkey-operator-install-{}.yaml", std::process::id()));
             std::fs::write(&file, manifest)?;
@@ -184,7 +184,7 @@ pub(crate) async fn operator_pods(client: &Client) -> Result<Vec<Pod>> {
     Ok(pods.list(&ListParams::default().labels(SELECTOR)).await?.items)
 }
 
-/// Returns the Pod that holds the lease.
+/// Returns the name of the Pod that holds the Lease.
 ///
 /// # Errors
 /// If no Pod holds it.

@@ -80,8 +80,8 @@ impl Failures {
         Ok(Self(counts))
     }
 
-    /// Checks that there were no failures since these counts were read. Series that contain `except`
-    /// are expected failures and are ignored.
+    /// Checks that there were no failures since these counts were read. Series that contain the text `except`
+    /// count expected failures and are ignored.
     ///
     /// # Errors
     /// If there were unexpected failures. The error lists their series.

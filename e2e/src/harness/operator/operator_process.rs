@@ -35,7 +35,7 @@ impl<'a> RestartingOperator<'a> {
         Ok(Self { sandbox, program, process, random: StdRng::seed_from_u64(seed) })
     }
 
-    /// Kills and restarts the operator `times` times, taking roughly `within` at most. Returns a
+    /// Kills and restarts the operator `times` times, after random delays that total at most `within`. Returns a
     /// description of the delays between kills, in milliseconds.
     ///
     /// # Errors

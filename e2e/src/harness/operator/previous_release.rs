@@ -13,7 +13,7 @@ use sandbox::build_cache::{Cache, copy_compiled_libraries};
 use sandbox::command::{run_with_progress, succeeds_within};
 use sandbox::progress::Progress;
 
-/// The environment variable that points to a prebuilt binary to use instead.
+/// The environment variable that names a prebuilt operator binary to use instead of building one.
 const PREBUILT_ENV_VAR: &str = "EARLIER";
 /// The commit of the first release. Every later release must be able to take over its clusters.
 pub(crate) const FIRST_RELEASE: &str = "d0e061549cd03cbbc1d03a6fc6d4316819dcb604";
@@ -37,7 +37,7 @@ pub(crate) struct EarlierBuild {
     is_release: bool,
 }
 
-/// The version that the benchmark of migrating empty slots compares against.
+/// The baseline version for the benchmark that migrates empty slots.
 pub(crate) const SLOTS_BASELINE: EarlierBuild =
     EarlierBuild { commit: "cc1a9384a4d0211686cef7838354d2f590c1e001", is_release: true };
 

@@ -98,6 +98,7 @@ async fn check_bursts_ignored(balanced: &BalancedCluster<'_>, client: &SkewedLoa
     Ok(())
 }
 
+/// Checks that removing `spec.balance` restores even slot counts and disables slot statistics.
 async fn removal_undoes_everything(balanced: &BalancedCluster<'_>) -> Result<()> {
     let cluster = &balanced.cluster;
     balanced.set(3, None).await?;

@@ -34,11 +34,12 @@ const MAX_LOAD_PERCENT: u64 = 115;
 /// The `Ready` reasons that indicate an unresponsive primary or replica.
 const UNRESPONSIVE_REASONS: [&str; 2] = ["PrimaryBusy", "MissingReplicas"];
 
-/// A cluster of three shards with one replica each, and its balancing measure.
+/// A cluster that starts with three shards of one replica each, and balances its load by `measure`.
 pub(super) struct BalancedCluster<'c> {
     pub(super) context: &'c TestContext,
     pub(super) cluster: Cluster,
     measure: Measure,
+    /// The value of `spec.resources.limits`.
     limits: Value,
 }
 
@@ -74,7 +75,7 @@ impl<'c> BalancedCluster<'c> {
         Ok(())
     }
 
-    /// Approves the proposed round under write load, and checks that the cluster stays Ready, loses no
+    /// Starts the proposed round under write load, and checks that the cluster stays Ready, loses no
     /// writes and ends up balanced. Returns the longest write gap.
     pub(super) async fn measure_round(&self) -> Result<Duration> {
         self.wait_for_unbalanced("ReportOnly").await?;
@@ -123,7 +124,7 @@ impl<'c> BalancedCluster<'c> {
         }
     }
 
-    /// Checks that no shard is far above the mean.
+    /// Checks that every shard's load is below `MAX_LOAD_PERCENT` of the mean. `when` labels the output.
     pub(super) async fn check_balanced(&self, when: &str) -> Result<()> {
         let percent = self.busiest_percent().await?;
         self.context
@@ -151,14 +152,14 @@ impl<'c> BalancedCluster<'c> {
     /// Watches the cluster, and returns it on its next update. Once a node has been unresponsive (see
     /// [`BalancedCluster::until_not_ready`]), only balance-related changes count.
     async fn until_status_changes(&self, before: &ValkeyCluster) -> ValkeyCluster {
-        let record = |cr: &ValkeyCluster| cr.status.as_ref().and_then(|status| status.balance.clone());
+        let balance_status = |cr: &ValkeyCluster| cr.status.as_ref().and_then(|status| status.balance.clone());
         let mut changes = pin!(self.changes());
         let mut saw_slow_node = false;
         loop {
             let Some(Ok(cr)) = changes.next().await else { continue };
             saw_slow_node |= condition(&cr, "Ready").is_some_and(|ready| self.reports_slow_node(ready));
             let has_changed = if saw_slow_node {
-                record(&cr) != record(before) || condition(&cr, "Unbalanced").is_some()
+                balance_status(&cr) != balance_status(before) || condition(&cr, "Unbalanced").is_some()
             } else {
                 cr.resource_version() != before.resource_version()
             };

@@ -37,7 +37,7 @@ const WRITE_INTERVAL: Duration = Duration::from_millis(200);
 const START_TIMEOUT: Duration = Duration::from_mins(3);
 /// Timeout for a publisher to reach a node.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(1);
-/// The value of the read-only keys.
+/// The value of the read-only keys, and also their name prefix.
 const CONSTANT: &str = "constant";
 
 /// A value or an error message.
@@ -80,9 +80,11 @@ impl fmt::Display for Impact {
 
 #[derive(Default)]
 struct State {
+    /// The number of requests sent so far, which is also the latest request's ID.
     requests: u64,
+    /// The reply channels of unanswered requests, by request ID.
     waiting: BTreeMap<u64, oneshot::Sender<Reply>>,
-    /// When each lane of the busy client last wrote and read.
+    /// When each lane of the busy client last completed a write and a read.
     last_success: BTreeMap<u16, Instant>,
     last_message: Option<Instant>,
     impact: Impact,
@@ -135,10 +137,10 @@ impl Application {
             tokio::time::sleep(WRITE_INTERVAL / 2).await;
         }
         let application = Self { is_tuned, channel, pipes, _tasks: tasks, _process: child };
-        let first = application.take_impact(START_TIMEOUT).await;
+        let startup_impact = application.take_impact(START_TIMEOUT).await;
         ensure!(
-            first.stuck_clients.is_empty(),
-            "{} does not start: {first}; see {}",
+            startup_impact.stuck_clients.is_empty(),
+            "{} does not start: {startup_impact}; see {}",
             library.name,
             log.display()
         );

@@ -148,11 +148,12 @@ async fn wait_for_promotion(cluster: &Cluster, replica: &str) -> Result<()> {
     .await
 }
 
+/// Drains a worker that hosts a primary, avoiding the operator leader's worker if possible.
 async fn drain(context: &TestContext, cluster: &Cluster) -> Result<FaultGuard> {
     let others = workers_without_leader(context).await?;
     let (.., worker) = match primary_on(cluster, |worker| others.iter().any(|other| other == worker)).await {
         Ok(found) => found,
-        // No primary runs on another worker than the operator leader's, so drain that one.
+        // All primaries run on the operator leader's worker, so drain that one.
         Err(_) => primary_on(cluster, |_| true).await?,
     };
     let cordon = cordon_worker(context, &worker).await?;

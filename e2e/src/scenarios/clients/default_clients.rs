@@ -38,10 +38,10 @@ const TARGET_GAP: Duration = Duration::from_secs(2);
 const MAX_GAP: Duration = Duration::from_secs(20);
 /// Timeout for a client to recover from a change. Lettuce's command timeout is one minute.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
-/// How often to start a program until its subscriber happens to connect to a node on a given worker. Each
+/// Maximum number of times to start a program to get its subscriber onto a node on a given worker. Each
 /// start has a one-in-three chance.
 const MAX_STARTS: usize = 40;
-/// Idle connections to open per node. This exceeds what all the programs together open to one node.
+/// Idle connections that `crowd_other_workers` opens per node: more than all the programs together open to one.
 const IDLE_CONNECTIONS: usize = 150;
 
 /// A library with its built program.

@@ -53,6 +53,7 @@ pub(crate) struct Framework {
     _input: ChildStdin,
 }
 
+/// The jobs and errors that a program has reported. Jobs are identified by their number.
 #[derive(Default)]
 struct Jobs {
     sent: BTreeSet<String>,

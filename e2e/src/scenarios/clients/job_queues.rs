@@ -67,7 +67,8 @@ impl Queues {
         Ok(Self { cluster, frameworks })
     }
 
-    /// Makes the change, and returns the longest gap of each framework.
+    /// Makes the change, and returns each framework's longest gap between finished jobs. Fails if a framework
+    /// gets a `MOVED` error, or loses a job in a planned change.
     pub(crate) async fn measure_change(
         &mut self,
         context: &TestContext,

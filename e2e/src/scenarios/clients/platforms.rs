@@ -22,7 +22,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// Each platform, with the first minor version of Kubernetes that supports it.
+/// Each platform, with the oldest Kubernetes minor version (29 for 1.29) that it is tested on.
 const PLATFORMS: [(Platform, u32); 5] = [
     (Platform::SlowProxy, 29),
     (Platform::Nftables, 31),

@@ -89,7 +89,7 @@ async fn delete_services(context: &TestContext, cluster: &Cluster, hosts: &BTree
     let deleted = async {
         let selector = "--selector=app.kubernetes.io/component=node-service";
         context.kubectl(&["delete", "services", "-n", &cluster.namespace, selector, "--wait=false"]).await?;
-        // The operator creates Services in order, so once the second exists it has tried the first.
+        // The operator creates Services in order, so once the second exists, it has tried to create the first.
         let second_service = async || service_address(context, cluster, &name(1)).await;
         eventually("the second Service to be recreated", LIMIT, second_service).await
     }

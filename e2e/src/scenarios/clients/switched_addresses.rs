@@ -31,6 +31,7 @@ async fn run(context: &TestContext) -> Result<()> {
     with_host_names(context).await
 }
 
+/// Tests the switch on a cluster that announces IP addresses, at first under a quota that allows no Services.
 async fn with_addresses(context: &TestContext) -> Result<()> {
     let cluster =
         context.cluster(json!({ "shards": 2, "replicas": 1, "networking": { "addresses": "Pod" } })).await?;
@@ -80,6 +81,7 @@ async fn with_host_names(context: &TestContext) -> Result<()> {
     load.stop_and_check(context, "with host names", 2, MAX_WRITE_GAP).await
 }
 
+/// Sets `spec.networking.addresses`, and waits until the change is complete.
 async fn switch(cluster: &Cluster, addresses: &str) -> Result<()> {
     patch(cluster, json!({ "networking": { "addresses": addresses } })).await?;
     let has_switched = |cr: &ValkeyCluster| {

@@ -61,7 +61,7 @@ const WRITE_SIZE_AND_PAUSE: (usize, Duration) = (50_000, Duration::from_millis(2
 const STARVED_CLUSTER: &str = "starved";
 const FULL_CLUSTER: &str = "full";
 const EXPIRING_CLUSTER: &str = "expiring";
-/// The cluster label on alerts about the operator itself.
+/// The empty `cluster` label of alerts about the operator itself.
 const NO_CLUSTER: &str = "";
 
 /// The alerts that must fire in this scenario, each with its cluster.
@@ -96,8 +96,8 @@ async fn run(context: &TestContext) -> Result<()> {
     )?;
     delete(context, &prometheus, &expiring).await?;
     check_operator_down(context, &prometheus).await?;
-    // This also checks that the deleted cluster does not raise the alert for a cluster that no operator
-    // manages.
+    // This also checks that the deleted cluster is not mistaken for one that no operator manages, which
+    // would raise an alert.
     wait_until_quiet(&prometheus, EVALUATION_PERIOD).await?;
     let fired = prometheus.fired().await?;
     let expected = EXPECTED_ALERTS.map(|(alert, cluster)| (alert.to_owned(), cluster.to_owned()));

@@ -42,6 +42,7 @@ async fn run(context: &TestContext) -> Result<()> {
     result
 }
 
+/// Restarts the operator with an environment variable set (`NAME=value`) or removed (`NAME-`).
 async fn set_operator_variable(context: &TestContext, assignment: &str) -> Result<()> {
     // Stop the old Pods first, so that none reconciles with the previous value.
     operator_install::scale_operator(&context.client, 0).await?;
@@ -54,6 +55,7 @@ async fn under_default_deny(context: &TestContext, sandbox: &Sandbox) -> Result<
     let deny = json!({ "metadata": { "name": "default-deny" }, "spec": { "podSelector": {}, "policyTypes": ["Ingress", "Egress"] } });
     let policies: Api<NetworkPolicy> = Api::namespaced(context.client.clone(), &namespace);
     policies.create(&PostParams::default(), &serde_json::from_value(deny)?).await?;
+    // The impostor has the operator's Pod label, but runs outside the operator's namespace.
     let [allowed_pod, impostor] =
         ["friend", "impostor"].map(|name| Outsider::new(context, &other_namespace, name));
     allowed_pod.create(json!({ "team": "shop" })).await?;

@@ -34,7 +34,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 /// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(2);
 const REFUSED: &str = "NOPERM";
-/// The commands that the exporter sends, each with a substring of the expected reply. The last two must
+/// The commands that the test exporter sends, each with a substring of the expected reply. The last two must
 /// be denied.
 const COMMANDS: [(&str, &str); 7] = [
     ("INFO", "connected_clients:"),
@@ -204,7 +204,7 @@ async fn check_unpullable_image(context: &TestContext, cluster: &Cluster) -> Res
                 .any(|c| c.reason == "ImagePullBackOff" && c.message.contains("registry.invalid"))
         })
         .await?;
-    let corrected = Instant::now();
+    let corrected_at = Instant::now();
     let pods = cluster.pods().await?;
     ensure!(
         before.keys().all(|name| pods.contains_key(name)),
@@ -212,12 +212,12 @@ async fn check_unpullable_image(context: &TestContext, cluster: &Cluster) -> Res
         pods.keys()
     );
     cluster.change(spec(&json!({ "enabled": false }))).await?;
-    cluster.ready(corrected, LIMIT * 2).await?;
+    cluster.ready(corrected_at, LIMIT * 2).await?;
     load.stop_and_check(context, "exporter corrected", 1, MAX_WRITE_GAP).await?;
     context.say(format_args!(
         "missing image reported after {:.1} s; all Pods replaced {:.1} s after the correction",
         reported_after.as_secs_f64(),
-        corrected.elapsed().as_secs_f64()
+        corrected_at.elapsed().as_secs_f64()
     ));
     Ok(())
 }

@@ -227,6 +227,7 @@ async fn check_unusual_input(context: &TestContext, namespace: &str) -> Result<(
     let before = cluster.uids().await?;
 
     let began = Instant::now();
+    // kubectl reads `yes` as a boolean, which is not a valid label value.
     apply(&HANDWRITTEN_MANIFEST.replace("tier: 1", "tier: yes"), &[]).await?;
     // Read the status with kubectl, because the operator's types cannot parse this spec.
     let status = eventually("the status to report the field", REPORT_TIMEOUT, async || {
@@ -256,7 +257,7 @@ async fn check_unusual_input(context: &TestContext, namespace: &str) -> Result<(
 }
 
 /// Returns how long it takes for a Pod to become unschedulable, fail to start, or run. In the last
-/// case, the server itself reports the error.
+/// case, the spec's error is one that only the running server can detect.
 async fn time_to_pod_outcome(cluster: &Cluster) -> Result<Duration> {
     let began = Instant::now();
     eventually("a Pod to run or fail to start", LIMIT, async || {

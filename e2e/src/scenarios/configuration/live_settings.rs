@@ -134,6 +134,7 @@ async fn check_limit_range(context: &TestContext) -> Result<()> {
     MemoryWatch::new(context, &namespace).during(overfill(context, &namespace)).await
 }
 
+/// Checks that `maxmemory` is 65% of the 64 MiB limit, and that writes beyond it are rejected and reported.
 async fn overfill(context: &TestContext, namespace: &str) -> Result<()> {
     let cluster = context.apply(namespace, "demo", json!({ "shards": 1, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;

@@ -88,7 +88,7 @@ impl ManualRunner<'_> {
         Ok(scripts.len())
     }
 
-    /// Runs a block and checks that it reports the same failures as the documented output, `documented`.
+    /// Runs a block and checks that it prints the same failures as `documented`, the output shown in the manual.
     async fn run_script(&self, script: &str, documented: &str) -> Result<()> {
         if script.contains("delete -f manifests/uninstall.yaml") {
             // Otherwise terminating Pods would send requests after losing their permissions, and the
@@ -145,7 +145,7 @@ fn find_pages(folder: &Path) -> Result<Vec<PathBuf>> {
     Ok(pages)
 }
 
-/// Returns the kind and the text of each fenced block.
+/// Returns the info string and the text of each fenced block.
 pub(crate) fn fenced_blocks(page: &str) -> impl Iterator<Item = (&str, &str)> {
     page.split("\n```").skip(1).step_by(2).filter_map(|block| block.split_once('\n'))
 }

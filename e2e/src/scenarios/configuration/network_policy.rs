@@ -46,14 +46,14 @@ async fn run(context: &TestContext) -> Result<()> {
     cluster.ready(cluster.applied, LIMIT).await?;
     cluster.wait_healthy(1, 1, LIMIT).await?;
     wait_for_policies(context, &cluster).await.context("with all clients allowed")?;
-    // Without enforcement, the connections that the policy forbids must succeed. That shows that a failed
+    // If the network does not enforce policies, forbidden connections must succeed. This shows that a failed
     // connection is really caused by the policy.
     let is_unenforced = !is_enforced(context, &allowed_pod, &denied_pod).await?;
     wait_for_reachability(&denied_pod, &cluster, CLIENT_PORT, true).await?;
     wait_for_reachability(&denied_pod, &cluster, BUS_PORT, is_unenforced).await?;
     let allowed = json!([{ "namespaceSelector": {}, "podSelector": { "matchLabels": { ALLOWED_LABEL.0: ALLOWED_LABEL.1 } } }]);
-    let bucket = json!([{ "to": [{ "ipBlock": { "cidr": "192.0.2.0/24" } }], "ports": [{ "port": 443 }] }]);
-    let networking = json!({ "allowedClients": allowed, "egress": { "enabled": true, "transfers": bucket } });
+    let bucket_egress = json!([{ "to": [{ "ipBlock": { "cidr": "192.0.2.0/24" } }], "ports": [{ "port": 443 }] }]);
+    let networking = json!({ "allowedClients": allowed, "egress": { "enabled": true, "transfers": bucket_egress } });
     let restricted = json!({ "shards": 1, "replicas": 1, "networking": networking });
     cluster.change(restricted).await?;
     wait_for_policies(context, &cluster).await.context("with allowedClients")?;

@@ -21,7 +21,7 @@ pub(super) const POLICY_TIMEOUT: Duration = Duration::from_secs(20);
 const CONNECT_TIMEOUT_SECS: &str = "2";
 const IMAGE: &str = "docker.io/valkey/valkey:9.1.2";
 
-/// Waits until `port` is reachable from this Pod on every member, or on none if `expected` is false.
+/// Waits until the Pod `from` can reach `port` on every member, or on none if `expected` is false.
 pub(super) async fn wait_for_reachability(
     from: &Outsider<'_>,
     cluster: &Cluster,

@@ -95,7 +95,7 @@ async fn check_rotation(
     Ok(after)
 }
 
-/// Requests a rotation as a user does, with one annotation.
+/// Requests a rotation as a user does, by setting the rotation annotation to a new value, `text`.
 async fn request_rotation(context: &TestContext, cluster: &Cluster, text: &str) -> Result<()> {
     let annotation = format!("{}={text}", annotations::ROTATE);
     let object = format!("valkeycluster/{}", cluster.name);
@@ -103,6 +103,7 @@ async fn request_rotation(context: &TestContext, cluster: &Cluster, text: &str) 
     Ok(())
 }
 
+/// Deletes one key from the Secret that holds the system users' passwords.
 async fn delete_key(context: &TestContext, cluster: &Cluster, key: &str) -> Result<()> {
     let secrets: Api<Secret> = Api::namespaced(context.client.clone(), &cluster.namespace);
     let body = json!({ "data": { key: null } });

@@ -50,11 +50,14 @@ fn spec(users: &Value) -> Value {
     json!({ "shards": 3, "replicas": 1, "users": users })
 }
 
+/// Returns a `spec.users` list with the single user `app`. `allow` lists its commands, and `keys` names the
+/// entries of the Secret `logins` that hold its passwords.
 fn app_users(allow: &[&str], keys: &[&str]) -> Value {
     json!([{ "name": "app", "commands": { "allow": allow }, "keys": { "readWrite": ["app:*"] },
         "passwordSecret": { "name": "logins", "keys": keys } }])
 }
 
+/// Adds, changes and removes a user under write load.
 async fn under_load(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(spec(&json!([]))).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
@@ -193,13 +196,14 @@ async fn no_anonymous_access(context: &TestContext) -> Result<()> {
     tokio::time::sleep(Duration::from_secs(1)).await;
     cluster.wait_healthy(2, 1, LIMIT).await?;
     cluster.ready(began, LIMIT).await?;
-    let keys: i64 = count(&cluster).await?;
+    let keys: i64 = count_keys_on_all_nodes(&cluster).await?;
     ensure!(keys == 2 * KEY_COUNT, "{keys} keys instead of {} are left", 2 * KEY_COUNT);
     context
         .say(format_args!("default user disabled: {KEY_COUNT} keys survived scaling and a deleted primary"));
     Ok(())
 }
 
+/// The number of keys that must survive the changes in `no_anonymous_access`.
 const KEY_COUNT: i64 = 400;
 
 async fn fill(cluster: &Cluster) -> Result<()> {
@@ -215,7 +219,7 @@ async fn fill(cluster: &Cluster) -> Result<()> {
 }
 
 /// Returns the number of keys on all nodes, including replicas.
-async fn count(cluster: &Cluster) -> Result<i64> {
+async fn count_keys_on_all_nodes(cluster: &Cluster) -> Result<i64> {
     let replies = call_every_node(cluster, &cluster.access_as("app", "any"), &["DBSIZE"]).await?;
     Ok(replies.values().filter_map(|text| text.parse::<i64>().ok()).sum())
 }
