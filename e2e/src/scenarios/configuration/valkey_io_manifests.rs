@@ -87,6 +87,7 @@ async fn run(context: &TestContext) -> Result<()> {
     Ok(std::fs::remove_file(&manifests.file)?)
 }
 
+/// Runs kubectl on manifests in one namespace.
 struct Manifests<'a> {
     context: &'a TestContext,
     namespace: &'a str,
@@ -135,7 +136,8 @@ impl Manifests<'_> {
         Ok(())
     }
 
-    /// Applies each sample twice. The annotation keeps the operator from creating its Pods.
+    /// Checks that reapplying each sample cluster changes nothing, and returns the number of samples. They are
+    /// annotated as paused, so that the operator creates no Pods.
     async fn check_samples(&self) -> Result<usize> {
         let directory = crate::root().join("manifests/samples");
         let mut count = 0;

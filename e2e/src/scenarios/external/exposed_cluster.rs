@@ -36,7 +36,9 @@ pub(super) struct ExposedCluster<'a> {
     pub(super) context: &'a TestContext,
     pub(super) cluster: Cluster,
     pub(super) pki: Arc<Pki>,
+    /// The network outside Kubernetes in which the client runs.
     pub(super) network: Outside,
+    /// The DNS zone that the client resolves external hostnames in.
     pub(super) zone: Zone,
     pub(super) client: ExternalClient,
     spec: Value,
@@ -78,7 +80,7 @@ impl<'a> ExposedCluster<'a> {
         self.pki.issue_also_for(&self.context.client, &format!("*.{DOMAIN}")).await
     }
 
-    /// Merges `patch` into the spec and applies it.
+    /// Merges `patch` into the spec and applies it, without waiting for the change to complete.
     pub(super) async fn apply(&mut self, patch: Value) -> Result<()> {
         merge(&mut self.spec, patch);
         self.cluster.change(self.spec.clone()).await

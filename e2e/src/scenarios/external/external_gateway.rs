@@ -84,7 +84,7 @@ async fn ensure_authentication_required(context: &TestContext, namespace: &str) 
     Ok(())
 }
 
-/// Waits until the status reports the rejection, and checks that no external endpoint is announced.
+/// Waits until the status has `reason` and mentions `message`, then checks that no external endpoint is announced.
 async fn ensure_refused(cluster: &Cluster, reason: &str, message: &str) -> Result<()> {
     let reported = cluster.wait_for_status(reason, LIMIT, |cr| {
         cr.status.as_ref().is_some_and(|status| status.reason == reason && status.message.contains(message))
@@ -122,7 +122,7 @@ async fn ensure_gateway_rejects_unknown_hosts(exposed: &ExposedCluster<'_>) -> R
     Ok(())
 }
 
-/// Adds port 443 to the gateway's Service, then has the nodes announce it.
+/// Adds port 443 to the gateway's Service, then makes the nodes announce that port.
 async fn move_to_port_443(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     let port = json!({ "spec": { "ports": [{ "name": "https", "port": 443, "targetPort": "client" }] } });
     let namespace = &exposed.cluster.namespace;

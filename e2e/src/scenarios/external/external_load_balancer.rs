@@ -22,7 +22,8 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// How long the fake controller takes to assign an address, quota permitting.
+/// How long the fake controller takes to assign an address. It assigns no more addresses than the quota that
+/// the test sets.
 const ASSIGNMENT_DELAY: Duration = Duration::from_secs(3);
 /// How long to verify that the operator keeps waiting. If it did not wait, it would act within a second
 /// or two.
@@ -108,6 +109,7 @@ async fn scale_in(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     wait_for_addresses(exposed, SERVICE_COUNT, SERVICE_COUNT).await
 }
 
+/// Waits until there are exactly `services` load balancer Services, and exactly `addresses` of them have an address.
 async fn wait_for_addresses(exposed: &ExposedCluster<'_>, addresses: usize, services: usize) -> Result<()> {
     eventually(&format!("{addresses} of {services} Services to have an address"), LIMIT, async || {
         let mut balancers = exposed.services().await?;

@@ -45,6 +45,7 @@ async fn in_plain_text(context: &TestContext) -> Result<()> {
     load.verify(&exposed).await
 }
 
+/// Publishes a wildcard DNS record that resolves every external hostname to the workers' IPv4 addresses.
 fn point_domain_at_workers(exposed: &ExposedCluster<'_>) -> Result<()> {
     let workers = exposed.context.require_sandbox("connects to its workers")?.workers();
     let addresses = workers.filter_map(|worker| match IpFamily::Ipv4.primary().worker(worker) {
@@ -80,6 +81,7 @@ async fn with_tls(context: &TestContext) -> Result<()> {
     delete_primary_service(&exposed).await?;
     let after = node_ports(&exposed).await?;
     let are_unchanged = before.iter().all(|(name, port)| after.get(name) == Some(port));
+    // The scale-out has added a shard, and with it three node Services.
     ensure!(are_unchanged && after.len() == 13, "the node ports went from {before:?} to {after:?}");
     let probed = plugin.run(&["probe", NAME, "--user", "app", "--for", "1s"])?;
     ensure!(probed.contains("  0 lost  "), "{probed}");

@@ -37,6 +37,8 @@ async fn run(context: &TestContext) -> Result<()> {
     remove_access_and_password(&mut exposed).await
 }
 
+/// Creates the cluster while an unrelated Service has a name that it needs. The operator must report the conflict,
+/// leave that Service alone, and continue once it is deleted.
 async fn create_with_service_conflict(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     let conflicting_name = format!("valkey-{NAME}-0-1");
     kubectl(exposed, &["create", "service", "clusterip", &conflicting_name, "--tcp=80"]).await?;
@@ -52,6 +54,7 @@ async fn create_with_service_conflict(exposed: &mut ExposedCluster<'_>) -> Resul
     ensure_services(exposed, "NodePort", 4).await
 }
 
+/// Switches from `NodePort` to `LoadBalancer` and back. The seed endpoint must end up with its original node port.
 async fn change_mode(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     let node_port = exposed.seed_endpoint().await?.port;
     let external_patch = |mode: &str, annotations: Value, ranges: Value| {
@@ -75,6 +78,7 @@ async fn change_mode(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     Ok(())
 }
 
+/// Checks that a domain that the certificate does not cover is rejected, then restores the previous domain.
 async fn request_uncertified_domain(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     let external_patch = |domain: &str| json!({ "networking": { "external": { "domain": domain } } });
     exposed.apply(external_patch("other.example.com")).await?;
@@ -138,7 +142,7 @@ async fn ensure_services(exposed: &ExposedCluster<'_>, expected: &str, count: us
     Ok(())
 }
 
-/// Checks how many nodes answer a client without a login.
+/// Checks that exactly `count` nodes answer an unauthenticated client.
 async fn ensure_open_nodes(cluster: &Cluster, count: usize) -> Result<()> {
     let (access, mut open) = (cluster.open_access().with_login(Credentials::default()), BTreeSet::new());
     for (pod, address) in cluster.addresses().await? {

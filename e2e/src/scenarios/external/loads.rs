@@ -18,7 +18,7 @@ use super::sample::DOMAIN;
 use crate::harness::load::write_load::{Load, SHARED_RATE};
 use crate::harness::valkey_cluster::CLIENT_PORT;
 
-/// The write checker's maximum rate, in writes per second per connection.
+/// Writes per second per connection, unless other scenarios share the machine.
 const FULL_RATE: f64 = 1000.0;
 /// Longest acceptable write gap: the retry period that the manual recommends to applications.
 const MAX_GAP: Duration = Duration::from_secs(5);
@@ -40,7 +40,7 @@ impl ExternalLoad {
         self.0.wait_flowing().await
     }
 
-    /// Makes these changes, one after the other.
+    /// Makes the changes in order, and waits for writes to resume after each.
     pub(super) async fn run_changes(
         &self,
         changes: &[Change],

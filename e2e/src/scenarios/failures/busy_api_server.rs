@@ -24,7 +24,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 /// assigns the operator to it.
 const ONE_SEAT: &str = "scenario-one-seat";
 /// The name of a heavily weighted priority level. Seats are allocated by weight, so this level takes so
-/// many that the operator's gets only one.
+/// many that the operator's level is left with only one.
 const HEAVY_LEVEL: &str = "scenario-others";
 /// The API server's counter of rejected requests.
 const REJECTED_METRIC: &str = "apiserver_flowcontrol_rejected_requests_total";

@@ -31,7 +31,7 @@ async fn run(context: &TestContext) -> Result<()> {
     check_client_pause(&cluster).await.context("CLIENT PAUSE")?;
     check_too_many_clients(&cluster).await.context("maxclients")?;
     password(context, &cluster).await.context("requirepass")?;
-    slots(context, &cluster).await.context("CLUSTER DELSLOTS and CLUSTER RESET")?;
+    check_removed_slots(context, &cluster).await.context("CLUSTER DELSLOTS and CLUSTER RESET")?;
     check_too_few_replicas(&cluster).await.context("min-replicas-to-write")?;
     check_data_loss(&cluster).await.context("SHUTDOWN")?;
     context.clean().await?;
@@ -78,6 +78,7 @@ async fn check_too_many_clients(cluster: &Cluster) -> Result<()> {
     wait_until_healthy(cluster).await
 }
 
+/// Checks that the operator reverts a manually set `requirepass`, and emits a warning.
 async fn password(context: &TestContext, cluster: &Cluster) -> Result<()> {
     Server::primary(cluster, 0).await?.call(&["CONFIG", "SET", "requirepass", "by-hand"]).await?;
     wait_for_warning(context, cluster, "PasswordUndone").await?;
@@ -85,7 +86,8 @@ async fn password(context: &TestContext, cluster: &Cluster) -> Result<()> {
     wait_until_healthy(cluster).await
 }
 
-async fn slots(context: &TestContext, cluster: &Cluster) -> Result<()> {
+/// Checks that the operator restores slots that `CLUSTER DELSLOTSRANGE` or `CLUSTER RESET` removed.
+async fn check_removed_slots(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let (mut first, mut second) = (Server::primary(cluster, 0).await?, Server::primary(cluster, 1).await?);
     let (existing_key, new_key) = (tag_for(0), tag_for(16_383));
     first.call(&["SET", &existing_key, "kept"]).await?;
@@ -110,6 +112,7 @@ async fn check_too_few_replicas(cluster: &Cluster) -> Result<()> {
     wait_until_healthy(cluster).await
 }
 
+/// Shuts down a primary that has no replica, and checks that the status records its slots as lost.
 async fn check_data_loss(cluster: &Cluster) -> Result<()> {
     let reply = Server::primary(cluster, 1).await?.attempt(&["SHUTDOWN", "NOSAVE", "NOW"]).await;
     ensure!(reply.is_err(), "the server should have exited, but replied {reply:?}");

@@ -29,14 +29,14 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 /// The maximum write gap, the same as for any crash.
 const MAX_WRITE_GAP: Duration = Duration::from_millis(250);
-/// The maximum write gap if the standby operator has to fail over. It first waits 0.3 s for the leader to
+/// The maximum write gap if the standby operator has to promote the replica. It first waits 0.3 s for the leader to
 /// do so.
 const MAX_STANDBY_GAP: Duration = Duration::from_millis(700);
 /// The maximum write gap with Valkey's own election, which starts after the node timeout.
 const MAX_ELECTION_GAP: Duration = Duration::from_millis(NODE_TIMEOUT_MS as u64 + 3000);
 /// How long to wait for the Lease to expire before killing servers.
 const LEASE_EXPIRY: Duration = Duration::from_secs(14);
-/// Interval between two failures.
+/// The pause after killing each primary during the API server outage.
 const KILL_INTERVAL: Duration = Duration::from_secs(3);
 /// How long etcd is suspended, and how long it runs in between.
 const ETCD_STALL: Duration = Duration::from_millis(700);
@@ -92,7 +92,7 @@ async fn api_server_outage(context: &TestContext, sandbox: &Sandbox, cluster: &C
     Ok(())
 }
 
-/// Waits until the role label is correct, once the API server is back.
+/// Waits until the Pod `primary` has the primary role label, which the operator can only set through the API server.
 async fn wait_for_role_label(cluster: &Cluster, shard: u16, primary: &str) -> Result<()> {
     eventually("the new primary to be recorded", LIMIT, async || {
         let pods = cluster.pods().await?;

@@ -120,6 +120,7 @@ async fn check_loading_replicas(context: &TestContext, cluster: &Cluster) -> Res
         json!({ "key-load-delay": KEY_LOAD_DELAY, "loading-process-events-interval-bytes": "1024" });
     cluster.change(json!({ "shards": 3, "replicas": 2, "config": slow_loading })).await?;
     let began = Instant::now();
+    // The new replicas have member index 2, so their Pod names end in `-2`.
     let reports_loading = |cr: &ValkeyCluster| is_reported_degraded(cr, "-2", "loading data");
     let took =
         cluster.wait_for_status("the status to report the loading replicas", LIMIT, reports_loading).await?;
@@ -140,11 +141,11 @@ async fn check_loading_replicas(context: &TestContext, cluster: &Cluster) -> Res
 async fn without_bus(context: &TestContext, sandbox: &Sandbox, cluster: &Cluster) -> Result<()> {
     let pod = cluster.replica_of(SLOW_SHARD, &cluster.primary_of(SLOW_SHARD).await?).await?;
     let worker = cluster.workers().await?.remove(&pod).with_context(|| format!("{pod} is not scheduled"))?;
-    let filtered = block_port(sandbox, &worker, cluster.address(&pod).await?.ip(), BUS_PORT)?;
+    let bus_block = block_port(sandbox, &worker, cluster.address(&pod).await?.ip(), BUS_PORT)?;
     let reported = |cr: &ValkeyCluster| is_reported_degraded(cr, &pod, "CLUSTERDOWN");
     let took = cluster.wait_for_status("the status to report CLUSTERDOWN", LIMIT, reported).await?;
     let recovered_at = Instant::now();
-    filtered.repair()?;
+    bus_block.repair()?;
     cluster.wait_healthy(3, 1, LIMIT).await?;
     cluster.ready(recovered_at, LIMIT).await?;
     context.say(format_args!(

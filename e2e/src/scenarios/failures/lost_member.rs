@@ -57,6 +57,7 @@ async fn run(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
+/// Deletes or kills a member of shard 1 under write load, and checks the recovery.
 async fn lose(context: &TestContext, cluster: &Cluster, loss: Loss) -> Result<()> {
     let primary = cluster.primary_of(1).await?;
     let name = match loss {

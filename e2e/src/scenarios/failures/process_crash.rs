@@ -35,7 +35,8 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const MAX_WRITE_GAP: Duration = Duration::from_millis(250);
 /// Timeout for a healthy server's reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
-/// Gives the server a new epoch, which makes it rewrite `nodes.conf`.
+/// Gives the server a new epoch, which makes it rewrite `nodes.conf`. The reply is `STILL` instead if it already
+/// has the highest epoch.
 const BUMP_EPOCH: [&str; 2] = ["CLUSTER", "BUMPEPOCH"];
 /// An argument size in bytes that exceeds the servers' memory limit.
 const OVERSIZED_BYTES: usize = 400 << 20;
@@ -161,6 +162,8 @@ async fn check_confirmed_writes(
     Ok(())
 }
 
+/// Makes the shard's primary fail under `load`, and measures the recovery. In the output, `label_suffix` follows
+/// the name of the failure.
 async fn crash(
     context: &TestContext,
     fixture: &TestCluster,

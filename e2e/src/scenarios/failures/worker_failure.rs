@@ -38,8 +38,8 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 /// The maximum write gap. The operator needs about a second, whereas Valkey's own election takes longer
 /// than the node timeout.
 const MAX_WRITE_GAP: Duration = Duration::from_secs(3);
-/// The maximum time until every shard is fully replicated again: 2 s before a small shard's member is
-/// replaced, plus 15 s for new Pods to start and sync.
+/// The maximum time until every shard is fully replicated again. The operator waits 2 s before replacing an
+/// unreachable member of a small shard, and new Pods get 15 s to start and sync.
 ///
 /// The lost nodes may still be running, so their IDs stay listed until Kubernetes gives up on the
 /// worker or it returns.
@@ -60,13 +60,13 @@ async fn run(context: &TestContext) -> Result<()> {
     if let Some(times) = returns::requested_count()? {
         return returns::check_returns(context, sandbox, times).await;
     }
-    let (gap, degraded) = lose_worker(context, sandbox, 1, (WorkerLoss::Power, true))
+    let (gap, degraded_time) = lose_worker(context, sandbox, 1, (WorkerLoss::Power, true))
         .await
         .context("with the operator leader")?;
     ensure!(gap <= context.bound(MAX_WRITE_GAP), "with the operator leader: writes stalled for {gap:?}");
     ensure!(
-        degraded <= context.bound(MAX_DEGRADED_TIME_AFTER_LEADER_LOSS),
-        "with the operator leader: a copy was missing for {degraded:?}"
+        degraded_time <= context.bound(MAX_DEGRADED_TIME_AFTER_LEADER_LOSS),
+        "with the operator leader: a copy was missing for {degraded_time:?}"
     );
     if context.suite == Suite::Full {
         // Each failure takes most of a minute.
@@ -90,10 +90,10 @@ async fn check_loss(
     loss: WorkerLoss,
 ) -> Result<()> {
     let what = format!("{loss:?}, 3x{replicas}");
-    let (gap, degraded) =
+    let (gap, degraded_time) =
         lose_worker(context, sandbox, replicas, (loss, false)).await.with_context(|| what.clone())?;
     ensure!(gap <= context.bound(MAX_WRITE_GAP), "{what}: writes stalled for {gap:?}");
-    ensure!(degraded <= context.bound(MAX_DEGRADED_TIME), "{what}: a copy was missing for {degraded:?}");
+    ensure!(degraded_time <= context.bound(MAX_DEGRADED_TIME), "{what}: a copy was missing for {degraded_time:?}");
     Ok(())
 }
 
@@ -200,7 +200,7 @@ async fn partition_briefly(context: &TestContext, sandbox: &Sandbox) -> Result<(
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct ActivePod {
     name: String,
-    /// The UID of the member that this Pod replaces, if the only purpose is to move it to another
+    /// The UID of the member that this Pod replaces, if that member is only being relocated to another
     /// worker.
     replaces: Option<String>,
 }

@@ -36,12 +36,13 @@ pub(crate) trait Case {
     async fn run(&self, trial: &Trial<'_>) -> Result<()>;
 }
 
+/// The body of a `FnCase`.
 type Run = for<'a> fn(&'a Trial<'a>) -> LocalBoxFuture<'a, Result<()>>;
 
 /// A case defined by a function.
 pub(super) struct FnCase {
     name: &'static str,
-    /// The smallest suite that runs the case.
+    /// `Ci` if both suites run the case, or `Full` if only the full suite does.
     suite: Suite,
     run: Run,
 }

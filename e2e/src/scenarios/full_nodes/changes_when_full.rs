@@ -58,6 +58,7 @@ impl Case for Row {
         let checker = start_write_checker(trial, &cluster).await?;
         if (self.change, self.usage) == (Change::ScaleIn, Usage::Store) {
             scale_in_is_refused(trial, &cluster, self, &data.bulk).await?;
+            // Delete enough keys for the rest to fit in one shard.
             data.bulk.shrink_to(&cluster, data.bulk.count / 4).await?;
             data.keys = i64::try_from(data.bulk.count)?;
         }
@@ -166,7 +167,7 @@ async fn check_writes(trial: &Trial<'_>, checker: Box<dyn RunningChecker>, chang
     Ok(())
 }
 
-/// Scales in to one shard although the data needs two, and reverts the spec once that is rejected.
+/// Requests a scale-in to one shard although the data needs two, waits for the rejection, and reverts the spec.
 async fn scale_in_is_refused(trial: &Trial<'_>, cluster: &Cluster, row: &Row, data: &BulkData) -> Result<()> {
     let overwrites = Overwrites::start(cluster, data).await?;
     cluster.change(with_field(&spec(row), "shards", 1)).await?;

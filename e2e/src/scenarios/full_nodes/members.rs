@@ -57,7 +57,7 @@ async fn evict(trial: &Trial<'_>, cluster: &Cluster, pod: &str) -> Result<()> {
     .await
 }
 
-/// Whether a Pod that is not terminating has this many keys.
+/// Whether any non-terminating Pod holds exactly `keys` keys.
 async fn has_surviving_copy(cluster: &Cluster, keys: i64) -> Result<bool> {
     for address in cluster.addresses().await?.into_values() {
         // A starting server refuses the connection, and a loading server rejects the command.

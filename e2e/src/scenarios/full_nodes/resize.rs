@@ -60,6 +60,7 @@ async fn as_planned(trial: &Trial<'_>) -> Result<()> {
     grow(trial, &cluster, &data, plan.replaced, async || Ok(())).await
 }
 
+/// Checks that no Pod is replaced although the operator is killed three times during the resize.
 async fn operator_killed(trial: &Trial<'_>) -> Result<()> {
     with_killable_operator(
         trial.context,
@@ -78,6 +79,7 @@ async fn operator_killed(trial: &Trial<'_>) -> Result<()> {
     .await
 }
 
+/// Checks that when one worker has no room for the resize, only the Pods on that worker are replaced.
 async fn full_worker(trial: &Trial<'_>) -> Result<()> {
     let (cluster, data) = full_cache(trial).await?;
     let workers = cluster.workers().await?;
@@ -97,7 +99,8 @@ async fn full_cache(trial: &Trial<'_>) -> Result<(Cluster, BulkData)> {
     Ok((cluster, data))
 }
 
-/// Raises the limit under load, and checks the result and the number of replaced Pods.
+/// Raises the memory limit to 1Gi under load, and runs `meanwhile` right after the request. Checks that no key
+/// or write is lost, and that exactly `replaced` Pods are replaced.
 async fn grow(
     trial: &Trial<'_>,
     cluster: &Cluster,

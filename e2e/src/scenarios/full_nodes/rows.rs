@@ -55,7 +55,7 @@ const V8_0: &str = "8.0.1";
 const V8_1: &str = "8.1.1";
 const V9_1: &str = "9.1.2";
 
-/// Seven changes times four kinds of values need 28 rows. The larger memory limit is used only once per
+/// Pairing seven changes with four kinds of values takes 28 rows. The larger memory limit is used only once per
 /// change, and only once each with small values and hashes, which are slowest to write.
 pub(super) const PAIRWISE: [Row; 28] = [
     row(Restart, MI_128, SMALL, Cache, V9_1),

@@ -84,6 +84,7 @@ impl<'a> Trial<'a> {
         Ok(())
     }
 
+    /// Waits until the cluster is healthy and each shard's copies are identical, then returns the key count.
     async fn settled_keys(&self, cluster: &Cluster) -> Result<i64> {
         self.wait_until_healthy(cluster).await?;
         wait_for_equal_copies(cluster).await?;
@@ -91,7 +92,7 @@ impl<'a> Trial<'a> {
     }
 }
 
-/// Timeout for a scale-in to be rejected, which takes a single observation.
+/// Timeout for a scale-in to be rejected. The operator only needs to observe the cluster once for that.
 const REJECTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Whether the current spec was rejected because the data would not fit.

@@ -1,5 +1,5 @@
-//! The faults that `overlapping_faults` combines, and their targets. Member, journal and storage path
-//! faults hit all clusters at once.
+//! The faults that `overlapping_faults` combines, and their targets. A fault that affects a member, a journal
+//! Pod or the backup storage path is injected into all clusters at once.
 
 use anyhow::{Context as _, Result};
 use k8s_openapi::api::core::v1::Pod;
@@ -28,7 +28,9 @@ pub(super) enum Fault {
     CrashedPrimary,
     CrashedReplica,
     StalledReplica,
+    /// A worker is partitioned, so that its packets are silently dropped.
     DroppingPartition,
+    /// A worker's firewall rejects connections to the Valkey ports.
     RejectingFirewall,
     KilledJournal,
     LeaderExit,
@@ -85,6 +87,7 @@ pub(super) struct Targets<'a> {
     leader: Running,
     partition_worker: String,
     rejecting_worker: String,
+    /// A random number that makes the path of `Fault::NewStoragePath` unique.
     path_suffix: u32,
 }
 

@@ -1,4 +1,5 @@
-//! Takes three clusters through rounds of two overlapping random faults, for `MINUTES` minutes.
+//! Subjects three clusters to rounds of two overlapping random faults. The `MINUTES` environment variable sets
+//! the duration.
 
 use std::time::{Duration, Instant};
 
@@ -85,16 +86,16 @@ async fn run_round(
     try_join_all(safe_clusters.iter_mut().map(|safe_cluster| safe_cluster.start_writers(context, sandbox)))
         .await?;
     let clusters: Vec<_> = safe_clusters.iter().map(|safe_cluster| safe_cluster.cluster.clone()).collect();
-    // Every attempt starts from the same seed, so that retries do not change later rounds.
+    // Every attempt to choose targets uses the same seed, so that retries do not change the faults of later rounds.
     let seed = random.random();
     let choose = async || Targets::choose(context, bucket, &clusters, StdRng::seed_from_u64(seed)).await;
     let targets = eventually("the targets of the faults", LIMIT, choose).await?;
     let faults = inject_and_repair(&targets, pair, random).await.with_context(|| format!("{pair:?}"))?;
-    let repaired = Instant::now();
+    let repaired_at = Instant::now();
     try_join_all(safe_clusters.iter().map(|safe_cluster| safe_cluster.recover(context)))
         .await
         .context(faults.clone())?;
-    let mut summaries = vec![faults, format!("healthy after {} s", repaired.elapsed().as_secs())];
+    let mut summaries = vec![faults, format!("healthy after {} s", repaired_at.elapsed().as_secs())];
     let mut violations = Vec::new();
     for safe_cluster in safe_clusters {
         let verdict = safe_cluster.verify().await?;

@@ -24,13 +24,14 @@ use crate::scenarios::transfer::steps::{condition, patch};
 /// Timeout for recovery, which may include restoring a lost shard from the backup (a refill) and taking a
 /// new backup, on a busy machine.
 const RECOVERY_TIMEOUT: Duration = Duration::from_mins(5);
-/// The annotation that lets a user restore the confirmed writes instead of keeping a stale primary's
-/// data.
+/// The annotation by which a user consents to a refill, which restores the confirmed writes and discards a stale
+/// primary's data.
 const REFILL_ANNOTATION: &str = "valkey.io/refill";
 
 /// The cluster under test, with all the writes that it has confirmed so far.
 pub(super) struct SafeCluster {
     pub(super) cluster: Cluster,
+    /// The confirmed writes of each shard, in shard order.
     shards: Vec<ConfirmedSet>,
     replicas: u16,
     /// The running clients of each shard.

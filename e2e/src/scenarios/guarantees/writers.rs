@@ -20,9 +20,9 @@ use super::history::{History, Term, Write};
 use crate::harness::environment::worker_connector;
 use crate::harness::valkey_cluster::Cluster;
 
-/// Pause after a plain write.
+/// Pause after a successful write without `WAITAOF`.
 const PAUSE: Duration = Duration::from_millis(50);
-/// Pause after a rejected write, and after `WAITAOF`, which makes the continuous backup send a request to
+/// Pause after a rejected write or a `WAITAOF`. Each `WAITAOF` makes the continuous backup send a request to
 /// its storage.
 const LONG_PAUSE: Duration = Duration::from_millis(250);
 /// The interval between checks for new members.

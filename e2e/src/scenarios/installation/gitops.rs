@@ -44,9 +44,9 @@ async fn run(context: &TestContext) -> Result<()> {
 /// carry an Application's name as their instance label.
 async fn nothing_is_pruned(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let kinds = "pods,services,configmaps,secrets,poddisruptionbudgets,networkpolicies";
-    let tracked = "app.kubernetes.io/instance,app.kubernetes.io/instance!=";
+    let label_selector = "app.kubernetes.io/instance,app.kubernetes.io/instance!=";
     let columns = "-ocustom-columns=KIND:.kind,NAME:.metadata.name,PARENT:.metadata.ownerReferences[0].name";
-    let objects = context.kubectl(&["get", kinds, "-n", &cluster.namespace, "-l", tracked, columns]).await?;
+    let objects = context.kubectl(&["get", kinds, "-n", &cluster.namespace, "-l", label_selector, columns]).await?;
     ensure!(objects.contains("Service") && !objects.contains("<none>"), "Argo CD would prune:\n{objects}");
     Ok(())
 }
@@ -69,6 +69,8 @@ async fn relabelled_operator_is_admitted(context: &TestContext, cluster: &Cluste
     Ok(())
 }
 
+/// Returns the operator's Pod labels after a kustomize overlay sets the common `app.kubernetes.io` labels to
+/// `platform`. `name` is the name of the temporary directory to use.
 async fn labels_with_overlay(context: &TestContext, name: &str) -> Result<BTreeMap<String, String>> {
     let folder = std::env::temp_dir().join(name);
     fs::create_dir_all(&folder)?;

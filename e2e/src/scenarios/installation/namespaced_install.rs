@@ -103,8 +103,8 @@ async fn check_lifecycle(
     .await
 }
 
-/// Installs with the same field manager as the cluster-wide installation, so that each replaces the
-/// other's fields.
+/// Installs the operator for one namespace. It uses the same field manager as the cluster-wide installation, so
+/// that applying either one replaces the other's fields.
 fn install(sandbox: &Sandbox, namespace: &str) -> Result<()> {
     let mut crdgen = cargo_command(["crdgen", "install", "--namespaces", namespace]);
     let manifest = tokio::task::block_in_place(|| command::run_for_stdout(&mut crdgen, CRDGEN_TIMEOUT))?;

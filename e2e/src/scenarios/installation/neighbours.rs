@@ -38,7 +38,7 @@ const WINDOWS_WORKER: &str = "scenario-windows";
 async fn run(context: &TestContext) -> Result<()> {
     context.require_sandbox("adds a worker and drains another")?;
     let workers = context.workers().await?;
-    let draining = workers.first().context("there is no worker")?;
+    let worker_to_drain = workers.first().context("there is no worker")?;
     let namespace = context.namespace().await?;
     let setup = simulate_openshift(context, &namespace).await;
     let result = async {
@@ -53,7 +53,7 @@ async fn run(context: &TestContext) -> Result<()> {
         }
         check_compatibility(&cluster).await.context("after the creation")?;
         remove_windows_worker(context).await?;
-        check_drain(context, &cluster, draining).await
+        check_drain(context, &cluster, worker_to_drain).await
     };
     let result = result.await;
     remove_windows_worker(context).await?;
@@ -61,8 +61,8 @@ async fn run(context: &TestContext) -> Result<()> {
     result
 }
 
-/// Registers a large, empty Windows worker. It has no kubelet, which would reset its OS label to `linux`.
-/// Without one, it only stays Ready for 40 s.
+/// Registers a large, empty Windows worker. No kubelet runs for it, since that would reset its OS label to `linux`.
+/// As a result, it only stays Ready for 40 s.
 async fn add_windows_worker(context: &TestContext) -> Result<()> {
     remove_windows_worker(context).await?;
     let capacity = json!({ "cpu": "64", "memory": "256Gi", "pods": "250" });
@@ -217,8 +217,8 @@ async fn simulate_openshift(context: &TestContext, namespace: &str) -> Result<()
 
 /// Checks with a dry run that a Pod with the public Valkey images' UID is rejected.
 async fn ensure_default_uid_rejected(context: &TestContext, namespace: &str) -> Result<()> {
-    let secured = json!({ "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] } });
-    let container = json!({ "name": "a", "image": sandbox::images::PAUSE, "securityContext": secured });
+    let security_context = json!({ "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] } });
+    let container = json!({ "name": "a", "image": sandbox::images::PAUSE, "securityContext": security_context });
     let spec = json!({ "containers": [container], "securityContext": { "runAsNonRoot": true, "runAsUser": 999,
         "fsGroup": 999, "seccompProfile": { "type": "RuntimeDefault" } } });
     let pod = serde_json::from_value(json!({ "metadata": { "name": "other" }, "spec": spec }))?;

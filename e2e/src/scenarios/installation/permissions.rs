@@ -31,7 +31,7 @@ pub(crate) const ACCOUNT: &str = "system:serviceaccount:valkey-operator-system:v
 /// Permissions that never appear in the audit log. The operator does not use them directly, but the
 /// `OwnerReferencesPermissionEnforcement` admission plugin requires them to set owner references.
 const NEVER_AUDITED: [&str; 2] = ["update valkey.io/valkeyclusters/finalizers", "delete /configmaps"];
-/// Permissions that are needed only in rare cases, which no scenario causes reliably.
+/// Permissions that no scenario exercises reliably, each with the rare case that needs it.
 const RARELY_USED: [(&str, &str); 1] =
     [("list /events", "when a Pod has not started after 10 s and its status gives no reason")];
 /// Timeout for each wait.
@@ -66,9 +66,9 @@ async fn run(context: &TestContext) -> Result<()> {
         Ok(())
     })
     .await?;
-    let whole_suite = context.suite_audit_logs.get();
+    let suite_logs = context.suite_audit_logs.get();
     let mut audited = AuditedRequests::default();
-    for log in whole_suite.unwrap_or(&vec![sandbox.audit_log_path()]) {
+    for log in suite_logs.unwrap_or(&vec![sandbox.audit_log_path()]) {
         audited.read(log, |_| true)?;
     }
     let granted = granted();
@@ -93,7 +93,7 @@ async fn run(context: &TestContext) -> Result<()> {
         granted.len(),
         audited.requests
     ));
-    if whole_suite.is_some() && context.suite == Suite::Full {
+    if suite_logs.is_some() && context.suite == Suite::Full {
         ensure!(
             unused.is_empty(),
             "no scenario needs these permissions, so remove them: {}",
@@ -131,7 +131,9 @@ pub(crate) fn permission_names(all: &[rbac::Permission]) -> BTreeSet<String> {
 /// The operator's requests in the audit log.
 #[derive(Default)]
 pub(crate) struct AuditedRequests {
+    /// The permissions that allowed requests needed, as `verb group/resource`.
     pub(crate) used: BTreeSet<String>,
+    /// The permissions that denied requests would have needed, in the same format.
     pub(crate) refused: BTreeSet<String>,
     /// The namespaces of the requests. Cluster-wide requests appear as [`ALL_NAMESPACES`].
     pub(crate) namespaces: BTreeSet<String>,

@@ -26,7 +26,9 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
+/// The heading of the README section that contains the example.
 const SECTION: &str = "## Create a production cluster";
+/// The maximum number of shell commands that the example may have.
 const MAX_COMMANDS: usize = 4;
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -83,7 +85,7 @@ async fn start_cert_manager(context: &TestContext, sandbox: &Sandbox, plugin: &P
     Ok(server)
 }
 
-/// Adds the endpoint of the local bucket and an image that the sandbox has.
+/// Adapts the README's chart values to the sandbox, by setting the local bucket's endpoint and an available image.
 fn with_local_names(values: &str, bucket: &BackupStorage) -> Result<Value> {
     let mut values: Value = serde_saphyr::from_str(values)?;
     let s3 = json!({ "endpoint": bucket.spec.pointer("/s3/endpoint"), "caSecretName": "s3-ca" });
@@ -109,8 +111,8 @@ async fn check_application(context: &TestContext, plugin: &Plugin) -> Result<()>
     let before = password()?;
     plugin.run(&["rotate-passwords", "shop", "--generated"])?;
     ensure!(password()? != before, "the password is unchanged");
-    let written = wait_for_lines(log()?.lines().count() + 3).await?;
-    ensure!(written.lines().zip(1_u32..).all(|(line, count)| line == count.to_string()), "{written}");
+    let full_log = wait_for_lines(log()?.lines().count() + 3).await?;
+    ensure!(full_log.lines().zip(1_u32..).all(|(line, count)| line == count.to_string()), "{full_log}");
     let anonymous = plugin.output(&["cli", "shop", "--", "get", "visits"])?;
     ensure!(String::from_utf8_lossy(&anonymous.stderr).contains("NOAUTH"), "{anonymous:?}");
     context.say(plugin.run(&["status", "shop"])? + &plugin.run(&["check", "shop"])?);

@@ -2,7 +2,7 @@
 //! the cluster must fully recover. At the end, every write that reached two nodes must still exist.
 //!
 //! * `schedule`: generates the faults (pure)
-//! * `survivable`: skips the faults that no copy would survive (pure)
+//! * `survivable`: decides which faults to skip because they could lose data (pure)
 //! * `act`: injects the faults
 //! * this file: runs the rounds and checks the result
 //!
@@ -91,7 +91,7 @@ pub struct ChaosOptions {
     pub round: Option<NonZeroUsize>,
     /// Runs only the cluster with this initial size.
     pub shape: Option<Size>,
-    /// Whether the nodes are at their `maxmemory`, under a client that writes as fast as it can.
+    /// Whether the nodes are filled to `maxmemory`, while a client overwrites keys as fast as it can.
     pub is_full: bool,
 }
 
@@ -100,6 +100,7 @@ impl ChaosOptions {
         self.shape.unwrap_or(Size::INITIAL)
     }
 
+    /// Returns the kinds of faults to inject. Clusters of a non-default size only get planned work.
     fn mix(self) -> Mix {
         if self.initial_size() != Size::INITIAL {
             Mix::PlannedWork

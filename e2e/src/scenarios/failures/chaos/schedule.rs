@@ -52,7 +52,7 @@ pub(crate) enum Mix {
     Both,
 }
 
-/// A member, by its role at the time of the fault.
+/// A member, identified by its shard index and its role at the time of the fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum MemberRole {
     Primary(u16),
@@ -149,6 +149,7 @@ pub(crate) struct Schedule {
     size: Size,
     workers: usize,
     mix: Mix,
+    /// Whether the faults generated so far leave `spec.balance` set.
     is_balanced: bool,
 }
 
@@ -170,6 +171,7 @@ impl Schedule {
         if self.rng.random_bool(0.6) { MemberRole::Primary(shard) } else { MemberRole::Replica(shard) }
     }
 
+    /// Returns a duration between `min` and `max` seconds, with millisecond resolution.
     fn random_duration(&mut self, min: u64, max: u64) -> Duration {
         Duration::from_millis(self.rng.random_range(min * 1000..=max * 1000))
     }
@@ -229,7 +231,7 @@ impl Schedule {
             }
             // Partitions close to the threshold at which a worker is considered lost.
             19..=21 => Fault::Partition(worker, Duration::from_millis(self.rng.random_range(300..=3000))),
-            // Durations on both sides of the node timeout.
+            // The script may run for less or more than the node timeout.
             22..=24 => Fault::Busy(
                 MemberRole::Primary(self.rng.random_range(0..self.size.shards)),
                 self.random_duration(1, 10),

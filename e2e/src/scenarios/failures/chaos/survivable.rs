@@ -13,8 +13,8 @@ use std::net::SocketAddr;
 
 use ledger::cluster_check::ClusterCheck;
 
-/// Whether every shard keeps a full copy of its data when the nodes in `gone` disappear. The nodes in
-/// `doomed` are about to disappear anyway.
+/// Whether every shard keeps a full copy of its data if a fault removes the nodes in `gone`. The nodes in
+/// `doomed` were hit by earlier faults and are about to exit, so they do not count as copies.
 pub(crate) fn keeps_a_copy_of_every_shard(
     check: &ClusterCheck,
     gone: &BTreeSet<SocketAddr>,

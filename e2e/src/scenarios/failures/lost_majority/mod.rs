@@ -31,7 +31,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// The cluster sizes that Valkey cannot repair on its own when running on two workers.
+/// Cluster sizes (shards, replicas) that Valkey cannot repair on its own when running on two workers.
 pub(crate) const SHAPES: [Shape; 5] =
     [Shape::fast(1, 1), Shape::fast(1, 2), Shape::fast(2, 1), Shape::fast(4, 1), Shape::fast(3, 1)];
 
@@ -45,7 +45,7 @@ pub(crate) const MAX_GAP_WITH_LEADER: Duration = Duration::from_secs(20);
 pub(crate) const MAX_OVERLAP: Duration = Duration::from_secs(3);
 /// Longer than the node timeout, after which nodes without a majority would answer `CLUSTERDOWN`.
 const PAST_NODE_TIMEOUT: Duration = Duration::from_secs(9);
-/// The test cache's `giveUpShardAfterSeconds`: how long the operator waits before recreating a lost shard
+/// `giveUpShardAfterSeconds` in `check_unreplicated_shards`: how long the operator waits before recreating a lost shard
 /// empty.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(8);
 /// Timeout for a new Pod to start and join.
@@ -203,6 +203,7 @@ async fn wait_for_needed_replicas(cluster: &Cluster, expected: &str) -> Result<(
     .await
 }
 
+/// Returns two workers that do not host the operator leader.
 async fn two_workers(context: &TestContext) -> Result<[String; 2]> {
     let mut workers = workers_without_leader(context).await?;
     workers.truncate(2);

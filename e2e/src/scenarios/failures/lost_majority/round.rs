@@ -34,6 +34,7 @@ const MIN_OUTAGE: Duration = Duration::from_secs(10);
 pub(crate) struct Shape {
     pub(crate) shards: u16,
     pub(crate) replicas: u16,
+    /// Whether `failoverPolicy.mode` is `Safe` rather than `Fast`.
     pub(crate) is_safe: bool,
 }
 
@@ -101,9 +102,9 @@ pub(super) fn spec_on(workers: [&str; 2], shards: u16, replicas: u16, failover: 
 
 /// Waits until the operator leader has renewed every primary's fence three times, often enough for the
 /// standby operator to notice. A fence makes a primary reject unreplicated writes once the renewals stop.
-/// Each renewal counts as a `CLIENT KILL` call.
+/// Renewals are counted through the node's `CLIENT KILL` statistics, since each renewal calls that command.
 pub(super) async fn wait_for_fences(cluster: &Cluster) -> Result<()> {
-    let armed = cluster.primaries().await?.into_iter().map(async |pod| {
+    let renewal_waits = cluster.primaries().await?.into_iter().map(async |pod| {
         let mut server = Server::of_pod(cluster, &pod).await?;
         let mut renewals = async || server.command_calls("client|kill").await;
         let before = renewals().await?;
@@ -113,7 +114,7 @@ pub(super) async fn wait_for_fences(cluster: &Cluster) -> Result<()> {
         })
         .await
     });
-    try_join_all(armed).await.map(drop)
+    try_join_all(renewal_waits).await.map(drop)
 }
 
 impl Round {
@@ -177,6 +178,8 @@ impl Round {
         Ok(outcomes)
     }
 
+    /// Creates one cluster and places its primaries as the round requires. If `is_loaded` is set, also fills it
+    /// and returns the data.
     async fn prepare(
         self,
         context: &TestContext,

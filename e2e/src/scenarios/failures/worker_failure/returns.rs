@@ -21,7 +21,7 @@ use sandbox::Sandbox;
 /// The environment variable that sets how many worker returns to measure, counting one per cluster. If
 /// it is set, nothing else is tested.
 const RETURNS_ENV_VAR: &str = "RETURNS";
-/// The number of clusters that measure each return concurrently.
+/// The maximum number of clusters that run concurrently. Each yields one measurement per return of the worker.
 const CONCURRENT_CLUSTERS: usize = 5;
 /// How long the worker is partitioned. TCP retransmits 12.6 s and 25.4 s after the partition starts, so
 /// if the partition ends between those times, open connections stay stalled although the network works
@@ -44,7 +44,7 @@ pub(crate) fn gap_since_return(report: &WriteReport) -> Result<Duration> {
     Ok(Duration::from_secs_f64(report.window(returned_at, f64::INFINITY).longest_gap_ms / 1000.0))
 }
 
-/// Measures `times` worker returns and checks the longest write gap.
+/// Takes at least `times` measurements of the write gap after a worker returns, and checks the longest.
 pub(crate) async fn check_returns(context: &TestContext, sandbox: &Sandbox, times: usize) -> Result<()> {
     let clusters =
         try_join_all((0..times.min(CONCURRENT_CLUSTERS)).map(|_| formed_cluster(context, 1))).await?;

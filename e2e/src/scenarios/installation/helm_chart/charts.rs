@@ -112,7 +112,7 @@ impl Case {
     }
 }
 
-/// Checks the effect of each value. Returns all distinct rendered manifests.
+/// Runs the cases in `value_cases.yaml`, and returns all distinct rendered manifests.
 ///
 /// # Errors
 /// If a value does not have the expected effect.

@@ -102,6 +102,8 @@ fn check_without_cluster(
     Ok(())
 }
 
+/// Installs, upgrades, rolls back and uninstalls the operator with each Helm version, while a cluster is under
+/// write load.
 async fn check_releases(
     context: &TestContext,
     sandbox: &Sandbox,
@@ -168,7 +170,8 @@ async fn cluster(context: &TestContext, helm: &Helm) -> Result<Cluster> {
     Ok(cluster)
 }
 
-/// Installs a chart with an earlier CRD over `install.yaml`, upgrades it, and rolls back.
+/// Installs the chart at the path `earlier` over an `install.yaml` installation, upgrades to the current chart,
+/// and rolls back.
 async fn upgrade_and_roll_back(
     context: &TestContext,
     sandbox: &Sandbox,

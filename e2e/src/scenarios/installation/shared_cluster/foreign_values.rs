@@ -36,7 +36,7 @@ const HARMLESS_PATHS: [&str; 36] = [
     "/spec/nodeSelector",
     "/spec/tolerations/value",
     "/spec/topologySpreadConstraints",
-    // Values under permitted keys.
+    // Label and annotation values under permitted keys, and the load balancer class.
     "/metadata/annotations/external-dns",
     "/metadata/annotations/prometheus.io",
     "/metadata/annotations/valkey.io~1given",
@@ -61,7 +61,7 @@ const HARMLESS_PATHS: [&str; 36] = [
 ];
 
 /// Returns variants of the spec that each contain one foreign value, in a string field or as a label or
-/// annotation key.
+/// annotation key. Each comes with the JSON pointer of the changed field.
 pub(super) fn with_foreign_values(spec: &Value) -> Vec<(String, Value)> {
     let mut variants = Vec::new();
     for (pointer, value) in leaves(spec) {

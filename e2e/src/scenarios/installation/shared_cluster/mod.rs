@@ -54,16 +54,17 @@ async fn run(context: &TestContext) -> Result<()> {
 }
 
 async fn check_policy(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
+    // Pod Security enforces the `restricted` level in the first namespace, and is turned off in the second.
     let (restricted, unlabelled) = (context.namespace().await?, context.namespace().await?);
     context.kubectl(&["label", "namespace", &unlabelled, "pod-security.kubernetes.io/enforce-"]).await?;
     let (author, unlabelled_author) = (
         Author::new(context, sandbox, &restricted).await?,
         Author::new(context, sandbox, &unlabelled).await?,
     );
-    let earlier = json!({ "shards": 1, "paused": true, "imagePullSecrets": [{ "name": "registry" }],
+    let preexisting_spec = json!({ "shards": 1, "paused": true, "imagePullSecrets": [{ "name": "registry" }],
         "podMetadata": { "labels": { "app": "mine" } },
         "backup": { "serviceAccountName": "payments", "storage": { "persistentVolumeClaim": { "claimName": "a" } } } });
-    context.apply(&restricted, "earlier", earlier).await?;
+    context.apply(&restricted, "earlier", preexisting_spec).await?;
 
     let helm =
         tokio::task::block_in_place(|| Helm::new(HelmVersion::V4, sandbox.kubeconfig(), &context.progress))?;
@@ -84,9 +85,9 @@ async fn check_policy(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
         )
     };
     install("")?;
-    let account = json!({ "shards": 1, "serviceAccountName": "valkey-member" });
+    let spec_with_account = json!({ "shards": 1, "serviceAccountName": "valkey-member" });
     eventually("the policy to apply", LIMIT, async || {
-        author.ensure_rejected(&account, "serviceAccounts").await
+        author.ensure_rejected(&spec_with_account, "serviceAccounts").await
     })
     .await?;
     check_defaults(&author, &unlabelled_author).await?;
@@ -94,7 +95,7 @@ async fn check_policy(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
 
     install(ALLOWLIST_VALUES)?;
     eventually("the new allowlists to apply", LIMIT, async || {
-        author.try_to_create(&account).await?.map_err(anyhow::Error::msg)
+        author.try_to_create(&spec_with_account).await?.map_err(anyhow::Error::msg)
     })
     .await?;
     every_field(context, &author).await?;
@@ -155,6 +156,8 @@ async fn check_preexisting_cluster(author: &Author) -> Result<()> {
     Ok(())
 }
 
+/// Puts a foreign value into each spec field in turn, and checks that it is rejected or reaches only harmless
+/// fields.
 async fn every_field(context: &TestContext, author: &Author) -> Result<()> {
     let (mut tried, mut refused) = (0, 0);
     for spec in permitted_specs() {

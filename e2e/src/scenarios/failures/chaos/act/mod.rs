@@ -40,6 +40,7 @@ pub(crate) struct FaultInjector<'a> {
     sandbox: &'a Sandbox,
     cluster: &'a Cluster,
     workers: Vec<String>,
+    /// The number of rolling restarts so far, which serves as a unique `restartedAt` value.
     restarts: u64,
 }
 
@@ -51,12 +52,15 @@ struct ActiveFault {
 
 /// How an active fault is repaired.
 enum Remedy {
-    /// A process, network or power fault, which its guard repairs.
+    /// Repair a process, network or power fault through its guard.
     Machine(FaultGuard),
-    /// The API server hangs. No other fault can be repaired until it is resumed.
+    /// Resume the suspended API server. No other fault can be repaired before that.
     Api(FaultGuard),
+    /// Uncordon this worker.
     Cordon(String),
+    /// Set `spec.paused` back to false.
     Pause,
+    /// Remove the quota that blocks new Pods.
     Quota,
     /// The fault is a busy script, which ends on its own.
     Nothing,
@@ -260,13 +264,13 @@ impl<'a> FaultInjector<'a> {
     async fn find(&self, target: MemberRole) -> Result<Option<(String, Member)>> {
         let check = self.cluster.check().await?;
         let primaries: Vec<SocketAddr> = check.shards().iter().filter_map(|s| s.primary_addr).collect();
-        let (shard, primary) = match target {
+        let (shard, wants_primary) = match target {
             MemberRole::Primary(shard) => (shard, true),
             MemberRole::Replica(shard) => (shard, false),
         };
         let responsive: BTreeSet<SocketAddr> = check.answered().map(|(addr, ..)| addr).collect();
         let member = self.pods().await?.into_iter().find(|(_, p)| {
-            p.shard == Some(shard) && primaries.contains(&p.addr) == primary && responsive.contains(&p.addr)
+            p.shard == Some(shard) && primaries.contains(&p.addr) == wants_primary && responsive.contains(&p.addr)
         });
         Ok(member)
     }
@@ -307,7 +311,7 @@ struct Member {
 }
 
 impl RoundState {
-    /// Whether the API server is suspended, which blocks all lookups.
+    /// Whether the API server is suspended, in which case no other fault can be injected or repaired.
     fn is_api_down(&self) -> bool {
         self.active_faults.iter().any(|active| matches!(active.remedy, Remedy::Api(_)))
     }
