@@ -147,8 +147,8 @@ async fn tls_for_remaining_pods(cluster: &ClusterKey, ctx: &Ctx) -> Result<Optio
     Ok(node_access::tls_client(&store, &BTreeMap::new(), &published.current.leaf))
 }
 
-/// Whether this is the password Secret. The other managed Secret holds the certificates, and its
-/// reconciliation releases no Pods but only waits until they are gone.
+/// Whether this is the password Secret rather than the certificate Secret. Both are deleted once the Pods are
+/// gone, but only reconciling the password Secret releases Pods.
 fn holds_passwords(secret: &SecretMeta, cluster: &ClusterKey) -> bool {
     secret.name_any() == labels::secret_name(&cluster.name)
 }
@@ -160,6 +160,8 @@ async fn release_pods(pods: &[Arc<Pod>], credentials: &Credentials, tls: Option<
         (operator_access(credentials, None), tls.map(|tls| operator_access(credentials, Some(tls.clone()))));
     let waiting_pods: Vec<_> = pods.iter().filter_map(|p| observe::kubernetes::observed_pod(p)).collect();
     let tls_options = tls_options.map(|access| {
+        // A node that is switching to or from TLS may serve it on a separate port. `false` tries that port
+        // last.
         let separate_port_first = waiting_pods.iter().filter_map(|p| Some((p.ip?, false))).collect();
         ConnectOptions {
             exceptions: TransportExceptions { separate_port_first, ..TransportExceptions::default() },

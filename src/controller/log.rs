@@ -1,6 +1,7 @@
 //! Logs plans and step results, using fixed messages and filterable fields.
 //!
-//! The `step` field matches the `step` metric label, and `reason` matches the `why` and `code` labels.
+//! Fields use the same values as metric labels: `step` matches the `step` label, and `reason` matches `why` for
+//! a planned step or `code` for a blocked one.
 
 use crate::model::{Outcome, Plan, StepResult};
 use crate::state::LastPublished;

@@ -110,31 +110,32 @@ impl PassLimiter {
     /// Waits for a permit, then runs a pass.
     async fn run_pass<F>(
         &self,
-        triggered: &ValkeyCluster,
+        triggered_cluster: &ValkeyCluster,
         ctx: Arc<Ctx>,
         reconcile: impl Fn(Arc<ValkeyCluster>, Arc<Ctx>) -> F,
     ) -> Result<Action>
     where
         F: Future<Output = Result<Action>> + Send + 'static,
     {
-        let key = key_of(triggered).ok_or(Error::Incomplete("namespace or UID"))?;
-        let urgent = ctx.urgency.signal(&key.uid);
+        let key = key_of(triggered_cluster).ok_or(Error::Incomplete("namespace or UID"))?;
+        let urgency_signal = ctx.urgency.signal(&key.uid);
+        // A cluster that is or becomes urgent while waiting takes a permit from whichever pool has one first.
         let _permit = tokio::select! {
             biased;
             () = self.stop.cancelled() => return Ok(Action::await_change()),
-            permit = urgent.raised().then(|()| self.urgent_permits.acquire()) => permit.ok(),
+            permit = urgency_signal.raised().then(|()| self.urgent_permits.acquire()) => permit.ok(),
             permit = self.regular_permits.acquire() => permit.ok(),
         };
         ctx.urgency.begin_pass(&key.uid);
         // The object may have changed during the wait. A recreated object with the same name gets its
         // own trigger.
-        let current = ctx.stores.clusters.get(&ObjectRef::from_obj(triggered));
-        let Some(cluster) = current.filter(|current| current.uid() == triggered.uid()) else {
+        let current = ctx.stores.clusters.get(&ObjectRef::from_obj(triggered_cluster));
+        let Some(cluster) = current.filter(|current| current.uid() == triggered_cluster.uid()) else {
             ctx.forget(&key);
             return Ok(Action::await_change());
         };
         let pass = reconcile(Arc::clone(&cluster), Arc::clone(&ctx));
-        urgent.scope(run_instrumented_pass(&cluster, key, ctx, pass)).await
+        urgency_signal.scope(run_instrumented_pass(&cluster, key, ctx, pass)).await
     }
 }
 

@@ -81,7 +81,7 @@ fn publishes_metrics(ctx: &Ctx) -> bool {
     ctx.leadership.state() != LeadershipState::Standby
 }
 
-/// Counts forced failovers and dropped keys.
+/// Counts key purges and forced failovers, except failovers to a replica without data.
 fn count_notable_step(ctx: &Ctx, cr: &ValkeyCluster, step: &Step) {
     let (namespace, name) = (cr.namespace().unwrap_or_default(), cr.name_any());
     match step {

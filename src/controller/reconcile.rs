@@ -75,10 +75,11 @@ pub async fn reconcile(cluster: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Act
     // Report: compute the status, events and metrics, then publish the changes. The pass only waits for
     // a status write if later steps depend on it.
     let mut report = report(&snapshot, &plan, &results, memory.published.last_status(cluster));
-    let stored = &mut report.status.last_working_spec;
-    *stored = working_spec::to_store(
+    // Keep `status.lastWorkingSpec` current. Repairs use it while the spec is invalid or its Pods cannot start.
+    let working_spec_json = &mut report.status.last_working_spec;
+    *working_spec_json = working_spec::to_store(
         cluster,
-        stored.as_deref(),
+        working_spec_json.as_deref(),
         &snapshot.desired.source,
         snapshot.proven_template(),
     );

@@ -89,8 +89,8 @@ pub(super) fn requeue_delay(
     if memory.functions.is_repairable {
         delay = delay.min(WHILE_FUNCTIONS_DIFFER);
     }
-    // A monitor only reports changes that it observed. If only a pass saw a brief fault, such as a
-    // `CLIENT PAUSE`, the monitor will not report the recovery.
+    // Poll a degraded cluster. If a node monitor missed a brief fault that a pass saw, such as a `CLIENT
+    // PAUSE`, it will not trigger a pass on recovery either.
     if memory.published.status.as_ref().is_some_and(|status| status.state == Some(State::Degraded)) {
         delay = delay.min(MAX_POLL_INTERVAL);
     }
@@ -116,15 +116,18 @@ pub(super) fn requeue_delay(
     if !may_renew_fences(snapshot) && (is_renewing || has_tripped_fence(snapshot)) {
         delay = delay.min(MAX_POLL_INTERVAL);
     }
+    // With safe failover, a primary may be cut off from a majority of the slot owners.
     if !memory.history.observations.contested_since.is_empty() {
         delay = delay.min(AFTER_ATTEMPT);
     }
+    // An address probe has no verdict yet, or a Service was just rerouted and clients may be stuck.
     if snapshot.history.clients.probes.are_pending() || is_watching_clients(snapshot) {
         delay = delay.min(AFTER_ATTEMPT);
     }
     if let Some(settings) = snapshot.desired.balance {
         delay = delay.min(Duration::from_millis(settings.sample_interval_ms().unsigned_abs()));
     }
+    // A status update is being held back, and a later pass must write it.
     if memory.published.is_deferred {
         delay = delay.min(PROGRESS_INTERVAL);
     }

@@ -57,8 +57,8 @@ pub(super) async fn write_changed_status(
         return Ok(());
     }
     let is_recent = memory.published.written_at.is_some_and(|at| at.elapsed() < PROGRESS_INTERVAL);
-    let deferred = is_recent && previous.is_some_and(|previous| is_creation_progress(previous, &status));
-    if !deferred {
+    let should_defer = is_recent && previous.is_some_and(|previous| is_creation_progress(previous, &status));
+    if !should_defer {
         if previous.is_some_and(|previous| has_same_recorded_state(previous, &status)) {
             let queue = &memory.published.queue;
             if queue.replace((Arc::clone(cr), status.clone())) {
@@ -70,7 +70,7 @@ pub(super) async fn write_changed_status(
         }
     }
     let last = &mut memory.published;
-    (last.status, last.is_deferred) = (Some(status), deferred);
+    (last.status, last.is_deferred) = (Some(status), should_defer);
     Ok(())
 }
 
@@ -135,8 +135,8 @@ async fn write_status(
     desired: &ValkeyClusterStatus,
     queue: &StatusQueue,
 ) -> Result<bool> {
-    // The in-sync sets have their own conditional write. Server-side apply preserves fields that it has
-    // never owned.
+    // Omit `status.inSync`, which is patched separately. This does not clear it, because server-side apply
+    // preserves fields that it has never owned.
     let desired = &ValkeyClusterStatus { in_sync: Vec::new(), ..desired.clone() };
     let now = ctx.clock.now();
     let recent_rejection =
@@ -163,7 +163,7 @@ fn is_undeclared_field(error: &kube::Error) -> bool {
     matches!(error, kube::Error::Api(status) if status.message.contains(UNDECLARED_FIELD_ERROR))
 }
 
-/// Applies the status. Returns `false` if the object is gone, or has a newer spec or rewind.
+/// Applies the status. Returns `false` if the object is gone, or has a newer spec or `status.rewind`.
 ///
 /// The write is conditional on the resourceVersion, so that a recreated object with the same name
 /// cannot inherit `status.formed`. The API server ignores the UID in a status update (measured on
@@ -216,7 +216,7 @@ async fn read_untyped(ctx: &Ctx, cr: &ValkeyCluster) -> kube::Result<Option<Dyna
     api.get_opt(&cr.name_any()).await
 }
 
-/// Whether another leader has advanced a rewind since `desired` was derived.
+/// Whether another leader has advanced a rewind (an in-place restore) since `desired` was derived.
 fn has_newer_rewind(live: &DynamicObject, desired: &ValkeyClusterStatus) -> bool {
     let Some(rewind) = live.data.pointer("/status/rewind") else { return false };
     serde_json::from_value::<RewindStatus>(rewind.clone())

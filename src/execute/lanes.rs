@@ -17,9 +17,10 @@ const MAX_CONCURRENT_LANES: usize = 16;
 /// limit a pass over a large cluster finishes in about two seconds.
 pub const MAX_API_STEPS: usize = 200;
 
-/// Runs the steps. If a prerequisite (a step in `ExecutionLane::First`) does not succeed, the steps that
-/// depend on it are skipped. An unsuccessful step also ends its own lane, unless nothing depends on it.
-/// Lanes stop once [`MAX_API_STEPS`] is reached, and the next pass plans the remaining steps again.
+/// Runs the steps. If a prerequisite (a step in `ExecutionLane::First`) does not succeed, the steps that depend
+/// on it are skipped. `effect` executes one step. An unsuccessful step also ends its own lane, unless nothing
+/// depends on it. Lanes stop once [`MAX_API_STEPS`] is reached, and the next pass plans the remaining steps
+/// again.
 pub async fn run_in_lanes<'a, F, O>(steps: &'a [Proposal], effect: F) -> Vec<StepResult>
 where
     F: Fn(&'a Step) -> O + Sync,

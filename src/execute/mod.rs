@@ -32,6 +32,7 @@ pub async fn execute(
     memory: &mut ClusterMemory,
 ) -> Vec<StepResult> {
     fences::update_fences(ctx, snapshot, plan, memory);
+    // Close the pooled migration connections once no key-by-key migration needs them.
     if !plan.steps.iter().any(|p| p.step.kind() == StepKind::MigrateSlotsByKey) {
         memory.connections.migration.retain(&BTreeSet::new());
     }
@@ -90,6 +91,7 @@ impl Executor<'_> {
         if has_lost_lease && !step.needs_no_lease() {
             return Outcome::Stale("this operator does not hold the lease".to_owned());
         }
+        // Some forced failovers may only start once `status.inSync` names the replica as the successor.
         if let Some(claim) = required_successor_claim(self.snapshot, step) {
             let outcome = self.try_api_step(&ApiStep::RecordInSync(claim)).await;
             if outcome != Outcome::Done {
@@ -113,6 +115,7 @@ impl Executor<'_> {
         }
     }
 
+    /// Runs the step, but stops waiting for an unresponsive API server if that could delay a failover.
     async fn try_api_step(&self, step: &ApiStep) -> Outcome {
         let outcome = self.api_wait.run(Box::pin(self.run_api_step(step))).await;
         outcome.unwrap_or_else(|| Outcome::Stale("the API server is not responding".to_owned()))

@@ -1,5 +1,5 @@
-//! Plain lanes: writers that use no client library. Each increments a counter at a fixed rate and
-//! retries every write until it is acknowledged.
+//! Plain lanes, which use no client library. A lane is one writer with its own key: it increments a counter at
+//! a fixed rate and retries every write until it is acknowledged.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,23 +17,24 @@ use crate::writers::router::{FailedAttempt, Router};
 /// Delay before a retry. It is short because it adds to the measured write gap.
 const RETRY_DELAY: Duration = Duration::from_millis(1);
 
-/// A lane that uses the write checker's own routing.
+/// A lane that finds its slot's owner with a `Router` instead of a client library.
 pub(crate) struct PlainLane {
     pub lane: Lane,
     pub router: Router,
     pub recorder: Recorder,
+    /// Time between writes.
     pub interval: Duration,
     /// How many replicas must confirm a write.
     pub copies: u16,
 }
 
 impl PlainLane {
-    /// Writes until `stop` is cancelled. The first write is due at `due`.
-    pub(crate) async fn run(mut self, mut due: Instant, stop: CancellationToken) -> Self {
+    /// Writes until `stop` is cancelled. The first write is due at `next_write_at`.
+    pub(crate) async fn run(mut self, mut next_write_at: Instant, stop: CancellationToken) -> Self {
         let (mut started_at, mut last_field) = (None, None);
         while !stop.is_cancelled() {
             tokio::select! {
-                () = sleep_until(due) => {}
+                () = sleep_until(next_write_at) => {}
                 () = stop.cancelled() => break,
             }
             let first_attempt = *started_at.get_or_insert_with(Instant::now);
@@ -41,14 +42,14 @@ impl PlainLane {
                 Ok((field, value)) => {
                     self.recorder.acknowledged(field, value, first_attempt.elapsed());
                     started_at = None;
-                    due = (due + self.interval).max(Instant::now());
+                    next_write_at = (next_write_at + self.interval).max(Instant::now());
                     if let Some(previous) = last_field.replace(field).filter(|previous| *previous != field) {
                         self.check_earlier_field(previous).await;
                     }
                 }
                 Err(failure) => {
                     self.recorder.failed(failure.kind, &failure.message, failure.sent);
-                    due =
+                    next_write_at =
                         Instant::now() + if failure.retry_immediately { Duration::ZERO } else { RETRY_DELAY };
                 }
             }
@@ -65,7 +66,7 @@ impl PlainLane {
         let (connection_number, reply) = self.router.write(&command, self.copies).await?;
         match reply.number() {
             Some(value) => Ok((connection_number, value)),
-            None => Err(unexpected(&reply, Some(connection_number))),
+            None => Err(unexpected_reply(&reply, Some(connection_number))),
         }
     }
 
@@ -95,7 +96,7 @@ pub(crate) async fn read_counters(
         let last_error = match router.call(&|_| vec!["HGETALL".into(), key.to_owned()]).await {
             Ok((_, reply)) => match parse_counters(&reply) {
                 Some(values) => return Ok(values),
-                None => unexpected(&reply, None).message,
+                None => unexpected_reply(&reply, None).message,
             },
             Err(failure) => failure.message,
         };
@@ -123,7 +124,9 @@ fn parse_counters(reply: &Reply) -> Option<BTreeMap<u32, u64>> {
     pairs.collect()
 }
 
-fn unexpected(reply: &Reply, sent: Option<u32>) -> FailedAttempt {
+/// Converts an unexpected reply into a failure. `sent` is the number of the connection on which a write may
+/// still have been executed.
+fn unexpected_reply(reply: &Reply, sent: Option<u32>) -> FailedAttempt {
     FailedAttempt {
         kind: ErrorKind::Other,
         message: format!("unexpected reply {reply:?}"),

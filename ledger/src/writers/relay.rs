@@ -1,6 +1,5 @@
-//! Local TCP relays that let a client library, which opens its own sockets, reach nodes through a
-//! connector. Each node gets a port on 127.0.0.1, which the library finds through a custom DNS
-//! resolver.
+//! Local TCP relays that let a client library, which opens its own sockets, reach nodes through our own
+//! `Connector`. Each node gets a port on 127.0.0.1, which the library finds through a custom DNS resolver.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -23,6 +22,7 @@ pub(crate) struct Relays(Arc<Inner>);
 struct Inner {
     connector: Connector,
     resolver: Resolver,
+    /// The local address of each relay, keyed by its node's address.
     ports: Mutex<BTreeMap<SocketAddr, SocketAddr>>,
     shutdown: CancellationToken,
     _shutdown_guard: DropGuard,

@@ -46,7 +46,7 @@ pub(crate) struct FailedAttempt {
 impl FailedAttempt {
     /// Marks an unconfirmed write as executed on connection `number`: the primary applied it, although too
     /// few replicas confirmed it. Other failures are returned unchanged.
-    fn sent_on(self, number: u32) -> Self {
+    fn mark_sent_if_unconfirmed(self, number: u32) -> Self {
         let sent = if self.kind == ErrorKind::Unconfirmed { Some(number) } else { self.sent };
         Self { sent, ..self }
     }
@@ -71,11 +71,11 @@ pub(crate) struct Router {
     ask_connection: Option<NumberedConnection>,
     /// The target of an ASK redirect for the next attempt.
     ask_target: Option<SocketAddr>,
-    /// Failed attempts and redirects since the last reply.
+    /// Failed attempts, including redirects, since the last successful one.
     failed_attempts: u32,
     /// The number of connections opened so far, used to number the next one.
     opened: u32,
-    /// Held while this lane is stalled, which makes the topology task poll faster.
+    /// Held while commands are failing or slow. This makes the background task poll the slot map faster.
     stall_guard: Option<StallGuard>,
     /// How many replicas must confirm the current write.
     copies: u16,
@@ -109,7 +109,7 @@ impl Router {
         result
     }
 
-    /// Attempts a command once.
+    /// Attempts a command once. Returns the number of the connection that sent it, and the reply.
     pub(crate) async fn call(&mut self, command: Command<'_>) -> Result<(u32, Reply), FailedAttempt> {
         let result = match self.ask_target.take() {
             Some(addr) => self.call_asking(addr, command).await,
@@ -144,9 +144,9 @@ impl Router {
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
         let commands = [args.as_slice()];
         let request = exchange(&mut conn.connection, &commands, self.copies, limit);
-        // During a planned failover, the primary pauses writes and then replies MOVED. Abandoning the
-        // write early would leave its outcome unknown, so the first attempt waits for the full timeout,
-        // as any client would.
+        // During a planned failover, the primary pauses writes and then replies MOVED. Abandoning the write
+        // early would leave its outcome unknown, so wait for the full timeout, as any client would, unless the
+        // router is already stalled.
         let result = if self.stall_guard.is_some() {
             self.unless_owner_changes(addr, request).await
         } else {
@@ -158,7 +158,7 @@ impl Router {
                 if failure.kind != ErrorKind::Moved && !self.adopt_new_owner(addr) {
                     self.owner_connection = Some(conn);
                 }
-                Err(failure.sent_on(number))
+                Err(failure.mark_sent_if_unconfirmed(number))
             }
             Ok(reply) => {
                 self.owner_connection = Some(conn);
@@ -188,7 +188,7 @@ impl Router {
             Ok(Reply::Error(text)) => {
                 let failure = self.handle_error_reply(addr, text).await;
                 self.ask_connection = Some(conn);
-                Err(failure.sent_on(number))
+                Err(failure.mark_sent_if_unconfirmed(number))
             }
             Ok(reply) => {
                 self.ask_connection = Some(conn);

@@ -52,8 +52,8 @@ impl Executor<'_> {
         conflict_as_stale(self.apply(&service, &["loadBalancerSourceRanges"]).await)
     }
 
-    /// Patches only a Service's selector and its recorded route. Its type and source ranges may have to
-    /// stay unchanged, even if the spec has changed.
+    /// Patches only a Service's selector, `publishNotReadyAddresses` and its record of which member it routes
+    /// to. Its type and source ranges may have to stay unchanged, even if the spec has changed.
     pub(super) async fn route_service(
         &self,
         target: ServiceTarget,
@@ -62,6 +62,7 @@ impl Executor<'_> {
         self.patch_service(target, services::route_patch(self.snapshot, target, route)).await
     }
 
+    /// Sets a Service's `publishNotReadyAddresses`.
     pub(super) async fn publish_unready(
         &self,
         target: ServiceTarget,

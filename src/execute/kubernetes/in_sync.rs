@@ -26,6 +26,7 @@ const OUTDATED_CRD: &str = "the installed CRD has no status.inSync; apply this r
 /// `status.inSync` as read from the API server.
 struct LiveSets {
     sets: InSyncSets,
+    /// The `resourceVersion` of the `ValkeyCluster` that was read.
     version: Option<String>,
 }
 
@@ -76,7 +77,8 @@ impl Executor<'_> {
         Ok(is_unchanged.then(|| LiveSets { sets, version: cluster.resource_version() }))
     }
 
-    /// Returns whether the changes were written.
+    /// Writes the changes, retrying conflicts as long as the affected sets are unchanged. Returns whether they
+    /// were written.
     async fn write_if_unchanged(
         &self,
         mut live: LiveSets,
@@ -123,6 +125,7 @@ impl Executor<'_> {
     }
 }
 
+/// Applies settings that satisfy both the old and the new set. Returns one outcome per change, in order.
 async fn prepare_all(nodes: &ValkeyExecutor, changes: &SetChanges) -> Vec<Outcome> {
     let mut prepare_futures = Vec::new();
     for change in changes.values() {

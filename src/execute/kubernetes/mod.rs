@@ -111,8 +111,8 @@ impl Executor<'_> {
         result.unwrap_or_else(|error| Outcome::Failed(error_message(&error)))
     }
 
-    /// Whether the `ValkeyCluster` still exists. Queries the API server, because a lagging or stalled
-    /// watch still shows deleted objects.
+    /// Whether the `ValkeyCluster` still exists, and its deletion has not begun since the snapshot. Queries the
+    /// API server, because a lagging or stalled watch still shows deleted objects.
     async fn owner_exists(&self) -> kube::Result<bool> {
         let key = &self.snapshot.desired.key;
         let Some(live) = self.api::<ValkeyCluster>().get_metadata_opt(&key.name).await? else {
@@ -188,7 +188,7 @@ impl Executor<'_> {
         }
     }
 
-    /// Records that the formation has started: first on the Secret, which survives a lost status,
+    /// Records that the formation has started: first on the system user Secret, which survives a lost status,
     /// then in the status.
     async fn mark_formed(&self) -> kube::Result<Outcome> {
         let key = &self.snapshot.desired.key;

@@ -76,7 +76,8 @@ impl Executor<'_> {
         let name = labels::transfer_policy_name(&desired.key.name);
         match resources::build_transfer_policy(desired) {
             Some(object) => self.apply(&object, &[]).await,
-            // The cache has only the operator's own objects.
+            // Only delete a cached policy: the cache has only the operator's own objects, so a user's policy
+            // with this name is safe.
             None if self.ctx.policy(&desired.key.namespace, &name).is_some() => {
                 self.delete::<NetworkPolicy>(&name).await
             }
@@ -92,7 +93,7 @@ impl Executor<'_> {
             let object = disruption_budgets::build(desired, shard);
             let cached = self.ctx.budget(&desired.key.namespace, &object.name_any());
             if cached.is_none_or(|live| resources::has_drifted(&object, live.as_ref())) {
-                // The two fields are mutually exclusive.
+                // A budget may set only one of these fields, so remove the other if someone has added it.
                 self.apply(&object, &["minAvailable", "maxUnavailable"]).await?;
             }
         }

@@ -110,8 +110,9 @@ impl Executor<'_> {
         }
     }
 
-    /// Saves the original values of settings in Pod annotations, or removes them. Re-reads the Pod,
-    /// because a saved value must never be overwritten, and a lagging watch may not show it yet.
+    /// Saves the values that Valkey settings had before the operator changed them, as Pod annotations. `None`
+    /// removes a saved value. Re-reads the Pod, because a saved value must never be overwritten, and a lagging
+    /// watch may not show it yet.
     pub(super) async fn save_original_settings(
         &self,
         name: &PodName,

@@ -19,6 +19,7 @@ use crate::util::mutex::lock;
 
 impl Executor<'_> {
     pub(super) async fn create_pod(&self, plan: PodPlan) -> kube::Result<Outcome> {
+        // The Pod was created earlier, but the watch has not delivered it yet.
         if lock(&self.memory).expected_pods.contains_key(&plan.name) {
             return Ok(Outcome::Stale(format!("{} already exists", plan.name)));
         }
@@ -95,6 +96,7 @@ impl Executor<'_> {
         }
     }
 
+    /// Checks the deletion precondition against the Pod's current state and, if needed, its worker and node.
     async fn check_removable(&self, live: &Pod, only_if: DeletionPrecondition) -> Result<(), String> {
         let pod = read::observed_pod(live).ok_or("it is missing the member labels")?;
         if only_if == DeletionPrecondition::NotRunning {

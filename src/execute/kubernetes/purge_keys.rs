@@ -1,10 +1,10 @@
 //! Deletes all keys in a cluster when its spec requests it. This is the only step that destroys data on
 //! purpose.
 //!
-//! The step first reads the `ValkeyCluster` from the API server, bypassing the cache, to check that the
-//! purge is still requested for this change and has not run yet. Afterwards it records the purge in the
-//! status. If the operator stops before that, the purge runs again and also deletes keys written in the
-//! meantime.
+//! The step first reads the `ValkeyCluster` from the API server, bypassing the cache, to check that the purge
+//! is still requested for the planned shard count and Pod revision, and has not run yet. Afterwards it records
+//! the purge in the status. If the operator stops before that, the purge runs again and also deletes keys
+//! written in the meantime.
 
 use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt};
@@ -19,7 +19,8 @@ use crate::resources::{self, labels};
 /// each attempt uses the latest version.
 const MAX_ATTEMPTS: usize = 5;
 
-/// Returns `Some` if the current spec requests this purge and it has not run yet, or `None` if it has.
+/// Checks that the current spec still requests a purge for `layout`, the new shard count and Pod revision.
+/// Returns `Some` if that purge has yet to run, and `None` if it already has.
 ///
 /// # Errors
 /// Returns a message that describes what has changed since planning.
@@ -70,6 +71,7 @@ impl Executor<'_> {
         }
     }
 
+    /// Writes `layout` to `status.shape`, which marks its purge as done.
     async fn record_purge(
         &self,
         api: &Api<ValkeyCluster>,

@@ -21,7 +21,7 @@ const REJECTION_CODES: [u16; 5] = [400, 403, 404, 405, 422];
 
 impl Executor<'_> {
     /// Records the attempt in a Pod annotation and then requests the resize. A rejection is recorded too, so
-    /// that the planner falls back to a rolling update.
+    /// that the planner falls back to a rolling update. `previous` holds the Pod's resources before the resize.
     pub(super) async fn resize_pod(&self, pod: &PodRef, previous: &Resources) -> kube::Result<Outcome> {
         let Some((live, Resize::Due(_))) = self.read_resize(pod, previous).await? else {
             return Ok(stale_outcome(pod));
@@ -58,6 +58,8 @@ impl Executor<'_> {
         self.set_annotation(&pod.name, &pod.uid, labels::RESIZE, &json!(attempt).to_string()).await
     }
 
+    /// Once the resize has been applied, annotates the Pod with its new revision and resources, and removes the
+    /// record of the attempt.
     pub(super) async fn complete_resize(&self, pod: &PodRef) -> kube::Result<Outcome> {
         let desired = self.desired_resources();
         let Some((live, Resize::Applied)) = self.read_resize(pod, &desired).await? else {

@@ -35,11 +35,12 @@ impl Executor<'_> {
                 ) {
                     return Ok(Outcome::Stale(why));
                 }
-                // Keep the operator's passwords: the previous cluster's Pods may still be waiting in their
-                // preStop hooks, and the operator must log in to their nodes to release them.
-                if let Ok(former) = Credentials::from_secret(&live) {
-                    credentials.operator = former.operator;
-                    credentials.former = former.former;
+                // Keep the operator's current and previous (`adopted`) passwords: the previous cluster's Pods
+                // may still be waiting in their preStop hooks, and the operator must log in to their nodes to
+                // release them.
+                if let Ok(adopted) = Credentials::from_secret(&live) {
+                    credentials.operator = adopted.operator;
+                    credentials.former = adopted.former;
                     secret = self.build_secret(&credentials);
                 }
                 secret.metadata.resource_version = live.resource_version();
@@ -107,7 +108,8 @@ impl Executor<'_> {
         Ok(Credentials::from_secret(&live).map(|current_credentials| (live, current_credentials)))
     }
 
-    /// Returns a replacement for `live` that keeps its state annotations and `resourceVersion`.
+    /// Returns a replacement for `live` that keeps its `resourceVersion` and the annotations that record
+    /// password rotations and formation. The caller fills in the passwords.
     fn build_replacement(&self, live: &Secret) -> Secret {
         let mut secret = self.build_secret(&Credentials::default());
         for key in [labels::ROTATED, labels::EXPORTER_SINCE, labels::FORMED] {

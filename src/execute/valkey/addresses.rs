@@ -41,6 +41,7 @@ impl ValkeyExecutor {
         self.close_clients(target, Clients::All).await
     }
 
+    /// Enables the users that `refuse_clients` disabled, and makes their clients reconnect.
     pub(super) async fn admit_clients(&self, target: &Target) -> NodeResult {
         let node = self.connect_verified(target).await?;
         enable_users(node.as_ref()).await.map_err(|e| refusal_error(target, &e))?;
@@ -55,8 +56,8 @@ impl ValkeyExecutor {
 async fn disable_users(node: &dyn Connection) -> Result<(), ValkeyError> {
     for (user, rules) in commands::acl_list(node).await? {
         if is_on(&rules) && !user.starts_with('_') {
-            // Pipeline both commands. Otherwise an operator that stalls between them could disable a
-            // user whose marker has since been deleted.
+            // Create the marker and disable the user in one pipeline. If the operator stalled between the two,
+            // a new leader could delete the marker, and the user would stay disabled.
             let marker = marker_name(&user);
             let pipeline = [&marker, &user].map(|name| vec!["ACL", "SETUSER", name, "off"]);
             node.call_many(&pipeline).await.into_iter().try_for_each(|reply| reply?.ok())?;
@@ -83,6 +84,7 @@ async fn stop_consumers(node: &dyn Connection) -> Result<(), ValkeyError> {
     Ok(())
 }
 
+/// Enables each user that has a marker from `disable_users`.
 async fn enable_users(node: &dyn Connection) -> Result<(), ValkeyError> {
     let users = commands::acl_list(node).await?;
     for user in refused_users(&users).filter(|user| users.contains_key(*user)) {

@@ -32,9 +32,10 @@ const ATTEMPTS: u32 = 8;
 /// Delay between attempts.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
-/// Number of consecutive successful checks required for a takeover without votes that is based on refused
-/// connections. Repeating the check tells a dead process from an unreachable address: a peer's bus link to
-/// an unreachable address intermittently shows as connected, whereas a refused link never does.
+/// Number of consecutive successful checks required for a takeover without an election, if the evidence is that
+/// the primary refuses connections. Repeating the check tells a dead process from an unreachable address: a
+/// peer's bus link to an unreachable address intermittently shows as connected, whereas a refused link never
+/// does.
 const CONFIRMATIONS: u32 = 3;
 
 /// Timeout for querying a node on the first attempt, and for probing the dead primary's address.
@@ -122,6 +123,7 @@ impl ValkeyExecutor {
         Ok(FailoverFacts { candidate, link, queried: witnesses.len(), others, address_owner })
     }
 
+    /// Reads a node's view of the cluster and, for a replica, the state of its replication link.
     async fn read_witness(&self, target: &Target) -> Result<Witness, StepError> {
         let node = self.node(target.ip).await.map_err(|e| unreachable_error(target, &e))?;
         // Query concurrently, because every round trip adds to the downtime.

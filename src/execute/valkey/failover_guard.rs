@@ -10,7 +10,7 @@ use crate::valkey::protocol::{Flag, NodeLine};
 pub struct FailoverRequest<'a> {
     /// The dead primary.
     pub dead: &'a NodeId,
-    /// The evidence on which the failover is based.
+    /// Why the primary is considered dead, and whether the failover needs an election.
     pub by: FailoverBasis,
     /// The replication offset of the replica when it was last seen in sync.
     pub offset: u64,
@@ -146,9 +146,8 @@ fn check_suspected(facts: &FailoverFacts, dead: &NodeId) -> Result<(), String> {
     })
 }
 
-/// Checks that the primary is unresponsive to all its replicas and to a majority of slot owners. Also
-/// checks that it has not started a slot migration, because migrated keys may exist only on the
-/// primary.
+/// Checks that neither the primary's replicas nor a majority of slot owners get timely replies from it. Also
+/// checks that no slots are migrating to or from it, because migrated keys may exist only on the primary.
 fn check_unresponsive(facts: &FailoverFacts, dead: &NodeId) -> Result<(), String> {
     for node in facts.all_nodes() {
         if node.own.open_slots.iter().any(|open| node.is_replica_of(dead) || open.other == *dead) {
@@ -156,15 +155,15 @@ fn check_unresponsive(facts: &FailoverFacts, dead: &NodeId) -> Result<(), String
         }
     }
     for node in facts.all_nodes() {
-        if node.is_replica_of(dead) && !is_awaiting_pong(node, dead) {
+        if node.is_replica_of(dead) && !lacks_timely_replies(node, dead) {
             return Err(format!("{dead} still responds to its replica {}", node.own.id));
         }
     }
-    check_majority(facts, &format!("are waiting for {dead}"), |node| is_awaiting_pong(node, dead))
+    check_majority(facts, &format!("are waiting for {dead}"), |node| lacks_timely_replies(node, dead))
 }
 
 /// Whether the node lists the `dead` primary in `CLUSTER NODES`, but gets no timely replies from it.
-fn is_awaiting_pong(node: &NodeFacts, dead: &NodeId) -> bool {
+fn lacks_timely_replies(node: &NodeFacts, dead: &NodeId) -> bool {
     listed_node(node, dead).is_some_and(|primary| !node.reaches(primary))
 }
 
@@ -188,6 +187,7 @@ fn check_majority(
     Err(format!("{agreeing} slot owners {description}, but {quorum} are required"))
 }
 
+/// Returns the line for `id` in this node's `CLUSTER NODES` output.
 fn listed_node<'f>(facts: &'f NodeFacts, id: &NodeId) -> Option<&'f NodeLine> {
     facts.others.iter().find(|peer| peer.id == *id)
 }

@@ -61,7 +61,8 @@ impl ValkeyExecutor {
         }
     }
 
-    /// Loads, replaces or deletes one library, if it is unchanged since the step was planned.
+    /// Copies one library from the node `from`, or deletes it if `from` is `None`. The target's library must
+    /// still have `expected_digest`, where `None` means that it is absent.
     pub(super) async fn change_library(
         &self,
         target: &Target,

@@ -212,9 +212,9 @@ fn are_empty_and_disjoint(a: &NodeFacts, b: &NodeFacts) -> bool {
     a.keys == 0 && b.keys == 0 && !a.assigned_slots().overlaps(&b.assigned_slots())
 }
 
-/// Whether the node is new: it holds no keys, and only has handshakes with `member_ips` or with nodes
-/// that `other` lists. It may already know other nodes in this step, provided that neither side owns
-/// slots.
+/// Whether the node is new: it holds no keys, and only has handshakes with `member_ips` or with addresses that
+/// `other` lists. A completed handshake is only allowed with a peer in `member_ips`, and only if neither the
+/// node nor that peer owns slots.
 fn is_new_node(node: &NodeFacts, other: &NodeFacts, member_ips: &BTreeSet<IpAddr>) -> bool {
     if node.keys > 0 {
         return false;
@@ -229,9 +229,9 @@ fn is_new_node(node: &NodeFacts, other: &NodeFacts, member_ips: &BTreeSet<IpAddr
     })
 }
 
-/// Checks that a node may replicate from this primary: neither the node nor its current primary may own
-/// slots. Otherwise it may be the last good copy of those slots. A replica without keys may leave a primary
-/// that owns slots.
+/// Checks that a node may replicate from this primary, which discards its data. It must own no slots. If it
+/// holds keys, it must be a replica whose current primary owns no slots; otherwise those keys may be the last
+/// good copy.
 pub fn check_replicate(facts: &NodeFacts, primary: &NodeId) -> Result<Option<()>, String> {
     if facts.is_replica_of(primary) {
         return Ok(None);
@@ -355,8 +355,9 @@ pub fn check_hostname_redirects(facts: &NodeFacts) -> Result<(), String> {
     }
 }
 
-/// Checks that a planned failover may start: the replica and the primary agree on their roles and their
-/// open slots, and the cluster bus is responsive, both between them and from the replica to the voters.
+/// Checks that a planned failover may start: the replica and the primary agree on their roles and on which
+/// slots are migrating, and the cluster bus is responsive, both between them and from the replica to the
+/// voters.
 pub fn check_hand_over(replica: &NodeFacts, primary: &NodeFacts) -> Result<(), String> {
     if !replica.is_replica_of(&primary.own.id) {
         return Err(format!("it no longer replicates from {}", primary.own.id));

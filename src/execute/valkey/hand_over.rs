@@ -25,7 +25,7 @@ const WRITE_PAUSE_MS: u64 = 700;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl ValkeyExecutor {
-    /// Checks that a planned failover could start now.
+    /// Checks that the replica `on` could take over from the primary `from` now.
     pub(in crate::execute) async fn check_hand_over(&self, on: &Target, from: &Target) -> NodeResult {
         let (replica, facts) = self.facts(on).await?;
         let (_, primary_facts) = self.facts(from).await?;
@@ -36,8 +36,8 @@ impl ValkeyExecutor {
         }
     }
 
-    /// Starts a planned failover if fresh state from both nodes confirms that the replica can take
-    /// over.
+    /// Starts a planned failover from the primary `from` to the replica `on`, if fresh state from both nodes
+    /// confirms that the replica can take over.
     pub(super) async fn hand_over(&self, on: &Target, from: &Target) -> NodeResult {
         let (replica, facts) = self.facts(on).await?;
         let (primary, primary_facts) = self.facts(from).await?;
@@ -51,8 +51,8 @@ impl ValkeyExecutor {
             .await
             .map_err(|e| unreachable_error(on, &e))?;
         let needs_replicas = settings.get(MIN_REPLICAS).is_some_and(|count| count != "0");
-        // A fork guard (a task that throttles writes while the primary forks) also pauses and unpauses
-        // writes. Suspend it until this function returns, so that it cannot lift this pause.
+        // A fork guard (a task that throttles writes while the primary forks) also pauses and unpauses writes.
+        // Suspend it until this function returns, so that it cannot lift the write pause set below.
         let suspended_fork_guard = self.guards.suspend(&from.uid).await;
         let has_small_backlog = (1..DEFAULT_BACKLOG).contains(&info.count("repl_backlog_size"));
         let pauses_writes = suspended_fork_guard.is_some() || has_small_backlog || needs_replicas;

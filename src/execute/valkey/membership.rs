@@ -16,7 +16,7 @@ use crate::valkey::connection::Connection;
 
 impl ValkeyExecutor {
     /// Introduces `on` to each peer that it can meet without merging two clusters, and leaves the rest to a
-    /// later pass. Fails only if no node could be introduced.
+    /// later pass. A rejected or unreachable peer only fails the step if no other peer was introduced.
     pub(super) async fn meet(&self, on: &Target, peers: &[Target]) -> NodeResult {
         let (node, own_facts) = self.facts(on).await?;
         let replies = self.query_nodes(peers).await;
@@ -60,9 +60,9 @@ impl ValkeyExecutor {
         for (target, reply) in replies {
             match reply {
                 Ok((node, facts)) => {
-                    let pending = guard::check_forget(&facts, id, all_empty)
+                    let still_listed = guard::check_forget(&facts, id, all_empty)
                         .map_err(|why| stale_error(target, &why))?;
-                    if pending.is_some() {
+                    if still_listed.is_some() {
                         let listed = facts.others.iter().find(|line| line.id == *id);
                         listed_addresses.extend(listed.and_then(|line| line.ip));
                         nodes.push((target, node));
@@ -90,9 +90,9 @@ impl ValkeyExecutor {
         for (target, reply) in self.query_nodes(on).await {
             match reply {
                 Ok((node, facts)) => {
-                    let pending =
+                    let still_listed =
                         check_forget_lost_primary(&facts, id).map_err(|why| stale_error(target, &why))?;
-                    if pending.is_some() {
+                    if still_listed.is_some() {
                         nodes.push((target, node));
                     }
                 }

@@ -38,7 +38,7 @@ const OPEN_TIME_LIMIT: Duration = Duration::from_millis(400);
 /// How long one call keeps working on its open slots. The rest stay open until the next pass.
 const WORK_TIME_LIMIT: Duration = Duration::from_millis(600);
 
-/// The polling interval for interrupts.
+/// How often to check for an interrupt, which means that the connection to a member was lost.
 const INTERRUPT_POLL: Duration = Duration::from_millis(10);
 
 /// Grace period for in-flight commands after an interrupt. A command that waits for the lost member
@@ -78,7 +78,8 @@ impl TimeBudget {
         self.start_time.elapsed() < time_limit && !(self.interrupt)()
     }
 
-    /// Completes after an interrupt, once the grace period has passed and no large key is in transit.
+    /// Completes when the call should be abandoned: after an interrupt, once the grace period has passed and no
+    /// large key is in transit.
     async fn abandoned(&self) {
         while !(self.interrupt)() {
             sleep(INTERRUPT_POLL).await;
@@ -92,7 +93,8 @@ impl TimeBudget {
 struct MigrationPath<'a> {
     on: MigrationEndpoint<'a>,
     to: MigrationEndpoint<'a>,
-    /// The maximum number of slots in a group.
+    /// The number of connections per node for `CLUSTER SETSLOT`. Each slot needs its own, so this is also the
+    /// maximum number of slots in a group.
     lanes: usize,
     /// The source's mean key size, in bytes.
     key_bytes: u64,
@@ -244,7 +246,8 @@ impl ValkeyExecutor {
         Ok(())
     }
 
-    /// Sends these keys, grouped by slot, one chunk at a time. Large keys are sent last.
+    /// Sends these keys, grouped by slot, one chunk at a time. Keys that are too large for a burst are skipped;
+    /// if no other keys are left, one of them is sent.
     async fn send(
         &self,
         path: &MigrationPath<'_>,
@@ -372,7 +375,7 @@ impl MigrationPath<'_> {
         Ok(shortest)
     }
 
-    /// Removes and returns the first group of these slots.
+    /// Removes and returns as many leading slots as may be open at the same time.
     async fn take_group(&self, slots: &mut Vec<u16>) -> Result<Vec<u16>, StepError> {
         let candidates = slots.get(..self.lanes).unwrap_or(slots);
         let counts = commands::count_keys_in_slots(self.on.node.as_ref(), candidates).await;

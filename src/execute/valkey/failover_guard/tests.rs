@@ -1,4 +1,6 @@
-//! Tests the forced failover guards.
+//! Tests the forced failover guards. A node's view has one string per known node, starting with itself: `a1
+//! master 0-9` is node `a` at IP 10.0.0.1 with slots 0-9, `b2 slave:a` is a replica of `a`, and `!` marks a
+//! broken bus link. `facts` takes a key count and a view.
 
 use super::*;
 use crate::execute::valkey::guard::testing::{facts, id, slots};
@@ -29,6 +31,7 @@ fn request(dead: &NodeId, by: FailoverBasis) -> FailoverRequest<'_> {
 const SEES_PRIMARY_ALIVE: &[&str] = &["d4 master 10-19", "a1 master 0-9", "b2 slave:a"];
 const SEES_LINK_DOWN: &[&str] = &["d4 master 10-19", "a1 master 0-9 !", "b2 slave:a"];
 const SUSPECTS_PRIMARY: &[&str] = &["d4 master 10-19", "a1 master,fail? 0-9", "b2 slave:a"];
+/// The view of `c`, the dead primary's other replica.
 const SIBLING: &[&str] = &["c3 slave:a", "a1 master 0-9 !"];
 
 #[test]

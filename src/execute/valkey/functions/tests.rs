@@ -96,7 +96,8 @@ async fn functions_load_before_slots_on_real_servers() {
     }
 }
 
-/// Replaces and deletes a library on one primary, and then on the other.
+/// Checks that a `Library` step can replace, delete and reload a library on server 0, copying it from server
+/// `new`, and that an outdated step is rejected.
 async fn check_changed_library(env: &TestCluster, new: usize) {
     let old_digest = Some(library_digest(library("one").as_bytes()));
     let step = |old_digest, from| NodeStep::Library {
@@ -117,7 +118,7 @@ async fn check_changed_library(env: &TestCluster, new: usize) {
     assert_eq!(call_function(env, 0, KEYS[1]).await, "two");
 }
 
-/// Kills all copies of a shard and reassigns its slots to an empty server.
+/// Checks that an empty server that takes over a lost shard's slots gets the libraries from `survivor`.
 async fn check_lost_shard(env: &mut TestCluster, survivor: usize) {
     let dead: Vec<NodeId> = env.ids[..2].to_vec();
     let slots = env.wait_until("all nodes respond", |n| n.len() == 3).await[0].slots().clone();

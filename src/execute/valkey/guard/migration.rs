@@ -41,8 +41,8 @@ pub fn check_migrate_by_key(
     Ok(Some(remaining))
 }
 
-/// Checks that the slots' migration state may be cleared: the primary must not be importing them, or
-/// migrating them while it still owns them.
+/// Checks that the slots' migration state may be cleared, meaning that no migration is still in progress: the
+/// primary is not importing any of them, and no longer owns those that it lists as `MIGRATING`.
 pub fn check_clear_migration_state(primary: &NodeFacts, slots: &Slots) -> Result<(), String> {
     if let Some(new_primary) = &primary.own.primary {
         return Err(format!("it has become a replica of {new_primary}"));

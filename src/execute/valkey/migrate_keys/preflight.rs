@@ -12,7 +12,7 @@ use crate::valkey::commands::{self, Key};
 const MAX_MEASURED_KEYS: usize = 100_000;
 
 /// Number of keys to measure per pipeline.
-const BURST_KEYS: usize = 1000;
+const KEYS_PER_PIPELINE: usize = 1000;
 
 /// A slot's total size and its largest key.
 #[derive(Clone, Default)]
@@ -22,7 +22,7 @@ struct SlotContent {
     largest_bytes: u64,
 }
 
-/// The slots in a group that can be migrated completely.
+/// The slots that can be migrated completely, out of a group that was to be opened together.
 pub(super) struct MovableSlots {
     pub slots: Vec<u16>,
     /// Why another slot in the group cannot be migrated, and how to fix it.
@@ -40,8 +40,8 @@ impl MigrationPath<'_> {
         let contents = self.measure(group).await?;
         let info = commands::info(self.to.node.as_ref(), &["memory", "keyspace"]).await;
         let memory = info.map_err(|e| refusal_error(self.to.member, &e))?.memory();
-        let hard_limited = memory.filter(|memory| memory.limit > 0 && !memory.evicts);
-        let mut free_bytes = hard_limited.map_or(u64::MAX, |memory| memory.limit.saturating_sub(memory.used));
+        let capped_memory = memory.filter(|memory| memory.limit > 0 && !memory.evicts);
+        let mut free_bytes = capped_memory.map_or(u64::MAX, |memory| memory.limit.saturating_sub(memory.used));
         let mut movable = MovableSlots { slots: Vec::new(), blocked_reason: None };
         for (slot, SlotContent { bytes, largest_key, largest_bytes }) in group.iter().zip(contents) {
             let blocking_time = transfer_time(largest_bytes);
@@ -67,6 +67,7 @@ impl MigrationPath<'_> {
         Ok(movable)
     }
 
+    /// Measures each slot of `group` on the source, and returns the results in the same order.
     async fn measure(&self, group: &[u16]) -> Result<Vec<SlotContent>, StepError> {
         let (node, to_step_error) = (self.on.node.as_ref(), |e| refusal_error(self.on.member, &e));
         let mut contents = vec![SlotContent::default(); group.len()];
@@ -78,7 +79,7 @@ impl MigrationPath<'_> {
             let (indexes, keys): (Vec<usize>, Vec<&Key>) =
                 by_slot.flat_map(|(index, keys)| keys.iter().map(move |key| (index, key))).unzip();
             let mut sizes = Vec::with_capacity(keys.len());
-            for burst in keys.chunks(BURST_KEYS) {
+            for burst in keys.chunks(KEYS_PER_PIPELINE) {
                 sizes.extend(commands::memory_usage(node, database, burst).await.map_err(to_step_error)?);
             }
             for ((index, key), bytes) in indexes.into_iter().zip(keys).zip(sizes) {

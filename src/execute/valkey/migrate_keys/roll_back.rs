@@ -1,8 +1,8 @@
 //! Rolls partially migrated slots back to their source. See docs/contribute/design/slot-migration.md.
 //!
-//! While a slot is open (`MIGRATING` or `IMPORTING`), the source rejects writes to migrated keys. Once it is
-//! closed again, the source would return nil for them. The source therefore closes the slot and restores all
-//! the keys in one uninterrupted pipeline.
+//! While a slot is open (`MIGRATING` or `IMPORTING`), the source rejects writes to migrated keys, so it cannot
+//! restore them. Once the slot is closed, it would return nil for keys that are not restored yet. The source
+//! therefore closes the slot and restores all the keys in one uninterrupted pipeline.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -73,6 +73,7 @@ impl ValkeyExecutor {
         result.and(self.set_rollback_permissions(&path, '-').await)
     }
 
+    /// Grants (`+`) or revokes (`-`) the rollback permissions on both nodes.
     async fn set_rollback_permissions(&self, path: &MigrationPath<'_>, sign: char) -> NodeResult {
         let user = self.access.user();
         let rules = PERMISSIONS.map(|permission| format!("{sign}{permission}"));
@@ -222,6 +223,7 @@ async fn dump_and_watch(
         pipeline.push(byte_args(&["SELECT", "0"]));
         let replies: Vec<_> =
             reader.call_many_bytes(&pipeline).await.into_iter().collect::<Result<_, _>>()?;
+        // Each key has seven replies: `SELECT`, then `WATCH`, `PEXPIRETIME` and `DUMP`, each after an `ASKING`.
         for ((database, name), [_, _, _, _, expiry, _, dump]) in
             chunk.iter().cloned().zip(replies.as_chunks().0)
         {
@@ -264,7 +266,7 @@ async fn close_target(
     Ok(())
 }
 
-/// Whether any key watched by this connection has changed.
+/// Whether any key watched by this connection has changed, which `CLIENT LIST` shows as the flag `d` (dirty).
 async fn has_modified_keys(reader: &dyn Connection) -> Result<bool, ValkeyError> {
     let id = commands::client_id(reader).await?;
     let line = commands::client_line(reader, &id).await?;

@@ -1,4 +1,6 @@
-//! Tests the guards with recorded and hand-written `CLUSTER NODES` output.
+//! Tests the guards with recorded and hand-written `CLUSTER NODES` output. `facts` takes a key count and one
+//! string per known node, starting with the node itself: `a1 master 0-9` is node `a` at IP 10.0.0.1 with slots
+//! 0-9, `b2 slave:a` is a replica of `a`, and `!` marks a broken bus link.
 
 mod refusals;
 

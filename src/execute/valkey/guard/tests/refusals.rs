@@ -1,5 +1,5 @@
-//! Checks each of the guards' rejections by its message, so that removing or weakening a check fails a
-//! test.
+//! Checks each of the guards' rejections by its message, so that removing or weakening a check fails a test.
+//! See `testing::facts` for the notation, such as `a1 master 0-9`.
 
 use std::fmt::Debug;
 
@@ -13,10 +13,12 @@ fn assert_rejected<T: Debug>(outcome: Result<T, String>, expected_message: &str)
     assert!(message.contains(expected_message), "expected {expected_message:?} in {message:?}");
 }
 
+/// The view of node `a`, a migration's source.
 fn source() -> NodeFacts {
     facts(5, &["a1 master 0-9", "b2 master 10-19"])
 }
 
+/// The view of node `b`, a migration's target.
 fn target() -> NodeFacts {
     facts(5, &["b2 master 10-19", "a1 master 0-9"])
 }
