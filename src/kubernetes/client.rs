@@ -3,9 +3,9 @@
 //! kube's default client retries a rejected eviction (429) for minutes and waits forever for a
 //! response. That only suits watches, so each kind of request has its own client.
 //!
-//! An overloaded API server rejects requests with a `Retry-After` header, which the `watch` and `api`
-//! clients honour. The `lease` client does not need to: its attempts are 2 s apart, and a dedicated
-//! priority level keeps them from being rejected.
+//! An overloaded API server rejects requests with a `Retry-After` header, which the `watch` and `api` clients
+//! honour. The `lease` client does not need to: its attempts are 2 s apart, and a dedicated API Priority and
+//! Fairness level keeps them from being rejected.
 
 use std::convert::Infallible;
 use std::num::NonZeroU32;
@@ -226,8 +226,8 @@ mod tests {
     const BUSY_FOR_A_SECOND: &str =
         "HTTP/1.1 429 Too Many Requests\r\nRetry-After: 1\r\nContent-Length: 0\r\n\r\n";
 
-    /// Starts a server that counts requests and sends these responses in order, repeating the last.
-    /// With an empty list, it never responds.
+    /// Starts a server that counts requests and sends these responses in order, repeating the last. With an
+    /// empty list, it never responds. Returns its clients, the request count and the last request in lowercase.
     async fn server(
         responses: &'static [&'static str],
     ) -> (Clients, Arc<AtomicUsize>, Arc<std::sync::Mutex<String>>) {

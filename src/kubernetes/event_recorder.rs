@@ -24,7 +24,7 @@ use crate::model::event::EventNote;
 use crate::resources::labels::OPERATOR;
 use crate::util::mutex::lock;
 
-/// Maximum length of a note in bytes (`NoteLengthLimit` in Kubernetes'
+/// Maximum length of an event's message (`note`) in bytes (`NoteLengthLimit` in Kubernetes'
 /// `pkg/apis/core/validation/events.go`).
 pub const MAX_NOTE_BYTES: usize = 1024;
 /// How long after an event's last write a duplicate still increments its count.
@@ -45,8 +45,8 @@ pub struct Recorder {
     client: Client,
     instance: String,
     recent: Arc<Mutex<RecentEvents>>,
-    /// Each lane writes one event at a time. An event always hashes to the same lane, so it is created
-    /// before its count is updated.
+    /// A lane is a single-permit semaphore, so it writes one event at a time. An event always hashes to the
+    /// same lane, so it is created before its count is updated.
     lanes: Mutex<BTreeMap<u64, Arc<Semaphore>>>,
     queue: TaskTracker,
 }
@@ -136,6 +136,7 @@ impl RecentEvents {
         let same_reason = self.events.entry((uid, event.reason.clone().unwrap_or_default())).or_default();
         let is_duplicate =
             |e: &Event| e.note == event.note && e.type_ == event.type_ && e.related == event.related;
+        // Count this event towards its duplicate or, once the limit is reached, towards the newest event.
         let at = same_reason.iter().position(is_duplicate).or_else(|| {
             same_reason.len().checked_sub(1).filter(|_| same_reason.len() >= MAX_DISTINCT_EVENTS)
         });

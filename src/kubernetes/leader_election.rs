@@ -72,12 +72,13 @@ struct ApiContact {
     retry_now: Notify,
 }
 
-/// Minimum interval between attempts.
+/// Minimum interval between attempts when `refresh_lease_now` requests an early one.
 const MIN_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
+/// Whether, and for how long, this process holds the Lease.
 #[derive(Clone, Copy, Debug)]
 enum Validity {
-    /// Never held.
+    /// Not acquired yet, or no longer held after a release or another process's takeover.
     Standby,
     /// Held until this deadline, unless renewed.
     Until(Instant),

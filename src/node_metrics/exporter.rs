@@ -82,6 +82,7 @@ impl NodePage {
         match replies {
             Ok([info, cluster]) => {
                 page.add_node(None, &info, &cluster);
+                // `None` records that this scrape had no error.
                 page.add_error(None);
             }
             Err(error) => {
@@ -108,6 +109,7 @@ impl NodePage {
         }
     }
 
+    /// Returns the node's replies to `INFO everything` and `CLUSTER INFO`.
     async fn scrape(&self) -> anyhow::Result<[String; 2]> {
         let mut socket = self.connect().await?;
         let password = self.flags.password.as_ref().map(|password| password.0.as_str());

@@ -24,7 +24,7 @@ pub type Name = (String, String);
 pub trait Inventory: Send + Sync {
     /// Whether the caches have synced.
     fn is_ready(&self) -> bool;
-    /// Whether this process is the leader.
+    /// Whether this process is the leader, even if its Lease has expired without a takeover.
     fn is_leader(&self) -> bool;
     /// Returns the names of all clusters, sorted.
     fn names(&self) -> Vec<Name>;

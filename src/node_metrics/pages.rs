@@ -19,8 +19,8 @@ use super::scrape::{Cluster, scrape_nodes};
 use crate::telemetry::http::{Page, Pages};
 use crate::valkey::protocol::node_metrics::Detail;
 
-/// Maximum number of nodes across all in-flight responses, including responses that clients have yet to
-/// read. Each node takes 9 KB.
+/// Limits memory use: the maximum number of nodes across all in-flight responses, including those that clients
+/// have yet to read. Each node takes 9 KB.
 const MAX_NODES: u32 = 2000;
 /// The node limit with [`Detail::All`]. A node with statistics for 40 commands takes 150 KB, so this
 /// allows 200 MB of the operator's 512 MiB memory limit.
@@ -37,6 +37,7 @@ const MAX_PATH_BYTES: usize = 200;
 pub struct NodePages<I> {
     inventory: I,
     detail: Option<Detail>,
+    /// One permit for each node in an in-flight response.
     permits: Arc<Semaphore>,
 }
 

@@ -48,7 +48,7 @@ enum ScrapeResult {
     /// `INFO` and `CLUSTER INFO`.
     Replies(String, String),
     Unresponsive,
-    /// The scrape's deadline cut the query short.
+    /// The overall deadline cut the query short, so the node may be up or down.
     Unknown,
 }
 
@@ -79,7 +79,7 @@ pub async fn scrape_nodes(clusters: &[Cluster], connector: &dyn Connector, detai
         queries.push(scrape_node.boxed());
     }
     let left_out =
-        parallel::join_limited(queries, CONCURRENCY).await.into_iter().filter(|unknown| *unknown).count();
+        parallel::join_limited(queries, CONCURRENCY).await.into_iter().filter(|is_omitted| *is_omitted).count();
     if left_out > 0 {
         tracing::warn!(left_out, "scrape timed out and skipped nodes; use one target per cluster");
     }

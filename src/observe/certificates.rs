@@ -28,7 +28,9 @@ fn involves_tls(desired: &Desired, pods: &BTreeMap<PodName, Pod>) -> bool {
     desired.template.tls.is_some() || pods.values().any(|p| p.has_certificates)
 }
 
-/// Returns the nodes that may not be reachable over TLS on the standard port.
+/// Returns the nodes that may not be reachable over TLS on the standard port. While a cluster switches to or
+/// from TLS, a node may serve TLS on a separate port; `on_separate_port` says whether each was last seen doing
+/// so.
 ///
 /// A Pod created without certificates only supports plaintext. The operator learns this from the API
 /// server rather than by probing, so that a network attacker cannot trick it into sending its password
@@ -43,6 +45,7 @@ pub(crate) fn transport_exceptions(
     let tls_ips: BTreeSet<IpAddr> = running().filter(|p| p.has_certificates).filter_map(|p| p.ip).collect();
     let plain_ips =
         running().filter(|p| !p.has_certificates).filter_map(|p| p.ip).filter(|ip| !tls_ips.contains(ip));
+    // Whether to try the separate port first or last; `None` to never try it.
     let prefers_separate_port = |p: &Pod| match on_separate_port.get(&p.uid) {
         // Skip the separate TLS port if the node replied on the standard port and no TLS switch is in
         // progress.
@@ -158,7 +161,7 @@ async fn read_node_secret(ctx: &Ctx, desired: &Desired, memory: &mut ClusterMemo
     }
 }
 
-/// Reads the certificates that the spec references.
+/// Reads the certificates that the spec references, which are the source of those published for the nodes.
 async fn read_source(ctx: &Ctx, desired: &Desired, now: Moment, memory: &mut ClusterMemory) {
     let Some(name) = desired.template.tls.as_ref().and_then(|t| t.secret.clone()) else {
         memory.credentials.certificates.source = None;

@@ -20,6 +20,7 @@ pub(super) fn phase_after_exit(status: &PodStatus, termination: Option<&Containe
     let finished_at = optional_moment(termination.and_then(|e| e.finished_at.as_ref()))
         .unwrap_or_else(|| latest_timestamp(status));
     let started_at = match optional_moment(termination.and_then(|e| e.started_at.as_ref())) {
+        // The container never started.
         Some(Moment(..=0)) => finished_at,
         Some(started_at) => started_at,
         None => optional_moment(status.start_time.as_ref()).unwrap_or(finished_at),

@@ -106,6 +106,7 @@ pub(crate) async fn read_libraries(
 ) -> Result<(LibraryCounters, NodeLibraries), ValkeyError> {
     let info = commands::info(node, &["commandstats"]).await?;
     let calls = |names: &[&str]| names.iter().map(|n| info.calls(&format!("function|{n}"))).sum();
+    // Count loads and deletions. `FUNCTION RESTORE` can do both.
     let counters: LibraryCounters = (calls(&["load", "restore"]), calls(&["delete", "flush", "restore"]));
     if let Some((previous_counters, cached)) = known
         && *previous_counters == counters
@@ -113,7 +114,8 @@ pub(crate) async fn read_libraries(
         return Ok((counters, cached.clone()));
     }
     let libraries = functions::library_digests(&functions::list_libraries(node).await?);
-    // Ignore deletions from before the first read, or from before the node owned slots.
+    // Record whether a client has deleted a library on this node. Deletions from before the first read, or from
+    // before the node owned slots, do not count.
     let deleted =
         known.is_some_and(|(previous_counters, cached)| cached.deleted || counters.1 > previous_counters.1);
     Ok((counters, NodeLibraries { libraries, deleted }))

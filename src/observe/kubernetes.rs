@@ -104,8 +104,8 @@ fn has_condition(status: &PodStatus, condition: &str) -> bool {
     status.conditions.iter().flatten().any(|c| c.type_ == condition && c.status == "True")
 }
 
-/// Returns the Pod's IP address. If the server has exited and the kubelet no longer reports the
-/// address, it is recovered from the readiness gate's message.
+/// Returns the Pod's IP address. If the server has exited and the kubelet no longer reports the address, it is
+/// recovered from the readiness gate's message, where the operator records it.
 fn pod_address(status: &PodStatus) -> Option<IpAddr> {
     let from_gate = || {
         let has_exited = matches!(pod_phase(status), Phase::Finished { .. });

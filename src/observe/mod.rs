@@ -66,12 +66,15 @@ pub async fn observe(
     nodes::add_functions(ctx, &mut snapshot, memory).await;
     snapshot.leadership = ctx.leadership.state();
     Box::pin(addresses::probes::add_probes(ctx, &mut snapshot, memory, is_urgent)).await;
+    // Measure the time since the last API server contact from the snapshot's time rather than from now.
     let silence_ms = i64::try_from(ctx.leadership.api_silence().as_millis()).unwrap_or(i64::MAX);
     snapshot.api_silence_ms = silence_ms.saturating_sub(ctx.clock.now().since(snapshot.now));
     load::add_load(ctx, &mut snapshot, memory);
     load::add_sizes(ctx, &mut snapshot, memory);
 
     memory.history.record_observation(&snapshot);
+    // After a primary's worker is lost, contact the API server at once, to show that this process is not the
+    // one that is cut off.
     if !memory
         .history
         .observations
@@ -112,8 +115,8 @@ async fn observe_members(
     let history = history_with_monitors(ctx, &spec, memory);
     let mut recorded = records::last_recorded_state(cluster, &mut memory.published);
     let nodes = nodes::probe_members(ctx, &spec, &cached.pods, &recorded, now, memory).await;
-    // Read the Secret's "formed" annotation after the nodes. It is written before any node is assigned
-    // slots, so this order never shows slots without the annotation.
+    // Read the system user Secret's "formed" annotation after the nodes. It is written before any node is
+    // assigned slots, so this order never shows slots without the annotation.
     recorded.formation_started |= records::is_marked_as_formed(ctx, &spec.key);
 
     let is_urgent = memory.is_last_pass || nodes::is_failover_urgent(&spec, &nodes, &history, now);
@@ -184,7 +187,8 @@ fn valkey_state(
     ValkeyState { nodes, applied, functions, ..ValkeyState::default() }
 }
 
-/// Returns the observation history, updated with the latest state of the monitors and fork guards.
+/// Returns the observation history, updated with the latest state of the node monitors and fork guards (tasks
+/// that throttle writes while a node forks).
 fn history_with_monitors(ctx: &Ctx, spec: &Desired, memory: &ClusterMemory) -> ObservationHistory {
     ObservationHistory {
         slow: ctx.monitors.slow(&spec.key),

@@ -38,8 +38,9 @@ pub(super) async fn probe_members(
     let Some(access) = memory.access() else { return Reports::new() };
     let PassHistory { observations: history, sampler, .. } = &mut memory.history;
     let running = running_pods_by_address(pods);
-    // A worker failure is first detected on a primary. Treat the worker's other members as unresponsive
-    // too, so that they do not delay the failover.
+    // A worker failure first shows on a primary, whose host stops acknowledging TCP packets. Expect the
+    // worker's other members to be unresponsive (`silent`) too, so that probing them does not delay the
+    // failover.
     let unacknowledged = ctx.monitors.unacknowledged(&spec.key);
     let unacknowledged_pods = pods.values().filter(|pod| unacknowledged.contains(&pod.uid));
     let lost_workers: BTreeSet<_> = unacknowledged_pods.map(|pod| &pod.worker).collect();

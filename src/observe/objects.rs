@@ -146,8 +146,8 @@ async fn compare_disruption_budgets(ctx: &Ctx, snapshot: &Snapshot) -> Compariso
     worst
 }
 
-/// Returns the names of surplus `PodDisruptionBudgets`, highest shard first. Deleting them in this
-/// order leaves no gaps, so the search can stop at the first missing budget.
+/// Returns the names of surplus `PodDisruptionBudgets`, highest shard first. Deleting them in this order leaves
+/// no gaps, so the search can stop at the first missing budget beyond the shard count.
 pub(crate) fn surplus_budgets(ctx: &Ctx, snapshot: &Snapshot) -> Vec<String> {
     let (key, shard_count) = (&snapshot.desired.key, disruption_budgets::shard_count(snapshot));
     let first_surplus = if snapshot.desired.budget { shard_count } else { 0 };
@@ -191,6 +191,7 @@ fn compare_system_secret(ctx: &Ctx, s: &Snapshot) -> Comparison {
     secret_conflict(ctx, &s.desired, &name).map_or(Comparison::Outdated, Comparison::Foreign)
 }
 
+/// Describes the conflict if a Secret with this name exists and belongs to someone else.
 fn secret_conflict(ctx: &Ctx, desired: &Desired, name: &str) -> Option<String> {
     let secret = ctx.secret_meta(&desired.key.namespace, name)?;
     ownership::ownership_conflict("Secret", &secret.metadata, &desired.key.uid)

@@ -19,8 +19,9 @@ pub fn altered_labels(pod: &Pod) -> BTreeMap<String, String> {
     };
     let Some(image) = requested_image(pod) else { return BTreeMap::new() };
     let mut expected = member_labels(&owner.name, &owner.uid, image, place);
-    // A version label from the spec, recorded in this annotation, overrides the image's version. This runs
-    // for every Pod in every pass, so only parse the annotation if it mentions that label.
+    // The `ADDED_METADATA` annotation lists the labels that came from the spec. A version label there overrides
+    // the image's version. This runs for every Pod in every pass, so only parse the annotation if it mentions
+    // that label.
     let annotation = pod.annotations().get(ADDED_METADATA).filter(|annotation| annotation.contains(VERSION));
     expected.extend(annotation.and_then(|annotation| decode_added(annotation).labels.remove_entry(VERSION)));
     expected.retain(|key, value| pod.labels().get(key) != Some(value));

@@ -21,11 +21,11 @@ pub(super) async fn add_podless_nodes(
     ctx: &Ctx,
     snapshot: &mut Snapshot,
     memory: &ClusterMemory,
-    urgent: bool,
+    is_urgent: bool,
 ) {
     let Some(access) = memory.access() else { return };
     snapshot.valkey.podless_nodes = probe_podless_nodes(ctx, snapshot, &access).await;
-    add_unwatched_members(ctx, snapshot, &access, urgent).await;
+    add_unwatched_members(ctx, snapshot, &access, is_urgent).await;
 }
 
 /// Checks whether podless nodes are alive. Probes those that peers still list, and those last seen on a lost
@@ -71,6 +71,7 @@ async fn add_unwatched_members(ctx: &Ctx, snapshot: &mut Snapshot, access: &Conn
     let view = ClusterView::new(snapshot);
     let probe = |id: &NodeId| {
         let addr = SocketAddr::new(view.peer_lists().address(id)?, ctx.ports.client);
+        // The Pod's UID is not known yet, so the node ID stands in for it as the key of the result.
         Some(Probe { uid: PodUid::new(id.as_str()), addr, silent: false })
     };
     let probes: Vec<Probe> = responsive.into_iter().filter_map(|(id, _)| probe(id)).collect();

@@ -53,7 +53,9 @@ pub struct ProbeContext<'a> {
     pub long_unreachable: &'a BTreeSet<PodUid>,
 }
 
-/// Returns a report for every node, inferring the peer lists of nodes outside the sample.
+/// Returns a report for every node, inferring the peer lists of nodes outside the sample. The first round
+/// fetches summaries and the sample's full reports, and the second any further full reports that those replies
+/// call for. Small clusters are not sampled.
 pub async fn observe_sampled(
     probes: &[Probe],
     sampler: &mut ReportSampler,

@@ -52,21 +52,21 @@ async fn read_system_secret(ctx: &Ctx, desired: &Desired) -> kube::Result<Option
     Ok(secret.filter(|s| s.annotations().get(labels::CLUSTER_UID) == Some(&desired.key.uid)))
 }
 
-/// Returns the password digests for the system users and `spec.users`. If `urgent`, uses only cached
+/// Returns the password digests for the system users and `spec.users`. If `cache_only`, uses only cached
 /// data.
 pub(super) async fn observe_passwords(
     ctx: &Ctx,
     desired: &EffectiveSpec,
     memory: &mut ClusterMemory,
-    urgent: bool,
+    cache_only: bool,
 ) -> SecretState {
     let credentials_known = memory.credentials.system_users.is_some();
-    if !urgent {
+    if !cache_only {
         refresh_system_secret(ctx, desired, memory).await;
     }
     let mut secrets = SecretState {
         credentials_known,
-        user_passwords: user_passwords(ctx, desired, memory, urgent).await,
+        user_passwords: user_passwords(ctx, desired, memory, cache_only).await,
         system_users: system_user_hashes(desired, memory),
         password_warnings: password_warnings(desired, &memory.credentials.user_secrets),
         certificates: None,
@@ -74,7 +74,7 @@ pub(super) async fn observe_passwords(
         missing_for_backup: missing_backup_secrets(ctx, desired),
         generated: BTreeMap::new(),
     };
-    add_generated_secrets(ctx, desired, &mut memory.credentials, urgent, &mut secrets).await;
+    add_generated_secrets(ctx, desired, &mut memory.credentials, cache_only, &mut secrets).await;
     secrets
 }
 
@@ -116,7 +116,7 @@ fn system_user_hashes(desired: &EffectiveSpec, memory: &ClusterMemory) -> Option
         desired.rotation.as_ref().is_some_and(|r| annotation(labels::ROTATED) != Some(r));
     // Ignore any extra keys that a user has added to the Secret.
     let live_value = |key: &String| secret.data.as_ref().and_then(|data| data.get(key));
-    let differs = credentials
+    let secret_is_outdated = credentials
         .secret_data(resources::objects::is_default_user_open(desired))
         .iter()
         .any(|(k, v)| live_value(k) != Some(v));
@@ -131,7 +131,7 @@ fn system_user_hashes(desired: &EffectiveSpec, memory: &ClusterMemory) -> Option
     } else if labels::has_legacy_instance_label(&secret.metadata) {
         Some("a label from an earlier release could cause Argo CD to delete it".to_owned())
     } else {
-        differs.then(|| "the server files differ from the spec".to_owned())
+        secret_is_outdated.then(|| "the server files differ from the spec".to_owned())
     };
     let exporter_rotated_at =
         annotation(labels::EXPORTER_SINCE).and_then(|t| t.parse().ok()).map_or(Moment(0), Moment);
@@ -154,13 +154,13 @@ fn system_user_hashes(desired: &EffectiveSpec, memory: &ClusterMemory) -> Option
         })
 }
 
-/// Returns the digests or an error message for each user in the spec. If `urgent`, uses only cached
+/// Returns the digests or an error message for each user in the spec. If `cache_only`, uses only cached
 /// data and omits users whose Secret is not cached.
 async fn user_passwords(
     ctx: &Ctx,
     desired: &Desired,
     memory: &mut ClusterMemory,
-    urgent: bool,
+    cache_only: bool,
 ) -> UserPasswords {
     let secret_names = desired.users.values().filter_map(|u| match &u.passwords {
         Passwords::In { secret, .. } => Some(secret.as_str()),
@@ -168,7 +168,7 @@ async fn user_passwords(
     });
     let mut errors = BTreeMap::new();
     for name in secret_names.collect::<BTreeSet<_>>() {
-        if !urgent && let Err(why) = refresh_user_secret(ctx, desired, memory, name).await {
+        if !cache_only && let Err(why) = refresh_user_secret(ctx, desired, memory, name).await {
             errors.insert(name.to_owned(), why);
         }
     }

@@ -64,8 +64,8 @@ pub struct ExecutorOptions {
     pub replication_password: Option<String>,
     /// Connections for key-by-key migrations, reused across passes.
     pub migration_pool: ConnectionPool,
-    /// Reports whether an urgent event has occurred, in which case non-urgent work is deferred to the
-    /// next pass.
+    /// Reports whether the connection to a member has since been lost, in which case non-urgent work is
+    /// deferred to the next pass.
     pub interrupt: Interrupt,
     /// How long migrating a large key may block the source and target. The node timeout limits this
     /// further.
@@ -75,7 +75,7 @@ pub struct ExecutorOptions {
 /// Executes the Valkey steps of one pass over one cluster.
 pub struct ValkeyExecutor {
     pub(super) connector: Arc<dyn Connector>,
-    /// Opens the connections that the steps of a pass share.
+    /// Opens the per-node connections that the steps of a pass share. `connector` opens dedicated ones.
     shared_connector: Arc<dyn Connector>,
     pub(super) access: ConnectOptions,
     pub(super) ports: Ports,
@@ -93,7 +93,7 @@ pub struct ValkeyExecutor {
 /// The connection to one address. The lock makes concurrent steps share one attempt to connect.
 type SharedConnection = tokio::sync::Mutex<Option<Arc<dyn Connection>>>;
 
-/// The connections that key-by-key migrations use to open and close a node's slots.
+/// Extra connections to one node, over which key-by-key migrations run `CLUSTER SETSLOT` concurrently.
 type Lanes = tokio::sync::Mutex<Vec<Box<dyn Connection>>>;
 
 /// A connection to a node with a verified identity, and the node's current state.
@@ -293,6 +293,7 @@ impl ValkeyExecutor {
         Ok(facts)
     }
 
+    /// Connects to the target node and verifies its identity, without reading its state.
     async fn connect_verified(&self, on: &Target) -> Result<Arc<dyn Connection>, StepError> {
         let node = self.node(on.ip).await.map_err(|e| unreachable_error(on, &e))?;
         let id = commands::my_id(node.as_ref()).await.map_err(|e| unreachable_error(on, &e))?;

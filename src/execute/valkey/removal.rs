@@ -91,7 +91,7 @@ impl ValkeyExecutor {
     }
 }
 
-/// Whether the error shows that a process is still running at the address.
+/// Whether the error shows that a process still answers at the address, for example by rejecting the login.
 fn is_alive(e: &ValkeyError) -> bool {
     !matches!(e, ValkeyError::Refused | ValkeyError::Unreachable | ValkeyError::Timeout | ValkeyError::Reset)
 }

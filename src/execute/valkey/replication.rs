@@ -61,6 +61,7 @@ impl ValkeyExecutor {
     /// Sends the request to this primary's fork guard, starting the guard if necessary.
     pub(super) async fn guard_fork(&self, target: &Target, request: GuardRequest) -> NodeResult {
         let mut result = self.guards.renew(&target.uid, request.clone()).await;
+        // `Ended` means that no guard is running.
         if result == Err(Refusal::Ended) {
             let limits = CommandTimeouts {
                 reply: FORK_GUARD_TIMEOUT,
@@ -138,7 +139,8 @@ impl ValkeyExecutor {
     }
 }
 
-/// Returns the settings that set or clear a replica's stale mark.
+/// Returns the settings that set or clear a replica's stale mark. A stale replica is barred from elections, and
+/// logs in to its primary as a nonexistent `user`, so that it cannot reconnect.
 fn stale_settings(user: &str, no_failover: &str) -> BTreeMap<String, String> {
     [(PRIMARY_USER, user), (NO_FAILOVER_SETTING, no_failover)]
         .map(|(key, value)| (key.to_owned(), value.to_owned()))

@@ -53,15 +53,15 @@ pub struct Cache<K: Resource<DynamicType = ()> + Clone + 'static> {
 struct ScopeState<K> {
     namespace: Scope,
     /// Whether the initial list has completed.
-    listed: bool,
-    listing: BTreeMap<ObjectKey, K>,
+    has_initial_list: bool,
+    list_in_progress: BTreeMap<ObjectKey, K>,
 }
 
 impl<K: Resource<DynamicType = ()> + Clone + Debug + Send + Sync + 'static> Cache<K> {
     /// Creates an empty cache for these scopes.
     pub fn new(scopes: impl IntoIterator<Item = Scope>) -> Self {
         let (reader, writer) = store();
-        let state = |namespace| ScopeState { namespace, listed: false, listing: BTreeMap::new() };
+        let state = |namespace| ScopeState { namespace, has_initial_list: false, list_in_progress: BTreeMap::new() };
         Self {
             writer,
             reader,
@@ -105,17 +105,17 @@ impl<K: Resource<DynamicType = ()> + Clone + Debug + Send + Sync + 'static> Cach
         }
     }
 
-    /// Applies an event from the scope with this index.
+    /// Applies an event from the scope with this index, and returns the resulting changes.
     fn take(&mut self, scope_index: usize, event: Event<K>) -> Vec<ObjectChange<K>> {
         let Some(scope) = self.scopes.get_mut(scope_index) else { return Vec::new() };
         match event {
-            Event::Init => scope.listing.clear(),
+            Event::Init => scope.list_in_progress.clear(),
             Event::InitApply(object) => {
-                scope.listing.insert(key_of(&object), object);
+                scope.list_in_progress.insert(key_of(&object), object);
             }
             Event::InitDone => {
-                scope.listed = true;
-                let listing = std::mem::take(&mut scope.listing);
+                scope.has_initial_list = true;
+                let listing = std::mem::take(&mut scope.list_in_progress);
                 let namespace = scope.namespace.clone();
                 return self.finish_list(namespace.as_deref(), listing);
             }
@@ -139,9 +139,10 @@ impl<K: Resource<DynamicType = ()> + Clone + Debug + Send + Sync + 'static> Cach
         let Some(initial_objects) = &mut self.initial_objects else {
             return self.apply_relist(namespace, listing);
         };
+        // Replace anything buffered from an earlier list of this scope.
         initial_objects.retain(|key, _| namespace.is_some_and(|n| n != key.0));
         initial_objects.extend(listing);
-        if !self.scopes.iter().all(|scope| scope.listed) {
+        if !self.scopes.iter().all(|scope| scope.has_initial_list) {
             return Vec::new();
         }
         self.writer.apply_watcher_event(&Event::Init);

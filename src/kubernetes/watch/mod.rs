@@ -79,6 +79,7 @@ pub struct Stores {
     /// Every namespace. Startup does not wait for this store, because a namespace-scoped operator is
     /// not allowed to list namespaces.
     pub namespaces: Store<NamespaceMeta>,
+    /// Used as a latch: it is cancelled once all required stores have synced.
     synced: CancellationToken,
 }
 
@@ -89,8 +90,9 @@ impl Stores {
         self.synced.cancelled().await;
     }
 
-    /// Waits for the stores. Only one task may call this, because kube only wakes the last waiter and
-    /// the others would hang (kube-runtime 5.0, `delayed_init`: a oneshot receiver keeps one waker).
+    /// Waits for the required stores, and then signals `synced`. Only one task may call this, because kube only
+    /// wakes the last waiter and the others would hang (kube-runtime 5.0, `delayed_init`: a oneshot receiver
+    /// keeps one waker).
     async fn wait(&self) {
         // An error means that the store's writer was dropped, which only happens at shutdown.
         let _ = self.clusters.wait_until_ready().await;

@@ -67,7 +67,7 @@ impl ReconcileTriggers {
                 }
             }
             ObjectChange::Gone(last) => {
-                // Also trigger the deleted cluster, to clean up any state that an in-flight pass leaves
+                // Queue a pass even for a deleted cluster, to clean up any state that an in-flight pass leaves
                 // behind.
                 self.cluster(ObjectRef::from_obj(&**last));
                 if let Some(key) = key_of(last) {
@@ -172,6 +172,7 @@ impl ReconcileTriggers {
         self.cluster_named(&child.namespace().unwrap_or_default(), name);
     }
 
+    /// Triggers the cleanup controller for each Secret that is labelled with this cluster's name.
     fn trigger_secrets(&self, namespace: &str, cluster: &str, secrets: &Store<SecretMeta>) {
         let belongs_to_cluster = |s: &SecretMeta| {
             s.metadata.namespace.as_deref() == Some(namespace)

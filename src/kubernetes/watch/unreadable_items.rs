@@ -16,7 +16,7 @@ use serde_json::{Map, Value};
 use crate::api::{Salvage, lenient};
 use crate::telemetry::Metrics;
 
-/// A possibly partial object, with the deserialization error if there was one.
+/// A watched object. If it failed to deserialize, this holds its readable parts and the error.
 #[derive(Clone, Debug)]
 pub struct Item<K> {
     object: K,
@@ -111,6 +111,7 @@ impl Reader {
         }
     }
 
+    /// Returns the item's object. Logs and counts its parse error, unless that error was already reported.
     fn report<K: Resource<DynamicType = ()>>(&mut self, Item { object, parse_error }: Item<K>) -> K {
         let uid = object.uid().unwrap_or_default();
         match parse_error {

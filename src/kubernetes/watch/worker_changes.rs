@@ -26,8 +26,8 @@ pub(super) enum Affected {
 /// its state has changed, also includes clusters with two Pods on the same worker, since a Pod might
 /// move here.
 ///
-/// When a worker that was given up as unreachable returns or is removed, all clusters are affected, because
-/// it may still run Valkey nodes whose Pods were deleted.
+/// When an unreachable or out-of-service worker returns or is removed, all clusters are affected, because it
+/// may still run Valkey nodes whose Pods were deleted.
 pub(super) fn affected_clusters(
     change: &ObjectChange<Node>,
     pods: &Store<Pod>,
@@ -67,6 +67,7 @@ pub(super) fn matters_to(change: &ObjectChange<Node>, cluster: &ValkeyCluster) -
     !same_state(old, new) || api::desired(cluster).ok().is_none_or(differs_for_planner)
 }
 
+/// Whether both versions have the same labels and state, as after a mere heartbeat.
 fn same_worker(old: &Node, new: &Node) -> bool {
     old.labels() == new.labels() && same_state(old, new)
 }

@@ -10,6 +10,7 @@ use crate::plan::cluster_view;
 use crate::valkey::{Connector, FredConnector};
 
 struct FakeInventory {
+    /// Every cluster; `None` if its credentials are not known yet.
     all: BTreeMap<Name, Option<Cluster>>,
     loads: BTreeMap<Name, Arc<LoadFacts>>,
     ready: bool,
@@ -50,6 +51,7 @@ fn pages(is_leader: bool, detail: Option<Detail>) -> NodePages<FakeInventory> {
     NodePages::new(FakeInventory { all, loads: BTreeMap::new(), ready: true, is_leader }, detail)
 }
 
+/// Returns the status code and body. The status is 0 if the path matches no endpoint.
 async fn get(pages: &NodePages<FakeInventory>, path: &str) -> (u16, String) {
     let page = pages.page(path, "operator:8080").await;
     page.map_or((0, String::new()), |page| {

@@ -29,6 +29,8 @@ async fn node_at(address: &str, fixture: &str) -> MockServer {
     .await
 }
 
+/// Builds the cluster `shop/cache` with one node per address, three per shard. `None` is a Pod that is not
+/// running.
 pub(crate) fn cluster(addresses: &[Option<SocketAddr>]) -> Cluster {
     let node = |(index, address): (usize, &Option<SocketAddr>)| Node {
         member: NodeLabels {
@@ -45,6 +47,7 @@ pub(crate) fn cluster(addresses: &[Option<SocketAddr>]) -> Cluster {
     Cluster { nodes, access: ConnectOptions::default(), pool: ConnectionPool::default() }
 }
 
+/// Counts the `redis_up` series whose line ends with `value`.
 fn count_up_series(text: &str, value: &str) -> usize {
     text.lines().filter(|line| line.starts_with("redis_up{") && line.ends_with(value)).count()
 }

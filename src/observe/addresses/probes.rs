@@ -27,8 +27,8 @@ use crate::view::ClusterView;
 /// yet takes the full timeout.
 const TIMEOUT: Duration = Duration::from_millis(200);
 
-/// Number of consecutive connections that must reach the right node before a faulty route is trusted
-/// again, since it may have several endpoints.
+/// Number of consecutive connections that must reach the right node before a Service that has failed a probe is
+/// trusted again, since it may have several endpoints.
 const CONNECTIONS_AFTER_FAULT: usize = 8;
 
 /// A name that resolves in every Kubernetes cluster.
@@ -80,10 +80,12 @@ impl Prober<'_> {
                 };
                 self.probe_route(*service, node, count).await
             }
-            // Cluster DNS is not available outside a Pod.
+            // Cluster DNS is not available outside a Pod, so assume that a hostname resolves once the
+            // `EndpointSlices` are up to date.
             Probe::Name(..) if !self.ctx.is_in_pod => {
                 Some(!snapshot.kubernetes.outdated_objects.contains(&Object::Endpoints))
             }
+            // Likewise, assume that the domain is correct.
             Probe::Domain(_) if !self.ctx.is_in_pod => Some(true),
             Probe::Name(shard, index) => self.probe_hostname(*shard, *index).await,
             Probe::Domain(domain) => {
@@ -92,6 +94,8 @@ impl Prober<'_> {
         }
     }
 
+    /// Whether `count` consecutive connections to the Service IP reach `node`. Returns `None` if the node does
+    /// not answer at its Pod IP either.
     async fn probe_route(&self, service: IpAddr, node: &NodeId, count: usize) -> Option<bool> {
         let pod = self.pod_address(node)?;
         for _ in 0..count {
@@ -134,6 +138,8 @@ impl Prober<'_> {
         if *self.has_dns.get_or_init(dns_works).await { look_up(host).await } else { None }
     }
 
+    /// Reads the counters that show whether applications still use this node. Connections are only listed if
+    /// the node is about to leave the cluster.
     async fn sample_clients(&self, id: &NodeId) -> Option<ClientSample> {
         let node = self.ctx.connector.connect(self.pod_address(id)?, &self.access).await.ok()?;
         let info = commands::info(node.as_ref(), &["errorstats", "commandstats"]).await.ok()?;

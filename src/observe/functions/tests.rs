@@ -67,7 +67,8 @@ impl TwoPrimaries {
         observed.iter().filter_map(|(uid, observed)| Some((ip(uid), observed.reported()?.clone()))).collect()
     }
 
-    /// Runs an observation at time `ms` and remembers the agreed libraries, as the status would.
+    /// Runs an observation at time `ms` and remembers the libraries that both nodes have in common, as the
+    /// cluster's status would.
     async fn observe_at(&mut self, ms: i64) -> Functions {
         let observed = self.reports().await;
         let owners: Vec<_> = observed.iter().map(|(ip, n)| (*ip, n)).collect();
@@ -90,6 +91,7 @@ impl TwoPrimaries {
     }
 }
 
+/// Returns the source of a library whose function returns `reply`.
 fn library(reply: &str) -> String {
     format!("#!lua name=lib\nserver.register_function('f', function(keys) return '{reply}' end)")
 }

@@ -53,8 +53,8 @@ async fn slots_move_on_real_servers() {
 async fn check_dead_source(env: &mut TestCluster) {
     let access = ConnectOptions { username: None, password: None, ..ConnectOptions::default() };
     let target_node = FredConnector.connect(env.servers[1].addr(), &access).await.unwrap();
-    let owned = env.wait_until("all nodes respond", |n| n.len() == 4).await[0].slots().clone();
-    let (slot, key) = key_in(target_node.as_ref(), &owned).await;
+    let source_slots = env.wait_until("all nodes respond", |n| n.len() == 4).await[0].slots().clone();
+    let (slot, key) = key_in(target_node.as_ref(), &source_slots).await;
     let set_importing = ["CLUSTER", "SETSLOT", &slot.to_string(), "IMPORTING", env.ids[0].as_str()];
     target_node.call(&set_importing).await.unwrap().ok().unwrap();
     let replies = target_node.call_many(&[vec!["ASKING"], vec!["SET", &key, "came"]]).await;
@@ -90,8 +90,8 @@ async fn key_in(node: &dyn Connection, slots: &Slots) -> (u16, String) {
     panic!("none of the 1000 candidate keys hashes to {slots}");
 }
 
-/// Closes a slot that only a replica has open. This happens when the client of `CLUSTER SETSLOT`
-/// disconnects while the primary waits for the replica.
+/// Checks that `ClearMigrationState` repairs a slot that is `IMPORTING` on a replica but not on its primary.
+/// That state arises when the client of `CLUSTER SETSLOT` disconnects while the primary waits for the replica.
 async fn check_slot_open_on_replica(env: &TestCluster) {
     let connect = || FredConnector.connect(env.servers[1].addr(), &env.executor.access);
     let (client, primary) = (connect().await.unwrap(), connect().await.unwrap());
@@ -121,6 +121,7 @@ async fn check_slot_open_on_replica(env: &TestCluster) {
     env.wait_until("the replica closes the slot", |n| n.len() == 4 && n[3].open_slots.is_empty()).await;
 }
 
+/// The small keys, plus the non-UTF-8 key and the large key.
 fn total_keys() -> u64 {
     KEYS as u64 + 2
 }
@@ -134,8 +135,8 @@ fn step(env: &TestCluster, slots: &Slots, is_atomic: bool) -> NodeStep {
     }
 }
 
-/// Writes many keys to slot 3300 (hash tag `{b}`), including a key with a non-UTF-8 name and a key that
-/// is larger than a burst.
+/// Writes many keys to slot 3300 (hash tag `{b}`), including a key with a non-UTF-8 name and a key that is too
+/// large to be batched with others.
 async fn write_keys(env: &TestCluster) {
     let access = ConnectOptions { username: None, password: None, ..ConnectOptions::default() };
     let node = FredConnector.connect(env.servers[0].addr(), &access).await.unwrap();

@@ -56,7 +56,7 @@ async fn setting_comparison_matches_real_servers() {
         for (key, value) in ACCEPTED.iter().flat_map(|(key, values)| values.iter().map(move |v| (*key, *v))) {
             assert_eq!(set(&env, key, value).await, Outcome::Done, "{key} {value:?}");
             let node = report_with(&env, &[key]).await;
-            // Compare without recorded values, because they are lost when the operator restarts.
+            // Compare without the operator's record of applied values, because a restart loses that record.
             let is_set = is_in_effect(&node, key, value, &AppliedValues::new());
             assert!(is_set, "{}: {key} {value:?} is shown as {:?}", node.version, node.config[key]);
         }
@@ -126,6 +126,7 @@ async fn check_startup_only_settings(env: &TestCluster) {
     }
 }
 
+/// Fills the server up to `maxmemory`, and checks under which eviction policies it counts as full.
 async fn check_full_server(env: &TestCluster) {
     let memory = async || report_with(env, &[]).await.memory.unwrap();
     env.run_ok(NodeStep::AssignSlots { on: env.target(0), slots: Slots::all() }).await;

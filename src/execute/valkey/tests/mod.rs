@@ -58,8 +58,8 @@ impl TestCluster {
         }
     }
 
-    /// Starts a cluster of two primaries with one replica each, and returns it with its Valkey version.
-    /// `settings` are extra `--name value` arguments.
+    /// Starts a cluster of two primaries (servers 0 and 1) with one replica each (2 and 3), and returns it with
+    /// its Valkey version. `settings` are extra `--name value` arguments.
     pub(in crate::execute) async fn formed(program: &str, settings: &[&str]) -> (Self, Version) {
         let mut env = Self::new(program);
         env.add_with(4, settings);
@@ -148,6 +148,7 @@ impl TestCluster {
         }
     }
 
+    /// Returns a step that sets `cluster-node-timeout` on server `i`, provided that it holds no keys.
     fn timeout(&self, i: usize, ms: &str) -> NodeStep {
         let settings = BTreeMap::from([("cluster-node-timeout".to_owned(), ms.to_owned())]);
         NodeStep::Configure { on: self.target(i), settings, only_empty: true }
@@ -157,7 +158,7 @@ impl TestCluster {
         let access = ConnectOptions { username: None, password: None, ..self.executor.access.clone() };
         let node = FredConnector.connect(self.servers[i].addr(), &access).await.unwrap();
         for n in 0..keys {
-            // Keys with this hash tag are in slot 3300 (CRC16 of "a" is 15495, of "b" 3300).
+            // Keys with the hash tag `{b}` are in slot 3300.
             node.call(&["SET", &format!("{{b}}{n}"), "x"]).await.unwrap();
         }
     }

@@ -36,6 +36,7 @@ async fn client(env: &TestCluster, i: usize, database: &str) -> Box<dyn Connecti
     node
 }
 
+/// Writes keys to one database on server 0. Each key's value is the database number.
 async fn write_keys(env: &TestCluster, database: &str) {
     let names: Vec<String> = (0..KEYS_PER_DATABASE).map(|n| format!("{{b}}{n}")).collect();
     let burst: Vec<Vec<&str>> = names.iter().map(|n| vec!["SET", n, database]).collect();
@@ -110,7 +111,7 @@ async fn migrates_during_pfcount_on_real_servers() {
         let (env, _) = TestCluster::formed(&program, &[]).await;
         write_keys(&env, "0").await;
         let node = client(&env, 0, "0").await;
-        // Slow down the snapshot.
+        // Slow down the migration's snapshot, so that the `PFCOUNT` calls overlap with it.
         node.call(&["CONFIG", "SET", "rdb-key-save-delay", "1000"]).await.unwrap().ok().unwrap();
         node.call(&["PFADD", "{b}", "0"]).await.unwrap();
         env.run_ok(NodeStep::MigrateSlots {

@@ -1,6 +1,6 @@
-//! Tests how slot migration affects clients on real servers. Covers a large list, many small keys, a
-//! TTL, counters, two-key scripts and transactions, blocked clients and subscribers. `KINDS=full` uses
-//! 256 MB and a million keys.
+//! Tests how slot migration affects clients on real servers. Covers a large list, many small keys, a TTL,
+//! counters, two-key scripts and transactions, blocked clients and subscribers. Set the environment variable
+//! `KINDS=full` for a 256 MB list and a million keys.
 
 use std::collections::BTreeSet;
 use std::collections::btree_map::{BTreeMap, Entry};
@@ -27,7 +27,9 @@ const ELEMENT_BYTES: usize = 64 << 10;
 const TTL_MS: i64 = 600_000;
 
 struct DatasetSize {
+    /// Size of the large list, in bytes.
     list: usize,
+    /// Number of small keys.
     keys: usize,
 }
 
@@ -251,6 +253,7 @@ async fn check_clients(env: &TestCluster, sizes: &DatasetSize, is_atomic: bool) 
             "{workload} received {errors:?}"
         );
     }
+    // The other two keys are the list and the key with a TTL.
     let total_keys = sizes.keys + COUNTERS.len() + 2;
     assert_eq!(node.call(&["CLUSTER", "COUNTKEYSINSLOT", SLOT]).await, total_keys.to_string());
     assert_eq!(RawClient::open(source).await.call(&["DBSIZE"]).await, "0");
@@ -285,7 +288,7 @@ async fn write_dataset(node_addr: SocketAddr, sizes: &DatasetSize) {
     }
 }
 
-/// Subscribes on one server and counts messages until it receives `last`.
+/// Subscribes on one server and counts messages until it receives the message "last".
 async fn spawn_subscriber(node_addr: SocketAddr, stop: Arc<AtomicBool>) -> JoinHandle<u64> {
     let mut node = RawClient::open(node_addr).await;
     assert_eq!(node.call(&["SUBSCRIBE", "news"]).await, "subscribe news 1");

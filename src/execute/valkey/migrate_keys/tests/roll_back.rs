@@ -1,4 +1,6 @@
-//! Rolls back a partly migrated slot on real servers, while clients use its keys.
+//! Rolls back a partly migrated slot on real servers, while clients use its keys. Servers 0 and 1 start as the
+//! source and target primaries, and 2 and 3 as their replicas. A slot is *open* while it is `MIGRATING` or
+//! `IMPORTING`.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
@@ -12,7 +14,8 @@ use crate::valkey::{ConnectOptions, Connection, Connector, FredConnector, Reply,
 
 /// The slot of the hash tag `{b}`.
 const SLOT: u16 = 3300;
-/// The number of keys that are on the target: enough for several readers, and more than 1 MiB.
+/// The number of keys that are on the target: enough for the rollback to read them over several connections,
+/// and more than 1 MiB.
 const MOVED_KEYS: u64 = 8000;
 
 /// Client connections to the source and target primaries.
@@ -126,6 +129,7 @@ async fn rolls_back_busy_slot_on_real_servers() {
         };
         let (rounds, ()) =
             tokio::join!(join_all((0..4).map(|client_id| run_workload(&env, client_id, &stop))), operator);
+        // Add `{b}stays` and `{b}expires`, one counter per client, and one new key per round.
         let total_keys = MOVED_KEYS + 2 + 4 + rounds.iter().sum::<u64>();
         let nodes = env
             .wait_until("the replicas catch up", |n| {
