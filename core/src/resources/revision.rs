@@ -15,7 +15,7 @@ use crate::model::{Desired, Exporter, Revision, Scheduling, valkey_config};
 
 /// Length of a revision in hex digits. 48 bits is ample for the number of revisions that a cluster goes
 /// through.
-const DIGITS: usize = 12;
+const REVISION_DIGITS: usize = 12;
 
 /// The part of the spec that is fixed when a Pod is created.
 ///
@@ -67,7 +67,7 @@ pub fn pod_revision(desired: &Desired) -> Revision {
     };
     let mut text = String::new();
     write_canonical(&serde_json::to_value(&input).unwrap_or_default(), &mut text);
-    Revision::new(to_hex(&Sha256::digest(text.as_bytes())).get(..DIGITS).unwrap_or_default())
+    Revision::new(to_hex(&Sha256::digest(text.as_bytes())).get(..REVISION_DIGITS).unwrap_or_default())
 }
 
 fn hashed_scheduling(scheduling: &Scheduling) -> BTreeMap<&str, Value> {
@@ -101,6 +101,7 @@ pub fn to_hex(bytes: &[u8]) -> String {
 
 type Amounts = BTreeMap<String, k8s_openapi::apimachinery::pkg::api::resource::Quantity>;
 
+/// Converts quantities to milli-units, so that `1Gi` and `1024Mi` hash the same. Unparsable text is kept as it is.
 fn normalized_amounts(amounts: Option<&Amounts>) -> BTreeMap<&str, String> {
     let normalize =
         |text: &str| quantity::parse_thousandths(text).map_or_else(|| text.to_owned(), |m| format!("{m}m"));

@@ -37,8 +37,8 @@ pub struct Running<'a> {
 /// Adds the startup settings to the desired state. `file` is the current `valkey.conf`, if it exists.
 #[must_use]
 pub fn with_start_settings(mut desired: Desired, file: Option<&str>, running: Running<'_>) -> Desired {
-    // If the file is missing but a Pod has the unadjusted spec's revision, that Pod started with the spec's
-    // startup settings, so use them as they are.
+    // Without the file, a Pod whose revision already matches `desired` shows that the cluster started with the
+    // spec's startup settings, so leave them as they are.
     if file.is_none() && running.pods().any(|p| p.revision == pod_revision(&desired)) {
         return desired;
     }
@@ -72,6 +72,7 @@ impl<'a> Running<'a> {
         self.pods.values().filter(|p| p.phase == Phase::Running)
     }
 
+    /// Returns the report of the Pod's node, if it includes the node's settings.
     fn node(self, pod: &Pod) -> Option<&'a NodeReport> {
         self.nodes.get(&pod.uid).and_then(Observed::reported).filter(|n| !n.config.is_empty())
     }
@@ -106,6 +107,8 @@ impl<'a> Running<'a> {
             let needed = if desired.canary_shards.is_some() { reports.len() } else { 1 };
             is_unreported || supporting >= needed
         };
+        // Keep the file's value, if any, when the nodes' version can change this startup setting at runtime, or when
+        // the new value would stop a node from starting.
         let is_live_now =
             !is_live(key) && relevant_pods().next().is_some() && nodes().all(|n| is_live_on(key, n.version));
         let value = if is_live_now || check_start_value(key, value).is_err() { file_value? } else { value };

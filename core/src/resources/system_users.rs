@@ -47,8 +47,8 @@ const PACING_PERMISSIONS: &str = "+client|pause +client|unpause +client|list +wa
 /// Permission to unblock a connection, so that the node runs its queued commands in one batch. Used to
 /// resume paused writers and to roll back a slot migration.
 const UNBLOCK_PERMISSIONS: &str = "+client|unblock";
-/// Permissions to arm a fence (commands queued behind a blocking call) on a replica, where the call is an
-/// `XREAD` on a nonexistent key.
+/// Permissions to arm a fence on a replica. A fence consists of commands queued behind a blocking call, which on a
+/// replica is an `XREAD` on a nonexistent key.
 const FENCE_PERMISSIONS: &str = "+readonly +xread";
 /// Fencing permissions that the operator's user may lack on nodes created by an earlier release.
 pub const NEEDED_FOR_FENCE: [&str; 4] = ["+client|kill", "+wait", "+readonly", "+xread"];
@@ -85,16 +85,16 @@ const EXPORTER_PERMISSIONS: &str = "resetchannels -@all +ping +info +client|setn
 /// Permissions to read a snapshot and, as the operator does, protect the node's memory during the fork: approve
 /// the sync by changing a setting, and throttle writes.
 const BACKUP_PERMISSIONS: &str = "resetchannels -@all +psync +replconf +info +cluster|nodes +config|set";
-/// Permissions to check whether the rewound data would fit on the nodes.
+/// Permissions to check, before a rewind (an in-place point-in-time restore), whether its data would fit on the nodes.
 const REWIND_CHECK_PERMISSIONS: &str = "+select +scan +config|get";
-/// Permissions for a backup's dead man's switch, which disconnects the snapshot reader. On a replica,
-/// the switch blocks on a nonexistent key.
+/// Permissions for a backup's dead man's switch: commands queued behind a blocking call, which disconnect the snapshot
+/// reader unless the switch is renewed in time. On a replica, that call is an `XREAD` on a nonexistent key.
 const DEAD_MANS_SWITCH_PERMISSIONS: &str = "+client|kill +readonly +xread ~valkey-operator:switch:*";
 /// Permissions to flush a shard, load keys and function libraries, and replay any write from the
 /// source.
 const RESTORE_PERMISSIONS: &str = "~* resetchannels -@all +@write +pfcount +select +wait +info +cluster|nodes +config|get \
                               +command +client";
-/// Permissions to suspend key expiry during a replay, and to replay a flush on a subset of slots.
+/// Permissions to suspend key expiry while writes are replayed, and to apply a replayed flush to only some slots.
 const REPLAY_PERMISSIONS: &str = "+config|set +cluster|getkeysinslot";
 /// Permissions to probe for module data types, replay a cross-slot command on copies of its keys, and
 /// compare values at cutover.

@@ -30,7 +30,7 @@ pub const USERS_FILE: &str = "users.acl";
 /// Name of the replication credentials file, in the Secret and in the mounted directory.
 pub const PRIMARY_FILE: &str = "primary.conf";
 
-/// Socket on which a node listens for processes in its own container.
+/// Unix socket on which a node listens for processes in its own container.
 pub const SOCKET: &str = "/dev/shm/valkey.sock";
 
 /// Marker line that precedes the `spec.config` settings at the end of the file.
@@ -38,8 +38,8 @@ const SPEC_SETTINGS_MARKER: &str = "# From spec.config, as far as a running serv
 
 /// Renders the cluster's `valkey.conf`.
 pub fn valkey_conf(desired: &EffectiveSpec) -> String {
-    // Divide the memory limit as if `spec.config` were empty. The shares are adjusted later, when its settings
-    // are applied live.
+    // Split the memory limit between data, backlog and buffers as if `spec.config` were empty. The split is adjusted
+    // later, when `spec.config` is applied live.
     let budget = memory_limit(desired).map(|limit| MemoryBudget::new(limit, &BTreeMap::new()));
     let backlog = budget.map_or(DEFAULT_BACKLOG, |budget| budget.backlog);
     let replica_buffer =

@@ -31,6 +31,7 @@ fn record_new_nodes(history: &mut ClientHistory, s: &Snapshot) {
         if s.desired.access.has_primary_service
             && (was_primary || node.redirects > 0 || node.refuses_clients())
         {
+            // Backdate the end of the route beyond the timeout, so that nothing waits for it to propagate.
             let route_use = RouteUse::Ended(s.now.plus_ms(-SERVICE_TIMEOUT_MS - 1));
             history.visits.entry(node.id.clone()).or_default().insert(ServiceTarget::Primary, route_use);
             history.closed_at.insert(node.id.clone(), s.now.plus_ms(-1));
@@ -83,6 +84,7 @@ fn primary_record(node: &NodeReport, now: Moment) -> PrimaryRecord {
     PrimaryRecord { until: now, redirects: node.redirects, redirected_at: now }
 }
 
+/// Records when each node last owned slots, and when a former primary last redirected a client.
 fn record_primaries(history: &mut ClientHistory, s: &Snapshot) {
     for (_, node) in members(s) {
         if !node.slots().is_empty() {
@@ -95,6 +97,7 @@ fn record_primaries(history: &mut ClientHistory, s: &Snapshot) {
     }
 }
 
+/// Records changes to the address that each node announces, and the Pod IP of a node that announces a stable address.
 fn record_announcements(history: &mut ClientHistory, s: &Snapshot) {
     for (pod, node) in members(s) {
         let (ip, endpoint) = (node.announced_ip(), node.endpoint());
@@ -114,6 +117,7 @@ fn record_announcements(history: &mut ClientHistory, s: &Snapshot) {
     }
 }
 
+/// Records each Service's IP and route or since when it is missing, and when stable addresses were last in use.
 fn record_services(history: &mut ClientHistory, s: &Snapshot) {
     history.pod_addresses = history.pod_addresses.with_holders(s.kubernetes.routes().map(|(_, route)| route));
     if !s.desired.access.has_stable_addresses() {
@@ -129,10 +133,10 @@ fn record_services(history: &mut ClientHistory, s: &Snapshot) {
             history.missing_since.remove(target);
         }
     }
-    let is_listed = |node: &NodeReport| node.peers.values().any(|peer| peer.announced.is_some());
+    let lists_stable_address = |node: &NodeReport| node.peers.values().any(|peer| peer.announced.is_some());
     let is_used = || {
         members(s).any(|(_, node)| node.announced_ip().is_some())
-            || one_per_peer_list(members(s).map(|(_, node)| node)).any(is_listed)
+            || one_per_peer_list(members(s).map(|(_, node)| node)).any(lists_stable_address)
     };
     if s.kubernetes.has_stable_addresses()
         && (history.last_used.is_none() || s.desired.access.has_stable_addresses() || is_used())
@@ -141,7 +145,8 @@ fn record_services(history: &mut ClientHistory, s: &Snapshot) {
     }
 }
 
-/// Records in `visits` which node each Service routes to, and when it stopped routing to its previous nodes.
+/// Records in `visits` which node each Service routes to. A previous route counts as ended once a probe confirms the
+/// new one, the Service is gone, or `SERVICE_TIMEOUT_MS` has passed.
 fn record_route_uses(history: &mut ClientHistory, s: &Snapshot) {
     if !s.recorded.formation_complete {
         return;
@@ -168,7 +173,8 @@ fn record_route_uses(history: &mut ClientHistory, s: &Snapshot) {
     }
 }
 
-/// Records the nodes that do not yet hold and announce exactly one stable address.
+/// Records since when each node with replication enabled has been *unsettled*: it does not announce a stable address,
+/// or that address is not the only one assigned to it.
 fn record_unsettled_nodes(history: &mut ClientHistory, s: &Snapshot) {
     let before = std::mem::take(&mut history.unsettled_since);
     if !s.desired.access.has_stable_addresses() {

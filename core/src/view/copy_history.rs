@@ -56,6 +56,7 @@ impl CopyHistory {
     }
 }
 
+/// Whether the node is a replica whose link is in sync and that is not loading data.
 fn is_linked(node: &NodeReport) -> bool {
     matches!(node.role, Role::Replica { link, .. } if link.in_sync()) && !node.loading
 }
@@ -90,12 +91,13 @@ fn record_attempts(history: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot) {
         let requests = syncs.requested.saturating_sub(attempts.requested);
         let is_for_member =
             || s.kubernetes.pods.values().any(|pod| pod.ip.is_some() && syncs.receivers.contains(&pod.ip));
-        let is_for_client = || {
+        let is_backup_or_export = || {
             others.iter().all(|node| is_linked(node))
                 && (has_backup || (syncs.overflows == attempts.overflows && !is_for_member()))
         };
+        // After the first failure, a request only counts as another if the primary has forked since.
         let has_failed = requests > attempts.expected
-            && !is_for_client()
+            && !is_backup_or_export()
             && (attempts.failures == 0 || syncs.forks != attempts.forks);
         attempts.requested = syncs.requested;
         attempts.expected = attempts.expected.saturating_sub(requests);
@@ -128,6 +130,7 @@ fn record_unseen_failovers(history: &mut CopyHistory, nodes: &Nodes<'_>) {
     }
 }
 
+/// Records each slot owner's replication ID and planned failover requests, for the next `record_unseen_failovers`.
 fn record_current_primaries(history: &mut CopyHistory, nodes: &Nodes<'_>, now: Moment) {
     for (id, (_, node)) in nodes {
         let before = history.last_seen_primaries.remove(id);
@@ -147,12 +150,13 @@ fn record_current_primaries(history: &mut CopyHistory, nodes: &Nodes<'_>, now: M
     }
 }
 
-/// Tracks unresponsive slot owners until they are the undisputed primary again, start a full sync or
-/// are marked as stale. Role labels preserve this state across operator restarts.
+/// Tracks slot owners that stopped responding, because they may return with diverged data. A node is tracked until it
+/// is the undisputed primary again, is marked as stale, or is a replica for which `may_differ` is false. The
+/// `Deposed` role label preserves this state across operator restarts.
 fn record_unresponsive_owners(history: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot) {
     let labelled = nodes.values().filter(|(pod, _)| pod.role_label == Some(RoleLabel::Deposed));
-    let unseen = labelled.map(|(_, node)| &node.id).filter(|id| !history.trusted_replicas.contains(id));
-    history.unresponsive_owners.extend(unseen.cloned());
+    let deposed_ids = labelled.map(|(_, node)| &node.id).filter(|id| !history.trusted_replicas.contains(id));
+    history.unresponsive_owners.extend(deposed_ids.cloned());
     history.unresponsive_owners.retain(|id| {
         let Some((pod, node)) = nodes.get(id) else { return true };
         let is_rival = |other: &NodeReport| other.id != *id && other.slots().overlaps(node.slots());
@@ -212,7 +216,7 @@ fn record_lagging_replicas(
     }
 }
 
-/// Measures how long full syncs take.
+/// Measures how long full syncs take. A running sync replaces the last measurement as soon as it is slower.
 fn record_durations(history: &mut CopyHistory, nodes: &Nodes<'_>, now: Moment) {
     for (pod, node) in nodes.values() {
         let Some(primary) = primary_of(node, nodes) else { continue };

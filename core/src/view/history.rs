@@ -53,6 +53,7 @@ pub fn record_snapshot(history: &mut ObservationHistory, s: &Snapshot) {
     history.role_changes.retain(|c| s.now < c.at.plus_ms(retention_ms));
 }
 
+/// Drops the entries for nodes that neither respond nor appear in any peer list.
 fn drop_unlisted_nodes(history: &mut ObservationHistory, reports: &[&NodeReport]) {
     let responding: BTreeSet<&NodeId> = reports.iter().map(|n| &n.id).collect();
     let lists: Vec<_> = one_per_peer_list(reports.iter().copied()).collect();
@@ -116,6 +117,7 @@ fn record_departed_nodes(history: &mut ObservationHistory, s: &Snapshot, reports
                 .insert(id.clone(), DepartedNode { ip, worker: worker.clone(), worker_back_at: None });
         }
     }
+    // With `Safe`, while a primary is missing, a refused connection may come from a firewall and does not prove death.
     let may_be_firewall = s.desired.failover.is_safe && history.primary_missing_since.is_some();
     history.departed.retain(|id, node| {
         node.worker_back_at = (!is_lost(&node.worker)).then(|| node.worker_back_at.unwrap_or(s.now));
@@ -137,8 +139,8 @@ const PROBE_AFTER_RETURN_MS: i64 = 60_000;
 /// pass had to wait for unreachable nodes.
 const MAX_LOSS_DETECTION_MS: i64 = 10_000;
 
-/// Records the highest epoch at the time a primary is lost. An operator that missed the loss uses the
-/// epoch from when it first sees the unresponsive Pod, which cannot be lower.
+/// Records the highest epoch at the time a primary is lost, and whether a slot migration may have been running. An
+/// operator that missed the loss uses the epoch from when it first sees the unresponsive Pod, which cannot be lower.
 fn record_epoch_before_loss(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     let is_unresponsive_primary =
         |pod: &Pod| pod.role_label.is_some() && history.unreachable_since.contains_key(&pod.uid);
@@ -167,7 +169,7 @@ fn record_unreachable_nodes(history: &mut ObservationHistory, s: &Snapshot) {
     }
 }
 
-/// Records when each non-isolated node started reporting the cluster as down.
+/// Records when each node started reporting the cluster as down, except for nodes that have not joined it.
 fn record_cluster_down(history: &mut ObservationHistory, s: &Snapshot) {
     let is_down = |observed: &Observed<NodeReport>| {
         observed.reported().is_some_and(|n| !n.state_ok && !n.is_isolated())
@@ -233,6 +235,8 @@ fn record_refused_workers(history: &mut ObservationHistory, s: &Snapshot) {
     history.refused_workers.retain(|_, refused| refused.is_remembered(s.now));
 }
 
+/// Records the time if a prestarted Pod (a replacement created ahead of its turn) is unschedulable or terminating
+/// without having entered service.
 fn record_given_up_prestarts(history: &mut ObservationHistory, s: &Snapshot) {
     let mut unused = s.kubernetes.pods.values().filter(|pod| pod.placement.prestarted && pod.gate.is_none());
     if unused.any(|pod| pod.terminating || pod.is_unschedulable()) {
@@ -275,7 +279,8 @@ pub fn shards_in_vote_cooldown(v: &ClusterView<'_>) -> BTreeSet<Shard> {
     recent.filter(|c| v.snapshot.now < c.at.plus_ms(vote_cooldown_ms(v.snapshot))).map(|c| c.shard).collect()
 }
 
-/// Returns a hash of the cluster state whose change justifies repeating a step.
+/// Hashes the spec generation and the state of backups, restores, Pods and nodes. While the hash stays the same, a step
+/// that has to be repeated suggests that something is reverting it.
 pub fn circumstances_hash(s: &Snapshot) -> u64 {
     let mut hasher = DefaultHasher::new();
     (s.desired.generation, s.kubernetes.transfers.backup.is_some(), s.recorded.restore.is_some())

@@ -107,19 +107,20 @@ fn record_unserved_shards(history: &mut ObservationHistory, s: &Snapshot, report
     }
 }
 
-/// Stops tracking a replica that was told to take over (a successor) once the in-sync set or its peers
-/// reflect the takeover, or it turns out to be a replica.
+/// Stops tracking a successor (a replica that was told to take over) once it reports owning no slots, or the in-sync
+/// set names it as primary or omits it. Without an in-sync set, it is enough that a peer lists it with slots.
 fn drop_settled_takeovers(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     history.unrecorded_successors.retain(|shard, id| {
         let is_replica = reports.iter().any(|node| node.id == *id && node.slots().is_empty());
-        let is_known = match s.recorded.in_sync.get(shard) {
+        let is_recorded = match s.recorded.in_sync.get(shard) {
             Some(set) => set.primary == *id || !set.members.contains_key(id),
             None => reports.iter().filter_map(|node| node.peers.get(id)).any(|peer| !peer.slots.is_empty()),
         };
-        !is_known && !is_replica
+        !is_recorded && !is_replica
     });
 }
 
+/// Records the workers to avoid because a member or the journal Pod on them has stopped responding.
 fn record_unresponsive_workers(history: &mut ObservationHistory, s: &Snapshot) {
     history.unresponsive_workers.retain(|_, at| s.now.since(*at) < AVOID_WORKER_MS);
     let transfers = &s.kubernetes.transfers;

@@ -36,6 +36,7 @@ pub(super) fn record_losses(history: &mut ObservationHistory, s: &Snapshot, repo
     });
 }
 
+/// Starts tracking members that are unresponsive or may have been deposed, so that they are compared on their return.
 fn record_absences(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     let absence = |pod: &Pod, was_primary: bool| Absence {
         pod: Some(pod.name.clone()),
@@ -109,6 +110,7 @@ fn record_locked_out(losses: &mut LossHistory, s: &Snapshot, lists: &[&NodeRepor
     }
 }
 
+/// Whether the node may have been deposed, according to its role label or to the history of unresponsive slot owners.
 fn has_unseen_failover(history: &ObservationHistory, pod: &Pod, node: &NodeReport) -> bool {
     let is_labelled = pod.role_label == Some(RoleLabel::Deposed) && !node.is_marked_stale();
     is_labelled || history.copies.unresponsive_owners.contains(&node.id)
@@ -173,7 +175,7 @@ fn run_deferred_comparisons(losses: &mut LossHistory, s: &Snapshot) {
             && !s.recorded.shards_with_slots.contains(&absence.shard)
             && let Some(node_writes) = absence.uncompared.take()
         {
-            // The shard was removed meanwhile, so no node shares a replication stream with it.
+            // The shard was removed meanwhile, so compare with an empty history: no node continues its writes.
             losses.found.extend(absence.compare(
                 &node_writes,
                 &WriteHistory::default(),

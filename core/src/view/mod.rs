@@ -34,13 +34,17 @@ pub struct ClusterView<'a> {
     shards: BTreeMap<Shard, Vec<Member<'a>>>,
     primaries: BTreeMap<Shard, (Member<'a>, &'a NodeReport)>,
     in_sync: BTreeMap<Shard, Vec<Member<'a>>>,
+    /// The responsive members, by node ID.
     ids: BTreeMap<&'a NodeId, Member<'a>>,
     /// The member that should move to a better worker, if there is one. Computed once per pass.
     pub misplaced: Option<Misplaced>,
     addresses: BTreeMap<IpAddr, Vec<Member<'a>>>,
+    /// The responsive replicas, by their primary's node ID.
     replicas: BTreeMap<&'a NodeId, Vec<Member<'a>>>,
     lists: PeerLists<'a>,
+    /// The slots that responsive nodes claim.
     owned: Slots,
+    /// The names of the modules that any responsive node has loaded.
     modules: BTreeSet<&'a str>,
     primaries_by_worker: BTreeMap<&'a WorkerName, usize>,
     ids_without_reply: BTreeSet<&'a NodeId>,

@@ -17,13 +17,13 @@ use crate::model::slots::Slots;
 #[derive(Debug)]
 pub struct PeerList<'a> {
     lines: &'a BTreeMap<NodeId, Peer>,
-    /// The nodes that have this list.
+    /// The nodes that share this list.
     pub holders: Vec<(Member<'a>, &'a NodeReport)>,
     /// Number of holders that own slots.
     owners: usize,
-    /// Number of slot-owning holders that were queried for the list in this pass.
+    /// Number of slot-owning holders whose list was read in this pass rather than inferred.
     witnesses: usize,
-    /// Number of slot-owning holders that can vote.
+    /// Number of slot-owning holders that can vote because they are not loading data.
     voters: usize,
     /// Number of listed nodes with slots.
     listed_owners: usize,
@@ -46,8 +46,8 @@ impl<'a> PeerList<'a> {
         self.lines.iter().filter(move |(id, _)| Some(*id) != own)
     }
 
-    /// Returns the values whose node id is not in this list; handshakes do not count. `ids` must be
-    /// in ascending order.
+    /// Takes (node ID, value) pairs in ascending ID order, and returns the values of the nodes that this list omits or
+    /// shows as still in a handshake.
     pub fn unlisted<'k, T>(&self, ids: impl Iterator<Item = (&'k NodeId, T)>) -> Vec<T> {
         let listed = self.lines.iter().filter(|(_, p)| !p.handshake).map(|(id, _)| id);
         missing_from(listed, ids).into_iter().map(|(_, value)| value).collect()

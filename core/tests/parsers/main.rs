@@ -1,8 +1,8 @@
 //! Fuzzes the parsers with malformed replies and specs. Randomly mutated input must never cause a
 //! panic, a long run time, or a result larger than the input.
 //!
-//! `MUTATIONS=1000000 cargo test -p valkey-cluster-core --test
-//! parsers` runs more mutations, and `FIRST=<seed>` sets the first random seed.
+//! `MUTATIONS=1000000 cargo test -p valkey-cluster-core --test parsers` runs more mutations, and `FIRST=<seed>` sets
+//! the first random seed.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail by panicking")]
 
 mod node_metrics;
@@ -50,6 +50,8 @@ fn env_number(name: &str, default: u64) -> u64 {
     std::env::var(name).ok().map_or(default, |text| text.parse().unwrap())
 }
 
+/// Makes one to five random edits: deletes or repeats a range, truncates, changes a character, replaces the tail with
+/// one from `others`, or replaces a range with a tricky token.
 fn mutate(text: &str, others: &[String], rng: &mut StdRng) -> String {
     let mut chars: Vec<char> = text.chars().collect();
     for _ in 0..rng.random_range(1..6) {

@@ -16,7 +16,7 @@ use valkey_cluster_core::resources::pod_revision;
 
 const SPEC_COUNT: usize = 900;
 
-/// Reads the object as the operator's watch does.
+/// Builds a formed `ValkeyCluster` with this spec, parsing it as leniently as the operator's watch does.
 fn cluster(spec: &Value) -> ValkeyCluster {
     let metadata = json!({"name": "c", "namespace": "ns", "uid": "u", "generation": 2});
     ValkeyCluster::salvage(from_value(metadata).unwrap(), &json!({"spec": spec, "status": {"formed": true}}))

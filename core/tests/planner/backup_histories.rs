@@ -170,9 +170,8 @@ impl World {
         self.record_loss(index, self.clusters[index].newest_in_status.clone());
     }
 
-    /// Loses a shard during a backup that finishes before the operator can stop it. With
-    /// `keep.last: 1`, only the key count comparison stops the damaged backup from deleting its
-    /// predecessor.
+    /// Loses a shard during a backup that finishes before the operator can stop it. With `keep.last: 1`, retention
+    /// would then delete the last good backup, unless the backup Pod notices the drop in keys (`is_flushed`).
     fn lose_shard_during_backup(&mut self, index: usize, counts: &mut OutcomeCounts) {
         let cluster = &mut self.clusters[index];
         let last_good = cluster.newest_in_status.clone();
@@ -213,6 +212,7 @@ impl World {
         assert_eq!(self.catalog().held(&self.clusters[index].key), []);
     }
 
+    /// Returns a backup and its true ancestors, newest first.
     fn ancestry<'a>(&'a self, name: &'a String) -> impl Iterator<Item = &'a String> {
         std::iter::successors(Some(name), |name| self.true_history[*name].0.as_ref())
     }
@@ -255,6 +255,7 @@ impl World {
         self.back_up(0, counts);
     }
 
+    /// Applies a random event to one of the first `writers` clusters.
     fn step(&mut self, writers: usize, counts: &mut OutcomeCounts) {
         let index = self.rng.random_range(0..writers);
         match self.rng.random_range(0..20) {
@@ -354,7 +355,8 @@ fn loss_detection_uses_keys_and_bytes() {
     );
 }
 
-/// Returns two clusters with the same name in one directory. The second is restored from the first.
+/// Returns two clusters with the same name in one directory, and the name of the first one's backup that the second
+/// was restored from.
 fn production_and_clone() -> (World, String) {
     let mut world = World::new(0);
     world.back_up(0, &mut OutcomeCounts::new());

@@ -62,7 +62,8 @@ fn sum_of_squares(primary_counts: &[usize]) -> usize {
     primary_counts.iter().map(|n| n * n).sum()
 }
 
-/// Returns a choice's worker imbalance, its zone imbalance and the number of primaries that it moves.
+/// Returns a choice's cost, most important part first: the sum of squared primary counts per worker, the same per
+/// zone, and the number of primaries that differ from `from`.
 fn cost(candidates: &Candidates, chosen: &Assignment, from: &Assignment) -> (usize, usize, usize) {
     let moved = chosen.iter().filter(|(shard, i)| from[shard] != **i).count();
     (

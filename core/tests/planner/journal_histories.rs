@@ -27,6 +27,7 @@ struct Shard {
     id: String,
     /// The previous primary's replication ID, and the offset at which the last failover continued from it.
     branch: Option<StreamPosition>,
+    /// The primary's replication stream.
     stream: Vec<Command>,
     /// The replica's offset in the stream.
     replicated: usize,
@@ -36,11 +37,13 @@ struct Shard {
     waived: Option<String>,
 }
 
+/// The journal Pod.
 #[derive(Default)]
 struct Pod {
     recorder: Recorder,
     /// The offset that the Pod has read up to, by replication ID.
     links: BTreeMap<String, u64>,
+    /// What the Pod has read but not yet stored in a segment.
     chunks: Vec<(Chunk, Vec<Command>)>,
 }
 
@@ -52,8 +55,11 @@ struct History {
     migration: Option<(u16, usize, usize)>,
     pod: Pod,
     segments: Vec<(Header, Vec<Vec<Command>>)>,
+    /// The newest backup: its journal position, its snapshots, and each shard's counters.
     backup: Option<(Base, Vec<Snapshot>, Vec<Counters>)>,
+    /// The highest confirmed value of each counter.
     confirmed: Counters,
+    /// The number of confirmed writes.
     confirmations: usize,
 }
 
@@ -159,6 +165,7 @@ impl History {
             (epoch, Some(StreamPosition { id: former, offset: shard.replicated as u64 }));
     }
 
+    /// Returns what the journal Pod sees when it polls a shard's primary.
     fn primary(&self, shard_index: usize) -> Primary {
         let (shard, node) =
             (&self.shards[shard_index], |shard_index: usize| NodeId::new(shard_index.to_string()));
@@ -222,6 +229,7 @@ impl History {
         }
     }
 
+    /// Lets the journal Pod read the rest of a shard's stream, if it is connected.
     fn read(&mut self, shard_index: usize) {
         let shard = &self.shards[shard_index];
         let Some(read_offset) = self.pod.links.get_mut(&shard.id) else { return };
@@ -365,8 +373,8 @@ impl History {
         self.store_segment();
     }
 
-    /// Acts as the operator, and accepts each new primary that the journal reports as stale. The journal reports a
-    /// replica that replaced a migration target without having its last writes, which may have been migrated keys.
+    /// Acts as the operator, and accepts the lost writes of each primary that the journal reports as stale. Such a
+    /// primary took over from a migration target without having its last writes, which may have been migrated keys.
     fn accept_stale_primaries(&mut self) {
         for (node, branch) in self.pod.recorder.stale_primaries() {
             let shard = &mut self.shards[node.to_string().parse::<usize>().unwrap()];

@@ -17,12 +17,19 @@ const LARGE_BYTES: u64 = 1_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum LoadPattern {
+    /// Background load, plus up to 200 hot slots.
     Tenants,
+    /// 10,000 keys whose load is inversely proportional to their rank.
     Zipf,
+    /// Background load, plus one hot slot.
     HotKey,
+    /// Load that rises with the slot number.
     Slope,
+    /// A tiny load on about ten slots.
     Sparse,
+    /// No load.
     Zeros,
+    /// A few slots with loads of up to `u64::MAX`, to provoke overflows.
     Huge,
 }
 
@@ -104,6 +111,7 @@ fn generate_clusters(seed: u64) -> Vec<(String, LoadFacts)> {
     clusters
 }
 
+/// Returns the busiest shard's load under this layout.
 fn busiest(facts: &LoadFacts, layout: &Layout) -> u64 {
     facts.load.busiest(layout).unwrap().1
 }
@@ -196,6 +204,7 @@ fn scaling_respects_load_and_memory() {
         let by_slot_count = layout_after(&facts.owners, &balancing_moves(&facts.owners, desired));
         assert!(covers_all_slots_once(&layout) && layout.keys().eq(even_layout(desired).keys()), "{name}");
         assert!(busiest(&facts, &layout) <= busiest(&facts, &by_slot_count), "{name}");
+        // A shard may exceed its headroom, but by no more than it would if slots were balanced by count.
         let forced = incoming_bytes(&facts, &by_slot_count);
         for (shard, bytes) in incoming_bytes(&facts, &layout) {
             let headroom = facts.room.get(&shard).copied().unwrap_or(facts.room_of_new_shard);

@@ -29,6 +29,7 @@ struct Cluster {
     owners: Layout,
     /// Each slot's traffic in bytes since it moved to its current owner.
     counters: Vec<u64>,
+    /// When each slot last moved.
     moved_at: Vec<Option<Moment>>,
     rounds: usize,
     status_writes: usize,
@@ -64,6 +65,7 @@ impl Cluster {
         assert!((0..50).any(|_| self.reconcile()), "the round should finish within 50 passes");
     }
 
+    /// Returns the load counters that a shard's primary would report.
     fn reading(&self, shard: Shard, slots: &Slots) -> Reading {
         let bytes = |slot: u16| Some(self.counters[usize::from(slot)]);
         let stats = |slot| SlotStats { slot, keys: 1, cpu_us: None, network_bytes: bytes(slot) };

@@ -12,6 +12,7 @@ const LARGE: &str = "limits.memory=1Gi";
 const PRIMARY: &str = "valkey-c-0-0";
 const REPLICA: &str = "valkey-c-0-1";
 
+/// Parses text such as `limits.memory=1Gi requests.cpu=1`.
 fn resources(text: &str) -> Resources {
     let mut parsed = Resources::default();
     for (path, amount) in text.split(' ').filter_map(|word| word.split_once('=')) {

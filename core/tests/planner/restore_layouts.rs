@@ -25,6 +25,7 @@ fn shape(shards: u16, limit_mib: u64) -> Shape {
     Shape { shards, limit: limit_mib * MIB, maxmemory: None }
 }
 
+/// Returns source data with these (slot, bytes) sizes.
 fn data(bytes: impl IntoIterator<Item = (u16, u64)>) -> SourceData {
     SourceData { bytes: bytes.into_iter().collect(), ..SourceData::default() }
 }
@@ -91,7 +92,8 @@ fn keeps_adequate_or_optimal_layout() {
 
 #[test]
 fn falls_back_to_source_layout() {
-    // Every source shard is exactly full, and swapping pairs of slots cannot find that layout.
+    // Each source shard holds exactly `maxmemory`. The layout search, which swaps pairs of slots, cannot find such a
+    // tight fit, so the restore has to reuse the source's layout.
     let sizes = [[13, 13, 0, 0, 0, 0], [9, 9, 8, 0, 0, 0], [5, 5, 4, 4, 4, 4]].concat();
     let mut source = data((0..).zip(sizes.iter().map(|size| size * MIB)));
     source.shards = ["0-5", "6-11", "12-16383"].map(|slots| slots.parse().unwrap()).into();

@@ -33,7 +33,7 @@ fn assert_balanced(owners: &BTreeMap<Shard, Slots>, desired: u16) -> BTreeMap<Sh
     assert!(max - min <= 1, "{desired}: {sizes:?}");
     assert_eq!(sizes.iter().sum::<u16>(), total);
     assert!(layout.iter().all(|(s, slots)| s.0 < desired || slots.is_empty()));
-    // To minimize moves, the largest shards keep the slots left over from the division.
+    // If the slots do not divide evenly, the fewest move when the largest shards each keep one extra slot.
     let mut initial_sizes: Vec<u16> =
         (0..desired).map(|i| owners.get(&Shard(i)).map_or(0, Slots::len)).collect();
     initial_sizes.sort_unstable_by(|a, b| b.cmp(a));
@@ -63,7 +63,7 @@ fn scaling_moves_minimal_contiguous_ranges() {
 fn scaling_round_trip_restores_ranges() {
     let four = apply_moves(&even_layout(3), &balancing_moves(&even_layout(3), 4));
     let three = apply_moves(&four, &balancing_moves(&four, 3));
-    // The one leftover slot may end up in a different shard.
+    // 16,384 slots do not divide by three, and the extra slot may end up in another shard, as a fourth range.
     let ranges: usize = three.values().map(|s| s.ranges().len()).sum();
     assert!(ranges <= 4, "{three:?}");
 }

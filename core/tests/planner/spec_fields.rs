@@ -108,7 +108,8 @@ const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     ("deletionProtection", "the admission policy of the installation"),
 ];
 
-/// Other fields that a field needs to have an effect. They are merged in this order.
+/// Spec patches without which a field has no effect, as (field path prefix, JSON merge patch). Every patch whose prefix
+/// matches is applied, in this order.
 const PREREQUISITES: &[(&str, &str)] = &[
     ("exporter.", r#"{"exporter": {"enabled": true}}"#),
     ("networking.egress.", r#"{"networking": {"egress": {"enabled": true}}}"#),
@@ -169,7 +170,7 @@ fn spec_schema() -> Value {
     CRD["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"].clone()
 }
 
-/// Collects the leaf fields in schema order.
+/// Collects the leaf fields in schema order. A field in `SAMPLES` counts as a leaf.
 fn collect_leaves(schema: &Value, steps: &[String], required: bool, out: &mut Vec<Field>) {
     let path = steps.join(".").replace(".[]", "[]");
     let has_sample = SAMPLES.iter().any(|(sample, ..)| *sample == path);
@@ -227,7 +228,7 @@ fn minimal_value(schema: &Value) -> Value {
     Value::Object(names.iter().map(value).collect::<Map<_, _>>())
 }
 
-/// Returns a spec in which the field has this value and all parent fields exist.
+/// Returns a spec in which the field has this value, or is absent for `None`, and all parent fields exist.
 fn spec_with(field: &Field, value: Option<&Value>) -> Value {
     let mut spec = json!({"shards": 3, "replicas": 1});
     for (_, patch) in PREREQUISITES.iter().filter(|(prefix, _)| field.path.starts_with(prefix)) {
@@ -306,6 +307,7 @@ fn effects(spec: &Value) -> Result<String, String> {
 fn transfer_pods(desired: &Desired) -> Vec<Pod> {
     let backup =
         desired.backup.as_ref().map(|backup| (&backup.pod, ["done users", "done transfers"].as_slice()));
+    // A new cluster that is closed to clients, so that the plan starts a restore Pod.
     let closed = ["all nodes keys=0", "all pods gate=none", "closed new", "done users", "done transfers"];
     let restore = desired.restore.as_ref().map(|restore| (&restore.pod, closed.as_slice()));
     let pod = |(settings, lines)| {

@@ -1,4 +1,7 @@
 //! Tests backup scheduling and status over several reconciliation passes.
+//!
+//! `Passes::after` applies changes in the `testkit::plan_world` notation, runs six passes of one second each, and
+//! returns the steps that start or stop a backup Pod.
 
 use valkey_cluster_core::api::transfer_status::VerificationResult;
 use valkey_cluster_core::model::history::QuotaRefusals;

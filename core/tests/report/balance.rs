@@ -1,4 +1,5 @@
-//! Tests what the status and the events say about `spec.balance`.
+//! Tests what the status and the events say about `spec.balance`. Clusters and loads are written in the
+//! `testkit::plan_world` notation.
 
 use valkey_cluster_core::api::balance::PlannedFor;
 use valkey_cluster_core::api::status::OperationKind;
@@ -12,7 +13,9 @@ use super::passes::Passes;
 const HOT_SLOTS: &str = "load weights 0-16383=1000 100,200,300=3000000";
 const HOT_KEY: &str = "load weights 0-16383=1000 100=90000000";
 const EVEN_LOAD: &str = "load weights 0-16383=5000";
+/// Each shard's slots after rebalancing `HOT_SLOTS`.
 const BALANCED_LAYOUT: [&str; 3] = ["0-199 201-299 301-5460", "300 5461-10921", "200 10922-16383"];
+/// The changes that give each primary its slots from `BALANCED_LAYOUT`.
 const REBALANCED_NODES: [&str; 3] = [
     "node 0-0 primary=0-199,201-299,301-5460",
     "node 1-0 primary=300,5461-10921",
@@ -38,6 +41,7 @@ fn assert_unbalanced(c: &Passes, reason: &str, expected: &str) {
     assert!(text.starts_with(&format!("True {reason}: ")) && text.contains(expected), "{text}");
 }
 
+/// Returns the `Balancing…` events that a report on the current snapshot would emit, as `<reason>: <note>`.
 fn balancing_notes(c: &Passes) -> Vec<String> {
     let events = report_for(&c.snapshot, Some(&c.status)).events;
     let balancing_events = events.iter().filter(|event| event.reason.starts_with("Balancing"));

@@ -91,10 +91,12 @@ pub(crate) fn pending(replicas: u16) -> Snapshot {
     s
 }
 
+/// Returns the (shard, index) of every member of three shards. Index 0 is the primary.
 pub(crate) fn member_positions(replicas: u16) -> impl Iterator<Item = (u16, u16)> {
     (0..3).flat_map(move |shard| (0..=replicas).map(move |index| (shard, index)))
 }
 
+/// Returns the report of a healthy node in a formed cluster with this many replicas per shard.
 pub(crate) fn node(replicas: u16, shard: u16, index: u16) -> NodeReport {
     let slots_of = |shard: u16| Slots::share(shard, 3);
     let peers = member_positions(replicas).filter(|position| *position != (shard, index)).map(|(s, i)| {
@@ -157,11 +159,13 @@ pub(crate) fn formed(replicas: u16) -> Snapshot {
     s
 }
 
+/// Removes a member's Pod and node report. Its peers still list it.
 pub(crate) fn lose(s: &mut Snapshot, shard: u16, index: u16) {
     s.kubernetes.pods.remove(&pod_name(shard, index));
     s.valkey.nodes.remove(&pod_uid(shard, index));
 }
 
+/// Modifies a member's node report.
 pub(crate) fn change(s: &mut Snapshot, shard: u16, index: u16, change: impl Fn(&mut NodeReport)) {
     let Some(Observed::Reported(node)) = s.valkey.nodes.get_mut(&pod_uid(shard, index)) else {
         panic!("no such node")
@@ -177,11 +181,13 @@ pub(crate) fn successful_results(plan: &Plan) -> Vec<StepResult> {
     plan.steps.iter().map(|p| StepResult { proposal: p.clone(), outcome: Outcome::Done }).collect()
 }
 
+/// Plans a pass and returns its report, assuming that every step succeeds.
 pub(crate) fn report_for(s: &Snapshot, previous: Option<&ValkeyClusterStatus>) -> Report {
     let plan = planned(s);
     report(s, &plan, &successful_results(&plan), previous)
 }
 
+/// Returns the status of a healthy cluster with one replica per shard.
 pub(crate) fn healthy() -> ValkeyClusterStatus {
     report_for(&formed(1), None).status
 }

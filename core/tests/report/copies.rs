@@ -32,6 +32,7 @@ fn condition(s: &Snapshot, type_: &str) -> Option<String> {
     conditions.into_iter().find(|c| c.type_ == type_).map(|c| c.message)
 }
 
+/// Whether the plan marks the replica of shard 0 as stale.
 fn marks_as_stale(s: &Snapshot) -> bool {
     planned(s)
         .steps
@@ -93,6 +94,7 @@ fn warns_about_overcommitted_memory() {
 
 #[test]
 fn former_primary_is_stale_after_unplanned_failover() {
+    // The cluster after a failover: member 0-1 is the former primary. Each case reaches it with a different history.
     let mut after = formed(1);
     change(&mut after, 0, 0, |n| n.keys = 1);
     let mut handed_over = after.clone();

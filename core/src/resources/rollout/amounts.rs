@@ -37,7 +37,7 @@ impl From<&Resources> for ResourceRequirements {
 }
 
 impl Resources {
-    /// Returns what a new Pod would get: a missing request defaults to its limit.
+    /// Sets each missing request to its limit, as Kubernetes does for a new Pod.
     #[must_use]
     pub fn with_default_requests(&self) -> Self {
         let mut requests = self.limits.clone();
@@ -132,6 +132,7 @@ enum QosClass {
     Guaranteed,
 }
 
+/// Returns the quality-of-service class of a Pod with these `server` container resources and the desired sidecars.
 fn qos_class(server: &Resources, desired: &Desired) -> QosClass {
     let mut containers = vec![server.clone()];
     for sidecar in sidecar_containers(desired) {

@@ -11,10 +11,11 @@ use crate::resources::pod_revision;
 /// last forever, because the kubelet does not evict other Pods to make room.
 pub const DEADLINE_SECONDS: i64 = 30;
 
+/// Returns the resize state of each running Pod that can be brought up to date in place.
 pub(super) fn resizes(s: &Snapshot) -> BTreeMap<PodUid, Resize> {
     let desired = Resources::from(&s.desired.template.resources);
     let mut resizes = BTreeMap::new();
-    // Cache the results, because hashing is slow and most Pods have the same inputs.
+    // Cache the results of `resizable_from`, because hashing is slow and most Pods have the same inputs.
     let mut origins = BTreeMap::new();
     for pod in s.kubernetes.pods.values().filter(|pod| pod.phase == Phase::Running) {
         let revision = s.revision_of(pod.shard);
@@ -38,18 +39,18 @@ fn resizable_from(s: &Snapshot, pod: &Pod) -> Option<Resources> {
         Some(recorded) => vec![recorded.clone()],
         None => without_possible_defaults(&pod.resources.requested),
     };
-    let mut earlier = s.spec_of(pod.shard);
+    let mut earlier_spec = s.spec_of(pod.shard);
     for from in candidates {
-        earlier.template.resources = (&from).into();
-        if pod_revision(&earlier) == pod.revision {
+        earlier_spec.template.resources = (&from).into();
+        if pod_revision(&earlier_spec) == pod.revision {
             return resize_obstacle(&from, &s.desired).is_none().then_some(from);
         }
     }
     None
 }
 
-/// Returns every `spec.resources` that could have produced `requested`, given that any value may have
-/// been defaulted.
+/// Returns every `spec.resources` that could have produced the Pod's `requested` resources. Kubernetes or a
+/// `LimitRange` may have added any CPU, memory or ephemeral storage value, so each is tried both present and absent.
 fn without_possible_defaults(requested: &Resources) -> Vec<Resources> {
     let mut candidates = vec![requested.clone()];
     for name in RESIZABLE.into_iter().chain(["ephemeral-storage"]) {
@@ -71,6 +72,7 @@ fn without_possible_defaults(requested: &Resources) -> Vec<Resources> {
 /// revision was computed from.
 pub fn progress(pod: &PodResources, from: &Resources, desired: &Resources, now: Moment) -> Resize {
     let applied = pod.applied.as_ref().unwrap_or(&pod.requested);
+    // The attempt was accepted if the Pod spec has its values, even if the kubelet has not applied them yet.
     let accepted = pod.attempt.as_ref().filter(|attempt| pod.requested.satisfies(&attempt.to));
     if accepted.is_some_and(|attempt| attempt.to.is_value_removed_by(desired)) {
         return Resize::Failed("Kubernetes cannot remove a request or limit".to_owned());

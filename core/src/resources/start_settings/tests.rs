@@ -71,8 +71,8 @@ fn initial_file_has_known_startup_settings() {
         desired_state(&[("databases", "4"), ("io-threads", "2"), ("tcp-backlog", "many"), ("timeout", "5")]);
     let resolved = with_start_settings(desired_state.clone(), None, running);
     assert_eq!(settings(&resolved), entries(&[("databases", "4"), ("io-threads", "2")]));
-    let good = Desired { config: settings(&resolved).into_iter().collect(), ..desired_state };
-    assert_eq!(pod_revision(&resolved), pod_revision(&good), "the revision should match earlier releases");
+    let startup_only = Desired { config: settings(&resolved).into_iter().collect(), ..desired_state };
+    assert_eq!(pod_revision(&resolved), pod_revision(&startup_only), "the revision should match earlier releases");
 }
 
 fn settings(desired: &Desired) -> Vec<(String, String)> {
@@ -103,7 +103,7 @@ fn writes_io_threads_only_if_immutable() {
         Cluster::new("8.1.1", &before).file_after(&before, &[("io-threads", "abc")]),
         entries(&before)
     );
-    // The image is changing, so the Pods are being replaced anyway.
+    // The image is changing, so the Pods are being replaced anyway and the new value goes into the file.
     let mut other = Cluster::new("9.1.2", &before);
     other.pods.values_mut().for_each(|p| p.image = "valkey:8".to_owned());
     assert_eq!(other.file_after(&before, &updated), entries(&updated));

@@ -38,7 +38,7 @@ pub const CERTIFICATE: &str = "tls.crt";
 pub const KEY: &str = "tls.key";
 
 /// Length of a fingerprint in hex digits (96 bits).
-const DIGITS: usize = 24;
+const FINGERPRINT_DIGITS: usize = 24;
 
 /// A CA certificate.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -152,8 +152,8 @@ pub fn read_desired_certificates(
     result.map_err(|error| format!("the Secret {name} cannot be used for TLS: {error}"))
 }
 
-/// Adds extra client CAs from a PEM or SPIFFE bundle, and returns the new fingerprints. Valkey has a
-/// single CA list, so these CAs are also trusted between nodes.
+/// Adds client CAs from a PEM or SPIFFE bundle, and returns the fingerprints that `cert_set` did not have yet. Valkey
+/// has a single CA list, so these CAs are also trusted between nodes.
 ///
 /// # Errors
 /// Returns a user-facing message if the source cannot be parsed.
@@ -178,7 +178,7 @@ fn spiffe_bundle(text: &str) -> Result<String, String> {
     let bundle: Value = serde_json::from_str(text).map_err(|_| "it is neither PEM nor a SPIFFE bundle")?;
     let keys = bundle.get("keys").and_then(Value::as_array).into_iter().flatten();
     let authorities = keys.filter(|key| key.get("use").is_some_and(|purpose| purpose == "x509-svid"));
-    // OpenSSL expects lines of this length.
+    // OpenSSL expects PEM lines of 64 characters.
     let lines =
         |der: &str| der.as_bytes().chunks(64).map(String::from_utf8_lossy).collect::<Vec<_>>().join("\n");
     let pem = |der: &str| format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", lines(der));
@@ -276,6 +276,7 @@ pub fn leaf_dns_names<'a>(store: &'a CertificateStore, leaf: &Fingerprint) -> &'
     store.leaves.get(leaf).map_or(&[], |leaf| &leaf.names)
 }
 
+/// Checks that the certificate has the DNS name `*.<domain>`. The error names `field` as the setting that needs it.
 fn check_wildcard(
     store: &CertificateStore,
     leaf: &Fingerprint,
@@ -398,7 +399,7 @@ fn fingerprint_of<'a>(ders: impl IntoIterator<Item = &'a CertificateDer<'static>
     for der in ders {
         hash.update(der.as_ref());
     }
-    Fingerprint::new(to_hex(&hash.finalize()).get(..DIGITS).unwrap_or_default())
+    Fingerprint::new(to_hex(&hash.finalize()).get(..FINGERPRINT_DIGITS).unwrap_or_default())
 }
 
 fn parse_x509<'a>(der: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>> {

@@ -50,6 +50,7 @@ pub fn auth_clients_user(login: CertificateLogin) -> &'static str {
     }
 }
 
+/// Returns the file name of the CA bundle, which is derived from the fingerprints of its CAs.
 fn ca_file(cert_set: &CertificateSet) -> String {
     let fingerprints: Vec<&str> = cert_set.authorities.iter().map(Fingerprint::as_str).collect();
     let hash = to_hex(&Sha256::digest(fingerprints.concat().as_bytes()));
@@ -176,19 +177,19 @@ mod tests {
         let (new_store, target) = read(&new.pem, &second).unwrap();
         store.extend(&new_store);
         let mut published = PublishedCertificates { current: before, previous: None };
-        let mut states = 0;
+        let mut state_count = 0;
         loop {
             let secret = build_certificate_secret(&desired(), &store, &published).unwrap();
             let (parsed_store, parsed) = super::read_published(&secret).unwrap();
             assert_eq!(parsed, published);
             assert!(parsed_store.leaves.contains_key(&published.current.leaf));
-            states += 1;
+            state_count += 1;
             match published.next_state(&target) {
                 Some((next, _)) => published = next,
                 None => break,
             }
         }
-        assert_eq!((states, published.current == target), (5, true));
+        assert_eq!((state_count, published.current == target), (5, true));
     }
 
     #[test]

@@ -12,8 +12,8 @@ use crate::model::Scheduling;
 use crate::resources::pod::scheduling::{LINUX, OS};
 use crate::resources::quantity;
 
-/// Prefixes of the taints that Kubernetes and autoscalers use to signal a worker's state. They are not reported
-/// as a missing toleration in the spec.
+/// Prefixes of the taints that Kubernetes and autoscalers use to signal a worker's state. The spec is not
+/// expected to tolerate them, so `exclusion_reason` ignores them.
 const STATE_TAINT_PREFIXES: &[&str] = &[
     "node.kubernetes.io/",
     "node.cloudprovider.kubernetes.io/",

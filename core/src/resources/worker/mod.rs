@@ -26,7 +26,7 @@ const DRAINING_TAINTS: &[&str] = &[
 const AVOIDED_TAINTS: &[&str] = &["DeletionCandidateOfClusterAutoscaler"];
 
 /// Label on workers created by Karpenter, including in EKS Auto Mode.
-const NODE_POOL: &str = "karpenter.sh/nodepool";
+const KARPENTER_POOL_LABEL: &str = "karpenter.sh/nodepool";
 
 /// Taint that a user or controller sets on a worker that is permanently down. Kubernetes then deletes
 /// its Pods and detaches their volumes.
@@ -66,7 +66,7 @@ pub fn worker_from_node(n: &Node, template: &Template) -> Worker {
         unreachable_since: unknown_condition.map(|_| changed_at.unwrap_or_default()),
         avoid: spec.taints.iter().flatten().any(|t| AVOIDED_TAINTS.contains(&t.key.as_str()))
             || has_soft_taint,
-        is_karpenter_managed: labels.contains_key(NODE_POOL),
+        is_karpenter_managed: labels.contains_key(KARPENTER_POOL_LABEL),
         capacity: fit::member_capacity(n, &template.resources),
         out_of_service: spec.taints.iter().flatten().any(|t| t.key == OUT_OF_SERVICE),
         excluded_by,
