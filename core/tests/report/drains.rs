@@ -27,6 +27,7 @@ fn drain_notice(s: &Snapshot, creation: &Outcome) -> Option<String> {
 
 #[test]
 fn budgets_protect_last_copy() {
+    // Returns (shard, `minAvailable`) for each disruption budget.
     let budgets = |lines: &[&str]| -> Vec<(u16, u16)> {
         let s = world(lines);
         protected_shards(&s).into_iter().map(|shard| (shard.0, min_available(&s.desired, shard))).collect()
@@ -56,9 +57,9 @@ fn blocked_drain_reports_remedy() {
         assert!(message.starts_with("The drain of w1 is waiting for valkey-c-0-0, "), "{message}");
         assert!(message.contains(remedy), "{message}");
     }
-    let mut cache = draining_with(&["spec paused=true"]);
-    cache.desired.budget = false;
-    assert_eq!(drain_notice(&cache, &Outcome::Done), None);
+    let mut without_budgets = draining_with(&["spec paused=true"]);
+    without_budgets.desired.budget = false;
+    assert_eq!(drain_notice(&without_budgets, &Outcome::Done), None);
 }
 
 #[test]
@@ -82,6 +83,8 @@ fn tracks_consecutive_quota_rejections() {
     let steps = planned(&s).steps;
     let create = &steps.iter().find(|p| p.step.kind() == StepKind::CreatePod).unwrap().step;
     let (start, refused) = (s.now, Outcome::Failed(REFUSAL.to_owned()));
+    // Records an outcome at `ms`, and returns when the current run of quota rejections began. Both are in milliseconds
+    // since `start`.
     let mut series_start_after = |outcome: &Outcome, ms: i64| {
         s.history.record_outcome(create, outcome, start.plus_ms(ms));
         s.history.quota_refusals.map(|series| series.first.since(start))

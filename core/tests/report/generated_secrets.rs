@@ -11,6 +11,7 @@ use super::passes::Passes;
 
 const USER: &str = "app@shop";
 
+/// A cluster and the generated Secret of its user `USER`, if that exists.
 struct Namespace {
     cluster: Passes,
     secret: Option<Secret>,
@@ -52,6 +53,7 @@ impl Namespace {
         }
     }
 
+    /// Requests a rotation and settles. `password` is both the request value and the next generated password.
     fn rotate(&mut self, password: &str) {
         password.clone_into(&mut self.cluster.snapshot.requests.password_rotation);
         self.settle(password);
@@ -61,6 +63,7 @@ impl Namespace {
         str::from_utf8(&self.secret.as_ref().unwrap().data.as_ref().unwrap()[key].0).unwrap()
     }
 
+    /// Whether every node accepts this password for the user.
     fn accepts(&self, password: &str) -> bool {
         let mut nodes = self.cluster.snapshot.valkey.nodes.values().filter_map(Observed::reported);
         let digest = password_digest(password.as_bytes());

@@ -168,8 +168,8 @@ fn reports_conflicting_function_library() {
     assert_eq!(report.status.state, healthy().state, "the conflict should not affect the state");
 }
 
-/// Replica 2-1 was recreated with an older image, after clients wrote data that the older version
-/// cannot read.
+/// A replica that cannot sync because it runs an older version than its primary is reported after a grace period.
+/// This happens if clients wrote data that the older version cannot read.
 #[test]
 fn reports_blocked_downgrade() {
     let mut s = formed(1);
@@ -191,7 +191,7 @@ fn reports_blocked_downgrade() {
     let reports_downgrade = |s: &Snapshot| report_for(s, None).status.message.contains("newer version");
     observe_at(&mut s, 20_000);
     assert!(!reports_downgrade(&s), "a full sync should get a grace period");
-    // A restarted full sync does not count as success.
+    // Starting another full sync does not restart the grace period.
     change(&mut s, 2, 1, |n| {
         n.role = Role::Replica {
             of: id(2, 0),
@@ -232,6 +232,7 @@ fn cluster_with_warnings() -> Snapshot {
     s
 }
 
+/// Counts the events for each of the three problems in `cluster_with_warnings`.
 fn count_warnings(report: &Report) -> [usize; 3] {
     ["PrimaryLost", "KnownFault", "PasswordEndsWithNewline"]
         .map(|reason| report.events.iter().filter(|event| event.reason == reason).count())

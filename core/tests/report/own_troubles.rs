@@ -1,4 +1,5 @@
-//! Tests what the operator does and reports when it is locked out, overruled or given a bad input.
+//! Tests what the operator does and reports when it cannot connect to nodes, its changes are reverted, the spec is
+//! invalid, or members have different memory limits.
 
 use testkit::plan_world::{change_world, parse_world};
 use valkey_cluster_core::api::{State, ValkeyClusterStatus};
@@ -97,7 +98,8 @@ fn slow_optional_move_does_not_degrade() {
     );
 }
 
-/// Returns a 96Mi cluster whose primary was resized to 512Mi.
+/// Returns a cluster whose primary was resized from a memory limit of 96Mi to 512Mi. Its replica still has 96Mi, and
+/// both nodes still have the `maxmemory` for that limit.
 fn resized(extra_lines: &[&str]) -> Snapshot {
     let lines = [
         "cluster 1x1 healthy",

@@ -13,6 +13,7 @@ use super::clusters::planned;
 /// Number of passes for a change to take full effect. Each pass advances the clock by one second.
 const PASSES_TO_SETTLE: usize = 6;
 
+/// A simulated cluster, with the status and the events that its reconciliation passes have produced.
 pub(crate) struct Passes {
     pub(crate) snapshot: Snapshot,
     pub(crate) status: ValkeyClusterStatus,
@@ -60,8 +61,8 @@ impl Passes {
         plan.steps.into_iter().map(|proposal| proposal.step).collect()
     }
 
-    /// Applies these changes and lets the cluster settle. Returns the planned steps that start, stop or cut over a
-    /// transfer (such as a backup or restore), as text.
+    /// Applies these changes and runs `PASSES_TO_SETTLE` passes. Returns the planned steps that start, stop or cut over
+    /// a transfer (such as a backup or restore), as text.
     pub(crate) fn after(&mut self, lines: &[&str]) -> Vec<String> {
         self.change(lines);
         let is_transfer = |step: &Step| {
@@ -89,7 +90,7 @@ impl Passes {
         self.status.state == Some(State::Ready)
     }
 
-    /// Returns the status, the reason and the message of a condition.
+    /// Returns a condition as `<status> <reason>: <message>`, or an empty string if it is absent.
     pub(crate) fn condition(&self, type_: &str) -> String {
         let matching = self.status.conditions.iter().find(|condition| condition.type_ == type_);
         matching.map(|c| format!("{} {}: {}", c.status, c.reason, c.message)).unwrap_or_default()

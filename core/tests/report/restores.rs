@@ -1,5 +1,8 @@
 //! Tests restores, imports and refills (reloading a lost shard from a backup) over several reconciliation passes.
 //! Shards stay closed to clients until they are fully loaded, and shards with live data are never closed.
+//!
+//! `Passes::after` applies changes in the `testkit::plan_world` notation, runs several passes, and returns the steps
+//! that start, stop or cut over a restore or backup.
 
 use testkit::plan_world::parse_world;
 use valkey_cluster_core::api::ValkeyClusterStatus;
@@ -16,7 +19,7 @@ const ALL_NODES: &str = "n0-0 n0-1 n1-0 n1-1 n2-0 n2-1";
 /// Shard 1 fails over to its replica.
 const FAILOVER: [&str; 3] = ["pod 1-0 absent", "node 1-1 primary=5461-10921 epoch=9", "known"];
 
-/// Returns a new cluster with this `spec.restore`, whose restore Pod has just started.
+/// Returns a new cluster whose restore Pod has just started. `restore` is the line that sets `spec.restore`.
 fn loading(restore: &str) -> Passes {
     let mut c = Passes::new(&["cluster 3x1 fresh", restore, "backup"]);
     assert!(
@@ -26,6 +29,7 @@ fn loading(restore: &str) -> Passes {
     assert_eq!(c.after(&[]), NO_STEPS);
     assert!(c.status.formed);
     assert_closed(&c);
+    // `Passes` does not simulate formation, so swap in formed, empty nodes and keep the users that were set so far.
     let mut formed = parse_world(&["cluster 3x1 healthy", "all nodes keys=0", "all pods gate=none"]).unwrap();
     for (uid, observed) in &mut formed.valkey.nodes {
         let Observed::Reported(node) = observed else { continue };
@@ -317,7 +321,7 @@ fn with_refill() -> Passes {
     c
 }
 
-/// Replaces the only member of a shard with an empty one.
+/// Replaces the only member of a shard with an empty one at the next index.
 pub(crate) fn lose(c: &mut Passes, shard: u16, index: u16) {
     let (old, new) = (format!("{shard}-{index}"), format!("{shard}-{}", index + 1));
     c.change(&[&format!("dead {old} Refused"), &format!("pod {old} absent"), &format!("pod {new} fresh")]);

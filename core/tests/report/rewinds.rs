@@ -30,6 +30,7 @@ fn journal(c: &mut Passes) -> &mut JournalReport {
     c.snapshot.kubernetes.transfers.contact.as_mut().unwrap().report.as_mut().unwrap()
 }
 
+/// Requests a rewind to `to`, and returns the resulting transfer steps. Each request needs a new `number`.
 fn request(c: &mut Passes, number: i64, to: Moment) -> Vec<String> {
     let request = RewindRequest { uid: c.snapshot.desired.key.uid.clone(), number, to };
     c.snapshot.requests.rewind = Some(request.to_string());
@@ -50,6 +51,7 @@ fn checked(result: Result<(), String>) -> Passes {
 /// Returns a cluster whose rewind has passed its check and started loading the data.
 fn loading() -> Passes {
     let mut c = checked(Ok(()));
+    // Loading only starts once the journal has stored the final writes, up to the offsets recorded in the status.
     let offsets = c.status.rewind.clone().unwrap().offsets;
     journal(&mut c).restorable =
         offsets.into_iter().map(|(id, offset)| (id, offset.unsigned_abs())).collect();

@@ -274,22 +274,22 @@ fn reports_full_memory() {
 fn reports_quota_rejection() {
     let s = empty(0);
     let error = "pods \"valkey-c-0-0\" is forbidden: exceeded quota: pods, requested: pods=1";
-    let mut attempts = FailureBackoff::default();
+    let mut backoff = FailureBackoff::default();
     let failing = planned(&s)
         .steps
         .into_iter()
         .find(|p| matches!(p.step, Step::Api(ApiStep::CreatePod { .. })))
         .unwrap();
-    attempts.record_failure(&failing.step, s.now, error);
-    let held_back = plan(&s, &attempts);
+    backoff.record_failure(&failing.step, s.now, error);
+    let held_back = plan(&s, &backoff);
     let step = failing.step.clone();
     let failed = StepResult { proposal: failing, outcome: Outcome::Failed(error.into()) };
     let first = report(&s, &held_back, &[failed], None);
     golden("14-quota", &first);
     let mut later = s.clone();
     later.now = s.now.plus_ms(100);
-    attempts.record_failure(&step, later.now, error);
-    let next = report(&later, &plan(&later, &attempts), &[], Some(&first.status));
+    backoff.record_failure(&step, later.now, error);
+    let next = report(&later, &plan(&later, &backoff), &[], Some(&first.status));
     assert_eq!(next.status, first.status, "the status should not include the retry delay");
 }
 
@@ -385,12 +385,12 @@ fn reports_outdated_pods() {
 fn formed_flag_never_resets() {
     let s = empty(1);
     let mark_formed = Proposal::new(ApiStep::MarkFormed, Reason::Form, "slots are about to be assigned");
-    let latched =
+    let formed_status =
         report(&s, &Plan::default(), &[StepResult { proposal: mark_formed, outcome: Outcome::Done }], None)
             .status;
-    assert!(latched.formed);
-    assert!(report_for(&s, Some(&latched)).status.formed);
-    assert!(latched.topology.is_empty(), "the topology should be empty until formation completes");
+    assert!(formed_status.formed);
+    assert!(report_for(&s, Some(&formed_status)).status.formed);
+    assert!(formed_status.topology.is_empty(), "the topology should be empty until formation completes");
 }
 
 #[test]
@@ -451,7 +451,7 @@ fn conditions_follow_api_conventions() {
 #[test]
 fn reports_verdict_per_declared_dead_node() {
     let mut s = formed(1);
-    // 1-0 and its Pod are gone, 2-0 replies, and no node lists the third id.
+    // Declare three nodes dead: 1-0, which has lost its Pod and times out, 2-0, which still replies, and an unknown ID.
     s.requests.declared_dead = [id(1, 0), id(2, 0), id(9, 9)].into();
     let pod = s.kubernetes.pods.remove(&pod_name(1, 0)).unwrap();
     s.valkey.nodes.remove(&pod.uid);

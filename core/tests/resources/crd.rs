@@ -44,6 +44,7 @@ pub(crate) fn admission_errors(object: &Value) -> Vec<String> {
     update_errors(None, object)
 }
 
+/// Returns the messages of the CEL rules that `object` violates as an update of `stored`, or as a new object if `None`.
 fn update_errors(stored: Option<&Value>, object: &Value) -> Vec<String> {
     static SCHEMA: LazyLock<Value> = LazyLock::new(cel_test_schema);
     let mut schema = SCHEMA.clone();
@@ -96,6 +97,8 @@ fn rules_have_valid_and_invalid_examples() {
     assert!(rules.is_empty(), "rules without examples: {rules:?}");
 }
 
+/// A rule that is stricter than in a released CRD rejects new values, but does not block updates to an object that
+/// already has the invalid value.
 #[test]
 fn stricter_rules_exempt_stored_values() {
     for id in api::validation::STRICTER_THAN_RELEASED {
@@ -283,6 +286,7 @@ fn check_conventions(path: &str, node: &Value, violations: &mut Vec<String>) {
     if node["description"].as_str().is_none_or(|d| d.trim().is_empty()) {
         report("no description");
     }
+    // `podSecurityContext` embeds a Kubernetes type, so it is exempt from some of the checks.
     let is_own_field = !path.contains("podSecurityContext");
     if is_own_field && node["type"] == "array" && node["x-kubernetes-list-type"].is_null() {
         report("a list without x-kubernetes-list-type");

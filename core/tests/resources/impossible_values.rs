@@ -11,6 +11,7 @@ fn is_admitted(spec: &Value) -> bool {
     admission_errors(&object).is_empty()
 }
 
+/// Asserts that admission accepts the `spec` built from each `working` value, and rejects each `impossible` one.
 fn assert_admission(spec: impl Fn(&str) -> Value, working: &[&str], impossible: &[&str]) {
     for value in working {
         assert!(is_admitted(&spec(value)), "{value} should be accepted");

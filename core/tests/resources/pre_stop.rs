@@ -24,8 +24,10 @@ const NEVER_EXPIRES: &str = r#"shift; exec "$@""#;
 /// A fake `BusyBox` `timeout`, which exits with the killed command's status (143) on expiry.
 const BUSYBOX_TIMEOUT: &str = r#"s=$1; shift; "$@" & p=$!; sleep "$s" && kill $p & wait $p"#;
 
+/// The `nodes.conf` line of another primary.
 const PEER_LINE: &str = "a1 10.0.0.2:6379@16379,,shard-id=s,nodename=b master - 0 0 1 connected 0-100\n";
 
+/// Returns the node's own `nodes.conf` line, followed by the `vars` line.
 fn myself_line(nodename: &str, slots: &str) -> String {
     format!(
         "a0 10.0.0.1:6379@16379,,shard-id=s,nodename={nodename} myself,master - 0 0 2 connected {slots}\nvars currentEpoch 2 lastVoteEpoch 0\n"
@@ -76,7 +78,7 @@ fn hook_duration(
     run_modified_hook(name, cli, timeout, nodes_conf, limit, |script| script)
 }
 
-/// Runs the hook with a modified script.
+/// Like `hook_duration`, but first passes the script through `change`.
 fn run_modified_hook(
     name: &str,
     cli: &str,
@@ -260,7 +262,7 @@ fn image(name: &str, programs: &[(&str, &str)]) -> PathBuf {
     dir
 }
 
-/// A fake `BusyBox` `sleep` without `FANCY_SLEEP`. It records each call.
+/// A fake `sleep` that rejects fractions, like `BusyBox` without `FANCY_SLEEP`. Each call adds a line to `sleep.calls`.
 const INTEGER_ONLY_SLEEP: &str = r#"echo >> "$0.calls"
 case "$1" in *.*) echo "sleep: invalid number '$1'" >&2; exit 1 ;; esac
 exec /bin/sleep "$1""#;

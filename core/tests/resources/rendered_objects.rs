@@ -84,6 +84,7 @@ fn encrypted() -> Desired {
     desired
 }
 
+/// Returns the name and placement of the Pod that most tests build.
 fn plan() -> PodPlan {
     PodPlan {
         name: labels::pod_name("c", Shard(2), 1),
@@ -106,8 +107,8 @@ fn service() {
     let [clients, nodes] = resources::build_services(&minimal(), false);
     golden::check("core/tests/golden/service.yaml", &yaml(&clients));
     golden::check("core/tests/golden/service-nodes.yaml", &yaml(&nodes));
-    // With `true`, the client Service lists all Pods, ready or not. The operator uses that variant while no member is
-    // ready, and earlier releases also created it. Switching either way must count as drift.
+    // With `true`, the client Service lists all Pods, ready or not, as the operator needs while no member is ready.
+    // Earlier releases also created that variant. Each variant must count as drift from the other, so it gets updated.
     let [all_pods, _] = resources::build_services(&minimal(), true);
     assert!(resources::has_drifted(&clients, &all_pods) && resources::has_drifted(&all_pods, &clients));
 }

@@ -22,6 +22,7 @@ fn of_kind<'a>(objects: &'a [Value], kind: &str) -> Vec<&'a Value> {
     objects.iter().filter(|o| o["kind"] == kind).collect()
 }
 
+/// Asserts the main requirements of the `restricted` Pod Security Standard, and read-only root filesystems.
 fn assert_restricted(spec: &PodSpec, subject: &str) {
     let pod = spec.security_context.clone().unwrap_or_default();
     assert_eq!(pod.run_as_non_root, Some(true), "{subject}");
@@ -74,6 +75,7 @@ fn map(list: &[(&str, &str)]) -> BTreeMap<String, String> {
     list.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect()
 }
 
+/// Whether a rule's `peer` entry selects the Pod `from`. `own_namespace` is the policy's namespace.
 fn is_peer(peer: &NetworkPolicyPeer, own_namespace: &str, from: &Peer<'_>) -> bool {
     assert!(peer.ip_block.is_none(), "ipBlock is not supported here");
     let namespace = match &peer.namespace_selector {

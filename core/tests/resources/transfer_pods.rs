@@ -81,6 +81,7 @@ fn mounts_secrets_without_operator_password() {
 
 #[test]
 fn transfer_pods_are_clients_not_members() {
+    // Whether the members' network policy has a rule for transfer Pods.
     let admits = |desired: &Desired| {
         serde_json::to_string(&resources::build_network_policy(desired))
             .unwrap()
@@ -118,6 +119,8 @@ fn azure_label_requires_workload_identity() {
     assert!(!has_label(json!({"account": "account", "container": "backups", "secretName": "key"})));
 }
 
+/// `latest` may only select another cluster's backup (`LatestOfAny`) if the restore names a path, and that path is not
+/// the cluster's own backup path.
 #[test]
 fn latest_accepts_foreign_backup_only_with_explicit_path() {
     let storage =

@@ -1,5 +1,5 @@
 //! Compares nodes that announce Service IPs (stable addresses) with nodes that announce Pod IPs: throughput,
-//! and the write gap during planned failovers and crashes.
+//! and the write gap (the time without an acknowledged write) during planned failovers and crashes.
 
 use std::time::{Duration, Instant};
 
@@ -88,6 +88,7 @@ async fn time_writes(cluster: &Cluster) -> Result<Duration> {
     Ok(began.elapsed())
 }
 
+/// Runs a planned failover, then removes the annotation that requested it.
 async fn planned_failover(context: &TestContext, cluster: &Cluster) -> Result<()> {
     run_planned_failover(context, cluster).await?;
     let resource = format!("vkc/{}", cluster.name);

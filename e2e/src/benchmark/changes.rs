@@ -40,6 +40,7 @@ const IMAGES: [&str; 2] = ["docker.io/valkey/valkey:9.1.2", "docker.io/valkey/va
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Change {
     Update,
+    /// A rolling update while a quota allows only one extra Pod.
     UpdateWithinQuota,
     ScaleOut,
     Crash,
@@ -55,6 +56,7 @@ const COMPARISONS: [(Change, &str, f64); 4] = [
 
 #[derive(Default, Debug)]
 struct Times {
+    /// The time from creating each cluster until it was Ready.
     creations: Vec<Duration>,
     changes: BTreeMap<Change, Vec<Duration>>,
 }

@@ -1,6 +1,8 @@
 //! Measures the cost of the durability guarantees. Compares crashes in `Fast` mode and `WAITAOF`
 //! latency with the latest release, and measures write stalls in `Safe` mode. Both operators are
 //! development builds.
+//!
+//! A *gap* or *stall* is the time without an acknowledged write. "3×1" means three shards with one replica each.
 
 use std::path::Path;
 use std::time::{Duration, Instant};

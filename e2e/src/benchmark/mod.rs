@@ -85,6 +85,8 @@ impl BenchmarkOptions {
         Ok(MEASUREMENTS.iter().filter(|measurement| is_selected(measurement.name)).collect())
     }
 
+    /// Returns the binary given by `--operator`, or builds one. That is a release build, unless `--dev` is set or every
+    /// selected measurement uses development builds.
     fn operator_program(&self, progress: &Progress) -> Result<PathBuf> {
         let Some(requested) = &self.operator else {
             let selected = self.selected_measurements()?;
@@ -128,6 +130,7 @@ pub async fn run_benchmark(
                 result.and(context.clean().await)
             }
         };
+        // Such a measurement deploys its own operator builds, so switch back to the one under test.
         if let (Run::WithDevBuilds(_), Some(context)) = (run, &sandbox_context) {
             switch_operator(context, &program).await?;
         }

@@ -1,7 +1,8 @@
 //! Measures slot migration speed: key by key for empty and populated slots, and whole-slot migration
 //! for large data sets.
 //!
-//! Each migration is timed from its first command until a node reports all the new owners.
+//! Each migration is timed from its first command until a node reports all the new owners. A *gap* is the time
+//! without an acknowledged write.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -168,7 +169,8 @@ async fn scale(context: &TestContext, cluster: &Cluster, shards: u16) -> Result<
     Ok((took, gap))
 }
 
-/// Uses `valkey-cli` with default options to move slots to one shard from all the others.
+/// Uses `valkey-cli` with default options to move slots to one shard from all the others. Returns the migration time
+/// and the longest gap.
 async fn reshard_with_cli(context: &TestContext, cluster: &Cluster) -> Result<(Duration, Duration)> {
     let mut monitor = MigrationMonitor::open(cluster).await?;
     let target = monitor
@@ -280,6 +282,7 @@ impl MigrationMonitor {
         Ok(parse_cluster_nodes(&query(node, &["CLUSTER", "NODES"]).await?)?)
     }
 
+    /// Returns the primaries' `INFO commandstats` lines for migration commands. Any change means that one has run.
     async fn migration_calls(&mut self) -> Result<String> {
         let names = ["|setslot:", "|migrateslots:", "|syncslots:"];
         let mut calls = String::new();

@@ -73,6 +73,7 @@ async fn upgrade_with_data(context: &TestContext, table: &Table) -> Result<()> {
     context.say(format_args!(
         "unmanaged sync {sync:.2?}, Pod startups {first_start:.2?} and {second_start:.2?}"
     ));
+    // The upgrade replaces both members, and each replacement needs a Pod startup and a full sync.
     let baseline = 2 * sync + first_start + second_start;
     let row =
         Row::new("upgrade of a 1×1 with 1 GB", time).against("two bare syncs and two Pod starts", baseline);

@@ -43,6 +43,7 @@ pub struct ExternalCluster {
     options: ClusterOptions,
     context: String,
     client: Client,
+    /// The kubectl command: the program, followed by any leading arguments.
     kubectl: Vec<PathBuf>,
 }
 

@@ -42,9 +42,11 @@ pub struct WriteCheckerPod {
     pods: Api<Pod>,
     name: String,
     image: String,
+    /// Lines to write to standard input.
     commands: mpsc::UnboundedSender<String>,
+    /// Lines read from standard error, which carries the replies to commands.
     stderr_lines: Mutex<mpsc::UnboundedReceiver<String>>,
-    /// Lines read from standard output.
+    /// Lines read from standard output, which carries the final report.
     stdout_lines: mpsc::UnboundedReceiver<String>,
     next_request_id: AtomicUsize,
 }
@@ -139,7 +141,7 @@ impl WriteCheckerPod {
         Ok(())
     }
 
-    /// Records the current time in the report, under `name`.
+    /// Adds a named timestamp to the report.
     pub fn mark(&self, name: &str) {
         self.send(format!("mark {name}"));
     }

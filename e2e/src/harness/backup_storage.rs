@@ -98,7 +98,7 @@ impl BackupStorage {
         Ok(Self { spec, folder: folder.join("demo"), server: None })
     }
 
-    /// Returns the value of `spec.backup` for a continuous backup to another path of this storage.
+    /// Returns the value of `spec.backup` for a continuous backup to `path` in this storage.
     pub(crate) fn continuous_backup(&self, path: &str) -> Value {
         let mut storage = self.spec.clone();
         json_patch::merge(&mut storage, &json!({ "path": path }));
@@ -121,7 +121,7 @@ impl BackupStorage {
         Ok(names)
     }
 
-    /// Returns the path of the last part file in a backup's last shard.
+    /// Returns the path of the last data file of a backup's last shard, both in name order.
     pub(crate) fn last_part(&self, backup: &str) -> Result<PathBuf> {
         let last_entry = |folder: PathBuf| -> Result<PathBuf> {
             let paths =

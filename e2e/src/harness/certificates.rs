@@ -24,7 +24,7 @@ use valkey_cluster_operator::resources::labels;
 pub(crate) struct Pki {
     namespace: String,
     secret: String,
-    /// The name that clients verify and that every certificate contains.
+    /// The client Service's DNS name, which clients verify and every server certificate contains.
     name: ServerName<'static>,
     dns_names: Vec<String>,
     first: Ca,
@@ -137,6 +137,7 @@ impl Pki {
         self.sign(client, ca, &request).await
     }
 
+    /// Issues the requested certificate, writes it to the Secret, and remembers it and its key for later checks.
     async fn sign(&self, client: &Client, ca: &Ca, request: &CertificateParams) -> Result<()> {
         let issued = ca.issue(request)?;
         let lines = issued.key.lines().filter(|line| !line.starts_with('-')).map(str::to_owned);

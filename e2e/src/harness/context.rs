@@ -40,7 +40,7 @@ pub struct TestContext {
     pub suite: Suite,
     /// Whether every cluster uses TLS.
     pub tls: bool,
-    /// Whether other contexts run scenarios at the same time.
+    /// Whether other scenarios run on this machine at the same time, each with its own context.
     pub shares_machine: bool,
     /// Reports progress on operations that take longer than a second.
     pub progress: Progress,
@@ -185,8 +185,8 @@ impl TestContext {
         self.progress.line(format_args!("  {}: {text}", lock(&self.scenario)));
     }
 
-    /// Returns the time bound for a target duration: the target itself in the full suite, which checks
-    /// medians, or ten times the target in CI, where the machine may be busy.
+    /// Returns the longest acceptable time for something that should take `target`. That is `target` itself in the full
+    /// suite, which checks medians, and ten times as long in CI, where the machine may be busy.
     pub fn bound(&self, target: Duration) -> Duration {
         match self.suite {
             Suite::Ci => target * 10,
@@ -203,7 +203,7 @@ impl TestContext {
         Ok(())
     }
 
-    /// Returns the count for the current suite: `ci` in the CI suite, `full` in the full suite.
+    /// Returns how often to repeat something: `ci` in the CI suite, `full` in the full suite.
     pub fn times(&self, ci: usize, full: usize) -> usize {
         match self.suite {
             Suite::Ci => ci,

@@ -16,7 +16,8 @@ const LOG_READER_USER: &str = "_refusals";
 /// An `ACL LOG` count large enough to return every entry.
 const ALL_ENTRIES: &str = "1000";
 
-/// Checks every responsive node and returns the number checked, which is zero for a deleted cluster.
+/// Checks that no responsive node has denied a command to one of the operator's users. Returns the number of nodes
+/// checked, which is zero for a deleted cluster.
 ///
 /// # Errors
 /// If a node denied a command. The error names the user and the command.
@@ -45,6 +46,7 @@ pub(crate) async fn clear_acl_logs(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
+/// Creates `LOG_READER_USER` on the node, and runs `ACL LOG <argument>` as that user.
 async fn acl_log(cluster: &Cluster, node: SocketAddr, argument: &str) -> Result<Reply> {
     let access = cluster.access().await?;
     let mut connection = Connection::open(&access, node, DEFAULT_TIMEOUT).await?;

@@ -24,6 +24,7 @@ const KUBECTL_TIMEOUT: Duration = Duration::from_mins(5);
 pub struct Application {
     pub(crate) namespace: String,
     pub(crate) access: Access,
+    /// Translates the endpoints that nodes announce into addresses to connect to.
     pub(crate) address_map: Option<ledger::AddressMap>,
     pub(crate) uses_tls: bool,
     /// Writes per second per connection (sandbox only). `None` selects the write checker's default.

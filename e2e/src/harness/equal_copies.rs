@@ -13,7 +13,7 @@ use crate::harness::wait::eventually;
 
 /// Timeout for the replicas to match their primary after writes stop. A full cache may still be evicting keys.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Bytes read per script call, which blocks the server for a few milliseconds.
+/// Approximate bytes read per script call. This much blocks the server for a few milliseconds.
 const STEP_BYTES: u64 = 2 << 20;
 /// Maximum number of keys read per script call.
 const STEP_KEYS: u64 = 2000;
@@ -78,6 +78,7 @@ async fn content(server: &mut Server) -> Result<Content> {
     server.call(&["READONLY"]).await?;
     let keys = server.number(&["DBSIZE"]).await?;
     let [used] = server.info(["used_memory"]).await?;
+    // Choose the `SCAN` count from the average memory per key, so that each call reads about `STEP_BYTES`.
     let count = (STEP_BYTES * keys / used.max(1)).clamp(1, STEP_KEYS).to_string();
     let (mut cursor, mut digest) = ("0".to_owned(), 0);
     loop {

@@ -45,7 +45,7 @@ struct Node {
     requests: FailoverCounts,
 }
 
-/// A snapshot of a cluster's nodes before a fault or change, keyed by Pod name.
+/// The roles and failover counters of a cluster's nodes before a fault or change, keyed by Pod name.
 pub(crate) struct Failovers<'a> {
     cluster: &'a Cluster,
     nodes: BTreeMap<String, Node>,
@@ -60,7 +60,7 @@ impl<'a> Failovers<'a> {
             let Some(pod) = pods.get(&name) else { continue };
             let is_primary = check.shards().iter().any(|shard| shard.primary_addr == Some(address));
             let requests = match FailoverCounts::read(cluster, address).await {
-                // The operator may be moving a replica to another worker.
+                // Skip an unreachable replica, which the operator may be moving to another worker.
                 Err(_) if !is_primary => continue,
                 requests => requests?,
             };

@@ -77,7 +77,7 @@ pub(crate) fn reject_valkey_ports(sandbox: &Sandbox, name: &str) -> Result<Fault
     Ok(FaultGuard::new(format!("the firewall of {name}"), move || sandbox.reject(target, PORTS, false)))
 }
 
-/// Makes the sandbox's network behave like that of `platform`. Repairing the fault restores the previous one.
+/// Makes the sandbox's network behave like that of `platform`. Repairing the fault restores the previous platform.
 ///
 /// # Errors
 /// If the sandbox cannot emulate it.
@@ -182,7 +182,7 @@ pub(crate) fn suspend_component(sandbox: &Sandbox, component: &'static str) -> R
     Ok(FaultGuard::new(component.to_owned(), move || sandbox.resume_component(component)))
 }
 
-/// Suspends a server. Repairing the fault does nothing if the server has since exited.
+/// Suspends a Valkey server (SIGSTOP). Repairing the fault does nothing if the server has since exited.
 ///
 /// # Errors
 /// If the server is not running.

@@ -23,7 +23,7 @@ pub(in crate::benchmark) const MEASUREMENT: Measurement = Measurement {
 
 /// How long the primary is busy.
 const BUSY_DURATION: Duration = Duration::from_secs(10);
-/// Time allowed for completing an election that started while the primary was busy.
+/// How long to keep watching for a promotion after the busy period, in case an election is still in progress.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(2);
 /// Valkey's default node timeout, in milliseconds.
 const LONG_TIMEOUT_MS: u32 = 15_000;
@@ -47,8 +47,8 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
         let times =
             try_join_all(clusters.iter().map(|cluster| time_as_primary(context, cluster, shard, work)))
                 .await?;
-        let [baseline, default, long] = times[..] else { anyhow::bail!("expected one result per cluster") };
-        for (timeout, figure) in [("default node timeout", default), ("node timeout 15 s", long)] {
+        let [baseline, default, long_timeout] = times[..] else { anyhow::bail!("expected one result per cluster") };
+        for (timeout, figure) in [("default node timeout", default), ("node timeout 15 s", long_timeout)] {
             let work = format!(
                 "a primary that {activity} for {} s keeps its role, {timeout}",
                 BUSY_DURATION.as_secs()

@@ -39,7 +39,7 @@ pub(in crate::benchmark) const NODE_TIMEOUT: Measurement = Measurement {
 const ROUNDS: usize = 3;
 /// The baseline: a paused cluster with a short node timeout, which relies on Valkey's own election.
 const BASELINE: ClusterVariant = ClusterVariant { node_timeout_ms: Some(SHORT_TIMEOUT_MS), is_paused: true };
-/// Reply timeout for a node on the same worker.
+/// Reply timeout for the client that runs on the lost worker.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 async fn with_operator(context: &TestContext, table: &Table) -> Result<()> {
@@ -160,6 +160,7 @@ impl<'a> Victim<'a> {
         Ok(Self { cluster, is_paused: variant.is_paused, worker, local_client, key: tag_for(slot) })
     }
 
+    /// Measures the impact of the loss at `lost_at`, then stops the write checker.
     async fn observe(
         mut self,
         checker: ledger::WriteCheckerHandle,

@@ -47,7 +47,8 @@ impl Kubelet {
         }
     }
 
-    /// Starts new Pods on their preferred workers, removes deleted Pods, and updates Service routes.
+    /// Starts new Pods, binding each to the worker that the operator chose. Also removes deleted Pods and updates
+    /// Service routes.
     pub(super) async fn sync(&mut self) -> Result<()> {
         let pods = self.pods.list(&ListParams::default()).await?.items;
         self.proxy.sync(&self.services.list(&ListParams::default()).await?.items, &pods).await?;

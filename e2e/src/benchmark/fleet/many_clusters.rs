@@ -1,5 +1,8 @@
 //! Measures the operator's resource usage and failover latency with many clusters, both when idle and
 //! while all workers are being relabelled. An unoptimised operator needs more than two cores for this.
+//!
+//! Only two clusters have servers of their own: the *victim*, whose primaries are killed, and the *prototype*. The
+//! others are copies of the prototype's objects that point to its servers.
 
 use std::path::Path;
 use std::time::Duration;
@@ -149,7 +152,7 @@ async fn create_cluster(api: &ApiServer, namespace: &str, kubelet: &mut Kubelet)
     wait_for_ready_shard(api, namespace, kubelet, 0, None).await.map(drop)
 }
 
-/// Runs the Pods until the cluster is Ready and `dead_primary` is no longer a primary. Returns the
+/// Syncs the simulated kubelet until the cluster is Ready and `dead_primary` is no longer a primary. Returns the
 /// names of the shard's primary and replica Pods.
 async fn wait_for_ready_shard(
     api: &ApiServer,

@@ -58,6 +58,7 @@ impl OperatorProcess {
     pub(super) fn cpu_seconds(&self) -> Result<f64> {
         let stat = self.read_proc("stat")?;
         let (_, after_name) = stat.rsplit_once(')').context("the kernel reports no name")?;
+        // `utime` and `stime` are the 12th and 13th fields after the process name.
         let user_and_system = after_name.split_whitespace().skip(11).take(2).map(str::parse::<f64>);
         Ok(user_and_system.sum::<Result<f64, _>>()? / 100.0)
     }

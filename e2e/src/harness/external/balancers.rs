@@ -84,7 +84,7 @@ impl Cloud {
         let (assigned, waiting): (Vec<_>, Vec<_>) =
             balancers.partition(|service| address_of(service).is_some());
         let mut records: Records =
-            assigned.iter().filter_map(|service| record(service, address_of(service)?)).collect();
+            assigned.iter().filter_map(|service| dns_record(service, address_of(service)?)).collect();
         self.zone.publish(records.clone());
         let remaining_quota = self.quota.load(Ordering::Relaxed).saturating_sub(assigned.len());
         for service in waiting.into_iter().take(remaining_quota) {
@@ -92,7 +92,7 @@ impl Cloud {
                 continue;
             }
             let address = free.next().context("all addresses are taken")?;
-            records.extend(record(service, address));
+            records.extend(dns_record(service, address));
             self.zone.publish(records.clone());
             let status = json!({ "status": { "loadBalancer": { "ingress": [{ "ip": address }] } } });
             Api::<Service>::namespaced(self.client.clone(), &self.namespace)
@@ -109,6 +109,7 @@ pub(crate) fn address_of(service: &Service) -> Option<Ipv4Addr> {
     ingress.first()?.ip.as_ref()?.parse().ok()
 }
 
-fn record(service: &Service, address: Ipv4Addr) -> Option<(String, Vec<Ipv4Addr>)> {
+/// Returns the DNS record for a Service's host name annotation, if it has one.
+fn dns_record(service: &Service, address: Ipv4Addr) -> Option<(String, Vec<Ipv4Addr>)> {
     Some((service.annotations().get(HOST_NAME_ANNOTATION)?.clone(), vec![address]))
 }

@@ -33,6 +33,7 @@ pub(crate) struct ExternalClient {
     login: Credentials,
     /// The endpoints seen so far. An endpoint's placeholder port is its position, counting from 1.
     endpoints: Arc<Mutex<Vec<Endpoint>>>,
+    /// The certificate verification errors so far, each with its host name.
     failed_verifications: Arc<Mutex<Vec<String>>>,
 }
 
@@ -92,6 +93,7 @@ impl ExternalClient {
         Ok(checker)
     }
 
+    /// Returns the placeholder address that stands for `endpoint`, assigning one if needed. `None` if no port is left.
     fn placeholder_for(&self, endpoint: &Endpoint) -> Option<SocketAddr> {
         if endpoint.host.parse() == Ok(PLACEHOLDER_IP) {
             return Some(SocketAddr::new(PLACEHOLDER_IP, endpoint.port));
