@@ -8,7 +8,6 @@ use valkey_cluster_core::api::working_spec::in_effect;
 use valkey_cluster_core::api::{
     ShardTopology, State, StatusReason, ValkeyCluster, ValkeyClusterStatus, desired,
 };
-use valkey_cluster_core::model::acl::Passwords;
 use valkey_cluster_core::model::{ClientAuth, Desired};
 use valkey_cluster_core::report::reason_for_error_reply;
 use valkey_cluster_core::resources::valkey_conf;
@@ -356,7 +355,7 @@ fn check_open_access(name: &str, desired: &Desired) -> Option<Finding> {
     let needs_certificate =
         desired.template.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Required);
     let listed_users =
-        desired.users.iter().filter(|(_, user)| user.enabled && user.passwords == Passwords::Any);
+        desired.users.iter().filter(|(_, user)| user.enabled && user.is_open());
     let implicit_default = (!desired.users.contains_key("default")).then_some("default");
     let passwordless: Vec<&str> =
         implicit_default.into_iter().chain(listed_users.map(|(name, _)| name.as_str())).collect();

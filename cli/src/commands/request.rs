@@ -1,5 +1,7 @@
 //! Commands that request a change through a spec field or an annotation, and wait for it to complete.
 
+use std::collections::BTreeSet;
+
 use anyhow::Result;
 use k8s_openapi::api::core::v1::Event;
 use k8s_openapi::jiff::Timestamp;
@@ -141,7 +143,8 @@ pub async fn rotate_passwords(connection: &Connection, args: &RequestArguments) 
     let before = before?;
     let deadline = Instant::now() + args.wait.timeout;
     while Instant::now() < deadline {
-        if rotation_event_versions(connection, &args.name).await? != before {
+        // Old events expire, so a shorter list does not mean that a rotation has completed.
+        if !rotation_event_versions(connection, &args.name).await?.is_subset(&before) {
             print_note("all nodes use the new passwords");
             return Ok(true);
         }
@@ -151,9 +154,8 @@ pub async fn rotate_passwords(connection: &Connection, args: &RequestArguments) 
     Ok(false)
 }
 
-/// Returns the resource versions of the events that report a completed rotation. The list changes when another rotation
-/// completes.
-async fn rotation_event_versions(connection: &Connection, name: &str) -> Result<Vec<Option<String>>> {
+/// Returns the resource versions of the events that report a completed rotation. Each rotation adds a new one.
+async fn rotation_event_versions(connection: &Connection, name: &str) -> Result<BTreeSet<Option<String>>> {
     let events: Api<Event> = Api::namespaced(connection.client.clone(), &connection.namespace);
     let params =
         ListParams::default().fields(&format!("involvedObject.name={name},reason={PASSWORDS_SETTLED}"));

@@ -400,6 +400,10 @@ fn finds_faults_despite_healthy_status() {
         (|f| f.cluster.spec.resources = None, "there is no memory limit"),
         (|f| f.cluster.spec.config.clear(), "there are no backups"),
         (|f| f.cluster.spec.users.clear(), "no password is needed for the user default"),
+        (
+            |f| f.cluster.spec.users[0].permissions.push_str(" nopass"),
+            "no password is needed for the user default",
+        ),
         (|f| drop(f.pods.as_mut().unwrap().pop()), "Pods that no longer exist: valkey-demo-0-1"),
         (
             |f| {
