@@ -94,8 +94,8 @@ fn monitoring_files(repository: Option<&Repository>) -> Result<Vec<File>> {
     Ok(files)
 }
 
-/// Returns one SBOM for the operator and the plugin. Runs cargo-cyclonedx as a release does, which writes a separate
-/// SBOM next to each `Cargo.toml`.
+/// Returns one SBOM for the operator and the plugin. Runs cargo-cyclonedx with the release options, and merges two
+/// of the SBOMs that it writes next to each `Cargo.toml`.
 fn combined_sbom() -> Result<Value> {
     let arguments = ["cyclonedx", "--format=json", "--spec-version=1.5", "--target=all"];
     let status = start::cargo_for(false).args(arguments).stdout(std::io::stderr()).status()?;

@@ -65,7 +65,7 @@ const METADATA_KEYS: &[&str] = &[
     labels::READINESS_GATE,
 ];
 
-/// Names by section of the file.
+/// Public names, grouped by their section in the file, such as `alerts` or `metrics`.
 pub type Names = BTreeMap<String, BTreeSet<String>>;
 
 /// Returns the names in [`FILE`].
@@ -84,6 +84,7 @@ pub fn recorded_names() -> Result<Names> {
 
 /// Returns the names that the code and the charts define.
 pub fn current_names() -> Result<Names> {
+    // A reason with `Notice` severity also serves as a condition type.
     let notices = StatusReason::ALL.iter().filter(|reason| reason.severity() == Severity::Notice);
     let mut conditions = string_set(notices.map(StatusReason::as_str));
     conditions.extend(string_set(condition_type::ALL));

@@ -1,5 +1,5 @@
 //! Tests which backups are deleted, restored and reported as intact. A lineage is a series of backups
-//! with no data loss between them. The catalog's property test covers long histories.
+//! with no data loss between them. Long histories are left to the backup catalog's property test.
 
 use std::fs;
 use std::path::Path;
@@ -33,7 +33,7 @@ impl Fixture {
         Self { cluster, folder: Folder::new(), task, keep: Retention::new(1, 0) }
     }
 
-    /// Sets the key `order` and takes a backup.
+    /// Takes a backup after setting the key `order`, whose value shows which backup a restore has loaded.
     fn back_up(&self, order_value: &str) -> BackedUp {
         self.cluster.wait_for_forks();
         self.cluster.client().run(&format!("SET order {order_value}"));
@@ -223,7 +223,7 @@ fn verify_detects_damage_and_refill_falls_back() {
     assert_refused(fixture.restore(&BackupChoice::LatestOwn), "set spec.backup.onShardLoss to StartEmpty");
 }
 
-/// The fixture was written by a release that predates lineages, with the same cluster UID as these
+/// The checked-in backup was written by a release that predates lineages, with the same cluster UID as these
 /// tests.
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]

@@ -18,7 +18,9 @@ const SKIPPED_WARNING: &str = "affected types: Vk-Search (the source has the mod
 
 /// The compiled test modules, and the `valkey.conf` lines that load them.
 struct Modules {
+    /// Loads the `note` module, which adds the `note-text` key type and commands such as `NOTE.SET`.
     note: String,
+    /// Loads a stand-in for the `search` module, which has indexes but no keys.
     search: String,
     both: String,
     _folder: TempDir,
@@ -44,6 +46,7 @@ fn write_notes(cluster: &Cluster, numbers: std::ops::Range<usize>) {
     client.run("NOTE.SET note:expiring text; PEXPIREAT note:expiring 4102444800000");
 }
 
+/// Imports one snapshot. If `meanwhile` is set, also follows the source while it runs, and then cuts over.
 fn import_from(source: &Cluster, target: &Cluster, meanwhile: Option<&dyn Fn()>) -> Result<Loaded> {
     let (task, source) = (target.task(), source_at(&source.primaries[0]));
     match meanwhile {

@@ -211,7 +211,7 @@ fn by_hand_other_files_match_reference_server() {
         let (mut actual, mut expected) = (contents(&target), contents(&reference));
         // If a stream's stored length is wrong, the reference server keeps it, whereas the loader
         // corrects it.
-        let mut corrected = String::new();
+        let mut correction_note = String::new();
         for key in reference.client().run("KEYS *").items().iter().map(Value::text) {
             let query = |cluster: &Cluster, args: &[&str]| cluster.client().call(args);
             if query(&reference, &["TYPE", &key]).text() == "stream"
@@ -226,11 +226,11 @@ fn by_hand_other_files_match_reference_server() {
                 assert!(
                     actual.remove(&format!("0 {key}")).and(expected.remove(&format!("0 {key}"))).is_some()
                 );
-                corrected = format!(", and a corrected length of {key}");
+                correction_note = format!(", and a corrected length of {key}");
             }
         }
         assert_eq!(actual, expected, "{}", file.display());
-        println!("equal {} with {} keys{corrected}", file.display(), loaded.keys);
+        println!("equal {} with {} keys{correction_note}", file.display(), loaded.keys);
     }
 }
 

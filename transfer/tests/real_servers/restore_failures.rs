@@ -14,11 +14,11 @@ use crate::support::{
     fill_valkey_9, restore, valkey,
 };
 
-/// Fault injection point: the second read of the third part. The first read verifies the backup, so by now
-/// the first part has been loaded.
+/// Fault injection point: the second read of shard 0's third snapshot file (part). The first read only verifies the
+/// backup. By the second, the first part has been loaded.
 const THIRD_PART: (usize, &str) = (2, "/0/000002.zst");
 
-/// Returns a filled cluster of two shards, and an empty one.
+/// Returns a filled cluster of two shards, and an empty one whose `shape` is (shards, replicas per shard).
 fn source_and_target(shape: (u16, u16)) -> [Cluster; 2] {
     let source = Cluster::start(&valkey("9."), (2, 0), "cluster-databases 4");
     let [source, target] = clusters([source, Cluster::start(&valkey("9."), shape, "")]);
@@ -136,6 +136,7 @@ fn rejects_oversized_data_with_advice() {
     );
 }
 
+/// Asserts that a restore loads every key even if `fault` hits the target partway through.
 fn assert_survives(shape: (u16, u16), fault: impl FnOnce(&mut Cluster)) {
     let [source, mut target] = source_and_target(shape);
     let (folder, task) = (Folder::new(), target.task());
@@ -144,6 +145,7 @@ fn assert_survives(shape: (u16, u16), fault: impl FnOnce(&mut Cluster)) {
         folder.interrupt(THIRD_PART, |archive| restore(&task, archive), || fault(&mut target)).unwrap();
     let expected = contents(&source);
     assert_equal(&target, &expected);
+    // One entry in `expected` is for the function libraries, not a key.
     assert_eq!(loaded.keys, expected.len() as u64 - 1);
 }
 
@@ -167,8 +169,8 @@ fn disconnects_previous_restore_pod() {
     let [cluster] = clusters([Cluster::start(&valkey("9."), (1, 0), "")]);
     let (folder, address) = (Folder::new(), cluster.primaries[0].addr().to_string());
     back_up(&cluster.task(), &folder.plain(), Shard).unwrap();
-    let mut earlier = Connection::open(&address, &Cluster::access(RESTORE_USER)).unwrap();
-    earlier.call(&["INCR", "counter"]).unwrap();
+    let mut previous_pod = Connection::open(&address, &Cluster::access(RESTORE_USER)).unwrap();
+    previous_pod.call(&["INCR", "counter"]).unwrap();
     restore(&cluster.task(), &folder.plain()).unwrap();
-    assert!(earlier.call(&["INCR", "counter"]).is_err());
+    assert!(previous_pod.call(&["INCR", "counter"]).is_err());
 }

@@ -37,6 +37,7 @@ fn restores_all_types_across_shard_counts() {
         target.client().run("SET left-by-an-earlier-attempt 1");
         let loaded = restore(&target.task(), &archive).unwrap();
         assert_equal(target, &expected);
+        // One entry in `expected` is for the function libraries, not a key.
         assert_eq!([backup.keys, loaded.keys], [expected.len() as u64 - 1; 2]);
         assert_eq!((loaded.source, loaded.warning), (backup.name, None));
     }
@@ -96,7 +97,7 @@ fn retention_spares_other_clusters() {
     };
     let new_backup_name =
         |task: &Task, last, days| take_backup(task, &folder.plain(), last, days).recent.remove(0).name;
-    // A Pod that is killed leaves parts without a manifest.
+    // Simulate the unfinished backup of a killed Pod: a directory without a manifest.
     fs::create_dir_all(folder.path().join("20200101T000000Z-0123abcd/0")).unwrap();
     let own_task = cluster.task();
     let names = [
@@ -129,7 +130,7 @@ fn retention_spares_other_clusters() {
     assert_eq!(load(&other_task, BackupChoice::LatestOwn, true).unwrap(), "");
 }
 
-/// Restores the backups in `tests/kept_backups`, which stand for those of older releases and so must never
+/// Restores the backups in `tests/kept_backups`, which represent older releases' backups and so must never
 /// change. Run with `KEEP_BACKUP=NAME` to add a fixture for a new format.
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
@@ -148,6 +149,7 @@ fn restores_backups_from_older_releases() {
         fs::write(folder.join("contents.json"), serde_json::to_vec_pretty(&contents(&cluster)).unwrap())
             .unwrap();
         cluster.client().run("DEL {b}moved");
+        // Back up in the middle of a key-by-key slot migration.
         open_slot(&cluster);
         for archive in archives(&folder) {
             back_up(&cluster.task(), &archive, Shard).unwrap();

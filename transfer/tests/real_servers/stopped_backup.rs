@@ -41,6 +41,8 @@ fn fork_exits_before_writes_resume() {
     });
 }
 
+/// Sends `signal` to a backup during its fork. Asserts that the fork ends, that writes stay paused while the fork is
+/// still sending its snapshot, and that they resume afterwards.
 fn assert_survives(program: &str, replicas: u16, signal: &str) {
     let [source] = clusters([Cluster::start(program, (1, replicas), "")]);
     fill_large(&source);
@@ -79,10 +81,10 @@ fn assert_survives(program: &str, replicas: u16, signal: &str) {
                 .unwrap()
                 .success()
         );
-        let (stopped, writes_at_fault) = (Instant::now(), writes());
-        // Writes must stay paused while the fork has a reader. Allow 20 more, because the backup unpauses
-        // writers for up to 50 ms at a time. Once the backup is killed, the fork has no reader and exits
-        // when it writes its next key.
+        let (signalled_at, writes_at_fault) = (Instant::now(), writes());
+        // Writes must stay paused while the backup is connected as the fork's reader. Allow 20 more writes,
+        // because the backup unpauses writers for up to 50 ms at a time. Once the backup is killed, the fork
+        // has no reader and exits when it sends its next key.
         wait_until("the fork ends", || {
             let (writes, has_reader) = (writes(), count(node, "connected_slaves") > 0);
             assert!(
@@ -91,9 +93,9 @@ fn assert_survives(program: &str, replicas: u16, signal: &str) {
             );
             !is_forked()
         });
-        let (fork_ended, writes_at_fork_exit) = (stopped.elapsed(), writes());
+        let (fork_ended, writes_at_fork_exit) = (signalled_at.elapsed(), writes());
         wait_until("writes resume", || writes() > writes_at_fork_exit + 10);
-        let resumed_after = stopped.elapsed();
+        let resumed_after = signalled_at.elapsed();
         println!(
             "{program}, {replicas} replicas, {signal}: fork ended after {fork_ended:.1?}, writes after {resumed_after:.1?}"
         );

@@ -122,6 +122,7 @@ fn run_action(arguments: Arguments) -> Result<ExitCode> {
         }
         Action::Crd { file } => report_count(ci::validate_crd(&file, Versions::All, &progress)),
         Action::Ci { quick } => {
+            // `run` is a guard that tracks every process the suite starts. `_run` keeps it alive until the end.
             let (runtime, run) = (new_runtime()?, suite::Run::begin(&arguments.name));
             report_count(run.map(|_run| {
                 if quick {
@@ -134,7 +135,7 @@ fn run_action(arguments: Arguments) -> Result<ExitCode> {
     }
 }
 
-/// Returns the selected cluster, or the sandbox if none is selected.
+/// Returns the external Kubernetes cluster that the options select, or else the sandbox called `name`.
 fn selected_target(name: &str, cluster: ClusterOptions) -> Result<Target> {
     Ok(if cluster.selects_external_cluster()? {
         Target::External(cluster)

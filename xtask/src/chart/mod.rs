@@ -27,9 +27,9 @@ use crate::repository::Repository;
 
 /// The charts directory, relative to the repository root.
 pub const FOLDER: &str = "manifests/charts";
-/// Name of the chart for one cluster.
+/// Name of the chart that deploys one Valkey cluster.
 pub(crate) const CLUSTER_CHART: &str = "valkey-cluster";
-/// The prefix of chart README links that point to the repository root.
+/// How a Markdown link target in a chart's README starts if it leads up to the repository root.
 const LINK_TO_ROOT: &str = "](../../../";
 
 /// Returns both charts' files, with paths prefixed by the chart name. `image` becomes the default

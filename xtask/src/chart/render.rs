@@ -1,4 +1,4 @@
-//! Renders the plain manifests from the operator's chart. This is the only generator that needs Helm.
+//! Renders the operator's chart into plain manifests for `kubectl apply`. This is the only generator that needs Helm.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -49,7 +49,7 @@ const APPLY_ORDER: [&str; 15] = [
     "deployment",
     "poddisruptionbudget",
 ];
-/// Helm arguments that render only the deletion policy, which is a separate manifest because
+/// Helm arguments that render only the deletion protection policy, which is a separate manifest because
 /// Kubernetes 1.29 rejects it.
 const PROTECTION_ARGS: [&str; 2] = [
     "--api-versions=admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy",

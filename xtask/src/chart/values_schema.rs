@@ -28,7 +28,7 @@ pub(super) fn chart_schema(values: &[ChartValue]) -> Result<Value> {
     Ok(root_schema(fields))
 }
 
-/// Returns a value's schema, which is usually inferred from its default.
+/// Returns a value's schema. Unless the value is listed here by name, its type is inferred from its default.
 fn value_schema(value: &ChartValue) -> Result<Value> {
     Ok(match (value.name.as_str(), &value.default) {
         ("spec", _) => cluster_schema(),

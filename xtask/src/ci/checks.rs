@@ -19,7 +19,7 @@ use crate::ci::libtest::{count_results, failed_programs};
 /// The CRD file, which every supported Kubernetes version must accept. A separate test keeps it in sync
 /// with the Rust types.
 pub const CRD: &str = "crds/valkeyclusters.valkey.io.yaml";
-/// Number of random simulation runs in `cargo ci`.
+/// Number of randomly generated simulation runs in `cargo ci`.
 const RANDOM_RUN_COUNT: &str = "150";
 /// Number of two-fault combinations that the simulation tries in `cargo ci`. The nightly workflow tries more.
 const FAULT_PAIR_COUNT: &str = "50";
@@ -33,8 +33,8 @@ const SIMULATION_BINARY: &str = "simulation";
 const RANDOM_RUNS_TEST: &str = "random_runs::all_runs_converge";
 /// The planner's CPU time test. Its limits assume the full suite's optimised build.
 const PLANNER_COST_TEST: &str = "planner_cost::planning_time";
-/// Simulation tests that disable each safeguard for nodes near their memory limit, and check that some random run then
-/// goes wrong. They take minutes without the optimised build.
+/// Simulation tests for the safeguards that protect nodes near their memory limit. Each disables a safeguard and
+/// expects some random run to fail. They take minutes without the optimised build.
 const PROTECTION_TESTS: &str = "full_nodes::";
 /// Name prefixes of the simulation searches: slow tests that simulate thousands of clusters.
 const SEARCH_TESTS: [&str; 8] = [
@@ -175,6 +175,7 @@ pub(crate) fn run_searches(background: &Background, progress: &Progress) -> Resu
     run_test_programs("simulated runs and searches", background.command(command), progress)
 }
 
+/// Runs a `cargo test` command and totals its results. Also prints any Markdown table rows in its output.
 fn run_test_programs(label: &str, mut command: Command, progress: &Progress) -> Result<Count> {
     let step = progress.step(label);
     let output = run_for_output(&mut command, CARGO_TIMEOUT, Some(&step)).context("cargo test")?;

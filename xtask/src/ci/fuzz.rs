@@ -90,7 +90,7 @@ fn build_fuzzer(background: &Background, progress: &Progress) -> Result<PathBuf>
     Ok(program)
 }
 
-/// Runs a target on its seeds and the corpus from earlier runs, and returns its final statistics.
+/// Runs a fuzz target on its seed inputs and the corpus from earlier runs, and returns its final statistics.
 fn run_fuzzer(
     background: &Background,
     program: &Path,

@@ -17,6 +17,7 @@ const KILLED_SANDBOX: &str = "killed-at-startup";
 /// Timeout for the two machines (Kubernetes nodes) of `KILLED_SANDBOX` to start. Its binaries and images are already
 /// cached.
 const MACHINE_START_TIMEOUT: Duration = Duration::from_mins(2);
+/// Number of machines in `KILLED_SANDBOX`: the control plane and one worker.
 const MACHINES: usize = 2;
 const IPTABLES_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -58,9 +59,9 @@ fn check_down(name: &str, progress: &Progress) -> Result<()> {
 fn check_down_after_killed_up(progress: &Progress) -> Result<()> {
     // Clean up after any earlier run that was interrupted during this check.
     Sandbox::down(KILLED_SANDBOX, progress)?;
-    let rules = packet_filter_rules();
+    let rules_before = packet_filter_rules();
     let mut up = spawn_up()?;
-    let started = wait_for("`up` to start its machines", MACHINE_START_TIMEOUT, || {
+    let startup_result = wait_for("`up` to start its machines", MACHINE_START_TIMEOUT, || {
         let machines =
             Sandbox::leftovers(KILLED_SANDBOX)?.iter().filter(|trace| trace.starts_with("process")).count();
         ensure!(machines >= MACHINES, "only {machines} machines are running");
@@ -70,10 +71,10 @@ fn check_down_after_killed_up(progress: &Progress) -> Result<()> {
     up.kill()?;
     up.wait()?;
     let teardown = check_down(KILLED_SANDBOX, progress);
-    started?;
+    startup_result?;
     ensure!(!has_finished, "`up` finished before it could be killed");
     teardown?;
-    ensure!(packet_filter_rules() == rules, "`down` left iptables rules on the host");
+    ensure!(packet_filter_rules() == rules_before, "`down` left iptables rules on the host");
     Ok(())
 }
 

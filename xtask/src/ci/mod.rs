@@ -58,7 +58,7 @@ pub async fn test_scenarios(
     Ok(phases.print_times())
 }
 
-/// Runs the scenarios, recording a phase for each and another for the total.
+/// Runs the scenarios, adding a timing table row (phase) for each and another for the total.
 fn run_scenarios(contexts: &[TestContext], names: &[String], phases: &mut Phases) {
     let began = Instant::now();
     let results = block_in_place(|| scenarios::run(names, contexts));
@@ -96,7 +96,7 @@ fn start_background_checks(background: Arc<Background>, progress: Progress) -> J
     })
 }
 
-/// Compiles the tests while downloading tools and validating the CRD, which partly wait for the network.
+/// Compiles the tests in parallel with tool downloads and CRD validation, both of which can wait on the network.
 fn compile_tests_and_fetch_tools(phases: &mut Phases, progress: &Progress) {
     std::thread::scope(|scope| {
         let build = scope.spawn(|| checks::compile_tests(progress));

@@ -5,6 +5,8 @@
 //! Expressions aggregate by the affected object's labels, so that an alert keeps firing across a leader
 //! change.
 //!
+//! `minutes` is how long an expression must hold before the alert fires (`for` in Prometheus).
+//!
 //! `@` is a placeholder for the cluster. It expands to the cluster's labels in expressions, and to its
 //! name in summaries and descriptions.
 
@@ -39,7 +41,7 @@ const CLUSTERS: &[Alert] = &[
         description: "They reject writes without their replicas. Check the replicas' network, and the operator's \
                       access to the API server.",
     },
-    // A new leader may count a loss before its first scrape, so that `increase` sees no change. The
+    // A new leader may count a loss before it is first scraped, in which case `increase` sees no change. The
     // second clause therefore matches a new series with a non-zero value.
     Alert {
         name: "ValkeyShardDataLost",
@@ -91,7 +93,7 @@ const CLUSTERS: &[Alert] = &[
         description: "The cluster keeps serving, but shards waiting for a restore stay closed to clients. \
                       Check the ValkeyCluster status for the reason and the fix.",
     },
-    // A planned change may take hours, so stay quiet while slots are migrating or members are changing.
+    // A planned change may take hours, so do not fire while slots are migrating or members are changing.
     Alert {
         name: "ValkeyClusterNotReady",
         severity: Warning,

@@ -17,6 +17,7 @@ const MARGIN: usize = 12;
 const LINE_HEIGHT: usize = 18;
 /// Character width in pixels, which is 0.6 times the font size in most monospaced fonts.
 const CHAR_WIDTH: f64 = 8.4;
+/// SVG attributes for the default font and text colour.
 const TEXT: &str = "font-family=\"ui-monospace, Menlo, Consolas, monospace\" font-size=\"14\" \
                     fill=\"#e6edf3\"";
 const BACKGROUND: &str = "#161b22";
@@ -77,6 +78,7 @@ fn readable_frames(frames: &[Frame]) -> Vec<Frame> {
     readable
 }
 
+/// Appends a text element at `row` of the frame that starts `top` pixels down. Row 0 is for the command.
 fn write_line(out: &mut String, top: usize, row: usize, content: &str) {
     let y = top + MARGIN + row * LINE_HEIGHT + LINE_HEIGHT * 3 / 4;
     let _ = writeln!(out, "<text x=\"{MARGIN}\" y=\"{y}\">{content}</text>");

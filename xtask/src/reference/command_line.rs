@@ -137,7 +137,7 @@ fn sentence(help: Option<&StyledStr>) -> String {
     help.map(|help| format!("{}.", help.to_string().trim_end_matches('.'))).unwrap_or_default()
 }
 
-/// Adds the permissions that a command requires, if it reads a cluster.
+/// Adds the RBAC permissions that a top-level subcommand requires, if `COMMANDS` lists any.
 fn add_permissions(page: &mut Page, command: &str) -> Result<()> {
     if COMMANDS.iter().any(|permissions| permissions.command == command) {
         let role: Role = serde_saphyr::from_str(&role_manifest(Some(command), "any"))?;

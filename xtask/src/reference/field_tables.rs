@@ -27,6 +27,7 @@ pub(super) struct FieldTables<'a> {
 
 /// A table that is being built.
 struct Table<'a> {
+    /// The object whose fields the table lists.
     owner: &'a Field,
     rows: Vec<[String; 4]>,
     /// The fields that get their own section after the table.
@@ -52,7 +53,7 @@ impl<'a> FieldTables<'a> {
         }
     }
 
-    /// Adds a field's row, and rows for its nested fields if they are listed nowhere else.
+    /// Adds a field's row, and rows for its nested fields unless a separate section lists them.
     fn add_rows(&mut self, page: &mut Page, table: &mut Table<'a>, field: &'a Field) {
         page.link_here(&field.path);
         let same_object = self.described.iter().find(|known| known.has_same_fields(field));
@@ -70,7 +71,7 @@ impl<'a> FieldTables<'a> {
         }
     }
 
-    /// Returns a field's cells. Its name links to `section`, which has its fields or details.
+    /// Returns a field's cells. If `section` is set, the name links to the section that describes that field.
     fn row(&self, field: &Field, owner: &Field, section: Option<&Field>) -> [String; 4] {
         let name = code(field.path_within(owner));
         let name = section.map(|section| link(&name, "", &section.path)).unwrap_or(name);

@@ -86,15 +86,15 @@ fn add_step_labels(page: &mut Page) {
 fn add_node_metrics(page: &mut Page) {
     let basic = node_families(Detail::Basic);
     let additional = node_families(Detail::All).into_iter().filter(|(name, _)| !basic.contains_key(name));
-    let (plain, described): (Vec<_>, Vec<_>) =
+    let (info_fields, table_families): (Vec<_>, Vec<_>) =
         additional.partition(|(_, family)| family.labels.is_empty() && family.info_field().is_some());
     page.heading(2, "Node metrics");
     page.text(NODE_INTRO);
     add_table(page, basic);
     page.heading(2, "Additional node metrics");
     page.text(ADDITIONAL_INTRO);
-    add_table(page, described);
-    add_info_fields(page, &plain);
+    add_table(page, table_families);
+    add_info_fields(page, &info_fields);
     page.text("Only the `spec.exporter` sidecar serves this metric:");
     add_table(page, exporter_families());
 }

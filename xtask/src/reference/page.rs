@@ -9,7 +9,7 @@ const WIDTH: usize = 120;
 pub(super) struct Page {
     /// The file name.
     pub(super) file: &'static str,
-    /// Where the text comes from, cited in the generated header.
+    /// Where the text comes from, as cited in the comment at the top of the page.
     source: &'static str,
     blocks: Vec<Block>,
     /// The heading under which each name is described.
@@ -138,6 +138,7 @@ impl<'a> Links<'a> {
 
     /// Turns the names in backticks into links, unless they are described in this section.
     fn insert_into(&self, text: &str, file: &str, section: &str) -> String {
+        // Parts at even indexes are outside backticks.
         let parts = text.split('`').enumerate().map(|(index, part)| match self.0.get(part) {
             _ if index % 2 == 0 => part.to_owned(),
             Some(&(target, heading)) if target != file => link(&code(part), target, heading),

@@ -63,6 +63,7 @@ fn add_special_settings(page: &mut Page) {
     ));
 }
 
+/// Formats one class of operator-managed settings as a list item.
 fn managed_settings(class: &ManagedClass) -> String {
     let names = class.keys.iter().map(|key| (*key).to_owned());
     let patterns = class.prefixes.iter().map(|prefix| format!("{prefix}*"));
@@ -83,6 +84,7 @@ fn add_compatibility_fields(page: &mut Page, spec: &Field) {
     page.text(ALTERNATIVES);
 }
 
+/// Adds a table of the columns that `kubectl get` prints.
 fn add_columns(page: &mut Page) -> Result<()> {
     page.heading(2, "Columns of kubectl get");
     let columns = crd_version()?.additional_printer_columns.unwrap_or_default();

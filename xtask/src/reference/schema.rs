@@ -9,7 +9,7 @@ use valkey_cluster_core::api::{self, unsupported_fields};
 
 use super::page::{code, join_names};
 
-/// Fields whose value, or each entry, is a Kubernetes type. These are not expanded.
+/// Fields that hold a Kubernetes type or a list of them, with the type's name. Their nested fields are not documented.
 const KUBERNETES_TYPES: [(&str, &str); 11] = [
     ("spec.containers", "Container"),
     ("spec.exporter.securityContext", "SecurityContext"),
@@ -42,7 +42,7 @@ const LISTED_FIRST: [&str; 10] = [
 /// Aliases for compatibility with the valkey-io operator.
 const ALIASES: [&str; 2] = ["spec.acl", "spec.replicasPerShard"];
 
-/// Starts the description of a field that exists only to be rejected.
+/// The prefix of the description of a field that exists only to be rejected.
 const ALWAYS_REJECTED: &str = "Always rejected: ";
 
 /// Maximum length of a Kubernetes object name. The page omits this limit, since every field that names an object has
@@ -173,10 +173,10 @@ impl Field {
         // On an object with declared fields, `maxProperties` only serves to reject unknown fields, so
         // omit it.
         let max_keys = schema.max_properties.filter(|_| schema.properties.is_none());
-        let longest =
+        let max_chars =
             schema.max_length.filter(|length| *length != OBJECT_NAME_LENGTH && schema.format.is_none());
         range(schema.minimum, schema.maximum)
-            .or(range(schema.min_items, schema.max_items.or(max_keys).or(longest)))
+            .or(range(schema.min_items, schema.max_items.or(max_keys).or(max_chars)))
     }
 
     /// Returns the default that the API server stores, or "required". An object's defaults are

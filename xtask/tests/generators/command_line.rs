@@ -1,4 +1,4 @@
-//! Runs `cargo crdgen` as a release does.
+//! Tests the `cargo crdgen` command line, including the options used to build a release.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Tests the plain manifests: permissions, variants, and the names that the code relies on.
+//! Tests the plain manifests: permissions, cluster-wide and namespaced installs, and the names the code relies on.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Checks the alerts and dashboards: files, runbooks, and the names of all metrics.
+//! Checks the alerts and dashboards: their runbooks, the metrics and labels they use, and their query results.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,7 +11,7 @@ use xtask::monitoring::rules::{Alert, grouping_labels};
 use xtask::monitoring::{dashboards, rule_groups};
 use xtask::root;
 
-/// The families that `/metrics/nodes` serves even without `--node-metrics=all`.
+/// The metric families that `/metrics/nodes` serves even without `--node-metrics=all`.
 const NODE_FAMILIES: &str = "
     redis_up redis_instance_info redis_db_keys redis_db_keys_expiring redis_errors_total
     redis_master_link_up redis_master_sync_in_progress redis_master_last_io_seconds_ago
@@ -146,7 +146,7 @@ fn all_rules() -> Vec<Value> {
     groups.iter().flat_map(|group| group["rules"].as_array().unwrap().clone()).collect()
 }
 
-/// Returns the panels of a dashboard, without the rows.
+/// Returns the panels of a dashboard, without the row headings that Grafana also stores as panels.
 fn dashboard_panels(dashboard: &str) -> Vec<Value> {
     let (_, board) = dashboards::all_dashboards().into_iter().find(|(name, _)| *name == dashboard).unwrap();
     board["panels"].as_array().unwrap().iter().filter(|panel| panel["type"] != "row").cloned().collect()
@@ -251,7 +251,7 @@ fn panels_show_only_reported_data() {
         json!({ "expr": panel_queries(&panel)[0], "eval_time": "130s", "exp_samples": samples })
     };
     let primary = r#"valkey_pod="p", role="master""#;
-    let reported = json!({
+    let with_operator = json!({
         "interval": "30s",
         "input_series": [
             node("redis_up", primary, "1x9"),
@@ -269,14 +269,14 @@ fn panels_show_only_reported_data() {
         ],
     });
     let queries = all_panels().iter().flat_map(panel_queries).collect::<Vec<_>>();
-    let empty: Vec<Value> =
+    let expect_no_data: Vec<Value> =
         queries.iter().map(|query| json!({ "expr": query, "eval_time": "130s" })).collect();
     let without_operator = json!({
         "interval": "30s",
         "input_series": [{ "series": r#"redis_up{namespace="a", pod="other"}"#, "values": "1x9" }],
-        "promql_expr_test": empty,
+        "promql_expr_test": expect_no_data,
     });
-    let cases = json!({ "tests": [reported, without_operator] });
+    let cases = json!({ "tests": [with_operator, without_operator] });
     run_promtool("panels", [("panels.yaml".to_owned(), cases.to_string())].into_iter());
 }
 

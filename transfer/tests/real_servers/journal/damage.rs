@@ -30,7 +30,7 @@ pub(super) fn segments_in(folder: &Path) -> Vec<PathBuf> {
     segments
 }
 
-/// Stores `count` increments, each in its own segment.
+/// Increments a key `count` times. Waiting for each confirmation puts each write in its own segment.
 pub(super) fn write_segments(source: &Cluster, count: usize) {
     let mut node = connect(source.primaries[0].addr());
     for _ in 0..count {
@@ -49,13 +49,13 @@ fn damaged_segment_fails_restore_and_warns_on_refill() {
     let stored_until = pod.report().windows.last().map(|window| window.until);
     let last_segment = pod.report().last_segment;
     drop(pod);
-    let verified = || verify(&folder.plain(), LATEST, &Progress::default()).unwrap();
+    let run_verify = || verify(&folder.plain(), LATEST, &Progress::default()).unwrap();
     let refill = || {
         let task =
             Task { journal: Some(JournalLink { stored_until, ..JournalLink::default() }), ..target.task() };
         restore_backup(&task, &folder.plain(), (&BackupChoice::LatestOwn, true)).unwrap()
     };
-    assert!(verified().damage.is_none() && verified().journal.is_some() && refill().is_complete);
+    assert!(run_verify().damage.is_none() && run_verify().journal.is_some() && refill().is_complete);
     let segments = segments_in(&folder.path());
     let (victim, other) = (&segments[segments.len() - 4], &segments[segments.len() - 3]);
     let (intact, name) = (fs::read(victim).unwrap(), victim.file_name().unwrap().to_str().unwrap());
@@ -67,7 +67,7 @@ fn damaged_segment_fails_restore_and_warns_on_refill() {
         damaged.map_or_else(|| fs::remove_file(victim), |bytes| fs::write(victim, bytes)).unwrap();
         target.client().run("SET count untouched");
         let refusal = restore(&target.task(), &folder.plain()).unwrap_err().to_string();
-        assert!(refusal.contains(name) && verified().damage.unwrap().contains(name), "{refusal}");
+        assert!(refusal.contains(name) && run_verify().damage.unwrap().contains(name), "{refusal}");
         assert_eq!(target.client().run("GET count").text(), "untouched");
         let suggested_time = refusal.split("pointInTime to ").nth(1).unwrap().split(' ').next().unwrap();
         restore_at(
@@ -80,6 +80,7 @@ fn damaged_segment_fails_restore_and_warns_on_refill() {
         assert!(!loaded.is_complete && loaded.warning.unwrap().contains(name));
     }
     fs::write(victim, intact).unwrap();
+    // Missing final segments leave no gap. The task's `stored_until` or `last_segment` reveals the loss.
     segments[segments.len() - 3..].iter().try_for_each(fs::remove_file).unwrap();
     assert!(refill().warning.unwrap().contains("the last segments before"));
     let task =
@@ -122,7 +123,7 @@ fn retention_deletes_only_unneeded_segments() {
     assert_eq!(segments_in(&folder.path()), [] as [PathBuf; 0], "a disabled journal should be deleted");
 }
 
-/// Replays the journals in `tests/kept_journals`, which stand for those of older releases and so must never
+/// Replays the journals in `tests/kept_journals`, which represent older releases' journals and so must never
 /// change. Run with `KEEP_JOURNAL=NAME` to add a fixture for a new format.
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]

@@ -31,8 +31,9 @@ struct History {
     pod: JournalPod,
     /// Whether the servers support multiple databases, hash field expiry and atomic slot migration.
     is_valkey_9: bool,
+    /// The number of `write_every_type` calls so far.
     step: i64,
-    /// Periods without writes, each with the expected data.
+    /// The checkpoints: the start and end of a period without writes, and the expected data.
     states: Vec<(Moment, Moment, BTreeMap<String, String>)>,
 }
 
@@ -58,6 +59,7 @@ impl History {
         }
     }
 
+    /// Writes each data type under each hash tag, then records a checkpoint. `@` stands for the hash tag.
     fn write_every_type(&mut self) {
         self.step += 1;
         let (n, soon) = (self.step, now().0 + 5_000);
@@ -97,6 +99,7 @@ impl History {
         self.checkpoint();
     }
 
+    /// Loads a function `bump`, which increments a key by `step`, into the source and the model.
     fn load_library(&self, step: i64) {
         let text = format!(
             "#!lua name=steps\nredis.register_function('bump', function(keys) return redis.call('INCRBY', keys[1], {step}) end)"
@@ -171,6 +174,7 @@ impl History {
         ]));
     }
 
+    /// Sends `MIGRATE` with `options` for each key in the slot that `is_moved` selects.
     fn migrate(
         &self,
         slot: u16,
@@ -219,6 +223,8 @@ impl History {
     }
 }
 
+/// Records failovers, slot migrations and a journal Pod replacement, then restores every checkpoint. `line` is a
+/// Valkey version prefix.
 fn record_and_restore(line: &str) {
     let (program, is_valkey_9) = (valkey(line), line != "8.1");
     let config = if is_valkey_9 { "cluster-databases 4" } else { "" };
@@ -236,9 +242,9 @@ fn record_and_restore(line: &str) {
 
     history.source.add_primary();
     history.load_library(history.step);
-    let new = history.node_id(2);
+    let new_node_id = history.node_id(2);
     wait_until("the journal follows the new shard", || {
-        history.pod.report().followed.iter().any(|id| id.as_str() == new)
+        history.pod.report().followed.iter().any(|id| id.as_str() == new_node_id)
     });
     history.move_slot("b", (0, 2));
     history.move_by_key("a", (1, 2));

@@ -1,4 +1,4 @@
-//! Tests restores from a replicated bucket that is missing some of the newest objects.
+//! Tests restores from a copy of a bucket that lacks some of the newest objects, as when bucket replication lags.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -59,6 +59,7 @@ fn restores_consistent_state() {
     };
     let first_pod = JournalPod::recording(&source, folder.plain());
     write();
+    // The files written so far are in every copy. Any later file may be missing.
     let replicated_count = files_in(&folder.path()).len();
     write();
     drop(first_pod);
@@ -82,6 +83,7 @@ fn restores_consistent_state() {
 
     let newest = files_in(&folder.path()).split_off(replicated_count);
     let mut random = StdRng::seed_from_u64(1);
+    // The sets of missing files: each single file, all files from some point on, and random subsets.
     let mut cases: Vec<Vec<PathBuf>> = newest.iter().map(|file| vec![file.clone()]).collect();
     cases.extend((0..newest.len()).map(|first| newest[first..].to_vec()));
     cases.extend((0..20).map(|_| newest.iter().filter(|_| random.random_bool(0.3)).cloned().collect()));

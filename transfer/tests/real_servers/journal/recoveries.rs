@@ -1,5 +1,5 @@
-//! Tests that a write is only confirmed if every recovery path includes it, and that a restore yields a
-//! state that really existed.
+//! Tests that a write is only confirmed if both a failover and a refill would keep it, and that a restore yields a
+//! state that really existed. Here, a stale primary is one that lacks confirmed writes.
 
 use std::time::Duration;
 
@@ -16,6 +16,7 @@ use crate::support::{
 
 const SECOND: Duration = Duration::from_secs(1);
 
+/// Sets the conditions under which the journal may confirm the node's writes, as the operator would.
 fn set_policy(node: &Server, policy: &ConfirmationPolicy) {
     connect(node.addr()).call(&["CONFIG", "SET", CONFIRMATION_POLICY, &policy.to_setting()]).unwrap();
 }
@@ -61,6 +62,8 @@ fn stale_primary_never_hides_confirmed_writes() {
             .unwrap()
     };
     let state = || ["GET {b}count", "GET newer"].map(|command| target.client().run(command).text());
+    // Each `is_confirmed` call increments `{b}count`. The old primary reached 3. The stale one started from 1
+    // and reached 2, and only it has the key `newer`.
     assert!(refill().is_complete);
     assert_eq!(state(), ["3", ""]);
     restore_at(&target, &folder.plain(), after_election).unwrap();
@@ -76,6 +79,7 @@ fn stale_primary_never_hides_confirmed_writes() {
     refill();
     assert_eq!(state(), ["3", ""], "a stale primary's backup should not hide confirmed writes");
 
+    // Accept the loss of the old primary's confirmed writes. A refill then uses the new primary's data.
     let waived = pod.report().stale.values().next().map(|branch| branch.end.id.clone());
     set_policy(&source.primaries[0], &ConfirmationPolicy { waived, ..ConfirmationPolicy::default() });
     assert!(is_confirmed(&source.primaries[0], "30000"));
@@ -88,8 +92,8 @@ fn stale_primary_never_hides_confirmed_writes() {
 fn storage_memory_or_key_change_stops_confirmations() {
     let [source] = clusters([Cluster::start(&valkey("9."), (1, 0), "maxmemory 200mb")]);
     let (folder, primary) = (Folder::new(), &source.primaries[0]);
-    let [first, second] = [b"1", b"2"].map(|digit| digit.repeat(32));
-    let pod = JournalPod::recording(&source, folder.encrypted(&first, &[]));
+    let [old_key, new_key] = [b"1", b"2"].map(|digit| digit.repeat(32));
+    let pod = JournalPod::recording(&source, folder.encrypted(&old_key, &[]));
     set_policy(primary, &ConfirmationPolicy { storage: "other".into(), ..ConfirmationPolicy::default() });
     assert!(!is_confirmed(primary, "300"));
     set_policy(primary, &ConfirmationPolicy::default());
@@ -102,12 +106,12 @@ fn storage_memory_or_key_change_stops_confirmations() {
     assert!(is_confirmed(primary, "30000"));
 
     drop(pod);
-    let pod = JournalPod::start(&source, folder.encrypted(&second, &[first]), SECOND);
+    let pod = JournalPod::start(&source, folder.encrypted(&new_key, &[old_key]), SECOND);
     pod.wait_until_ready();
     assert!(is_confirmed(primary, "30000"), "key rotation should not stop confirmations");
 
     drop(pod);
-    let pod = JournalPod::start(&source, folder.encrypted(&second, &[]), SECOND);
+    let pod = JournalPod::start(&source, folder.encrypted(&new_key, &[]), SECOND);
     wait_until("the missing key is reported", || {
         pod.report().wants_backup.is_some_and(|why| why.contains("key"))
     });

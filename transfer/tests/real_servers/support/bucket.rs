@@ -35,6 +35,7 @@ impl Request {
         self.method == method && self.url.path().ends_with(end_of_path)
     }
 
+    /// Returns the object key, which is empty for a request to the bucket itself.
     fn key(&self) -> String {
         let path = self.url.path().replace("%2F", "/").replace("%2D", "-").replace("%2E", ".");
         path.strip_prefix(&format!("/{BUCKET}")).unwrap_or(&path).trim_start_matches('/').to_owned()
@@ -66,6 +67,7 @@ impl Fault {
     }
 }
 
+/// Each object's content and modification time, by key.
 type Objects = BTreeMap<String, (Arc<Vec<u8>>, Timestamp)>;
 type FaultInjector = dyn Fn(&Request) -> Option<Fault> + Send + Sync;
 
@@ -117,6 +119,7 @@ pub(crate) fn storage_in(place: Place) -> Storage {
     Storage { place, path: "shop/cache".to_owned(), key_secret: None, proxy: None }
 }
 
+/// Returns a Pod's mounts with S3 credentials and the default memory limit.
 pub(crate) fn s3_login() -> PodMounts {
     let pod = PodMounts::new().with_default_memory().with_file(folders::LOGIN, secret_keys::S3_KEY_ID, "id");
     pod.with_file(folders::LOGIN, secret_keys::S3_SECRET, SECRET_KEY)

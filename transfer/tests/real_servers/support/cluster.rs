@@ -1,4 +1,4 @@
-//! Forms clusters without an operator. Transfers authenticate with the same permissions as in a Pod.
+//! Forms clusters without an operator. Backups, restores and the journal get the same ACL permissions as in a Pod.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -75,7 +75,8 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts a cluster with 0 or 1 replica per shard. Use [`clusters`] to wait until it is ready.
+    /// Starts a cluster with 0 or 1 replica per shard, adding `lines` to each `valkey.conf`. Use [`clusters`] to wait
+    /// until it is ready.
     pub(crate) fn start(program: &str, (shards, replicas): (u16, u16), lines: &str) -> Self {
         let this = Self::start_servers(program, (shards, replicas), lines, false);
         let slots = (0..shards).map(|shard| Slots::share(shard, shards).ranges()[0]);
@@ -174,7 +175,7 @@ impl Cluster {
         });
     }
 
-    /// Like [`Self::fail_over`], without losing a write.
+    /// Like [`Self::fail_over`], but as a planned failover, which loses no writes.
     pub(crate) fn hand_over(&mut self, shard: usize) {
         call(&self.replicas[shard], "CLUSTER FAILOVER");
         std::mem::swap(&mut self.primaries[shard], &mut self.replicas[shard]);

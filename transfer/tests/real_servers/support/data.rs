@@ -63,7 +63,7 @@ pub(crate) fn fill_large(cluster: &Cluster) {
     }
 }
 
-/// Returns a comparable summary of every key and of the function libraries.
+/// Returns a comparable summary of each key, under `DATABASE KEY`, and one of all functions, under `libraries`.
 pub(crate) fn contents(cluster: &Cluster) -> BTreeMap<String, String> {
     contents_at(cluster.client())
 }
@@ -119,7 +119,7 @@ fn describe(node: &mut Connection, key: &[u8]) -> String {
             let fields = sorted(query("HKEYS", &[]).unwrap());
             let (count, names) = (fields.len().to_string(), fields.iter().map(Vec::as_slice));
             let listed: Vec<&[u8]> = [b"FIELDS", count.as_bytes()].into_iter().chain(names).collect();
-            // Fields do not expire on a server without this command.
+            // A server without `HPEXPIRETIME` has no expiring fields, so use -1 (no expiry) for each.
             let times = query("HPEXPIRETIME", &listed)
                 .map_or(vec![b"-1".to_vec(); fields.len()], |t| flatten_reply(&t));
             content = [flatten_reply(&query("HMGET", &listed[2..]).unwrap()), times, fields.clone()].concat();
@@ -132,6 +132,7 @@ fn describe(node: &mut Connection, key: &[u8]) -> String {
                 content.extend(flatten_reply(group).into_iter().take(8));
                 let name = group.items()[1].text();
                 for entry in query("XPENDING", &[name.as_bytes(), b"-", b"+", b"1000000"]).unwrap().items() {
+                    // Keep the ID, consumer and delivery count, but not the idle time.
                     content.extend([0, 1, 3].iter().flat_map(|i| flatten_reply(&entry.items()[*i])));
                 }
             }

@@ -49,6 +49,7 @@ pub(crate) fn restore(task: &Task, archive: &Archive) -> Result<Loaded> {
     restore_backup(task, archive, (&BackupChoice::Latest, false))
 }
 
+/// Restores the chosen backup. The flag in `choice` says whether it is acceptable to have no backup at all.
 pub(crate) fn restore_backup(
     task: &Task,
     archive: &Archive,
@@ -120,6 +121,7 @@ pub(crate) fn on_volume(root: &Path, path: &str) -> Archive {
     pod.open(&transfer::Storage::on_volume("backups", path)).unwrap()
 }
 
+/// A temporary backup directory for the cluster `shop/cache`.
 pub(crate) struct Folder(PodMounts);
 
 impl Folder {
@@ -142,6 +144,7 @@ impl Folder {
         names
     }
 
+    /// Opens the directory as an unencrypted archive.
     pub(crate) fn plain(&self) -> Archive {
         self.with_hook(|_| Ok(()))
     }
@@ -152,8 +155,8 @@ impl Folder {
 
     /// Calls `hook` before each request, with a description such as "put NAME/0/000000.zst".
     pub(crate) fn with_hook(&self, hook: impl Fn(&str) -> Result<()> + Send + Sync + 'static) -> Archive {
-        // Without a memory limit, only one part is in flight, so blocking a request stalls the whole
-        // snapshot.
+        // Without a memory limit, a snapshot's files are transferred one at a time, so blocking one request
+        // stalls the whole snapshot.
         let archive = self.0.open(&transfer::Storage::on_volume("backups", "shop/cache")).unwrap();
         Archive { storage: Box::new(HookedStorage { files: archive.storage, hook }), ..archive }
     }

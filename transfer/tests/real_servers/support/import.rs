@@ -17,7 +17,8 @@ use super::{Cluster, valkey, wait_until, with_background};
 /// exercise that check.
 const SHORT_IDLE_TIME: Duration = Duration::from_millis(50);
 
-/// Starts a cluster with the settings that it has during an import.
+/// Starts a cluster with the settings that it has during an import. `line` is a Valkey version prefix, and `shape` is
+/// (shards, replicas per shard).
 pub(crate) fn start_target(line: &str, shape: (u16, u16)) -> Cluster {
     let databases = if line == "9." { "cluster-databases 4" } else { "" };
     Cluster::start(&valkey(line), shape, &format!("import-mode yes\n{databases}"))
@@ -52,6 +53,7 @@ pub(crate) fn follow(
     follow_with_idle_time(task, source, SHORT_IDLE_TIME, meanwhile)
 }
 
+/// Like `follow`, but the source must go without writes for `idle` before the cutover.
 pub(crate) fn follow_with_idle_time(
     task: &Task,
     source: &ImportedServer,

@@ -29,6 +29,7 @@ pub(crate) fn restore_at(target: &Cluster, archive: &Archive, time: Moment) -> R
 
 struct TestEnvironment {
     archive: Arc<Archive>,
+    /// When the Pod must exit. Setting it starts the shutdown.
     deadline: OnceLock<Instant>,
 }
 
@@ -70,7 +71,7 @@ impl JournalPod {
         Self { task, environment, progress, thread: Some(thread) }
     }
 
-    /// Starts the first Pod with the default interval, and takes the base backup that it requests.
+    /// Starts a cluster's first journal Pod with a 1 s segment interval, and takes the base backup that it requests.
     pub(crate) fn recording(cluster: &Cluster, archive: Archive) -> Self {
         let this = Self::start(cluster, archive, Duration::from_secs(1));
         this.back_up_on_request();
@@ -117,6 +118,7 @@ impl JournalPod {
 
 impl Drop for JournalPod {
     fn drop(&mut self) {
+        // Kill the Pod with an immediate deadline, unless `terminate` has already set a later one.
         let is_killed = self.environment.deadline.set(Instant::now()).is_ok();
         if let Some(thread) = self.thread.take().filter(|_| is_killed) {
             drop(thread.join());

@@ -1,4 +1,6 @@
 //! The per-cluster dashboard: shards, nodes and operator activity.
+//!
+//! In queries, `@` expands to the label matchers for the selected cluster.
 
 use super::grafana::{Dashboard, POD_COLOURS, Panel, Row, View};
 

@@ -1,7 +1,9 @@
 //! The fleet dashboard: an overview of all clusters and the operator.
 //!
-//! Series labelled with a reason only appear once that reason occurs. Queries therefore fall back to 0
-//! while the operator is reporting, and return no data when it is not.
+//! In queries, `@` expands to the label matchers for the selected clusters.
+//!
+//! Series labelled with a reason only appear once that reason occurs. Queries therefore end in `or 0 * ...`,
+//! which yields 0 while the operator is reporting, and no data when it is not.
 
 use super::grafana::{Dashboard, POD_COLOURS, Panel, Row, View};
 

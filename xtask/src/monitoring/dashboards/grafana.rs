@@ -57,7 +57,7 @@ pub(super) struct Panel {
 pub(super) enum View {
     /// A line for each series.
     Lines,
-    /// The current value of each series. The listed series take the given colour when above 0.
+    /// The current value of each series. Each (legend, colour) pair highlights that series at 1 or above.
     Numbers(&'static [(&'static str, &'static str)]),
     /// A state timeline for each series, with a label and colour for the values 0 and 1.
     States([(&'static str, &'static str); 2]),
@@ -77,6 +77,7 @@ impl View {
 struct Visualization {
     /// The Grafana panel type.
     kind: &'static str,
+    /// Field settings specific to the panel type (`fieldConfig.defaults.custom`).
     custom: Value,
     /// Mappings from values to labels and colours.
     mappings: Value,
