@@ -53,7 +53,8 @@ fn needs_scenarios(args: &[&str]) -> bool {
     }
 }
 
-/// Whether the command runs long enough for an optimised build to pay off: `ci`, or the full suite.
+/// Whether the command runs long enough for an optimised build to pay off: `ci` without `--quick`, or the
+/// full test suite.
 fn is_long_run(args: &[&str]) -> bool {
     match subcommand(args) {
         Some("ci") => !args.contains(&"--quick"),
@@ -62,6 +63,7 @@ fn is_long_run(args: &[&str]) -> bool {
     }
 }
 
+/// Returns the subcommand, skipping a leading `--name NAME` or `help`.
 fn subcommand<'a>(args: &[&'a str]) -> Option<&'a str> {
     match args {
         ["--name", _, rest @ ..] | ["help", rest @ ..] => subcommand(rest),

@@ -131,6 +131,8 @@ fn network_spec() -> Value {
     })
 }
 
+/// Returns a spec with the alternative field names of the valkey.io API, such as `replicasPerShard` and
+/// `acl`.
 fn valkey_io_spec() -> Value {
     let password = json!({ "type": "Secret", "secret": { "name": "valkey-acl", "keys": ["app"] } });
     json!({
@@ -163,6 +165,8 @@ fn backup(storage: &Value) -> Value {
     })
 }
 
+/// Returns a storage spec for `backend`. `purpose` goes into the referenced objects' names to keep them
+/// unique.
 fn storage(backend: &str, purpose: &str) -> Value {
     let name = |what: &str| format!("valkey-{purpose}-{what}");
     let (endpoint, login, ca) = ("https://storage.example", name("login"), name("ca"));

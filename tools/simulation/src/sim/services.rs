@@ -57,6 +57,7 @@ impl World {
     ) -> Result<(), String> {
         let is_taken = |ip: &IpAddr| self.services.released_at.get(ip).is_some_and(|at| self.now < *at);
         if let Some(ip) = known.ip.filter(is_taken) {
+            // The IP is about to be released, so the operator must wait for it rather than give it up.
             if !known.is_awaited {
                 self.checks
                     .record_violation(self.now, format!("{ip} is given up just before it is released"));
@@ -72,7 +73,9 @@ impl World {
         Ok(())
     }
 
-    /// Changes a Service's route, unless the Service has changed since the snapshot was taken.
+    /// Changes a Service's route (the Pod that it selects), unless the Service has changed since the snapshot
+    /// was taken. Routing it away from a responsive primary that announces its IP is a violation, if the
+    /// snapshot shows that node as a primary.
     pub(crate) fn route_service(
         &mut self,
         target: ServiceTarget,

@@ -54,8 +54,8 @@ impl World {
         self.wake();
     }
 
-    /// Starts a process that knows no other node, owns no slots, and has its replication user
-    /// disabled.
+    /// Starts a process that knows no other node, owns no slots, and has its replication user disabled.
+    /// `cluster` is 0 for the cluster under test.
     pub(crate) fn spawn(&mut self, cluster: u8, uid: PodUid, worker: WorkerName, ip: IpAddr) -> NodeId {
         let id = self.valkey.fresh_id(&mut self.rng);
         self.lineage_count += 1;
@@ -145,7 +145,8 @@ impl World {
         config
     }
 
-    /// Returns the memory settings from the operator's real `valkey.conf`.
+    /// Returns the memory settings from the operator's real `valkey.conf`. An earlier release's values are
+    /// used instead for the initial Pods with `has_old_pods`, and for a setting that a mutation test omits.
     fn memory_settings(&self, spec: &EffectiveSpec, load: Load) -> BTreeMap<String, String> {
         let file = valkey_conf(spec);
         let in_file = |key: &str| {
@@ -155,11 +156,11 @@ impl World {
         let uses_old_value = |key: &str| {
             self.mutant.omits_setting(key) || (load.has_old_pods && !self.resource.formation_complete)
         };
-        let chosen =
+        let release_dependent =
             EARLIER_SETTINGS.map(|(key, old)| (key, if uses_old_value(key) { old } else { in_file(key) }));
         let policy = if load.is_cache { "allkeys-lru" } else { "noeviction" };
         let others =
             [(MAXMEMORY, in_file(MAXMEMORY)), (BACKLOG, in_file(BACKLOG)), ("maxmemory-policy", policy)];
-        chosen.into_iter().chain(others).map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+        release_dependent.into_iter().chain(others).map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
     }
 }

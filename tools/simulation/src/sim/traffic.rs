@@ -40,8 +40,8 @@ impl World {
         }
         for id in &ids {
             let node = self.valkey.get_mut(id);
-            // Flushes and syncs are only modelled for the clients' counters (`data`). A node that has lost
-            // those has lost its bulk data too.
+            // `data` holds one counter per slot, while `memory.data` is only the size of the load's keys.
+            // Flushes and syncs act on the counters, so a node without them has lost the other keys too.
             if node.data.is_empty() {
                 node.memory.data = 0;
             }
@@ -78,7 +78,7 @@ impl World {
     fn kill_if_above_limit(&mut self, id: &NodeId, load: Load) {
         let footprint = self.valkey.nodes[id].footprint();
         let pod_limit = || self.kube.by_uid(&self.valkey.nodes[id].uid)?.pod.memory_limit;
-        // Runs only ever raise the limit, so allow a node without a Pod the spec's current limit.
+        // For a node without a Pod, use the spec's current limit. Runs only raise it, so it is never too low.
         let limit = || pod_limit().or(memory_limit(&self.resource.desired)).unwrap_or(load.limit());
         if footprint.total() > load.limit() && footprint.total() > limit() {
             let node = &self.valkey.nodes[id];
@@ -105,9 +105,9 @@ impl Node {
     fn overwrite(&mut self, load: Load, writes: u64) {
         self.stream.at.offset += writes * load.value_bytes;
         if let Some(fork) = &mut self.fork {
-            let shared = self.memory.data.saturating_sub(fork.copied_on_write);
+            let shared_bytes = self.memory.data.saturating_sub(fork.copied_on_write);
             let touched = writes * (load.value_bytes + PAGES_BYTES);
-            fork.copied_on_write += (touched * shared / self.memory.data.max(1)).min(shared);
+            fork.copied_on_write += (touched * shared_bytes / self.memory.data.max(1)).min(shared_bytes);
         }
     }
 

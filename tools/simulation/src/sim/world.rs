@@ -48,7 +48,7 @@ pub struct Resource {
     pub(crate) shards_with_slots: BTreeSet<Shard>,
     /// The image in `status.lastWorkingSpec`.
     pub(crate) working_image: Option<String>,
-    /// The content of `status.shape`.
+    /// The content of `status.shape`: the shard count and Pod revision that the current keys belong to.
     pub(crate) shape: Option<DataLayout>,
     /// The content of `status.balance`.
     pub(crate) balance: Option<BalanceRecord>,
@@ -125,6 +125,7 @@ pub struct World {
     pub event_ticks: Vec<i64>,
     /// The initial number of shards, which determines the load's total data size.
     pub(crate) initial_shards: u16,
+    /// The last `Node::lineage` (replication history ID) that was assigned.
     pub(crate) lineage_count: u64,
     /// A node's data capacity when the load began, in bytes.
     pub(crate) initial_capacity: Option<u64>,
@@ -134,6 +135,7 @@ pub struct World {
     pub(crate) advice_follower: Option<AdviceFollower>,
 }
 
+/// Returns the Pod template. The flags require, rather than prefer, spreading a shard over workers and zones.
 fn template(strict: bool, strict_zones: bool) -> Template {
     let spread_mode = |required| if required { SpreadMode::Required } else { SpreadMode::Preferred };
     let spread = |required| Spread { shard: spread_mode(required), ..Spread::default() };
@@ -469,10 +471,10 @@ impl World {
         let mut doomed: BTreeSet<NodeId> = ending.collect();
         // A kubelet stops a deleted Pod's process as soon as its partition heals.
         let has_pod = |n: &Node| self.kube.pods.values().any(|o| o.pod.uid == n.uid);
-        let condemned = self.valkey.nodes.values().filter(|n| n.dies_at.is_some() || !has_pod(n));
-        doomed.extend(condemned.map(|n| n.id.clone()));
-        // A replica that is marked as stale is not elected, even if the other replicas are further
-        // behind.
+        let dying_or_podless = self.valkey.nodes.values().filter(|n| n.dies_at.is_some() || !has_pod(n));
+        doomed.extend(dying_or_podless.map(|n| n.id.clone()));
+        // A stale replica with `cluster-replica-no-failover` set is not elected, even if the other replicas
+        // are further behind. Its data is therefore lost if one of them survives.
         let replicas =
             self.valkey.nodes.values().filter(|n| n.replica_of.as_ref() == Some(id) && !n.data.is_empty());
         let (marked, electable): (Vec<&Node>, Vec<&Node>) =
@@ -489,7 +491,7 @@ impl World {
         self.valkey.nodes.get(self.kube.pods.get(name)?.process.as_ref()?)
     }
 
-    /// Returns the number of ticks between two passes.
+    /// Returns the number of ticks between two passes, which is longer if the last pass was `quiet` (idle).
     pub(crate) fn pass_interval(quiet: bool) -> i64 {
         if quiet { ticks(1000) } else { ticks(200) }
     }

@@ -42,7 +42,8 @@ pub fn random_script(seed: u64) -> Script {
         sampled_observations: extra_rng.random_bool(0.4) || std::env::var_os("BRIEF").is_some(),
         load: seed.is_multiple_of(5).then(|| full_nodes::random_load(&mut load_rng)),
     };
-    // Half of the runs have their faults during formation, the others later.
+    // Faults start within the first `span` ticks: during formation in half of the runs, mostly later in the
+    // others.
     let span = if rng.random_bool(0.5) { 80 } else { 900 };
     let mut events: Vec<(When, Action)> = (0..rng.random_range(1..=10))
         .flat_map(|_| {
@@ -197,8 +198,8 @@ pub(super) fn operator_network_faults(rng: &mut StdRng, start: &Start, span: i64
     out
 }
 
-/// Adds, replaces and removes certificates at random times. An invalid Secret is always followed by a
-/// valid Secret.
+/// Adds, replaces and removes certificates at random times. An invalid ("spoilt") Secret is always followed
+/// by a valid one. The certificate name "off" disables TLS.
 fn certificates(rng: &mut StdRng, span: i64) -> Vec<(When, Action)> {
     let mut out = Vec::new();
     for leaf in ["l", "m", "n"].into_iter().take(rng.random_range(1..=3)) {
@@ -209,8 +210,8 @@ fn certificates(rng: &mut StdRng, span: i64) -> Vec<(When, Action)> {
         }
         out.push((When::At(at), Action::Certificate(leaf.into(), vec![authority.into()])));
         if rng.random_bool(0.4) {
-            let off = at + rng.random_range(0..=200);
-            out.push((When::At(off), Action::Certificate("off".into(), Vec::new())));
+            let disable_at = at + rng.random_range(0..=200);
+            out.push((When::At(disable_at), Action::Certificate("off".into(), Vec::new())));
         }
     }
     out

@@ -48,11 +48,13 @@ fn pick<T: Copy>(rng: &mut StdRng, choices: &[T]) -> T {
     *choices.choose(rng).expect("the list should not be empty")
 }
 
+/// Returns a script line that makes a simulated user apply one of the fixes that the status suggests.
 fn follow_advice(rng: &mut StdRng) -> String {
     format!("at 0 follow advice {}", rng.random_range(0..6))
 }
 
-/// Returns an operator fault that immediately follows the previous event.
+/// Returns a script line with an operator fault. Its time, `at 0`, has already passed, so the fault
+/// immediately follows the previous event.
 fn operator_fault(rng: &mut StdRng) -> String {
     let (kind, count) = (pick(rng, &["crash after", "refuse", "lose", "slow"]), rng.random_range(1..4));
     format!("at 0 {kind} {count}")

@@ -19,8 +19,8 @@ use crate::sim::state::start::Start;
 /// The start of the seed range for these runs. Lower seeds belong to the general random runs.
 pub const FIRST_SEED: u64 = 1_000_000_000;
 
-/// The skew (percentage of the data in the first 100 slots) from which a run's data may only fit in memory
-/// after rebalancing.
+/// With at least this skew (percentage of the data in the first 100 slots), a run's data may not fit in
+/// memory until it is rebalanced.
 pub const LARGE_SKEW_PERCENT: u64 = 60;
 
 /// Returns the script for a seed. Every fourth seed removes `spec.balance` from a skewed cluster.
@@ -65,17 +65,17 @@ pub fn script_with_rounds(seed: u64) -> Script {
     let (cleanup, last_tick) = (cleanup_events.len(), faults.last().map_or(0, |(when, _)| tick(*when)));
     faults.extend(cleanup_events.into_iter().map(|action| (When::At(last_tick + 100), action)));
     let follows_round = span < 100 || rng.random_bool(0.3);
-    let shifted = |when| if follows_round { When::Round(tick(when)) } else { When::At(FULL_AT + tick(when)) };
-    events.extend(faults.into_iter().map(|(when, action)| (shifted(when), action)));
+    let to_run_time = |when| if follows_round { When::Round(tick(when)) } else { When::At(FULL_AT + tick(when)) };
+    events.extend(faults.into_iter().map(|(when, action)| (to_run_time(when), action)));
     Script { start, events, survivable_only: rng.random_bool(0.8), cleanup }
 }
 
-/// Returns a run that removes `spec.balance` after a rebalancing round has spread out the large slots. By
+/// Returns a run that removes `spec.balance` after a rebalancing round has spread out the largest slots. By
 /// then the data has grown, often so much that it would not fit if every shard had the same number of
 /// slots. The run ends with a fix that the status suggests.
 fn balance_removed(rng: &mut StdRng, start: &Start) -> Script {
     let skew_percent = rng.random_range(LARGE_SKEW_PERCENT..=80);
-    // Shard 0 owns all the large slots and starts at 85% of its capacity.
+    // Shard 0 owns the first 100 slots, which hold the extra data. Make it start at 85% of its capacity.
     let initial_fill = 8500 / (u64::from(start.shards) * skew_percent + 100 - skew_percent);
     let load = Load {
         filled_percent: initial_fill,

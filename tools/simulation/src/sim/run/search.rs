@@ -63,6 +63,7 @@ struct Search {
     runs: usize,
 }
 
+/// The faults that lead to a failure, as script lines, and its description.
 type Failure = (Vec<String>, String);
 
 impl Search {
@@ -75,7 +76,7 @@ impl Search {
     fn explore(&mut self, mut world: World, depth: usize, path: &mut Vec<String>) -> Result<(), Failure> {
         self.runs += 1;
         let is_max_depth = depth + 1 == self.seen.len();
-        let (began, mut quiet_since, mut visited) = (world.now, world.now, Vec::new());
+        let (started_at, mut quiet_since, mut visited) = (world.now, world.now, Vec::new());
         loop {
             let state = world.state_hash();
             world.rng = StdRng::seed_from_u64(state);
@@ -104,7 +105,7 @@ impl Search {
                     None => break,
                 }
             }
-            if world.now - began > SETTLE_TIMEOUT_TICKS {
+            if world.now - started_at > SETTLE_TIMEOUT_TICKS {
                 return fail("the end is not reached".to_owned());
             }
         }
@@ -112,6 +113,8 @@ impl Search {
         Ok(())
     }
 
+    /// Explores a copy of the world for each fault that can be injected now. `depth` counts the faults
+    /// injected so far, and `path` lists them.
     fn branch(&mut self, world: &World, depth: usize, path: &mut Vec<String>) -> Result<(), Failure> {
         for action in (self.faults)(world) {
             let mut child = world.clone();

@@ -35,6 +35,8 @@ impl World {
     }
 }
 
+/// Writes a world's state as the text that is hashed. The maps give the small number that stands for each
+/// node ID, address and epoch.
 struct Canonicalizer<'w> {
     w: &'w World,
     ids: BTreeMap<&'w NodeId, usize>,
@@ -67,6 +69,7 @@ impl<'w> Canonicalizer<'w> {
         Self { w, ids: ranks(ids), ips, epochs: ranks(epochs), out: String::new() }
     }
 
+    /// Returns the ticks since `at`, capped at `MAX_AGE_TICKS`.
     fn ago(&self, at: i64) -> i64 {
         (self.w.now - at).min(MAX_AGE_TICKS)
     }
@@ -110,6 +113,7 @@ impl<'w> Canonicalizer<'w> {
         let _ = write!(self.out, "{:?}{record:?}|", d.balance);
     }
 
+    /// Writes the state of the workers, the Pods and the network.
     fn machines(&mut self) {
         let (now, kube) = (self.w.now, &self.w.kube);
         for w in kube.workers.values() {
@@ -198,14 +202,15 @@ impl<'w> Canonicalizer<'w> {
             .collect();
         let is_up_to_date: Vec<(u16, bool)> =
             n.data.iter().map(|(slot, v)| (*slot, self.highest_counter(*slot) == *v)).collect();
-        let view: Vec<String> = n.peers.iter().map(|(id, e)| self.entry(id, e)).collect();
+        let peer_entries: Vec<String> = n.peers.iter().map(|(id, e)| self.entry(id, e)).collect();
         let _ = write!(
             self.out,
-            "{identity:?}{}{open:?}{epochs:?}{banned:?}{link:?}{times:?}{dies_in:?}{same_lineage:?}{is_up_to_date:?}{}{}{:?}{view:?}|",
+            "{identity:?}{}{open:?}{epochs:?}{banned:?}{link:?}{times:?}{dies_in:?}{same_lineage:?}{is_up_to_date:?}{}{}{:?}{peer_entries:?}|",
             n.slots, n.state_ok, n.replication_enabled, n.config
         );
     }
 
+    /// Describes a peer's entry in a node's `CLUSTER NODES`.
     fn entry(&self, id: &NodeId, e: &Entry) -> String {
         let flags = (e.handshake, e.started_by_meet, e.suspected, e.failed, e.connected, e.answers());
         let ip = e.ip.and_then(|ip| self.ips.get(&ip));
@@ -224,6 +229,7 @@ impl<'w> Canonicalizer<'w> {
         )
     }
 
+    /// Returns a slot's newest value on any node. The simulated data is one increasing counter per slot.
     fn highest_counter(&self, slot: u16) -> u64 {
         let cluster_nodes = self.w.valkey.nodes.values().filter(|n| n.cluster == 0);
         cluster_nodes.filter_map(|n| n.data.get(&slot).copied()).max().unwrap_or(0)

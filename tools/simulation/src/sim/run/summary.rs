@@ -112,6 +112,7 @@ impl World {
         shards.into_values().map(|(pods, slots)| format!("{}% x{pods}", percent(slots))).collect()
     }
 
+    /// Describes how much data was lost, and why. The simulated data is one counter per slot.
     fn describe_losses(&self) -> String {
         let losses = [
             (&self.clients.slots_with_losses, "by faults"),

@@ -157,6 +157,8 @@ pub(crate) fn kind_of(action: &Action) -> Option<&'static str> {
     })
 }
 
+// Labels that are counted where the event takes effect. A leading `~` marks a statistic rather than an
+// injected fault, and sorts it last in the table.
 pub(crate) const OPERATOR_CRASHES: &str = "operator died between two steps";
 pub(crate) const STALE_SNAPSHOTS: &str = "pass that saw an old world";
 pub(crate) const STALE_PODS: &str = "pass that saw old Pods";

@@ -20,7 +20,7 @@ impl World {
         format!("{}.{}", self.now / 10, self.now % 10)
     }
 
-    /// Logs a pass, if it differs from the previous one.
+    /// Logs a pass of the operator with this index, unless it ran no steps and repeats the previous pass.
     pub(crate) fn note_pass(&mut self, index: usize, pass: &Pass) {
         if !self.trace.on {
             return;
@@ -44,10 +44,10 @@ impl World {
 
     fn pass_text(&self, index: usize, pass: &Pass) -> String {
         let mut out = String::new();
-        let prefix = if self.operators.len() > 1 { format!("[{}] ", index + 1) } else { String::new() };
+        let operator_tag = if self.operators.len() > 1 { format!("[{}] ", index + 1) } else { String::new() };
         let stale_prefix = if pass.fresh { "" } else { "(old facts) " };
         for StepResult { proposal: p, outcome } in &pass.results {
-            let _ = write!(out, "          {prefix}{stale_prefix}{} | {}: {}", p.step, p.why, p.note);
+            let _ = write!(out, "          {operator_tag}{stale_prefix}{} | {}: {}", p.step, p.why, p.note);
             let _ = match outcome {
                 Outcome::Done => writeln!(out),
                 Outcome::Stale(why) => writeln!(out, " -> stale: {why}"),
@@ -55,16 +55,16 @@ impl World {
             };
         }
         if pass.crashed {
-            let _ = writeln!(out, "          {prefix}the operator dies");
+            let _ = writeln!(out, "          {operator_tag}the operator dies");
         }
         for b in &pass.plan.blocked {
-            let _ = writeln!(out, "          {prefix}blocked {:?} | {}", b.code, b.message);
+            let _ = writeln!(out, "          {operator_tag}blocked {:?} | {}", b.code, b.message);
         }
         for w in &pass.plan.waiting {
-            let _ = writeln!(out, "          {prefix}waiting {:?} | {}", w.stage, w.message);
+            let _ = writeln!(out, "          {operator_tag}waiting {:?} | {}", w.stage, w.message);
         }
         if pass.plan.quiet() && pass.plan.blocked.is_empty() {
-            let _ = writeln!(out, "          {prefix}quiet");
+            let _ = writeln!(out, "          {operator_tag}quiet");
         }
         out
     }

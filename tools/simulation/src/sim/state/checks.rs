@@ -17,12 +17,16 @@ pub(crate) struct CheckState {
     pub abandoned: Slots,
     /// Slots that an administrator has unassigned and that have no new owner yet.
     pub manually_unassigned: Slots,
-    /// Whether the shard count or Pod template has changed since the keys were last purged.
+    /// Whether the operator may drop all keys: the shard count or Pod template has changed, and since then
+    /// the keys have not been purged, nor has the spec been met.
     pub purgeable: bool,
     /// Whether the rolling update that triggered the purge is still in progress.
     pub is_replacing_purged_pods: bool,
+    /// The nodes of other Valkey clusters.
     pub foreign_nodes: BTreeSet<NodeId>,
+    /// The Pods that the operator has deleted.
     deleted: BTreeSet<PodUid>,
+    /// When two nodes started claiming the same slot.
     pub overlap_since: Option<i64>,
     /// When something last made the operator's earlier decisions outdated, such as a stale read or a killed
     /// process. Several checks exempt decisions from before this tick, or restart their timers at it.
@@ -36,7 +40,7 @@ pub(crate) struct CheckState {
     pub open_since: Option<i64>,
     /// Operations that must not run at the same time.
     pub operations: PlannedOperations,
-    /// Blocked steps that the status does not mention.
+    /// Problems that the status does not mention.
     pub unreported: Unreported,
     /// When a fault was last active. Planned operations do not count.
     pub last_fault_at: i64,
@@ -63,9 +67,10 @@ pub(crate) struct Partitions {
     pub unfenced: Slots,
     /// The unreachable nodes that the operator treats as dead, as the spec allows.
     pub given_up: BTreeSet<NodeId>,
-    /// When each replica last had a dead primary, or a `Safe` fence that would reject writes.
+    /// When each replica last had a dead primary, or a `Safe` fence that would reject writes. If promoted, it
+    /// may reject writes for a short time after that.
     pub fenced_as_replica_at: BTreeMap<NodeId, i64>,
-    /// For how many ticks an operator process could have reset each tripped fence.
+    /// For each primary with a tripped fence, how many ticks an operator has been able to reset the fence.
     pub resettable_for: BTreeMap<NodeId, i64>,
     /// When a server last exited because its grace period had expired.
     pub grace_expired_at: i64,
@@ -93,9 +98,9 @@ pub(crate) struct PartitionedWrite {
 /// Timestamps for the rebalancing checks, in ticks.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Rounds {
-    /// When the API server accepted the latest round's layout.
+    /// When the latest rebalancing round began, by storing its target slot layout in the status.
     pub last_start: Option<i64>,
-    /// When the status last recorded a layout as reached.
+    /// When the status last recorded that the slots match the target layout.
     pub reached_at: i64,
     /// The last time an event could have made the cluster unready.
     pub disturbed_at: i64,

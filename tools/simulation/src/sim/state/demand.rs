@@ -19,10 +19,12 @@ pub struct Demand {
 }
 
 impl Demand {
+    /// Returns the work per tick that every slot gets, hot or not.
     fn work_per_slot(&self) -> u64 {
         100 - self.hot_percent
     }
 
+    /// Returns the additional work per tick that each hot slot gets.
     fn work_per_hot_slot(&self) -> u64 {
         WORK / 100 * self.hot_percent / u64::from(self.hot.len().max(1))
     }
@@ -98,7 +100,7 @@ impl Counters {
         }
     }
 
-    /// Returns the work in a slot.
+    /// Returns the work counted for a slot since the node acquired it, or 0 if the node does not own it.
     pub(crate) fn of(&self, slot: u16) -> u64 {
         let acquisition = self.acquisitions.iter().find(|(slots, _)| slots.contains(slot));
         acquisition.map_or(0, |(_, baseline_at_start)| {

@@ -18,8 +18,8 @@ pub struct Load {
     pub limit_mib: u64,
     /// The data size of each initial shard, as a percentage of `maxmemory`.
     pub filled_percent: u64,
-    /// The percentage of all data that is concentrated in the first slots, on top of their even share.
-    /// Must be below 100.
+    /// The percentage of all data that is concentrated in the first 100 slots, on top of their even share of
+    /// the rest. Must be below 100.
     pub skew_percent: u64,
     /// The size of each value, in bytes.
     pub value_bytes: u64,
@@ -65,7 +65,7 @@ impl Load {
             + (u64::from(slots.len()) - large_count) * self.data_share_of_slot(LARGE_SLOTS)
     }
 
-    /// Returns the weight of a single slot.
+    /// Returns a weight proportional to the amount of data in one slot, on the same scale as `data_share`.
     pub(crate) fn data_share_of_slot(self, slot: u16) -> u64 {
         let skew_weight = if slot < LARGE_SLOTS { self.skew_percent * u64::from(SLOTS) } else { 0 };
         (100 - self.skew_percent) * u64::from(LARGE_SLOTS) + skew_weight

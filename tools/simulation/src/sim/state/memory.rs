@@ -38,12 +38,13 @@ pub(crate) struct ReplicaLink {
 /// The replication stream of a node.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Stream {
+    /// The node's current position.
     pub at: Position,
     /// Where the stream of the previous primary ended on this node.
     pub branched: Position,
     pub replica_links: BTreeMap<NodeId, ReplicaLink>,
-    /// Identifies a write that was applied locally but never replicated, or 0 if there is none. Only a
-    /// full sync removes or propagates it.
+    /// The tick of a write that was applied locally but never replicated, or 0 if there is none. Only a full
+    /// sync removes or propagates it.
     pub unreplicated_write: i64,
     /// Number of full syncs that replicas have asked for (`sync_full`).
     pub full_syncs: u64,

@@ -12,7 +12,7 @@ use valkey_cluster_operator::model::{Fingerprint, Moment, PodUid, Slots, WorkerN
 /// The data of a complete backup.
 #[derive(Clone, Debug)]
 pub(crate) struct Backup {
-    /// The values of the clients' counters, by slot.
+    /// The simulated data: one counter per slot, which clients increment.
     pub counters: BTreeMap<u16, u64>,
     /// The memory that the keys of each slot need, in bytes.
     pub bytes: PerSlot,
@@ -32,7 +32,7 @@ pub(crate) type Counters = BTreeMap<u16, u64>;
 pub(crate) struct Journal {
     /// The counters after each change, keyed by replication ID and offset.
     pub streams: BTreeMap<String, BTreeMap<u64, Counters>>,
-    /// Each primary's offset, keyed by replication ID and time.
+    /// The history of each primary's replication offset, keyed by replication ID and then by time.
     pub ends: BTreeMap<String, BTreeMap<Moment, u64>>,
     /// The in-memory state of the running journal Pods.
     pub processes: BTreeMap<PodUid, JournalProcess>,
@@ -88,7 +88,7 @@ pub(crate) struct Folder {
 pub(crate) struct TransferWorld {
     /// The transfer Pods as the operator observes them.
     pub pods: Transfers,
-    /// The tick at which each Pod starts or ends.
+    /// The tick of each Pod's next state change: when it starts if it is pending, or ends if it is running.
     pub due: BTreeMap<TransferKind, i64>,
     /// The number of Pods that were created.
     pub created: u64,
@@ -111,9 +111,9 @@ pub(crate) struct TransferWorld {
     pub request: Option<String>,
     /// The value of the annotation that requests a verification.
     pub verification: Option<String>,
-    /// The value of the annotation that requests a rewind.
+    /// The value of the annotation that requests a rewind (an in-place restore to an earlier time).
     pub rewind: Option<String>,
-    /// The acknowledged counters when the last rewind began to load.
+    /// The acknowledged counter values that the last rewind discarded.
     pub discarded: Counters,
     /// The counters loaded by the last restore. A higher value means that a client has written since.
     pub loaded: BTreeMap<u16, u64>,

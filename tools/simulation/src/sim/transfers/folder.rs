@@ -23,6 +23,7 @@ impl World {
         task.work.storage().cloned().unwrap_or_else(|| self.storage())
     }
 
+    /// Returns the contents of a task's storage.
     pub(super) fn folder_of(&self, task: &Task) -> &Folder {
         self.transfers.folder(&self.storage_of(task))
     }
@@ -30,14 +31,14 @@ impl World {
     /// Whether a backup or the journal segments after it were encrypted with a key that the Secret no
     /// longer contains.
     pub(super) fn needs_unknown_key(&self, folder: &Folder, name: &str) -> bool {
-        let oldest = self.transfers.oldest_key;
-        if folder.data[name].key < oldest {
+        let oldest_key = self.transfers.oldest_key;
+        if folder.data[name].key < oldest_key {
             return true;
         }
         let Some(start) = folder.catalog.find(name).and_then(|backup| backup.journal.as_ref()) else {
             return false;
         };
-        folder.segments.iter().any(|s| s.key < oldest && s.header.bookmark.segment >= start.bookmark.segment)
+        folder.segments.iter().any(|s| s.key < oldest_key && s.header.bookmark.segment >= start.bookmark.segment)
     }
 
     /// Stores a new backup and deletes expired backups.
@@ -84,14 +85,14 @@ impl World {
         let (Some(loss), folder) = (&status.last_loss, self.transfers.folder(storage)) else { return };
         let lost_at_ms = loss.time.0.as_millisecond();
         let kept = folder.backup_history.iter().filter(|(name, _)| folder.data.contains_key(name));
-        let had_backup = folder.backup_history.iter().any(|(_, at)| at.0 < lost_at_ms);
+        let was_backed_up_before_loss = folder.backup_history.iter().any(|(_, at)| at.0 < lost_at_ms);
         // Status timestamps are truncated to seconds.
-        let has_backup = kept.into_iter().any(|(_, at)| at.0 < lost_at_ms + 1000);
+        let keeps_pre_loss_backup = kept.into_iter().any(|(_, at)| at.0 < lost_at_ms + 1000);
         let has_named_backup = loss
             .backup
             .as_ref()
             .is_none_or(|name| self.transfers.folders.values().any(|any| any.data.contains_key(name)));
-        if (had_backup && !has_backup) || !has_named_backup {
+        if (was_backed_up_before_loss && !keeps_pre_loss_backup) || !has_named_backup {
             self.checks
                 .record_violation(self.now, "the last backup from before a loss was deleted".to_owned());
         }

@@ -1,7 +1,8 @@
 //! Simulates the journal Pod. The real `Recorder` and `Routes` decide what it reports, confirms and
 //! replays, based on the simulated nodes' replication IDs and offsets.
 //!
-//! The journal is the log of writes that a continuous backup keeps.
+//! The journal is the log of writes that a continuous backup keeps. The simulated data is one counter per
+//! slot.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,6 +36,7 @@ impl World {
         self.contact_journal();
     }
 
+    /// Reads the new writes of every reachable primary, and stores a segment if one is due.
     fn read_streams(&mut self, process: &mut JournalProcess) {
         let (now, primaries) = (self.moment(), self.primaries_for_journal(process));
         let reachable: BTreeSet<String> = primaries.iter().map(|primary| primary.end.id.clone()).collect();
@@ -102,6 +104,8 @@ impl World {
         self.transfers.journal.streams.contains_key(&end.id).then(|| end.clone())
     }
 
+    /// Stores the writes read since the last segment, confirms them to their primaries, and updates the Pod's
+    /// report.
     fn store_segment(&mut self, process: &mut JournalProcess) {
         let (cluster, at) = (self.cluster_key(), self.moment());
         let folder = self.transfers.folder(&process.storage);
@@ -144,6 +148,8 @@ impl World {
                 self.check_confirmation_with_old_key();
             }
         }
+        // Count as activity, and wake the operator, if the journal cannot restore every slot or if the report
+        // has changed in a field other than those that advance with every segment.
         let previous_report = process.report.take().unwrap_or_default();
         let (windows, confirmed) = (report.windows.clone(), report.confirmed.clone());
         if report
@@ -192,15 +198,15 @@ impl World {
         until: Option<Moment>,
         backup: &mut Backup,
     ) {
-        let mut written_in = BTreeMap::new();
+        let mut stream_by_slot = BTreeMap::new();
         if let Some(replayed) = self.replayed(self.folder_of(task), name, &task.slots, until) {
-            (backup.counters, written_in) = replayed;
+            (backup.counters, stream_by_slot) = replayed;
         }
-        self.check_refill(&task.slots, &backup.counters, &written_in);
+        self.check_refill(&task.slots, &backup.counters, &stream_by_slot);
     }
 
-    /// Returns the counters after a replay, and each counter's source stream. Returns `None` if there
-    /// is no journal.
+    /// Returns the counters after replaying the journal onto the backup `name`, and the replication ID of the
+    /// stream that each slot's value came from. Returns `None` if there is no journal.
     pub(super) fn replayed(
         &self,
         folder: &Folder,
@@ -220,17 +226,17 @@ impl World {
             routes.add(&segment.header);
         }
         let replay = routes.replay(slots);
-        let (mut counters, mut written_in) = (Counters::new(), BTreeMap::new());
+        let (mut counters, mut stream_by_slot) = (Counters::new(), BTreeMap::new());
         for leg in replay.owners.iter().chain(&replay.importers) {
             let last = leg.route.pieces.last().expect("a route should not be empty");
             let state =
                 self.transfers.journal.state_at(&last.id, last.until).expect("the stream should be recorded");
             for (slot, value) in state.iter().filter(|(slot, _)| leg.slots.contains(**slot)) {
                 counters.insert(*slot, *value);
-                written_in.insert(*slot, last.id.clone());
+                stream_by_slot.insert(*slot, last.id.clone());
             }
         }
-        Some((counters, written_in))
+        Some((counters, stream_by_slot))
     }
 
     /// Returns an error if a settled cluster's journal does not match the spec, or would restore an

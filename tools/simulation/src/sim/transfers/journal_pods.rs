@@ -77,8 +77,8 @@ impl World {
         let preferred = self.transfers.journal.preferred_worker.as_ref();
         let schedulable =
             self.kube.workers.iter().filter(|(_, worker)| worker.is_schedulable()).map(|(name, _)| name);
-        let avoided = &pod.task.as_ref()?.order.avoided_workers;
-        schedulable.min_by_key(|name| (avoided.contains(*name), Some(*name) != preferred)).cloned()
+        let avoided_workers = &pod.task.as_ref()?.order.avoided_workers;
+        schedulable.min_by_key(|name| (avoided_workers.contains(*name), Some(*name) != preferred)).cloned()
     }
 
     /// Starts a journal Pod's process. Its predecessor on the same storage exits immediately, so the
@@ -116,7 +116,8 @@ impl World {
         let leaders = self.processes.iter().filter(|process| !process.is_standby);
         let leader = leaders.max_by_key(|process| process.api_contact_at).unwrap_or(&self.processes[0]);
         self.transfers.pods.contact = Some(match self.transfers.journal.processes.get(&pod.uid) {
-            // A rejecting firewall only affects Valkey's ports.
+            // Only dropped packets block the poll: a firewall that rejects connections does so only on
+            // Valkey's ports.
             Some(process) if !self.is_silent_to(leader, &process.worker) => {
                 JournalContact { report: process.report.clone(), silent_ms: 0 }
             }

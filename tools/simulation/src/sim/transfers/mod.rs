@@ -60,7 +60,8 @@ impl World {
         Ok(())
     }
 
-    /// Deletes the Pod with this UID, if it exists.
+    /// Deletes the Pod with this UID, if it exists. A running journal Pod gets its grace period unless
+    /// `at_once` is set.
     pub(crate) fn stop_transfer(&mut self, kind: TransferKind, uid: &PodUid, at_once: bool) {
         if !at_once && self.terminate_journal(kind, uid) {
             return;
@@ -130,7 +131,8 @@ impl World {
         self.wake();
     }
 
-    /// Whether a storage path change is still in progress, even if the operator is idle.
+    /// Whether the storage path has changed and a backup is running or a transfer Pod is terminating. The
+    /// change is then still in progress, even if the operator is idle.
     pub(crate) fn is_storage_moving(&self) -> bool {
         let pods = &self.transfers.pods;
         self.transfers.moves > 0 && (pods.is_backing_up() || pods.all().any(|pod| pod.terminating))

@@ -20,6 +20,7 @@ impl World {
         Storage { key_secret: Some("backup-key".to_owned()), ..Storage::on_volume("backups", &path) }
     }
 
+    /// Points `spec.backup` at a new, empty storage path.
     fn move_storage(&mut self) {
         self.transfers.moves += 1;
         let storage = self.storage();
@@ -99,7 +100,7 @@ impl World {
     }
 
     /// Deletes the cluster and recreates it on healthy workers, with `spec.restore` and this number of
-    /// shards.
+    /// shards. `work` says what to load. The stored backups and the encryption keys are kept.
     fn recreate_cluster(&mut self, shards: u16, work: Work, follow: Follow) {
         let fresh = World::new(&self.start, std::mem::take(&mut self.trace));
         let old = std::mem::replace(self, fresh);

@@ -13,6 +13,7 @@ impl World {
         self.resource.status.as_ref()?.rewind.as_ref()
     }
 
+    /// Whether a requested rewind has not ended, or still awaits the backup that follows it.
     pub(super) fn has_unfinished_rewind(&self) -> bool {
         self.transfers.rewind.is_some()
             && self.rewind_status().is_none_or(|last| !last.has_ended() || last.refill_to.is_some())
@@ -43,12 +44,14 @@ impl World {
         Ok(&covering.ok_or("the time is outside the recovery windows")?.name)
     }
 
+    /// Returns the data (one counter per slot) that a restore to this time would load.
     fn counters_at(&self, time: Moment) -> Result<Counters, String> {
         let folder = self.transfers.folder(&self.storage());
         let name = self.backup_at(folder, time)?;
         Ok(self.replayed(folder, name, &Slots::all(), Some(time)).ok_or("the backup has no journal")?.0)
     }
 
+    /// Simulates the Pod that checks whether the backups and the journal can restore this time.
     pub(super) fn check_rewind(&self, to: Moment) -> TransferResult {
         TransferResult::RewindChecked(self.counters_at(to).map(drop))
     }

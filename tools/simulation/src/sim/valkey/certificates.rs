@@ -34,6 +34,7 @@ impl Secrets {
     }
 }
 
+/// Whether one of `a`'s CAs signed `b`'s certificate.
 fn trusts(a: &CertificateSet, b: &CertificateSet) -> bool {
     let signed_by = b.leaf.as_str().split_once('@').map(|(_, ca)| ca).unwrap_or_default();
     a.authorities.contains(&Fingerprint::from(signed_by))
@@ -222,10 +223,11 @@ impl World {
         distrusting_pair.map(|(x, _, y, _)| format!("{} does not trust the certificate of {}", x.id, y.id))
     }
 
-    /// Returns an error if a node does not use the desired certificates. Part of the final state check.
-    pub(crate) fn wrong_certificates(&self, allow_in_progress: bool) -> Option<String> {
+    /// Returns an error if a node does not use the desired certificates. Part of the final state check. With
+    /// `allow_leaving`, nodes whose Pod is gone or being removed are exempt.
+    pub(crate) fn wrong_certificates(&self, allow_leaving: bool) -> Option<String> {
         let is_leaving =
-            |n: &Node| allow_in_progress && self.kube.by_uid(&n.uid).is_none_or(PodObject::is_leaving);
+            |n: &Node| allow_leaving && self.kube.by_uid(&n.uid).is_none_or(PodObject::is_leaving);
         let mut cluster_nodes = self.valkey.nodes.values().filter(|n| n.cluster == 0 && !is_leaving(n));
         if self.resource.desired.template.tls.is_none() {
             let offender = cluster_nodes.find(|n| n.config.contains_key(CA_FILE))?;

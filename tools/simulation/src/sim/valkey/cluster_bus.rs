@@ -26,6 +26,7 @@ struct Packet {
     slots: Slots,
     epoch: u64,
     current_epoch: u64,
+    /// Some of the sender's peers: ID, address, and whether it considers the peer suspected or failed.
     gossip: Vec<(NodeId, std::net::IpAddr, bool)>,
 }
 
@@ -241,6 +242,7 @@ impl Valkey {
         if entry.slots != p.slots || !entry.unclaimed.is_empty() {
             node.claim(&p.from, p.epoch, &p.slots, now);
         }
+        // Resolve an epoch collision: the primary with the lower ID takes a new epoch.
         if node.replica_of.is_none() && node.epoch == p.epoch && node.id < p.from && !p.slots.is_empty() {
             node.current_epoch += 1;
             node.epoch = node.current_epoch;
@@ -261,15 +263,16 @@ impl Valkey {
         }
     }
 
+    /// Processes a packet's gossip section: adds unknown nodes, and records or clears failure reports.
     fn gossip(&mut self, receiver: &NodeId, p: &Packet, now: i64) {
-        let trusted_voter = p.replica_of.is_none() && !p.slots.is_empty();
+        let sender_owns_slots = p.replica_of.is_none() && !p.slots.is_empty();
         let node = self.get_mut(receiver);
         for (id, ip, failing) in &p.gossip {
             if *id == node.id {
                 continue;
             }
             match node.peers.get_mut(id) {
-                Some(entry) if trusted_voter && *failing => {
+                Some(entry) if sender_owns_slots && *failing => {
                     entry.reports.insert(p.from.clone(), now);
                 }
                 Some(entry) => {

@@ -8,6 +8,8 @@ use valkey_cluster_operator::model::{NodeId, Slots};
 use crate::sim::valkey::{Entry, Refusal, Valkey};
 
 impl Valkey {
+    /// `CLUSTER MEET`: starts a handshake with `ip`, under a placeholder ID. As in all commands here, `on` is
+    /// the node that runs it.
     pub(crate) fn meet(&mut self, on: &NodeId, ip: IpAddr, now: i64, rng: &mut StdRng) {
         let placeholder = self.fresh_id(rng);
         let node = self.get_mut(on);
@@ -90,7 +92,8 @@ impl Valkey {
         Ok(())
     }
 
-    /// Sets an epoch above all epochs that the node knows.
+    /// `CLUSTER BUMPEPOCH`: gives the node a new highest epoch, unless it already has the highest nonzero
+    /// epoch that it knows.
     pub(crate) fn bump_epoch(&mut self, on: &NodeId) {
         let node = self.get_mut(on);
         let highest = node.peers.values().map(|e| e.epoch).max().unwrap_or(0).max(node.current_epoch);
@@ -100,6 +103,7 @@ impl Valkey {
         }
     }
 
+    /// `CONFIG SET`. The value "nonsense" stands for any invalid value.
     pub(crate) fn config_set(&mut self, on: &NodeId, key: &str, value: &str) -> Result<(), Refusal> {
         let node = self.get_mut(on);
         if !node.config.contains_key(key) {

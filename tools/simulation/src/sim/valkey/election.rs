@@ -206,9 +206,9 @@ impl Valkey {
         }
     }
 
-    /// `CLUSTER FAILOVER` on a replica: the primary pauses writes, and the replica catches up and
-    /// requests votes, which are granted even though the primary has not failed. Without a majority,
-    /// the failover times out and nothing changes.
+    /// `CLUSTER FAILOVER` on a replica: the primary pauses writes, and the replica catches up and requests
+    /// votes, which are granted even though the primary has not failed. Without a majority, the failover
+    /// times out and nothing changes. Returns whether the replica was promoted.
     pub(crate) fn failover(&mut self, id: &NodeId, now: i64, rng: &mut StdRng) -> Result<bool, String> {
         let node = &self.nodes[id];
         let Some(primary) = node.replica_of.clone() else {
@@ -238,6 +238,8 @@ impl Valkey {
         Ok(true)
     }
 
+    /// Returns whether `voter` grants its vote. `claim` is the primary's slots and epoch as the candidate
+    /// knows them. With `forced`, the voter need not consider the primary failed.
     fn vote(
         &mut self,
         voter: &NodeId,

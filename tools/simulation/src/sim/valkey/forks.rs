@@ -43,13 +43,13 @@ impl Valkey {
         let delay = node.numeric_setting(SYNC_DELAY).cast_signed() * 1000 / TICK_MS;
         let has_compression_overhead =
             node.is_set(COMPRESSION, "yes") && COMPRESSION_OVERHEAD_SIZES.contains(&load.value_bytes);
-        let is_next =
+        let is_queued =
             |t: &&mut Migration| t.source == *id && t.state == MigrationState::Running && t.ends_at == QUEUED;
         let finish_tick = |size| now + ticks(load.copy_ms(size));
         let mut size = node.memory.data;
         if self.waiting_for(id).filter_map(|n| n.repl.waits_since).any(|since| now - since >= delay) {
             self.begin_full_sync(id, finish_tick(size), now);
-        } else if let Some(migration) = self.migrations.iter_mut().rev().find(is_next) {
+        } else if let Some(migration) = self.migrations.iter_mut().rev().find(is_queued) {
             size = node.bytes_in(&migration.slots, load);
             migration.ends_at = finish_tick(size);
         } else {
@@ -141,9 +141,9 @@ impl Valkey {
 }
 
 impl Node {
-    /// Records that `bytes` of a full sync have arrived, in addition to the node's existing keys.
-    /// Returns whether they can be stored: with `on-empty-db`, a non-empty node has to write them to a
-    /// file in its `dir`.
+    /// Records that `bytes` of a full sync have arrived, in addition to the node's existing keys. Returns
+    /// whether they can be stored. Unless `repl-diskless-load` is `swapdb`, a non-empty node must write them
+    /// to a file, which only works if its `dir` is `/dev/shm` and they fit there.
     fn receive(&mut self, bytes: u64) -> bool {
         self.repl.received = bytes;
         let needs_file = !self.data.is_empty() && !self.is_set(SYNC_LOAD, "swapdb");

@@ -13,8 +13,8 @@ use valkey_cluster_operator::model::{Memory, SLOTS, Slots, setting_values};
 use crate::sim::state::load::{Load, MIB};
 use crate::sim::valkey::{Node, Valkey};
 
-/// The memory-related settings in the `valkey.conf` of earlier operator releases, for simulating Pods that
-/// those created. Settings derived from the memory limit are the same as now, and so are not listed.
+/// The memory-related settings that earlier operator releases wrote to `valkey.conf`, used to simulate their
+/// Pods. Settings derived from the memory limit have not changed, and so are not listed.
 pub(crate) const EARLIER_SETTINGS: [(&str, &str); 8] = [
     (BUFFER_LIMITS, "replica 512mb 256mb 60"),
     (CLIENT_MEMORY, "0"),
@@ -86,7 +86,8 @@ impl fmt::Display for Footprint {
 }
 
 impl Valkey {
-    /// Returns the `INFO` fields that the fork guard reads.
+    /// Returns the `INFO` fields read by the fork guard, the operator task that throttles writes while a node
+    /// has forked.
     pub(crate) fn fork_sample(&self, node: &Node) -> ForkSample {
         let footprint = node.footprint();
         let parent_bytes = footprint.total() - footprint.copy_on_write - footprint.compression;
@@ -143,7 +144,7 @@ impl Node {
         }
     }
 
-    /// Returns the key count, including the counters and the load's keys. A node with an unreplicated
+    /// Returns the key count: one for each slot's counter, plus the load's keys. A node with an unreplicated
     /// write has at least one key.
     pub(crate) fn key_count(&self, load: Option<Load>) -> u64 {
         let keys = self.data.len() as u64 + load.map_or(0, |load| self.memory.data / load.value_bytes);

@@ -60,6 +60,7 @@ pub struct Entry {
     pub(crate) connected: bool,
     /// The number of consecutive ticks for which the peer has been unresponsive.
     pub(crate) silent_ticks: i64,
+    /// The tick at which the entry was created.
     pub(crate) since: i64,
     pub(crate) last_heard_at: i64,
     /// The slot owners that reported the node as failed, and when.
@@ -109,7 +110,7 @@ pub struct Replication {
     pub up: bool,
     /// The tick at which a running full sync ends.
     pub(crate) sync_until: Option<i64>,
-    /// Whether the primary has refused a partial sync.
+    /// Whether the current sync is a full sync, because the primary refused a partial one.
     pub(crate) is_full: bool,
     /// When the replica started waiting for its primary to fork for a full sync.
     pub(crate) waits_since: Option<i64>,
@@ -151,21 +152,25 @@ pub struct Node {
     pub(crate) open_slots: BTreeMap<u16, (bool, NodeId)>,
     pub(crate) epoch: u64,
     pub(crate) current_epoch: u64,
+    /// The epoch in which the node last voted.
     pub(crate) last_vote: u64,
     /// The peers in the node's `CLUSTER NODES`.
     pub peers: BTreeMap<NodeId, Entry>,
     /// Forgotten node IDs, each with the tick until which gossip cannot re-add it.
     pub(crate) banned: BTreeMap<NodeId, i64>,
+    /// Whether `cluster_state` is `ok`.
     pub(crate) state_ok: bool,
+    /// The last tick at which the node could not reach a majority of the slot owners.
     pub(crate) minority_at: i64,
     /// The node's settings, keyed by their `CONFIG GET` names.
     pub config: BTreeMap<String, String>,
+    /// Whether the node's replication user is enabled, so that replicas can sync from it.
     pub(crate) replication_enabled: bool,
     /// The output of `ACL LIST`.
     pub users: AclList,
     /// The password for the node's replication link.
     pub(crate) primary_password: String,
-    /// The clients' counters, keyed by slot.
+    /// The simulated data: one counter per slot, which clients increment.
     pub(crate) data: BTreeMap<u16, u64>,
     /// Number of writes to keys that were dropped. The replication offset includes them.
     pub(crate) dropped: u64,
@@ -192,12 +197,14 @@ pub struct Node {
     /// When the node's data became so stale that it needs a full sync.
     pub(crate) stale_since: Option<i64>,
     pub(crate) memory: MemoryUsage,
+    /// CPU and per-slot work statistics.
     pub(crate) counters: Counters,
     pub(crate) fork: Option<Fork>,
     /// The tick at which the script that is blocking the node finishes.
     pub(crate) script_until: Option<i64>,
     /// When the current `CLIENT PAUSE WRITE` expires, in milliseconds.
     pub(crate) paused_until_ms: i64,
+    /// The tick at which the replica will request votes.
     pub(crate) election_at: Option<i64>,
     /// The tick at which the process is scheduled to exit, and the cause.
     pub(crate) dies_at: Option<(i64, ExitCause)>,
@@ -276,6 +283,7 @@ pub struct Valkey {
     pub(crate) demand: Option<Demand>,
     /// A millisecond clock for the load, which needs a finer resolution than ticks.
     pub(crate) clock_ms: i64,
+    /// The number of node IDs generated so far.
     next: u64,
 }
 
@@ -288,7 +296,9 @@ pub(crate) struct Migration {
     pub source: NodeId,
     pub target: NodeId,
     pub slots: Slots,
+    /// The tick at which the migration completes, or `QUEUED` while it waits for a fork.
     pub ends_at: i64,
+    /// The tick at which `state` last changed.
     pub moved_at: i64,
     pub state: MigrationState,
     pub message: String,

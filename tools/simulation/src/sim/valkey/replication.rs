@@ -61,8 +61,8 @@ impl Valkey {
         let has_load = self.load.is_some();
         let source = self.get_mut(source);
         node.repl.partner = Some(source.id.clone());
-        // Runs without client load do not model the cost of a fork, so they can simplify: any node that has
-        // never synced, such as a shard's original primary, gets a full sync.
+        // Without a load, forks cost nothing, so simplify: a node that has never synced, such as a shard's
+        // original primary, gets a full sync, unless it has an unreplicated write.
         let may_partial_sync = node.repl.synced || has_load || node.stream.unreplicated_write != 0;
         if may_partial_sync && node.lineage == source.lineage && source.can_partial_sync(node) {
             node.repl.sync_until = Some(now);

@@ -227,7 +227,7 @@ impl Valkey {
         result
     }
 
-    /// Moves the counter of a slot, if the node has it.
+    /// Moves a slot's only simulated key, its counter, if `from` has it.
     fn move_key(&mut self, slot: u16, from: &NodeId, to: &NodeId) {
         if let Some(value) = self.get_mut(from).data.remove(&slot) {
             self.get_mut(to).data.insert(slot, value);
@@ -254,7 +254,8 @@ impl Valkey {
         Ok(())
     }
 
-    /// `CLUSTER SETSLOT`: applied first by the replicas, then by the node itself.
+    /// `CLUSTER SETSLOT`: applied first by the replicas, then by the node itself. `state` is `(true, target)`
+    /// for `MIGRATING`, `(false, source)` for `IMPORTING`, or `None` for `STABLE`.
     pub(crate) fn set_slot(&mut self, id: &NodeId, slot: u16, state: Option<&(bool, NodeId)>) {
         self.set_slot_on_replicas(id, slot, state);
         self.get_mut(id).set_open(slot, state);

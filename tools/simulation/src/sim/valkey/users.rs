@@ -53,6 +53,8 @@ impl World {
         }
     }
 
+    /// `ACL SETUSER`. Records the requested rules and the outcome in `applied`. The rule "+nonsense" stands
+    /// for any rule that the server rejects.
     pub(crate) fn set_user(
         &mut self,
         on: &NodeId,
@@ -105,9 +107,9 @@ impl World {
             users.keys().filter(|n| !n.starts_with('_') && *n != "default").cloned().collect()
         };
         let desired_users = &self.resource.desired.users;
-        let refused =
+        let has_invalid_rule =
             |name: &String| desired_users.get(name).is_some_and(|u| u.rules.iter().any(|r| r == "+nonsense"));
-        let missing = desired_users.keys().find(|n| !node.users.contains_key(*n) && !refused(n));
+        let missing = desired_users.keys().find(|n| !node.users.contains_key(*n) && !has_invalid_rule(n));
         let extra = names(&node.users).into_iter().find(|n| !desired_users.contains_key(n));
         missing.cloned().or(extra).map(|name| format!("{} has not the users of the spec: {name}", node.id))
     }

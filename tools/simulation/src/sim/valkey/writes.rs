@@ -10,8 +10,8 @@ use crate::sim::valkey::{Acknowledgement, Node, Valkey};
 /// Bytes of one write in the replication stream.
 const WRITE_BYTES: u64 = 50;
 
-/// Milliseconds beyond `min-replicas-max-lag` until Valkey stops counting a silent replica, at the latest.
-/// Both are measured from the replica's last acknowledgement.
+/// Valkey stops counting a silent replica at most this many milliseconds after its last acknowledgement has
+/// become older than `min-replicas-max-lag`.
 const LAG_NOTICED_MS: i64 = 1_900;
 
 impl Valkey {
@@ -27,13 +27,13 @@ impl Valkey {
                 primary.acknowledged.insert(replica, ack);
             }
         }
-        let is_closed = |primary: &Node, replica: &NodeId, ip| match self.nodes.get(replica) {
+        let would_notice_close = |primary: &Node, replica: &NodeId, ip| match self.nodes.get(replica) {
             Some(replica) if self.resets(&replica.worker, Some(&primary.worker)) => true,
             Some(replica) => self.can_reach(&primary.worker, Some(&replica.worker)) && !replica.is_blocked(),
             None => !self.powered_off_ips.contains(ip) && !self.partitioned.contains(&primary.worker),
         };
         let acks = self.nodes.values().flat_map(|n| n.acknowledged.iter().map(move |(id, ack)| (n, id, ack)));
-        let closed = acks.filter(|(primary, id, ack)| ack.at < now && is_closed(primary, id, &ack.ip));
+        let closed = acks.filter(|(primary, id, ack)| ack.at < now && would_notice_close(primary, id, &ack.ip));
         for (primary, replica) in closed.map(|(n, id, _)| (n.id.clone(), id.clone())).collect::<Vec<_>>() {
             self.get_mut(&primary).acknowledged.remove(&replica);
         }

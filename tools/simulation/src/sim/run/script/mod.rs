@@ -113,7 +113,7 @@ pub enum Action {
     Canary(Option<u16>),
     /// Sets the outcome of Pod resize requests on this worker.
     Resizes(u16, ResizeOutcome),
-    /// Sets whether changing the shard count or image drops all keys.
+    /// Sets `spec.purgeKeysOnRebalance`: whether changing the shard count or image drops all keys.
     Purge(bool),
     /// Sets `spec.failoverPolicy`.
     Failover(FailoverSettings),
@@ -231,8 +231,8 @@ pub enum Action {
     StartForeignNodes,
     /// Modifies the ConfigMap and two Pods' labels behind the operator's back.
     Drift,
-    /// Writes a certificate and a CA bundle to the spec's TLS Secret. The first CA signs the
-    /// certificate.
+    /// Writes the named certificate and CAs to the spec's TLS Secret. The first CA signs the certificate. The
+    /// name "spoilt" makes the Secret invalid, and "off" disables TLS.
     Certificate(String, Vec<String>),
     /// A backup or restore request, or a related fault.
     Transfer(TransferAction),
@@ -317,7 +317,7 @@ impl Action {
 pub enum When {
     /// At this tick.
     At(i64),
-    /// This many ticks after the API server accepted the latest rebalancing round's layout.
+    /// This many ticks after the latest rebalancing round began, by storing its slot layout in the status.
     Round(i64),
     /// Once the cluster has settled.
     Quiet,
@@ -330,7 +330,7 @@ pub struct Script {
     pub start: Start,
     /// The events, in order.
     pub events: Vec<(When, Action)>,
-    /// Whether processes are killed only if their shards survive it.
+    /// Whether to skip kills that a shard would not survive (`gentle` in a script).
     pub survivable_only: bool,
     /// The number of trailing cleanup events, which clear all faults. Shrinking never removes them.
     pub(crate) cleanup: usize,

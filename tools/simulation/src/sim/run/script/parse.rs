@@ -10,6 +10,7 @@ use super::{Action, Command, MEASURES, Script, TargetPod, TransferAction, When, 
 use crate::sim::kubernetes::ResizeOutcome;
 use crate::sim::state::start::Start;
 
+/// Parses a number, ignoring the `w` prefix of worker names such as `w2`. `what` names the value in errors.
 fn parse_number<T: FromStr>(text: Option<&str>, what: &str) -> Result<T, String> {
     let text = text.ok_or_else(|| format!("{what} is missing"))?;
     text.trim_start_matches('w').parse().map_err(|_| format!("{what}: not a number: {text:?}"))
@@ -31,6 +32,7 @@ impl FromStr for Script {
     }
 }
 
+/// Parses a script's first line. Returns the initial state and `Script::survivable_only`.
 fn parse_cluster_line(line: &str) -> Result<(Start, bool), String> {
     let mut words = line.split_whitespace();
     if words.next() != Some("cluster") {
