@@ -55,6 +55,7 @@ impl Mounts {
         Follow::from_annotation(&text.unwrap_or_default())
     }
 
+    /// Reads the Secret that is mounted in `folder`. `name` identifies it in error messages.
     pub(crate) fn secret<'a>(&self, folder: &str, name: &'a str) -> Secret<'a> {
         Secret { name, entries: self.files(folder) }
     }
@@ -92,6 +93,7 @@ impl Mounts {
         open_bucket(storage, &credentials)
     }
 
+    /// Reads the storage's Secret for this purpose; `None` if it uses none. Fails if it is missing or empty.
     fn secret_for<'a>(&self, storage: &'a Storage, purpose: SecretUse) -> Result<Option<Secret<'a>>> {
         let Some(required) = storage.secrets().into_iter().find(|required| required.purpose == purpose)
         else {

@@ -74,9 +74,9 @@ pub fn run_task(
             to_transfer_result(import(task, &access(RESTORE_USER)?, &server, following.as_ref(), progress))
         }
         Work::Journal { storage, interval_ms, .. } => {
-            let (mounts, storage, opened) = (mounts.clone(), storage.clone(), Mutex::new(None));
+            let (mounts, storage, cached_archive) = (mounts.clone(), storage.clone(), Mutex::new(None));
             let pod: Arc<dyn Environment> =
-                Arc::new(JournalPod { mounts, process, has_tls: task.tls, storage, opened });
+                Arc::new(JournalPod { mounts, process, has_tls: task.tls, storage, cached_archive });
             record_journal(task, &pod, Duration::from_millis((*interval_ms).into()), progress)?;
             Ok(TransferResult::Stopped)
         }
@@ -90,13 +90,14 @@ struct JournalPod {
     process: Arc<dyn Process>,
     has_tls: bool,
     storage: Storage,
-    opened: Mutex<Option<OpenArchive>>,
+    cached_archive: Mutex<Option<OpenArchive>>,
 }
 
 struct OpenArchive {
     archive: Arc<Archive>,
     /// The Secret contents that the archive was opened with.
     secrets: Vec<BTreeMap<String, Vec<u8>>>,
+    /// When `secrets` was last compared with the mounted files.
     compared_at: Instant,
 }
 
@@ -106,8 +107,8 @@ impl Environment for JournalPod {
     }
 
     fn archive(&self) -> Result<Arc<Archive>> {
-        let mut opened = locked(&self.opened);
-        if let Some(open) = opened.as_ref().filter(|open| open.compared_at.elapsed() < Duration::from_secs(1))
+        let mut cached_archive = locked(&self.cached_archive);
+        if let Some(open) = cached_archive.as_ref().filter(|open| open.compared_at.elapsed() < Duration::from_secs(1))
         {
             return Ok(Arc::clone(&open.archive));
         }
@@ -116,11 +117,11 @@ impl Environment for JournalPod {
             .iter()
             .map(|required| self.mounts.files(secret_directory(required.purpose)))
             .collect();
-        let archive = match opened.take().filter(|open| open.secrets == secrets) {
+        let archive = match cached_archive.take().filter(|open| open.secrets == secrets) {
             Some(unchanged) => unchanged.archive,
             None => Arc::new(self.mounts.archive(&self.storage)?),
         };
-        *opened = Some(OpenArchive { archive: Arc::clone(&archive), secrets, compared_at: Instant::now() });
+        *cached_archive = Some(OpenArchive { archive: Arc::clone(&archive), secrets, compared_at: Instant::now() });
         Ok(archive)
     }
 
@@ -139,6 +140,7 @@ fn to_transfer_result(load: Result<Loaded>) -> Result<TransferResult> {
 
 /// Returns the settings for connecting to members as a system user. Uses TLS if `tls` is set.
 fn members_access(mounts: &Mounts, user: &str, tls: Option<&dyn Process>) -> Result<Access> {
+    // The second argument stands in for the Secret's name in error messages.
     let users = mounts.secret(folders::ACCESS, "for the system users");
     let password = transfer_password(&users.text(REPLICATION_USER)?, &users.text(EXPORTER_USER)?);
     let tls = tls.map(|process| process.members_tls(mounts)).transpose()?;

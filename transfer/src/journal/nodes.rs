@@ -40,6 +40,7 @@ struct Node {
     state: State,
     /// The node ID from its last reply, or as listed by its peers.
     id: Option<NodeId>,
+    /// When this address last replied or appeared in a peer's `CLUSTER NODES`.
     listed_at: Instant,
 }
 
@@ -83,6 +84,8 @@ impl Nodes {
         self.poll_where(|id, _| id.is_some_and(|id| ids.contains(id)))
     }
 
+    /// Polls the connected nodes for which `is_due(id, poll_at)` holds, and records the addresses that they
+    /// list. Returns the primaries that replied.
     fn poll_where(&mut self, is_due: impl Fn(Option<&NodeId>, Instant) -> bool) -> Vec<ObservedPrimary> {
         let mut queried = Vec::new();
         for node in self.all.values_mut() {
@@ -130,6 +133,7 @@ impl Nodes {
         observations
     }
 
+    /// Drops expired addresses, and starts connecting to the nodes that have no open connection.
     fn dial(&mut self) {
         let now = Instant::now();
         self.all.retain(|_, node| {

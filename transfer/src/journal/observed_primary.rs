@@ -32,8 +32,8 @@ pub(super) struct Clients {
     pub(super) blocked: u64,
     /// The number of completed `WAITAOF` calls.
     pub(super) waitaof_calls: u64,
-    /// The number of `CLIENT KILL` calls. The operator makes one whenever it renews its fence, the
-    /// split-brain protection that keeps one client blocked in `WAIT`.
+    /// The number of `CLIENT KILL` calls. The operator's fence keeps one client blocked in `WAIT`, and each
+    /// renewal of the fence makes one such call.
     pub(super) kill_calls: u64,
 }
 
@@ -64,8 +64,8 @@ pub(super) fn read_reply(node: &mut Connection, storage: &Fingerprint) -> Result
     let settings = config_items.as_chunks::<2>().0.iter().cloned().map(<(_, _)>::from).collect();
     let incomplete = || Error::Interrupted("its reply is incomplete".to_owned());
     let myself = lines.iter().find(|line| line.has_flag(Flag::Myself)).ok_or_else(incomplete)?;
-    let others = lines.iter().filter(|line| !line.has_flag(Flag::Handshake));
-    let listed = others.filter_map(|line| Some((line.id.clone(), node_address(line, node)?))).collect();
+    let known_nodes = lines.iter().filter(|line| !line.has_flag(Flag::Handshake));
+    let listed = known_nodes.filter_map(|line| Some((line.id.clone(), node_address(line, node)?))).collect();
     let Replication::Primary { replicas, .. } = info.replication()? else {
         return Ok(Reply { id: myself.id.clone(), listed, observed: None });
     };

@@ -25,7 +25,7 @@ pub(super) struct Outbox {
     /// Pieces that are not in a segment yet, with their arrival times.
     queue: VecDeque<(Instant, Piece)>,
     queued_bytes: usize,
-    /// The next segment's ID, and the cumulative totals so far.
+    /// The next segment's ID, and the journal's total number of segments and bytes so far.
     next: Bookmark,
     /// The segment that is being stored.
     pub(super) upload: Option<Upload>,
@@ -37,11 +37,12 @@ pub(super) struct Upload {
     /// For each stream, the offset that may be acknowledged once this segment is stored.
     pub(super) confirmations: Confirmations,
     pub(super) closed_at: Instant,
-    /// Whether the journal had a gap that only a new backup can close when this segment was built. If so,
+    /// Whether, when this segment was built, the journal had a gap that only a new backup can close. If so,
     /// the segment records that gap.
     pub(super) needs_snapshot: bool,
     /// Arrival time of the segment's first write.
     first_write: Option<Instant>,
+    /// The bytes that this segment's data counts against the memory budget.
     memory: usize,
 }
 
@@ -81,6 +82,7 @@ impl Outbox {
         self.upload.as_ref().and_then(|upload| upload.first_write).or_else(|| self.first_queued_write())
     }
 
+    /// Returns the arrival time of the oldest write that is not in a segment yet.
     pub(super) fn first_queued_write(&self) -> Option<Instant> {
         self.queue.iter().find(|(_, piece)| piece.last_write > 0).map(|(arrived, _)| *arrived)
     }

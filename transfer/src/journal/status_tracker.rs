@@ -30,14 +30,14 @@ pub(super) struct StatusTracker {
     pub(super) backup_summary: Option<BackupSummary>,
     /// Why uploading the current segment failed.
     pub(super) upload_error: Option<String>,
-    /// Why a primary is not being followed, if known.
+    /// Why a primary's replication stream is not being read, if known.
     pub(super) follow_problem: Option<String>,
 }
 
 impl StatusTracker {
     /// Returns why a new backup is needed, if it is. A gap in the journal is only reported once a stored
-    /// segment records it. A backup's replay starts at the last stored segment, so an earlier backup would
-    /// still have to cross the gap.
+    /// segment records it. A replay starts at the last segment stored before its backup, so a backup taken
+    /// any sooner would still have the gap in its replay.
     pub(super) fn backup_reason(&self, recorder: &Recorder) -> Option<&'static str> {
         let (stored, backup_summary) = self.stored.as_ref().zip(self.backup_summary.as_ref())?;
         if stored.needs_snapshot && recorder.needs_snapshot() {
@@ -72,6 +72,8 @@ impl StatusTracker {
         };
         let has_base =
             self.stored.as_ref().is_some_and(|stored| !stored.needs_snapshot) && !windows.is_empty();
+        // The journal is whole if all slots are being recorded and can be restored. If it is not, the lag is
+        // the time since it was last complete, or else since this Pod started.
         let is_whole = has_base && recorder.is_whole();
         let lag_ms = if is_whole {
             outbox

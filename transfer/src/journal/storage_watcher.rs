@@ -16,7 +16,7 @@ use crate::error::Result;
 
 /// Interval for checking whether a poll is due.
 const TICK: Duration = Duration::from_millis(50);
-/// Initial poll interval when a change is expected. It grows the longer the wait lasts.
+/// Minimum poll interval. While a change is expected, the interval is 5% of the time waited so far.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Poll interval when no change is expected.
 const MAX_POLL_INTERVAL: Duration = Duration::from_mins(1);
@@ -52,6 +52,7 @@ struct PollSchedule {
 }
 
 impl PollSchedule {
+    /// Whether to poll now. If so, records the poll. `is_expected` means that a change is expected.
     fn is_due(&mut self, is_expected: bool) -> bool {
         let now = Instant::now();
         self.expected_since = is_expected.then(|| self.expected_since.unwrap_or(now));
@@ -108,6 +109,7 @@ impl StorageWatcher {
         }
     }
 
+    /// Reads the catalog if the backups differ from `known_backups`, and updates that list.
     fn look_for_backups(
         &self,
         archive: &Archive,
@@ -157,6 +159,7 @@ impl StorageWatcher {
         Ok(Some(Event::TookOver(journal.header_to_continue(&runs)?.map(Box::new))))
     }
 
+    /// Returns `Superseded` once a later Pod has stored a segment.
     fn look_for_successor(&self, archive: &Archive) -> Result<Option<Event>> {
         let journal = archive.cluster_journal(&self.cluster);
         for run in journal.runs()?.iter().filter(|run| **run > self.run) {

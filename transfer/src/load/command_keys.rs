@@ -95,6 +95,7 @@ impl<'a> CommandKeys<'a> {
     }
 }
 
+/// Parses one command's entry in a `COMMAND INFO` reply.
 fn parse_layout(info: &[Value]) -> KeyLayout {
     let [_, _, flags, Value::Number(first), Value::Number(last), Value::Number(step), rest @ ..] = info
     else {

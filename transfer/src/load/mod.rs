@@ -68,19 +68,19 @@ pub(crate) fn load_snapshot<R: BufRead, W: Write>(
             reader.read_value(&mut payload)?;
             key.database
         };
-        let [expiry, usage] = &mut number_buffers;
+        let [expiry, idle_or_frequency] = &mut number_buffers;
         // Clamp to 1, because 0 means no expiry. `RESTORE` skips keys that have already expired.
         let expiry = expiry.format(key.expires_ms.map_or(0, |ms| ms.max(1))).as_bytes();
         let mut args = vec![&b"RESTORE"[..], &key.name, expiry, &payload, b"ABSTTL"];
-        // Only a backup, which has no `screen`, may overwrite keys: the snapshots of a migrating slot's
-        // source and target can both contain a key. In RDB files and imports, a duplicate is an error that
-        // the node must report.
+        // Overwrite keys only when loading a backup (the only source without a `screen`, or key validator),
+        // because the snapshots of a migrating slot's source and target can both contain a key. In RDB files
+        // and imports, a duplicate is an error that the node must report.
         if selection.screen.is_none() {
             args.push(b"REPLACE");
         }
         match (key.idle_seconds, key.frequency) {
-            (Some(seconds), _) => args.extend([b"IDLETIME", usage.format(seconds).as_bytes()]),
-            (None, Some(counter)) => args.extend([b"FREQ", usage.format(counter).as_bytes()]),
+            (Some(seconds), _) => args.extend([b"IDLETIME", idle_or_frequency.format(seconds).as_bytes()]),
+            (None, Some(counter)) => args.extend([b"FREQ", idle_or_frequency.format(counter).as_bytes()]),
             (None, None) => {}
         }
         writer.send(slot, database, &args)?;

@@ -44,6 +44,7 @@ impl SourceModules {
         Ok(reason)
     }
 
+    /// Checks one node for the type `name`. `SCAN` serves as the probe, because it rejects an unknown `TYPE`.
     fn unsupported_reason_on(&self, node: &mut Connection, name: &str) -> Result<Option<String>> {
         node.send(&["SCAN", "0", "COUNT", "1", "TYPE", name])?;
         match node.receive()? {

@@ -78,7 +78,7 @@ impl<'a> Router<'a> {
         }
     }
 
-    /// Replays a write, given its keys.
+    /// Replays a write. `keys` is the result of `keys_of` for it.
     pub(crate) fn apply(
         &mut self,
         write: &Write<'_>,
@@ -139,6 +139,7 @@ impl<'a> Router<'a> {
         self.targets.delete_keys(self.selection.slots, database)
     }
 
+    /// Sends a command to the shard that owns `key`, or drops it if the key is not selected.
     fn send(&self, key: &[u8], args: &[&[u8]], writer: &mut Writer<'_>) -> Result<()> {
         match self.selection.destination_of(self.database, key) {
             Some((slot, database)) => writer.send(slot, database, args),

@@ -26,6 +26,7 @@ const MAX_EXAMPLES: usize = 200;
 pub(crate) struct KeyValidator<'a> {
     pub(crate) filter: &'a KeyFilter,
     modules: &'a SourceModules,
+    /// The number of keys that `filter` excluded.
     excluded: AtomicU64,
     /// The unloadable keys, grouped by reason.
     refused: Mutex<BTreeMap<String, RefusedKeys>>,

@@ -62,6 +62,7 @@ pub(crate) struct LoadedShard {
     id: NodeId,
     pub(crate) slots: Slots,
     keys: u64,
+    /// The number of keys evicted during the load.
     evicted: u64,
 }
 
@@ -114,8 +115,8 @@ impl<'a> Targets<'a> {
         })
     }
 
-    /// Rejects data that the nodes cannot hold. If a different slot layout would fit, flushes the nodes
-    /// so that the slots move without keys, and requests that layout.
+    /// Rejects data that the nodes cannot hold. If the data needs a different slot layout, returns it as
+    /// `Error::NeedsLayout`, after flushing the nodes so that the slots can move without keys.
     pub(crate) fn check(&self, task: &Task, requirements: &Requirements) -> Result<()> {
         match self.layout_for(task, requirements)? {
             None => Ok(()),
@@ -168,7 +169,8 @@ impl<'a> Targets<'a> {
         }
     }
 
-    /// Deletes the data from an earlier attempt, and waits until its memory is freed.
+    /// Deletes all keys, such as those from an earlier attempt, and with `libraries` also the function
+    /// libraries. Waits until the memory is freed and the replicas have caught up.
     pub(crate) fn flush_all(&self, libraries: bool) -> Result<()> {
         let emptied = self.on_each(|_, node| {
             // A previous Pod may still be writing from a worker that Kubernetes considers lost.
@@ -225,6 +227,7 @@ impl<'a> Targets<'a> {
 }
 
 impl Target {
+    /// Fails if writing to this primary was interrupted, or if its slots or config epoch have changed.
     fn check_unchanged(&self, node: &mut Connection) -> Result<()> {
         if let Some(why) = self.interruption.get() {
             return Err(Error::Interrupted(why.clone()));

@@ -27,6 +27,7 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(500);
 /// [`Targets::loaded_shards`]). Any other rejection is an error.
 pub(crate) struct Writer<'a> {
     pub(super) targets: &'a Targets<'a>,
+    /// One connection per target, in the order of `targets.all`. Each is opened on first use.
     pipes: Vec<Option<Pipeline>>,
     limits: Limits,
     is_import_source: bool,
@@ -115,6 +116,8 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
+    /// Runs `work` on a target's connection, unless that target was interrupted. A new interruption is
+    /// recorded on the target, and only returned as an error once all targets are interrupted.
     fn with_pipe(&mut self, index: usize, work: impl FnOnce(&mut Pipeline) -> Result<()>) -> Result<()> {
         let (Some(target), Some(pipe)) = (self.targets.all.get(index), self.pipes.get_mut(index)) else {
             return Err(Error::Refused("a key does not belong to any closed shard".to_owned()));
@@ -153,6 +156,7 @@ struct Pipeline {
     queued: Batch,
     /// The batch that is awaiting replies. It is kept so that an error can name its key.
     sent: Batch,
+    /// Bytes sent since the last wait for the replicas.
     unconfirmed: u64,
     /// The last large command, reported as a possible cause if the primary fails over.
     last_large_command: Option<String>,
@@ -247,6 +251,7 @@ impl Pipeline {
         Ok(())
     }
 
+    /// Sends the queued commands, and waits until the replicas have acknowledged them.
     fn confirm(&mut self) -> Result<()> {
         self.send_batch()?;
         self.read_replies()?;

@@ -182,6 +182,7 @@ impl Connection {
         let mut out = BufWriter::new(self.stream.get_mut());
         let written = commands.into_iter().try_for_each(|args| resp::write_command(&mut out, args));
         let written = written.and_then(|()| out.flush());
+        // Discard any unsent bytes. Simply dropping the `BufWriter` would try to write them again.
         drop(out.into_parts());
         written.map_err(|error| self.failure(error))
     }

@@ -43,7 +43,8 @@ pub(crate) fn read_full_resync(server: &mut Connection, timeout: Duration) -> Re
     }
 }
 
-/// Requests a partial resync from this position. Returns whether the server accepted it.
+/// Requests a partial resync from the position `after`. Returns whether the server accepted it, and updates
+/// `after.id` if the server reports a new replication ID. `psync` is the server's name for `PSYNC`.
 pub(crate) fn continue_stream(
     server: &mut Connection,
     psync: &str,
@@ -67,7 +68,7 @@ pub(crate) fn read_snapshot<W: Write, T>(
     copy: W,
     read: impl FnOnce(&mut Reader<&mut BufReader<Socket>, W>) -> Result<T>,
 ) -> Result<T> {
-    /// A server that writes the snapshot into a file first needs about a minute for each 5 GB.
+    /// Timeout for the snapshot to start. A server that saves it to disk first takes about a minute per 5 GB.
     const SAVE_TIMEOUT: Duration = Duration::from_hours(1);
     let header = next_line(server, SAVE_TIMEOUT)?;
     let eof_marker = header.strip_prefix("$EOF:").unwrap_or_default();

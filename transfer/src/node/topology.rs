@@ -70,8 +70,8 @@ pub(crate) fn find_shard_without_slots(viewer: &mut Connection, id: &NodeId) -> 
     }
 }
 
-/// Returns the address of a node listed by `viewer`. A node that has never met a peer does not know its
-/// own IP, so this falls back to the connection's address.
+/// Returns the address in a `CLUSTER NODES` line from `viewer`. A node that has never met a peer does not
+/// know its own IP, so the connection's address is used for its own line.
 pub(crate) fn node_address(line: &NodeLine, viewer: &Connection) -> Option<String> {
     let connected_port = viewer.address().rsplit(':').next().and_then(|port| port.parse().ok());
     match line.ip {

@@ -83,8 +83,10 @@ pub(super) fn read_file<T>(
     read_all().map_err(|error: Error| error.with_context(&file.path))
 }
 
-/// Recognises the archives that an RDB file is commonly packed in, by their magic numbers.
+/// Recognises common archive and compression formats by their magic numbers. Returns a description of the
+/// format for an error message.
 fn archive_kind(start: &[u8]) -> Option<&'static str> {
+    /// Each format's magic number offset, magic number and description.
     const FORMATS: [(usize, &[u8], &str); 7] = [
         (257, b"ustar", "a tar archive"),
         (0, b"PK\x03\x04", "a zip archive"),

@@ -90,6 +90,8 @@ fn load_named(shards: ClosedShards<'_>, sources: Sources<'_>, name: &str) -> Res
     Ok(Some(loaded))
 }
 
+/// Loads the latest backup and replays its journal, if any. With `may_be_foreign`, the backup may come from
+/// a cluster with a different namespace or name.
 fn load_latest(
     shards: ClosedShards<'_>,
     sources: Sources<'_>,
@@ -151,7 +153,7 @@ fn refill_from<'a>(shards: ClosedShards<'_>, sources: Sources<'a>, backup: &'a B
 }
 
 /// Loads the cluster's newest intact backup. Only falls back to an older backup on damage, because a
-/// missing key or an outage can be fixed without losing the newer data.
+/// missing encryption key or an outage can be fixed without losing the newer data.
 fn refill(shards: ClosedShards<'_>, sources: Sources<'_>) -> Result<Option<Loaded>> {
     let catalog = sources.catalog;
     let (cluster, candidates) =

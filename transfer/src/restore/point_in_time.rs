@@ -1,6 +1,6 @@
 //! Finds an intact backup and journal for a point in time, or else suggests the latest restorable time.
-//! Both must be checked, because a bucket that is a replica of another may still lack any of the newest
-//! objects.
+//! Both the backup and the journal are checked, because a bucket that is replicated from another may still
+//! lack any of the newest objects.
 
 use valkey_cluster_core::model::Moment;
 use valkey_cluster_core::model::transfer::BackupChoice;
@@ -34,8 +34,8 @@ impl<'a> Sources<'a> {
         })
     }
 
-    /// Like `read_at`, for one backup. If the journal has no timestamps around `time`, uses the start of
-    /// that period instead and returns a warning.
+    /// Like `read_at`, for one backup. If `time` falls in a period whose writes have no timestamps, uses the
+    /// start of that period instead and returns a warning.
     fn read_from<T>(
         self,
         backup: &'a Backup,

@@ -21,7 +21,7 @@ pub(super) struct LegReplayer<'a> {
     /// The stream offset of the next byte to replay.
     next: u64,
     /// A partial command that continues in the next chunk.
-    unfinished: Vec<u8>,
+    partial_command: Vec<u8>,
     /// The names of the keyless commands that were skipped.
     keyless: BTreeSet<String>,
 }
@@ -62,11 +62,11 @@ pub(super) fn replay(
 
 impl<'a> LegReplayer<'a> {
     pub(super) fn new(leg: &'a Leg, router: Router<'a>) -> Self {
-        Self { leg, router, next: leg.route.start(), unfinished: Vec::new(), keyless: BTreeSet::new() }
+        Self { leg, router, next: leg.route.start(), partial_command: Vec::new(), keyless: BTreeSet::new() }
     }
 
     fn has_ended(&self) -> bool {
-        self.next == self.leg.route.end() && self.unfinished.is_empty()
+        self.next == self.leg.route.end() && self.partial_command.is_empty()
     }
 
     /// Replays the part of a chunk that comes next on this leg's route.
@@ -87,19 +87,20 @@ impl<'a> LegReplayer<'a> {
         let mut rest = bytes.get(index(self.next)..index(until)).unwrap_or_default();
         // Complete the partial command from the previous chunk. Append in doubling steps to avoid
         // copying the whole chunk.
-        while !self.unfinished.is_empty() && !rest.is_empty() {
-            let mut input = std::mem::take(&mut self.unfinished);
+        while !self.partial_command.is_empty() && !rest.is_empty() {
+            let mut input = std::mem::take(&mut self.partial_command);
             let (appended, not_appended) = rest.split_at(rest.len().min(input.len().max(4096)));
             input.extend_from_slice(appended);
             let leftover = self.apply_all(&input, until - not_appended.len() as u64, targets, writer)?;
+            // If all leftover bytes came from this chunk, the partial command has been replayed.
             if leftover <= appended.len() {
                 rest = rest.get(appended.len() - leftover..).unwrap_or_default();
             } else {
-                (self.unfinished, rest) = (input, not_appended);
+                (self.partial_command, rest) = (input, not_appended);
             }
         }
         let leftover = self.apply_all(rest, until, targets, writer)?;
-        self.unfinished.extend_from_slice(rest.get(rest.len() - leftover..).unwrap_or_default());
+        self.partial_command.extend_from_slice(rest.get(rest.len() - leftover..).unwrap_or_default());
         self.next = until;
         Ok(())
     }
@@ -119,6 +120,7 @@ impl<'a> LegReplayer<'a> {
         {
             name.clear();
             name.extend(args.first().into_iter().flat_map(|arg| arg.iter().map(u8::to_ascii_uppercase)));
+            // Skip commands before the offset `since`, except `SELECT`, which later commands depend on.
             if end - rest.len() as u64 >= self.leg.since || name == b"SELECT" {
                 self.apply_command(&name, &args, targets, writer)?;
             }

@@ -22,7 +22,7 @@ use crate::node::Access;
 use crate::parallel::map_parallel;
 use crate::progress::Progress;
 
-/// The closed shards of a task, and the backups that can be loaded into them.
+/// A task's closed shards, and the archive to load them from.
 #[derive(Clone, Copy)]
 pub(super) struct ClosedShards<'a> {
     pub(super) task: &'a Task,
@@ -95,15 +95,17 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
+    /// Returns the snapshot files that have keys in these slots, or at which a replay of these slots starts.
     fn files_with(&self, slots: &Slots) -> Vec<&ShardFile> {
         let legs = self.scan.iter().flat_map(|scan| scan.replay.owners.iter().chain(&scan.replay.importers));
-        let replayed: Vec<usize> =
+        let replayed_shards: Vec<usize> =
             legs.filter(|leg| leg.slots.overlaps(slots)).filter_map(|leg| leg.route.shard).collect();
         let is_needed =
-            |file: &&ShardFile| file.slots_with_keys().overlaps(slots) || replayed.contains(&file.shard);
+            |file: &&ShardFile| file.slots_with_keys().overlaps(slots) || replayed_shards.contains(&file.shard);
         self.manifest.shards.iter().filter(is_needed).collect()
     }
 
+    /// Checks that the nodes have the version, settings, memory, slot layout and modules that the data needs.
     fn check_fit(&self) -> Result<()> {
         let files = self.files_with(&self.task.slots);
         let requirements = load_requirements(&files, self.scan, &self.task.slots)?;
@@ -165,7 +167,8 @@ impl Run<'_> {
     }
 
     /// Loads the snapshots for these legs, and then replays their writes. A leg is a set of slots together
-    /// with the ranges of the replication streams that contain their writes.
+    /// with the ranges of the replication streams that contain their writes. Returns the names of the
+    /// keyless commands that were skipped.
     fn load_legs(
         &self,
         targets: &Targets<'_>,
@@ -229,8 +232,8 @@ impl Run<'_> {
     /// Appends the backup's module settings to a rejection if they differ from the cluster's, because
     /// modules do not report which limit a value exceeds.
     fn with_module_settings(&self, error: Error) -> Error {
-        let differs = |(name, value): &(&String, &String)| self.task.module_limits.get(*name) != Some(value);
-        let settings = self.manifest.module_settings.iter().filter(differs);
+        let differs_from_cluster = |(name, value): &(&String, &String)| self.task.module_limits.get(*name) != Some(value);
+        let settings = self.manifest.module_settings.iter().filter(differs_from_cluster);
         let settings: Vec<String> = settings.map(|(name, value)| format!("{name}: {value}")).collect();
         if settings.is_empty() || !matches!(error, Error::Refused(_) | Error::UnknownKey(_)) {
             return error;

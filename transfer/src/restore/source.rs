@@ -41,11 +41,12 @@ pub(super) struct Sources<'a> {
 }
 
 impl<'a> Sources<'a> {
-    /// Opens this backup, or the previous one if only that can be replayed completely. This happens if
-    /// a snapshot came from a replica that was ahead of the next primary, so that the journal does not
-    /// continue from it.
+    /// Opens this backup, or the previous one if only that can be replayed completely. This happens if a
+    /// snapshot came from a replica with writes that a later failover discarded: the journal then does not
+    /// continue from that snapshot.
     pub(super) fn best_from(self, backup: &'a Backup, extent: Extent) -> Result<Source<'a>> {
         let source = self.open(backup, extent)?;
+        // `behind` holds the slots whose latest writes cannot be replayed from this backup.
         if !source.scan.as_ref().is_some_and(|scan| scan.damage.is_none() && !scan.replay.behind.is_empty()) {
             return Ok(source);
         }
@@ -98,12 +99,12 @@ impl<'a> Sources<'a> {
         let mut clusters: Vec<&ClusterKey> = allowed.iter().map(|backup| &backup.cluster).collect();
         clusters.sort();
         clusters.dedup();
-        let (mut matches_by_cluster, mut windows, mut unreadable) = (Vec::new(), Vec::new(), None);
+        let (mut matches_by_cluster, mut windows, mut unknown_key_error) = (Vec::new(), Vec::new(), None);
         for cluster in clusters {
             let mut cluster_windows = match self.archive.recovery_windows(self.catalog, cluster) {
                 Ok(cluster_windows) => cluster_windows,
                 Err(error @ Error::UnknownKey(_)) => {
-                    unreadable = Some(error);
+                    unknown_key_error = Some(error);
                     continue;
                 }
                 Err(error) => return Err(error),
@@ -133,7 +134,7 @@ impl<'a> Sources<'a> {
             )));
         }
         matches_by_cluster.pop().ok_or_else(|| {
-            unreadable.unwrap_or_else(|| self.outside_windows_error(&Span::union(windows), time, choice))
+            unknown_key_error.unwrap_or_else(|| self.outside_windows_error(&Span::union(windows), time, choice))
         })
     }
 
@@ -183,7 +184,8 @@ impl Source<'_> {
                 .map(|time| format!("the last segments before {} are missing", time.rfc_3339())))
     }
 
-    /// Returns an error message if this previously stored segment is needed but missing.
+    /// Returns an error message if the replay needs the segment `stored` but did not find it. That segment is
+    /// known to have been uploaded.
     pub(super) fn missing(&self, stored: &SegmentId) -> Option<String> {
         let (scan, start) = (self.scan.as_ref()?, self.manifest.journal.as_ref()?);
         let is_needed = self.extent == Extent::LastWrite && *stored > start.bookmark.segment;

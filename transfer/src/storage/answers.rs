@@ -24,6 +24,7 @@ struct ErrorBody {
     code: String,
     #[serde(rename = "Message", alias = "error_description")]
     message: String,
+    /// The actual error, if the body wraps it in an outer element, as AWS STS does.
     #[serde(rename = "Error")]
     inner: Option<Box<ErrorBody>>,
 }

@@ -85,7 +85,9 @@ pub(crate) fn open_bucket(storage: &Storage, credentials: &Credentials<'_>) -> R
 struct Client<'a> {
     options: ClientOptions,
     retry_policy: Arc<RetryPolicy>,
+    /// The directory within the bucket.
     path: &'a str,
+    /// Values to redact from error messages.
     secrets: Vec<String>,
 }
 
@@ -163,10 +165,10 @@ fn s3_builder(
     let pod_region = credentials.variable("AWS_REGION");
     // In China and GovCloud, default to the Pod's own region, because identities there cannot access
     // us-east-1.
-    let partition =
+    let isolated_region =
         pod_region.as_deref().filter(|region| region.starts_with("cn-") || region.starts_with("us-gov-"));
     let region =
-        validate_name("storage.s3.region", bucket.region.as_deref().or(partition).unwrap_or("us-east-1"))?;
+        validate_name("storage.s3.region", bucket.region.as_deref().or(isolated_region).unwrap_or("us-east-1"))?;
     let endpoint = bucket.endpoint.clone().unwrap_or_else(|| aws_service_url("s3", region));
     let mut url = parse_url("storage.s3.endpoint", &endpoint)?;
     if bucket.is_virtual_hosted {
@@ -199,7 +201,8 @@ fn s3_builder(
     })
 }
 
-/// Parses the encryption config key, because `object_store` does not export its type.
+/// Returns the config key for server-side encryption. It is parsed from its name, because `object_store`
+/// does not export its type.
 fn encryption_setting() -> Result<AmazonS3ConfigKey> {
     "aws_server_side_encryption"
         .parse()
@@ -211,7 +214,8 @@ fn aws_service_url(service: &str, region: &str) -> String {
     format!("https://{service}.{region}.{domain}")
 }
 
-/// Returns the settings for an access key, IAM roles for service accounts, or EKS Pod Identity.
+/// Returns the settings for an access key, IAM roles for service accounts, or EKS Pod Identity. Adds a
+/// web identity token to `secrets`, so that it is redacted from errors.
 fn s3_identity(
     credentials: &Credentials<'_>,
     pod_region: &str,

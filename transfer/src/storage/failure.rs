@@ -222,6 +222,7 @@ impl Failure {
                 )
             }
         };
+        // A 404 without a storage error code may come from a gateway while the storage is down.
         let is_from_gateway = self.is_missing_file() && !self.is_from_storage();
         if self.is_transient(false) || is_from_gateway {
             Error::Unreachable(description)

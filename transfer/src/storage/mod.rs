@@ -133,7 +133,7 @@ impl ObjectStorage {
     }
 
     /// Whether a file appears in its directory's listing. Used to confirm a 404 that has no storage error
-    /// code, because a gateway also returns those while the storage restarts. Trusting a false 404 for a
+    /// code, because a gateway may send one while the storage restarts. Trusting a false 404 for a
     /// manifest would get its backup deleted or skipped.
     fn is_listed(&self, path: &str) -> Result<bool> {
         let folder = path.rsplit_once('/').map(|(folder, _)| Path::from(folder));

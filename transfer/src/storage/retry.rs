@@ -50,7 +50,7 @@ impl RetryPolicy {
                 return Err(failure);
             }
             if began.elapsed() >= RETRY_TIMEOUT {
-                // Treat the storage as if it had never responded, so that the cleanup requests that follow
+                // Treat the storage as if it had never responded, so that later requests, such as cleanups,
                 // give up after `FIRST_CONTACT_TIMEOUT`.
                 self.0.store(false, Relaxed);
                 return Err(failure);

@@ -12,7 +12,8 @@ use crate::support::{
     fill_large, restore, valkey, wait_until, with_background,
 };
 
-/// Fault injection point: the first shard's snapshot has started, and most of it is still unread.
+/// Where to inject a fault: request number 1 for the first part of shard 0. That shard's snapshot has
+/// started by then, and most of it is still unread.
 const FIRST_PART: (usize, &str) = (1, "/0/000000.zst");
 
 /// Backs up two shards with replicas, runs `fault` in the middle, and restores the backup.
@@ -168,6 +169,7 @@ fn low_memory_throttles_writers_or_prevents_fork() {
     fill_large(&source);
     source.wait_until_ready();
     let (primary, replica, folder) = (&source.primaries[0], &source.replicas[0], Folder::new());
+    // Fake a memory limit of half the replica's current usage plus `headroom` bytes.
     let task = |headroom: u64| {
         let used = count(replica, "used_memory_rss").max(count(replica, "used_memory"));
         let memory = NodeMemory { limit: used / 2 + headroom, data: used, replica_buffer: 1 << 30 };

@@ -73,6 +73,7 @@ fn by_hand_flaky_vs_healthy_bucket() {
     let flaky = Bucket::start(move |_| {
         std::thread::sleep(Duration::from_millis(100));
         let percent = random.lock().unwrap().random_range(0..100);
+        // 1% of requests get a 503, and another 1% a connection reset.
         [Fault::error(503, "SlowDown"), Fault::Reset].into_iter().nth(percent)
     });
     println!("| data | transfer | seconds | seconds without faults | relative speed | peak memory |");
@@ -134,6 +135,7 @@ pub(crate) fn transfer_in_child(kind: &str, task: &Task, location: &str) -> (f64
     serde_json::from_str(&report).unwrap_or_else(|_| panic!("{report}"))
 }
 
+/// The child side of `transfer_in_child`. Runs the transfer and prints its measurements to stderr.
 fn transfer_and_report(request_json: &str) {
     let (kind, task, location): (String, Task, String) = serde_json::from_str(request_json).unwrap();
     let archive = if location.starts_with("http://") {
@@ -165,6 +167,7 @@ pub(crate) fn write_sets(shard: u16, keys: usize, size: usize, path: &Path) {
     }
 }
 
+/// Writes one `RESTORE` command to `path` for each key in the snapshot.
 fn write_restores(snapshot: &Path, path: &Path) {
     let mut reader = Reader::new(BufReader::new(File::open(snapshot).unwrap()), io::sink()).unwrap();
     let (mut out, mut payload) = (BufWriter::new(File::create(path).unwrap()), Vec::new());

@@ -53,6 +53,7 @@ fn survives_one_failure_per_request() {
     let (attempts, failures) = (Mutex::new(BTreeMap::new()), AtomicUsize::new(0));
     let bucket = Bucket::start(move |request| {
         let mut attempts = attempts.lock().unwrap();
+        // Alternate between failure and success for each method and URL.
         let has_failed = attempts.entry(format!("{} {}", request.method, request.url)).or_insert(false);
         *has_failed = !*has_failed;
         let faults = [
@@ -61,6 +62,7 @@ fn survives_one_failure_per_request() {
             Fault::Reply(502, "<html>".to_owned()),
             Fault::BrokenBody,
         ];
+        // Only use the last fault, `BrokenBody`, for downloads of snapshot parts.
         let fault_count = if request.is("GET", ".zst") { 4 } else { 3 };
         has_failed.then(|| faults[failures.fetch_add(1, SeqCst) % fault_count].clone())
     });
@@ -121,18 +123,18 @@ fn corrupt_upload_fails_and_keeps_older_backups() {
 #[test]
 fn uploads_send_checksum_unless_rejected() {
     let has_checksum = |request: &Request| request.headers.contains_key("x-amz-checksum-sha256");
-    let locked = Bucket::start(move |r| {
+    let requires_checksum = Bucket::start(move |r| {
         (r.method == "PUT" && !has_checksum(r)).then(|| Fault::error(400, "InvalidRequest"))
     });
-    assert_usable(&locked.archive());
+    assert_usable(&requires_checksum.archive());
     let rejections = Arc::new(AtomicUsize::new(0));
     let counter = Arc::clone(&rejections);
-    let simple = Bucket::start(move |request| {
+    let rejects_header = Bucket::start(move |request| {
         has_checksum(request)
             .then(|| counter.fetch_add(1, SeqCst))
             .map(|_| Fault::error(501, "NotImplemented"))
     });
-    let archive = simple.archive();
+    let archive = rejects_header.archive();
     assert_usable(&archive);
     assert_usable(&archive);
     assert_eq!(rejections.load(SeqCst), 1);

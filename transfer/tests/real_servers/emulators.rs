@@ -99,6 +99,7 @@ fn assert_round_trip(archive: &Archive) {
     let [source, target] = clusters([2, 1].map(|shards| Cluster::start(&valkey("9."), (shards, 0), "")));
     fill(&source);
     fill_large(&source);
+    // The number of backups that each report should list. Only two are kept.
     for listed in [1, 2, 2] {
         source.wait_for_forks();
         let report = back_up(&source.task(), archive, Shard).unwrap();

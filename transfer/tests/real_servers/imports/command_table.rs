@@ -22,6 +22,7 @@ fn variants_per_command() -> u64 {
     std::env::var("VARIANTS").map_or(6, |text| text.parse().unwrap())
 }
 
+/// The servers and state for sending command variants through an import.
 struct Trial<'a> {
     source: &'a Cluster,
     target: &'a Cluster,
@@ -140,7 +141,7 @@ impl Trial<'_> {
         true
     }
 
-    /// Asserts that the target matches the source, or else a real replica of it. Some consumer group
+    /// Asserts that the target matches either the source or the source's own replica. Some consumer group
     /// changes are not replicated, such as a new consumer that received no entries.
     fn assert_arrived(&mut self) {
         let actual = contents(self.target);
@@ -231,6 +232,8 @@ fn assert_subset(actual: &str, expected: &str) {
 #[ignore = "needs VALKEY_SERVERS and REDIS_8"]
 fn replays_or_rejects_all_redis_8_writes() {
     let [refused, without_effect] = try_all_commands(&redis(8), start_target("9.", (3, 0)));
+    // Redis 8 commands that may be rejected: those for data types that Valkey lacks, and those for which
+    // only some variants cannot be replayed.
     let types = "ardel ardelrange arinsert armset arring arseek arset vadd vrem vsetattr";
     let options = "bitop sort xadd xnack xtrim zinterstore zunionstore";
     assert_subset(&refused, &format!("{types} {options}"));

@@ -51,6 +51,8 @@ fn write_round(client: &mut Client, round: u64) {
     client.call_all(&["FUNCTION", "LOAD", "REPLACE", &library]);
 }
 
+/// Follows `source` under constant writes and two disconnects, and checks that the target ends up equal
+/// after a single full sync. `name` labels the printed timing.
 fn imports_under_writes(name: &str, source: Cluster, target: Cluster) {
     let [source, target] = clusters([source, target]);
     fill(&source);
@@ -138,6 +140,7 @@ fn survives_target_idle_timeout() {
     let stay_idle = |_: &Import| {
         source.client().run("INCR count");
         wait_until("the write is imported", || target.client().run("EXISTS count") == Value::Number(1));
+        // Wait until the target closes an idle connection, which shows that its `timeout` has elapsed.
         let mut idle = TcpStream::connect(target.primaries[0].addr()).unwrap();
         assert_eq!(idle.read(&mut [0]).unwrap(), 0);
         source.client().run("APPEND count 0");
@@ -183,6 +186,7 @@ fn restarts_after_failover_or_slot_migration() {
         wait_until("the write is imported", || target.client().run("EXISTS {b}later") == Value::Number(1));
         import.wait_until_following();
         let [from, to] = [first, second].map(|server| call(server, "CLUSTER MYID").text());
+        // Migrate slot 3300, which holds the keys `b` and `{b}later`.
         call(second, &format!("CLUSTER SETSLOT 3300 IMPORTING {from}"));
         call(first, &format!("CLUSTER SETSLOT 3300 MIGRATING {to}"));
         for key in ["b", "{b}later"] {

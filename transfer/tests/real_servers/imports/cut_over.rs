@@ -21,7 +21,7 @@ fn redis_and_target(replicas: u16) -> [Cluster; 2] {
     clusters([Cluster::standalone(&redis(7), replicas), start_target("9.", (1, 0))])
 }
 
-/// Runs `foreground` while a background writer pushes jobs.
+/// Runs `foreground` while a background client keeps appending to the list `jobs`.
 fn with_writer(source: &Cluster, foreground: impl FnOnce()) {
     let write = |keep_running: &dyn Fn() -> bool| {
         let mut client = source.client();
@@ -145,6 +145,7 @@ fn unresponsive_source_requires_forced_cutover() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS and REDIS_7"]
 fn lag_is_unknown_while_source_loads() {
+    // Loading takes 100 ms per key, and the server answers clients after each 1 KiB value.
     let slow_load_config =
         "key-load-delay 100000\nloading-process-events-interval-bytes 1024\nrdbcompression no";
     let [mut source, target] =

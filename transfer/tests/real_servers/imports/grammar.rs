@@ -16,6 +16,7 @@ pub(super) struct Command {
 /// Returns all commands that the server marks as writes.
 pub(super) fn write_commands(server: &mut Connection) -> Vec<Command> {
     let (table, mut commands) = (server.call(&["COMMAND"]).unwrap(), Vec::new());
+    // In each command's entry, item 0 is the name, item 2 the flags, and item 9 the subcommands.
     for info in table.items().iter().flat_map(|info| info.items()[9].items().iter().chain([info])) {
         if info.items()[2].texts().any(|flag| flag == b"write") {
             let name = info.items()[0].text().to_lowercase();
@@ -38,7 +39,8 @@ pub(super) struct Generator<'a> {
     pub(super) keys: &'a [String],
     /// Fixed values for arguments that cannot be random, keyed by argument name.
     pub(super) fixed_values: &'a [(&'a str, Vec<u8>)],
-    /// The item count declared by an argument such as `numkeys`.
+    /// The value last generated for an argument such as `numkeys`. Later repeatable arguments get this many
+    /// items.
     pub(super) declared_count: Option<usize>,
 }
 

@@ -8,7 +8,7 @@ use crate::support::{Cluster, assert_equal, assert_refused, clusters, contents, 
 #[test]
 #[ignore = "needs VALKEY_SERVERS and REDIS_8"]
 fn converts_redis_8_streams_and_expiring_fields() {
-    let [source, target, old] = clusters([
+    let [source, target, valkey_8] = clusters([
         Cluster::standalone(&redis(8), 0),
         start_target("9.", (2, 1)),
         start_target("8.1", (1, 0)),
@@ -19,8 +19,8 @@ fn converts_redis_8_streams_and_expiring_fields() {
         "XADD jobs IDMP producer first * a 1; HSET hash:once a 1; HEXPIRE hash:once 900 FIELDS 1 a;
          HPERSIST hash:once FIELDS 1 a",
     );
-    import_once(&old.task(), &imported).unwrap();
-    assert_equal(&old, &contents(&source));
+    import_once(&valkey_8.task(), &imported).unwrap();
+    assert_equal(&valkey_8, &contents(&source));
 
     client.run(
         "HSETEX cart EX 900 FIELDS 3 a -70000 -5 9223372036854775807 c 300; HSET cart d 1;
@@ -34,13 +34,14 @@ fn converts_redis_8_streams_and_expiring_fields() {
     };
     follow(&target.task(), &imported, copy).unwrap();
     assert_equal(&target, &contents(&source));
-    let refusal = import_once(&old.task(), &imported).unwrap_err().to_string();
+    let refusal = import_once(&valkey_8.task(), &imported).unwrap_err().to_string();
     assert!(refusal.contains("\"cart\"") && refusal.contains("\"hash:large\""), "{refusal}");
     assert!(
         refusal.ends_with("(a hash with expiring fields; set spec.image to Valkey 9.0 or newer)"),
         "{refusal}"
     );
 
+    // An entry released with `XNACK` must stay claimable on the target, even with a minimum idle time of 1 h.
     client.run("XNACK stream readers FAIL IDS 1 3-1");
     import_once(&target.task(), &imported).unwrap();
     let claimed = target.client().run("XAUTOCLAIM stream readers eve 3600000 0 JUSTID");

@@ -136,8 +136,8 @@ fn preserves_redis_7_consumer_group_lag() {
     assert_eq!(groups, client.run("XINFO GROUPS jobs"));
 }
 
-/// Starts a proxy that renames `PSYNC` to `OTHER`, and returns its address. `rename-command` does not
-/// work here, because the server would treat the renamed command as `SYNC`.
+/// Starts a proxy that rejects `PSYNC` but accepts it under the name `OTHER`, and returns its address.
+/// `rename-command` does not work here, because the server would treat the renamed command as `SYNC`.
 fn renaming_relay(server: SocketAddr) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();

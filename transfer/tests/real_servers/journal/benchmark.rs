@@ -36,6 +36,7 @@ fn archive_in(folder: &str) -> Archive {
 struct Process(Child);
 
 impl Process {
+    /// Starts the Pod, waits until it requests a base backup, and takes that backup.
     fn recording(cluster: &Cluster, folder: &str) -> Self {
         let mut command = Command::new(std::env::current_exe().unwrap());
         command
@@ -65,6 +66,7 @@ impl Drop for Process {
     }
 }
 
+/// Waits until the journal has stored all writes so far. The keys `b`, `c` and `a` map to shards 0, 1 and 2.
 fn wait_until_stored(cluster: &Cluster) {
     for (primary, key) in cluster.primaries.iter().zip(["b", "c", "a"]) {
         durable_increment(&mut connect(primary.addr()), key, "50000").expect("the write should be confirmed");
@@ -120,14 +122,14 @@ fn by_hand_journal_vs_replica_and_pipe() {
             replicated.client().run("INCR b; WAIT 2 0");
         }
         drop((pod, journaled, replicated));
-        let piped: f64 = (0..5).map(|_| pipe(&target)).sum();
+        let pipe_secs: f64 = (0..5).map(|_| pipe(&target)).sum();
         target.call_all("FLUSHALL SYNC");
         let (replayed, replay_peak) = transfer_in_child("restore", &target.task(), location);
         let (measured, baseline) = (median(measured), median(baselines));
         println!(
-            "| {writes} × {size} B | {measured:.2}, {baseline:.2}, {:.2} | {replayed:.2}, {piped:.2}, {:.2} ({replay_peak} MiB) | {} and {} MiB |",
+            "| {writes} × {size} B | {measured:.2}, {baseline:.2}, {:.2} | {replayed:.2}, {pipe_secs:.2}, {:.2} ({replay_peak} MiB) | {} and {} MiB |",
             baseline / measured,
-            piped / replayed,
+            pipe_secs / replayed,
             peaks[0],
             peaks[4]
         );

@@ -27,6 +27,7 @@ pub(super) fn durable_increment(node: &mut Connection, key: &str, limit_ms: &str
     (confirmed.items()[1] == Value::Number(1)).then_some(value)
 }
 
+/// Writes to the first shard's primary, and returns whether the journal confirms it within `limit_ms`.
 pub(super) fn is_confirmed(primary: &Server, limit_ms: &str) -> bool {
     durable_increment(&mut connect(primary.addr()), "{b}count", limit_ms).is_some()
 }
@@ -129,6 +130,7 @@ fn storage_outage_leaves_gap_until_next_backup() {
     is_down.store(true, SeqCst);
     assert!(!is_confirmed(&source.primaries[0], "300"));
     let value = "v".repeat(100_000);
+    // Write until the journal reader is disconnected, and then overflow the backlog so that it cannot resume.
     while count(&source.primaries[0], "connected_slaves") > 0 {
         source.client().call(&["SET", "{b}large", &value]);
     }
