@@ -44,7 +44,7 @@ impl Error {
     }
 
     /// Adds an upgrade hint to an `Interrupted` error if the server is newer than the RDB reader supports.
-    /// That is then the likely cause, but the server closes the connection without saying so.
+    /// The version mismatch is the likely cause, but the server closes the connection without giving a reason.
     pub(crate) fn with_version_hint(self, version: Option<Version>) -> Self {
         match (&self, version.and_then(unknown_release_warning)) {
             (Self::Interrupted(_), Some(warning)) => self.map_message(|why| format!("{why}; {warning}")),

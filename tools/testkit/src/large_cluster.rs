@@ -17,8 +17,8 @@ use valkey_cluster_core::plan::configuration::users::initial_acl_users;
 use crate::defaults;
 
 const NOW: i64 = 1_000_000;
-/// Number of separately allocated peer lists in a cluster with failed nodes, whose views differ while the
-/// news spreads.
+/// Number of separately allocated peer lists in a cluster with failed nodes. Their contents are identical, but
+/// they stand in for the differing views that real nodes have while news of a failure spreads.
 const PEER_LISTS: usize = 4;
 const WORKERS: u16 = 60;
 /// Number of members that join at once.
@@ -166,7 +166,8 @@ fn worker(n: u16) -> (WorkerName, Worker) {
     (worker.name.clone(), worker)
 }
 
-/// Returns a node ID of realistic length. The IDs sort in arbitrary order.
+/// Returns a node ID of realistic length. A hash prefix makes the IDs sort in arbitrary order, and the suffix
+/// encodes the shard and index.
 fn id(shard: Shard, index: u16) -> NodeId {
     let n = u32::from(shard.0) << 4 | u32::from(index);
     NodeId::new(format!("{:08x}{n:032x}", n.wrapping_mul(2_654_435_761)))
@@ -185,8 +186,8 @@ fn ip(shard: Shard, index: u16) -> IpAddr {
     IpAddr::V4(Ipv4Addr::from(0x0A00_0000 + (u32::from(shard.0) << 4) + u32::from(index)))
 }
 
-/// Returns a Pod. The copies of a shard are on three consecutive workers in three zones; the
-/// primaries alternate between the three.
+/// Returns a member's Pod. Each shard uses three consecutive workers, one per zone, and the primary's zone
+/// rotates from shard to shard.
 fn pod(shard: Shard, index: u16, revision: &str) -> Pod {
     Pod {
         worker: Some(WorkerName::new(format!("w{:03}", (3 * shard.0 + (shard.0 + index) % 3) % WORKERS))),
@@ -257,7 +258,7 @@ fn list_all_nodes(s: &mut Snapshot) {
     share_peer_lists(s, &lines, 1);
 }
 
-/// Allocates `lists` identical peer lists and shares them among the nodes round-robin.
+/// Allocates `lists` copies of the peer list `lines` and shares them among the nodes round-robin.
 fn share_peer_lists(s: &mut Snapshot, lines: &BTreeMap<NodeId, Peer>, lists: usize) {
     let lists: Vec<_> = (0..lists).map(|_| Arc::new(lines.clone())).collect();
     for (i, observed) in s.valkey.nodes.values_mut().enumerate() {

@@ -47,7 +47,7 @@ const FIELD_NAMES: [&str; 24] = [
 ];
 
 /// Generates an object from the schema. `choose(n)` returns a number below `n`; 0 always selects
-/// the smallest possible value.
+/// the simplest option, such as omitting a field.
 pub fn generate_object(schema: &Value, choose: &mut dyn FnMut(usize) -> usize) -> GeneratedObject {
     let mut generator = Generator { choose, has_arbitrary_content: false };
     let spec = schema.pointer("/properties/spec").map(|spec| generator.value(spec));
@@ -108,6 +108,7 @@ impl Generator<'_> {
         let required =
             |name: &str| schema["required"].as_array().is_some_and(|all| all.iter().any(|r| r == name));
         for (name, property) in schema["properties"].as_object().into_iter().flatten() {
+            // Choices 0 to 6 omit the field, 7 and 8 generate a value, and 9 sets it to null.
             let choice = if required(name) { 7 } else { (self.choose)(10) };
             match choice {
                 0..7 => {}

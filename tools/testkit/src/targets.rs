@@ -76,14 +76,15 @@ impl Target {
     }
 }
 
-/// The most that a converted RDB value may allocate, as a multiple of its size in the file. Three factors
-/// multiply: LZF decompression expands data up to 88 times, converting a packed field without an expiry
-/// time up to 3 times, and a growing `Vec` up to 2 times.
+/// Maximum allocation for a converted RDB value, as a multiple of its size in the file. LZF decompression
+/// expands data up to 88 times, converting a packed hash field that has no expiry time up to 3 times, and `Vec`
+/// growth up to 2 times.
 const MAX_GROWTH: usize = 88 * 3 * 2;
 
 /// Maximum length of a parse error, in bytes. Such errors are logged on every reconciliation.
 const MAX_ERROR_BYTES: usize = 1000;
 
+/// Returns the parsed value, or `None` after asserting that the error message is short enough to log.
 fn check_parsed<T>(outcome: Result<T, ValkeyError>) -> Option<T> {
     outcome.map_err(|error| assert!(error.to_string().len() < MAX_ERROR_BYTES, "{error}")).ok()
 }
@@ -170,6 +171,7 @@ fn slot_stats(text: &str) {
     }
 }
 
+/// Converts a word to a reply: an integer, nil or text.
 fn word(text: &str) -> Reply {
     match text.parse() {
         Ok(number) => Reply::Int(number),
@@ -350,6 +352,7 @@ fn segments(text: &str) {
             assert_eq!(scanned, split);
         }
     }
+    // Each leg is a set of slots, with the consecutive stream ranges (pieces) to replay for them.
     let legs = routes.replay(&Slots::all()).owners;
     assert_eq!(legs.iter().map(|leg| leg.slots.len()).sum::<u16>(), SLOTS);
     for pieces in legs.iter().map(|leg| &leg.route.pieces) {

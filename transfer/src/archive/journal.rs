@@ -1,12 +1,13 @@
 //! The storage layout of a cluster's journal: its recorded writes, split into files called segments.
 //!
 //! ```text
-//! journal/UID8/RUN/HUNDRED/SEQUENCE.seg
-//! journal/UID8/trims/RUN_SEQUENCE_TIME
+//! journal/<UID prefix>/<run>/<sequence divided by 100>/<sequence>.seg
+//! journal/<UID prefix>/trims/<run>_<sequence>_<time>
 //! ```
 //!
 //! A run is the series of segments written by one journal Pod. Segments are grouped into directories of
 //! 100, so that finding the last segment takes few requests, and old segments can be deleted in bulk.
+//! A trim is a marker file that records where the replay of a deleted backup started.
 
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::ops::{ControlFlow, RangeInclusive};
@@ -172,6 +173,7 @@ impl Journal<'_> {
         self.check_name(id, &header).map(|()| header)
     }
 
+    /// Fails if the header belongs to a different segment than the file name says.
     fn check_name(&self, id: &SegmentId, header: &Header) -> Result<()> {
         let actual = &header.bookmark.segment;
         if actual == id {
@@ -269,8 +271,7 @@ impl Journal<'_> {
         })
     }
 
-    /// Returns the trim markers. Each is the position at which a since-deleted backup's replay started, so
-    /// the segments after it may have been deleted too.
+    /// Returns the trim markers. Segments after a marker may have been deleted along with its backup.
     pub(crate) fn trims(&self) -> Result<Vec<Bookmark>> {
         let files = self.archive.storage.list(&format!("{}/trims", self.root))?.files;
         Ok(files.iter().filter_map(|name| parse_trim(name)).collect())
@@ -284,7 +285,8 @@ impl Journal<'_> {
         format!("{}/trims/{}_{}_{}", self.root, segment.run, segment.sequence, at.0)
     }
 
-    /// Deletes the directories that contain no needed segments, oldest first.
+    /// Deletes the directories that contain no needed segments, oldest first. Then deletes the trim markers that
+    /// no retained backup precedes.
     pub(crate) fn delete_all_but(&self, needed: &NeededSegments) -> Result<()> {
         let storage = &self.archive.storage;
         for run in self.runs()? {

@@ -38,8 +38,8 @@ pub struct Manifest {
     /// early releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lineage: Option<Lineage>,
-    /// What was learned about the directory's other backups after they were made. Their manifests are
-    /// immutable, so each new manifest carries these facts forward.
+    /// Facts about the directory's other backups that only became known after their manifests were written.
+    /// Manifests are immutable, so each new one carries these facts forward.
     #[serde(default)]
     pub ledger: Ledger,
     /// The journal position at which replay starts, if the cluster had a journal.
@@ -174,6 +174,7 @@ impl Manifest {
         self.shards.iter().map(snapshot).collect()
     }
 
+    /// Returns each shard's slots and key count, and each slot's size, for detecting data loss between backups.
     pub(crate) fn contents(&self) -> Contents {
         let sizes = self.shards.iter().flat_map(|file| {
             file.slots_with_keys().iter().zip(file.slot_bytes.iter().copied()).collect::<Vec<_>>()

@@ -46,7 +46,7 @@ pub struct Archive {
     pub folder: String,
     /// The encryption keys, or `None` if new backups are unencrypted.
     pub keys: Option<Keys>,
-    /// The Pod's memory limit in bytes, which determines how many parts are in flight.
+    /// The Pod's memory limit in bytes. It bounds how many files are uploaded or downloaded at once.
     pub memory_limit: u64,
 }
 
@@ -102,7 +102,8 @@ impl Archive {
         Ok(Catalog::new(backups, ledger.into_inner().unwrap_or_else(PoisonError::into_inner), unreadable))
     }
 
-    /// Prepares to write a shard's snapshot, deleting any parts from an earlier attempt.
+    /// Prepares to write a shard's snapshot as a series of files (parts), deleting any from an earlier attempt.
+    /// `window` limits the number of concurrent uploads.
     pub(crate) fn create_parts<'a>(
         &'a self,
         name: &'a str,

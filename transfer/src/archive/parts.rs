@@ -123,6 +123,7 @@ impl<'a> Parts<'a> {
         std::thread::scope(|scope| {
             for plain in parts {
                 let number = stored.parts;
+                // Once the window is full, wait for one upload to finish before starting another.
                 if number >= self.window.0 {
                     results.iter().next().transpose()?;
                 }
@@ -210,8 +211,8 @@ impl<'a> Parts<'a> {
         Error::Damaged(format!("{} is damaged", self.part_path(number)))
     }
 
-    /// Streams the snapshot to `read`. Alternates between two buffers, because allocating a buffer per
-    /// part makes the allocator retain ever more memory.
+    /// Streams the snapshot to `read`. Alternates between two buffers, because allocating one per part
+    /// makes the process's memory usage grow steadily.
     pub(crate) fn load<T>(&self, read: impl FnOnce(PartReader) -> Result<T>) -> Result<T> {
         let ((sender, receiver), (recycler, buffers)) = (sync_channel(0), channel());
         std::thread::scope(|scope| {

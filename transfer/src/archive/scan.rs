@@ -27,8 +27,8 @@ pub(crate) struct Scan {
     pub(crate) peak_memory: PeakMemory,
     /// Why the scan stopped early, if the next segment is missing or damaged.
     pub(crate) damage: Option<String>,
-    /// The highest count of segments written so far that any scanned header reports. It is a maximum
-    /// because two journal Pods can briefly overlap and repeat a few counts.
+    /// The highest running total of segments (`bookmark.segments`) in any scanned header. The last header's
+    /// total may be lower, because two journal Pods can briefly overlap and count independently.
     highest_count: u64,
 }
 
@@ -80,6 +80,7 @@ impl Archive {
     ) -> Result<Scan> {
         progress.begin(TransferPhase::Verifying, 0);
         let (journal, first) = (self.cluster_journal(&manifest.cluster), &start.bookmark.segment);
+        // Stop at the next trim marker: the start of a deleted backup, after which segments may be gone.
         let needed = NeededSegments { starts: Vec::new(), trims: journal.trims()? };
         let segment_ranges =
             journal.segment_ranges(first, needed.end_after(first).map(|trim| &trim.segment))?;

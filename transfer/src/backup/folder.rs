@@ -9,7 +9,7 @@ use valkey_cluster_core::model::transfer::{BackedUp, Retention, Task};
 use crate::archive::{Archive, BackupName, Manifest};
 use crate::error::Result;
 
-/// How many backups the status lists. Their entries have to fit into a termination message.
+/// Maximum number of backups that the status lists. They must fit into the Pod's termination message.
 const MAX_LISTED_BACKUPS: usize = 20;
 /// How far in the future a backup name's timestamp may be before it is reported, in milliseconds.
 const MAX_FUTURE_MS: i64 = 3_600_000;
@@ -87,6 +87,8 @@ impl<'a> Folder<'a> {
         let mut trims = if has_journal { journal.trims()? } else { Vec::new() };
         for name in self.catalog.expired(cluster, self.retention, self.now) {
             let start = self.catalog.find(&name).and_then(|backup| backup.journal.clone());
+            // If an older, retained backup's replay passes this backup's start, end it there with a trim marker, so
+            // that later segments can be deleted. Backups that the journal requested (`is_extra`) leave no marker.
             if let Some(start) = start.filter(|start| !start.is_extra)
                 && self.catalog.needed_segments(cluster, trims.clone()).needs_trim_at(&start.bookmark.segment)
             {
@@ -102,10 +104,11 @@ impl<'a> Folder<'a> {
         Ok(())
     }
 
-    /// Whether it is known which journal segments are still needed, so that the rest can be deleted. It is
-    /// not if one of this cluster's backups is unreadable, because that might need any segment. Nor is it
-    /// if the journal is enabled and the newest backup has no journal position, because pruning could then
-    /// delete the segment that the journal resumes from.
+    /// Whether it is safe to delete the journal segments that no backup in the catalog needs.
+    ///
+    /// It is unsafe if one of this cluster's backups is unreadable, because that backup might need any segment.
+    /// It is also unsafe if the journal is enabled but the newest backup has no journal position, because the
+    /// segment that the journal resumes from could be deleted.
     fn knows_needed_segments(&self) -> bool {
         let cluster = &self.task.cluster;
         let is_own =
@@ -139,6 +142,7 @@ impl<'a> Folder<'a> {
         ))
     }
 
+    /// Returns a warning if the last backup name's timestamp is too far in the future.
     fn name_from_future(&self) -> Option<String> {
         let names = self.archive.names().ok()?;
         let current_time = self.now.pod.min(self.now.storage);

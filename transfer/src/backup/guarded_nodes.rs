@@ -38,13 +38,14 @@ pub(super) struct GuardedNodes {
     /// The dead man's switch: a connection with queued commands that abort the fork after a countdown, in
     /// case this process hangs. Dropping it closes the connection, which disarms it.
     dead_man_switch: Option<Connection>,
+    /// The commands to queue on the dead man's switch.
     switch_commands: Pipeline,
     access: Access,
     guard: ForkGuard,
     /// Whether the nodes have a memory limit. Only then do they hold back a full sync until a fork guard
     /// allows it.
     has_memory_limit: bool,
-    /// Whether the snapshot was requested.
+    /// Whether this backup has asked the node to fork, so that a running fork is its own.
     is_requested: bool,
     /// Whether the primary has a full sync or slot migration in progress or pending.
     has_competing_fork: bool,
@@ -75,8 +76,9 @@ impl GuardedNodes {
             copy: size,
             cautious: false,
         };
-        let order = GuardRequest { limits, sync: SyncPermission::AllowOne { excluded: BTreeSet::new() } };
+        let request = GuardRequest { limits, sync: SyncPermission::AllowOne { excluded: BTreeSet::new() } };
         let user = access.login.as_ref().map_or("default", |login| &login.user);
+        // Replicas reject `WAIT`, so their dead man's switch counts down by blocking on a key in the shard.
         let key = if replica.is_some() { switch_key_in(slots) } else { None };
         let mut this = Self {
             primary,
@@ -85,7 +87,7 @@ impl GuardedNodes {
             dead_man_switch: None,
             switch_commands: guard_commands::backup_switch(user, key.as_deref()),
             access: access.clone(),
-            guard: ForkGuard::new(Owner::Backup, order, false),
+            guard: ForkGuard::new(Owner::Backup, request, false),
             has_memory_limit: memory.is_some(),
             is_requested: false,
             has_competing_fork: false,
@@ -180,8 +182,8 @@ impl GuardedNodes {
     }
 
     fn apply_action(&mut self, action: Action) -> Result<()> {
-        // The operator owns the pause while it guards a fork of the primary, so the backup lets its own
-        // pause expire instead of lifting it.
+        // While the operator guards a competing fork on the primary, lifting the write pause would also lift
+        // the operator's. The backup lets its own pause expire instead.
         let operator_owns_pause = self.has_competing_fork && self.has_memory_limit;
         match action {
             Action::Sleep(ms) => sleep(Duration::from_millis(ms)),
@@ -214,6 +216,7 @@ impl GuardedNodes {
         drop(self.stream.shutdown(Shutdown::Both));
     }
 
+    /// Returns the node that forks.
     fn source(&mut self) -> &mut Connection {
         self.replica.as_mut().unwrap_or(&mut self.primary)
     }
@@ -233,7 +236,7 @@ impl Drop for GuardedNodes {
     }
 }
 
-/// Sends commands in a pipeline. Only the last command has to succeed.
+/// Sends the commands in `burst` as one pipeline. Only the last command has to succeed.
 fn send(node: &mut Connection, burst: &Pipeline) -> Result<()> {
     node.send_all(burst.iter().map(Vec::as_slice))?;
     for _ in 1..burst.len() {

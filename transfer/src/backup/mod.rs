@@ -157,7 +157,7 @@ impl Run<'_> {
     }
 
     /// Connects to a shard's current nodes. Its slots must be unchanged since the survey, or the
-    /// snapshots would not fit together.
+    /// snapshots would not cover each slot exactly once.
     fn open_current_nodes(&self, surveyed: &SurveyedShard) -> Result<Source> {
         let slots = &surveyed.nodes.slots;
         match &find_shards(&self.task.seeds, self.access, slots)?[..] {
@@ -193,6 +193,7 @@ impl Run<'_> {
             Ok(((), stored)) => Ok(ShardFile { shard, stored, ..file }),
             Err(error) => {
                 self.progress.remove_keys(file.keys);
+                // A failing guard closes the connection, so its error is the real cause of an interruption.
                 let cause = if matches!(error, Error::Interrupted(_)) { guard_result.err() } else { None };
                 let error = match cause
                     .unwrap_or_else(|| error.with_version_hint(file.server_version.parse().ok()))

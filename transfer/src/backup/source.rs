@@ -45,8 +45,8 @@ impl Source {
     /// and slot migrations, and its fork delays clients.
     ///
     /// Skips replicas that lack a module, because they appear in sync but have none of that module's keys.
-    /// Also uses the primary if all of the shard's slots are migrating, because guarding a replica's fork
-    /// requires blocking on a key in a slot that is not.
+    /// Also uses the primary if all of the shard's slots are migrating. On a replica, the timer that aborts the
+    /// fork if this process hangs is a blocking command, which needs a key in a slot that is not migrating.
     pub(super) fn open(shard: SurveyedShard, access: &Access, memory: Option<NodeMemory>) -> Result<Self> {
         let mut primary = Connection::open(&shard.nodes.primary, access)?;
         check_slots(&mut primary, &shard)?;

@@ -16,8 +16,8 @@ use crate::load::Targets;
 
 /// How long a stream may make no progress before the comparison stops waiting for it.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// Replaces `STALL_TIMEOUT` if the source is unresponsive. It is shorter because the stream then only has
-/// to apply the writes that it has already received.
+/// Used instead of `STALL_TIMEOUT` if the source is unresponsive. It is shorter because the stream then only
+/// has to apply the writes that it has already received.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 /// Interval for checking whether the streams have caught up.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -143,8 +143,8 @@ impl<'a> CutOver<'a> {
             .then_some(Verdict::Undecided)
     }
 
-    /// Whether a recent write was made after the cutover request. Earlier writes do not count, even if
-    /// they arrive late.
+    /// Whether a write seen within `idle_time` was made after the cutover request. This compares offsets, so
+    /// earlier writes do not count even if they arrive late.
     fn has_write_since_request(&self) -> bool {
         self.stream_states.iter().zip(&self.offset_at_request).any(|(stream_state, offset_at_request)| {
             let (offset, seen_at) = stream_state.last_write();

@@ -65,10 +65,12 @@ impl StreamState {
         self.hold_offset.store(offset, SeqCst);
     }
 
+    /// Resumes a stream that `hold_at` has paused.
     pub(super) fn release(&self) {
         self.hold_at(u64::MAX);
     }
 
+    /// Whether a stream that has reached `offset` must pause.
     pub(super) fn is_held_at(&self, offset: u64) -> bool {
         offset >= self.hold_offset.load(SeqCst)
     }

@@ -42,8 +42,8 @@ use crate::progress::Progress;
 
 /// Timeout for a source to fork. It may have to wait for another child process first.
 const FORK_TIMEOUT: Duration = Duration::from_mins(10);
-/// An attempt that has followed the source for this long resets the retry count, because an import may
-/// run for days.
+/// If an attempt follows the source for this long before it is interrupted, the retry count is reset.
+/// Otherwise occasional interruptions would fail an import that runs for days.
 const RETRY_RESET_AFTER: Duration = Duration::from_mins(1);
 
 /// A connection to a source that has forked, and the snapshot's replication position.
@@ -94,8 +94,8 @@ fn attempt(
             "Valkey {version} cannot follow a server; set spec.image to 8.1 or newer, or spec.restore.server.follow to false"
         )));
     }
-    // Following supports only one database. Validation rejects several only while `follow` is true, but an
-    // import that started in follow mode stays in it after `follow` is turned off.
+    // Follow mode supports only one database. Spec validation enforces that only while `follow` is true, but
+    // an import stays in follow mode after `follow` is turned off, so check again here.
     if following.is_some() && sources.filter.databases.len() > 1 {
         let why = "an import that has followed its source supports only one database; list one in \
              spec.restore.sourceDatabases, or recreate the cluster without follow";
@@ -169,8 +169,8 @@ fn open_links(sources: &Sources<'_>, is_following: bool) -> Result<Vec<Link>> {
     sources.check_unchanged().map(|_| links)
 }
 
-/// Loads one source's snapshot. In follow mode, which is when `findings` is set, then replays the source's
-/// writes until the stream is stopped.
+/// Loads one source's snapshot. In follow mode (`findings` is `Some`), it then replays the source's writes
+/// until the stream is stopped.
 fn run_stream(
     Supervisor { sources, targets, screen, progress, .. }: Supervisor<'_>,
     (source, stream_state, (mut link, position)): (&Source, &StreamState, Link),
@@ -180,7 +180,7 @@ fn run_stream(
     stream_state.remember_link(&link)?;
     let selection = Selection {
         slots: &source.slots,
-        // All primaries of a cluster have the same libraries.
+        // All primaries have the same function libraries, so only load them from the owner of slot 0.
         libraries: source.slots.contains(0),
         modules: &sources.modules,
         protected_keys: None,

@@ -24,7 +24,9 @@ pub(super) struct Replayer<'a> {
     pub(super) router: Router<'a>,
     /// The source's command metadata. Only queried for commands that the targets do not know.
     pub(super) source_commands: CommandKeys<'a>,
+    /// Counts the writes that would not work if the application sent them to the cluster.
     pub(super) readiness: ReadinessCounter<'a>,
+    /// The stream consumer groups whose read counters must be corrected after the replay.
     pub(super) groups: GroupCounters,
     /// Whether a cutover is waiting for the writers to stop.
     pub(super) is_cutting_over: &'a AtomicBool,
@@ -131,11 +133,13 @@ impl Replayer<'_> {
         Err(self.router.unknown_command(name).map_message(|why| format!("{why}; {remedy}")))
     }
 
-    /// Restarts the import from a new snapshot if a command moves keys in a way that cannot be
-    /// replayed.
+    /// Returns `Interrupted`, which restarts the import from a new snapshot, if a command moves imported keys
+    /// between databases or nodes in a way that cannot be replayed.
     fn check_databases(&self, name: &[u8], args: &[&[u8]]) -> Result<()> {
         let (selection, selected) = (&self.router.selection, Some(self.router.database));
+        // Without a database filter, each database has the same number on the source and the target.
         let keeps_numbers = selection.screen.is_none_or(|screen| screen.filter.databases.is_empty());
+        // `first` and `second` are the source databases that the command touches.
         let (first, second, can_replay) = match (name, args) {
             (b"RESTORE-ASKING", _) => (selected, selected, false),
             (b"SWAPDB", [_, first, second]) => (parse_number(first), parse_number(second), false),
@@ -149,9 +153,9 @@ impl Replayer<'_> {
             }
             _ => return Ok(()),
         };
-        let is_loaded =
+        let is_imported =
             |database: Option<u64>| database.is_none_or(|number| selection.target_of(number).is_some());
-        if can_replay || !(is_loaded(first) || is_loaded(second)) {
+        if can_replay || !(is_imported(first) || is_imported(second)) {
             return Ok(());
         }
         Err(Error::Interrupted(format!("the source ran {}, which cannot be replayed", name.escape_ascii())))

@@ -153,7 +153,7 @@ impl<'a> Sampler<'a> {
         Ok(())
     }
 
-    /// Compares a key with its copy in this database; `None` if the source no longer has it.
+    /// Compares a source key with its copy in the target `database`. Returns `None` if the source no longer has it.
     fn is_equal(&mut self, server: &mut Connection, key: &[u8], database: u64) -> Result<Option<bool>> {
         let kind = server.call(&[b"TYPE", key])?.text();
         if kind == "none" {
@@ -175,8 +175,8 @@ impl<'a> Sampler<'a> {
     }
 }
 
-/// Selects a database. Ignores a rejection for database 0, because a read-only user may lack permission
-/// to run `SELECT`.
+/// Selects a database. A read-only user may lack permission to run `SELECT`, so a rejection is ignored for
+/// database 0, which is the default.
 fn select(server: &mut Connection, database: u64) -> Result<()> {
     match server.call(&["SELECT", &database.to_string()]) {
         Err(Error::Refused(_)) if database == 0 => Ok(()),

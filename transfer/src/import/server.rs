@@ -72,6 +72,7 @@ impl<'a> Sentinel<'a> {
     }
 }
 
+/// Returns the Sentinel's name for the primary to import: `requested`, or else the only one that it monitors.
 fn choose_name(sentinel: &mut Connection, requested: Option<&str>) -> Result<String> {
     let masters = sentinel.call(&["SENTINEL", "MASTERS"])?;
     let names: Vec<String> =

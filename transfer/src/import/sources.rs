@@ -67,8 +67,8 @@ impl<'a> Sources<'a> {
         this.check_unchanged().map(|_| this)
     }
 
-    /// Returns the source if it is a standalone server without Sentinel, where nothing reports a
-    /// failover.
+    /// Returns the source if it is a standalone server without Sentinel. Nothing reports the failover of such a
+    /// server.
     pub(super) fn sole_standalone(&self) -> Option<&Source> {
         self.all.first().filter(|source| source.shard.is_none() && self.sentinel.is_none())
     }
@@ -142,11 +142,12 @@ fn check_shard(shard: &ShardNodes, access: &Access) -> Result<()> {
             Err(error) => Err(error),
         };
     }
-    let owners_per_replica = shard
+    // The primary is unavailable, so ask the first replica that replies who owns the shard's slots now.
+    let reported_owners = shard
         .replicas
         .iter()
         .find_map(|replica| shards_listed_by(&mut connect_if_serving(replica)?, &shard.slots).ok());
-    if owners_per_replica.is_some_and(|owners| owners.iter().any(|owner| owner.id != shard.id)) {
+    if reported_owners.is_some_and(|owners| owners.iter().any(|owner| owner.id != shard.id)) {
         return Err(failed_over());
     }
     Ok(())

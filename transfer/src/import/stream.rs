@@ -99,8 +99,8 @@ impl Stream<'_> {
         read_command(self.link.stream()).map(Some).map_err(|error| self.link.failure(error))
     }
 
-    /// Resumes from the source's backlog. Waits indefinitely for an unresponsive source, because the
-    /// imported data may be the only remaining copy, and a forced cutover can still make it available.
+    /// Resumes from the source's backlog. Waits indefinitely for an unresponsive source instead of failing: the
+    /// imported data may be the only remaining copy, and the user can still force a cutover to keep it.
     fn reconnect(&mut self, writer: &mut Writer<'_>) -> Result<()> {
         writer.flush()?;
         self.state.note_applied(self.position.offset);

@@ -18,8 +18,8 @@ use crate::progress::Progress;
 
 /// Interval for checking whether the streams have ended.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// Interval for polling the sources. A source that is shutting down waits for the import as if it were a
-/// replica, and it can take this long to notice that and disconnect.
+/// Interval for polling the sources. It is short because a source that is shutting down waits for the import,
+/// as for a replica, until a poll notices the shutdown and disconnects.
 const SOURCE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Interval for checking that the primaries are unchanged.
 const PRIMARY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -107,6 +107,7 @@ impl Supervisor<'_> {
         Ok(None)
     }
 
+    /// Whether every stream has loaded its snapshot.
     fn has_snapshots(self) -> bool {
         self.stream_states.iter().all(|stream_state| stream_state.applied().is_some())
     }
@@ -162,7 +163,8 @@ fn wait_for_next_poll(last: Instant, have_ended: impl Fn() -> bool) {
     }
 }
 
-/// Whether a stream has to disconnect, because its source would otherwise wait for it before shutting down.
+/// Whether a stream must disconnect so that its source can shut down. It stays connected until it has applied
+/// the source's last writes, for at most `MAX_SHUTDOWN_DELAY`.
 fn must_disconnect(stream_state: &StreamState, observed: &ObservedSource) -> bool {
     let Some(waited) = observed.shutting_down_for else { return false };
     waited >= MAX_SHUTDOWN_DELAY || stream_state.applied() >= observed.state.map(|state| state.offset)

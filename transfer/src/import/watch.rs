@@ -53,8 +53,8 @@ impl<'a> SourceMonitor<'a> {
         Self { sources, all: sources.all.iter().map(monitored).collect() }
     }
 
-    /// For a standalone source, merges the highest replica count seen with the one in `findings`, which
-    /// outlive this attempt. A lower count later is the only sign that a replica may have taken over.
+    /// Carries a standalone source's highest replica count across import attempts, by merging it with the one in
+    /// `findings`. A drop in that count is the only sign that a replica may have taken over.
     pub(super) fn sync_replica_count(&mut self, findings: &mut Findings) {
         let (Some(source), [monitored]) = (self.sources.sole_standalone(), &mut self.all[..]) else { return };
         monitored.max_replicas =

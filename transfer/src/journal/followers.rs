@@ -39,6 +39,7 @@ pub(super) struct Followers {
     all: BTreeMap<String, Follower>,
 }
 
+/// One primary's stream reader (`link`) and acknowledgement state.
 struct Follower {
     link: Option<Link>,
     /// Whether the reader is connected and the primary has accepted it.
@@ -46,7 +47,8 @@ struct Follower {
     /// The earliest time to start a new reader.
     retry_at: Instant,
     seen_at: Instant,
-    /// The offset of the last write before a `REPLCONF GETACK` that has not been processed yet.
+    /// The end offset of the last write before the latest `REPLCONF GETACK`. Cleared once a round has decided
+    /// whether a `WAITAOF` client is waiting for it.
     requested_offset: Option<u64>,
     /// Writes that clients may be waiting for and that are not in a closed segment yet.
     awaited: Option<AwaitedWrites>,
@@ -78,7 +80,7 @@ struct AwaitedWrites {
 struct WaitaofDetector {
     last: Clients,
     waitaof_at: Option<Instant>,
-    /// When the fence was last renewed, judging by the primary's count of kill calls.
+    /// When the operator last renewed the fence, as shown by the `CLIENT KILL` that each renewal sends.
     renewal_at: Option<Instant>,
     /// When a request was last attributed to `WAITAOF` only because a client was blocked.
     guessed_at: Option<Instant>,
@@ -122,6 +124,7 @@ impl Followers {
     pub(super) fn note(&mut self, piece: &Piece, recorder: &mut Recorder) {
         recorder.note_read(&piece.id, (piece.read, piece.last_write), &piece.flushes);
         let Some(follower) = self.all.get_mut(&piece.id) else { return };
+        // A reader sends an empty piece to signal that it has connected.
         follower.is_connected |= piece.bytes.is_empty();
         if piece.asks_for_ack {
             follower.requested_offset = Some(recorder.last_write(&piece.id));
@@ -148,8 +151,8 @@ impl Followers {
         let follower = self.all.entry(primary.end.id.clone()).or_insert_with(|| Follower::new(first_try));
         (follower.seen_at, follower.may_acknowledge) = (now, observed.replicas.allow_acknowledgement());
         follower.detector.note(observed.clients, now);
-        // A server that is shutting down would keep waiting for the reader, which never acknowledges a
-        // replication offset.
+        // Valkey counts the reader as a replica. It would make up for a missing real replica, and a server that
+        // is shutting down would keep waiting for it, because it never acknowledges a replication offset.
         let must_disconnect =
             observed.replicas.are_too_few() || (observed.is_shutting_down && recorder.has_read(primary));
         match &follower.link {
@@ -277,6 +280,8 @@ impl Follower {
         }
     }
 
+    /// Records that a closed segment contains the stream up to `end`, and removes the writes that it will
+    /// confirm from `awaited`.
     fn note_closed(&mut self, end: u64) {
         self.closed_offset = self.closed_offset.max(end.min(self.confirmable));
         self.awaited.take_if(|awaited| awaited.last <= self.closed_offset);
@@ -285,6 +290,8 @@ impl Follower {
         }
     }
 
+    /// Updates `confirmable`, and adds a pending acknowledgement request to `awaited` if it seems to come from
+    /// `WAITAOF`.
     fn track_ack_request(&mut self, observed: &ObservedPrimary, now: Instant) {
         self.confirmable = observed.primary.confirmable;
         if let Some(write_offset) =

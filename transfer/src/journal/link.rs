@@ -43,6 +43,7 @@ pub(super) struct Piece {
     pub(super) read: u64,
     /// The end offset of the last write, or 0 if no write ends in this piece.
     pub(super) last_write: u64,
+    /// The end offset and name of each flush command, such as `FLUSHALL`.
     pub(super) flushes: Vec<(u64, &'static str)>,
     /// Whether a `REPLCONF GETACK` ends in this piece.
     pub(super) asks_for_ack: bool,
@@ -66,6 +67,8 @@ pub(super) struct ReaderContext {
 }
 
 impl ReaderContext {
+    /// Sends a piece to the main loop. Wakes the loop if the piece requests an acknowledgement, signals a new
+    /// connection or fills a segment. Fails if the memory budget is exceeded.
     fn forward(&self, piece: Piece) -> Result<()> {
         let (memory, is_urgent) = (piece.memory(), piece.asks_for_ack || piece.bytes.is_empty());
         let already_buffered = self.buffered_bytes.fetch_add(memory, SeqCst);
@@ -85,8 +88,10 @@ pub(super) struct Link(Arc<LinkState>);
 
 #[derive(Default)]
 struct LinkState {
-    /// The reader blocks on the raw socket, and only locks the connection once data is available.
+    /// The connection and its raw socket, once connected. The reader waits on the socket and only locks the
+    /// connection when data is available, so that acknowledgements can be sent meanwhile.
     open: OnceLock<(Mutex<Connection>, TcpStream)>,
+    /// Whether the `Link` was closed or dropped, so that a read error is expected.
     is_dropped: AtomicBool,
 }
 

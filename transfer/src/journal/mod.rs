@@ -1,8 +1,8 @@
 //! Records the journal: reads every primary's replication stream, and stores the streams in segments.
 //!
 //! The main loop owns the [`Recorder`]. In each *round* it queries all primaries for their offsets and
-//! slots, and then acknowledges the stored writes. Anything that can block for long runs on a separate
-//! thread.
+//! slots, and then acknowledges the stored writes. *Closing* a segment finalizes its contents and starts
+//! its upload. Anything that can block for long runs on a separate thread.
 
 mod clock;
 mod environment;
@@ -50,9 +50,8 @@ const SEARCH_DURATION: Duration = Duration::from_secs(30);
 /// Maximum interval between rounds just after a client's write has started waiting for a replica. The write
 /// can only be acknowledged once a round shows that the replica has it.
 const URGENT_ROUND_INTERVAL: Duration = Duration::from_millis(2);
-/// If the last round is at most this old when a segment has been stored, its writes are acknowledged
-/// without running another round. A new round would be no fresher, since the replies within one round can
-/// be older than this.
+/// Maximum age of the last round for acknowledging a newly stored segment's writes without running another
+/// round. The replies within a single round can already be older than this.
 const MAX_ROUND_AGE: Duration = Duration::from_millis(20);
 /// How long to wait for the streams to reach the round's offsets before closing a segment.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(20);
@@ -64,7 +63,7 @@ const HEARTBEAT_BOUNDS: (Duration, Duration) = (Duration::from_secs(2), Duration
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The Pod exits if no node replies for this long, so that its replacement starts with fresh addresses.
 const NO_REPLY_TIMEOUT: Duration = Duration::from_secs(8);
-/// Replaces [`NO_REPLY_TIMEOUT`] while the Pod is terminating.
+/// Used instead of [`NO_REPLY_TIMEOUT`] while the Pod is terminating.
 const NO_REPLY_TIMEOUT_WHILE_STOPPING: Duration = Duration::from_secs(1);
 /// How long before its termination deadline the Pod closes its last segment.
 const LAST_SEGMENT_MARGIN: Duration = Duration::from_secs(3);
@@ -108,6 +107,7 @@ struct JournalLoop {
     interval: Duration,
     events: Receiver<Event>,
     pieces: Receiver<Piece>,
+    /// Tells the storage watcher thread which changes to look for, such as a new backup.
     expectations: Arc<Expectations>,
     clock: Clock,
     recorder: Recorder,
@@ -140,7 +140,7 @@ struct Shutdown {
     since: Instant,
     /// Whether the final segment has been built: one that contains every stream up to the offsets seen in a
     /// round after `since`.
-    has_closed: bool,
+    has_final_segment: bool,
 }
 
 impl JournalLoop {
@@ -223,6 +223,7 @@ impl JournalLoop {
     }
 
     fn take_piece(&mut self, piece: Piece) {
+        // An empty piece signals that a reader has connected.
         self.wants_round |= piece.bytes.is_empty();
         if piece.last_write > 0 {
             self.times.write = Instant::now();
@@ -280,7 +281,7 @@ impl JournalLoop {
     }
 
     fn begin_shutdown(&mut self, result: Result<()>) {
-        self.shutdown.get_or_insert(Shutdown { result, since: Instant::now(), has_closed: false });
+        self.shutdown.get_or_insert(Shutdown { result, since: Instant::now(), has_final_segment: false });
     }
 
     /// Runs a round and closes a segment if they are due. Returns the final result once the shutdown is
@@ -292,7 +293,7 @@ impl JournalLoop {
         let is_drained = no_upload && self.outbox.first_queued_write().is_none();
         if let Some(shutdown) = &self.shutdown {
             // Under load the queue never drains, so leave newer writes to the next Pod.
-            let has_stored_all = shutdown.has_closed && no_upload;
+            let has_stored_all = shutdown.has_final_segment && no_upload;
             let has_nothing_to_store = is_drained && self.status.stored.is_none();
             let is_past_deadline = deadline.is_some_and(|at| at <= Instant::now())
                 || shutdown.since.elapsed() > SHUTDOWN_TIMEOUT;
@@ -437,7 +438,8 @@ impl JournalLoop {
             };
             self.take_piece(piece);
         }
-        let is_complete = primaries.len() >= self.recorder.followed().count();
+        // Whether every followed primary replied in the last round.
+        let all_replied = primaries.len() >= self.recorder.followed().count();
         let at = self.clock.now();
         self.check_keys(at);
         let header = self.outbox.close_segment(&mut self.recorder, at);
@@ -447,7 +449,7 @@ impl JournalLoop {
             let is_covered = |end: &StreamPosition| {
                 header.tracks.iter().any(|track| track.id == end.id && track.end >= end.offset)
             };
-            shutdown.has_closed = is_complete && primaries.iter().all(|primary| is_covered(&primary.end));
+            shutdown.has_final_segment = all_replied && primaries.iter().all(|primary| is_covered(&primary.end));
         }
     }
 }

@@ -18,9 +18,10 @@ use super::base::{NOW, ip, node_id, pod_name, rebuild_peer_lists, service_ip};
 use super::external::{existing_service, reports};
 use super::words::{ParseResult, parse, parse_member, split_pair};
 
+/// A member's shard and index.
 type Place = (Shard, u16);
 
-/// Applies one word of an `addresses` line.
+/// Applies one word of an `addresses` line, which configures stable addresses for the whole cluster.
 pub(super) fn apply_addresses(s: &mut Snapshot, word: &str) -> ParseResult {
     for node in reports(s) {
         for (key, value) in address_settings(None) {
@@ -70,7 +71,7 @@ fn add_service(s: &mut Snapshot, target: ServiceTarget) {
     s.kubernetes.services.insert(target, ServiceState::Present(ExistingService { route, ..service }));
 }
 
-/// Applies one word of an `address` line.
+/// Applies one word of an `address` line, which changes one Service. `address` is a member or `primary`.
 pub(super) fn apply_address(s: &mut Snapshot, address: &str, word: &str) -> ParseResult {
     let target = target(address)?;
     add_service(s, target);
@@ -117,10 +118,12 @@ fn assign_address(s: &mut Snapshot, member: Place, target: ServiceTarget) -> Par
     Ok(())
 }
 
-/// Applies one word of a `clients` line. Times are in milliseconds ago.
+/// Applies one word of a `clients` line, which sets what the operator knows about the clients of the member
+/// named by `address`. Times are in milliseconds ago.
 pub(super) fn apply_clients(s: &mut Snapshot, address: &str, word: &str) -> ParseResult {
     let member = parse_member(address)?;
     let node = node(s, member)?;
+    // The operator has locked clients out by disabling the `default` user and adding its marker user.
     if word == "refused" {
         node.users
             .get_or_insert_default()
@@ -134,6 +137,8 @@ pub(super) fn apply_clients(s: &mut Snapshot, address: &str, word: &str) -> Pars
             history.announced.insert(id, Announced { ip, endpoint, since: Some(ago(ms)?) });
         }
         ("unsettled", ms) => drop(history.unsettled_since.insert(id, ago(ms)?)),
+        // A client has connected since a sample taken `ms` ago. With `rejected`, the node has also sent a `MOVED`
+        // reply or an authentication error.
         ("rejected" | "arrived", ms) => {
             let mut activity = Activity::new(ago("30000")?);
             let before = ClientSample { is_listed: true, ..ClientSample::default() };
@@ -151,6 +156,7 @@ pub(super) fn apply_clients(s: &mut Snapshot, address: &str, word: &str) -> Pars
         ("redirected", ms) => {
             history.primaries.get_mut(&id).ok_or("put led= first")?.redirected_at = ago(ms)?;
         }
+        // through=<Service>[:<ms>]: the Service routes to this node, or did until `ms` ago
         ("through", route_use) => {
             let (service, route_use) = match route_use.split_once(':') {
                 Some((service, ms)) => (service, RouteUse::Ended(ago(ms)?)),

@@ -73,6 +73,7 @@ pub(super) fn apply_line(s: &mut Snapshot, line: &str) -> ParseResult {
         ["spec", rest @ ..] => rest.iter().try_for_each(|w| apply_spec(s, w)),
         ["status", rest @ ..] => rest.iter().try_for_each(|w| apply_status(s, w)),
         ["worker", name, rest @ ..] => rest.iter().try_for_each(|w| apply_worker(s, name, w)),
+        // taken <Pod name>: the name is not available for a new Pod
         ["taken", name] => {
             s.kubernetes.unavailable_pod_names.insert(PodName::new(*name));
             Ok(())
@@ -120,10 +121,12 @@ pub(super) fn apply_line(s: &mut Snapshot, line: &str) -> ParseResult {
         ["podless", id, rest @ ..] => add_podless_node(s, id, rest),
         ["dead", member, failure] => kill_node(s, parse_member(member)?, failure),
         ["unpodded", member] => remove_pod_object(s, parse_member(member)?),
+        // known: every node lists all other reachable nodes as peers
         ["known"] => {
             rebuild_peer_lists(s);
             Ok(())
         }
+        // gone <member>: all nodes have forgotten the member's node
         ["gone", member] => {
             let (shard, index) = parse_member(member)?;
             let id = node_id(shard, index);
@@ -242,10 +245,12 @@ fn apply_pod(s: &mut Snapshot, name: &PodName, word: &str) -> ParseResult {
         "worker" => pod.worker = (value != "none").then(|| WorkerName::new(value)),
         "leads" => pod.role_label = parse::<bool>(value)?.then_some(RoleLabel::Primary),
         "role" => pod.role_label = Some(RoleLabel::parse(value).ok_or("primary or deposed")?),
+        // given=<record of the labels and annotations applied from the spec>
         "given" => value.clone_into(&mut pod.applied_metadata),
         "mislabelled" => pod.mislabelled = true,
         "asked" => pod.placement.requested_worker = Some(WorkerName::new(value)),
         "pinned" => pod.placement.pinned = Some(Zone::new(value)),
+        // counted: the Pod counts towards its shard's anti-affinity
         "counted" => pod.placement.has_anti_affinity_label = true,
         "prestarted" => pod.placement.prestarted = true,
         "instead-of" => {
@@ -265,6 +270,7 @@ fn apply_pod(s: &mut Snapshot, name: &PodName, word: &str) -> ParseResult {
         "nameless" => pod.has_host_name = false,
         "unnamed" => pod.hostname_is_pod_name = false,
         "no-exporter" => pod.has_exporter = false,
+        // nudged=<fingerprint>: the kubelet was prompted to refresh the mounted files for these certificates
         "nudged" => pod.notified_certificates = Some(value.into()),
         "trouble" => {
             pod.problem = Some(PodProblem { reason: value.to_owned(), message: "it says why".to_owned() });
@@ -281,6 +287,7 @@ fn apply_pod(s: &mut Snapshot, name: &PodName, word: &str) -> ParseResult {
     Ok(())
 }
 
+/// Applies a `peer` line, which changes the entry for `peer` in the peer list of `observer`.
 fn apply_peer(s: &mut Snapshot, observer: (Shard, u16), peer: (Shard, u16), words: &[&str]) -> ParseResult {
     let report = s
         .valkey
@@ -335,8 +342,8 @@ fn remove_pod_object(s: &mut Snapshot, (shard, index): (Shard, u16)) -> ParseRes
     Ok(())
 }
 
-/// Kills a member's node. `failure` is the error that probing its address returns, and also determines
-/// whether its peers still see an open connection.
+/// Kills a member's node. `failure` is the error that probing its address returns. Unless it is `Refused`,
+/// peers and replicas still see their connections to the node as open.
 fn kill_node(s: &mut Snapshot, member: (Shard, u16), failure: &str) -> ParseResult {
     let id = node_id(member.0, member.1);
     let uid = PodUid::new(format!("u{}-{}", member.0, member.1));
@@ -356,8 +363,10 @@ fn kill_node(s: &mut Snapshot, member: (Shard, u16), failure: &str) -> ParseResu
     Ok(())
 }
 
+/// Adds a failed node without a Pod to the peer lists. `by=<members>` limits which nodes list it. `seen` is the
+/// result of probing it: a probe failure, or `Now` if it replies.
 fn add_podless_node(s: &mut Snapshot, id: &str, words: &[&str]) -> ParseResult {
-    let mut p = Peer {
+    let mut peer = Peer {
         ip: None,
         replica_of: None,
         slots: Slots::none(),
@@ -374,9 +383,9 @@ fn add_podless_node(s: &mut Snapshot, id: &str, words: &[&str]) -> ParseResult {
     for word in words {
         let (key, value) = split_pair(word);
         match key {
-            "ip" => p.ip = Some(parse(value)?),
-            "slots" => p.slots = value.replace(',', " ").parse()?,
-            "epoch" => p.epoch = parse(value)?,
+            "ip" => peer.ip = Some(parse(value)?),
+            "slots" => peer.slots = value.replace(',', " ").parse()?,
+            "epoch" => peer.epoch = parse(value)?,
             "by" => {
                 listing_members = Some(value.split(',').map(parse_member).collect::<Result<Vec<_>, _>>()?);
             }
@@ -394,7 +403,7 @@ fn add_podless_node(s: &mut Snapshot, id: &str, words: &[&str]) -> ParseResult {
         if let Observed::Reported(n) = seen
             && listed_by(uid)
         {
-            n.peers.entries_mut().insert(id.clone(), p.clone());
+            n.peers.entries_mut().insert(id.clone(), peer.clone());
         }
     }
     match seen.as_deref() {

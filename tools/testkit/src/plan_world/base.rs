@@ -24,10 +24,15 @@ pub(super) const NOW: i64 = 1_000_000;
 /// The initial state of the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum State {
+    /// No Pods exist.
     New,
+    /// The Pods exist but have not started.
     Pending,
+    /// The nodes are running, but are empty and have not met.
     Fresh,
+    /// Like `Fresh`, but the status records that formation has started. Test cases call this `latched`.
     Forming,
+    /// Formation is complete, and all replicas are in sync.
     Healthy,
 }
 

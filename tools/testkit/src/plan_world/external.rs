@@ -43,9 +43,11 @@ pub(super) fn apply_external(s: &mut Snapshot, word: &str) -> ParseResult {
         }
         ("used", "") => announce_everywhere(s, true)?,
         ("unused", "") => announce_everywhere(s, false)?,
-        ("observed", files) => {
+        // Adjusts the spec as the operator would, so that an exposed cluster keeps its protections. With
+        // `observed=open-file`, the existing password Secret was built from a default spec, which has none.
+        ("observed", variant) => {
             let unprotected = EffectiveSpec::default();
-            let secret = (files == "open-file")
+            let secret = (variant == "open-file")
                 .then(|| build_password_secret(&unprotected, &Credentials::new("a", "b", "c")));
             let running =
                 Running { pods: &s.kubernetes.pods, nodes: &s.valkey.nodes, applied: &s.valkey.applied };
@@ -74,6 +76,7 @@ fn set_mode(s: &mut Snapshot, mode: ExternalMode) {
     }
 }
 
+/// Returns the reports of all reachable members.
 pub(super) fn reports(s: &mut Snapshot) -> impl Iterator<Item = &mut NodeReport> {
     s.valkey
         .nodes
@@ -112,6 +115,7 @@ pub(super) fn existing_service(target: ServiceTarget, kind: ServiceKind) -> Exis
     }
 }
 
+/// Replaces the Services with those that the spec needs. `state` returns each one's state.
 fn add_services(s: &mut Snapshot, state: impl Fn(ServiceTarget, ServiceKind) -> ServiceState) -> ParseResult {
     let wanted = desired_services(&ClusterView::new(s)).ok_or("the spec needs no Services")?;
     s.kubernetes.services =

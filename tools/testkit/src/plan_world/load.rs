@@ -61,7 +61,9 @@ pub(super) fn apply_load(s: &mut Snapshot, kind: &str, words: &[&str]) -> ParseR
         }
         ("bytes", _) => load.bytes = with_slot_values(&load.bytes, words)?,
         ("keys", _) => load.keys = with_slot_values(&load.keys, words)?,
+        // Keeps only the first `count` load samples.
         ("looks", [count]) => load.looks.truncate(parse(count)?),
+        // Gives every shard the mean load in the first `count` samples.
         ("calm", [count]) => {
             let mean = load.mean(load.owners.len());
             let samples = load.looks.iter_mut().take(parse(count)?);
@@ -87,6 +89,7 @@ pub(super) fn apply_sizes(s: &mut Snapshot, kind: &str, words: &[&str]) -> Parse
     Ok(())
 }
 
+/// Returns the slots that each shard currently owns.
 fn owners(s: &Snapshot) -> Layout {
     let pods = s.kubernetes.pods.values();
     let owned =

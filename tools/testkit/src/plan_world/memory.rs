@@ -20,6 +20,7 @@ pub(super) fn apply_history(s: &mut Snapshot, words: &[&str]) -> ParseResult {
     let ago = |ms_ago: &str| Ok::<_, String>(Moment(NOW - parse::<i64>(ms_ago)?));
     match words {
         ["lost"] => s.history = ObservationHistory::default(),
+        // refused <worker> [<ms ago>]: a Pod intended for this worker was not scheduled there
         ["refused", worker] => s.history.record_refusal(&WorkerName::new(*worker), Moment(NOW)),
         ["refused", worker, ms_ago] => s.history.record_refusal(&WorkerName::new(*worker), ago(ms_ago)?),
         ["home", at, worker] => {
@@ -29,7 +30,7 @@ pub(super) fn apply_history(s: &mut Snapshot, words: &[&str]) -> ParseResult {
         // headless <ms since a primary went missing>
         ["headless", ms_ago] => s.history.primary_missing_since = Some(ago(ms_ago)?),
         ["unowned", ms_ago] => s.history.slots_unowned_since = Some(ago(ms_ago)?),
-        // flight <dead primary's ID> <ms ago> [<first ms ago>]: a failover that is still in progress
+        // flight <dead primary's ID> <ms since the last attempt> [<ms since the first>]: a failover in progress
         ["flight", id, last, first @ ..] if first.len() < 2 => {
             let (at, since) = (ago(last)?, ago(first.first().unwrap_or(last))?);
             let (new_primary, dead) = (NodeId::new("new-primary"), Some(NodeId::new(*id)));
@@ -63,13 +64,15 @@ pub(super) fn apply_history(s: &mut Snapshot, words: &[&str]) -> ParseResult {
         }
         // stalled <source member> <target member>: a slot migration that keeps failing
         ["stalled", source, target] => record_stall(s, parse_member(source)?, parse_member(target)?),
-        ["deposed", at] => drop(s.history.copies.unresponsive_owners.insert(id_at(at)?)),
-        ["behind", at] => drop(s.history.copies.behind.insert(id_at(at)?)),
+        // deposed <member>: the node was unresponsive while it owned slots
+        ["deposed", at] => drop(s.history.copies.unresponsive_owners.insert(parse_member_id(at)?)),
+        // behind <member>: the replica is known to be missing writes
+        ["behind", at] => drop(s.history.copies.behind.insert(parse_member_id(at)?)),
         // failures <member> <number of failed syncs> <ms since the last one>
         ["failures", at, count, ms_ago] => {
             let attempts =
                 SyncAttempts { failures: parse(count)?, failed_at: ago(ms_ago)?, ..SyncAttempts::default() };
-            s.history.copies.attempts.insert(id_at(at)?, attempts);
+            s.history.copies.attempts.insert(parse_member_id(at)?, attempts);
         }
         ["guard", at, state] => {
             let (shard, index) = parse_member(at)?;
@@ -83,12 +86,12 @@ pub(super) fn apply_history(s: &mut Snapshot, words: &[&str]) -> ParseResult {
     Ok(())
 }
 
-fn id_at(text: &str) -> Result<NodeId, String> {
+fn parse_member_id(text: &str) -> Result<NodeId, String> {
     parse_member(text).map(|(shard, index)| node_id(shard, index))
 }
 
-/// Parses a fork guard's state: `allows` or `slows` if it is running, and `lost` or `slow` if it has
-/// failed.
+/// Parses the state of a fork guard, which keeps a fork within the memory limit. A running guard `allows` a
+/// full sync or `slows` writers. A failed one has `lost` the forking node, or found the sync too `slow`.
 fn parse_guard_state(shard: Shard, state: &str) -> Result<GuardState, String> {
     let failure = match state {
         "allows" | "slows" => None,

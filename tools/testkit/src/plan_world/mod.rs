@@ -8,7 +8,7 @@
 //!                                # (empty nodes), latched (formation has started) or healthy.
 //! spec replicas=2 paused=true    # Also: shards, purge, deleting, image, config.<key>.
 //! spec safe=true give-up=20000   # spec.failoverPolicy. Also: fencing=false.
-//! spread node.shard=Required     # Spreads a shard, primaries or pods by node or zone. Also: pinned=a,b.
+//! spread node.shard=Required     # Spread rule, as <node|zone>.<shard|primaries|pods>. Also: pinned=a,b.
 //! status whole=false             # Whether formation is complete. Also: formed (formation has started),
 //!                                # served (shards with slots), shape, budget, slots=0:0-9,20/1:10-19.
 //! warned valkey:9.1.0/hexpire    # Adds an ID to status.reported.knownFaults.
@@ -76,13 +76,14 @@
 //! node 0-0 refers=addresses      # The node redirects clients by IP. Also: names (by hostname), announced
 //!                                # (by IP, although it announces a hostname).
 //! pod 0-0 nameless               # The Pod is from an earlier release and has no hostname. Also: unnamed
-//!                                # (with stable hostnames).
+//!                                # (its hostname is not its Pod name, as for stable hostnames).
 //! external NodePort served used  # External access. Give the words in this order:
 //!                                # 1. the default user: closed (disabled), opened (not in the spec)
 //!                                # 2. the spec: SNI[=<port>], NodePort, LoadBalancer, domain, perNode, off
 //!                                # 3. the Services: absent, served (they exist)
 //!                                # 4. the external hostnames: used, unused
-//!                                # 5. observed[=open-file]: keeps an exposed cluster's protections
+//!                                # 5. observed[=open-file]: adjusts the spec as the operator would, so that
+//!                                #    an exposed cluster keeps its protections
 //! external unlisted=app          # All nodes have this user with a password, but the spec does not.
 //! service 0-1 pending            # A member's Service, or `external`. Also: absent, foreign, served,
 //!                                # outdated, terminating, port=<node port>.
@@ -94,9 +95,12 @@
 //! address 0-1 of=0-2             # Member 0-2 announces the address of Service 0-1 (or `primary`). Also:
 //!                                # to, holder, deleted=<ms>, failing=<ms>, unresolved=<ms>,
 //!                                # readiness=changed, withdrawn.
-//! clients 0-0 led=500            # The node was a primary until 500 ms ago. Also: redirected, closed,
-//!                                # announced, unsettled, rejected, arrived, refused,
-//!                                # through=<Service>[:<ms>].
+//! clients 0-0 led=500            # The node was a primary until 500 ms ago. Also, with =<ms ago>:
+//!                                # redirected (last sent MOVED), closed (closed its client connections),
+//!                                # announced (began to announce its address), unsettled (began to lack or
+//!                                # switch its stable address), arrived and rejected (a client has connected
+//!                                # or been rejected since then). Also: refused (clients are locked out),
+//!                                # through=<Service>[:<ms>] (the Service routes to it, or did until then).
 //! ```
 //!
 //! # Observation history

@@ -41,9 +41,10 @@ pub(super) fn apply_node(s: &mut Snapshot, uid: &PodUid, word: &str) -> ParseRes
     let Some(Observed::Reported(n)) = s.valkey.nodes.get_mut(uid) else {
         return Err("the node is missing or unreachable".to_owned());
     };
+    // says=<ID>: the node reports this ID instead of its original one
     if key == "says" {
         let real_id = std::mem::replace(&mut n.id, NodeId::new(value));
-        // A probe that expects the real id finds another node at this address.
+        // Another node now has this address, so probing for the original ID fails.
         s.valkey.podless_nodes.insert(real_id, Observed::Unreachable(ProbeFailure::Refused));
         return Ok(());
     }
@@ -56,6 +57,7 @@ pub(super) fn apply_node(s: &mut Snapshot, uid: &PodUid, word: &str) -> ParseRes
                 link: ReplicationLink { up: true, syncing: false, offset: 1, idle_seconds: 0 },
             };
         }
+        // follows=<node ID>: a replica of any node, with its link down
         "follows" => {
             n.role = Role::Replica {
                 of: NodeId::new(value),
@@ -90,8 +92,10 @@ pub(super) fn apply_node(s: &mut Snapshot, uid: &PodUid, word: &str) -> ParseRes
         "used" => n.memory.get_or_insert_default().used = parse(value)?,
         "limit" => n.memory.get_or_insert_default().limit = parse(value)?,
         "policy" => apply_policy(n.memory.get_or_insert_default(), value)?,
+        // waiting=<IP>: this replica is waiting for a full sync
         "waiting" => drop(n.syncs.receivers.insert(value.parse().ok())),
         "forked" => n.syncs.is_forked = true,
+        // overflows=<number of connections closed for exceeding their output buffer limit>
         "overflows" => n.syncs.overflows = parse(value)?,
         "stale" => n.config.extend(
             [(PRIMARY_USER, STALE_USER), ("cluster-replica-no-failover", "yes")]
@@ -107,6 +111,7 @@ pub(super) fn apply_node(s: &mut Snapshot, uid: &PodUid, word: &str) -> ParseRes
                 n.open_slots.incoming.insert(parse_migration_peer(value)?.0, parse_migration_peer(value)?.1),
             );
         }
+        // An outgoing (`job`) or incoming migration of entire slots.
         "job" | "incoming" => {
             let (other, slots) = parse_migration_peer(value)?;
             let failed = value.ends_with(":failed");

@@ -81,8 +81,8 @@ pub(super) fn apply_line(s: &mut Snapshot, words: &[&str]) -> ParseResult {
     Ok(())
 }
 
-/// Sets the report of the journal Pod, which records writes for a continuous backup. By default it
-/// replicates from every primary with slots, and `words` modify that.
+/// Sets the journal Pod's report. By default, the Pod follows every primary with slots and has no problems.
+/// `everywhere` makes it follow all nodes. `failures=<n>` records failed journal Pods instead of a report.
 fn apply_journal(s: &mut Snapshot, words: &[&str]) -> ParseResult {
     let nodes = s.valkey.nodes.values().filter_map(Observed::reported);
     let followed =
@@ -109,7 +109,7 @@ fn apply_journal(s: &mut Snapshot, words: &[&str]) -> ParseResult {
     Ok(())
 }
 
-/// Records a rewind to one second ago, in the `Checking` phase.
+/// Records a rewind (an in-place point-in-time recovery) to one second ago, in the `Checking` phase.
 fn start_rewind(s: &mut Snapshot) {
     let request = RewindRequest { uid: s.desired.key.uid.clone(), number: 1, to: s.now.plus_ms(-1000) };
     s.requests.rewind = Some(request.to_string());
@@ -247,6 +247,7 @@ fn success_result(s: &Snapshot, pod: &TransferPod) -> Result<TransferResult, Str
     }))
 }
 
+/// Runs the planner and applies the steps that `is_chosen` selects. Fails if there are none.
 fn execute_planned(s: &mut Snapshot, is_chosen: impl Fn(&Step) -> bool) -> ParseResult {
     let mut steps = plan(s, &FailureBackoff::default()).steps;
     steps.retain(|proposal| is_chosen(&proposal.step));
