@@ -78,8 +78,11 @@ pub async fn scrape_nodes(clusters: &[Cluster], connector: &dyn Connector, detai
         };
         queries.push(scrape_node.boxed());
     }
-    let left_out =
-        parallel::join_limited(queries, CONCURRENCY).await.into_iter().filter(|is_omitted| *is_omitted).count();
+    let left_out = parallel::join_limited(queries, CONCURRENCY)
+        .await
+        .into_iter()
+        .filter(|is_omitted| *is_omitted)
+        .count();
     if left_out > 0 {
         tracing::warn!(left_out, "scrape timed out and skipped nodes; use one target per cluster");
     }

@@ -160,7 +160,8 @@ mod tests {
     #[test]
     fn parses_stat_with_parentheses_in_name() {
         let text = "7 (a) b (c) S 1 7 7 0 -1 4194304 100 0 0 0 123 45 6 7 20 0 9 0 1000 8192 3 1";
-        let stat = Stat { cpu_ticks: 168, threads: 9, start_ticks: 1000, virtual_bytes: 8192, resident_pages: 3 };
+        let stat =
+            Stat { cpu_ticks: 168, threads: 9, start_ticks: 1000, virtual_bytes: 8192, resident_pages: 3 };
         assert_eq!(Stat::read(text), Some(stat));
         assert_eq!(Stat::read("7 (a"), None);
     }

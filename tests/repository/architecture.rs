@@ -179,7 +179,12 @@ fn analysis_and_limits_propose_no_steps() {
         for path in files {
             let text = fs::read_to_string(&path).unwrap();
             let offending_line = code(&text).find(|(_, line)| mentions(line, word));
-            assert_eq!(offending_line, None, "{} uses {word}: move that to a rule or to plan/steps", path.display());
+            assert_eq!(
+                offending_line,
+                None,
+                "{} uses {word}: move that to a rule or to plan/steps",
+                path.display()
+            );
         }
     }
 }

@@ -108,7 +108,8 @@ impl Environment for JournalPod {
 
     fn archive(&self) -> Result<Arc<Archive>> {
         let mut cached_archive = locked(&self.cached_archive);
-        if let Some(open) = cached_archive.as_ref().filter(|open| open.compared_at.elapsed() < Duration::from_secs(1))
+        if let Some(open) =
+            cached_archive.as_ref().filter(|open| open.compared_at.elapsed() < Duration::from_secs(1))
         {
             return Ok(Arc::clone(&open.archive));
         }
@@ -121,7 +122,8 @@ impl Environment for JournalPod {
             Some(unchanged) => unchanged.archive,
             None => Arc::new(self.mounts.archive(&self.storage)?),
         };
-        *cached_archive = Some(OpenArchive { archive: Arc::clone(&archive), secrets, compared_at: Instant::now() });
+        *cached_archive =
+            Some(OpenArchive { archive: Arc::clone(&archive), secrets, compared_at: Instant::now() });
         Ok(archive)
     }
 

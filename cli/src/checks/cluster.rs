@@ -354,8 +354,7 @@ fn check_memory(facts: &ClusterFacts, desired: &Desired) -> Vec<Finding> {
 fn check_open_access(name: &str, desired: &Desired) -> Option<Finding> {
     let needs_certificate =
         desired.template.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Required);
-    let listed_users =
-        desired.users.iter().filter(|(_, user)| user.enabled && user.is_open());
+    let listed_users = desired.users.iter().filter(|(_, user)| user.enabled && user.is_open());
     let implicit_default = (!desired.users.contains_key("default")).then_some("default");
     let passwordless: Vec<&str> =
         implicit_default.into_iter().chain(listed_users.map(|(name, _)| name.as_str())).collect();

@@ -53,7 +53,8 @@ pub fn check_quotas(
             let new_pod_usage = after.member.of(resource);
             // The most extra quota needed at once. During a rolling update, that is either at the start (one new Pod)
             // or at the end (all new Pods, plus the last old one).
-            let peak = if replaces_pods { new_pod_usage.max(growth + before.member.of(resource)) } else { growth };
+            let peak =
+                if replaces_pods { new_pod_usage.max(growth + before.member.of(resource)) } else { growth };
             if peak > free {
                 let [peak, free] = [peak, free].map(|amount| format_amount(resource, amount));
                 verdict.refused.push(format!(

@@ -97,7 +97,8 @@ fn load_verdicts_match_golden_files() {
         change(&mut facts);
         facts
     };
-    let (moving, moved) = (with_target_layout(automatic.clone(), false), with_target_layout(automatic.clone(), true));
+    let (moving, moved) =
+        (with_target_layout(automatic.clone(), false), with_target_layout(automatic.clone(), true));
     // `floor` is the lowest shard load that triggers rebalancing, `looks` holds the load samples, and `room` is each
     // shard's free memory.
     let cases = [
@@ -137,7 +138,8 @@ fn lists_hottest_slot_first_with_unit() {
 #[test]
 fn forecast_uses_operator_layout() {
     let (automatic, report) = (balanced_by("CPU", "Automatic"), balanced_by("CPU", "Report"));
-    let (moving, recorded) = (with_target_layout(automatic.clone(), false), with_target_layout(report.clone(), true));
+    let (moving, recorded) =
+        (with_target_layout(automatic.clone(), false), with_target_layout(report.clone(), true));
     let load = |cluster| Some(Ok(facts(cluster, &HOT_SLOTS)));
     let mut large = facts(&recorded, &HOT_SLOTS);
     large.load.bytes.extend([(685, 1 << 30), (1200, 1 << 30)]);

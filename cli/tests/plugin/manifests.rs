@@ -69,8 +69,11 @@ fn dry_run_includes_manifest_labels() {
         _ => (404, json!({ "status": "Failure", "reason": "NotFound", "code": 404 }).to_string()),
     });
     let file = std::env::temp_dir().join(format!("labelled-{}.yaml", std::process::id()));
-    std::fs::write(&file, [PREAMBLE, "metadata: {name: a, labels: {team: my shop}}\nspec: {shards: 1}"].concat())
-        .unwrap();
+    std::fs::write(
+        &file,
+        [PREAMBLE, "metadata: {name: a, labels: {team: my shop}}\nspec: {shards: 1}"].concat(),
+    )
+    .unwrap();
     let (code, text) = server.run(&["plan", "-f", file.to_str().unwrap()]);
     std::fs::remove_file(file).unwrap();
     assert!(code == Some(1) && text.contains(r#""team":"my shop""#), "{code:?} {text}");

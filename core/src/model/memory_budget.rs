@@ -60,7 +60,8 @@ impl MemoryBudget {
         let backlog_share = (limit / BACKLOG_DIVISOR).max(SMALLEST_BACKLOG);
         // The backlog counts towards `maxmemory`, so the default `maxmemory` grows by any backlog beyond
         // `DEFAULT_BACKLOG`. An explicit `maxmemory` cannot grow, so the backlog is capped instead.
-        let default_backlog = if configured_maxmemory.is_some() { backlog_share.min(DEFAULT_BACKLOG) } else { backlog_share };
+        let default_backlog =
+            if configured_maxmemory.is_some() { backlog_share.min(DEFAULT_BACKLOG) } else { backlog_share };
         let default_data = percent_of(limit, DATA_PERCENT) + backlog_share.saturating_sub(DEFAULT_BACKLOG);
         let data = configured_maxmemory.unwrap_or(default_data);
         let default_spare = spare_memory(limit, default_data);

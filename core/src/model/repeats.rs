@@ -37,8 +37,9 @@ impl Repeats {
     /// forgets all changes, so that a repair is never delayed.
     pub fn observe(&mut self, context_hash: u64, now: Moment) {
         let previous_hash = std::mem::replace(&mut self.context_hash, context_hash);
-        self.series
-            .retain(|_, series| previous_hash == self.context_hash && now.since(series.last) < STABLE_AFTER_MS);
+        self.series.retain(|_, series| {
+            previous_hash == self.context_hash && now.since(series.last) < STABLE_AFTER_MS
+        });
     }
 
     /// Records a step that has succeeded.

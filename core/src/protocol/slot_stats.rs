@@ -76,7 +76,10 @@ mod tests {
         let keys_only = SlotStats { slot: 7, keys: 2, cpu_us: None, network_bytes: None };
         assert_eq!(read(&[("key-count", 2)]).unwrap(), [keys_only]);
         let all = [("key-count", 2), ("cpu-usec", 9), ("network-bytes-in", 30), ("network-bytes-out", 4)];
-        assert_eq!(read(&all).unwrap(), [SlotStats { cpu_us: Some(9), network_bytes: Some(34), ..keys_only }]);
+        assert_eq!(
+            read(&all).unwrap(),
+            [SlotStats { cpu_us: Some(9), network_bytes: Some(34), ..keys_only }]
+        );
         assert!(read(&[("cpu-usec", 9)]).is_err());
     }
 

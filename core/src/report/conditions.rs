@@ -118,7 +118,8 @@ pub(super) fn summarize_state(health: &Health<'_, '_>, conditions: &[Condition])
     let find = |type_: &str| conditions.iter().find(|c| c.type_ == type_);
     let if_true = |type_: &str| find(type_).filter(|c| c.status == "True");
     let recorded = &health.view.snapshot.recorded;
-    let is_initial_restore = recorded.restore.as_ref().is_some_and(|record| record.reason == RestoreReason::Create);
+    let is_initial_restore =
+        recorded.restore.as_ref().is_some_and(|record| record.reason == RestoreReason::Create);
     let in_progress_state = if recorded.formation_started && health.was_formed() && !is_initial_restore {
         State::Reconciling
     } else {

@@ -205,7 +205,8 @@ fn refused_users_message(status: &ValkeyClusterStatus, previous_conditions: &[Co
             .filter(|c| c.reason == StatusReason::UsersACLError.as_str())
     };
     let current = find_acl_error(&status.conditions)?;
-    let is_unchanged = find_acl_error(previous_conditions).is_some_and(|last| last.message == current.message);
+    let is_unchanged =
+        find_acl_error(previous_conditions).is_some_and(|last| last.message == current.message);
     (!is_unchanged).then(|| current.message.clone())
 }
 

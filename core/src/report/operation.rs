@@ -181,7 +181,8 @@ fn replacement_kind(
     let is_scaled_in_or_retired = |m: &Member<'_>| {
         !v.snapshot.desired.wants(m.pod.shard) || m.node().is_some_and(crate::model::NodeReport::is_retiring)
     };
-    let any_stopping = v.all_members().any(|m| m.is_stopping() && m.node().is_some() && !is_scaled_in_or_retired(m));
+    let any_stopping =
+        v.all_members().any(|m| m.is_stopping() && m.node().is_some() && !is_scaled_in_or_retired(m));
     match previous_kind {
         Some(kind @ (OperationKind::Upgrading | OperationKind::Evacuating))
             if health.without_primary.is_empty() =>

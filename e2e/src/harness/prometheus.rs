@@ -147,7 +147,8 @@ impl Prometheus {
     /// If Prometheus does not answer, or the result is not exactly one number.
     pub(crate) async fn value(&self, expression: &str, speed: u32) -> Result<f64> {
         let result = self.get("query", &[("query", &with_shorter_times(expression, speed))]).await?;
-        let single_value = result.as_array().filter(|all| all.len() == 1).and_then(|_| result.pointer("/0/value/1"));
+        let single_value =
+            result.as_array().filter(|all| all.len() == 1).and_then(|_| result.pointer("/0/value/1"));
         let number = single_value.and_then(|text| text.as_str()?.parse().ok());
         number.with_context(|| format!("{expression} gives {result} instead of one number"))
     }

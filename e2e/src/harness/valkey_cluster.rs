@@ -188,9 +188,12 @@ impl Cluster {
     /// # Errors
     /// If the Pods cannot be listed.
     pub async fn addresses(&self) -> Result<BTreeMap<String, SocketAddr>> {
-        let active_pods = self.pods().await?.into_iter().filter(|(_, p)| p.metadata.deletion_timestamp.is_none());
+        let active_pods =
+            self.pods().await?.into_iter().filter(|(_, p)| p.metadata.deletion_timestamp.is_none());
         let address = |p: &Pod| p.status.as_ref()?.pod_ip.as_deref()?.parse().ok();
-        Ok(active_pods.filter_map(|(name, p)| Some((name, SocketAddr::new(address(&p)?, CLIENT_PORT)))).collect())
+        Ok(active_pods
+            .filter_map(|(name, p)| Some((name, SocketAddr::new(address(&p)?, CLIENT_PORT))))
+            .collect())
     }
 
     /// Starts tracking which Pod each stable address routes to.

@@ -61,7 +61,8 @@ impl<K: Resource<DynamicType = ()> + Clone + Debug + Send + Sync + 'static> Cach
     /// Creates an empty cache for these scopes.
     pub fn new(scopes: impl IntoIterator<Item = Scope>) -> Self {
         let (reader, writer) = store();
-        let state = |namespace| ScopeState { namespace, has_initial_list: false, list_in_progress: BTreeMap::new() };
+        let state =
+            |namespace| ScopeState { namespace, has_initial_list: false, list_in_progress: BTreeMap::new() };
         Self {
             writer,
             reader,

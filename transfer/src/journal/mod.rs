@@ -449,7 +449,8 @@ impl JournalLoop {
             let is_covered = |end: &StreamPosition| {
                 header.tracks.iter().any(|track| track.id == end.id && track.end >= end.offset)
             };
-            shutdown.has_final_segment = all_replied && primaries.iter().all(|primary| is_covered(&primary.end));
+            shutdown.has_final_segment =
+                all_replied && primaries.iter().all(|primary| is_covered(&primary.end));
         }
     }
 }

@@ -100,8 +100,9 @@ impl Run<'_> {
         let legs = self.scan.iter().flat_map(|scan| scan.replay.owners.iter().chain(&scan.replay.importers));
         let replayed_shards: Vec<usize> =
             legs.filter(|leg| leg.slots.overlaps(slots)).filter_map(|leg| leg.route.shard).collect();
-        let is_needed =
-            |file: &&ShardFile| file.slots_with_keys().overlaps(slots) || replayed_shards.contains(&file.shard);
+        let is_needed = |file: &&ShardFile| {
+            file.slots_with_keys().overlaps(slots) || replayed_shards.contains(&file.shard)
+        };
         self.manifest.shards.iter().filter(is_needed).collect()
     }
 
@@ -232,7 +233,8 @@ impl Run<'_> {
     /// Appends the backup's module settings to a rejection if they differ from the cluster's, because
     /// modules do not report which limit a value exceeds.
     fn with_module_settings(&self, error: Error) -> Error {
-        let differs_from_cluster = |(name, value): &(&String, &String)| self.task.module_limits.get(*name) != Some(value);
+        let differs_from_cluster =
+            |(name, value): &(&String, &String)| self.task.module_limits.get(*name) != Some(value);
         let settings = self.manifest.module_settings.iter().filter(differs_from_cluster);
         let settings: Vec<String> = settings.map(|(name, value)| format!("{name}: {value}")).collect();
         if settings.is_empty() || !matches!(error, Error::Refused(_) | Error::UnknownKey(_)) {

@@ -134,7 +134,8 @@ impl<'a> Sources<'a> {
             )));
         }
         matches_by_cluster.pop().ok_or_else(|| {
-            unknown_key_error.unwrap_or_else(|| self.outside_windows_error(&Span::union(windows), time, choice))
+            unknown_key_error
+                .unwrap_or_else(|| self.outside_windows_error(&Span::union(windows), time, choice))
         })
     }
 

@@ -167,8 +167,10 @@ fn s3_builder(
     // us-east-1.
     let isolated_region =
         pod_region.as_deref().filter(|region| region.starts_with("cn-") || region.starts_with("us-gov-"));
-    let region =
-        validate_name("storage.s3.region", bucket.region.as_deref().or(isolated_region).unwrap_or("us-east-1"))?;
+    let region = validate_name(
+        "storage.s3.region",
+        bucket.region.as_deref().or(isolated_region).unwrap_or("us-east-1"),
+    )?;
     let endpoint = bucket.endpoint.clone().unwrap_or_else(|| aws_service_url("s3", region));
     let mut url = parse_url("storage.s3.endpoint", &endpoint)?;
     if bucket.is_virtual_hosted {

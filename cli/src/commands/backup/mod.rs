@@ -75,7 +75,8 @@ pub fn status_for_request<'a>(
 ) -> Option<&'a BackupStatus> {
     let status = backup_status(cluster)?;
     let completed_request = status.request.as_ref()?;
-    let earlier_requests = [before.annotations().get(BACKUP), backup_status(before).and_then(|s| s.request.as_ref())];
+    let earlier_requests =
+        [before.annotations().get(BACKUP), backup_status(before).and_then(|s| s.request.as_ref())];
     let is_later = cluster.annotations().get(BACKUP) == Some(completed_request)
         && !earlier_requests.contains(&Some(completed_request));
     (completed_request == request || is_later).then_some(status)

@@ -219,7 +219,10 @@ fn metadata_rules() -> impl Iterator<Item = Placed> {
             message_expression: Some(format!("self.filter(k, {is_reserved})[0] + \" {explanation}\"")),
             ..Default::default()
         };
-        [Placed { id: format!("{id}-reserved"), path, rule: reserved_keys_rule }, names::metadata_keys(id, path)]
+        [
+            Placed { id: format!("{id}-reserved"), path, rule: reserved_keys_rule },
+            names::metadata_keys(id, path),
+        ]
     })
 }
 

@@ -41,7 +41,8 @@ pub(crate) fn may_promote(
 pub(crate) fn has_only_excluded_replicas(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> bool {
     let replicas = || primary.replicas.iter().filter_map(|member| member.node());
     let lacks_confirmed_writes = in_sync_set_for(v, primary).is_some_and(InSyncSet::is_in_doubt);
-    let was_used = |node: &NodeReport| lacks_confirmed_writes || node.keys > 0 || admits_restore(node) == Some(false);
+    let was_used =
+        |node: &NodeReport| lacks_confirmed_writes || node.keys > 0 || admits_restore(node) == Some(false);
     replicas().any(was_used) && !replicas().any(|node| may_promote(v, primary, node))
 }
 

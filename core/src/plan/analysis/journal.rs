@@ -28,7 +28,12 @@ pub fn journal_report(s: &Snapshot) -> Option<&JournalReport> {
 pub(crate) fn journal_fingerprint(s: &Snapshot, settings: &BackupSettings) -> Fingerprint {
     let password = s.secrets.system_users.as_ref().map(|accounts| &accounts.transfer);
     let process_settings = (s.desired.template.tls.is_some(), password, env!("CARGO_PKG_VERSION"));
-    fingerprint_of(&(storage_with_keys(s, settings), &settings.pod, settings.journal_interval_ms, process_settings))
+    fingerprint_of(&(
+        storage_with_keys(s, settings),
+        &settings.pod,
+        settings.journal_interval_ms,
+        process_settings,
+    ))
 }
 
 /// Identifies the storage in the spec and the current version of its encryption keys. The kubelet takes

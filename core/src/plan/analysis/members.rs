@@ -85,7 +85,8 @@ pub(crate) fn recently_lacked_capacity(v: &ClusterView<'_>) -> bool {
     if s.history.quota_refusals.is_some_and(|refusals| s.now.since(refusals.first) < BACKUP_YIELD_MS) {
         return true;
     }
-    let mut required_members = v.all_members().filter(|m| !m.is_prestarted() && m.pod.placement.replaces.is_none());
+    let mut required_members =
+        v.all_members().filter(|m| !m.is_prestarted() && m.pod.placement.replaces.is_none());
     required_members.any(|m| m.pod.is_unschedulable() && s.now.since(m.pod.created) < BACKUP_YIELD_MS)
 }
 

@@ -149,9 +149,7 @@ impl<'v, 'a> UserRules<'v, 'a> {
             .filter(|(.., acl_line)| !requires_password || !is_open(acl_line))
             .filter(|(_, n, _)| !self.is_closed(n) && !n.refuses_clients())
             .min_by_key(|(m, n, _)| (!m.is_in_service(), n.keys == 0, m.pod.created, &m.pod.name));
-        match donor
-            .map(|(.., acl_line)| self.rules_on_node(node, &rules_from_line(acl_line)).into_owned())
-        {
+        match donor.map(|(.., acl_line)| self.rules_on_node(node, &rules_from_line(acl_line)).into_owned()) {
             Some(rules)
                 if !is_in_effect(&node.id, user, current_acl, &rules, &self.v.snapshot.valkey.applied) =>
             {

@@ -108,7 +108,8 @@ fn set_with_primary<'a>(
         let counts_for_fence = |other: &&Member<'_>| {
             other.pod.uid != member.pod.uid && (other.node().is_none() || is_linked(other, primary))
         };
-        let others: Vec<&Member<'a>> = members.iter().map(|(_, other)| *other).filter(counts_for_fence).collect();
+        let others: Vec<&Member<'a>> =
+            members.iter().map(|(_, other)| *other).filter(counts_for_fence).collect();
         let fence = match member.node() {
             Some(node) if node.id == primary.id || node.slots().is_empty() => {
                 desired_fence(v, domains, member, &others)

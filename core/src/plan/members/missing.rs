@@ -19,8 +19,9 @@ pub(crate) fn create_missing_members(v: &ClusterView<'_>) -> Plan {
     // Create every shard's first member, then every shard's second member, and so on, so that each
     // round is spread evenly across the workers.
     for round in 0..v.snapshot.desired.copies() {
-        for shard in
-            (0..shards_that_get_pods(v)).map(Shard).filter(|s| round < copies_to_maintain(v, *s, target_shards))
+        for shard in (0..shards_that_get_pods(v))
+            .map(Shard)
+            .filter(|s| round < copies_to_maintain(v, *s, target_shards))
         {
             let current_count = members::expected_members(v, shard).count() + count_in_backoff(v, shard);
             if current_count <= round {

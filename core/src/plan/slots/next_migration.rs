@@ -203,8 +203,12 @@ fn failures_in_a_row<'n>(node: &'n NodeReport, to: &Target, is_backing_up: bool)
     let is_finished_export = |j: &&SlotMigration| {
         !j.incoming && j.other.as_ref() == Some(&to.node) && j.state != MigrationState::Running
     };
-    let failures: Vec<_> =
-        node.slot_migrations.iter().filter(is_finished_export).take_while(|j| j.state == MigrationState::Failed).collect();
+    let failures: Vec<_> = node
+        .slot_migrations
+        .iter()
+        .filter(is_finished_export)
+        .take_while(|j| j.state == MigrationState::Failed)
+        .collect();
     if failures.first().is_some_and(|last| last.age_ms <= REPORT_WINDOW_MS || is_backing_up) {
         failures
     } else {

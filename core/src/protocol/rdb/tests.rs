@@ -100,7 +100,8 @@ fn oversized_length_does_not_allocate() {
 fn error_names_unsupported_feature() {
     let error_message = |header, body| entries(&snapshot(header, body)).unwrap_err().to_string();
     assert!(
-        error_message("REDIS0017", b"\x21\x07session").starts_with("the key \"session\" is a compressed bitmap")
+        error_message("REDIS0017", b"\x21\x07session")
+            .starts_with("the key \"session\" is a compressed bitmap")
     );
     assert!(error_message("REDIS0015", b"\xf2").contains("hash templates"));
     assert!(error_message("REDIS0010", b"\xf6").contains("functions"));

@@ -37,7 +37,9 @@ pub fn build_endpoint_slices(s: &Snapshot) -> Vec<EndpointSlice> {
 pub(crate) fn host_names(s: &Snapshot) -> BTreeMap<Shard, BTreeMap<u16, IpAddr>> {
     let mut by_shard: BTreeMap<Shard, BTreeMap<u16, IpAddr>> = BTreeMap::new();
     let lacking_dns = s.kubernetes.pods.values().filter(|pod| pod.has_host_name && !pod.hostname_is_pod_name);
-    for pod in lacking_dns.filter(|pod| pod.phase == Phase::Running && !s.desired.access.has_stable_addresses()) {
+    for pod in
+        lacking_dns.filter(|pod| pod.phase == Phase::Running && !s.desired.access.has_stable_addresses())
+    {
         by_shard.entry(pod.shard).or_default().extend(pod.ip.map(|ip| (pod.index, ip)));
     }
     let mut nodes = s.valkey.nodes.values().filter_map(|report| report.reported());

@@ -90,7 +90,9 @@ fn lowest_sufficient_limit(desired: &Desired, memory: Memory) -> u64 {
 fn with_limit_of(desired: &Desired, pod: &Pod) -> Desired {
     let limited = with_limit(desired, pod.memory_limit);
     let mut with_equal_request = limited.clone();
-    if let (Some(requests), Some(bytes)) = (&mut with_equal_request.template.resources.requests, pod.memory_limit) {
+    if let (Some(requests), Some(bytes)) =
+        (&mut with_equal_request.template.resources.requests, pod.memory_limit)
+    {
         requests.insert(MEMORY.to_owned(), Quantity(bytes.to_string()));
     }
     if pod_revision(&with_equal_request) == pod.revision { with_equal_request } else { limited }

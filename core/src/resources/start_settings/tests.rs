@@ -72,7 +72,11 @@ fn initial_file_has_known_startup_settings() {
     let resolved = with_start_settings(desired_state.clone(), None, running);
     assert_eq!(settings(&resolved), entries(&[("databases", "4"), ("io-threads", "2")]));
     let startup_only = Desired { config: settings(&resolved).into_iter().collect(), ..desired_state };
-    assert_eq!(pod_revision(&resolved), pod_revision(&startup_only), "the revision should match earlier releases");
+    assert_eq!(
+        pod_revision(&resolved),
+        pod_revision(&startup_only),
+        "the revision should match earlier releases"
+    );
 }
 
 fn settings(desired: &Desired) -> Vec<(String, String)> {

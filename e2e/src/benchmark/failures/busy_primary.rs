@@ -47,7 +47,9 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
         let times =
             try_join_all(clusters.iter().map(|cluster| time_as_primary(context, cluster, shard, work)))
                 .await?;
-        let [baseline, default, long_timeout] = times[..] else { anyhow::bail!("expected one result per cluster") };
+        let [baseline, default, long_timeout] = times[..] else {
+            anyhow::bail!("expected one result per cluster")
+        };
         for (timeout, figure) in [("default node timeout", default), ("node timeout 15 s", long_timeout)] {
             let work = format!(
                 "a primary that {activity} for {} s keeps its role, {timeout}",

@@ -73,8 +73,8 @@ pub(crate) async fn install_on(external: &ExternalCluster, progress: &Progress) 
             if is_sandbox(&client).await {
                 manifest = manifest.replace(DEFAULT_IMAGE, SANDBOX_IMAGE);
             }
-            let manifest =
-                requested_image.map_or_else(|| manifest.clone(), |image| manifest.replace(images::OPERATOR, image));
+            let manifest = requested_image
+                .map_or_else(|| manifest.clone(), |image| manifest.replace(images::OPERATOR, image));
             let file =
                 std::env::temp_dir().join(format!("valkey-operator-install-{}.yaml", std::process::id()));
             std::fs::write(&file, manifest)?;

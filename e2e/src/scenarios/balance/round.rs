@@ -152,7 +152,8 @@ impl<'c> BalancedCluster<'c> {
     /// Watches the cluster, and returns it on its next update. Once a node has been unresponsive (see
     /// [`BalancedCluster::until_not_ready`]), only balance-related changes count.
     async fn until_status_changes(&self, before: &ValkeyCluster) -> ValkeyCluster {
-        let balance_status = |cr: &ValkeyCluster| cr.status.as_ref().and_then(|status| status.balance.clone());
+        let balance_status =
+            |cr: &ValkeyCluster| cr.status.as_ref().and_then(|status| status.balance.clone());
         let mut changes = pin!(self.changes());
         let mut saw_slow_node = false;
         loop {

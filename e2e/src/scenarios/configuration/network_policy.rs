@@ -52,8 +52,10 @@ async fn run(context: &TestContext) -> Result<()> {
     wait_for_reachability(&denied_pod, &cluster, CLIENT_PORT, true).await?;
     wait_for_reachability(&denied_pod, &cluster, BUS_PORT, is_unenforced).await?;
     let allowed = json!([{ "namespaceSelector": {}, "podSelector": { "matchLabels": { ALLOWED_LABEL.0: ALLOWED_LABEL.1 } } }]);
-    let bucket_egress = json!([{ "to": [{ "ipBlock": { "cidr": "192.0.2.0/24" } }], "ports": [{ "port": 443 }] }]);
-    let networking = json!({ "allowedClients": allowed, "egress": { "enabled": true, "transfers": bucket_egress } });
+    let bucket_egress =
+        json!([{ "to": [{ "ipBlock": { "cidr": "192.0.2.0/24" } }], "ports": [{ "port": 443 }] }]);
+    let networking =
+        json!({ "allowedClients": allowed, "egress": { "enabled": true, "transfers": bucket_egress } });
     let restricted = json!({ "shards": 1, "replicas": 1, "networking": networking });
     cluster.change(restricted).await?;
     wait_for_policies(context, &cluster).await.context("with allowedClients")?;

@@ -93,7 +93,10 @@ async fn check_loss(
     let (gap, degraded_time) =
         lose_worker(context, sandbox, replicas, (loss, false)).await.with_context(|| what.clone())?;
     ensure!(gap <= context.bound(MAX_WRITE_GAP), "{what}: writes stalled for {gap:?}");
-    ensure!(degraded_time <= context.bound(MAX_DEGRADED_TIME), "{what}: a copy was missing for {degraded_time:?}");
+    ensure!(
+        degraded_time <= context.bound(MAX_DEGRADED_TIME),
+        "{what}: a copy was missing for {degraded_time:?}"
+    );
     Ok(())
 }
 

@@ -46,7 +46,8 @@ async fn nothing_is_pruned(context: &TestContext, cluster: &Cluster) -> Result<(
     let kinds = "pods,services,configmaps,secrets,poddisruptionbudgets,networkpolicies";
     let label_selector = "app.kubernetes.io/instance,app.kubernetes.io/instance!=";
     let columns = "-ocustom-columns=KIND:.kind,NAME:.metadata.name,PARENT:.metadata.ownerReferences[0].name";
-    let objects = context.kubectl(&["get", kinds, "-n", &cluster.namespace, "-l", label_selector, columns]).await?;
+    let objects =
+        context.kubectl(&["get", kinds, "-n", &cluster.namespace, "-l", label_selector, columns]).await?;
     ensure!(objects.contains("Service") && !objects.contains("<none>"), "Argo CD would prune:\n{objects}");
     Ok(())
 }

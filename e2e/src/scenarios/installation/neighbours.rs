@@ -218,7 +218,8 @@ async fn simulate_openshift(context: &TestContext, namespace: &str) -> Result<()
 /// Checks with a dry run that a Pod with the public Valkey images' UID is rejected.
 async fn ensure_default_uid_rejected(context: &TestContext, namespace: &str) -> Result<()> {
     let security_context = json!({ "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] } });
-    let container = json!({ "name": "a", "image": sandbox::images::PAUSE, "securityContext": security_context });
+    let container =
+        json!({ "name": "a", "image": sandbox::images::PAUSE, "securityContext": security_context });
     let spec = json!({ "containers": [container], "securityContext": { "runAsNonRoot": true, "runAsUser": 999,
         "fsGroup": 999, "seccompProfile": { "type": "RuntimeDefault" } } });
     let pod = serde_json::from_value(json!({ "metadata": { "name": "other" }, "spec": spec }))?;

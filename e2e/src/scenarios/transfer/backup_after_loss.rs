@@ -46,7 +46,8 @@ async fn run(context: &TestContext) -> Result<()> {
     delete_cluster(context, &cluster).await?;
     let cluster = context.apply(&namespace, "demo", spec).await?;
     let mentions_both = |cr: &ValkeyCluster| {
-        condition(cr, "Degraded").is_some_and(|c| c.message.contains(&good) && c.message.contains(&after_loss))
+        condition(cr, "Degraded")
+            .is_some_and(|c| c.message.contains(&good) && c.message.contains(&after_loss))
     };
     cluster.wait_for_status("the restore of `latest` to be blocked", LIMIT, mentions_both).await?;
     context.say(plugin.run(&["status", "demo"])?);

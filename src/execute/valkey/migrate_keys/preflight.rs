@@ -41,7 +41,8 @@ impl MigrationPath<'_> {
         let info = commands::info(self.to.node.as_ref(), &["memory", "keyspace"]).await;
         let memory = info.map_err(|e| refusal_error(self.to.member, &e))?.memory();
         let capped_memory = memory.filter(|memory| memory.limit > 0 && !memory.evicts);
-        let mut free_bytes = capped_memory.map_or(u64::MAX, |memory| memory.limit.saturating_sub(memory.used));
+        let mut free_bytes =
+            capped_memory.map_or(u64::MAX, |memory| memory.limit.saturating_sub(memory.used));
         let mut movable = MovableSlots { slots: Vec::new(), blocked_reason: None };
         for (slot, SlotContent { bytes, largest_key, largest_bytes }) in group.iter().zip(contents) {
             let blocking_time = transfer_time(largest_bytes);

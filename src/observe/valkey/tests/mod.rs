@@ -70,7 +70,8 @@ async fn parses_recorded_primary() {
         assert!(p.replication_enabled && !p.loading && p.uptime_ms > 0 && p.open_slots.is_empty());
         assert_eq!(p.online_replicas.len(), 1);
         assert_eq!(p.config, BTreeMap::from([("cluster-node-timeout".to_owned(), "2000".to_owned())]));
-        let replicas: Vec<&Peer> = p.peers.values().filter(|n| n.replica_of.as_ref() == Some(&p.id)).collect();
+        let replicas: Vec<&Peer> =
+            p.peers.values().filter(|n| n.replica_of.as_ref() == Some(&p.id)).collect();
         assert_eq!(replicas.len(), 1);
         assert_eq!(replicas[0].ip, p.online_replicas.first().copied());
     }

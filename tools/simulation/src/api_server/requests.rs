@@ -245,7 +245,8 @@ impl Target {
     /// Converts a change to a watch event. Returns `None` if it does not match this request's
     /// selectors.
     fn event(&self, change: &Change) -> Option<String> {
-        let is_selected = |object: &Option<Value>| object.as_ref().is_some_and(|o| self.selects(&change.key, o));
+        let is_selected =
+            |object: &Option<Value>| object.as_ref().is_some_and(|o| self.selects(&change.key, o));
         let kind = match (is_selected(&change.before), is_selected(&change.after)) {
             (false, false) => return None,
             (false, true) => "ADDED",

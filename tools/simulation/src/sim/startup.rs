@@ -161,6 +161,10 @@ impl World {
         let policy = if load.is_cache { "allkeys-lru" } else { "noeviction" };
         let others =
             [(MAXMEMORY, in_file(MAXMEMORY)), (BACKLOG, in_file(BACKLOG)), ("maxmemory-policy", policy)];
-        release_dependent.into_iter().chain(others).map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+        release_dependent
+            .into_iter()
+            .chain(others)
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .collect()
     }
 }

@@ -92,7 +92,8 @@ impl World {
         let out_of_reach = |n: &Node| {
             is_unreachable(&n.worker) || n.is_blocked() || self.now - self.valkey.healed_at < SETTLING_TICKS
         };
-        let is_harmless = |n: &Node| self.resource.formation_complete && (is_empty_primary(n) || out_of_reach(n));
+        let is_harmless =
+            |n: &Node| self.resource.formation_complete && (is_empty_primary(n) || out_of_reach(n));
         let has_low_timeout = |n: &&Node| forming_timeouts.contains(&n.timeout_ms()) && !n.peers.is_empty();
         let offender = self.cluster_nodes().find(|n| has_low_timeout(n) && !is_harmless(n));
         let offender = offender

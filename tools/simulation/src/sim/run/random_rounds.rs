@@ -65,7 +65,8 @@ pub fn script_with_rounds(seed: u64) -> Script {
     let (cleanup, last_tick) = (cleanup_events.len(), faults.last().map_or(0, |(when, _)| tick(*when)));
     faults.extend(cleanup_events.into_iter().map(|action| (When::At(last_tick + 100), action)));
     let follows_round = span < 100 || rng.random_bool(0.3);
-    let to_run_time = |when| if follows_round { When::Round(tick(when)) } else { When::At(FULL_AT + tick(when)) };
+    let to_run_time =
+        |when| if follows_round { When::Round(tick(when)) } else { When::At(FULL_AT + tick(when)) };
     events.extend(faults.into_iter().map(|(when, action)| (to_run_time(when), action)));
     Script { start, events, survivable_only: rng.random_bool(0.8), cleanup }
 }

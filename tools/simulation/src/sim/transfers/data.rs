@@ -58,8 +58,9 @@ impl World {
         for node in primaries {
             for (slot, (is_source, other)) in &node.open_slots {
                 let peer_state = (!is_source, node.id.clone());
-                let has_matching_state =
-                    |peer: &&Node| peer.replica_of.is_none() && peer.open_slots.get(slot) == Some(&peer_state);
+                let has_matching_state = |peer: &&Node| {
+                    peer.replica_of.is_none() && peer.open_slots.get(slot) == Some(&peer_state)
+                };
                 let peer =
                     self.valkey.nodes.get(other).filter(has_matching_state).ok_or("slots are moving")?;
                 counters.extend(peer.data.get(slot).filter(|_| *is_source).map(|counter| (*slot, *counter)));

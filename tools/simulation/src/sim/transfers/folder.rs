@@ -38,7 +38,10 @@ impl World {
         let Some(start) = folder.catalog.find(name).and_then(|backup| backup.journal.as_ref()) else {
             return false;
         };
-        folder.segments.iter().any(|s| s.key < oldest_key && s.header.bookmark.segment >= start.bookmark.segment)
+        folder
+            .segments
+            .iter()
+            .any(|s| s.key < oldest_key && s.header.bookmark.segment >= start.bookmark.segment)
     }
 
     /// Stores a new backup and deletes expired backups.

@@ -33,7 +33,8 @@ impl Valkey {
             None => !self.powered_off_ips.contains(ip) && !self.partitioned.contains(&primary.worker),
         };
         let acks = self.nodes.values().flat_map(|n| n.acknowledged.iter().map(move |(id, ack)| (n, id, ack)));
-        let closed = acks.filter(|(primary, id, ack)| ack.at < now && would_notice_close(primary, id, &ack.ip));
+        let closed =
+            acks.filter(|(primary, id, ack)| ack.at < now && would_notice_close(primary, id, &ack.ip));
         for (primary, replica) in closed.map(|(n, id, _)| (n.id.clone(), id.clone())).collect::<Vec<_>>() {
             self.get_mut(&primary).acknowledged.remove(&replica);
         }

@@ -270,7 +270,9 @@ impl<'a> FaultInjector<'a> {
         };
         let responsive: BTreeSet<SocketAddr> = check.answered().map(|(addr, ..)| addr).collect();
         let member = self.pods().await?.into_iter().find(|(_, p)| {
-            p.shard == Some(shard) && primaries.contains(&p.addr) == wants_primary && responsive.contains(&p.addr)
+            p.shard == Some(shard)
+                && primaries.contains(&p.addr) == wants_primary
+                && responsive.contains(&p.addr)
         });
         Ok(member)
     }
