@@ -58,8 +58,6 @@ impl<R: BufRead, W: Write> Input<R, W> {
     }
 
     /// Passes the next `count` bytes to `on_chunk`, in one or more chunks.
-    // Called several times per key. Release builds optimise for size, and would not inline it otherwise.
-    #[inline]
     fn read(&mut self, mut count: u64, mut on_chunk: impl FnMut(&[u8])) -> Result<()> {
         while count > 0 {
             let unread = self.stream.fill_buf()?.get(self.used..).unwrap_or_default();
@@ -109,15 +107,11 @@ impl<R: BufRead, W: Write> Input<R, W> {
         self.read(count, |_| ())
     }
 
-    #[inline]
     pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N]> {
         let mut bytes = [0; N];
-        let mut filled = 0;
+        let mut targets = bytes.iter_mut();
         self.read(N as u64, |chunk| {
-            if let Some(target) = bytes.get_mut(filled..filled + chunk.len()) {
-                target.copy_from_slice(chunk);
-            }
-            filled += chunk.len();
+            chunk.iter().zip(&mut targets).for_each(|(byte, target)| *target = *byte);
         })?;
         Ok(bytes)
     }
