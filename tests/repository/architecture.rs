@@ -71,7 +71,7 @@ const FORBIDDEN: [(&str, &str); 22] = [
     ("crate::valkey", "network I/O"),
     ("crate::observe", "effects"),
     ("crate::execute", "effects"),
-    ("crate::context", "effects"),
+    ("crate::state", "effects"),
     ("tokio", "a runtime"),
     ("async ", "a runtime"),
     (".await", "a runtime"),

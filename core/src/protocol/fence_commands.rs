@@ -8,8 +8,8 @@ use crate::model::fence::{Fence, LAST_WAIT_MS, TRIPS_AFTER_MS, WriteCondition};
 use crate::model::writes::{MAX_LAG, MIN_REPLICAS};
 
 /// Returns the command that disarms a fence by killing its connection. If there is no fence yet, the command names
-/// an unused client ID. That still increments the node's `CLIENT KILL` counter, which is how the operator can tell
-/// that fences are being renewed.
+/// an unused client ID. Each renewal arms a new connection and kills the old one, so a rising `CLIENT KILL` count
+/// shows that the fence is being renewed. Naming an unused ID raises that count too.
 pub fn disarm(client: Option<u64>) -> Pipeline {
     pipeline(&format!("CLIENT KILL ID {}", client.unwrap_or(i64::MAX.unsigned_abs())))
 }

@@ -1,6 +1,6 @@
 //! Benchmarks a three-shard backup against `valkey-cli --rdb`, and a restore against prepared `RESTORE`
 //! commands sent through `valkey-cli --pipe`. Also compares a slow, flaky bucket with a healthy one.
-//! Run with `just bench-transfer`.
+//! Run with `just bench-transfer`. CI skips tests whose names start with `by_hand_`.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Write};

@@ -1,6 +1,6 @@
 //! Enables the replication user on new nodes, which lets them act as a replica or a replication source.
 //!
-//! A node starts with this user disabled. While another node ID is still listed at its address, a replica
+//! A node starts with this user disabled. While peers still map its IP to an old node ID, a replica
 //! could reconnect to that address and sync an empty dataset. With the user disabled, the replica keeps its
 //! data (measured on Valkey 8.0.1 and 9.1.2).
 
@@ -13,7 +13,7 @@ use crate::view::{ClusterView, Member};
 
 pub(crate) fn enable_replication(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
-    // The rule for outdated members decides when a prestarted Pod joins.
+    // Skip replacement Pods that were started early: the rule for outdated members decides when they join.
     let is_due = |m: &Member<'_>| m.is_staying() && !m.is_prestarted();
     let new_members: Vec<_> =
         v.responding().filter(|(m, n)| is_due(m) && !n.replication_enabled && !n.loading).collect();

@@ -1,5 +1,5 @@
 //! Checks network partitions, with clients writing on both sides. Split brain must be brief, every loss
-//! must be reported, and no fence may stop a healthy cluster.
+//! must be reported, and fences must never block writes in a healthy cluster.
 //!
 //! A fence is split-brain protection: once tripped, a primary rejects writes unless it reaches replicas.
 //! `Fast` and `Safe` are the failover modes. To give up on a node is to treat it as dead after it has been
@@ -78,13 +78,13 @@ impl World {
 
     /// Whether a known limitation of `Fast` leaves this primary unfenced:
     ///
-    /// * The operator mistook another blocked client for the connection that holds the fence, which had
-    ///   closed when its operator process exited.
+    /// * An operator process exited, which closed the fence's connection. The operator then mistook an
+    ///   unrelated blocked client for that connection.
     ///
-    /// * The fence is set to expire, because it was armed before a failover put a majority of the primaries
-    ///   on its side of the partition.
+    /// * The fence was armed with an expiry, and a later failover moved the majority of the primaries to
+    ///   this primary's side of the partition.
     ///
-    /// * A primary that was given up is still running, so the isolated side has a majority and the standby
+    /// * A primary presumed dead is still running, so the isolated side has a majority and the standby
     ///   operator there resets that side's fences.
     fn has_failed_open(&self, primary: &NodeId) -> bool {
         if self.resource.desired.failover.is_safe {
@@ -152,8 +152,8 @@ impl World {
         self.checks.partitions.unfenced = self.checks.partitions.unfenced.or(&slots);
     }
 
-    /// Allows two owners for any of these slots that formation had already assigned to a node whose Pod was
-    /// deleted before it became Ready. That node may still accept writes.
+    /// If a Pod is deleted during formation, before it is Ready, its node may still accept writes. This
+    /// tolerates a second owner for those of `slots` that the node had been assigned.
     pub(crate) fn record_formation_restart(&mut self, slots: &Slots) {
         let deleted =
             self.kube.pods.values().filter(|object| object.pod.terminating && object.pod.gate != Some(true));
@@ -259,7 +259,7 @@ impl World {
     }
 
     /// Whether the operator may have been unable to detect this former primary's lost writes: the node exited
-    /// right after rejoining, the leader that knew of its absence exited, or some primary was replaced
+    /// right after rejoining, the leader that saw it go unreachable exited, or some primary was replaced
     /// without a fence. Standbys do not count, since they do not write the status.
     fn was_loss_undetectable(&self, id: &NodeId, lost_at: i64) -> bool {
         let partitions = &self.checks.partitions;
@@ -313,13 +313,13 @@ impl World {
         if self.now - partitions.impaired_at.max(partitions.disturbed_at) <= 2 * REACTION_TICKS {
             return None;
         }
-        // With `Safe`, the failure of a replica stalls writes until the operator has recorded it.
+        // With `Safe`, the failure of a replica stalls writes until the operator removes it from the in-sync set.
         let failed_at = self.checks.last_fault_at.max(partitions.grace_expired_at);
         if is_safe && self.now - failed_at <= ticks(SAFE_STALL_MS) {
             return None;
         }
         // Tolerate a just-promoted replica that already had a fence: it rejects writes until it gets a
-        // replica of its own or the operator lowers the fence.
+        // replica of its own or the operator lowers `min-replicas-to-write`.
         let was_recently_fenced = |n: &Node| {
             partitions.fenced_as_replica_at.get(&n.id).is_some_and(|at| self.now - at <= REACTION_TICKS)
         };
