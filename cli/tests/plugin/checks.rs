@@ -359,7 +359,7 @@ fn finds_missing_prerequisites_despite_healthy_status() {
 
 #[test]
 fn finds_faults_despite_healthy_status() {
-    let cases: [(Change, &str); 19] = [
+    let cases: [(Change, &str); 20] = [
         (
             |f| {
                 let restore =
