@@ -229,9 +229,15 @@ impl From<Slots> for String {
 
 /// Returns a key's slot. If the key has a non-empty `{hash tag}`, only the tag is hashed.
 pub fn slot_of(key: &[u8]) -> u16 {
-    let after_brace = key.splitn(2, |byte| *byte == b'{').nth(1).unwrap_or_default();
-    let tag = after_brace.iter().position(|byte| *byte == b'}').and_then(|end| after_brace.get(..end));
-    crc16::State::<crc16::XMODEM>::calculate(tag.filter(|tag| !tag.is_empty()).unwrap_or(key)) % SLOTS
+    crc16::State::<crc16::XMODEM>::calculate(hash_tag(key).unwrap_or(key)) % SLOTS
+}
+
+/// Returns the bytes between the first `{` and the next `}`, unless there are none.
+fn hash_tag(key: &[u8]) -> Option<&[u8]> {
+    let start = key.iter().position(|byte| *byte == b'{')? + 1;
+    let after_brace = key.get(start..)?;
+    let length = after_brace.iter().position(|byte| *byte == b'}')?;
+    after_brace.get(..length).filter(|tag| !tag.is_empty())
 }
 
 #[cfg(test)]

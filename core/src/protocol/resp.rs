@@ -60,17 +60,22 @@ pub fn encode<W: AsRef<[u8]>>(commands: impl IntoIterator<Item = impl AsRef<[W]>
 
 /// Writes one command without copying its arguments.
 pub fn write_command(to: &mut impl Write, args: &[impl AsRef<[u8]>]) -> io::Result<()> {
-    write_length(to, b"*", args.len())?;
+    write_length(to, b'*', args.len())?;
     for arg in args {
-        write_length(to, b"$", arg.as_ref().len())?;
+        write_length(to, b'$', arg.as_ref().len())?;
         to.write_all(arg.as_ref())?;
         to.write_all(b"\r\n")?;
     }
     Ok(())
 }
 
-fn write_length(to: &mut impl Write, kind: &[u8], length: usize) -> io::Result<()> {
-    to.write_all(kind)?;
+/// Writes a line such as `$12` that starts with the prefix `kind`.
+fn write_length(to: &mut impl Write, kind: u8, length: usize) -> io::Result<()> {
+    // Most lengths have one digit, and a restore writes several per key.
+    if let Ok(digit @ 0..10) = u8::try_from(length) {
+        return to.write_all(&[kind, b'0' + digit, b'\r', b'\n']);
+    }
+    to.write_all(&[kind])?;
     to.write_all(itoa::Buffer::new().format(length).as_bytes())?;
     to.write_all(b"\r\n")
 }
@@ -193,6 +198,14 @@ mod tests {
     #[test]
     fn lengths_count_bytes() {
         assert_eq!(encode([["AUTH", "u", "pä"]]), "*3\r\n$4\r\nAUTH\r\n$1\r\nu\r\n$3\r\npä\r\n".as_bytes());
+    }
+
+    #[test]
+    fn lengths_of_any_width() {
+        for length in [0, 9, 10, 255, 256, 265] {
+            let text = "x".repeat(length);
+            assert_eq!(encode([[&text]]), format!("*1\r\n${length}\r\n{text}\r\n").as_bytes());
+        }
     }
 
     #[test]

@@ -32,6 +32,8 @@ use crate::progress::Progress;
 const LARGE_VALUE_BYTES: usize = 16 << 20;
 /// Maximum number of snapshots to read concurrently.
 const MAX_STREAMS: usize = 4;
+/// Number of words in `RESTORE key ttl value ABSTTL REPLACE IDLETIME seconds`.
+const MAX_RESTORE_ARGS: usize = 8;
 
 /// Returns how many snapshots to read concurrently. Each reader buffers a whole value.
 pub(crate) fn count_streams(snapshots: usize, largest_value: u64) -> usize {
@@ -71,7 +73,8 @@ pub(crate) fn load_snapshot<R: BufRead, W: Write>(
         let [expiry, idle_or_frequency] = &mut number_buffers;
         // Clamp to 1, because 0 means no expiry. `RESTORE` skips keys that have already expired.
         let expiry = expiry.format(key.expires_ms.map_or(0, |ms| ms.max(1))).as_bytes();
-        let mut args = vec![&b"RESTORE"[..], &key.name, expiry, &payload, b"ABSTTL"];
+        let mut args = Vec::with_capacity(MAX_RESTORE_ARGS);
+        args.extend_from_slice(&[&b"RESTORE"[..], &key.name, expiry, &payload, b"ABSTTL"]);
         // Overwrite keys only when loading a backup (the only source without a `screen`, or key validator),
         // because the snapshots of a migrating slot's source and target can both contain a key. In RDB files
         // and imports, a duplicate is an error that the node must report.

@@ -240,6 +240,9 @@ impl Pipeline {
 
     fn read_replies(&mut self) -> Result<()> {
         for index in 0..std::mem::take(&mut self.sent.commands) {
+            if self.node.skip_buffered_ok() {
+                continue;
+            }
             if let Value::Error(message) = self.node.receive()? {
                 let mut bytes = self.sent.bytes.as_slice();
                 let command =

@@ -198,6 +198,17 @@ impl Connection {
         resp::read_value(&mut self.stream).map_err(|error| self.failure(error))
     }
 
+    /// Consumes the next reply if it is a buffered `OK`, and returns whether it was. A restore gets one per key, and
+    /// this avoids the allocations in [`Self::receive`].
+    pub(crate) fn skip_buffered_ok(&mut self) -> bool {
+        const OK: &[u8] = b"+OK\r\n";
+        let is_ok = self.stream.buffer().starts_with(OK);
+        if is_ok {
+            self.stream.consume(OK.len());
+        }
+        is_ok
+    }
+
     /// Returns the next reply, unless it is an error.
     pub(crate) fn expect_reply(&mut self) -> Result<Value> {
         match self.receive()? {

@@ -109,15 +109,17 @@ impl<R: BufRead, W: Write> Input<R, W> {
 
     pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N]> {
         let mut bytes = [0; N];
-        let mut targets = bytes.iter_mut();
-        self.read(N as u64, |chunk| {
-            chunk.iter().zip(&mut targets).for_each(|(byte, target)| *target = *byte);
-        })?;
+        let mut unfilled = bytes.as_mut_slice();
+        // The chunks add up to `N` bytes, so writing them cannot fail.
+        self.read(N as u64, |chunk| drop(unfilled.write_all(chunk)))?;
         Ok(bytes)
     }
 
+    /// Reads one byte. This runs several times per key, so it avoids the copy in [`Self::array`].
     pub(super) fn byte(&mut self) -> Result<u8> {
-        self.array().map(|[byte]| byte)
+        let mut byte = 0;
+        self.read(1, |chunk| byte = chunk.first().copied().unwrap_or_default())?;
+        Ok(byte)
     }
 
     fn bytes(&mut self, count: u64) -> Result<Vec<u8>> {
