@@ -1,4 +1,4 @@
-//! Tests the repository itself: code layers, links in the manual, and release files.
+//! Tests the repository itself: code layers, cargo features, links in the manual, and release files.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -9,5 +9,6 @@
 
 mod architecture;
 mod documents;
+mod features;
 mod imports;
 mod release;
