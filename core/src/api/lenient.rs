@@ -24,7 +24,7 @@ pub fn read<'de, T: Deserialize<'de>>(value: &'de Value) -> Result<T, Unread> {
     T::deserialize(Lenient(value))
 }
 
-/// A deserialization error with the path of the invalid field.
+/// The error for a field that could not be read: its path and the reason.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Unread {
     /// Field path relative to the root value, such as `users[0].name`. Empty for the root itself.
@@ -70,7 +70,7 @@ pub struct Lenient<'de>(pub &'de Value);
 impl<'de> Lenient<'de> {
     /// Deserializes a string, converting integers. Floats are rejected because YAML parsing may have
     /// changed them: `1.10` arrives as `1.1`.
-    fn text<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unread> {
+    fn deserialize_text<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unread> {
         match self.0 {
             Value::Number(number) if !number.is_f64() => visitor.visit_string(number.to_string()),
             Value::Null => visitor.visit_str(""),
@@ -121,11 +121,11 @@ impl<'de> Deserializer<'de> for Lenient<'de> {
     }
 
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unread> {
-        self.text(visitor)
+        self.deserialize_text(visitor)
     }
 
     fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unread> {
-        self.text(visitor)
+        self.deserialize_text(visitor)
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unread> {

@@ -73,8 +73,8 @@ impl RewindStatus {
         matches!(self.phase, RewindState::Done | RewindState::Refused)
     }
 
-    /// Whether `other` is stale and must not overwrite `self`: it is missing, or it differs without having a
-    /// higher `revision`.
+    /// Whether this record takes precedence over `other`. It does if `other` is absent, or if the two differ
+    /// and this one's `revision` is at least as high.
     pub fn supersedes(&self, other: Option<&Self>) -> bool {
         other.is_none_or(|other| self.revision >= other.revision && self != other)
     }

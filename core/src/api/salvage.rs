@@ -13,8 +13,8 @@ pub trait Salvage: Sized {
     fn salvage(metadata: ObjectMeta, object: &Value) -> (Self, Option<String>);
 }
 
-/// Keeps only the metadata of a built-in object that fails to parse. The empty remainder is harmless: `observe`
-/// detects a Pod that has no spec, and a Node that has no conditions receives no new Pods.
+/// Keeps only the metadata of a built-in object that fails to parse. Leaving the other fields empty is
+/// harmless: the operator recognises a Pod without a spec, and places no new Pods on a Node without conditions.
 impl<K: Resource + Default + DeserializeOwned> Salvage for K {
     fn salvage(metadata: ObjectMeta, object: &Value) -> (Self, Option<String>) {
         match lenient::read(object) {

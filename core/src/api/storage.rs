@@ -216,6 +216,7 @@ pub(super) const ONE_BACKEND: &str =
 /// Error for a GCS bucket that does not have exactly one authentication method.
 pub(super) const ONE_GCS_IDENTITY: &str = "storage.gcs requires either secretName or workloadIdentity: true";
 
+/// Converts a `storage` field. The path defaults to the cluster's `NAMESPACE/NAME`.
 pub(super) fn desired_storage(spec: &StorageSpec, key: &ClusterKey) -> Result<Storage, &'static str> {
     let place = match (spec.s3.clone(), spec.gcs.clone(), spec.azure.clone(), &spec.persistent_volume_claim) {
         (Some(s3), None, None, None) => Place::S3(desired_bucket(s3)),

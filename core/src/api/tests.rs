@@ -7,7 +7,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 /// Computes an object's state using the generic rules that kstatus applies to unknown kinds.
-fn state(generation: i64, status: &Value) -> &'static str {
+fn kstatus_state(generation: i64, status: &Value) -> &'static str {
     if status["observedGeneration"].as_i64().is_some_and(|observed| observed != generation) {
         return "InProgress";
     }
@@ -25,7 +25,7 @@ fn state(generation: i64, status: &Value) -> &'static str {
     }
 }
 
-/// Expected states for the golden statuses that are not `InProgress`.
+/// Expected kstatus state by file name in `tests/golden/report`. Unlisted files must be `InProgress`.
 const EXPECTED_STATES: [(&str, &str); 3] =
     [("13-setting", "Current"), ("16-refused", "Failed"), ("22-slow", "Current")];
 
@@ -43,8 +43,8 @@ fn kstatus_waits_for_reconciliation() {
             .find(|(other, _)| *other == name)
             .map_or("InProgress", |(_, state)| *state);
         let generation = status["observedGeneration"].as_i64().unwrap();
-        assert_eq!(state(generation, &status), expected, "{name}");
-        assert_eq!(state(generation + 1, &status), "InProgress", "{name}: the spec has just changed");
+        assert_eq!(kstatus_state(generation, &status), expected, "{name}");
+        assert_eq!(kstatus_state(generation + 1, &status), "InProgress", "{name}: the spec has just changed");
         count += 1;
     }
     assert!(count > 20, "too few golden statuses: {count}");
@@ -54,6 +54,6 @@ fn kstatus_waits_for_reconciliation() {
 fn unobserved_cluster_is_in_progress() {
     let crd = serde_json::to_value(crate::api::crd()).unwrap();
     let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["status"];
-    assert_eq!(state(1, &schema["default"]), "InProgress");
-    assert_eq!(state(1, &json!({})), "Current", "an empty status looks ready, hence the default");
+    assert_eq!(kstatus_state(1, &schema["default"]), "InProgress");
+    assert_eq!(kstatus_state(1, &json!({})), "Current", "an empty status looks ready, hence the default");
 }

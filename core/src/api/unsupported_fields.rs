@@ -8,7 +8,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     JSONSchemaProps, JSONSchemaPropsOrArray, ValidationRule,
 };
 
-/// An unsupported field.
+/// An unsupported field, which admission refuses.
 #[derive(Clone, Copy, Debug)]
 pub struct Refused {
     /// Property path from the root to the field's parent object.

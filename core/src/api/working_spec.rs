@@ -38,8 +38,8 @@ pub fn choose(
     })
 }
 
-/// Returns the next value of `status.lastWorkingSpec`, given its current value, `stored`. `source` is the spec that
-/// was reconciled, and `proven` is how much of the current Pod template has produced a working Pod.
+/// Returns the next value of `status.lastWorkingSpec`, given its current value, `stored`. `source` says which
+/// spec was reconciled, and `proven` says which parts of the current Pod template a working Pod already runs.
 pub fn to_store(
     cluster: &ValkeyCluster,
     stored: Option<&str>,

@@ -14,8 +14,8 @@ use crate::model::{Desired, Shard, Snapshot};
 
 /// Returns the number of shards in the spec, or more if shards with higher indexes still have Pods.
 pub fn shard_count(s: &Snapshot) -> u16 {
-    let with_pods = s.kubernetes.pods.values().map(|pod| pod.shard.0.saturating_add(1));
-    with_pods.fold(s.desired.shards, u16::max)
+    let counts_implied_by_pods = s.kubernetes.pods.values().map(|pod| pod.shard.0.saturating_add(1));
+    counts_implied_by_pods.fold(s.desired.shards, u16::max)
 }
 
 /// Returns the shards that need a budget, in the order in which to write them.

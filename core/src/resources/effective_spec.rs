@@ -70,7 +70,7 @@ pub fn no_pod_has_certificates(pods: &BTreeMap<PodName, Pod>) -> bool {
     !pods.is_empty() && pods.values().all(|pod| !pod.has_certificates)
 }
 
-/// Returns the memory usage of each slot owner, or of its replicas if the owner is unresponsive.
+/// Returns memory usage by Pod for each primary that owns slots. If it is unresponsive, its replicas stand in.
 fn shard_memory_usage(nodes: &BTreeMap<PodUid, Observed<NodeReport>>) -> BTreeMap<&PodUid, Memory> {
     let reports = nodes.iter().filter_map(|(uid, node)| Some((uid, node.reported()?)));
     let owners: BTreeSet<&NodeId> =

@@ -52,7 +52,7 @@ fn digest_of(secret: &Secret, key: &str) -> Option<Digest> {
     (!password.is_empty()).then(|| password_digest(password))
 }
 
-/// The inputs for building a user's Secret, other than the passwords.
+/// Builds and updates one user's Service Binding Secret. Holds all inputs other than the passwords.
 pub struct Binding<'a> {
     /// The cluster.
     pub desired: &'a Desired,
@@ -65,7 +65,7 @@ pub struct Binding<'a> {
 impl Binding<'_> {
     /// Classifies an existing Secret. It is `Foreign` unless it was generated for this cluster and user.
     pub fn state_of(&self, live: &Secret) -> GeneratedSecret {
-        if live.annotations().get(GENERATED_FOR) != Some(&self.marker()) {
+        if live.annotations().get(GENERATED_FOR) != Some(&self.generated_for_value()) {
             return GeneratedSecret::Foreign;
         }
         GeneratedSecret::Present {
@@ -116,14 +116,14 @@ impl Binding<'_> {
 
     /// Returns the `GENERATED_FOR` annotation value, which marks a Secret as generated for this cluster and
     /// user.
-    fn marker(&self) -> String {
+    fn generated_for_value(&self) -> String {
         format!("{}/{}", self.desired.key.name, self.user)
     }
 
     fn empty_secret(&self) -> Option<Secret> {
         let name = self.desired.users.get(self.user)?.generated_secret()?;
         let mut metadata = labels::object_metadata(self.desired, name.to_owned());
-        metadata.annotations = Some(BTreeMap::from([(GENERATED_FOR.to_owned(), self.marker())]));
+        metadata.annotations = Some(BTreeMap::from([(GENERATED_FOR.to_owned(), self.generated_for_value())]));
         Some(Secret { metadata, type_: Some("servicebinding.io/redis".to_owned()), ..Secret::default() })
     }
 

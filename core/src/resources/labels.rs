@@ -182,7 +182,7 @@ pub fn alternate_host_name(shard: Shard, index: u16) -> String {
     format!("pod-{shard}-{index}")
 }
 
-/// Returns a transfer Pod's name. Unlike a member's name, it does not end in two numbers.
+/// Returns a backup, journal or restore Pod's name. Unlike a member's name, it does not end in two numbers.
 pub fn transfer_pod_name(cluster: &str, kind: TransferKind) -> String {
     format!("valkey-{cluster}-{kind}")
 }

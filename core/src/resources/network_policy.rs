@@ -95,6 +95,7 @@ fn policy(
     }
 }
 
+/// Whether the cluster uses backup or restore Pods.
 fn has_transfers(desired: &Desired) -> bool {
     desired.backup.is_some() || desired.restore.is_some()
 }

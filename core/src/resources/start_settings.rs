@@ -23,7 +23,7 @@ use crate::model::valkey_config::{
 };
 use crate::model::{Desired, NodeReport, Observed, Phase, Pod, PodName, PodUid};
 
-/// A cluster's Pods, node reports and `CONFIG SET` results.
+/// What is known about the running cluster: its Pods, node reports and `CONFIG SET` results.
 #[derive(Clone, Copy)]
 pub struct Running<'a> {
     /// Pods by name.
@@ -54,7 +54,7 @@ pub fn with_start_settings(mut desired: Desired, file: Option<&str>, running: Ru
         at_start.remove(DATABASES);
         at_start.extend(in_file.get(DATABASES).map(|file_value| (DATABASES.to_owned(), file_value.clone())));
     }
-    if let Some(databases_needed) = running.databases_in_use(&desired) {
+    if let Some(databases_needed) = running.database_count_to_keep(&desired) {
         at_start.insert(CLUSTER_DATABASES.to_owned(), databases_needed);
     }
     desired.template.at_start = Some(at_start);
@@ -117,7 +117,7 @@ impl<'a> Running<'a> {
 
     /// Returns the current database count if the desired count would remove databases that still have
     /// keys. A node would exit when syncing those keys.
-    fn databases_in_use(self, desired: &Desired) -> Option<String> {
+    fn database_count_to_keep(self, desired: &Desired) -> Option<String> {
         let nodes = || self.pods().filter_map(|p| self.node(p));
         let in_use = nodes().filter_map(|n| Some(n.memory?.databases)).max()?;
         let current = nodes().filter_map(|n| n.config.get(CLUSTER_DATABASES)?.parse::<u32>().ok()).max()?;

@@ -43,7 +43,7 @@ const OPERATOR_PERMISSIONS: &str = "resetchannels -@all +ping +info +role +dbsiz
 const KEY_MIGRATION_PERMISSIONS: &str = "+migrate +select +restore-asking +memory|usage ~*";
 /// Permissions to pause writes during a fork or planned failover, and to find a stale replica's
 /// connection.
-const PACING_PERMISSIONS: &str = "+client|pause +client|unpause +client|list +wait";
+const WRITE_PAUSE_PERMISSIONS: &str = "+client|pause +client|unpause +client|list +wait";
 /// Permission to unblock a connection, so that the node runs its queued commands in one batch. Used to
 /// resume paused writers and to roll back a slot migration.
 const UNBLOCK_PERMISSIONS: &str = "+client|unblock";
@@ -109,13 +109,13 @@ pub fn user_permissions(user: &str) -> impl Iterator<Item = &'static str> + use<
             OPERATOR_PERMISSIONS,
             KEY_MIGRATION_PERMISSIONS,
             LIBRARY_PERMISSIONS,
-            PACING_PERMISSIONS,
+            WRITE_PAUSE_PERMISSIONS,
             UNBLOCK_PERMISSIONS,
             FENCE_PERMISSIONS,
         ],
         REPLICATION_USER => &[REPLICATION_PERMISSIONS, ROLE_PERMISSION, HAND_OVER_PERMISSION],
         BACKUP_USER => {
-            &[BACKUP_PERMISSIONS, PACING_PERMISSIONS, DEAD_MANS_SWITCH_PERMISSIONS, REWIND_CHECK_PERMISSIONS]
+            &[BACKUP_PERMISSIONS, WRITE_PAUSE_PERMISSIONS, DEAD_MANS_SWITCH_PERMISSIONS, REWIND_CHECK_PERMISSIONS]
         }
         RESTORE_USER => &[RESTORE_PERMISSIONS, REPLAY_PERMISSIONS, READ_PERMISSIONS],
         JOURNAL_USER => &[JOURNAL_PERMISSIONS],
@@ -190,7 +190,7 @@ impl Credentials {
         credentials.exporter = read_password(EXPORTER_USER).unwrap_or_default();
         let former = usable_password(secret, PREVIOUS_PASSWORD_KEY);
         credentials.former = former.clone().filter(|f| operator.as_ref().is_some_and(|current| current != f));
-        credentials.operator = operator.or(former).ok_or_else(|| missing_password(secret))?;
+        credentials.operator = operator.or(former).ok_or_else(|| missing_password_error(secret))?;
         Ok(credentials)
     }
 
@@ -272,7 +272,7 @@ fn usable_password(secret: &Secret, key: &str) -> Option<String> {
     (text.len() >= MIN_PASSWORD_LENGTH && text.chars().all(|c| c.is_ascii_alphanumeric())).then_some(text)
 }
 
-fn missing_password(secret: &Secret) -> String {
+fn missing_password_error(secret: &Secret) -> String {
     let name = secret.metadata.name.as_deref().unwrap_or("of the cluster");
     format!(
         "the Secret {name} has no {OPERATOR_USER} password of at least {MIN_PASSWORD_LENGTH} letters and \

@@ -114,9 +114,9 @@ fn set_default_status(schema: &mut JSONSchemaProps) {
 
 /// Adds each CEL validation rule to the schema of the field that it checks.
 fn attach_rules(schema: &mut JSONSchemaProps) {
-    for placed in validation::crd_rules() {
-        if let Some(target) = schema_at(schema, placed.path) {
-            target.x_kubernetes_validations.get_or_insert_default().push(placed.rule);
+    for placed_rule in validation::crd_rules() {
+        if let Some(target) = schema_at(schema, placed_rule.path) {
+            target.x_kubernetes_validations.get_or_insert_default().push(placed_rule.rule);
         }
     }
 }

@@ -20,7 +20,7 @@ use super::desired::CANARY_WITHOUT_PURGE;
 pub use super::desired::NODE_TIMEOUT_MS;
 use super::{MAX_NAME, external, failover, modules, networking, pod_template, unsupported_fields, users};
 
-/// Returns every rule, with the path of the field that it validates.
+/// Returns every rule. A `Placed` is a rule together with its ID and the path of the field that it validates.
 pub fn all() -> Vec<Placed> {
     let mut rules = vec![name_is_dns_label(), name_is_short()];
     rules.extend(unsupported_fields::FIELDS.iter().map(|f| Placed {
@@ -45,7 +45,7 @@ pub fn all() -> Vec<Placed> {
     rules.extend([
         user_names(),
         user_permissions(),
-        user_passwords(),
+        no_acl_fields_in_users(),
         user_generated_secrets(),
         user_databases(),
     ]);
@@ -129,7 +129,7 @@ fn domain_rule() -> String {
 fn external_rules() -> [Placed; 10] {
     const NETWORKING: &[&str] = &["spec", "networking"];
     const EXTERNAL: &[&str] = &["spec", "networking", "external"];
-    let placed = |id, path, (rule, error_message)| rule_at(id, path, rule, error_message);
+    let rule_from_pair = |id, path, (rule, error_message)| rule_at(id, path, rule, error_message);
     [
         rule_at(
             "external-domain",
@@ -137,15 +137,15 @@ fn external_rules() -> [Placed; 10] {
             &domain_rule(),
             external::DOMAIN,
         ),
-        placed("external-by-name", NETWORKING, external::REQUIRES_HOSTNAMES),
-        placed("external-sni-needs-tls", NETWORKING, external::SNI_NEEDS_TLS),
-        placed("external-tls-stays", NETWORKING, external::TLS_IMMUTABLE),
-        placed("external-port", EXTERNAL, external::PORT),
-        placed("external-annotations", EXTERNAL, external::ANNOTATIONS),
-        placed("external-source-ranges", EXTERNAL, external::SOURCE_RANGES),
-        placed("external-class", EXTERNAL, external::CLASS),
-        placed("external-class-stays", EXTERNAL, external::CLASS_IMMUTABLE),
-        placed("external-closed", SPEC, external::REQUIRES_AUTH),
+        rule_from_pair("external-by-name", NETWORKING, external::REQUIRES_HOSTNAMES),
+        rule_from_pair("external-sni-needs-tls", NETWORKING, external::SNI_NEEDS_TLS),
+        rule_from_pair("external-tls-stays", NETWORKING, external::TLS_IMMUTABLE),
+        rule_from_pair("external-port", EXTERNAL, external::PORT),
+        rule_from_pair("external-annotations", EXTERNAL, external::ANNOTATIONS),
+        rule_from_pair("external-source-ranges", EXTERNAL, external::SOURCE_RANGES),
+        rule_from_pair("external-class", EXTERNAL, external::CLASS),
+        rule_from_pair("external-class-stays", EXTERNAL, external::CLASS_IMMUTABLE),
+        rule_from_pair("external-closed", SPEC, external::REQUIRES_AUTH),
     ]
 }
 
@@ -371,7 +371,7 @@ fn user_permissions() -> Placed {
 }
 
 /// Rejects `password` and `state` in `spec.users`, because they belong to `spec.acl.users`.
-fn user_passwords() -> Placed {
+fn no_acl_fields_in_users() -> Placed {
     rule_at("user-passwords", USERS, users::NO_ACL_USER_FIELDS.0, users::NO_ACL_USER_FIELDS.1)
 }
 

@@ -15,12 +15,13 @@ const NAME_FIELDS: [(&str, &[&str]); 7] = [
 ];
 
 /// Regular expression for a label or annotation key.
-const QUALIFIED_NAME: &str =
+const QUALIFIED_NAME_REGEX: &str =
     "([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?";
 
 const NAME_ADVICE: &str =
     "must be a valid object name (lowercase letters, digits, '-' and '.') without a namespace";
 
+/// Returns each rule with the schema path that it is placed at.
 pub(super) fn all() -> Vec<Placed> {
     let mut rules = Vec::new();
     for (id, path) in NAME_FIELDS {
@@ -64,7 +65,7 @@ fn qualified_names() -> [Placed; 3] {
         rule_at(
             "external-class-name",
             &["spec", "networking", "external", "loadBalancerClass"],
-            &format!("self.matches('^{QUALIFIED_NAME}$')"),
+            &format!("self.matches('^{QUALIFIED_NAME_REGEX}$')"),
             "networking.external.loadBalancerClass must be a name such as example.com/internal; see your \
              load balancer's documentation",
         ),
@@ -76,7 +77,7 @@ pub(super) fn metadata_keys(id: &str, path: &'static [&'static str]) -> Placed {
     rule_at(
         &format!("{id}-names"),
         path,
-        &format!("self.all(k, k.matches('^{QUALIFIED_NAME}$'))"),
+        &format!("self.all(k, k.matches('^{QUALIFIED_NAME_REGEX}$'))"),
         "label and annotation keys must consist of up to 63 letters, digits, '-', '_' and '.', with an \
          optional prefix such as example.com/",
     )

@@ -6,6 +6,7 @@ use super::rule::{Placed, rule_at};
 const EGRESS: &[&str] = &["spec", "networking", "egress"];
 const CIDR_ADVICE: &str = "such as 192.0.2.0/24, with a prefix length up to 32, or up to 128 for IPv6";
 
+/// Returns each rule with the schema path that it is placed at.
 pub(super) fn all() -> [Placed; 4] {
     [
         rule_at(

@@ -15,9 +15,10 @@ const QUANTITY_MAPS: &[(&str, &[&str])] = &[
     ("quantities-restore-requests", &["spec", "restore", "resources", "requests"]),
 ];
 
+/// Returns each rule with the schema path that it is placed at.
 pub(super) fn all() -> Vec<Placed> {
     let mut rules: Vec<Placed> = QUANTITY_MAPS.iter().map(|(id, path)| quantities_rule(id, path)).collect();
-    rules.extend([min_memory(), requests_within_limits(), cpu_within_limit(), exporter_resources()]);
+    rules.extend([min_memory(), memory_within_limit(), cpu_within_limit(), exporter_resources()]);
     rules
 }
 
@@ -69,7 +70,7 @@ fn exporter_resources() -> Placed {
     )
 }
 
-fn requests_within_limits() -> Placed {
+fn memory_within_limit() -> Placed {
     rule_at(
         "requests-within-limits",
         RESOURCES,

@@ -28,6 +28,7 @@ const MISTAKES: [&str; 4] = [
 /// weekday nearest the 15th.
 const ALLOWED_WORDS: &str = "l|w|sun|mon|tue|wed|thu|fri|sat|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec";
 
+/// Returns the CEL rule for `spec.backup.schedule`, which rejects all of the mistakes above.
 pub(super) fn schedule_values() -> Placed {
     let in_field = |(field_index, numbers)| {
         format!(r"^\\s*([^@\\s]+\\s+){{{field_index}}}(\\S*[,-])?0*({numbers})([^0-9]|$)")

@@ -51,28 +51,28 @@ pub const STRICTER_THAN_RELEASED: [&str; 37] = [
     "user-secret-names",
 ];
 
-/// Returns the CRD rules that enforce `placed`. Rules in [`STRICTER_THAN_RELEASED`] exempt unchanged values.
+/// Returns the CRD rules that enforce `original`. Rules in [`STRICTER_THAN_RELEASED`] exempt unchanged values.
 ///
 /// A stricter rule becomes two rules. The rule for updates accepts a value that equals the one in `oldSelf`.
 /// The rule for creates accepts any object that has a status, which only a stored object does. Both are
 /// attached to the root, because only there can a rule read `status`.
-pub(super) fn with_ratcheting(placed: Placed) -> Vec<Placed> {
-    if !STRICTER_THAN_RELEASED.contains(&placed.id.as_str()) {
-        return vec![placed];
+pub(super) fn with_ratcheting(original: Placed) -> Vec<Placed> {
+    if !STRICTER_THAN_RELEASED.contains(&original.id.as_str()) {
+        return vec![original];
     }
-    let field = placed.path.join(".");
+    let field = original.path.join(".");
     let (new, old) = (format!("self.{field}"), format!("oldSelf.{field}"));
     let is_unchanged = format!("(!({}) && {new} == {old})", is_absent(&old));
-    let is_valid = placed.rule.rule.replace("self", &new);
+    let is_valid = original.rule.rule.replace("self", &new);
 
     let mut rules = Vec::new();
     for exception in ["has(self.status)", &is_unchanged] {
         let rule = ValidationRule {
             rule: format!("{} || {exception} || ({is_valid})", is_absent(&new)),
             field_path: Some(format!(".{field}")),
-            ..placed.rule.clone()
+            ..original.rule.clone()
         };
-        rules.push(Placed { id: placed.id.clone(), path: ROOT, rule });
+        rules.push(Placed { id: original.id.clone(), path: ROOT, rule });
     }
     rules
 }

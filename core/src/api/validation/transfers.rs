@@ -33,6 +33,7 @@ const NAME_FIELDS: [(&str, &str); 9] = [
 const RESOURCES: [(&str, Path); 2] =
     [("backup", &["spec", "backup", "resources"]), ("restore", &["spec", "restore", "resources"])];
 
+/// Returns each rule with the schema path that it is placed at.
 pub(super) fn all() -> Vec<Placed> {
     let storages = STORAGES.into_iter().flat_map(|(id, path)| storage_rules(id, path));
     let resources = RESOURCES.into_iter().flat_map(|(id, path)| resource_rules(id, path));

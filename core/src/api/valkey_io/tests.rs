@@ -291,9 +291,10 @@ fn admitted(spec: &Value) -> Result<ValkeyCluster, String> {
         "metadata": {"name": "c", "namespace": "ns", "uid": "u"}, "spec": spec
     });
     for field in FIELDS {
-        let field_value = field.path().split('.').fold(&object, |parent, name| &parent[name]).clone();
-        // If no value is accepted, compare with NUL. A non-string would otherwise pass, as `None == None`.
-        if !field_value.is_null() && field_value.as_str() != field.accepted_value().or(Some("\0")) {
+        let value_in_manifest = field.path().split('.').fold(&object, |parent, name| &parent[name]).clone();
+        // Reject an unsupported field unless it has its one accepted value. If it has none, "\0" stands in:
+        // `as_str` returns `None` for an object or list, which would otherwise compare equal.
+        if !value_in_manifest.is_null() && value_in_manifest.as_str() != field.accepted_value().or(Some("\0")) {
             return Err(field.sentence.to_owned());
         }
     }

@@ -40,7 +40,7 @@ pub fn may_have_open_user(node: &NodeReport) -> bool {
 
 /// Overrides `desired` so that hostnames, TLS and required client certificates stay enabled while an exposed
 /// cluster depends on them. Returns why passwordless users must stay disabled, or `None` if they need not.
-/// `system_secret` has the ACL files that new nodes start with.
+/// `running` has the cluster's Pods and node reports, and `system_secret` the ACL files that new nodes start with.
 pub fn keep_protection(
     desired: &mut Desired,
     running: Running<'_>,
@@ -73,7 +73,7 @@ pub fn keep_protection(
         desired.template.tls.get_or_insert(TlsSettings { secret: None, client_auth });
     }
     let may_allow_passwordless =
-        is_spec_open || system_secret.is_some_and(opens_default_user) || has_unobserved_pod(running);
+        is_spec_open || system_secret.is_some_and(enables_default_user) || has_unobserved_pod(running);
     let needs_certificates = |node: &&NodeReport| {
         requires_certificates(node) && (may_allow_passwordless || may_have_open_user(node))
     };
@@ -85,7 +85,7 @@ pub fn keep_protection(
 
 /// Whether a node that starts with this Secret allows unauthenticated access. The Secret's files can
 /// lag behind the spec during a system password rotation.
-fn opens_default_user(secret: &Secret) -> bool {
+fn enables_default_user(secret: &Secret) -> bool {
     let files = secret.data.iter().flat_map(|data| data.values());
     files
         .flat_map(|file| file.0.split(|byte| *byte == b'\n'))

@@ -56,8 +56,8 @@ mod tests {
     use crate::model::addresses::Route;
     use crate::model::addresses::external::ServiceKind;
 
-    /// Returns the chosen address mode. `routed` is an existing Service that has a route.
-    fn choice(
+    /// Returns the chosen address mode. `routed` is an existing Service that the operator has pointed at a Pod.
+    fn chosen_mode(
         spec: Option<Addresses>,
         recorded: &RecordedState,
         routed: Option<ServiceTarget>,
@@ -77,13 +77,13 @@ mod tests {
         let (service, pod) = (Some(Addresses::Service), Some(Addresses::Pod));
         let formed = |addresses| RecordedState { formation_started: true, addresses, ..Default::default() };
         let member = Some(ServiceTarget::Member(Shard(0), 0));
-        assert_eq!(choice(None, &RecordedState::default(), None), service);
-        assert_eq!(choice(pod, &RecordedState::default(), None), pod);
-        assert_eq!(choice(None, &formed(None), None), pod, "for a cluster created by an earlier release");
-        assert_eq!(choice(None, &formed(None), Some(ServiceTarget::Primary)), pod);
-        assert_eq!(choice(service, &formed(pod), None), service);
-        assert_eq!(choice(None, &formed(None), member), service, "after the status was lost");
-        assert_eq!(choice(None, &formed(service), None), service, "after the Services were deleted");
-        assert_eq!(choice(None, &formed(pod), member), pod, "while obsolete Services still exist");
+        assert_eq!(chosen_mode(None, &RecordedState::default(), None), service);
+        assert_eq!(chosen_mode(pod, &RecordedState::default(), None), pod);
+        assert_eq!(chosen_mode(None, &formed(None), None), pod, "for a cluster created by an earlier release");
+        assert_eq!(chosen_mode(None, &formed(None), Some(ServiceTarget::Primary)), pod);
+        assert_eq!(chosen_mode(service, &formed(pod), None), service);
+        assert_eq!(chosen_mode(None, &formed(None), member), service, "after the status was lost");
+        assert_eq!(chosen_mode(None, &formed(service), None), service, "after the Services were deleted");
+        assert_eq!(chosen_mode(None, &formed(pod), member), pod, "while obsolete Services still exist");
     }
 }

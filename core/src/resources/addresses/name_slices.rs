@@ -18,7 +18,7 @@ use crate::resources::labels::{self, OPERATOR};
 /// slices.
 const MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
 /// Label that names an `EndpointSlice`'s Service.
-const SERVICE: &str = "kubernetes.io/service-name";
+const SERVICE_NAME_LABEL: &str = "kubernetes.io/service-name";
 
 /// Returns the label selector for operator-managed slices. The usual labels are not enough, because the
 /// slices that Kubernetes creates inherit them from their Service.
@@ -76,7 +76,7 @@ fn names_slice(desired: &Desired, shard: Shard, names: &BTreeMap<u16, IpAddr>) -
     metadata.owner_references = Some(labels::owned_by(&desired.key));
     metadata.labels.get_or_insert_default().extend([
         (MANAGED_BY.to_owned(), OPERATOR.to_owned()),
-        (SERVICE.to_owned(), labels::nodes_name(cluster)),
+        (SERVICE_NAME_LABEL.to_owned(), labels::nodes_name(cluster)),
     ]);
     let ports = PORTS.map(|(name, port)| EndpointPort {
         name: Some(name.to_owned()),

@@ -144,12 +144,12 @@ pub fn build_node_service(
 /// Returns a merge patch that sets a Service's route. It conflicts if the Service has changed since the
 /// snapshot.
 pub fn route_patch(s: &Snapshot, target: ServiceTarget, route: Option<&Route>) -> Value {
-    // A withdrawal leaves the Service without one specific Pod to select. It omits `resourceVersion`, because it
+    // A patch that leaves the Service without a specific Pod to select omits `resourceVersion`, because it
     // records no state and must not conflict with another patch in the same reconciliation.
-    let is_withdrawal = target.selected_place(route).is_none();
+    let unsets_selected_pod = target.selected_place(route).is_none();
     json!({
         "metadata": {
-            "resourceVersion": s.kubernetes.service_version(target).filter(|_| !is_withdrawal),
+            "resourceVersion": s.kubernetes.service_version(target).filter(|_| !unsets_selected_pod),
             "annotations": route_annotations(&s.desired, route),
         },
         "spec": {

@@ -69,7 +69,7 @@ pub struct Needs {
 }
 
 impl Needs {
-    /// Computes a cluster's requirements. `operator_image` is used for exporters and transfer Pods.
+    /// Computes a cluster's requirements. Exporters and backup, journal and restore Pods run `operator_image`.
     pub fn of(desired: &Desired, operator_image: &str, ids: PodIds) -> Self {
         let mut pods = vec![member_pod(desired, operator_image, ids)];
         for (purpose, work, settings) in transfers(desired) {
@@ -124,6 +124,7 @@ fn member_pod(desired: &Desired, operator_image: &str, ids: PodIds) -> NeededPod
     NeededPod { purpose: Purpose::Member, pod, work: None, references }
 }
 
+/// Returns the backup, journal and restore jobs that the spec calls for, each with its Pod settings.
 fn transfers(desired: &Desired) -> Vec<(Purpose, Work, &PodSettings)> {
     let mut all = Vec::new();
     if let Some(backup) = &desired.backup {

@@ -61,7 +61,7 @@ pub fn with_sufficient_limit(
     // If the Pod's revision matches a spec without a limit, its limit came from a LimitRange. Then leave the
     // limit unset, because copying it into the spec would change the revision.
     let unlimited = Some(with_limit(&desired, None)).filter(|d| pod_revision(d) == pod.revision);
-    (unlimited.unwrap_or_else(|| with_limit_of(&desired, pod)), Some(message))
+    (unlimited.unwrap_or_else(|| with_pod_limit(&desired, pod)), Some(message))
 }
 
 /// Returns the largest node size in bytes: the highest memory limit in the spec or on any Pod. A Pod
@@ -87,7 +87,7 @@ fn lowest_sufficient_limit(desired: &Desired, memory: Memory) -> u64 {
 
 /// Returns the desired state with this Pod's memory limit. Also sets the memory request to that limit if this
 /// reproduces the Pod's revision, because users usually lower both together.
-fn with_limit_of(desired: &Desired, pod: &Pod) -> Desired {
+fn with_pod_limit(desired: &Desired, pod: &Pod) -> Desired {
     let limited = with_limit(desired, pod.memory_limit);
     let mut with_equal_request = limited.clone();
     if let (Some(requests), Some(bytes)) =
@@ -115,6 +115,7 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
+    /// Returns a one-shard desired state with this memory limit.
     fn target(limit: Option<u64>) -> Desired {
         let desired = Desired { shards: 1, ..Desired::default() };
         with_limit(&desired, limit)
@@ -133,6 +134,7 @@ mod tests {
         [(name, pod)].into()
     }
 
+    /// Returns the resulting revision and refusal for a Pod that uses `used` bytes and has the `original` limits.
     fn apply_limit(
         desired: &Desired,
         original: (Option<u64>, Option<u64>),

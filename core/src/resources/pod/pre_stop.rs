@@ -42,7 +42,8 @@ exit 1
 /// this affected 9 of 129 Pods that were deleted within 2 s of being bound.)
 ///
 /// `end`, `ask` and `born` are uptimes in seconds: the timeout, the next `PING`, and the deadline for
-/// `nodes.conf`. `own` holds the node's slots. `pre_stop_lifecycle` substitutes `MARK` and `SOCKET`.
+/// `nodes.conf`. `own` holds the node's slots. `pre_stop_lifecycle` replaces `MARK` with the release
+/// marker and `SOCKET` with the path of the node's Unix socket.
 ///
 /// Notes on the shell:
 ///

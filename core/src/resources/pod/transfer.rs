@@ -39,7 +39,7 @@ pub const MOUNTS: &str = "/var/run/valkey-transfer";
 pub mod folders {
     /// The files [`TASK_FILE`], [`FOLLOW_FILE`] and [`MEMORY_FILE`].
     pub const TASK: &str = "task";
-    /// The task as JSON.
+    /// The Pod's task, as JSON.
     pub const TASK_FILE: &str = "task.json";
     /// The value of the annotation that tells an import to follow its source.
     pub const FOLLOW_FILE: &str = "follow";
@@ -81,7 +81,7 @@ pub fn import_status_path(task: &Task) -> String {
     format!("{STATUS_PATH}/{}", task.cluster.uid)
 }
 
-/// Builds the Pod that runs `task` with the operator's `image`.
+/// Builds the Pod that runs `task`, a backup, restore, import or journal job, with the operator's `image`.
 pub fn build_transfer_pod(
     desired: &Desired,
     task: &Task,

@@ -67,13 +67,13 @@ impl Resources {
         let target = spec.with_default_requests();
         RESIZABLE
             .into_iter()
-            .flat_map(|name| self.pairs(&target, name))
+            .flat_map(|name| self.amount_pairs(&target, name))
             .all(|(actual, expected)| expected.is_none() || actual == expected)
     }
 
     /// Whether `spec` lowers the memory request or limit. Adding a limit lowers it too.
     pub(super) fn is_memory_lowered_by(&self, spec: &Self) -> bool {
-        let [limit, request] = self.pairs(&spec.with_default_requests(), MEMORY);
+        let [limit, request] = self.amount_pairs(&spec.with_default_requests(), MEMORY);
         let is_lower = |(before, after): (Option<i128>, Option<i128>)| after.is_some() && after < before;
         matches!(limit, (None, Some(_))) || is_lower(limit) || is_lower(request)
     }
@@ -83,12 +83,12 @@ impl Resources {
         let after = spec.with_default_requests();
         RESIZABLE
             .into_iter()
-            .flat_map(|name| self.pairs(&after, name))
+            .flat_map(|name| self.amount_pairs(&after, name))
             .any(|pair| matches!(pair, (Some(_), None)))
     }
 
     /// Returns a resource's limits and then its requests, each as a (`self`, `other`) pair.
-    fn pairs(&self, other: &Self, name: &str) -> [(Option<i128>, Option<i128>); 2] {
+    fn amount_pairs(&self, other: &Self, name: &str) -> [(Option<i128>, Option<i128>); 2] {
         [
             (amount(&self.limits, name), amount(&other.limits, name)),
             (amount(&self.requests, name), amount(&other.requests, name)),
@@ -110,7 +110,7 @@ pub fn resize_obstacle(before: &Resources, desired: &Desired) -> Option<&'static
     let names = before.requests.keys().chain(after.requests.keys());
     let non_resizable = names.filter(|name| !RESIZABLE.contains(&name.as_str()));
     if non_resizable
-        .flat_map(|name| before.pairs(&after, name))
+        .flat_map(|name| before.amount_pairs(&after, name))
         .any(|(old_amount, new_amount)| old_amount != new_amount)
     {
         Some("Kubernetes can only resize CPU and memory")

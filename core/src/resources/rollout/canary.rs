@@ -38,6 +38,7 @@ pub fn held_images<'a>(
     held
 }
 
+/// Returns the image and Pod revision of each shard that must not get `spec.image` yet.
 pub(super) fn held_shards(s: &Snapshot) -> BTreeMap<Shard, HeldImage> {
     let mut held = BTreeMap::new();
     if s.desired.canary_shards.is_none() || !s.recorded.formation_complete {

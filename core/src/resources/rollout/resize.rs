@@ -15,8 +15,8 @@ pub const DEADLINE_SECONDS: i64 = 30;
 pub(super) fn resizes(s: &Snapshot) -> BTreeMap<PodUid, Resize> {
     let desired = Resources::from(&s.desired.template.resources);
     let mut resizes = BTreeMap::new();
-    // Cache the results of `resizable_from`, because hashing is slow and most Pods have the same inputs.
-    let mut origins = BTreeMap::new();
+    // Cache the results of `resources_before_resize`, because hashing is slow and most Pods have the same inputs.
+    let mut earlier_resources = BTreeMap::new();
     for pod in s.kubernetes.pods.values().filter(|pod| pod.phase == Phase::Running) {
         let revision = s.revision_of(pod.shard);
         // Skip up-to-date Pods, unless they have a resize attempt: the spec was then reverted during the
@@ -25,7 +25,7 @@ pub(super) fn resizes(s: &Snapshot) -> BTreeMap<PodUid, Resize> {
             continue;
         }
         let key = (&pod.revision, revision, &pod.resources.recorded, &pod.resources.requested);
-        if let Some(from) = origins.entry(key).or_insert_with(|| resizable_from(s, pod)) {
+        if let Some(from) = earlier_resources.entry(key).or_insert_with(|| resources_before_resize(s, pod)) {
             resizes.insert(pod.uid.clone(), progress(&pod.resources, from, &desired, s.now));
         }
     }
@@ -34,10 +34,10 @@ pub(super) fn resizes(s: &Snapshot) -> BTreeMap<PodUid, Resize> {
 
 /// Returns the `spec.resources` that the Pod's revision was computed from, if the spec has changed in nothing
 /// else and the Pod can be resized in place.
-fn resizable_from(s: &Snapshot, pod: &Pod) -> Option<Resources> {
+fn resources_before_resize(s: &Snapshot, pod: &Pod) -> Option<Resources> {
     let candidates = match &pod.resources.recorded {
         Some(recorded) => vec![recorded.clone()],
-        None => without_possible_defaults(&pod.resources.requested),
+        None => possible_spec_resources(&pod.resources.requested),
     };
     let mut earlier_spec = s.spec_of(pod.shard);
     for from in candidates {
@@ -51,7 +51,7 @@ fn resizable_from(s: &Snapshot, pod: &Pod) -> Option<Resources> {
 
 /// Returns every `spec.resources` that could have produced the Pod's `requested` resources. Kubernetes or a
 /// `LimitRange` may have added any CPU, memory or ephemeral storage value, so each is tried both present and absent.
-fn without_possible_defaults(requested: &Resources) -> Vec<Resources> {
+fn possible_spec_resources(requested: &Resources) -> Vec<Resources> {
     let mut candidates = vec![requested.clone()];
     for name in RESIZABLE.into_iter().chain(["ephemeral-storage"]) {
         for mut candidate in candidates.clone() {

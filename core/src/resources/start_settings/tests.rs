@@ -79,6 +79,7 @@ fn initial_file_has_known_startup_settings() {
     );
 }
 
+/// Returns the settings that were chosen for `valkey.conf`.
 fn settings(desired: &Desired) -> Vec<(String, String)> {
     desired.template.at_start.clone().unwrap().into_iter().collect()
 }

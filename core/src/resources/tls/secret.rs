@@ -93,7 +93,8 @@ pub fn build_certificate_secret(
     })
 }
 
-/// Parses a Secret built by [`build_certificate_secret`].
+/// Returns the certificates that were published to the Pods, by parsing a Secret built by
+/// [`build_certificate_secret`].
 ///
 /// # Errors
 /// Returns a user-facing message if the Secret was modified and cannot be parsed.
@@ -118,6 +119,7 @@ fn parse_files(secret: &Secret) -> Result<(CertificateStore, PublishedCertificat
         ca_bundles.insert(file.clone(), store.add_authorities(&file_text(data, file)?)?);
     }
     let mut leaves = BTreeMap::new();
+    // Every `.crt` file that is not a CA bundle is a leaf certificate.
     let leaf = |file: &&String| file.strip_suffix(".crt").is_some_and(|name| !name.starts_with("ca-"));
     for file in data.keys().filter(leaf) {
         let key = file_text(data, &file.replace(".crt", ".key"))?;

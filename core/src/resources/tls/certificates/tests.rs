@@ -16,7 +16,7 @@ yE4gF8kYOHsTUUipRzgCIFekVY0rcirXHJAplczRekr4TcZNVBmhpjwUe2WVpHlN
 -----END CERTIFICATE-----
 ";
 
-/// Returns a request for a certificate that is valid in 2026.
+/// Returns the parameters of a certificate that is valid in 2026.
 fn params(name: &str) -> CertificateParams {
     let mut params = request(name, &[format!("{name}.ns.svc"), format!("*.{name}.ns.svc")]).unwrap();
     (params.not_before, params.not_after) = (date_time_ymd(2026, 1, 1), date_time_ymd(2027, 1, 1));
