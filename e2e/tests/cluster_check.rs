@@ -1,5 +1,5 @@
 //! Tests `ClusterCheck` and the redundancy sampler against healthy and broken clusters of real Valkey
-//! processes.
+//! processes. The sampler checks a cluster periodically and records how many copies each shard has.
 
 #![allow(
     clippy::unwrap_used,

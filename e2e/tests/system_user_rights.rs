@@ -56,7 +56,7 @@ async fn acl_denials(node: SocketAddr, user: &str) -> Vec<String> {
 }
 
 /// Connects as the operator's user.
-async fn operator(addr: SocketAddr) -> Box<dyn Node> {
+async fn connect_as_operator(addr: SocketAddr) -> Box<dyn Node> {
     let (username, password) = (Some(OPERATOR_USER.to_owned()), Some(PASSWORD.to_owned()));
     FredConnector
         .connect(addr, &ConnectOptions { username, password, ..ConnectOptions::default() })
@@ -123,7 +123,7 @@ async fn check_operator_without(root: &ValkeyRoot, omitted: &str) {
     })
     .await;
     call_node(first_node, &["SET", "key", "value"]).await;
-    run_operator_commands(&*operator(first_node).await, second_node).await;
+    run_operator_commands(&*connect_as_operator(first_node).await, second_node).await;
     let denials =
         [acl_denials(first_node, OPERATOR_USER).await, acl_denials(second_node, OPERATOR_USER).await]
             .concat();

@@ -37,7 +37,7 @@ const MAX_INTERRUPTION: Duration = Duration::from_secs(8);
 
 /// Writes a CA and a certificate to `dir`. Returns the matching server settings and operator TLS
 /// configuration.
-fn certificates(dir: &Path) -> (String, Tls) {
+fn write_certificates(dir: &Path) -> (String, Tls) {
     let ca = Ca::new("ca").unwrap();
     let leaf = ca.issue(&request("valkey", &["valkey".to_owned()]).unwrap()).unwrap();
     let mut config_lines = "tls-auth-clients optional\ncluster-announce-bus-port 17000\n".to_owned();
@@ -86,7 +86,7 @@ impl TestCluster {
 
     /// Returns each node's view of the slot owners and the total number of full syncs, for detecting
     /// failovers and full syncs.
-    async fn snapshot(&self) -> (Vec<BTreeSet<String>>, usize) {
+    async fn owners_and_full_syncs(&self) -> (Vec<BTreeSet<String>>, usize) {
         let (mut owners, mut full_syncs) = (Vec::new(), 0);
         for i in 0..self.ips.len() {
             let node = self.node(i).await;
@@ -136,7 +136,7 @@ async fn switches_to_tls_and_back() {
     for root in all_versions() {
         let dir = std::env::temp_dir().join(format!("valkey-switch-{:016x}", rand::random::<u64>()));
         std::fs::create_dir(&dir).unwrap();
-        let (lines, tls) = certificates(&dir);
+        let (lines, tls) = write_certificates(&dir);
         let servers = Processes::cluster(root, THREE_SHARDS, &lines).await;
         let ips: Vec<IpAddr> = servers.addrs().iter().map(SocketAddr::ip).collect();
         // The servers start on a test port. Switching to plaintext, which they already use, moves them to the
@@ -154,7 +154,7 @@ async fn switches_to_tls_and_back() {
         let cluster = TestCluster { ips, access };
         let all_nodes: Vec<usize> = (0..cluster.ips.len()).collect();
         wait_until("the cluster to be healthy in plaintext", async || cluster.is_healthy().await).await;
-        let before = cluster.snapshot().await;
+        let before = cluster.owners_and_full_syncs().await;
 
         let mut client = connect_plaintext(cluster.address(0)).await.expect("plaintext should be accepted");
         // Switch only half of the nodes, as if the operator had crashed halfway through.
@@ -174,7 +174,7 @@ async fn switches_to_tls_and_back() {
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
         assert_eq!(
-            cluster.snapshot().await.0,
+            cluster.owners_and_full_syncs().await.0,
             before.0,
             "{}: roles changed halfway through the switch",
             root.version
@@ -196,7 +196,7 @@ async fn switches_to_tls_and_back() {
             })
             .await;
         }
-        assert_eq!(cluster.snapshot().await, before, "{}: unexpected failover or full sync", root.version);
+        assert_eq!(cluster.owners_and_full_syncs().await, before, "{}: unexpected failover or full sync", root.version);
 
         cluster.switch(&all_nodes, TlsMode::Plain).await;
         wait_until("the cluster to be healthy in plaintext again", async || cluster.is_healthy().await).await;
@@ -205,7 +205,7 @@ async fn switches_to_tls_and_back() {
             "{}: plaintext should be accepted again",
             root.version
         );
-        assert_eq!(cluster.snapshot().await, before, "{}: unexpected failover or full sync", root.version);
+        assert_eq!(cluster.owners_and_full_syncs().await, before, "{}: unexpected failover or full sync", root.version);
         drop(servers);
         std::fs::remove_dir_all(&dir).unwrap();
     }

@@ -2,7 +2,8 @@
 //! loss with an independently determined count.
 //!
 //! A *lane* writes sequentially to one slot. *Plain* lanes use the write checker's own client, and
-//! *client* lanes use a client library.
+//! *client* lanes use a client library. A *gap* is a lane's time without an acknowledged write. In a report,
+//! `judged` has the plain lanes' totals, and `unread` refers to writes that could not be read back at the end.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,4 +1,6 @@
 //! Tests the write checker binary: its exit codes, its JSON report, and the ways to stop it.
+//!
+//! A *lane* is one of its sequential writers. A report's `judged` field has the totals that its limits apply to.
 
 #![allow(
     clippy::unwrap_used,

@@ -27,7 +27,7 @@ pub(super) const MEASUREMENT: Measurement = Measurement {
 const ROUNDS: usize = 5;
 /// Number of round trips in the throughput test. Each carries a single command, so network latency
 /// dominates.
-const WRITES: u32 = 20_000;
+const ROUND_TRIPS: u32 = 20_000;
 
 #[derive(Clone, Copy)]
 enum Workload {
@@ -49,7 +49,7 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
             let row = Row::new(format!("gap of a {event} with stable addresses"), time);
             row.against("Pod addresses", baseline).with_goal(Goal::RatioAtMost(1.5))
         };
-        let rate = |time: Duration| Figure::new(f64::from(WRITES) / time.as_secs_f64(), "writes/s");
+        let rate = |time: Duration| Figure::new(f64::from(ROUND_TRIPS) / time.as_secs_f64(), "writes/s");
         table.add(match workload {
             Workload::PlannedFailover => gap_row("planned failover"),
             Workload::Crash => gap_row("crash"),
@@ -81,7 +81,7 @@ async fn time_writes(cluster: &Cluster) -> Result<Duration> {
     let mut pipelines = Pipelines::new(cluster, LIMIT).await?;
     let write = [Command { slot: key_slot("key"), argv: vec!["SET", "key", "value"] }];
     let began = Instant::now();
-    for _ in 0..WRITES {
+    for _ in 0..ROUND_TRIPS {
         let replies = pipelines.send(&write).await?;
         ensure!(replies.iter().all(|reply| reply.error().is_none()), "the reply is {replies:?}");
     }

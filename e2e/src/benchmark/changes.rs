@@ -83,10 +83,10 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
             Row::new(format!("{description}, {addresses} addresses"), times.median(change))
         };
         for (change, description, max_ratio) in COMPARISONS {
-            let name = format!("the operator of {:.7}", CHANGES_BASELINE.commit);
+            let baseline_label = format!("the operator of {:.7}", CHANGES_BASELINE.commit);
             table.add(
                 row(change, description)
-                    .against(name, baseline.median(change))
+                    .against(baseline_label, baseline.median(change))
                     .with_goal(Goal::RatioAtMost(max_ratio)),
             );
         }

@@ -47,7 +47,7 @@ struct Medians {
     one_shard_gap: Duration,
     three_shard_gap: Duration,
     /// Time for a `SET` and the `WAITAOF` that confirms it.
-    confirmation: Duration,
+    confirmation_time: Duration,
 }
 
 async fn run(context: &TestContext, table: &Table) -> Result<()> {
@@ -63,12 +63,12 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
             previous_release.one_shard_gap,
         ),
         ("the same in a 3×1", current.three_shard_gap, previous_release.three_shard_gap),
-        ("`SET` and `WAITAOF` in a 1×1", current.confirmation, previous_release.confirmation),
+        ("`SET` and `WAITAOF` in a 1×1", current.confirmation_time, previous_release.confirmation_time),
     ] {
-        let name = format!("the operator of {:.7}", GUARANTEES_BASELINE.commit);
+        let baseline_label = format!("the operator of {:.7}", GUARANTEES_BASELINE.commit);
         table.add(
             Row::new(description, in_ms(time))
-                .against(name, in_ms(baseline))
+                .against(baseline_label, in_ms(baseline))
                 .with_goal(Goal::RatioAtMost(1.2)),
         );
     }
@@ -100,7 +100,7 @@ async fn measure_fast(context: &TestContext, program: &Path) -> Result<Medians> 
     Ok(Medians {
         one_shard_gap: median(small_gaps),
         three_shard_gap: median(large_gaps),
-        confirmation: median(confirmations),
+        confirmation_time: median(confirmations),
     })
 }
 

@@ -30,14 +30,17 @@ use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 use crate::scenarios::scaling::scale_shards::{LIMIT, OLD_IMAGE, kubectl_scale};
 
+/// Key-by-key migration of nearly empty slots.
 pub(super) const EMPTY: Measurement = Measurement {
     name: "empty_slots",
     run: Run::OnSandbox(|context, table| empty_slots(context, table).boxed_local()),
 };
+/// Key-by-key migration of slots with many small keys.
 pub(super) const BY_KEY: Measurement = Measurement {
     name: "slots_by_key",
     run: Run::OnSandbox(|context, table| slots_by_key(context, table).boxed_local()),
 };
+/// Whole-slot migration of a large data set.
 pub(super) const WHOLE: Measurement = Measurement {
     name: "whole_slots",
     run: Run::OnSandbox(|context, table| whole_slots(context, table).boxed_local()),
@@ -103,13 +106,13 @@ async fn whole_slots(context: &TestContext, table: &Table) -> Result<()> {
     let changes = memory.during(scale_out_and_in).await?;
     pause(&cluster, 3).await?;
     let (plain_took, plain_gap) = migrate_there_and_back(context, &cluster).await?;
-    let plain = "one plain `CLUSTER MIGRATESLOTS`";
+    let baseline_label = "one plain `CLUSTER MIGRATESLOTS`";
     for ((took, _), shards) in changes.iter().zip(["3 to 4", "4 to 3"]) {
         let row = Row::new(format!("slots with 2 GB on 9.x, {shards} shards"), rate(*took));
-        table.add(row.against(plain, rate(plain_took)).with_goal(Goal::RatioAtLeast(0.8)));
+        table.add(row.against(baseline_label, rate(plain_took)).with_goal(Goal::RatioAtLeast(0.8)));
     }
     let gap = changes.iter().map(|(_, gap)| *gap).max().unwrap_or_default();
-    table.add(Row::new("the same: longest gap", gap).against(plain, plain_gap));
+    table.add(Row::new("the same: longest gap", gap).against(baseline_label, plain_gap));
     if let Some(peak) = memory.peak_percent {
         let peak = Figure::new(f64::from(u32::try_from(peak)?), "% of the limit");
         table.add(Row::new("the same: peak memory of a Pod", peak).with_goal(Goal::AtMost(100.0)));
@@ -242,7 +245,7 @@ async fn longest_gap(context: &TestContext, load: Load, label: &str) -> Result<D
 /// Connections to the first three shards' primaries, used to detect slot migrations.
 struct MigrationMonitor {
     primaries: Vec<Connection>,
-    /// The primaries' migration command counters at the time of connecting.
+    /// The result of `migration_calls` at the time of connecting. It changes once a migration starts.
     calls: String,
 }
 

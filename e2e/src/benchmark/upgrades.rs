@@ -18,11 +18,13 @@ use crate::harness::server::Server;
 use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
 use crate::harness::wait::eventually;
 
+/// The upgrade of a cluster without keys.
 pub(super) const EMPTY: Measurement = Measurement {
     name: "upgrade_empty",
     run: Run::OnSandbox(|context, table| upgrade_empty(context, table).boxed_local()),
 };
 
+/// The upgrade of a shard with 1 GB of data.
 pub(super) const WITH_DATA: Measurement = Measurement {
     name: "upgrade_with_data",
     run: Run::OnSandbox(|context, table| upgrade_with_data(context, table).boxed_local()),

@@ -9,7 +9,7 @@ use crate::harness::load::write_load::light_options;
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::clients::changes::wait_until_settled;
 
-/// Writes per second on each connection, so that gaps are measured to within 5 ms.
+/// Writes per second on each connection of the write checker, so that gaps are measured to within 5 ms.
 const WRITES_PER_SECOND: f64 = 200.0;
 
 /// Runs `change`, waits for the cluster to settle, and returns the longest write gap during the change.

@@ -1,4 +1,4 @@
-//! The standalone write checker binary.
+//! The standalone write checker: a test client that writes continuously and reports lost writes and downtime.
 
 use std::process::ExitCode;
 

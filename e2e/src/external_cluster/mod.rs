@@ -98,7 +98,7 @@ impl ExternalCluster {
         &self.options
     }
 
-    /// Returns the write checker image.
+    /// Returns the image of the write checker, a test client whose binary is called `ledger`.
     pub fn ledger_image(&self) -> &str {
         self.options.ledger_image.as_deref().unwrap_or(images::LEDGER)
     }

@@ -37,6 +37,7 @@ pub(crate) const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 /// idle machine.
 static TEST_LOCK: Mutex<()> = Mutex::const_new(());
 
+/// Waits for the binary's other tests to release the lock, and blocks them until the guard is dropped.
 pub(crate) async fn run_alone() -> MutexGuard<'static, ()> {
     TEST_LOCK.lock().await
 }

@@ -15,6 +15,7 @@ pub(crate) fn node_config() -> Config {
 
 /// Running Valkey servers, numbered from 0 in the order in which they were started.
 pub(crate) struct Processes {
+    /// The unpacked Valkey release that the servers run.
     root: ValkeyRoot,
     config: Config,
     servers: Vec<Server>,

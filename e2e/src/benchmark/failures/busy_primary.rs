@@ -63,7 +63,7 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
 }
 
 /// Keeps a shard's primary busy and returns how long it kept its role. The result is [`BUSY_DURATION`] if there
-/// was no failover, and always less if there was one.
+/// was no failover, and at least one polling interval (`TICK`) less if there was one.
 async fn time_as_primary(
     context: &TestContext,
     cluster: &Cluster,
@@ -74,7 +74,7 @@ async fn time_as_primary(
     let mut replica = Server::of_pod(cluster, &cluster.replica_of(shard, &primary).await?).await?;
     let checker = start_writes(cluster, 1).await?;
     let ((), promotion_delay) =
-        tokio::try_join!(keep_busy(context, cluster, &primary, cause), promoted_after(&mut replica))?;
+        tokio::try_join!(keep_busy(context, cluster, &primary, cause), time_to_promotion(&mut replica))?;
     cluster.wait_healthy(SHARDS.into(), 1, LIMIT).await?;
     cluster.ready(Instant::now(), LIMIT).await?;
     finish_writes(checker, 0).await?;
@@ -106,7 +106,7 @@ async fn keep_busy(context: &TestContext, cluster: &Cluster, pod: &str, cause: B
 }
 
 /// Returns the time until the replica was promoted, or `None` if the busy period caused no failover.
-async fn promoted_after(replica: &mut Server) -> Result<Option<Duration>> {
+async fn time_to_promotion(replica: &mut Server) -> Result<Option<Duration>> {
     let began = Instant::now();
     while began.elapsed() < BUSY_DURATION + ELECTION_TIMEOUT {
         let role = replica.call(&["ROLE"]).await?;

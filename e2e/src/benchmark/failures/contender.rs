@@ -12,7 +12,7 @@ use crate::harness::load::outage_report::LIMIT;
 use crate::harness::load::write_load::light_options;
 use crate::harness::valkey_cluster::Cluster;
 
-/// The node timeout of the baselines, in milliseconds.
+/// The node timeout of the baseline clusters, in milliseconds.
 pub(super) const SHORT_TIMEOUT_MS: u32 = 2000;
 /// The number of shards. Each has one replica.
 pub(super) const SHARDS: u16 = 3;
@@ -69,6 +69,7 @@ pub(super) async fn start_writes(cluster: &Cluster, copies: u16) -> Result<Write
 pub(super) async fn finish_writes(checker: WriteCheckerHandle, max_lost: u64) -> Result<WriteReport> {
     checker.wait_flowing().await.context("after the fault")?;
     let report = checker.stop().await?;
+    // `unread` counts acknowledged writes that could not be read back.
     let is_within_limit = report.judged.unread == 0 && report.lanes.iter().all(|lane| lane.lost <= max_lost);
     ensure!(is_within_limit, "acknowledged writes were lost or cannot be read: {}", report.summary());
     Ok(report)

@@ -14,26 +14,29 @@ use crate::harness::fault_guard::WorkerLoss;
 use crate::scenarios::failures::lost_majority::round::{Outcome, Round, Shape};
 use crate::scenarios::failures::lost_majority::{MAX_GAP_WITH_LEADER, MAX_OVERLAP, MAX_WRITE_GAP, SHAPES};
 
+/// The worker with most of the primaries is lost, and the leading operator Pod survives.
 pub(in crate::benchmark) const WITHOUT_LEADER: Measurement = Measurement {
     name: "lost_majority",
     run: Run::OnSandbox(|context, table| measure(context, table, false).boxed_local()),
 };
 
+/// The worker with most of the primaries is lost, along with the leading operator Pod.
 pub(in crate::benchmark) const WITH_LEADER: Measurement = Measurement {
     name: "lost_majority_and_leader",
     run: Run::OnSandbox(|context, table| measure(context, table, true).boxed_local()),
 };
 
+/// The worker with fewer primaries is lost.
 pub(in crate::benchmark) const OTHER_WORKER: Measurement = Measurement {
     name: "lost_minority",
-    run: Run::OnSandbox(|context, table| measure_other_worker(context, table).boxed_local()),
+    run: Run::OnSandbox(|context, table| measure_lost_minority(context, table).boxed_local()),
 };
 
-/// The number of clusters in one round. Each has a client that writes at full speed.
+/// The number of clusters that share one worker outage, or round. Each has a client that writes at full speed.
 const CLUSTERS_PER_ROUND: usize = 3;
 
 /// The topologies with more primaries on one worker than on the other, where it matters which worker is
-/// lost.
+/// lost. The arguments are the shard and replica counts, and `fast` is the failover mode.
 const UNEVEN_SHAPES: [Shape; CLUSTERS_PER_ROUND] = [Shape::fast(1, 1), Shape::fast(1, 2), Shape::fast(3, 1)];
 
 async fn measure(context: &TestContext, table: &Table, with_leader: bool) -> Result<()> {
@@ -47,7 +50,7 @@ async fn measure(context: &TestContext, table: &Table, with_leader: bool) -> Res
     Ok(())
 }
 
-async fn measure_other_worker(context: &TestContext, table: &Table) -> Result<()> {
+async fn measure_lost_minority(context: &TestContext, table: &Table) -> Result<()> {
     for with_leader in [false, true] {
         for loss in [WorkerLoss::Power, WorkerLoss::Network] {
             let round = Round { loss, with_leader, with_most_primaries: false, is_loaded: true };

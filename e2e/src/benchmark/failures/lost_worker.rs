@@ -25,11 +25,13 @@ use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::{TICK, eventually};
 use crate::scenarios::failures::workers::{primary_on, wait_for_worker, workers_without_leader};
 
+/// Compares the operator's failover with Valkey's own election.
 pub(in crate::benchmark) const WITH_OPERATOR: Measurement = Measurement {
     name: "lost_worker",
-    run: Run::OnSandbox(|context, table| with_operator(context, table).boxed_local()),
+    run: Run::OnSandbox(|context, table| measure_with_operator(context, table).boxed_local()),
 };
 
+/// Measures what the default node timeout costs when no operator acts.
 pub(in crate::benchmark) const NODE_TIMEOUT: Measurement = Measurement {
     name: "node_timeout",
     run: Run::OnSandbox(|context, table| node_timeout_cost(context, table).boxed_local()),
@@ -42,7 +44,7 @@ const BASELINE: ClusterVariant = ClusterVariant { node_timeout_ms: Some(SHORT_TI
 /// Reply timeout for the client that runs on the lost worker.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
-async fn with_operator(context: &TestContext, table: &Table) -> Result<()> {
+async fn measure_with_operator(context: &TestContext, table: &Table) -> Result<()> {
     for (loss, lost_resource) in [(WorkerLoss::Power, "power"), (WorkerLoss::Network, "network")] {
         let [candidate, baseline] = median_outcomes(context, loss, ClusterVariant::default()).await?;
         table.add(

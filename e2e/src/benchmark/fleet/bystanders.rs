@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use simulation::api_server::ApiServer;
 use valkey_cluster_operator::api::ValkeyCluster;
 
-/// The namespace and UID of the original cluster. Cloning replaces this string, so it must not appear
+/// The namespace and UID of the cluster that is cloned. Cloning replaces this string, so it must not appear
 /// anywhere else in the objects.
 pub(super) const PROTOTYPE: &str = "prototype";
 

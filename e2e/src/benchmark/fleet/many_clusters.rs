@@ -80,7 +80,7 @@ async fn run(program: &Path, table: &Table) -> Result<()> {
     table.add(row("idle CPU per cluster", |r| r.idle_cpu_per_cluster).with_goal(Goal::RatioAtMost(1.0)));
     table.add(row("dead primary to failover command", |r| r.failover).with_goal(Goal::AtMost(50.0)));
     table
-        .add(row("the same while workers are relabelled", |r| r.busy_failover).with_goal(Goal::AtMost(50.0)));
+        .add(row("the same while workers are relabelled", |r| r.failover_while_relabelling).with_goal(Goal::AtMost(50.0)));
     Ok(())
 }
 
@@ -92,7 +92,7 @@ struct Results {
     /// Median time from killing a primary until its replica receives `CLUSTER FAILOVER`.
     failover: Figure,
     /// Like `failover`, but while all workers are being relabelled.
-    busy_failover: Figure,
+    failover_while_relabelling: Figure,
 }
 
 /// Starts a new operator that manages `clusters` clusters, lets it idle, and then kills primaries.
@@ -110,7 +110,7 @@ async fn measure(
     sleep(IDLE_WINDOW).await;
     let millicores = (operator.cpu_seconds()? - before) / IDLE_WINDOW.as_secs_f64() * 1000.0;
     let failover = median_failover(api, victim, 0).await.with_context(|| operator.log_tail())?;
-    let busy_failover = median_failover(api, victim, WORKERS).await.with_context(|| operator.log_tail())?;
+    let failover_while_relabelling = median_failover(api, victim, WORKERS).await.with_context(|| operator.log_tail())?;
 
     let ready = api.all::<ValkeyCluster>().iter().filter(|cluster| is_ready(cluster)).count();
     ensure!(ready == clusters, "only {ready} clusters are Ready:\n{}", operator.log_tail());
@@ -123,7 +123,7 @@ async fn measure(
         idle_cpu: Figure::new(millicores, "millicores"),
         idle_cpu_per_cluster: Figure::new(millicores / f64::from(u32::try_from(clusters)?), "millicores"),
         failover,
-        busy_failover,
+        failover_while_relabelling,
     })
 }
 
