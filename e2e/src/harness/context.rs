@@ -25,7 +25,7 @@ use crate::harness::wait::eventually;
 /// The name prefix of scenario namespaces.
 const NAMESPACE_PREFIX: &str = "scenario-";
 /// The environment variable that seeds a scenario's random timing, so that a run can be reproduced.
-const SEED: &str = "SEED";
+const SEED_ENV_VAR: &str = "SEED";
 
 /// Number of namespaces created. All contexts share it, so that namespace names, which also serve as file
 /// names, are unique across sandboxes.
@@ -218,12 +218,12 @@ impl TestContext {
     /// # Errors
     /// If `SEED` is not a number.
     pub fn seed(&self) -> Result<u64> {
-        let seed = match (std::env::var(SEED), self.suite) {
-            (Ok(text), _) => text.parse().with_context(|| format!("{SEED}={text} is not a number"))?,
+        let seed = match (std::env::var(SEED_ENV_VAR), self.suite) {
+            (Ok(text), _) => text.parse().with_context(|| format!("{SEED_ENV_VAR}={text} is not a number"))?,
             (Err(_), Suite::Ci) => 1,
             (Err(_), Suite::Full) => rand::random(),
         };
-        self.say(format_args!("{SEED}={seed}"));
+        self.say(format_args!("{SEED_ENV_VAR}={seed}"));
         Ok(seed)
     }
 

@@ -39,7 +39,7 @@ const MODULUS: i64 = 1 << 48;
 
 /// A summary of the strings and hashes in a node's database 0.
 #[derive(Debug, PartialEq, Eq)]
-struct Content {
+struct DataSummary {
     keys: u64,
     digest: i64,
 }
@@ -65,7 +65,7 @@ async fn compare(cluster: &Cluster, nodes: &[SocketAddr]) -> Result<()> {
     // A full scan is slow, so only start it once the replicas have caught up.
     let offsets = try_join_all(servers.iter_mut().map(|server| server.info(["master_repl_offset"]))).await?;
     ensure!(are_equal(&offsets), "the replication offsets of {nodes:?} differ: {offsets:?}");
-    let contents = try_join_all(servers.iter_mut().map(content)).await?;
+    let contents = try_join_all(servers.iter_mut().map(summarize_data)).await?;
     ensure!(are_equal(&contents), "the primary and the replicas {nodes:?} differ: {contents:?}");
     Ok(())
 }
@@ -74,7 +74,7 @@ fn are_equal<T: PartialEq>(all: &[T]) -> bool {
     all.iter().all(|one| Some(one) == all.first())
 }
 
-async fn content(server: &mut Server) -> Result<Content> {
+async fn summarize_data(server: &mut Server) -> Result<DataSummary> {
     server.call(&["READONLY"]).await?;
     let keys = server.number(&["DBSIZE"]).await?;
     let [used] = server.info(["used_memory"]).await?;
@@ -87,7 +87,7 @@ async fn content(server: &mut Server) -> Result<Content> {
         digest = (digest + sum.number().context("the script returns no sum")?) % MODULUS;
         next.text().context("the script returns no cursor")?.clone_into(&mut cursor);
         if cursor == "0" {
-            return Ok(Content { keys, digest });
+            return Ok(DataSummary { keys, digest });
         }
     }
 }

@@ -37,12 +37,13 @@ impl FailoverCounts {
     }
 }
 
+/// A node's identity, role and counters at the time of a snapshot.
 struct Node {
     uid: Option<String>,
     shard: Option<String>,
     address: SocketAddr,
     is_primary: bool,
-    requests: FailoverCounts,
+    failover_counts: FailoverCounts,
 }
 
 /// The roles and failover counters of a cluster's nodes before a fault or change, keyed by Pod name.
@@ -59,13 +60,13 @@ impl<'a> Failovers<'a> {
         for (name, address) in cluster.addresses().await? {
             let Some(pod) = pods.get(&name) else { continue };
             let is_primary = check.shards().iter().any(|shard| shard.primary_addr == Some(address));
-            let requests = match FailoverCounts::read(cluster, address).await {
+            let failover_counts = match FailoverCounts::read(cluster, address).await {
                 // Skip an unreachable replica, which the operator may be moving to another worker.
                 Err(_) if !is_primary => continue,
-                requests => requests?,
+                failover_counts => failover_counts?,
             };
             let shard = pod.labels().get(labels::SHARD_INDEX).cloned();
-            nodes.insert(name, Node { uid: pod.uid(), shard, address, is_primary, requests });
+            nodes.insert(name, Node { uid: pod.uid(), shard, address, is_primary, failover_counts });
         }
         Ok(Self { cluster, nodes })
     }
@@ -75,7 +76,7 @@ impl<'a> Failovers<'a> {
         let shard = &self.nodes.get(primary).with_context(|| format!("{primary} was not a member"))?.shard;
         let ensure_requested = async |replica: &Node| {
             let (before, now) =
-                (replica.requests, FailoverCounts::read(self.cluster, replica.address).await?);
+                (replica.failover_counts, FailoverCounts::read(self.cluster, replica.address).await?);
             ensure!(
                 now.forced > before.forced,
                 "the replica received no forced failover request: {before:?} before, {now:?} now"
@@ -94,7 +95,7 @@ impl<'a> Failovers<'a> {
         let mut promotions = 0;
         for (name, node) in Self::snapshot(self.cluster).await?.nodes {
             let earlier = self.nodes.get(&name).filter(|earlier| earlier.uid == node.uid);
-            let (before, now) = (earlier.map(|earlier| earlier.requests).unwrap_or_default(), node.requests);
+            let (before, now) = (earlier.map(|earlier| earlier.failover_counts).unwrap_or_default(), node.failover_counts);
             ensure!(now.forced <= before.forced, "a failover to {name} was forced: {now:?}");
             if node.is_primary && !earlier.is_some_and(|earlier| earlier.is_primary) {
                 ensure!(now.planned > before.planned, "{name} was promoted without a planned failover");

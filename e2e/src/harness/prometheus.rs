@@ -24,9 +24,9 @@ use crate::harness::wait::eventually;
 
 /// The listen address, in the control plane's network.
 const ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 9090);
-/// The working directory within the sandbox. It contains `TARGETS`, which lists the operator Pods.
+/// The working directory within the sandbox. It contains `TARGETS_FILE`, which lists the operator Pods.
 const FOLDER: &str = "prometheus";
-const TARGETS: &str = "operator.json";
+const TARGETS_FILE: &str = "operator.json";
 /// The scrape interval, which is also the scrape timeout. It must exceed one second, which is how long
 /// the operator waits for a dead node during a scrape.
 const SCRAPE_INTERVAL: &str = "2s";
@@ -56,11 +56,11 @@ pub(crate) type Firing = (String, String);
 
 impl Prometheus {
     /// Runs the alert unit tests in `tests/alerts`, then starts Prometheus with all alert durations
-    /// divided by `speed`.
+    /// divided by `speedup`.
     ///
     /// # Errors
     /// If Prometheus cannot be downloaded or started, or an alert test fails.
-    pub(crate) fn start(sandbox: &Sandbox, speed: u32, progress: &Progress) -> Result<Self> {
+    pub(crate) fn start(sandbox: &Sandbox, speedup: u32, progress: &Progress) -> Result<Self> {
         let programs = sandbox::servers::prometheus_dir(&Cache::open()?, progress)?;
         let folder = sandbox.instance().path(FOLDER);
         if folder.exists() {
@@ -68,7 +68,7 @@ impl Prometheus {
         }
         std::fs::create_dir_all(&folder)?;
         test_rules(&programs, &folder)?;
-        std::fs::write(folder.join("rules.yaml"), rule_groups(speed)?.to_string())?;
+        std::fs::write(folder.join("rules.yaml"), rule_groups(speedup)?.to_string())?;
         std::fs::write(folder.join("prometheus.yaml"), configuration()?.to_string())?;
         let log = std::fs::File::create(folder.join("log"))?;
         let mut command = sandbox.command_in_control(programs.join("prometheus"));
@@ -94,7 +94,7 @@ impl Prometheus {
         // Replace the file atomically, because Prometheus reads it as soon as it changes.
         let folder = self.sandbox.instance().path(FOLDER);
         std::fs::write(folder.join("new"), json!(targets).to_string())?;
-        std::fs::rename(folder.join("new"), folder.join(TARGETS))?;
+        std::fs::rename(folder.join("new"), folder.join(TARGETS_FILE))?;
         eventually("Prometheus to find the leader", DISCOVERY_TIMEOUT, async || {
             let leaders = self.get("query", &[("query", "valkey_operator_leader == 1")]).await?;
             ensure!(leaders.as_array().is_some_and(|all| !all.is_empty()), "no Pod is the leader");
@@ -141,12 +141,12 @@ impl Prometheus {
         self.get("query_range", &range_parameters).await.with_context(|| expression.to_owned())
     }
 
-    /// Returns the current value of an expression, with its durations divided by `speed`.
+    /// Returns the current value of an expression, with its durations divided by `speedup`.
     ///
     /// # Errors
     /// If Prometheus does not answer, or the result is not exactly one number.
-    pub(crate) async fn value(&self, expression: &str, speed: u32) -> Result<f64> {
-        let result = self.get("query", &[("query", &with_shorter_times(expression, speed))]).await?;
+    pub(crate) async fn value(&self, expression: &str, speedup: u32) -> Result<f64> {
+        let result = self.get("query", &[("query", &with_shorter_times(expression, speedup))]).await?;
         let single_value =
             result.as_array().filter(|all| all.len() == 1).and_then(|_| result.pointer("/0/value/1"));
         let number = single_value.and_then(|text| text.as_str()?.parse().ok());
@@ -252,29 +252,29 @@ fn list_in_manifest(name: &str, pointer: &str) -> Result<Vec<Value>> {
         .with_context(|| format!("{name} has no {pointer}"))
 }
 
-/// Returns the alerts as a rule file, with all durations divided by `speed` to keep tests short.
-fn rule_groups(speed: u32) -> Result<Value> {
+/// Returns the alerts as a rule file, with all durations divided by `speedup` to keep tests short.
+fn rule_groups(speedup: u32) -> Result<Value> {
     let mut spec = monitoring_file("prometheus-rule.yaml")?.get_mut("spec").context("no spec")?.take();
     let groups = spec.get_mut("groups").and_then(Value::as_array_mut).context("no groups")?;
     for rule in groups.iter_mut().filter_map(|group| group.get_mut("rules")?.as_array_mut()).flatten() {
         for field in ["expr", "for"] {
             if let Some(Value::String(text)) = rule.get_mut(field) {
-                *text = with_shorter_times(text, speed);
+                *text = with_shorter_times(text, speedup);
             }
         }
     }
     Ok(spec)
 }
 
-/// Divides every duration in an expression by `speed`, down to a minimum of [`MIN_DURATION_MS`]. Durations
+/// Divides every duration in an expression by `speedup`, down to a minimum of [`MIN_DURATION_MS`]. Durations
 /// must be in minutes, such as `15m`.
-fn with_shorter_times(expression: &str, speed: u32) -> String {
+fn with_shorter_times(expression: &str, speedup: u32) -> String {
     let is_boundary = |c: char| !(c.is_ascii_alphanumeric() || c == '_');
     let pieces = expression.split_inclusive(is_boundary).map(|piece| {
         let word = piece.trim_end_matches(is_boundary);
         match word.strip_suffix('m').and_then(|minutes| minutes.parse::<u32>().ok()) {
-            Some(minutes) if speed > 1 => {
-                piece.replacen(word, &format!("{}ms", (minutes * 60_000 / speed).max(MIN_DURATION_MS)), 1)
+            Some(minutes) if speedup > 1 => {
+                piece.replacen(word, &format!("{}ms", (minutes * 60_000 / speedup).max(MIN_DURATION_MS)), 1)
             }
             _ => piece.to_owned(),
         }
@@ -304,7 +304,7 @@ fn configuration() -> Result<Value> {
         job.remove("kubernetes_sd_configs").context("a job has no discovery")?;
         let rules = job.get_mut("relabel_configs").and_then(Value::as_array_mut);
         rules.context("a job has no relabel_configs")?.retain(|rule| !rule.to_string().contains("__meta_"));
-        job.insert("file_sd_configs".to_owned(), json!([{ "files": [TARGETS] }]));
+        job.insert("file_sd_configs".to_owned(), json!([{ "files": [TARGETS_FILE] }]));
         job.insert("scrape_interval".to_owned(), json!(SCRAPE_INTERVAL));
     }
     let config = config.as_object_mut().context("the configuration should be an object")?;

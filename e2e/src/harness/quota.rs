@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use crate::harness::context::TestContext;
 use crate::harness::wait::eventually;
 
+/// The quota's name.
 const NAME: &str = "limit";
 /// Timeout for Kubernetes to calculate the quota's usage.
 const ENFORCEMENT_TIMEOUT: Duration = Duration::from_mins(2);

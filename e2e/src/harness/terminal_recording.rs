@@ -18,7 +18,7 @@ const RECORDING_ENV_VAR: &str = "RECORDING";
 /// Height of the terminal, in lines.
 const ROWS: u16 = 24;
 /// The escape sequence that clears the previous output before a redraw.
-const CLEAR: &str = "\u{1b}[J";
+const CLEAR_SEQUENCE: &str = "\u{1b}[J";
 
 /// A program to record, which redraws its output in place.
 pub(crate) struct RecordedCommand<'a> {
@@ -76,7 +76,7 @@ fn read_frames(mut terminal: impl Read) -> Vec<Frame> {
     let mut buffer = [0; 4096];
     while let Ok(length @ 1..) = terminal.read(&mut buffer) {
         text.push_str(&String::from_utf8_lossy(buffer.get(..length).unwrap_or_default()));
-        if let Some((_, newest)) = text.rsplit_once(CLEAR) {
+        if let Some((_, newest)) = text.rsplit_once(CLEAR_SEQUENCE) {
             text = newest.to_owned();
         }
         frames.push(Frame { at: began.elapsed(), text: text.clone() });

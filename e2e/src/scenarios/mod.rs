@@ -355,7 +355,7 @@ mod tests {
     use super::*;
 
     /// The names that released versions accept in `cargo sandbox test NAME`.
-    const RELEASED: &str = "\
+    const RELEASED_NAMES: &str = "\
         alerts alone at_once bad_input big busy_api by_hand chaos check clients control_plane crash \
         create delete drain evict exporter foreign formation full full_inputs full_pairs gitops heal \
         helm hpa image isolation kill_changes kill_operator kill_scaling leaderless live manifests \
@@ -380,7 +380,7 @@ mod tests {
 
     #[test]
     fn released_names_still_resolve() {
-        for name in RELEASED.split_whitespace() {
+        for name in RELEASED_NAMES.split_whitespace() {
             check_names(&[name.to_owned()]).unwrap();
             assert_eq!(selected_by(name).len(), 1, "{name}");
         }

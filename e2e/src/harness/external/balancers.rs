@@ -23,6 +23,7 @@ const HOST_NAME_ANNOTATION: &str = "external-dns.kubernetes.io/hostname";
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A fake load balancer controller for one namespace. It stops on drop.
+/// `quota` is the maximum number of Services that get an address.
 pub(crate) struct Balancers {
     quota: Arc<AtomicUsize>,
     _task: JoinSet<()>,
@@ -32,7 +33,7 @@ impl Balancers {
     /// Starts the controller. Each Service gets its address `delay` after it is first seen.
     pub(crate) fn start(client: &Client, namespace: &str, zone: &Zone, delay: Duration) -> Self {
         let quota = Arc::new(AtomicUsize::new(usize::MAX));
-        let mut cloud = Cloud {
+        let mut cloud = Controller {
             client: client.clone(),
             namespace: namespace.to_owned(),
             zone: zone.clone(),
@@ -59,7 +60,7 @@ impl Balancers {
 }
 
 /// The state of the controller's background task.
-struct Cloud {
+struct Controller {
     client: Client,
     namespace: String,
     zone: Zone,
@@ -69,7 +70,7 @@ struct Cloud {
     first_seen: BTreeMap<Option<String>, Instant>,
 }
 
-impl Cloud {
+impl Controller {
     async fn assign_addresses(&mut self) -> Result<()> {
         // The Services of an earlier scenario keep their addresses until its namespace is gone.
         let all = Api::<Service>::all(self.client.clone()).list(&ListParams::default()).await?.items;

@@ -72,7 +72,7 @@ impl CpuLoad {
 async fn steps_per_second(access: &Access, addr: SocketAddr) -> Result<f64> {
     let mut connection = Connection::open(access, addr, REPLY_TIMEOUT).await.map_err(anyhow::Error::msg)?;
     let before = cpu_seconds(&mut connection).await?;
-    run(&mut connection, CALIBRATION_STEPS).await?;
+    run_script(&mut connection, CALIBRATION_STEPS).await?;
     let seconds = cpu_seconds(&mut connection).await? - before;
     #[expect(clippy::cast_precision_loss, reason = "a measurement")]
     Ok(CALIBRATION_STEPS as f64 / seconds.max(0.001))
@@ -88,7 +88,7 @@ async fn cpu_seconds(connection: &mut Connection) -> Result<f64> {
     Ok(user + system)
 }
 
-async fn run(connection: &mut Connection, steps: u64) -> Result<()> {
+async fn run_script(connection: &mut Connection, steps: u64) -> Result<()> {
     connection
         .call(&["EVAL", SCRIPT, "0", &steps.to_string()], REPLY_TIMEOUT)
         .await
@@ -156,7 +156,7 @@ async fn run_on_primaries(connections: &mut Vec<(SocketAddr, Connection)>, steps
     )]
     let steps = (steps_per_second * PERIOD.as_secs_f64() / connections.len() as f64) as u64;
     let runs = std::mem::take(connections).into_iter().map(async |(addr, mut connection)| {
-        let result = run(&mut connection, steps).await;
+        let result = run_script(&mut connection, steps).await;
         result.ok().map(|()| (addr, connection))
     });
     *connections = futures::future::join_all(runs).await.into_iter().flatten().collect();

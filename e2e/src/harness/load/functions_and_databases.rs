@@ -22,12 +22,12 @@ const LIBRARY: &str =
 /// Opens a connection to each primary.
 async fn connections(cluster: &Cluster) -> Result<Vec<Connection>> {
     let (access, addresses) = (cluster.open_access(), cluster.addresses().await?);
-    let mut open = Vec::new();
+    let mut primaries = Vec::new();
     for primary in cluster.primaries().await? {
         let address = *addresses.get(&primary).with_context(|| format!("{primary} has no address"))?;
-        open.push(Connection::open(&access, address, DEFAULT_TIMEOUT).await?);
+        primaries.push(Connection::open(&access, address, DEFAULT_TIMEOUT).await?);
     }
-    Ok(open)
+    Ok(primaries)
 }
 
 /// Sends a command to every primary.

@@ -67,6 +67,7 @@ struct Client {
 /// An acknowledged write.
 struct Write {
     value: String,
+    /// Whether `WAIT` reported that all replicas have the write.
     is_confirmed: bool,
 }
 

@@ -38,12 +38,12 @@ const BUSY_RESYNC_GRACE: Duration = Duration::from_secs(2);
 /// CPU contention: on two slow cores, two loads at 100 writes per second use half of the machine.
 pub(crate) const SHARED_RATE: f64 = 25.0;
 /// The sampling interval when scenarios run concurrently, an eighth of [`BUSY_RESYNC_GRACE`].
-const SHARED_INTERVAL: Duration = Duration::from_millis(250);
+const CONCURRENT_SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 /// Writes per second per connection for `light_options`. At this rate, gaps are measured to within 20 ms.
 const LIGHT_RATE: f64 = 50.0;
 /// Added to the sampler's reply timeout when scenarios run concurrently. The sampler reconnects after a
 /// timeout, and with TLS that also delays subsequent replies.
-const SHARED_EXTRA_LATENCY: Duration = Duration::from_millis(500);
+const CONCURRENT_EXTRA_LATENCY: Duration = Duration::from_millis(500);
 
 /// A write checker that writes across the slots like an application, plus a redundancy sampler.
 pub(crate) struct Load {
@@ -83,7 +83,7 @@ impl Load {
         Self::start_with(context, cluster, cluster.access().await?, 0, true).await
     }
 
-    /// A write counts once `copies` replicas also have it. `is_light` selects the `SHARED_*` settings.
+    /// A write counts once `copies` replicas also have it. `is_light` selects the concurrent-run settings.
     async fn start_with(
         context: &TestContext,
         cluster: &Cluster,
@@ -96,8 +96,8 @@ impl Load {
         let mut interval = Sampler::INTERVAL;
         if is_light {
             application.rate = Some(SHARED_RATE);
-            interval = SHARED_INTERVAL;
-            access.extra_latency += SHARED_EXTRA_LATENCY;
+            interval = CONCURRENT_SAMPLE_INTERVAL;
+            access.extra_latency += CONCURRENT_EXTRA_LATENCY;
         }
         let checker = context.kubernetes().start_write_checker(application, &nodes, copies).await?;
         let routes = cluster.routes().await?;

@@ -72,7 +72,7 @@ pub fn build_earlier_operators(
     })
 }
 
-/// Returns the binary path in `EARLIER`, if set.
+/// Returns the binary path in the `EARLIER` environment variable, if set.
 fn program_from_environment() -> Option<PathBuf> {
     std::env::var_os(PREBUILT_ENV_VAR).filter(|path| !path.is_empty()).map(PathBuf::from)
 }

@@ -1,5 +1,5 @@
 //! Balances by CPU while the members are at their CPU limit, and prints the throughput before and after
-//! rebalancing.
+//! rebalancing. The client sends half of its requests to six hot slots, all in one shard.
 
 use anyhow::Result;
 use futures::FutureExt;

@@ -26,7 +26,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 const HOT_SLOT: u16 = 7777;
 const HOT_KEY: Skew = Skew { slots: &[HOT_SLOT], percent: 90 };
-const EVEN: Skew = Skew { slots: &[], percent: 0 };
+const EVEN_LOAD: Skew = Skew { slots: &[], percent: 0 };
 
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.require_sandbox("reads the metrics of the operator's Pods")?;
@@ -51,7 +51,7 @@ async fn run(context: &TestContext) -> Result<()> {
             balanced.check_balanced(&format!("with {shards} shards")).await?;
         }
     }
-    removal_undoes_everything(&balanced).await
+    check_balance_removal(&balanced).await
 }
 
 async fn check_hot_key_reported(balanced: &BalancedCluster<'_>, plugin: &Plugin) -> Result<()> {
@@ -77,7 +77,7 @@ async fn check_hot_key_reported(balanced: &BalancedCluster<'_>, plugin: &Plugin)
 
 /// Checks that bursts on the hot tags, lasting a third of each window, do not trigger rebalancing.
 async fn check_bursts_ignored(balanced: &BalancedCluster<'_>, client: &SkewedLoad) -> Result<()> {
-    client.set(EVEN);
+    client.set(EVEN_LOAD);
     balanced
         .cluster
         .wait_for_status("an even load", LIMIT, |cr| condition(cr, "Unbalanced").is_none())
@@ -86,7 +86,7 @@ async fn check_bursts_ignored(balanced: &BalancedCluster<'_>, client: &SkewedLoa
     for _ in 0..5 {
         client.set(HOT_TAGS);
         sleep(WINDOW / 3).await;
-        client.set(EVEN);
+        client.set(EVEN_LOAD);
         sleep(WINDOW * 2 / 3).await;
     }
     let now = balanced.cluster.get().await?.status;
@@ -99,7 +99,7 @@ async fn check_bursts_ignored(balanced: &BalancedCluster<'_>, client: &SkewedLoa
 }
 
 /// Checks that removing `spec.balance` restores even slot counts and disables slot statistics.
-async fn removal_undoes_everything(balanced: &BalancedCluster<'_>) -> Result<()> {
+async fn check_balance_removal(balanced: &BalancedCluster<'_>) -> Result<()> {
     let cluster = &balanced.cluster;
     balanced.set(3, None).await?;
     check_even_slots(cluster, 3).await?;

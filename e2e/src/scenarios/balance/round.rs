@@ -1,5 +1,5 @@
-//! Runs one rebalancing round, from proposal to settled cluster, and verifies it with the nodes'
-//! counters.
+//! Runs one rebalancing round and verifies it with the nodes' counters. A *round* is the set of slot migrations
+//! that the operator proposes in `Report` mode and carries out in `Automatic` mode.
 
 use std::pin::pin;
 use std::time::{Duration, Instant};

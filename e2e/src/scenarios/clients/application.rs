@@ -38,7 +38,7 @@ const START_TIMEOUT: Duration = Duration::from_mins(3);
 /// Timeout for a publisher to reach a node.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(1);
 /// The value of the read-only keys, and also their name prefix.
-const CONSTANT: &str = "constant";
+const READ_ONLY_TEXT: &str = "constant";
 
 /// A value or an error message.
 type Reply = Result<String, String>;
@@ -182,9 +182,9 @@ impl Application {
 
 /// Writes the keys that applications only read, and waits until the replicas have them.
 pub(super) async fn write_constants(cluster: &Cluster) -> Result<()> {
-    let keys: Vec<(u16, String)> = (0..LANES).map(|lane| (slot(lane), key(CONSTANT, lane))).collect();
+    let keys: Vec<(u16, String)> = (0..LANES).map(|lane| (slot(lane), key(READ_ONLY_TEXT, lane))).collect();
     let commands: Vec<Command<'_>> =
-        keys.iter().map(|(slot, key)| Command { slot: *slot, argv: vec!["SET", key, CONSTANT] }).collect();
+        keys.iter().map(|(slot, key)| Command { slot: *slot, argv: vec!["SET", key, READ_ONLY_TEXT] }).collect();
     let mut pipelines = Pipelines::new(cluster, START_TIMEOUT).await?;
     let replies = pipelines.send(&commands).await?;
     ensure!(replies.iter().all(|reply| reply.error().is_none()), "the replies are {replies:?}");
@@ -252,7 +252,7 @@ impl Pipes {
     async fn keep_busy(self: Arc<Self>, lane: u16) {
         loop {
             self.write_until_acknowledged("busy", lane).await;
-            if let Some(value) = self.call(format!("busy get {}", key(CONSTANT, lane))).await {
+            if let Some(value) = self.call(format!("busy get {}", key(READ_ONLY_TEXT, lane))).await {
                 let mut state = lock(&self.state);
                 let gap = state
                     .last_success
@@ -260,7 +260,7 @@ impl Pipes {
                     .map(|at| at.elapsed())
                     .unwrap_or_default();
                 state.impact.busy = state.impact.busy.max(gap);
-                state.impact.wrong_values.extend((value != CONSTANT).then_some(value));
+                state.impact.wrong_values.extend((value != READ_ONLY_TEXT).then_some(value));
             }
             tokio::time::sleep(WRITE_INTERVAL).await;
         }

@@ -21,6 +21,7 @@ pub(super) const CLIENT_WORKER: &str = "w1";
 /// How long kube-proxy stays suspended after the failover in `Change::LateRoute`.
 const ROUTE_DELAY: Duration = Duration::from_secs(3);
 
+/// A planned change or fault that a cluster undergoes while applications use it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Change {
     Failover,

@@ -45,7 +45,7 @@ const MAX_STARTS: usize = 40;
 const IDLE_CONNECTIONS: usize = 150;
 
 /// A library with its built program.
-struct Participant {
+struct TestedLibrary {
     library: &'static Library,
     /// The changes for which the library uses the settings that the manual recommends.
     needs_tuning_for: &'static [Change],
@@ -53,7 +53,7 @@ struct Participant {
     application: Option<Application>,
 }
 
-impl Participant {
+impl TestedLibrary {
     /// Starts the program, unless it is already running with the right settings for `change`.
     async fn prepare(&mut self, sandbox: &Sandbox, cluster: &Cluster, change: Change) -> Result<()> {
         let is_tuned = self.needs_tuning_for.contains(&change);
@@ -89,7 +89,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let (cache, mut participants) = (Cache::open()?, Vec::new());
     for (library, needs_tuning_for) in LIBRARIES.into_iter().take(context.times(2, LIBRARIES.len())) {
         let program = tokio::task::block_in_place(|| library.program(&cache, &context.progress))?;
-        participants.push(Participant { library, needs_tuning_for, program, application: None });
+        participants.push(TestedLibrary { library, needs_tuning_for, program, application: None });
     }
     let cluster = create_cluster(context).await?;
     write_constants(&cluster).await?;
@@ -171,9 +171,9 @@ async fn crowd_other_workers(cluster: &Cluster, worker: &str) -> Result<Vec<Serv
 async fn find_violations(
     context: &TestContext,
     change: Change,
-    participants: &mut [Participant],
+    participants: &mut [TestedLibrary],
 ) -> Vec<String> {
-    let check_participant = async |participant: &mut Participant| {
+    let check_participant = async |participant: &mut TestedLibrary| {
         let application = participant.application.as_ref()?;
         let impact = application.take_impact(RECOVERY_TIMEOUT).await;
         let settings = if application.is_tuned { " (tuned)" } else { "" };

@@ -22,12 +22,12 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-const PLANNED: [Change; 4] = [Change::Failover, Change::LateRoute, Change::Restart, Change::Drain];
+const PLANNED_CHANGES: [Change; 4] = [Change::Failover, Change::LateRoute, Change::Restart, Change::Drain];
 
 async fn run(context: &TestContext) -> Result<()> {
     let (password_cases, changes): (&[bool], &[Change]) = match context.suite {
         Suite::Ci => (&[true], &[Change::LateRoute]),
-        Suite::Full => (&[true, false], &PLANNED),
+        Suite::Full => (&[true, false], &PLANNED_CHANGES),
     };
     for &has_password in password_cases {
         let mut queues = Queues::start(context, has_password, context.times(1, FRAMEWORKS.len())).await?;

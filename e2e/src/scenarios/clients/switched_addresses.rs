@@ -26,13 +26,13 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 async fn run(context: &TestContext) -> Result<()> {
     context.require_sandbox("connects to Services")?;
-    with_addresses(context).await?;
+    check_with_ip_addresses(context).await?;
     context.clean().await?;
-    with_host_names(context).await
+    check_with_host_names(context).await
 }
 
 /// Tests the switch on a cluster that announces IP addresses, at first under a quota that allows no Services.
-async fn with_addresses(context: &TestContext) -> Result<()> {
+async fn check_with_ip_addresses(context: &TestContext) -> Result<()> {
     let cluster =
         context.cluster(json!({ "shards": 2, "replicas": 1, "networking": { "addresses": "Pod" } })).await?;
     wait_until_settled(&cluster).await?;
@@ -60,7 +60,7 @@ async fn with_addresses(context: &TestContext) -> Result<()> {
 
 /// Tests the switch on a cluster that announces hostnames. The Pods start with per-Pod hostnames, and
 /// their replacements after the switch no longer have them.
-async fn with_host_names(context: &TestContext) -> Result<()> {
+async fn check_with_host_names(context: &TestContext) -> Result<()> {
     let mut cluster =
         context.apply_tls(&context.namespace().await?, "demo", json!({ "shards": 2, "replicas": 1 })).await?;
     let by_name = json!({ "addresses": "Pod", "discovery": { "preferredEndpointType": "Hostname" } });

@@ -58,7 +58,7 @@ const WRITE_DURATION: Duration = Duration::from_secs(12);
 const WRITE_SIZE_AND_PAUSE: (usize, Duration) = (50_000, Duration::from_millis(20));
 
 /// The clusters are named after their faults: unschedulable Pods, full memory and an expiring certificate.
-const STARVED_CLUSTER: &str = "starved";
+const PENDING_CLUSTER: &str = "starved";
 const FULL_CLUSTER: &str = "full";
 const EXPIRING_CLUSTER: &str = "expiring";
 /// The empty `cluster` label of alerts about the operator itself.
@@ -66,9 +66,9 @@ const NO_CLUSTER: &str = "";
 
 /// The alerts that must fire in this scenario, each with its cluster.
 const EXPECTED_ALERTS: [(&str, &str); 6] = [
-    ("ValkeyPodPending", STARVED_CLUSTER),
-    ("ValkeyShardDown", STARVED_CLUSTER),
-    ("ValkeyShardDataLost", STARVED_CLUSTER),
+    ("ValkeyPodPending", PENDING_CLUSTER),
+    ("ValkeyShardDown", PENDING_CLUSTER),
+    ("ValkeyShardDataLost", PENDING_CLUSTER),
     ("ValkeyMemoryFull", FULL_CLUSTER),
     ("ValkeyCertificateExpiresNow", EXPIRING_CLUSTER),
     ("ValkeyOperatorNoLeader", NO_CLUSTER),
@@ -77,7 +77,7 @@ const EXPECTED_ALERTS: [(&str, &str); 6] = [
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.require_sandbox("runs Prometheus next to the control plane")?;
     let namespace = context.namespace().await?;
-    let starved = context.apply(&namespace, STARVED_CLUSTER, json!({ "shards": 3 })).await?;
+    let starved = context.apply(&namespace, PENDING_CLUSTER, json!({ "shards": 3 })).await?;
     let full = context.apply(&namespace, FULL_CLUSTER, spec_with_maxmemory("32mb")).await?;
     let expiring = context.apply_tls(&namespace, EXPIRING_CLUSTER, json!({ "shards": 1 })).await?;
     let prometheus =
@@ -168,10 +168,10 @@ async fn check_unschedulable_pod(
 ) -> Result<()> {
     let excessive = json!({ "requests": { "cpu": "1000" } });
     cluster.change(json!({ "shards": 3, "resources": excessive })).await?;
-    wait_for_alerts(prometheus, STARVED_CLUSTER, &["ValkeyPodPending"]).await?;
+    wait_for_alerts(prometheus, PENDING_CLUSTER, &["ValkeyPodPending"]).await?;
     let primary = cluster.primary_of(0).await?;
     kill_server(context, cluster, &primary).await?;
-    wait_for_alerts(prometheus, STARVED_CLUSTER, &["ValkeyShardDown"]).await?;
+    wait_for_alerts(prometheus, PENDING_CLUSTER, &["ValkeyShardDown"]).await?;
     cluster.change(json!({ "shards": 3 })).await?;
     // This alert resolves on its own, possibly before the shard is back.
     eventually("the alert about lost data", ALERT_TIMEOUT, async || {
@@ -181,7 +181,7 @@ async fn check_unschedulable_pod(
     })
     .await?;
     cluster.ready(Instant::now(), LIMIT).await?;
-    wait_for_alerts(prometheus, STARVED_CLUSTER, &[]).await
+    wait_for_alerts(prometheus, PENDING_CLUSTER, &[]).await
 }
 
 /// Fills every shard's memory, then raises `maxmemory`.

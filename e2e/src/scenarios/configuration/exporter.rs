@@ -33,7 +33,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 /// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(2);
-const REFUSED: &str = "NOPERM";
+const PERMISSION_ERROR: &str = "NOPERM";
 /// The commands that the test exporter sends, each with a substring of the expected reply. The last two must
 /// be denied.
 const COMMANDS: [(&str, &str); 7] = [
@@ -42,8 +42,8 @@ const COMMANDS: [(&str, &str); 7] = [
     ("SLOWLOG LEN", ""),
     ("LATENCY LATEST", ""),
     ("LATENCY HISTOGRAM info", "info"),
-    ("CONFIG GET primaryauth", REFUSED),
-    ("GET key", REFUSED),
+    ("CONFIG GET primaryauth", PERMISSION_ERROR),
+    ("GET key", PERMISSION_ERROR),
 ];
 
 /// Returns a minimal exporter that uses the tools of Valkey's own image. Each scrape queries the
@@ -168,7 +168,7 @@ async fn check_every_exporter(cluster: &Cluster) -> Result<Duration> {
             // `INFO` section headers also start with `#`, so search the whole text.
             let has_expected_text =
                 if command == "INFO" { text.contains(expected) } else { reply.contains(expected) };
-            let has_expected_access = reply.contains("NOPERM") == (expected == REFUSED);
+            let has_expected_access = reply.contains("NOPERM") == (expected == PERMISSION_ERROR);
             ensure!(has_expected_text && has_expected_access, "{pod}: {command} answers {reply:?}");
         }
     }

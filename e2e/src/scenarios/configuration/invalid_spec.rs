@@ -262,13 +262,13 @@ async fn time_to_pod_outcome(cluster: &Cluster) -> Result<Duration> {
     let began = Instant::now();
     eventually("a Pod to run or fail to start", LIMIT, async || {
         let pods = cluster.pods().await?;
-        ensure!(pods.values().any(has_outcome), "all {} Pods are still starting", pods.len());
+        ensure!(pods.values().any(has_run_or_failed), "all {} Pods are still starting", pods.len());
         Ok(began.elapsed())
     })
     .await
 }
 
-fn has_outcome(pod: &Pod) -> bool {
+fn has_run_or_failed(pod: &Pod) -> bool {
     let status = pod.status.clone().unwrap_or_default();
     let mut conditions = status.conditions.iter().flatten();
     let mut containers = status.container_statuses.iter().flatten().filter_map(|c| c.state.as_ref());

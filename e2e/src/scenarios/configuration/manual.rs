@@ -29,7 +29,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// The cluster that the README creates, and the other pages use.
-const NAME: &str = "sample";
+const CLUSTER_NAME: &str = "sample";
 /// The page that removes this cluster and the operator. It runs after all others.
 const UNINSTALL_PAGE: &str = "docs/operate/uninstall.md";
 /// Line prefixes that indicate a failure even though the script succeeds: `valkey-cli` exits with 0
@@ -45,7 +45,7 @@ async fn run(context: &TestContext) -> Result<()> {
         context,
         sandbox,
         plugin: Plugin::new(context, sandbox, &namespace).await?,
-        cluster: Cluster::existing(context.kubernetes(), &context.client, &namespace, NAME),
+        cluster: Cluster::existing(context.kubernetes(), &context.client, &namespace, CLUSTER_NAME),
         worker: context.kubectl(&["get", "nodes", "-o", "jsonpath={.items[0].metadata.name}"]).await?,
     };
     let result = runner.follow_manual().await;
@@ -108,7 +108,7 @@ impl ManualRunner<'_> {
     /// Replaces the uppercase placeholders with real names.
     async fn fill_in_names(&self, script: &str) -> Result<String> {
         let pod = self.cluster.addresses().await?.into_keys().next().unwrap_or_default();
-        let script = script.replace("NAMESPACE", &self.cluster.namespace).replace("NAME", NAME);
+        let script = script.replace("NAMESPACE", &self.cluster.namespace).replace("NAME", CLUSTER_NAME);
         // This cluster's `default` user needs no password.
         let script = script.replace(" --user USER", "").replace("--shard SHARD", "--shard 0");
         Ok(script.replace("POD", &pod).replace("WORKER", &self.worker))

@@ -51,6 +51,7 @@ impl<'a> Outsider<'a> {
         Self { context, pods: Api::namespaced(context.client.clone(), namespace), namespace, name }
     }
 
+    /// Creates the Pod with `labels`, plus a `name` label that a network policy can select.
     pub(super) async fn create(&self, mut labels: Value) -> Result<()> {
         labels
             .as_object_mut()

@@ -42,8 +42,8 @@ const THIRD_WITH_NEWLINE: &str = "third-password-5kPd6Mc1\n";
 const OLD_IMAGE: &str = "docker.io/valkey/valkey:8.1.1";
 
 async fn run(context: &TestContext) -> Result<()> {
-    under_load(context).await?;
-    no_anonymous_access(context).await
+    check_users_under_load(context).await?;
+    check_without_anonymous_access(context).await
 }
 
 fn spec(users: &Value) -> Value {
@@ -58,7 +58,7 @@ fn app_users(allow: &[&str], keys: &[&str]) -> Value {
 }
 
 /// Adds, changes and removes a user under write load.
-async fn under_load(context: &TestContext) -> Result<()> {
+async fn check_users_under_load(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(spec(&json!([]))).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     let load = Load::start(context, &cluster).await?;
@@ -175,7 +175,7 @@ async fn check_invalid_users(context: &TestContext, cluster: &Cluster) -> Result
 
 /// Tests Valkey 8.1 with the `default` user disabled. Pod replacement, planned failovers and key-by-key
 /// migration must still work.
-async fn no_anonymous_access(context: &TestContext) -> Result<()> {
+async fn check_without_anonymous_access(context: &TestContext) -> Result<()> {
     let spec_with_shards = |shards: u16| {
         json!({ "shards": shards, "replicas": 1, "image": OLD_IMAGE, "users": [
             { "name": "default", "enabled": false },
@@ -187,7 +187,7 @@ async fn no_anonymous_access(context: &TestContext) -> Result<()> {
         ensure!(reply.contains("NOAUTH"), "{pod} should require a login: {reply}");
     }
     check_databases(&cluster, spec_with_shards(1)).await?;
-    fill(&cluster).await?;
+    write_test_keys(&cluster).await?;
     let began = Instant::now();
     cluster.change(spec_with_shards(2)).await?;
     cluster.wait_healthy(2, 1, LIMIT).await?;
@@ -203,10 +203,10 @@ async fn no_anonymous_access(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-/// The number of keys that must survive the changes in `no_anonymous_access`.
+/// The number of keys that must survive the changes in `check_without_anonymous_access`.
 const KEY_COUNT: i64 = 400;
 
-async fn fill(cluster: &Cluster) -> Result<()> {
+async fn write_test_keys(cluster: &Cluster) -> Result<()> {
     let access = cluster.access_as("app", "any");
     let primary = cluster.primary_of(0).await?;
     let addr = cluster.address(&primary).await?;

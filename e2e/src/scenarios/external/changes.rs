@@ -17,6 +17,7 @@ pub(super) const VALKEY_8: &str = "docker.io/valkey/valkey:8.1.1";
 /// replaced too.
 const UPGRADE_IMAGE: &str = "docker.io/valkey/valkey:9.1";
 
+/// A planned change to a cluster that is exposed to external clients.
 #[derive(Clone, Copy)]
 pub(super) enum Change {
     PlannedFailover,
@@ -73,8 +74,8 @@ async fn upgrade(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     let before = exposed.cluster.uids().await?;
     exposed.change(json!({ "image": UPGRADE_IMAGE })).await?;
     let pods = exposed.cluster.pods().await?;
-    let mut staying = pods.values().filter(|pod| pod.metadata.deletion_timestamp.is_none());
+    let mut active_pods = pods.values().filter(|pod| pod.metadata.deletion_timestamp.is_none());
     let is_new = |uid: &String| !before.contains(uid);
-    ensure!(staying.all(|pod| pod.metadata.uid.as_ref().is_some_and(is_new)), "old Pods are left");
+    ensure!(active_pods.all(|pod| pod.metadata.uid.as_ref().is_some_and(is_new)), "old Pods are left");
     Ok(())
 }

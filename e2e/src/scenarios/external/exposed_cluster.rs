@@ -1,4 +1,4 @@
-//! The sample cluster, with TLS and a password, and its external client.
+//! The cluster from the gateway sample manifest, with TLS and a password, and its client outside Kubernetes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

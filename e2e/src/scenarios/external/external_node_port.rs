@@ -28,13 +28,13 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 async fn run(context: &TestContext) -> Result<()> {
-    with_tls(context).await?;
+    check_with_tls(context).await?;
     context.clean().await?;
-    in_plain_text(context).await.context("without TLS")
+    check_without_tls(context).await.context("without TLS")
 }
 
 /// Repeats the test without TLS, where a different setting controls the announced port.
-async fn in_plain_text(context: &TestContext) -> Result<()> {
+async fn check_without_tls(context: &TestContext) -> Result<()> {
     let mut exposed = ExposedCluster::prepare(context).await?.without_tls();
     point_domain_at_workers(&exposed)?;
     let networking = json!({ "external": { "mode": "NodePort" }, "allowedClients": null });
@@ -56,7 +56,7 @@ fn point_domain_at_workers(exposed: &ExposedCluster<'_>) -> Result<()> {
     Ok(())
 }
 
-async fn with_tls(context: &TestContext) -> Result<()> {
+async fn check_with_tls(context: &TestContext) -> Result<()> {
     let mut exposed = ExposedCluster::prepare(context).await?;
     let plugin =
         Plugin::new(context, context.require_sandbox("runs the plugin")?, &exposed.cluster.namespace).await?;

@@ -99,7 +99,7 @@ async fn remove_access_and_password(exposed: &mut ExposedCluster<'_>) -> Result<
     users.retain(|user| user.get("name").is_some_and(|name| name != "default"));
     exposed.apply(json!({ "users": users })).await?;
     wait_for_reason(&exposed.cluster, "ExternalRefused", "exposed without authentication").await?;
-    ensure_open_nodes(&exposed.cluster, 0).await?;
+    ensure_anonymous_node_count(&exposed.cluster, 0).await?;
 
     exposed.apply(json!({ "networking": { "external": null, "perNodeServices": {} } })).await?;
     eventually("only the Service with the finalizer to be exposed", LIMIT, async || {
@@ -112,13 +112,13 @@ async fn remove_access_and_password(exposed: &mut ExposedCluster<'_>) -> Result<
     // A Pod that starts now must also require a login.
     exposed.apply(json!({ "replicas": 2 })).await?;
     exposed.cluster.wait_healthy(1, 2, LIMIT).await?;
-    ensure_open_nodes(&exposed.cluster, 0).await?;
+    ensure_anonymous_node_count(&exposed.cluster, 0).await?;
 
     exposed.context.set_finalizers(&service, Value::Null).await?;
     exposed.change(json!({ "replicas": 1 })).await?;
     // Four Services remain, because the per-node Service that was added for the second replica is kept.
     ensure_services(exposed, "ClusterIP", 4).await?;
-    ensure_open_nodes(&exposed.cluster, 2).await
+    ensure_anonymous_node_count(&exposed.cluster, 2).await
 }
 
 async fn kubectl(exposed: &ExposedCluster<'_>, args: &[&str]) -> Result<String> {
@@ -143,7 +143,7 @@ async fn ensure_services(exposed: &ExposedCluster<'_>, expected: &str, count: us
 }
 
 /// Checks that exactly `count` nodes answer an unauthenticated client.
-async fn ensure_open_nodes(cluster: &Cluster, count: usize) -> Result<()> {
+async fn ensure_anonymous_node_count(cluster: &Cluster, count: usize) -> Result<()> {
     let (access, mut open) = (cluster.open_access().with_login(Credentials::default()), BTreeSet::new());
     for (pod, address) in cluster.addresses().await? {
         let reply = Connection::open(&access, address, TIMEOUT).await?.call(&["PING"], TIMEOUT).await?;

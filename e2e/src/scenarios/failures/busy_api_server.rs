@@ -22,7 +22,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 /// The name of the priority level with one seat (concurrent request), and of the flow schema that
 /// assigns the operator to it.
-const ONE_SEAT: &str = "scenario-one-seat";
+const ONE_SEAT_LEVEL: &str = "scenario-one-seat";
 /// The name of a heavily weighted priority level. Seats are allocated by weight, so this level takes so
 /// many that the operator's level is left with only one.
 const HEAVY_LEVEL: &str = "scenario-others";
@@ -64,11 +64,11 @@ async fn limit_to_one_seat(client: &Client) -> Result<()> {
         "serviceAccount": { "namespace": NAMESPACE, "name": DEPLOYMENT } });
     let all_resources = json!({ "verbs": ["*"], "apiGroups": ["*"], "resources": ["*"], "namespaces": ["*"],
         "clusterScope": true });
-    let schema = json!({ "metadata": { "name": ONE_SEAT }, "spec": {
-        "priorityLevelConfiguration": { "name": ONE_SEAT }, "matchingPrecedence": 1000,
+    let schema = json!({ "metadata": { "name": ONE_SEAT_LEVEL }, "spec": {
+        "priorityLevelConfiguration": { "name": ONE_SEAT_LEVEL }, "matchingPrecedence": 1000,
         "rules": [{ "subjects": [account], "resourceRules": [all_resources] }] } });
     let (schemas, levels) = apis(client);
-    for (name, shares) in [(HEAVY_LEVEL, 1000), (ONE_SEAT, 1)] {
+    for (name, shares) in [(HEAVY_LEVEL, 1000), (ONE_SEAT_LEVEL, 1)] {
         levels.create(&PostParams::default(), &serde_json::from_value(level(name, shares))?).await?;
     }
     schemas.create(&PostParams::default(), &serde_json::from_value(schema)?).await?;
@@ -85,8 +85,8 @@ async fn remove_flow_control(client: &Client) -> Result<()> {
     let params = DeleteParams::default();
     let (schemas, levels) = apis(client);
     for removed in [
-        schemas.delete(ONE_SEAT, &params).await.map(drop),
-        levels.delete(ONE_SEAT, &params).await.map(drop),
+        schemas.delete(ONE_SEAT_LEVEL, &params).await.map(drop),
+        levels.delete(ONE_SEAT_LEVEL, &params).await.map(drop),
         levels.delete(HEAVY_LEVEL, &params).await.map(drop),
     ] {
         removed.or_else(|error| if is_not_found(&error) { Ok(()) } else { Err(error) })?;
@@ -97,7 +97,7 @@ async fn remove_flow_control(client: &Client) -> Result<()> {
 /// Returns how many operator requests the API server has rejected.
 async fn rejected_requests(context: &TestContext) -> Result<u64> {
     let page = context.kubectl(&["get", "--raw", "/metrics"]).await?;
-    let level = format!("priority_level=\"{ONE_SEAT}\"");
+    let level = format!("priority_level=\"{ONE_SEAT_LEVEL}\"");
     let samples = page.lines().filter(|line| line.starts_with(REJECTED_METRIC) && line.contains(&level));
     let values = samples.map(|line| {
         let value = line.rsplit(' ').next().context("a metric sample has no value")?;

@@ -30,7 +30,7 @@ async fn run(context: &TestContext) -> Result<()> {
     cluster.ready(cluster.applied, LIMIT).await?;
     check_client_pause(&cluster).await.context("CLIENT PAUSE")?;
     check_too_many_clients(&cluster).await.context("maxclients")?;
-    password(context, &cluster).await.context("requirepass")?;
+    check_manual_password(context, &cluster).await.context("requirepass")?;
     check_removed_slots(context, &cluster).await.context("CLUSTER DELSLOTS and CLUSTER RESET")?;
     check_too_few_replicas(&cluster).await.context("min-replicas-to-write")?;
     check_data_loss(&cluster).await.context("SHUTDOWN")?;
@@ -79,7 +79,7 @@ async fn check_too_many_clients(cluster: &Cluster) -> Result<()> {
 }
 
 /// Checks that the operator reverts a manually set `requirepass`, and emits a warning.
-async fn password(context: &TestContext, cluster: &Cluster) -> Result<()> {
+async fn check_manual_password(context: &TestContext, cluster: &Cluster) -> Result<()> {
     Server::primary(cluster, 0).await?.call(&["CONFIG", "SET", "requirepass", "by-hand"]).await?;
     wait_for_warning(context, cluster, "PasswordUndone").await?;
     Server::primary(cluster, 0).await?.call(&["PING"]).await?;

@@ -43,7 +43,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// users whose names start with an underscore.
 const RESCUE_USER: &str = "_helper";
 /// The total number of keys, and the value size in bytes. The values are too short to be compressed.
-const KEYS: (usize, usize) = (100_000, 20);
+const KEY_COUNT_AND_SIZE: (usize, usize) = (100_000, 20);
 /// A new replica's loading delay per key, in microseconds. Loading takes 20 s in total, and the replica
 /// responds to clients about every 20 ms.
 const KEY_LOAD_DELAY: &str = "600";
@@ -56,15 +56,15 @@ async fn run(context: &TestContext) -> Result<()> {
     cluster.ready(cluster.applied, LIMIT).await?;
     let slow = cluster.primary_of(SLOW_SHARD).await?;
     let busy = cluster.replica_of(1, &cluster.primary_of(1).await?).await?;
-    let locked = cluster.replica_of(2, &cluster.primary_of(2).await?).await?;
+    let locked_out = cluster.replica_of(2, &cluster.primary_of(2).await?).await?;
     let before = cluster.uids().await?;
     let load = Load::start(context, &cluster).await?;
     load.mark("degraded");
     let server = running_server(context, &cluster, &slow).await?;
     let script = begin_script(&cluster, &busy).await?;
-    let mut rescue_connection = disable_operator_user(&cluster, &locked).await?;
+    let mut rescue_connection = disable_operator_user(&cluster, &locked_out).await?;
     let expected_messages =
-        [(&slow, "slow responses"), (&busy, "busy with a script"), (&locked, "failed to authenticate")];
+        [(&slow, "slow responses"), (&busy, "busy with a script"), (&locked_out, "failed to authenticate")];
     let reported = cluster.wait_for_status("all three servers to be reported", LIMIT, |cr| {
         expected_messages.iter().all(|(pod, what)| is_reported_degraded(cr, pod, what))
     });
@@ -77,7 +77,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let recovered_at = Instant::now();
     let status = cluster.get().await?.status.unwrap_or_default();
     rescue_connection.call(&["ACL", "SETUSER", OPERATOR_USER, "on"], REPLY_TIMEOUT).await?;
-    open(&cluster, &busy).await?.call(&["SCRIPT", "KILL"], REPLY_TIMEOUT).await?;
+    connect_to_pod(&cluster, &busy).await?.call(&["SCRIPT", "KILL"], REPLY_TIMEOUT).await?;
     drop(script);
     let took = took?;
     cluster.wait_healthy(3, 1, LIMIT).await.context("after restoring the servers")?;
@@ -90,7 +90,7 @@ async fn run(context: &TestContext) -> Result<()> {
         recovered_at.elapsed().as_secs_f64()
     ));
     if context.suite == Suite::Full {
-        without_bus(context, sandbox, &cluster).await.context("a replica without the cluster bus")?;
+        check_replica_without_bus(context, sandbox, &cluster).await.context("a replica without the cluster bus")?;
     }
     ensure!(cluster.uids().await? == before, "Pods were replaced: there were {before:?}");
     ensure!(cluster.primary_of(SLOW_SHARD).await? == slow, "the slow primary {slow} was demoted");
@@ -111,7 +111,7 @@ async fn run(context: &TestContext) -> Result<()> {
 /// Tests new replicas that reply `LOADING`. They are reported in the status and left alone, and nothing
 /// else is affected.
 async fn check_loading_replicas(context: &TestContext, cluster: &Cluster) -> Result<()> {
-    write_keys(context, cluster, KEYS.0, KEYS.1).await?;
+    write_keys(context, cluster, KEY_COUNT_AND_SIZE.0, KEY_COUNT_AND_SIZE.1).await?;
     let before = cluster.uids().await?;
     let load = Load::start(context, cluster).await?;
     // A loading server normally answers clients only after every two megabytes. Lower that interval, so
@@ -138,7 +138,7 @@ async fn check_loading_replicas(context: &TestContext, cluster: &Cluster) -> Res
 }
 
 /// Tests a replica that has lost the cluster bus. It rejects client commands but keeps replicating.
-async fn without_bus(context: &TestContext, sandbox: &Sandbox, cluster: &Cluster) -> Result<()> {
+async fn check_replica_without_bus(context: &TestContext, sandbox: &Sandbox, cluster: &Cluster) -> Result<()> {
     let pod = cluster.replica_of(SLOW_SHARD, &cluster.primary_of(SLOW_SHARD).await?).await?;
     let worker = cluster.workers().await?.remove(&pod).with_context(|| format!("{pod} is not scheduled"))?;
     let bus_block = block_port(sandbox, &worker, cluster.address(&pod).await?.ip(), BUS_PORT)?;
@@ -175,7 +175,7 @@ async fn suspend_repeatedly(sandbox: &Sandbox, server: &Running) -> Result<()> {
 
 /// Starts a script that runs forever, on a connection that never gets a reply.
 async fn begin_script(cluster: &Cluster, pod: &str) -> Result<tokio::task::JoinHandle<()>> {
-    let mut connection = open(cluster, pod).await?;
+    let mut connection = connect_to_pod(cluster, pod).await?;
     Ok(tokio::spawn(async move {
         // Ignore the result: the script never finishes, so the call always fails.
         let _ = connection.call(&["EVAL", ENDLESS_SCRIPT, "0"], LIMIT).await;
@@ -202,6 +202,6 @@ async fn disable_operator_user(cluster: &Cluster, pod: &str) -> Result<Connectio
     Ok(connection)
 }
 
-async fn open(cluster: &Cluster, pod: &str) -> Result<Connection> {
+async fn connect_to_pod(cluster: &Cluster, pod: &str) -> Result<Connection> {
     Ok(Connection::open(&cluster.open_access(), cluster.address(pod).await?, REPLY_TIMEOUT).await?)
 }

@@ -48,7 +48,7 @@ async fn run(context: &TestContext) -> Result<()> {
             continue;
         }
         // Continue after a failure: all failures are reported at the end.
-        if let Err(error) = lose(context, &cluster, loss).await {
+        if let Err(error) = check_member_loss(context, &cluster, loss).await {
             failures.push(format!("{loss:?}: {error:#}"));
         }
         cluster.wait_healthy(3, 1, LIMIT).await.with_context(|| format!("after {loss:?}"))?;
@@ -58,7 +58,7 @@ async fn run(context: &TestContext) -> Result<()> {
 }
 
 /// Deletes or kills a member of shard 1 under write load, and checks the recovery.
-async fn lose(context: &TestContext, cluster: &Cluster, loss: Loss) -> Result<()> {
+async fn check_member_loss(context: &TestContext, cluster: &Cluster, loss: Loss) -> Result<()> {
     let primary = cluster.primary_of(1).await?;
     let name = match loss {
         Loss::PrimaryDeleted | Loss::PrimaryKilled => primary,

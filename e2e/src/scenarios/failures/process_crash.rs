@@ -73,9 +73,9 @@ async fn check_every_failure(context: &TestContext, replicas: usize) -> Result<(
     kill_shard(context, &cluster).await.context("a whole shard")?;
     kill_all_primaries(context, &cluster).await.context("all primaries")?;
     kill_all_pods(context, &cluster).await.context("all Pods")?;
-    let small = TestCluster::small(context, replicas).await?;
-    repeat_failure(context, &small, Failure::OutOfMemory).await?;
-    check_confirmed_writes(context, &small, Failure::OutOfMemory).await
+    let without_memory_caps = TestCluster::without_memory_caps(context, replicas).await?;
+    repeat_failure(context, &without_memory_caps, Failure::OutOfMemory).await?;
+    check_confirmed_writes(context, &without_memory_caps, Failure::OutOfMemory).await
 }
 
 /// A three-shard cluster and its number of replicas per shard.
@@ -94,7 +94,7 @@ impl TestCluster {
 
     /// Creates a cluster whose servers can be driven over their memory limit, because neither data nor
     /// client buffers are capped.
-    async fn small(context: &TestContext, replicas: usize) -> Result<Self> {
+    async fn without_memory_caps(context: &TestContext, replicas: usize) -> Result<Self> {
         let config = json!({ "maxmemory": "0", "maxmemory-clients": "0" });
         let spec = json!({ "shards": 3, "replicas": replicas, "config": config,
             "resources": { "limits": { "memory": "96Mi" } } });
@@ -188,7 +188,7 @@ async fn crash(
                     let force = DeleteParams::default().grace_period(0);
                     cluster.pod_api().delete(&name, &force).await?;
                 }
-                Failure::OutOfMemory => out_of_memory(cluster, &name).await?,
+                Failure::OutOfMemory => cause_oom_kill(cluster, &name).await?,
                 Failure::DiskFull => fill_disk(context, cluster, (shard, &name)).await?,
             }
             wait_for_new_primary(cluster, shard, &name).await?;
@@ -233,7 +233,7 @@ async fn fill_disk(context: &TestContext, cluster: &Cluster, (shard, name): (u16
 
 /// Sends an argument larger than the memory limit. The server buffers it while serving other clients
 /// until it is `OOMKilled`, because `maxmemory` does not limit incoming requests.
-async fn out_of_memory(cluster: &Cluster, name: &str) -> Result<()> {
+async fn cause_oom_kill(cluster: &Cluster, name: &str) -> Result<()> {
     let addr = cluster.address(name).await?;
     let mut socket = (cluster.open_access().connector)(addr).await?;
     let header = format!("*3\r\n$3\r\nSET\r\n$5\r\nlarge\r\n${OVERSIZED_BYTES}\r\n");

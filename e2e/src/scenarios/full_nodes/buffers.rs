@@ -22,7 +22,7 @@ const SUBSCRIBERS: usize = 6;
 
 /// Suspends the replica while the primary receives writes.
 pub(super) async fn slow_replica(trial: &Trial<'_>) -> Result<()> {
-    let (cluster, before) = partly_filled(trial, spec_with_memory_limit(1, 1, MEMORY_LIMIT)).await?;
+    let (cluster, before) = create_partly_filled(trial, spec_with_memory_limit(1, 1, MEMORY_LIMIT)).await?;
     let name = cluster.primary_of(0).await?;
     let mut primary = Server::of_pod(&cluster, &name).await?;
     let replica = running_server(trial.context, &cluster, &cluster.replica_of(0, &name).await?).await?;
@@ -39,7 +39,7 @@ pub(super) async fn slow_subscribers(trial: &Trial<'_>, version: &str) -> Result
         "image",
         format!("docker.io/valkey/valkey:{version}"),
     );
-    let (cluster, before) = partly_filled(trial, spec).await?;
+    let (cluster, before) = create_partly_filled(trial, spec).await?;
     let mut subscribers = Vec::new();
     for _ in 0..SUBSCRIBERS {
         let mut subscriber = Server::primary(&cluster, 0).await?;
@@ -55,7 +55,7 @@ pub(super) async fn slow_subscribers(trial: &Trial<'_>, version: &str) -> Result
 
 /// Writes while a `MONITOR` client reads nothing. Rejecting `MONITOR` is also acceptable.
 pub(super) async fn slow_monitor(trial: &Trial<'_>) -> Result<()> {
-    let (cluster, before) = partly_filled(trial, spec_with_memory_limit(1, 0, MEMORY_LIMIT)).await?;
+    let (cluster, before) = create_partly_filled(trial, spec_with_memory_limit(1, 0, MEMORY_LIMIT)).await?;
     let mut monitor = Server::primary(&cluster, 0).await?;
     monitor.attempt(&["MONITOR"]).await?;
     flood(&mut Server::primary(&cluster, 0).await?, "SET").await?;
@@ -64,7 +64,7 @@ pub(super) async fn slow_monitor(trial: &Trial<'_>) -> Result<()> {
 }
 
 /// Creates a non-evicting cluster filled to 60 % of `maxmemory`, and returns it with its key count.
-async fn partly_filled(trial: &Trial<'_>, spec: Value) -> Result<(Cluster, i64)> {
+async fn create_partly_filled(trial: &Trial<'_>, spec: Value) -> Result<(Cluster, i64)> {
     let cluster = trial.cluster(spec).await?;
     BulkData::of(Values::Strings(10_000)).fill(&cluster, Level::Percent(60)).await?;
     let keys = count_keys(&cluster).await?;

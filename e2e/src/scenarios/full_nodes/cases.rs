@@ -37,17 +37,17 @@ pub(crate) trait Case {
 }
 
 /// The body of a `FnCase`.
-type Run = for<'a> fn(&'a Trial<'a>) -> LocalBoxFuture<'a, Result<()>>;
+type CaseFn = for<'a> fn(&'a Trial<'a>) -> LocalBoxFuture<'a, Result<()>>;
 
 /// A case defined by a function.
 pub(super) struct FnCase {
     name: &'static str,
     /// `Ci` if both suites run the case, or `Full` if only the full suite does.
     suite: Suite,
-    run: Run,
+    run: CaseFn,
 }
 
-pub(super) const fn fn_case(name: &'static str, suite: Suite, run: Run) -> FnCase {
+pub(super) const fn fn_case(name: &'static str, suite: Suite, run: CaseFn) -> FnCase {
     FnCase { name, suite, run }
 }
 
@@ -101,7 +101,7 @@ fn matches_patterns(name: &str, patterns: &str) -> bool {
 async fn run_and_report(context: &TestContext, case: &impl Case) -> Result<()> {
     let (name, began) = (case.name(), Instant::now());
     let trial = Trial::begin(context, case.limit()).await?;
-    let mut result = run_watched(&trial, case).await;
+    let mut result = run_with_oom_watch(&trial, case).await;
     trial.record_measurement(format_args!("{:.0} s in total", began.elapsed().as_secs_f64()));
     match &result {
         Ok(()) => context.say(format_args!("{name} ok: {}", trial.measurements())),
@@ -118,7 +118,7 @@ async fn run_and_report(context: &TestContext, case: &impl Case) -> Result<()> {
 }
 
 /// Runs one case, aborting it if a process is `OOMKilled`.
-async fn run_watched(trial: &Trial<'_>, case: &impl Case) -> Result<()> {
+async fn run_with_oom_watch(trial: &Trial<'_>, case: &impl Case) -> Result<()> {
     let mut memory = MemoryWatch::new(trial.context, &trial.namespace);
     let result = memory.during(case.run(trial)).await;
     if let Some(percent) = memory.peak_percent {

@@ -1,5 +1,5 @@
 //! Gives a full, busy cache more memory. Its Pods are resized in place, and replaced only where Kubernetes cannot
-//! do that.
+//! do that. Each function in `ALL_CASES` is one test case.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -35,7 +35,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 const ALL_CASES: [FnCase; 3] = [
-    fn_case("as-planned", Ci, |t| as_planned(t).boxed_local()),
+    fn_case("as-planned", Ci, |t| resize_matches_plan(t).boxed_local()),
     fn_case("operator-killed", Full, |t| operator_killed(t).boxed_local()),
     fn_case("full-worker", Full, |t| full_worker(t).boxed_local()),
 ];
@@ -43,21 +43,21 @@ const ALL_CASES: [FnCase; 3] = [
 /// The expected `maxmemory` after the resize, in bytes: 65% of the new 1Gi limit.
 const NEW_MAXMEMORY: u64 = 697_932_185;
 /// The unreserved memory left on the full worker, in bytes: enough for its Pods, but not for a resize.
-const LEFT_ON_WORKER: u64 = 1200 << 20;
+const UNRESERVED_BYTES: u64 = 1200 << 20;
 
 /// Checks that all Pods are resized in place (or replaced, before Kubernetes 1.33), and that
 /// `kubectl valkey plan` predicts this.
-async fn as_planned(trial: &Trial<'_>) -> Result<()> {
+async fn resize_matches_plan(trial: &Trial<'_>) -> Result<()> {
     let context = trial.context;
     let plugin = Plugin::new(context, context.require_sandbox("runs the plugin")?, &trial.namespace).await?;
-    let (cluster, data) = full_cache(trial).await?;
+    let (cluster, data) = create_full_cache(trial).await?;
     let plan = plugin.run(&["plan", "demo", "--set", "resources.limits.memory=1Gi", "-o", "json"])?;
     let plan: Forecast = serde_json::from_str(&plan)?;
     let can_resize =
         context.client.apiserver_version().await?.minor.trim_end_matches('+').parse::<u32>()? >= 33;
     let expected = if can_resize { (6, 0) } else { (0, 6) };
     ensure!((plan.resized, plan.replaced) == expected && !plan.drops_keys, "unexpected plan: {plan:?}");
-    grow(trial, &cluster, &data, plan.replaced, async || Ok(())).await
+    raise_memory_limit(trial, &cluster, &data, plan.replaced, async || Ok(())).await
 }
 
 /// Checks that no Pod is replaced although the operator is killed three times during the resize.
@@ -66,14 +66,14 @@ async fn operator_killed(trial: &Trial<'_>) -> Result<()> {
         trial.context,
         "kills an operator that runs outside Kubernetes",
         async |operator| {
-            let (cluster, data) = full_cache(trial).await?;
+            let (cluster, data) = create_full_cache(trial).await?;
             let kill = async || {
                 operator
                     .kill_repeatedly(3, Duration::from_secs(2))
                     .await
                     .map(|kill_times| trial.record_measurement(kill_times))
             };
-            grow(trial, &cluster, &data, 0, kill).await
+            raise_memory_limit(trial, &cluster, &data, 0, kill).await
         },
     )
     .await
@@ -81,17 +81,17 @@ async fn operator_killed(trial: &Trial<'_>) -> Result<()> {
 
 /// Checks that when one worker has no room for the resize, only the Pods on that worker are replaced.
 async fn full_worker(trial: &Trial<'_>) -> Result<()> {
-    let (cluster, data) = full_cache(trial).await?;
+    let (cluster, data) = create_full_cache(trial).await?;
     let workers = cluster.workers().await?;
     let worker = workers.values().next().context("no Pod has a worker")?;
     reserve_memory(trial, &cluster, worker).await?;
     let unresizable = workers.values().filter(|other| *other == worker).count();
-    grow(trial, &cluster, &data, unresizable, async || Ok(())).await
+    raise_memory_limit(trial, &cluster, &data, unresizable, async || Ok(())).await
 }
 
 /// Creates a nearly full cache. It sets `purgeKeysOnRebalance`, so a resize that is mistaken for a
 /// rolling update would delete all keys.
-async fn full_cache(trial: &Trial<'_>) -> Result<(Cluster, BulkData)> {
+async fn create_full_cache(trial: &Trial<'_>) -> Result<(Cluster, BulkData)> {
     let spec = with_policy(&spec_with_memory_limit(3, 1, "256Mi"), "allkeys-lru");
     let cluster = trial.cluster(with_field(&spec, "purgeKeysOnRebalance", true)).await?;
     // At exactly `maxmemory`, the test clients' buffers would cause evictions.
@@ -101,7 +101,7 @@ async fn full_cache(trial: &Trial<'_>) -> Result<(Cluster, BulkData)> {
 
 /// Raises the memory limit to 1Gi under load, and runs `meanwhile` right after the request. Checks that no key
 /// or write is lost, and that exactly `replaced` Pods are replaced.
-async fn grow(
+async fn raise_memory_limit(
     trial: &Trial<'_>,
     cluster: &Cluster,
     data: &BulkData,
@@ -157,7 +157,7 @@ async fn count_forks(cluster: &Cluster) -> Result<u64> {
 async fn reserve_memory(trial: &Trial<'_>, cluster: &Cluster, worker: &str) -> Result<()> {
     let node = Api::<Node>::all(trial.context.client.clone()).get(worker).await?;
     let allocatable = node.status.and_then(|status| parse_whole_units(&status.allocatable?.get("memory")?.0));
-    let request = allocatable.context("the worker reports no memory")?.saturating_sub(LEFT_ON_WORKER);
+    let request = allocatable.context("the worker reports no memory")?.saturating_sub(UNRESERVED_BYTES);
     let pod = json!({ "metadata": { "name": "filler" }, "spec": {
         "nodeName": worker, "terminationGracePeriodSeconds": 1,
         "securityContext": { "runAsNonRoot": true, "runAsUser": 999, "seccompProfile": { "type": "RuntimeDefault" } },

@@ -48,9 +48,9 @@ pub(super) struct Row {
 
 const MI_128: &str = "128Mi";
 const GI_1: &str = "1Gi";
-const SMALL: Values = Strings(100);
-const MEDIUM: Values = Strings(12_000);
-const LARGE: Values = Strings(1_000_000);
+const SMALL_VALUES: Values = Strings(100);
+const MEDIUM_VALUES: Values = Strings(12_000);
+const LARGE_VALUES: Values = Strings(1_000_000);
 const V8_0: &str = "8.0.1";
 const V8_1: &str = "8.1.1";
 const V9_1: &str = "9.1.2";
@@ -58,33 +58,33 @@ const V9_1: &str = "9.1.2";
 /// Pairing seven changes with four kinds of values takes 28 rows. The larger memory limit is used only once per
 /// change, and only once each with small values and hashes, which are slowest to write.
 pub(super) const PAIRWISE: [Row; 28] = [
-    row(Restart, MI_128, SMALL, Cache, V9_1),
-    row(Restart, GI_1, MEDIUM, Store, V8_1),
-    row(Restart, MI_128, LARGE, Cache, V8_0),
+    row(Restart, MI_128, SMALL_VALUES, Cache, V9_1),
+    row(Restart, GI_1, MEDIUM_VALUES, Store, V8_1),
+    row(Restart, MI_128, LARGE_VALUES, Cache, V8_0),
     row(Restart, MI_128, Hashes, Store, V8_0),
-    row(Drain, MI_128, SMALL, Store, V8_1),
-    row(Drain, MI_128, MEDIUM, Store, V8_1),
-    row(Drain, GI_1, LARGE, Cache, V8_0),
+    row(Drain, MI_128, SMALL_VALUES, Store, V8_1),
+    row(Drain, MI_128, MEDIUM_VALUES, Store, V8_1),
+    row(Drain, GI_1, LARGE_VALUES, Cache, V8_0),
     row(Drain, MI_128, Hashes, Cache, V9_1),
-    row(FirstReplica, GI_1, SMALL, Cache, V9_1),
-    row(FirstReplica, MI_128, MEDIUM, Cache, V9_1),
-    row(FirstReplica, MI_128, LARGE, Store, V8_1),
+    row(FirstReplica, GI_1, SMALL_VALUES, Cache, V9_1),
+    row(FirstReplica, MI_128, MEDIUM_VALUES, Cache, V9_1),
+    row(FirstReplica, MI_128, LARGE_VALUES, Store, V8_1),
     row(FirstReplica, MI_128, Hashes, Store, V8_0),
-    row(ScaleOut, MI_128, SMALL, Store, V9_1),
-    row(ScaleOut, GI_1, MEDIUM, Store, V8_0),
-    row(ScaleOut, MI_128, LARGE, Cache, V8_0),
+    row(ScaleOut, MI_128, SMALL_VALUES, Store, V9_1),
+    row(ScaleOut, GI_1, MEDIUM_VALUES, Store, V8_0),
+    row(ScaleOut, MI_128, LARGE_VALUES, Cache, V8_0),
     row(ScaleOut, MI_128, Hashes, Cache, V8_1),
-    row(ScaleIn, MI_128, SMALL, Store, V8_0),
-    row(ScaleIn, MI_128, MEDIUM, Cache, V9_1),
-    row(ScaleIn, GI_1, LARGE, Cache, V8_1),
+    row(ScaleIn, MI_128, SMALL_VALUES, Store, V8_0),
+    row(ScaleIn, MI_128, MEDIUM_VALUES, Cache, V9_1),
+    row(ScaleIn, GI_1, LARGE_VALUES, Cache, V8_1),
     row(ScaleIn, MI_128, Hashes, Store, V9_1),
-    row(KilledPrimary, MI_128, SMALL, Store, V8_0),
-    row(KilledPrimary, MI_128, MEDIUM, Store, V8_1),
-    row(KilledPrimary, MI_128, LARGE, Cache, V8_1),
+    row(KilledPrimary, MI_128, SMALL_VALUES, Store, V8_0),
+    row(KilledPrimary, MI_128, MEDIUM_VALUES, Store, V8_1),
+    row(KilledPrimary, MI_128, LARGE_VALUES, Cache, V8_1),
     row(KilledPrimary, GI_1, Hashes, Cache, V9_1),
-    row(PartitionedWorker, MI_128, SMALL, Cache, V8_1),
-    row(PartitionedWorker, GI_1, MEDIUM, Store, V8_0),
-    row(PartitionedWorker, MI_128, LARGE, Cache, V9_1),
+    row(PartitionedWorker, MI_128, SMALL_VALUES, Cache, V8_1),
+    row(PartitionedWorker, GI_1, MEDIUM_VALUES, Store, V8_0),
+    row(PartitionedWorker, MI_128, LARGE_VALUES, Cache, V9_1),
     row(PartitionedWorker, MI_128, Hashes, Store, V9_1),
 ];
 
@@ -92,13 +92,13 @@ pub(super) const PAIRWISE: [Row; 28] = [
 /// version.
 pub(super) const QUICK: [Row; 3] = [
     row(Restart, MI_128, Hashes, Store, V8_0),
-    row(ScaleOut, MI_128, SMALL, Store, V9_1),
-    row(KilledPrimary, MI_128, LARGE, Cache, V8_1),
+    row(ScaleOut, MI_128, SMALL_VALUES, Store, V9_1),
+    row(KilledPrimary, MI_128, LARGE_VALUES, Cache, V8_1),
 ];
 
 /// A node with more than 4 GB of data. During the restart, the primary, the replica and a replacement all
 /// hold that data at once.
-pub(super) const HUGE: Row = row(Restart, "7Gi", MEDIUM, Store, V9_1);
+pub(super) const HUGE: Row = row(Restart, "7Gi", MEDIUM_VALUES, Store, V9_1);
 
 const fn row(
     change: Change,

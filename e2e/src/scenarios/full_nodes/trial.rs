@@ -71,7 +71,7 @@ impl<'a> Trial<'a> {
 
     /// Checks that the cluster fully recovers, with identical copies and exactly `expected` keys.
     pub(super) async fn ensure_recovers_with_keys(&self, cluster: &Cluster, expected: i64) -> Result<()> {
-        let keys = self.settled_keys(cluster).await?;
+        let keys = self.count_keys_after_recovery(cluster).await?;
         ensure!(keys == expected, "expected {expected} keys, found {keys}");
         Ok(())
     }
@@ -79,13 +79,13 @@ impl<'a> Trial<'a> {
     /// Checks that a cache fully recovers with identical copies and was not emptied. It must hold at
     /// least half of `capacity`, which is given in keys.
     pub(super) async fn ensure_cache_recovers(&self, cluster: &Cluster, capacity: i64) -> Result<()> {
-        let keys = self.settled_keys(cluster).await?;
+        let keys = self.count_keys_after_recovery(cluster).await?;
         ensure!(keys >= capacity / 2, "the cache holds only {keys} keys but can fit {capacity}");
         Ok(())
     }
 
     /// Waits until the cluster is healthy and each shard's copies are identical, then returns the key count.
-    async fn settled_keys(&self, cluster: &Cluster) -> Result<i64> {
+    async fn count_keys_after_recovery(&self, cluster: &Cluster) -> Result<i64> {
         self.wait_until_healthy(cluster).await?;
         wait_for_equal_copies(cluster).await?;
         count_keys(cluster).await

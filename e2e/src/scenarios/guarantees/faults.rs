@@ -23,6 +23,7 @@ use crate::harness::operator::operator_install::{CONTAINER, NAMESPACE, leader_po
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::clients::changes::patch;
 
+/// One kind of fault. "Leader" means the operator leader, and "journal" the continuous backup's journal Pod.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Fault {
     CrashedPrimary,

@@ -28,7 +28,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// The shard and replica counts of each cluster.
-const SHAPES: [(u16, u16); 3] = [(1, 1), (1, 2), (3, 1)];
+const CLUSTER_SIZES: [(u16, u16); 3] = [(1, 1), (1, 2), (3, 1)];
 /// The environment variable that sets how long to keep starting new rounds.
 const MINUTES_ENV_VAR: &str = "MINUTES";
 /// The default duration in minutes, which is enough for about ten rounds.
@@ -46,7 +46,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let namespace = context.namespace().await?;
     let bucket = BackupStorage::bucket(context, &namespace).await?;
     let mut safe_clusters =
-        try_join_all(SHAPES.map(|shape| SafeCluster::apply(context, &namespace, &bucket, shape))).await?;
+        try_join_all(CLUSTER_SIZES.map(|shape| SafeCluster::apply(context, &namespace, &bucket, shape))).await?;
     // Unregister the clusters from the background check that a healthy cluster accepts writes. Behind a
     // firewall, a cluster can be healthy although the test cannot reach it.
     context.forget_clusters();

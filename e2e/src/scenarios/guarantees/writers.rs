@@ -44,12 +44,12 @@ impl Writers {
         let (history, mut discovery) = (Arc::default(), JoinSet::new());
         let mut clients = Vec::new();
         for worker in sandbox.workers() {
-            for is_durable in [false, true] {
+            for uses_waitaof in [false, true] {
                 let access = cluster.encrypted(Access::through(worker_connector(sandbox, worker)));
                 clients.push(Client {
                     access,
                     key: key.to_owned(),
-                    is_durable,
+                    uses_waitaof,
                     history: Arc::clone(&history),
                 });
             }
@@ -94,7 +94,7 @@ struct Client {
     access: Access,
     key: String,
     /// Whether the client confirms each write with `WAITAOF`.
-    is_durable: bool,
+    uses_waitaof: bool,
     history: Arc<Mutex<History>>,
 }
 
@@ -113,7 +113,7 @@ impl Client {
     /// Attempts one write, and returns the pause before the next.
     async fn write(&self, node: &mut Connection, pod: &str) -> Result<Duration> {
         let (value, plain_key) = (rand::random::<u64>().to_string(), format!("{}:plain", self.key));
-        let command = if self.is_durable { ["SADD", &self.key, &value] } else { ["SET", &plain_key, &value] };
+        let command = if self.uses_waitaof { ["SADD", &self.key, &value] } else { ["SET", &plain_key, &value] };
         let sent = Instant::now();
         let replies = node.pipeline(&[&command, &["INFO", "replication"]], TIMEOUT).await?;
         let write = Write { sent, acknowledged: Instant::now() };
@@ -124,7 +124,7 @@ impl Client {
         let replication_id = *info.get("master_replid").context("INFO has no replication ID")?;
         let term = Term { pod: pod.to_owned(), replication_id: replication_id.to_owned() };
         lock(&self.history).terms.entry(term).or_default().push(write);
-        if !self.is_durable {
+        if !self.uses_waitaof {
             return Ok(PAUSE);
         }
         let reply = node.call(&["WAITAOF", "0", "1", WAITAOF_TIMEOUT_MS], TIMEOUT).await?;

@@ -143,12 +143,12 @@ async fn check_compatibility(cluster: &Cluster) -> Result<()> {
 /// Checks that the Pod does not block the Cluster Autoscaler, which removes a worker only if each of its
 /// Pods has a known controller or is marked as safe to evict.
 fn ensure_evictable(pod: &Pod) -> Result<()> {
-    const REPLICATED: [&str; 4] = ["ReplicationController", "Job", "ReplicaSet", "StatefulSet"];
+    const KNOWN_CONTROLLERS: [&str; 4] = ["ReplicationController", "Job", "ReplicaSet", "StatefulSet"];
     let safe = pod.annotations().get("cluster-autoscaler.kubernetes.io/safe-to-evict");
     let controller = pod.owner_references().iter().find(|o| o.controller == Some(true));
-    let replicated = controller.is_some_and(|o| REPLICATED.contains(&o.kind.as_str()));
+    let has_known_controller = controller.is_some_and(|o| KNOWN_CONTROLLERS.contains(&o.kind.as_str()));
     ensure!(
-        safe.is_some_and(|s| s == "true") || (safe.is_none() && replicated),
+        safe.is_some_and(|s| s == "true") || (safe.is_none() && has_known_controller),
         "the Cluster Autoscaler could never remove the Pod's worker"
     );
     Ok(())

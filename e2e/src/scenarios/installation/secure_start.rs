@@ -48,7 +48,7 @@ async fn run(context: &TestContext) -> Result<()> {
         "the example has too many commands"
     );
     let file = empty_folder(sandbox, "secure-start")?.join("shop.yaml");
-    fs::write(&file, with_local_names(values, &bucket)?.to_string())?;
+    fs::write(&file, adapt_values_to_sandbox(values, &bucket)?.to_string())?;
     let setup = format!(
         "helm() {{ {} \"$@\"; }}; AWS_ACCESS_KEY_ID={KEY_ID}; AWS_SECRET_ACCESS_KEY={SECRET_KEY}",
         helm.program.display()
@@ -86,7 +86,7 @@ async fn start_cert_manager(context: &TestContext, sandbox: &Sandbox, plugin: &P
 }
 
 /// Adapts the README's chart values to the sandbox, by setting the local bucket's endpoint and an available image.
-fn with_local_names(values: &str, bucket: &BackupStorage) -> Result<Value> {
+fn adapt_values_to_sandbox(values: &str, bucket: &BackupStorage) -> Result<Value> {
     let mut values: Value = serde_saphyr::from_str(values)?;
     let s3 = json!({ "endpoint": bucket.spec.pointer("/s3/endpoint"), "caSecretName": "s3-ca" });
     let overrides = json!({ "spec": { "image": "docker.io/valkey/valkey:9.1.2", "backup": { "storage": { "s3": s3 } } } });

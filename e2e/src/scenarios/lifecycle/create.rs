@@ -31,7 +31,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// Cluster sizes, as (shards, replicas per shard). CI uses the first three.
-const SHAPES: [(usize, usize); 5] = [(1, 0), (3, 0), (3, 1), (3, 2), (6, 1)];
+const CLUSTER_SIZES: [(usize, usize); 5] = [(1, 0), (3, 0), (3, 1), (3, 2), (6, 1)];
 /// The maximum median time from the last server starting to the cluster being formed.
 const MAX_FORMATION_TIME: Duration = Duration::from_secs(3);
 /// Timeout for a Service to list a ready member, and for labels to be restored.
@@ -42,7 +42,7 @@ const LIMIT: Duration = Duration::from_mins(2);
 async fn run(context: &TestContext) -> Result<()> {
     let mut formations = Vec::new();
     for _ in 0..context.times(1, 20) {
-        for (shards, replicas) in SHAPES.into_iter().take(context.times(3, SHAPES.len())) {
+        for (shards, replicas) in CLUSTER_SIZES.into_iter().take(context.times(3, CLUSTER_SIZES.len())) {
             formations.push(
                 create_and_check(context, shards, replicas)
                     .await
@@ -53,7 +53,7 @@ async fn run(context: &TestContext) -> Result<()> {
     // To form clusters faster, the operator lowers the node timeout and introduces nodes directly. Seeing
     // each once is enough: on a busy machine, polling can miss the low timeout, and gossip can connect
     // the nodes before the operator does.
-    ensure!(formations.iter().any(|f| f.had_low_timeout), "no cluster formed with a low node timeout");
+    ensure!(formations.iter().any(|f| f.had_low_node_timeout), "no cluster formed with a low node timeout");
     ensure!(
         formations.iter().any(|f| f.met_directly),
         "the operator should introduce nodes directly instead of relying on gossip"
@@ -82,7 +82,7 @@ pub(crate) struct Formation {
     /// When the nodes first reported a healthy cluster with all its shards.
     formed: Duration,
     /// Whether a node ran with less than the final node timeout.
-    had_low_timeout: bool,
+    had_low_node_timeout: bool,
     /// Whether the operator sent more `CLUSTER MEET` commands than the minimum (one fewer than the number
     /// of nodes), instead of leaving the other pairs to gossip.
     met_directly: bool,
@@ -157,14 +157,14 @@ async fn measure_formation(cluster: &Cluster, shards: usize, replicas: usize) ->
     let members = shards * (1 + replicas);
     let mut answered = BTreeSet::new();
     let mut all_answered_at: Option<Duration> = None;
-    let mut had_low_timeout = false;
+    let mut had_low_node_timeout = false;
     while cluster.applied.elapsed() < LIMIT {
         let addresses: Vec<SocketAddr> = cluster.addresses().await?.into_values().collect();
         // Nodes cannot be queried until the Secret exists.
         if let Ok(check) = cluster.check_nodes(&addresses).await {
             answered.extend(check.answered().map(|(addr, _, _)| addr));
             let mut timeouts = check.answered().filter_map(|(_, facts, _)| facts.node_timeout_ms);
-            had_low_timeout |= timeouts.any(|ms| ms < u64::from(NODE_TIMEOUT_MS));
+            had_low_node_timeout |= timeouts.any(|ms| ms < u64::from(NODE_TIMEOUT_MS));
             if all_answered_at.is_none() {
                 all_answered_at = (answered.len() == members).then(|| cluster.applied.elapsed());
             }
@@ -179,7 +179,7 @@ async fn measure_formation(cluster: &Cluster, shards: usize, replicas: usize) ->
                     started,
                     answered: last_reply,
                     formed,
-                    had_low_timeout,
+                    had_low_node_timeout,
                     met_directly,
                 });
             }

@@ -35,7 +35,7 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(20);
 const STARTUP_DELETIONS: (usize, usize) = (2, 4);
 /// A short grace period, in seconds, for the test without an operator. Pods get the minimum of 30 s instead.
 /// A terminating Pod waits for the operator's permission to exit, but only until 15 s before the period ends.
-const SHORT_GRACE: i64 = 25;
+const SHORT_GRACE_SECS: i64 = 25;
 /// Extra time for the garbage collector. Without the operator, Pods can take their whole grace period
 /// to exit.
 const GC_MARGIN: Duration = Duration::from_secs(15);
@@ -46,7 +46,7 @@ async fn run(context: &TestContext) -> Result<()> {
     for policy in [PropagationPolicy::Background, PropagationPolicy::Foreground] {
         check_propagation_policy(context, policy.clone()).await.with_context(|| format!("{policy:?}"))?;
     }
-    check_same_name_again(context).await.context("deleting and immediately recreating a cluster")?;
+    check_recreation(context).await.context("deleting and immediately recreating a cluster")?;
     check_starting_server(context).await.context("deleting a cluster during startup")?;
     check_orphaned_pods(context).await.context("orphaned")?;
     check_deleted_namespace(context).await.context("deleting the namespace")?;
@@ -132,7 +132,7 @@ async fn check_propagation_policy(context: &TestContext, policy: PropagationPoli
 
 /// Checks that a cluster recreated under the same name forms completely and never joins the old
 /// cluster's nodes.
-async fn check_same_name_again(context: &TestContext) -> Result<()> {
+async fn check_recreation(context: &TestContext) -> Result<()> {
     let cluster = create_ready_cluster(context).await?;
     let before = node_ids(&cluster).await?;
     delete(&cluster, PropagationPolicy::Background).await?;
@@ -283,7 +283,7 @@ async fn check_hung_server(context: &TestContext) -> Result<()> {
 
 async fn without_operator(context: &TestContext) -> Result<()> {
     let spec =
-        json!({ "shards": shards(context), "replicas": 1, "terminationGracePeriodSeconds": SHORT_GRACE });
+        json!({ "shards": shards(context), "replicas": 1, "terminationGracePeriodSeconds": SHORT_GRACE_SECS });
     let cluster = context.cluster(spec).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     let pods = cluster.pods().await?;

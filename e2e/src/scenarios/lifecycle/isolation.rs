@@ -120,7 +120,7 @@ async fn check_address_reuse(
     other: &Cluster,
 ) -> Result<()> {
     for cluster in [first, other] {
-        write(cluster).await?;
+        write_test_keys(cluster).await?;
     }
     let loads = [(first, Load::start(context, first).await?), (other, Load::start(context, other).await?)];
     let monitor = async {
@@ -228,7 +228,7 @@ async fn check_replication(cluster: &Cluster, check: &ClusterCheck, other: &Clus
 
 /// Writes 100 keys prefixed with the cluster's namespace. Every key is sent to every node, and only the
 /// slot owner accepts it.
-async fn write(cluster: &Cluster) -> Result<()> {
+async fn write_test_keys(cluster: &Cluster) -> Result<()> {
     let name = &cluster.namespace;
     let sets: Vec<[String; 3]> =
         (0..100).map(|n| ["SET".to_owned(), format!("{name}:{n}"), name.clone()]).collect();

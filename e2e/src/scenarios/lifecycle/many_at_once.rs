@@ -26,7 +26,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 const CLUSTERS: usize = 10;
 /// The number of Pods in three shards with one replica each.
-const MEMBERS: usize = 6;
+const PODS_PER_CLUSTER: usize = 6;
 /// The maximum time to form all clusters, as a multiple of the bare Pods' startup time. The measured ratio on
 /// two cores is 1.5 to 1.8, because formation follows startup and competes with Kubernetes for CPU.
 const MAX_SLOWDOWN: f64 = 2.0;
@@ -71,9 +71,9 @@ async fn time_bare_pods(context: &TestContext) -> Result<Duration> {
     let pod: Pod = serde_json::from_value(json!({ "metadata": { "generateName": "bare-" },
         "spec": { "containers": [server], "automountServiceAccountToken": false } }))?;
     let (began, params) = (Instant::now(), PostParams::default());
-    try_join_all((0..CLUSTERS * MEMBERS).map(|_| pods.create(&params, &pod))).await?;
+    try_join_all((0..CLUSTERS * PODS_PER_CLUSTER).map(|_| pods.create(&params, &pod))).await?;
     let is_running = |pod: &Pod| pod.status.as_ref().is_some_and(|s| s.phase.as_deref() == Some("Running"));
-    watch_until(pods, CLUSTERS * MEMBERS, is_running).await?;
+    watch_until(pods, CLUSTERS * PODS_PER_CLUSTER, is_running).await?;
     Ok(began.elapsed())
 }
 

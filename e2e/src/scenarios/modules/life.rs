@@ -36,7 +36,7 @@ pub(super) struct Lifecycle {
     pub(super) version: &'static str,
     /// The minor version to upgrade to at the end.
     pub(super) upgrade: Option<&'static str>,
-    /// Whether the nodes have a memory limit, and are filled with notes.
+    /// Whether the nodes have a memory limit, and are filled with the test module's keys.
     pub(super) is_full: bool,
 }
 

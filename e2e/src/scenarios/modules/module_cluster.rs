@@ -24,7 +24,8 @@ pub(super) const SETTING: (&str, &str) = ("note.max-length", "20000");
 /// How long to keep writing notes after a change, so that some succeed even if none could during it.
 const EXTRA_WRITE_TIME: Duration = Duration::from_millis(300);
 
-/// Which modules a spec has. `Search` is a second copy of the test module that imitates the search module.
+/// Which modules a spec has. `Note` is the test module, and `Search` is a second copy of it that imitates the
+/// search module.
 #[derive(Clone, Copy)]
 pub(super) enum Modules {
     None,

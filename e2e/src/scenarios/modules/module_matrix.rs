@@ -29,7 +29,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const VERSIONS: [&str; 2] = ["8.1", "9.1"];
 
 #[derive(Clone, Copy)]
-enum Kind {
+enum CaseKind {
     /// Every kind of change, on nodes that are nearly empty or filled with notes.
     Lifecycle { is_full: bool },
     /// Tries to remove a module that has keys from shards without replicas.
@@ -39,20 +39,20 @@ enum Kind {
     /// Removes a module that has no keys.
     NoKeys,
     /// A full sync to a replica that already has notes, with or without a memory limit.
-    SecondSync { has_limit: bool },
+    SecondSync { has_memory_limit: bool },
 }
 
 /// One test case, on one Valkey minor version.
 struct Row {
-    kind: Kind,
+    kind: CaseKind,
     version: &'static str,
 }
 
 async fn run(context: &TestContext) -> Result<()> {
     context.require_sandbox("loads a module image onto the workers")?;
-    let lifecycles = [false, true].map(|is_full| Kind::Lifecycle { is_full });
-    let syncs = [true, false].map(|has_limit| Kind::SecondSync { has_limit });
-    let kinds = lifecycles.into_iter().chain([Kind::NoReplicas, Kind::LateKeys, Kind::NoKeys]).chain(syncs);
+    let lifecycles = [false, true].map(|is_full| CaseKind::Lifecycle { is_full });
+    let syncs = [true, false].map(|has_memory_limit| CaseKind::SecondSync { has_memory_limit });
+    let kinds = lifecycles.into_iter().chain([CaseKind::NoReplicas, CaseKind::LateKeys, CaseKind::NoKeys]).chain(syncs);
     let rows: Vec<Row> = kinds.flat_map(|kind| VERSIONS.map(|version| Row { kind, version })).collect();
     run_selected(context, &rows).await
 }
@@ -60,39 +60,38 @@ async fn run(context: &TestContext) -> Result<()> {
 impl Case for Row {
     fn name(&self) -> String {
         let kind = match self.kind {
-            Kind::Lifecycle { is_full: false } => "life-empty",
-            Kind::Lifecycle { is_full: true } => "life-full",
-            Kind::NoReplicas => "removal-alone",
-            Kind::LateKeys => "removal-late",
-            Kind::NoKeys => "removal-unused",
-            Kind::SecondSync { has_limit: true } => "resync-limited",
-            Kind::SecondSync { has_limit: false } => "resync-unlimited",
+            CaseKind::Lifecycle { is_full: false } => "life-empty",
+            CaseKind::Lifecycle { is_full: true } => "life-full",
+            CaseKind::NoReplicas => "removal-alone",
+            CaseKind::LateKeys => "removal-late",
+            CaseKind::NoKeys => "removal-unused",
+            CaseKind::SecondSync { has_memory_limit: true } => "resync-limited",
+            CaseKind::SecondSync { has_memory_limit: false } => "resync-unlimited",
         };
         format!("{kind}-{}", self.version)
     }
 
-    /// The CI suite runs only quick cases. It runs this scenario only if selected by name, and should then
-    /// run every case.
+    /// The CI suite runs this scenario only if it is selected by name, and should then run every case.
     fn is_quick(&self) -> bool {
         true
     }
 
     fn limit(&self) -> Duration {
-        if matches!(self.kind, Kind::Lifecycle { .. }) { LIMIT } else { Duration::from_mins(1) }
+        if matches!(self.kind, CaseKind::Lifecycle { .. }) { LIMIT } else { Duration::from_mins(1) }
     }
 
     async fn run(&self, trial: &Trial<'_>) -> Result<()> {
         let (version, [_, newest]) = (self.version, VERSIONS);
         match self.kind {
-            Kind::Lifecycle { is_full } => {
+            CaseKind::Lifecycle { is_full } => {
                 Lifecycle { version, upgrade: (version != newest).then_some(newest), is_full }
                     .run(trial)
                     .await
             }
-            Kind::NoReplicas => removal::without_replicas(trial, version).await,
-            Kind::LateKeys => removal::with_late_keys(trial, version).await,
-            Kind::NoKeys => removal::without_keys(trial, version).await,
-            Kind::SecondSync { has_limit } => second_sync(trial, version, has_limit).await,
+            CaseKind::NoReplicas => removal::without_replicas(trial, version).await,
+            CaseKind::LateKeys => removal::with_late_keys(trial, version).await,
+            CaseKind::NoKeys => removal::without_keys(trial, version).await,
+            CaseKind::SecondSync { has_memory_limit } => second_sync(trial, version, has_memory_limit).await,
         }
     }
 }
@@ -100,9 +99,9 @@ impl Case for Row {
 /// Forces a second full sync by making a replica that has data fall behind the replication backlog. With
 /// this module, as with the JSON and Bloom filter modules, a replica cannot load a full sync while
 /// keeping its old keys. The shard must still recover.
-async fn second_sync(trial: &Trial<'_>, version: &str, has_limit: bool) -> Result<()> {
+async fn second_sync(trial: &Trial<'_>, version: &str, has_memory_limit: bool) -> Result<()> {
     let spec =
-        if has_limit { spec_with_memory_limit(1, 1, "256Mi") } else { json!({ "shards": 1, "replicas": 1 }) };
+        if has_memory_limit { spec_with_memory_limit(1, 1, "256Mi") } else { json!({ "shards": 1, "replicas": 1 }) };
     let spec = Modules::Note.in_spec(&spec);
     let ModuleCluster { cluster, mut notes, .. } = ModuleCluster::create(trial, version, &spec).await?;
     let mut pipelines = Pipelines::new(&cluster, trial.limit).await?;

@@ -30,12 +30,12 @@ const BATCH_SIZE: usize = 50;
 
 /// A key whose value is derived from its number and never changes.
 #[derive(Clone, Copy)]
-struct Note {
+struct ModuleKey {
     number: usize,
     bytes: usize,
 }
 
-impl Note {
+impl ModuleKey {
     fn key(self) -> String {
         format!("note:{}", self.number)
     }
@@ -48,7 +48,7 @@ impl Note {
 /// The notes that a cluster has acknowledged.
 #[derive(Default)]
 pub(super) struct Notes {
-    acknowledged: Vec<Note>,
+    acknowledged: Vec<ModuleKey>,
     /// The number of notes created so far, acknowledged or not. Used to number them.
     attempts: usize,
 }
@@ -58,9 +58,9 @@ impl Notes {
         self.acknowledged.len()
     }
 
-    fn next_note(&mut self, bytes: usize) -> Note {
+    fn next_note(&mut self, bytes: usize) -> ModuleKey {
         self.attempts += 1;
-        Note { number: self.attempts, bytes }
+        ModuleKey { number: self.attempts, bytes }
     }
 
     /// Writes notes one at a time while `keep_writing` is true. A note counts as acknowledged once the
@@ -80,7 +80,7 @@ impl Notes {
 
     /// Writes a batch of large notes and waits for `copies` replicas to confirm it.
     pub(super) async fn write_batch(&mut self, pipelines: &mut Pipelines, copies: u64) -> Result<()> {
-        let notes: Vec<Note> = (0..BATCH_SIZE).map(|_| self.next_note(LARGE_NOTE_BYTES)).collect();
+        let notes: Vec<ModuleKey> = (0..BATCH_SIZE).map(|_| self.next_note(LARGE_NOTE_BYTES)).collect();
         let pairs: Vec<_> = notes.iter().map(|note| (note.key(), note.text())).collect();
         let commands: Vec<_> = pairs
             .iter()
@@ -113,11 +113,11 @@ impl Notes {
     pub(super) async fn ensure_on_all_copies(&self, cluster: &Cluster) -> Result<()> {
         let (owners, mut verified) = (Pipelines::new(cluster, REPLY_TIMEOUT).await?, 0);
         let routes = cluster.routes().await?;
-        let pod_of = |note: &Note| routes.pod_behind(&owners.owner(key_slot(&note.key()))?.ip().to_string());
+        let pod_of = |note: &ModuleKey| routes.pod_behind(&owners.owner(key_slot(&note.key()))?.ip().to_string());
         for shard in cluster.check().await?.shards() {
             let primary = shard.primary_addr.context("a primary does not reply")?;
-            let is_in_shard = |note: &Note| pod_of(note) == Some(primary.ip());
-            let shard_notes: Vec<Note> = self.acknowledged.iter().copied().filter(is_in_shard).collect();
+            let is_in_shard = |note: &ModuleKey| pod_of(note) == Some(primary.ip());
+            let shard_notes: Vec<ModuleKey> = self.acknowledged.iter().copied().filter(is_in_shard).collect();
             read_notes(cluster, primary, &shard_notes).await?;
             for replica in &shard.replicas {
                 let has_all = async || read_notes(cluster, replica.addr, &shard_notes).await;
@@ -145,7 +145,7 @@ impl Notes {
 }
 
 /// Checks that a node has these notes.
-async fn read_notes(cluster: &Cluster, node: SocketAddr, notes: &[Note]) -> Result<()> {
+async fn read_notes(cluster: &Cluster, node: SocketAddr, notes: &[ModuleKey]) -> Result<()> {
     let mut connection = Connection::open(&cluster.open_access(), node, REPLY_TIMEOUT).await?;
     connection.call(&["READONLY"], REPLY_TIMEOUT).await?;
     for batch in notes.chunks(BATCH_SIZE) {
@@ -175,7 +175,7 @@ struct Client<'a> {
 }
 
 impl Client<'_> {
-    async fn write(&mut self, new_note: Note, copies: u16) -> Result<()> {
+    async fn write(&mut self, new_note: ModuleKey, copies: u16) -> Result<()> {
         let (key, text, copies_text) = (new_note.key(), new_note.text(), copies.to_string());
         // Every write is preceded by one command: `ASKING` after an `ASK` redirect, otherwise a harmless
         // `PING`.

@@ -97,7 +97,7 @@ pub(super) async fn with_late_keys(trial: &Trial<'_>, version: &str) -> Result<(
     })
     .await?;
     quota::limit_pods(trial.context, &trial.namespace, 0).await?;
-    eventually("the only replica to lack the module", limit, async || ensure_mixed(cluster).await).await?;
+    eventually("the only replica to lack the module", limit, async || ensure_only_primary_has_module(cluster).await).await?;
     ensure!(count_keys(cluster).await? == 1, "the cluster should contain only the string key");
 
     let resume_update = async |cluster: &Cluster| {
@@ -121,7 +121,7 @@ pub(super) async fn with_late_keys(trial: &Trial<'_>, version: &str) -> Result<(
 }
 
 /// Checks that the shard consists of a primary with the module and an in-sync replica without it.
-async fn ensure_mixed(cluster: &Cluster) -> Result<()> {
+async fn ensure_only_primary_has_module(cluster: &Cluster) -> Result<()> {
     ensure!(cluster.pods().await?.len() == 2, "the former replica is still there");
     let primary = cluster.primary_of(0).await?;
     let mut replica = Server::of_pod(cluster, &cluster.replica_of(0, &primary).await?).await?;

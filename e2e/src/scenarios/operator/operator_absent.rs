@@ -24,7 +24,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const LIMIT: Duration = Duration::from_mins(2);
 /// A short grace period, in seconds. A terminating Pod waits for the operator's permission to exit, but
 /// only until 15 s before the period ends.
-const SHORT_GRACE: u16 = 20;
+const SHORT_GRACE_SECS: u16 = 20;
 /// The node timeout in milliseconds.
 const NODE_TIMEOUT: &str = "2000";
 /// The maximum write gap for Valkey's own election after a crash (measured: at most twice the node
@@ -41,7 +41,8 @@ async fn run(context: &TestContext) -> Result<()> {
 }
 
 async fn evict_primary(context: &TestContext, image: &str, shards: usize) -> Result<()> {
-    let spec = json!({ "shards": shards, "replicas": 1, "image": image, "terminationGracePeriodSeconds": SHORT_GRACE,
+    let spec = json!({ "shards": shards, "replicas": 1, "image": image,
+        "terminationGracePeriodSeconds": SHORT_GRACE_SECS,
         "config": { "cluster-node-timeout": NODE_TIMEOUT } });
     let cluster = context.cluster(spec).await?;
     cluster.ready(cluster.applied, LIMIT).await?;

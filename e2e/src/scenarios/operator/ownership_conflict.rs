@@ -23,7 +23,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 /// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(2);
-const REASON: &str = "ForeignOperator";
+const CONFLICT_REASON: &str = "ForeignOperator";
 
 async fn run(context: &TestContext) -> Result<()> {
     check_foreign_service(context).await.context("another manager's Service")?;
@@ -38,6 +38,7 @@ async fn run(context: &TestContext) -> Result<()> {
     }
 }
 
+/// Returns the metadata of an object that belongs to another manager.
 fn metadata(name: &str) -> Value {
     json!({ "name": name, "labels": { "app.kubernetes.io/managed-by": "other-manager" } })
 }
@@ -45,7 +46,7 @@ fn metadata(name: &str) -> Value {
 /// Waits until the status reports the name conflict with `expected_text`, and checks that no Pod was created.
 async fn ensure_blocked(cluster: &Cluster, expected_text: &str) -> Result<()> {
     let reports_conflict = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
-        cr.status.as_ref().is_some_and(|s| s.reason == REASON && s.message.contains(expected_text))
+        cr.status.as_ref().is_some_and(|s| s.reason == CONFLICT_REASON && s.message.contains(expected_text))
     };
     cluster.wait_for_status("the status to name the other manager", LIMIT, reports_conflict).await?;
     ensure!(cluster.pods().await?.is_empty(), "no Pods should be created during the conflict");

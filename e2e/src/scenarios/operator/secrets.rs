@@ -10,7 +10,7 @@ use crate::harness::valkey_cluster::Cluster;
 /// The minimum length of a secret to search for. Shorter secrets could match unrelated text by chance.
 const MIN_SECRET_LENGTH: usize = 12;
 /// The resources that a user without Secret access can read.
-const OBJECTS: &str = "vkc,pods,services,configmaps,events";
+const READABLE_RESOURCES: &str = "vkc,pods,services,configmaps,events";
 
 /// Searches for these secrets, and for the passwords of the cluster's system users.
 ///
@@ -32,14 +32,14 @@ pub(crate) async fn check_no_secret_leaks(
         .kubectl(&["logs", "-n", operator_install::NAMESPACE, "-l", operator_install::SELECTOR, "--tail=-1"])
         .await?;
     ensure!(log.contains(&cluster.namespace), "the operator's log does not mention {}", cluster.namespace);
-    let args = ["get", "-n", &cluster.namespace, OBJECTS, "-o", "json", "--show-managed-fields"];
+    let args = ["get", "-n", &cluster.namespace, READABLE_RESOURCES, "-o", "json", "--show-managed-fields"];
     let objects = context.kubectl(&args).await?;
-    for (place, text) in [("the operator's log", log), (OBJECTS, objects)] {
+    for (place, text) in [("the operator's log", log), (READABLE_RESOURCES, objects)] {
         let leaked = secrets.iter().filter(|secret| text.contains(secret.as_str())).count();
         ensure!(leaked == 0, "{leaked} of {} secrets leaked into {place}", secrets.len());
     }
     context.say(format_args!(
-        "none of the {} secrets appears in the operator's log or in {OBJECTS}",
+        "none of the {} secrets appears in the operator's log or in {READABLE_RESOURCES}",
         secrets.len()
     ));
     Ok(())

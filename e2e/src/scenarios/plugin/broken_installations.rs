@@ -32,7 +32,7 @@ const TIMEOUT: Duration = Duration::from_mins(1);
 const CRD: &str = "crd/valkeyclusters.valkey.io";
 
 /// The warnings that `check` is expected to give for this scenario's healthy cluster.
-const WARNINGS: [&str; 4] =
+const EXPECTED_WARNINGS: [&str; 4] =
     ["(KnownFault)", "there are no backups", "there is no memory limit", "no password is needed"];
 
 /// kubectl commands that break the installation, each with the expected finding. They are cumulative,
@@ -59,7 +59,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let cluster = context.apply_tls(&namespace, "demo", spec("32mb")).await?;
     let plugin = Plugin::new(context, sandbox, &namespace).await?;
     cluster.ready(cluster.applied, TIMEOUT).await?;
-    let is_expected = |f: &Finding| f.level == "ok" || WARNINGS.iter().any(|text| f.text.contains(text));
+    let is_expected = |f: &Finding| f.level == "ok" || EXPECTED_WARNINGS.iter().any(|text| f.text.contains(text));
     eventually("Kubernetes to count the members as Ready", TIMEOUT, async || {
         let reported = findings(&plugin)?;
         ensure!(
@@ -74,8 +74,8 @@ async fn run(context: &TestContext) -> Result<()> {
     })
     .await?;
     check_latent_problems(context, &plugin).await?;
-    broken_cluster(context, sandbox, &plugin, &cluster).await?;
-    let result = broken_installation(context, &plugin).await;
+    check_broken_cluster(context, sandbox, &plugin, &cluster).await?;
+    let result = check_broken_installation(context, &plugin).await;
     context.kubectl(&["uncordon", "w1", "w2", "w3"]).await?;
     operator_install::install_operator(sandbox, &context.client).await?;
     result
@@ -133,7 +133,7 @@ async fn check_latent_problems(context: &TestContext, plugin: &Plugin) -> Result
 }
 
 /// Checks the findings for full memory, a missing image, an expired certificate and a blocked client port.
-async fn broken_cluster(
+async fn check_broken_cluster(
     context: &TestContext,
     sandbox: &Sandbox,
     plugin: &Plugin,
@@ -171,7 +171,7 @@ async fn broken_cluster(
 }
 
 /// Checks the findings for a second operator, a stopped operator and each of `BREAKING_COMMANDS`.
-async fn broken_installation(context: &TestContext, plugin: &Plugin) -> Result<()> {
+async fn check_broken_installation(context: &TestContext, plugin: &Plugin) -> Result<()> {
     let deployments: Api<Deployment> = Api::namespaced(context.client.clone(), NAMESPACE);
     let mut second = deployments.get(DEPLOYMENT).await?;
     second.metadata.name = Some("second".to_owned());

@@ -56,7 +56,7 @@ pub(super) async fn check_forecasts(context: &TestContext, plugin: &Plugin, clus
 
 /// The Pod replacements and slot migration that a change causes.
 #[derive(Debug, PartialEq, Eq)]
-struct Cost {
+struct ChangeCost {
     /// The number of Pods deleted.
     pods_deleted: usize,
     /// The number of Pods created.
@@ -72,10 +72,10 @@ async fn forecast_and_apply(
     spec: &mut Value,
     change: &str,
     (shards, replicas): (u16, u16),
-) -> Result<(Cost, Cost)> {
+) -> Result<(ChangeCost, ChangeCost)> {
     let predicted: Forecast =
         serde_json::from_str(&plugin.run(&["plan", "demo", "--set", change, "-o", "json"])?)?;
-    let predicted = Cost {
+    let predicted = ChangeCost {
         pods_deleted: predicted.replaced + predicted.removed,
         pods_created: predicted.replaced + predicted.added,
         slots_moved: predicted.slots,
@@ -95,7 +95,7 @@ async fn forecast_and_apply(
     let (pods_deleted, pods_created) = (pods.difference(&now).count(), now.difference(&pods).count());
     Ok((
         predicted,
-        Cost {
+        ChangeCost {
             pods_deleted,
             pods_created,
             slots_moved: moved_slots(&slots, &slots_by_shard(cluster).await?),

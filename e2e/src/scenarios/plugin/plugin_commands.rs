@@ -71,7 +71,7 @@ async fn run_all(context: &TestContext) -> Result<()> {
         cluster.ready(began, LIMIT).await?;
         operator_install::scale_operator(&context.client, 0).await?;
         check_foreign_cluster(context, &plugin).await?;
-        without_operator(&plugin)
+        check_without_operator(&plugin)
     };
     let result = result.await;
     context.kubectl(&["uncordon", &worker]).await?;
@@ -167,7 +167,7 @@ fn expect_all_reject(plugin: &Plugin, name: &str, expected: &str) -> Result<()> 
 
 /// Checks that while the operator is down, read-only commands still work, `check` reports a failure, and the
 /// others time out with a suggested next step.
-fn without_operator(plugin: &Plugin) -> Result<()> {
+fn check_without_operator(plugin: &Plugin) -> Result<()> {
     for (command, extra_args, _) in COMMANDS {
         let args = [&[command, "demo"], extra_args].concat();
         match command {

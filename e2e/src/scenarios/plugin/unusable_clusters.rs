@@ -82,7 +82,7 @@ async fn run(context: &TestContext) -> Result<()> {
     }
     check_unreachable_storage(context, &plugin).await?;
     for client_auth in ["Optional", "Required"] {
-        stable_addresses_with_tls(context, sandbox, client_auth).await?;
+        check_stable_addresses_with_tls(context, sandbox, client_auth).await?;
     }
     Ok(())
 }
@@ -115,7 +115,7 @@ async fn check_unreachable_storage(context: &TestContext, plugin: &Plugin) -> Re
 
 /// Checks that the plugin's test client connects over TLS through the Service addresses, as an
 /// application would.
-async fn stable_addresses_with_tls(
+async fn check_stable_addresses_with_tls(
     context: &TestContext,
     sandbox: &Sandbox,
     client_auth: &str,

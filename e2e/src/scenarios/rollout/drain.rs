@@ -101,7 +101,7 @@ async fn drain(context: &TestContext, cluster: &Cluster, worker: &str, all_worke
         "primaries to spread evenly over the schedulable workers",
         context.bound(REBALANCE_TIMEOUT),
         async || {
-            let spread = primaries(cluster, &schedulable).await?;
+            let spread = count_primaries_by_worker(cluster, &schedulable).await?;
             let (most, least) = (spread.values().max(), spread.values().min());
             ensure!(most.zip(least).is_some_and(|(m, l)| m - l <= 1), "{spread:?}");
             Ok(began.elapsed())
@@ -120,7 +120,7 @@ async fn drain(context: &TestContext, cluster: &Cluster, worker: &str, all_worke
 }
 
 /// Returns the number of primaries on each of these workers.
-async fn primaries(cluster: &Cluster, workers: &[&String]) -> Result<BTreeMap<String, usize>> {
+async fn count_primaries_by_worker(cluster: &Cluster, workers: &[&String]) -> Result<BTreeMap<String, usize>> {
     let placement = cluster.workers().await?;
     let mut counts: BTreeMap<String, usize> = workers.iter().map(|w| ((*w).clone(), 0)).collect();
     for shard in 0..3 {

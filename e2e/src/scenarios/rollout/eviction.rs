@@ -42,6 +42,7 @@ async fn run(context: &TestContext) -> Result<()> {
     lose_primary(context, &single_node, 1, 0, false).await
 }
 
+/// Deletes shard 0's primary under write load, or evicts it if `evict` is set. Expects a planned failover.
 async fn lose_primary(
     context: &TestContext,
     cluster: &Cluster,

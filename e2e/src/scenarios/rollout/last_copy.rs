@@ -41,7 +41,7 @@ async fn drain_without_capacity(context: &TestContext) -> Result<()> {
     let load = Load::start(context, &cluster).await?;
     let only_copy = cluster.primary_of(0).await?;
     let worker = cluster.workers().await?.remove(&only_copy).context("the Pod is not scheduled")?;
-    ensure_refused(&cluster, &only_copy).await.context("on a schedulable worker")?;
+    ensure_eviction_refused(&cluster, &only_copy).await.context("on a schedulable worker")?;
 
     quota::limit_pods(context, &cluster.namespace, 2).await?;
     let mut other_cordons = Vec::new();
@@ -50,11 +50,11 @@ async fn drain_without_capacity(context: &TestContext) -> Result<()> {
     }
     let cordon = fault_guard::cordon_worker(context, &worker).await?;
     wait_for_advice(&cluster, "add or uncordon a worker").await?;
-    ensure_refused(&cluster, &only_copy).await.context("without another worker")?;
+    ensure_eviction_refused(&cluster, &only_copy).await.context("without another worker")?;
 
     drop(other_cordons);
     wait_for_advice(&cluster, "raise the quota").await?;
-    ensure_refused(&cluster, &only_copy).await.context("with an exhausted quota")?;
+    ensure_eviction_refused(&cluster, &only_copy).await.context("with an exhausted quota")?;
 
     quota::remove_limit(context, &cluster.namespace).await?;
     let pod_selector = format!("--pod-selector={}={}", labels::CLUSTER, cluster.name);
@@ -86,7 +86,7 @@ async fn pause_during_upgrade(context: &TestContext) -> Result<()> {
         Ok(cluster.pod_api().evict(&replica, &EvictParams::default()).await?)
     })
     .await?;
-    ensure_refused(&cluster, &primary).await?;
+    ensure_eviction_refused(&cluster, &primary).await?;
 
     quota::remove_limit(context, &cluster.namespace).await?;
     patch(&cluster, json!({ "spec": { "paused": false } })).await?;
@@ -101,7 +101,7 @@ async fn wait_for_advice(cluster: &Cluster, advice: &str) -> Result<()> {
 }
 
 /// Checks that a disruption budget prevents the eviction of `pod`.
-async fn ensure_refused(cluster: &Cluster, pod: &str) -> Result<()> {
+async fn ensure_eviction_refused(cluster: &Cluster, pod: &str) -> Result<()> {
     match cluster.pod_api().evict(pod, &EvictParams::default()).await {
         Err(kube::Error::Api(status)) if status.message.contains("disruption budget") => Ok(()),
         Err(error) => Err(error.into()),

@@ -46,7 +46,7 @@ async fn run(context: &TestContext) -> Result<()> {
     run_planned_failover(context, &cluster).await?;
     load.stop_and_check(context, "template changes and a requested failover", 2, MAX_WRITE_GAP).await?;
     match context.require_sandbox("labels workers with zones") {
-        Ok(_) => in_zones(context).await,
+        Ok(_) => check_with_zone_labels(context).await,
         Err(why) => {
             context.skip_part("pinned zones", &why);
             Ok(())
@@ -164,7 +164,7 @@ pub(crate) async fn run_planned_failover(context: &TestContext, cluster: &Cluste
 }
 
 /// Labels each worker with its own zone, runs `check_zone_pinning`, and removes the labels.
-async fn in_zones(context: &TestContext) -> Result<()> {
+async fn check_with_zone_labels(context: &TestContext) -> Result<()> {
     let workers = context.workers().await?;
     let zone = |worker: &str| format!("zone-of-{worker}");
     for worker in &workers {

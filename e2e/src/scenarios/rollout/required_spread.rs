@@ -34,8 +34,8 @@ const NEW_IMAGE: &str = "docker.io/valkey/valkey:9.1";
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A short grace period, in seconds, which the operator raises to its minimum of 30 s. A terminating member
 /// that cannot be replaced keeps serving until 15 s before the period ends.
-const SHORT_GRACE: u16 = 20;
-/// A lower bound on how long a terminating member without a replacement keeps serving: `SHORT_GRACE` minus 15
+const SHORT_GRACE_SECS: u16 = 20;
+/// A lower bound on how long a terminating member without a replacement keeps serving: `SHORT_GRACE_SECS` minus 15
 /// s, minus 1 s because the preStop hook counts whole seconds.
 const MIN_TERMINATION_WAIT: Duration = Duration::from_secs(4);
 
@@ -50,7 +50,7 @@ fn spec_with_scheduling(image: &str, constraints: &Value) -> Value {
         all.extend(constraints.clone());
     }
     json!({
-        "shards": 3, "replicas": 2, "image": image, "terminationGracePeriodSeconds": SHORT_GRACE,
+        "shards": 3, "replicas": 2, "image": image, "terminationGracePeriodSeconds": SHORT_GRACE_SECS,
         "scheduling": scheduling
     })
 }

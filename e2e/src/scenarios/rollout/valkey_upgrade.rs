@@ -49,15 +49,15 @@ const TO_9_1: UpgradePath =
     UpgradePath { from: "docker.io/valkey/valkey:8.1.1", to: "docker.io/valkey/valkey:9.1.2" };
 
 async fn run(context: &TestContext) -> Result<()> {
-    upgrades(context, (3, 0), 1, &[SAME_VERSION]).await?;
-    upgrades(context, (3, 1), 3, &[TO_8_1, TO_9_1]).await?;
+    check_median_upgrade_gap(context, (3, 0), 1, &[SAME_VERSION]).await?;
+    check_median_upgrade_gap(context, (3, 1), 3, &[TO_8_1, TO_9_1]).await?;
     if context.suite == Suite::Ci {
         return Ok(());
     }
-    upgrades(context, (3, 1), 1, &[SAME_VERSION]).await?;
-    upgrades(context, (3, 2), 1, &[SAME_VERSION]).await?;
-    upgrades(context, (6, 1), 1, &[SAME_VERSION]).await?;
-    upgrades(context, (6, 1), 3, &[SAME_VERSION]).await?;
+    check_median_upgrade_gap(context, (3, 1), 1, &[SAME_VERSION]).await?;
+    check_median_upgrade_gap(context, (3, 2), 1, &[SAME_VERSION]).await?;
+    check_median_upgrade_gap(context, (6, 1), 1, &[SAME_VERSION]).await?;
+    check_median_upgrade_gap(context, (6, 1), 3, &[SAME_VERSION]).await?;
     check_bad_image(context).await?;
     check_downgrade(context).await
 }
@@ -67,7 +67,7 @@ fn spec((shards, replicas): (u16, u16), max_disrupted: u16, image: &str) -> Valu
 }
 
 /// Repeats an upgrade and checks the median write gap, because a single measurement is noisy.
-async fn upgrades(
+async fn check_median_upgrade_gap(
     context: &TestContext,
     size: (u16, u16),
     max_disrupted: u16,

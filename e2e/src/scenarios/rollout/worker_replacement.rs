@@ -32,7 +32,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let machine = |name: &str| sandbox.workers().find(|w| w.to_string() == *name).context("no such machine");
     let (old, new) = ((old.as_str(), machine(old)?), (new.as_str(), machine(new)?));
     let result = async {
-        remove(context, sandbox, new).await.context("remove the worker that will be added later")?;
+        remove_worker(context, sandbox, new).await.context("remove the worker that will be added later")?;
         replace_worker(context, sandbox, old, new).await
     };
     let result = result.await;
@@ -45,7 +45,7 @@ async fn run(context: &TestContext) -> Result<()> {
 }
 
 /// Drains a worker, powers it off, and deletes it from Kubernetes.
-async fn remove(context: &TestContext, sandbox: &Sandbox, (name, machine): (&str, Worker)) -> Result<()> {
+async fn remove_worker(context: &TestContext, sandbox: &Sandbox, (name, machine): (&str, Worker)) -> Result<()> {
     context
         .kubectl(&["drain", name, "--ignore-daemonsets", "--delete-emptydir-data", "--timeout=170s"])
         .await?;
@@ -54,6 +54,7 @@ async fn remove(context: &TestContext, sandbox: &Sandbox, (name, machine): (&str
     Ok(())
 }
 
+/// Adds the worker `new` and removes `old` under write load. Each is a Kubernetes name and a sandbox machine.
 async fn replace_worker(
     context: &TestContext,
     sandbox: &Sandbox,
@@ -68,7 +69,7 @@ async fn replace_worker(
     tokio::task::block_in_place(|| sandbox.start(new.1, &context.progress))?;
     let began = Instant::now();
     load.mark("drained and removed");
-    remove(context, sandbox, old).await?;
+    remove_worker(context, sandbox, old).await?;
     let removed = began.elapsed();
     ensure!(count_members_on(&cluster, old.0).await? == 0, "members are still on {}", old.0);
     load.flowing().await?;

@@ -59,11 +59,11 @@ async fn run(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(spec()).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     check_scale_selector(&cluster, MIN_SHARDS).await?;
-    let watching = KubectlWatch::start(context, &cluster)?;
+    let kubectl_watch = KubectlWatch::start(context, &cluster)?;
     let load = Load::start_light(context, &cluster).await?;
     let idle = mean_primary_cpu(context, &cluster).await?;
     context.say(format_args!("{idle:.0} millicores for each primary before the load"));
-    autoscale(context, &cluster).await?;
+    create_autoscaler(context, &cluster).await?;
     let cpu_load = CpuLoad::start(&cluster).await?;
     check_scale_out(context, &cluster, &load, &cpu_load).await?;
     let began = Instant::now();
@@ -71,7 +71,7 @@ async fn run(context: &TestContext) -> Result<()> {
     wait_for_shards(&cluster, MIN_SHARDS, DECISION_TIMEOUT).await.context("after the load")?;
     wait_until_scaled(context, &cluster, &load, MIN_SHARDS, began).await?;
     let (report, _) = load.end(context, "scaled by an autoscaler").await?;
-    for line in watching.end()? {
+    for line in kubectl_watch.end()? {
         context.say(line);
     }
     ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
@@ -160,7 +160,7 @@ async fn wait_until_scaled(
 
 /// Creates the autoscaler that the manual recommends, with a shorter wait before it removes
 /// shards.
-async fn autoscale(context: &TestContext, cluster: &Cluster) -> Result<()> {
+async fn create_autoscaler(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let object: HorizontalPodAutoscaler = serde_json::from_value(json!({
         "metadata": { "name": cluster.name },
         "spec": {

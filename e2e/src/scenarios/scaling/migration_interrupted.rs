@@ -17,7 +17,7 @@ use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 
 /// Busy-loops for `ARGV[1]` seconds of CPU time.
-const SCRIPT: &str = "local t = os.clock() while os.clock() - t < tonumber(ARGV[1]) do end return 1";
+const BUSY_SCRIPT: &str = "local t = os.clock() while os.clock() - t < tonumber(ARGV[1]) do end return 1";
 /// How long the target is blocked. This is below the node timeout, so it is not marked as failed.
 const BLOCK_DURATION: Duration = Duration::from_secs(1);
 /// Timeout for a reply, including the script's, on a busy machine.
@@ -62,7 +62,7 @@ pub(crate) async fn kill_during_migration(
     let blocker = tokio::spawn(async move {
         let seconds = BLOCK_DURATION.as_secs_f64().to_string();
         // Ignore the result, since the target may be killed during the call.
-        let _ = target_connection.call(&["EVAL", SCRIPT, "0", &seconds], REPLY_TIMEOUT).await;
+        let _ = target_connection.call(&["EVAL", BUSY_SCRIPT, "0", &seconds], REPLY_TIMEOUT).await;
     });
     sandbox.signal_running(&victim, nix::sys::signal::Signal::SIGKILL)?;
     let took = blocked_at.elapsed();

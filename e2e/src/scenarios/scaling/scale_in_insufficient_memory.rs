@@ -92,16 +92,16 @@ fn is_rejected(cr: &ValkeyCluster) -> bool {
 
 /// The state that must not change: the Pods, each server's slots, and the key count.
 #[derive(Debug, PartialEq, Eq)]
-struct State {
+struct ClusterSnapshot {
     pods: BTreeSet<String>,
     slots: BTreeMap<SocketAddr, Vec<(u16, u16)>>,
     keys: i64,
 }
 
-async fn state(cluster: &Cluster) -> Result<State> {
+async fn state(cluster: &Cluster) -> Result<ClusterSnapshot> {
     let nodes: Vec<SocketAddr> = cluster.addresses().await?.into_values().collect();
     let check = cluster.check_nodes_once(&nodes).await?;
-    Ok(State {
+    Ok(ClusterSnapshot {
         pods: cluster.uids().await?,
         slots: check.answered().map(|(at, _, me)| (at, me.slots.clone())).collect(),
         keys: count_keys(cluster).await?,

@@ -42,19 +42,19 @@ async fn run(context: &TestContext) -> Result<()> {
     }
     // 120 MB, or 500 MB in the full suite.
     write_keys(context, &cluster, context.times(30_000, FULL_SUITE_KEYS), VALUE_BYTES).await?;
-    let watching = KubectlWatch::start(context, &cluster)?;
+    let kubectl_watch = KubectlWatch::start(context, &cluster)?;
     scale_out_and_in(context, &cluster).await?;
-    for line in watching.end()? {
+    for line in kubectl_watch.end()? {
         context.say(line);
     }
     for _ in 0..context.times(0, 1) {
-        key_by_key(context).await.context(OLD_IMAGE)?;
+        check_key_by_key_migration(context).await.context(OLD_IMAGE)?;
     }
     Ok(())
 }
 
 /// Repeats the test on a Valkey version without atomic slot migration.
-async fn key_by_key(context: &TestContext) -> Result<()> {
+async fn check_key_by_key_migration(context: &TestContext) -> Result<()> {
     context.clean().await?;
     let cluster = context.cluster(json!({ "shards": 3, "replicas": 1, "image": OLD_IMAGE })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;

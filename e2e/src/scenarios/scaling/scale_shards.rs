@@ -89,7 +89,7 @@ async fn change_shards(
         };
         tokio::select! {
             changed = changed => drop(changed?),
-            counted = count_forever(&cluster) => counted?,
+            counted = keep_running_pfcount(&cluster) => counted?,
         }
         let healthy = began.elapsed();
         load.refresh_nodes(&cluster).await?;
@@ -125,7 +125,7 @@ async fn change_shards(
 }
 
 /// Keeps running `PFADD` and `PFCOUNT` until the future is dropped, reconnecting if a Pod disappears.
-async fn count_forever(cluster: &Cluster) -> Result<()> {
+async fn keep_running_pfcount(cluster: &Cluster) -> Result<()> {
     loop {
         if functions_and_databases::keep_counting(cluster).await.is_err() {
             tokio::time::sleep(TICK).await;

@@ -29,7 +29,7 @@ const MAX_WRITE_GAP: Duration = Duration::from_millis(500);
 async fn run(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(spec(1, 1)).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    let watching = KubectlWatch::start(context, &cluster)?;
+    let kubectl_watch = KubectlWatch::start(context, &cluster)?;
     let load = Load::start(context, &cluster).await?;
     for shards in [3, 1] {
         scale_and_wait(context, &cluster, &load, shards).await?;
@@ -40,9 +40,9 @@ async fn run(context: &TestContext) -> Result<()> {
         wait_until_scaled(context, &cluster, &load, (shards, replicas), began).await?;
     }
     retarget_during_migration(context, &cluster, &load).await?;
-    while_cordoned(context, &cluster, &load).await?;
+    scale_while_cordoned(context, &cluster, &load).await?;
     let (report, _) = load.end(context, "shard and replica changes").await?;
-    for line in watching.end()? {
+    for line in kubectl_watch.end()? {
         context.say(line);
     }
     ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
@@ -108,7 +108,7 @@ async fn retarget_during_migration(context: &TestContext, cluster: &Cluster, loa
 }
 
 /// Scales out and in while Pods are moving off a cordoned worker.
-async fn while_cordoned(context: &TestContext, cluster: &Cluster, load: &Load) -> Result<()> {
+async fn scale_while_cordoned(context: &TestContext, cluster: &Cluster, load: &Load) -> Result<()> {
     let worker = context.workers().await?.into_iter().next().context("there is no worker")?;
     context.kubectl(&["cordon", &worker]).await?;
     let result = scale_out_and_in(context, cluster, load, &worker).await;

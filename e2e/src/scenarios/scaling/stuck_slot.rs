@@ -38,7 +38,7 @@ async fn run(context: &TestContext) -> Result<()> {
         json!({ "shards": 1, "replicas": 1, "image": OLD_IMAGE, "backup": { "storage": volume.spec } });
     let cluster = context.apply(&namespace, "demo", spec).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    let [large, small, heavy] =
+    let [large, small, unmovable] =
         ["large", "small", "heavy"].map(|name| format!("{{{}}}{name}", tag_for(SLOT)));
     Server::primary(&cluster, 0).await?.call(&["SETRANGE", &large, "70000000", "x"]).await?;
 
@@ -48,7 +48,7 @@ async fn run(context: &TestContext) -> Result<()> {
     cluster.wait_for_status("the slot to be stuck", LIMIT, is_stuck).await?;
     ensure_no_open_slots(&cluster).await?;
 
-    half_migrate_slot(&cluster, &small, &heavy).await?;
+    half_migrate_slot(&cluster, &small, &unmovable).await?;
     back_up(&cluster).await?;
     let backup = cluster.get().await?.status.and_then(|status| status.backup);
     let stored = backup.and_then(|backup| Some(backup.recent.first()?.keys));
@@ -56,7 +56,7 @@ async fn run(context: &TestContext) -> Result<()> {
 
     let mut target = Server::primary(&cluster, 1).await?;
     target.call(&["ASKING"]).await?;
-    target.call(&["DEL", &heavy]).await?;
+    target.call(&["DEL", &unmovable]).await?;
     eventually("the rollback", LIMIT, async || ensure_no_open_slots(&cluster).await).await?;
     let value = Server::primary(&cluster, 0).await?.number(&["STRLEN", &small]).await?;
     ensure!(value == 4, "the rolled-back key should have 4 bytes, but has {value}");
@@ -71,8 +71,8 @@ async fn run(context: &TestContext) -> Result<()> {
 }
 
 /// Puts the slot in mid-migration, as if key sizes had not been checked first. Creates the keys `small` and
-/// `heavy` on the target. `heavy` is too large to move back to the source.
-async fn half_migrate_slot(cluster: &Cluster, small: &str, heavy: &str) -> Result<()> {
+/// `unmovable` on the target. `unmovable` is too large to move back to the source.
+async fn half_migrate_slot(cluster: &Cluster, small: &str, unmovable: &str) -> Result<()> {
     patch(cluster, json!({ "spec": { "paused": true } })).await?;
     let is_paused = |cr: &ValkeyCluster| {
         cr.status.as_ref().is_some_and(|status| status.observed_generation == cr.metadata.generation)
@@ -86,7 +86,7 @@ async fn half_migrate_slot(cluster: &Cluster, small: &str, heavy: &str) -> Resul
     target.call(&["ASKING"]).await?;
     target.call(&["SET", small, "kept"]).await?;
     target.call(&["ASKING"]).await?;
-    target.call(&["SETRANGE", heavy, "70000000", "x"]).await?;
+    target.call(&["SETRANGE", unmovable, "70000000", "x"]).await?;
     patch(cluster, json!({ "spec": { "paused": false } })).await
 }
 

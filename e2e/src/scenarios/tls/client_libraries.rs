@@ -29,7 +29,7 @@ const LIMIT: Duration = Duration::from_mins(4);
 /// Timeout for an application to resume writing after a change.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Enough writes to reach every shard, since the keys are spread evenly over the slots.
-const WRITES: u64 = 200;
+const WRITES_PER_CHECK: u64 = 200;
 
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.require_sandbox("runs applications in a worker's network")?;
@@ -62,12 +62,12 @@ async fn run(context: &TestContext) -> Result<()> {
     report.verify(applications).await
 }
 
-/// Applies a spec and waits until the cluster is healthy. `restarted` sets `spec.restartedAt`, so a new value
+/// Applies a spec and waits until the cluster is healthy. `restarted_at` sets `spec.restartedAt`, so a new value
 /// replaces all Pods.
-async fn apply_and_wait(cluster: &Cluster, pki: &Pki, shards: usize, restarted: &str) -> Result<()> {
+async fn apply_and_wait(cluster: &Cluster, pki: &Pki, shards: usize, restarted_at: &str) -> Result<()> {
     let began = Instant::now();
     let networking = networking_spec(pki, "Hostname");
-    let spec = json!({ "shards": shards, "replicas": 1, "restartedAt": restarted, "networking": networking });
+    let spec = json!({ "shards": shards, "replicas": 1, "restartedAt": restarted_at, "networking": networking });
     cluster.change(spec).await?;
     cluster.ready(began, LIMIT).await?;
     cluster.wait_healthy(shards, 1, LIMIT).await?;
@@ -102,7 +102,7 @@ impl<'s> Report<'s> {
     /// Waits until all applications resume writing after a change, and records their statistics.
     pub(crate) async fn after(&mut self, what: &str, applications: &mut [Application]) -> Result<()> {
         for application in applications {
-            let stats = application.stats_after(WRITES, RECOVERY_TIMEOUT).await?;
+            let stats = application.stats_after(WRITES_PER_CHECK, RECOVERY_TIMEOUT).await?;
             self.add(what, application.name, stats);
         }
         Ok(())

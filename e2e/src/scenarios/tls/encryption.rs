@@ -48,7 +48,7 @@ async fn run(context: &TestContext) -> Result<()> {
     cluster.pki = Some(Arc::clone(&pki));
     check_wrong_secret(context, &cluster, &pki).await?;
     ensure_no_plaintext(context, &cluster).await?;
-    rotation(context, &cluster, &pki).await?;
+    check_rotations(context, &cluster, &pki).await?;
     let load = Load::start(context, &cluster).await?;
     check_unusable_certificate(context, &cluster, &pki).await?;
     load.mark("mutual TLS");
@@ -117,7 +117,7 @@ async fn responds_to_ping(access: &Access, addr: std::net::SocketAddr) -> bool {
 }
 
 /// Rotates the certificate and then the CA, under a separate write load.
-async fn rotation(context: &TestContext, cluster: &Cluster, pki: &Pki) -> Result<()> {
+async fn check_rotations(context: &TestContext, cluster: &Cluster, pki: &Pki) -> Result<()> {
     let load = Load::start(context, cluster).await?;
     let failures = Failures::snapshot(context).await?;
     for (what, ca) in [("certificate rotation", pki.first()), ("CA rotation", pki.second())] {

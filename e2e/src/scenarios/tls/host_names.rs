@@ -72,8 +72,8 @@ async fn switch_to_hostnames_and_back(
     load.mark("host names");
     switch_endpoint_type(context, cluster, pki, "Hostname").await?;
     let dns = Dns::new(&context.client, cluster.plain_access().connector).await?;
-    let (stop, stopped) = watch::channel(());
-    let client = HostnameClient::new(dns, Arc::clone(pki), cluster, stopped);
+    let (stop, stop_signal) = watch::channel(());
+    let client = HostnameClient::new(dns, Arc::clone(pki), cluster, stop_signal);
     let client = tokio::spawn(client.run());
     load.mark("hand-over");
     run_planned_failover(context, cluster).await?;
@@ -87,9 +87,9 @@ async fn switch_to_hostnames_and_back(
         Ok(())
     })
     .await?;
-    let HostnameClient { written, verification_errors, non_hostnames, .. } = client;
+    let HostnameClient { acknowledged_writes, verification_errors, non_hostnames, .. } = client;
     context.say(format_args!(
-        "{written} writes via host names, {} failed verifications",
+        "{acknowledged_writes} writes via host names, {} failed verifications",
         verification_errors.len()
     ));
     ensure!(verification_errors.is_empty(), "certificates did not match: {verification_errors:?}");
@@ -210,11 +210,12 @@ struct HostnameClient {
     service: String,
     /// The host name of each slot's owner.
     owners: BTreeMap<u16, String>,
+    /// The open connections, by host name.
     open: BTreeMap<String, Connection>,
     /// The client stops when this channel's sender is dropped.
-    stopped: watch::Receiver<()>,
+    stop_signal: watch::Receiver<()>,
     /// The number of acknowledged writes.
-    written: u64,
+    acknowledged_writes: u64,
     /// Certificate verification errors.
     verification_errors: Vec<String>,
     /// Announced endpoints that were not hostnames, such as IP addresses and `?`.
@@ -222,7 +223,7 @@ struct HostnameClient {
 }
 
 impl HostnameClient {
-    fn new(dns: Dns, pki: Arc<Pki>, cluster: &Cluster, stopped: watch::Receiver<()>) -> Self {
+    fn new(dns: Dns, pki: Arc<Pki>, cluster: &Cluster, stop_signal: watch::Receiver<()>) -> Self {
         Self {
             dns,
             pki,
@@ -230,18 +231,18 @@ impl HostnameClient {
             service: format!("valkey-{}.{}.svc.cluster.local", cluster.name, cluster.namespace),
             owners: BTreeMap::new(),
             open: BTreeMap::new(),
-            stopped,
-            written: 0,
+            stop_signal,
+            acknowledged_writes: 0,
             verification_errors: Vec::new(),
             non_hostnames: BTreeSet::new(),
         }
     }
 
-    /// Writes to one slot of each of the three shards in turn, until the `stopped` channel closes.
+    /// Writes to one slot of each of the three shards in turn, until the `stop_signal` channel closes.
     async fn run(mut self) -> Self {
         for (slot, value) in [1000, 7000, 13000].into_iter().cycle().zip(0_u64..) {
             let key = format!("named:{{{}}}", tag_for(slot));
-            while self.stopped.has_changed().is_ok() {
+            while self.stop_signal.has_changed().is_ok() {
                 match self.write(slot, &key, &value.to_string()).await {
                     Ok(true) => break,
                     Ok(false) => {}
@@ -250,10 +251,10 @@ impl HostnameClient {
                 }
                 tokio::time::sleep(WRITE_INTERVAL).await;
             }
-            if self.stopped.has_changed().is_err() {
+            if self.stop_signal.has_changed().is_err() {
                 break;
             }
-            self.written += 1;
+            self.acknowledged_writes += 1;
             tokio::time::sleep(WRITE_INTERVAL).await;
         }
         self

@@ -43,7 +43,7 @@ const MAX_SWITCH_GAP: Duration = Duration::from_secs(3);
 const MAX_RECONNECT_TIME: Duration = Duration::from_millis(1500);
 const SHARDS: u16 = 3;
 /// The number of counter keys, which are spread over the slots.
-const KEYS: u16 = 60;
+const COUNTER_COUNT: u16 = 60;
 /// Timeout for the handshake and for each reply.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -197,8 +197,10 @@ struct Writer {
     transport: usize,
     /// The index in `transports` that the last acknowledged write used.
     last_transport: watch::Sender<usize>,
+    /// The current Pod IPs, to fetch the slot map from. Closing the channel stops the writer.
     seeds: watch::Receiver<Vec<IpAddr>>,
     map: Option<SlotMap>,
+    /// The open connections, by node address.
     open: BTreeMap<SocketAddr, Connection>,
     /// The last acknowledged value of each counter, by key.
     acked: BTreeMap<String, u64>,
@@ -208,7 +210,7 @@ struct Writer {
 impl Writer {
     fn new(transports: [Access; 2], seeds: watch::Receiver<Vec<IpAddr>>) -> Self {
         let stats = WriteStats { acked: 0, lost: 0, switch_gaps: Vec::new(), longest: Duration::ZERO };
-        let keys = (0..KEYS).map(|i| (format!("counter:{i}"), 0)).collect();
+        let keys = (0..COUNTER_COUNT).map(|i| (format!("counter:{i}"), 0)).collect();
         let last_transport = watch::Sender::new(0);
         Self {
             transports,

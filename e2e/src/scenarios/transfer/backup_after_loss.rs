@@ -34,24 +34,24 @@ async fn run(context: &TestContext) -> Result<()> {
     expect_output(&plugin, &["status", "demo"], "s3://backups/demo has no backup")?;
     let before = Contents::of(&cluster).await?;
     back_up(&cluster).await?;
-    let good = lose_shard(context, &cluster).await?;
+    let before_loss = lose_shard(context, &cluster).await?;
     back_up(&cluster).await?;
     back_up(&cluster).await?;
     let after_loss = bucket.backups()?.pop().context("there is no backup")?;
-    ensure!(bucket.backups()? == [&*good, &after_loss], "the storage has {:?}", bucket.backups()?);
+    ensure!(bucket.backups()? == [&*before_loss, &after_loss], "the storage has {:?}", bucket.backups()?);
     expect_output(&plugin, &["backup", "list", "demo"], "held (ShardLost)")?;
-    expect_output(&plugin, &["backup", "verify", "demo", &good], "is intact")?;
+    expect_output(&plugin, &["backup", "verify", "demo", &before_loss], "is intact")?;
     context.say(plugin.run(&["status", "demo"])?);
 
     delete_cluster(context, &cluster).await?;
     let cluster = context.apply(&namespace, "demo", spec).await?;
     let mentions_both = |cr: &ValkeyCluster| {
         condition(cr, "Degraded")
-            .is_some_and(|c| c.message.contains(&good) && c.message.contains(&after_loss))
+            .is_some_and(|c| c.message.contains(&before_loss) && c.message.contains(&after_loss))
     };
     cluster.wait_for_status("the restore of `latest` to be blocked", LIMIT, mentions_both).await?;
     context.say(plugin.run(&["status", "demo"])?);
-    patch(&cluster, json!({ "spec": { "restore": { "backup": { "name": good } } } })).await?;
+    patch(&cluster, json!({ "spec": { "restore": { "backup": { "name": before_loss } } } })).await?;
     before.ensure_equal(&contents_when_ready(&cluster).await?)?;
     back_up(&cluster).await?;
     expect_output(&plugin, &["check", "demo"], &format!("newer backups up to {after_loss} were skipped"))?;

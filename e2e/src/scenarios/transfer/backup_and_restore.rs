@@ -51,6 +51,7 @@ async fn run(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
+/// Fills and backs up a cluster, deletes it, and checks that restores have its keys and functions.
 async fn round_trip(
     context: &TestContext,
     namespace: &str,

@@ -42,10 +42,10 @@ async fn run(context: &TestContext) -> Result<()> {
     let backup = json!({ "storage": bucket.spec, "keep": { "last": 2 } });
     cluster.change(json!({ "shards": 3, "replicas": 1, "backup": backup })).await?;
     back_up(&cluster).await?;
-    interruptions(context, &cluster).await?;
+    check_interruptions(context, &cluster).await?;
     let restored = context.apply(&namespace, "restored", restoring_spec(1, 0, &bucket)).await?;
     before.ensure_equal(&contents_when_ready(&restored).await?)?;
-    schedule_and_retention(&cluster, &bucket).await?;
+    check_schedule_and_retention(&cluster, &bucket).await?;
     ensure_no_secret_leaks(context, &namespace).await
 }
 
@@ -111,7 +111,7 @@ enum Interruption {
     ScaleIn,
 }
 
-async fn interruptions(context: &TestContext, cluster: &Cluster) -> Result<()> {
+async fn check_interruptions(context: &TestContext, cluster: &Cluster) -> Result<()> {
     use Interruption::{OperatorKilled, PodDeleted, PrimaryDeleted, ScaleIn, SourceKilled};
     for interruption in [PodDeleted, OperatorKilled, SourceKilled, PrimaryDeleted, ScaleIn] {
         let primary = cluster.primary_of(0).await?;
@@ -134,7 +134,7 @@ async fn interruptions(context: &TestContext, cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-async fn schedule_and_retention(cluster: &Cluster, bucket: &BackupStorage) -> Result<()> {
+async fn check_schedule_and_retention(cluster: &Cluster, bucket: &BackupStorage) -> Result<()> {
     let before = bucket.backups()?;
     patch(cluster, json!({ "spec": { "backup": { "schedule": "* * * * *" } } })).await?;
     eventually("two scheduled backups to replace the others", LIMIT, async || {

@@ -37,10 +37,10 @@ const KEY_SAVE_DELAY_US: &str = "100";
 async fn run(context: &TestContext) -> Result<()> {
     context.require_dedicated_operator("freezes the operator").await?;
     let namespace = context.namespace().await?;
-    MemoryWatch::new(context, &namespace).during(freeze_both(context, &namespace)).await
+    MemoryWatch::new(context, &namespace).during(freeze_backup_then_operator(context, &namespace)).await
 }
 
-async fn freeze_both(context: &TestContext, namespace: &str) -> Result<()> {
+async fn freeze_backup_then_operator(context: &TestContext, namespace: &str) -> Result<()> {
     let volume = BackupStorage::volume(context, namespace, "backups", None).await?;
     let spec = json!({
         "shards": 1, "replicas": 0, "resources": { "limits": { "memory": "128Mi" } },
@@ -53,7 +53,7 @@ async fn freeze_both(context: &TestContext, namespace: &str) -> Result<()> {
     let keys = count_keys(&cluster).await?;
     let writer = Overwrites::start(&cluster, &data).await?;
 
-    set_delay(&cluster, KEY_SAVE_DELAY_US).await?;
+    set_key_save_delay(&cluster, KEY_SAVE_DELAY_US).await?;
     request_backup(&cluster).await?;
     let pod = running_pod(&cluster, "backup").await?;
     let containers = cluster.pod_api().get(&pod).await?.spec.unwrap_or_default().containers;
@@ -61,7 +61,7 @@ async fn freeze_both(context: &TestContext, namespace: &str) -> Result<()> {
     freeze_during_fork(context, &cluster, &Container { namespace, pod: &pod, name }).await?;
     back_up(&cluster).await?;
 
-    set_delay(&cluster, KEY_SAVE_DELAY_US).await?;
+    set_key_save_delay(&cluster, KEY_SAVE_DELAY_US).await?;
     let leader = leader_pod(&context.client).await?;
     patch(&cluster, json!({ "spec": { "replicas": 1 } })).await?;
     freeze_during_fork(context, &cluster, &Container { namespace: NAMESPACE, pod: &leader, name: CONTAINER })
@@ -105,11 +105,11 @@ async fn freeze_during_fork(context: &TestContext, cluster: &Cluster, guard: &Co
         guard.pod,
         began.elapsed()
     ));
-    set_delay(cluster, "0").await?;
+    set_key_save_delay(cluster, "0").await?;
     frozen.repair()
 }
 
-async fn set_delay(cluster: &Cluster, microseconds: &str) -> Result<()> {
+async fn set_key_save_delay(cluster: &Cluster, microseconds: &str) -> Result<()> {
     Server::primary(cluster, 0)
         .await?
         .call(&["CONFIG", "SET", "rdb-key-save-delay", microseconds])

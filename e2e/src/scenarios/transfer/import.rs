@@ -119,6 +119,7 @@ async fn valkey(context: &TestContext) -> Result<Source> {
     })
 }
 
+/// Imports `source` into a new cluster while it is being written to, cuts over, and compares the data.
 async fn import(context: &TestContext, mut source: Source) -> Result<()> {
     let namespace = context.namespace().await?;
     let plugin =

@@ -41,13 +41,13 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 const OLD_IMAGE: &str = "docker.io/valkey/valkey:8.1.1";
 const NEW_IMAGE: &str = "docker.io/valkey/valkey:9.1.2";
-const LIBRARY: &str = include_str!("point_in_time/step.lua");
+const STEP_FUNCTION_LIBRARY: &str = include_str!("point_in_time/step.lua");
 /// The names of the keys that each step writes, without the hash tag prefix.
 const KEY_NAMES: [&str; 10] =
     ["last", "text", "list", "set", "sorted", "hash", "stream", "estimate", "session", "former"];
 /// The number of hash tags that the steps cycle through. Each change in the shard count migrates some of
 /// their slots.
-const TAGS: usize = 16;
+const TAG_COUNT: usize = 16;
 /// The pause after each step.
 const PAUSE: Duration = Duration::from_millis(200);
 
@@ -72,7 +72,7 @@ async fn run(context: &TestContext) -> Result<()> {
         wait_for_journal(&cluster).await?;
         load_library(&cluster).await?;
         let is_changing = Cell::new(true);
-        let changes = change(context, &cluster, last_image).inspect(|_| is_changing.set(false));
+        let changes = run_all_changes(context, &cluster, last_image).inspect(|_| is_changing.set(false));
         let (result, periods) = futures::join!(changes, write_history(&cluster, &is_changing));
         let periods = result.and(periods)?;
         let status =
@@ -96,14 +96,14 @@ fn continuous_status(cr: &ValkeyCluster) -> Option<ContinuousStatus> {
 async fn load_library(cluster: &Cluster) -> Result<()> {
     cluster.ready(Instant::now(), LIMIT).await?;
     for primary in cluster.primaries().await? {
-        Server::of_pod(cluster, &primary).await?.call(&["FUNCTION", "LOAD", LIBRARY]).await?;
+        Server::of_pod(cluster, &primary).await?.call(&["FUNCTION", "LOAD", STEP_FUNCTION_LIBRARY]).await?;
     }
     Ok(())
 }
 
 /// Puts the cluster through a rolling update, a primary crash, scaling, a password rotation, and a drain
 /// of the worker that runs the continuous backup's journal Pod.
-async fn change(context: &TestContext, cluster: &Cluster, image: &str) -> Result<()> {
+async fn run_all_changes(context: &TestContext, cluster: &Cluster, image: &str) -> Result<()> {
     let settle = async |shards| {
         cluster.ready(Instant::now(), LIMIT).await?;
         cluster.wait_healthy(shards, 1, LIMIT).await.map(drop)
@@ -148,10 +148,10 @@ async fn change(context: &TestContext, cluster: &Cluster, image: &str) -> Result
 
 /// Returns a step's command, and a key in the same slot for routing.
 fn step(number: usize, expiry: Moment) -> (Vec<String>, String) {
-    let keys = KEY_NAMES.map(|name| format!("{{{}}}{name}", number % TAGS));
+    let keys = KEY_NAMES.map(|name| format!("{{{}}}{name}", number % TAG_COUNT));
     let start = ["FCALL".to_owned(), "step".to_owned(), keys.len().to_string()];
     let argv = start.into_iter().chain(keys.clone()).chain([(number + 1).to_string(), expiry.0.to_string()]);
-    (argv.collect(), format!("{{{}}}", number % TAGS))
+    (argv.collect(), format!("{{{}}}", number % TAG_COUNT))
 }
 
 /// Writes one step after another, each in a transaction, while `keep_writing` is true.

@@ -35,7 +35,7 @@ const MAX_LOSS_WINDOW: Duration = Duration::from_secs(2);
 const REPLY_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// A counter's acknowledged values, with timestamps.
-type Acknowledged = RefCell<Vec<(i64, Instant)>>;
+type AckLog = RefCell<Vec<(i64, Instant)>>;
 
 async fn run(context: &TestContext) -> Result<()> {
     let namespace = context.namespace().await?;
@@ -54,6 +54,8 @@ async fn run(context: &TestContext) -> Result<()> {
     wait_for_journal(&cluster).await.map(drop)
 }
 
+/// Powers all workers off and on while each shard has one writer that uses `WAITAOF` (a durable writer) and one
+/// that does not. Unless `is_durable_until_outage` is set, the durable writers stop after ten writes.
 async fn run_power_outage(
     context: &TestContext,
     cluster: &Cluster,
@@ -62,18 +64,18 @@ async fn run_power_outage(
     let (sandbox, workers) = (context.require_sandbox("powers off all workers")?, context.workers().await?);
     let last_restore = |cr: &ValkeyCluster| cr.status.as_ref()?.last_restore.clone();
     let before = last_restore(&cluster.get().await?);
-    let counters: Vec<(String, bool, Acknowledged)> = (TAGS
+    let counters: Vec<(String, bool, AckLog)> = (TAGS
         .iter()
         .flat_map(|tag| [(tag, true), (tag, false)]))
-    .map(|(tag, is_durable)| (format!("{{{tag}}}durable:{is_durable}"), is_durable, Acknowledged::default()))
+    .map(|(tag, is_durable)| (format!("{{{tag}}}durable:{is_durable}"), is_durable, AckLog::default()))
     .collect();
     let max_writes = if is_durable_until_outage { usize::MAX } else { 10 };
     let writers = counters
         .iter()
-        .map(|(key, is_durable, acks)| count_up(cluster, key, is_durable.then_some(max_writes), acks));
+        .map(|(key, is_durable, acks)| increment_until_outage(cluster, key, is_durable.then_some(max_writes), acks));
     let outage = async {
         eventually("all writers to write", LIMIT, async || {
-            let has_written = |(_, is_durable, acks): &(_, bool, Acknowledged)| {
+            let has_written = |(_, is_durable, acks): &(_, bool, AckLog)| {
                 acks.borrow().len() >= if *is_durable { 10 } else { 300 }
             };
             ensure!(counters.iter().all(has_written), "some writers have too few acknowledged writes");
@@ -109,11 +111,11 @@ async fn run_power_outage(
 
 /// Increments a counter until its node is gone. If `max_durable_writes` is `Some(n)`, uses `WAITAOF` and stops
 /// after `n` writes.
-async fn count_up(
+async fn increment_until_outage(
     cluster: &Cluster,
     key: &str,
     max_durable_writes: Option<usize>,
-    acks: &Acknowledged,
+    acks: &AckLog,
 ) -> Result<()> {
     let mut pipelines = Pipelines::new(cluster, REPLY_TIMEOUT).await?;
     while max_durable_writes.is_none_or(|max_writes| acks.borrow().len() < max_writes) {
@@ -133,7 +135,7 @@ async fn count_up(
 /// between any counter's first and last lost write.
 async fn check_counters(
     cluster: &Cluster,
-    counters: &[(String, bool, Acknowledged)],
+    counters: &[(String, bool, AckLog)],
 ) -> Result<(usize, Duration)> {
     let (mut pipelines, mut confirmed, mut lost) = (Pipelines::new(cluster, LIMIT).await?, 0, Duration::ZERO);
     for (key, is_durable, acks) in counters {

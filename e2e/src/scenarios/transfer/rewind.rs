@@ -80,13 +80,13 @@ async fn run(context: &TestContext) -> Result<()> {
         wait_for_journal(&cluster).await?;
         let plugin = Plugin::new(context, context.require_sandbox("runs the plugin")?, &namespace).await?;
         let (members, contents) = (cluster.uids().await?, Contents::of(&cluster).await?);
-        let trial =
+        let rewind_test =
             RewindTest { context, cluster: &cluster, plugin, victim: *victim, writes: RefCell::default() };
-        while_writing(&cluster, &trial.writes, trial.flush_rewind_and_undo(&contents))
+        while_writing(&cluster, &rewind_test.writes, rewind_test.flush_rewind_and_undo(&contents))
             .await
             .with_context(|| format!("with {victim:?} killed"))?;
         ensure!(cluster.uids().await? == members, "a Pod was replaced");
-        context.say(format_args!("{victim:?} killed:\n{}", trial.plugin.run(&["status", "demo"])?));
+        context.say(format_args!("{victim:?} killed:\n{}", rewind_test.plugin.run(&["status", "demo"])?));
         context.clean().await?;
     }
     Ok(())

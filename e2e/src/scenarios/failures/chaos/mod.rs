@@ -51,7 +51,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// The scenario's duration in minutes, for the CI suite and the full suite.
-const MINUTES: (usize, usize) = (2, 5);
+const SUITE_MINUTES: (usize, usize) = (2, 5);
 /// Timeout for the cluster to reach the desired state after a round.
 const RECOVERY_TIMEOUT: Duration = Duration::from_mins(3);
 /// How often the simulated user checks the status of a recovering cluster.
@@ -62,12 +62,12 @@ const READ_BACK_TIMEOUT: Duration = Duration::from_secs(30);
 /// replacements.
 const MEMORY_LIMIT: &str = "128Mi";
 /// The values that nodes are filled with.
-const VALUES: Values = Values::Strings(4000);
+const FILL_VALUES: Values = Values::Strings(4000);
 /// The number of hash tags in the fill data. Using so few makes the load uneven, which exercises
 /// balancing.
-const TAGS: usize = 60;
+const FILL_TAG_COUNT: usize = 60;
 /// The initial cluster sizes for full-node runs. The total time is split among them.
-const SHAPES: [Size; 4] = [
+const INITIAL_SIZES: [Size; 4] = [
     Size::INITIAL,
     Size { shards: 2, replicas: 0 },
     Size { shards: 1, replicas: 1 },
@@ -76,8 +76,8 @@ const SHAPES: [Size; 4] = [
 
 async fn run_with_context_seed(context: &TestContext) -> Result<()> {
     let seed = context.seed()?;
-    let minutes = u64::try_from(context.times(MINUTES.0, MINUTES.1))?;
-    run_shapes(context, ChaosOptions { seed, minutes, round: None, shape: None, is_full: false }).await
+    let minutes = u64::try_from(context.times(SUITE_MINUTES.0, SUITE_MINUTES.1))?;
+    run_each_size(context, ChaosOptions { seed, minutes, round: None, shape: None, is_full: false }).await
 }
 
 /// The parameters of a run.
@@ -116,14 +116,14 @@ impl ChaosOptions {
         if self.shape.is_some() || !self.is_full {
             return vec![self];
         }
-        let minutes = self.minutes.div_ceil(SHAPES.len() as u64);
+        let minutes = self.minutes.div_ceil(INITIAL_SIZES.len() as u64);
         let run = |(shape, offset)| Self {
             shape: Some(shape),
             minutes,
             seed: self.seed.wrapping_add(offset),
             ..self
         };
-        SHAPES.into_iter().zip(0..).map(run).collect()
+        INITIAL_SIZES.into_iter().zip(0..).map(run).collect()
     }
 
     fn rounds(self, workers: usize) -> Box<dyn Iterator<Item = Round>> {
@@ -151,7 +151,7 @@ impl fmt::Display for ChaosOptions {
 pub async fn run_chaos(name: &str, options: ChaosOptions, progress: &Progress) -> Result<Count> {
     let context = prepare_sandbox(name, progress).await?;
     context.begin(SCENARIO.name());
-    let result = run_shapes(&context, options).await;
+    let result = run_each_size(&context, options).await;
     if result.is_err() {
         progress.line(context.diagnostics());
     }
@@ -160,7 +160,7 @@ pub async fn run_chaos(name: &str, options: ChaosOptions, progress: &Progress) -
 }
 
 /// Runs one cluster after another. None of their Pods may be `OOMKilled`.
-async fn run_shapes(context: &TestContext, options: ChaosOptions) -> Result<()> {
+async fn run_each_size(context: &TestContext, options: ChaosOptions) -> Result<()> {
     for run in options.runs() {
         let namespace = context.namespace().await?;
         let mut memory = MemoryWatch::new(context, &namespace);
@@ -189,7 +189,7 @@ async fn run_rounds(context: &TestContext, namespace: &str, options: ChaosOption
         checker.mark(&round.to_string());
         let recovery = async {
             injector.run_round(&round).await?;
-            settle(context, &cluster, &checker, &round).await
+            wait_for_recovery(context, &cluster, &checker, &round).await
         };
         let took = recovery.await.with_context(|| format!("{options}: {round}"))?;
         context.say(format_args!(
@@ -241,7 +241,7 @@ async fn initial_spec(
 
 /// Fills all nodes, and starts a client that keeps them full even after a scale-out.
 async fn fill_and_overwrite(cluster: &Cluster) -> Result<Overwrites> {
-    let mut data = BulkData::of(VALUES).in_tags(TAGS).with_ttl(true).fill(cluster, Level::Full).await?;
+    let mut data = BulkData::of(FILL_VALUES).in_tags(FILL_TAG_COUNT).with_ttl(true).fill(cluster, Level::Full).await?;
     // Write twice as many keys as currently fit, so that new shards fill up too.
     data.count *= 2;
     Overwrites::start(cluster, &data).await
@@ -258,7 +258,7 @@ async fn start_writes(cluster: &Cluster, mix: Mix) -> Result<WriteCheckerHandle>
 }
 
 /// Waits until both the nodes and Kubernetes report the desired state.
-async fn settle(
+async fn wait_for_recovery(
     context: &TestContext,
     cluster: &Cluster,
     checker: &WriteCheckerHandle,

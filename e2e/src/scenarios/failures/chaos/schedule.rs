@@ -150,7 +150,7 @@ pub(crate) struct Schedule {
     workers: usize,
     mix: Mix,
     /// Whether the faults generated so far leave `spec.balance` set.
-    is_balanced: bool,
+    has_balance_spec: bool,
 }
 
 impl Schedule {
@@ -162,7 +162,7 @@ impl Schedule {
             size,
             workers: workers.max(1),
             mix,
-            is_balanced: false,
+            has_balance_spec: false,
         }
     }
 
@@ -196,8 +196,8 @@ impl Schedule {
             9 => Work::PauseCluster(self.random_duration(5, 20)),
             10 => Work::Quota(self.random_duration(5, 20)),
             11 | 12 => {
-                self.is_balanced = !self.is_balanced;
-                Work::Balance(self.is_balanced)
+                self.has_balance_spec = !self.has_balance_spec;
+                Work::Balance(self.has_balance_spec)
             }
             13 => {
                 // Keep at least two shards if the run includes failures, because an election needs

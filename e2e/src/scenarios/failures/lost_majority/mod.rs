@@ -70,6 +70,7 @@ async fn run(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
+/// Creates one cluster per shape (size and write safety), loses a worker as `round` describes, and checks each.
 async fn check_round(context: &TestContext, round: Round, shapes: &[Shape]) -> Result<()> {
     let outcomes = round.run(context, shapes).await.with_context(|| round.to_string())?;
     for Outcome { shape, gap, findings, .. } in &outcomes {
@@ -81,6 +82,7 @@ async fn check_round(context: &TestContext, round: Round, shapes: &[Shape]) -> R
     Ok(())
 }
 
+/// Checks one cluster's write gap, split-brain time and lost writes, and that the status reports a known loss.
 fn check_outcome(context: &TestContext, round: Round, outcome: &Outcome) -> Result<()> {
     let Outcome { shape, gap, findings, reported } = outcome;
     let max_gap = match (round.with_leader, shape.is_safe) {

@@ -84,7 +84,9 @@ fn check_monitoring(helm: &Helm) -> Result<()> {
     Ok(())
 }
 
-/// A case from `value_cases.yaml`, which documents the fields.
+/// A case from `value_cases.yaml`. With the Helm values in `set` and `json`, the chart must render `count`
+/// objects (default 1) of this `kind` whose value at the JSON pointer `at` equals or contains `has`, or ends
+/// with `ends`.
 #[derive(Debug, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Case {

@@ -9,7 +9,7 @@ use crate::scenarios::installation::helm::{CLUSTER_CHART, Helm};
 /// Name of the release.
 const RELEASE: &str = "scaled";
 /// The cluster's resource name for kubectl.
-const OBJECT: &str = "vkc/shop";
+const CLUSTER_RESOURCE: &str = "vkc/shop";
 /// The values passed to every upgrade.
 const VALUES: [&str; 2] = [
     r"--set=name=shop,annotations.helm\.sh/resource-policy=keep",
@@ -25,10 +25,10 @@ pub(super) fn check_cluster_release(helm: &Helm, sandbox: &Sandbox, namespace: &
     let upgrade =
         [&["upgrade", "--install", RELEASE, CLUSTER_CHART, "--namespace", namespace][..], &VALUES].concat();
     let upgrade_with = |values| [&upgrade[..], &["--set", values]].concat();
-    let scale = |shards| sandbox.kubectl(["scale", OBJECT, "-n", namespace, "--replicas", shards]);
+    let scale = |shards| sandbox.kubectl(["scale", CLUSTER_RESOURCE, "-n", namespace, "--replicas", shards]);
     let ensure_size = |expected: &str| {
         let size = "-ojsonpath={.spec.shards} shards, {.spec.replicas} replicas";
-        let size = sandbox.kubectl(["get", OBJECT, "-n", namespace, size])?;
+        let size = sandbox.kubectl(["get", CLUSTER_RESOURCE, "-n", namespace, size])?;
         ensure!(size.trim() == expected, "the cluster has {size} instead of {expected}");
         Ok(())
     };
@@ -42,7 +42,7 @@ pub(super) fn check_cluster_release(helm: &Helm, sandbox: &Sandbox, namespace: &
     helm.run(&upgrade_with("spec.shards=null"))?;
     helm.run(&["uninstall", RELEASE, "--namespace", namespace])?;
     ensure_size("6 shards, 1 replicas")?;
-    sandbox.kubectl(["delete", OBJECT, "-n", namespace]).map(drop)
+    sandbox.kubectl(["delete", CLUSTER_RESOURCE, "-n", namespace]).map(drop)
 }
 
 /// Checks that the API server accepts both presets, that values override them, and that a protected cluster does not
@@ -65,13 +65,13 @@ pub(super) fn check_presets(helm: &Helm, sandbox: &Sandbox, namespace: &str) -> 
     let unprotected = format!("{store},spec.deletionProtection=false");
     helm.expect_failure(&upgrade("preset=store"), "Set spec.backup.storage")?;
     helm.run(&upgrade("preset=cache,spec.users[0].name=reader"))?;
-    let users = sandbox.kubectl(["get", OBJECT, "-n", namespace, "-ojsonpath={.spec.users[*].name}"])?;
+    let users = sandbox.kubectl(["get", CLUSTER_RESOURCE, "-n", namespace, "-ojsonpath={.spec.users[*].name}"])?;
     ensure!(users.trim() == "reader app admin default", "the users are {users}");
     for (values, is_kept) in [(store, true), (&unprotected, false)] {
         helm.run(&upgrade(values))?;
         helm.run(&["uninstall", "shop", "--namespace", namespace])?;
         ensure!(
-            sandbox.kubectl(["get", OBJECT, "-n", namespace]).is_ok() == is_kept,
+            sandbox.kubectl(["get", CLUSTER_RESOURCE, "-n", namespace]).is_ok() == is_kept,
             "the uninstall wrongly kept or deleted the cluster with {values}"
         );
     }

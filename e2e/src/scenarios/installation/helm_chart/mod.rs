@@ -40,7 +40,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 /// Name of the operator's release.
 const RELEASE: &str = "valkey-cluster-operator";
 /// A JSON pointer to a schema field that the first release's CRD lacks.
-const LATER_FIELD: &str = "/properties/status/properties/functions";
+const NEW_CRD_FIELD: &str = "/properties/status/properties/functions";
 /// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(2);
 /// Timeout for reading a file from the Git history.
@@ -148,7 +148,7 @@ async fn install_under_another_name(context: &TestContext, helm: &Helm, chart: &
     helm.expect_failure(&install, "invalid ownership metadata")?;
     helm.run(&helm.with_force(&[&install[..], &["--take-ownership"]].concat()))?;
     operator_install::scale_operator(&context.client, 2).await?;
-    ensure!(has_later_field(context).await?, "the second installation has kept the earlier CRD");
+    ensure!(has_current_crd(context).await?, "the second installation has kept the earlier CRD");
     Ok(())
 }
 
@@ -170,24 +170,24 @@ async fn cluster(context: &TestContext, helm: &Helm) -> Result<Cluster> {
     Ok(cluster)
 }
 
-/// Installs the chart at the path `earlier` over an `install.yaml` installation, upgrades to the current chart,
+/// Installs the chart at `earlier_chart_path` over an `install.yaml` installation, upgrades to the current chart,
 /// and rolls back.
 async fn upgrade_and_roll_back(
     context: &TestContext,
     sandbox: &Sandbox,
     helm: &Helm,
-    earlier: &str,
+    earlier_chart_path: &str,
 ) -> Result<()> {
     let run =
         |arguments: &[&str]| helm.run(&helm.with_force(&[arguments, &["--namespace", NAMESPACE]].concat()));
-    run(&["install", RELEASE, earlier, "--take-ownership", "--wait"]).context("over install.yaml")?;
+    run(&["install", RELEASE, earlier_chart_path, "--take-ownership", "--wait"]).context("over install.yaml")?;
     operator_install::scale_operator(&context.client, 2).await?;
-    let had_later_field = has_later_field(context).await?;
-    ensure!(had_later_field == (earlier == OPERATOR_CHART), "the earlier CRD was not installed");
+    let had_current_crd = has_current_crd(context).await?;
+    ensure!(had_current_crd == (earlier_chart_path == OPERATOR_CHART), "the earlier CRD was not installed");
     run(&["upgrade", RELEASE, OPERATOR_CHART, "--wait"])?;
-    ensure!(has_later_field(context).await?, "the upgrade has not changed the CRD");
+    ensure!(has_current_crd(context).await?, "the upgrade has not changed the CRD");
     run(&["rollback", RELEASE, "1", "--wait"])?;
-    ensure!(has_later_field(context).await? == had_later_field, "the rollback has not changed the CRD");
+    ensure!(has_current_crd(context).await? == had_current_crd, "the rollback has not changed the CRD");
     let release = sandbox.kubectl(["get", "deployment", DEPLOYMENT, "-n", NAMESPACE, "-o", "yaml"])?;
     ensure!(release.contains("managed-by: Helm"), "the Deployment does not belong to Helm");
     Ok(())
@@ -218,12 +218,12 @@ async fn uninstall(context: &TestContext, helm: &Helm) -> Result<()> {
     Ok(())
 }
 
-/// Whether the installed CRD is the current version, which has [`LATER_FIELD`].
-async fn has_later_field(context: &TestContext) -> Result<bool> {
+/// Whether the installed CRD is the current version, which has [`NEW_CRD_FIELD`].
+async fn has_current_crd(context: &TestContext) -> Result<bool> {
     let crds: Api<CustomResourceDefinition> = Api::all(context.client.clone());
     let crd = serde_json::to_value(crds.get(ValkeyCluster::crd_name()).await?)?;
     let schema = crd.pointer("/spec/versions/0/schema/openAPIV3Schema").context("the CRD has no schema")?;
-    Ok(schema.pointer(LATER_FIELD).is_some())
+    Ok(schema.pointer(NEW_CRD_FIELD).is_some())
 }
 
 /// Checks that the cluster is Ready and fully replicated, with the same Pods as before.

@@ -11,7 +11,7 @@ use valkey_cluster_operator::resources::needs::Needs;
 use valkey_cluster_operator::resources::{PodIds, labels};
 
 /// The marker, which stands for a resource that belongs to another team.
-const FOREIGN: &str = "foreign";
+const FOREIGN_MARKER: &str = "foreign";
 
 /// The fields of the generated objects in which no value can give access to another team's resources, as
 /// JSON pointer fragments without array indices.
@@ -76,7 +76,7 @@ pub(super) fn with_foreign_values(spec: &Value) -> Vec<(String, Value)> {
         if parent.ends_with("labels") || parent.to_lowercase().ends_with("annotations") {
             let mut changed = spec.clone();
             if let Some(Value::Object(map)) = changed.pointer_mut(parent) {
-                map.insert(FOREIGN.to_owned(), json!(FOREIGN));
+                map.insert(FOREIGN_MARKER.to_owned(), json!(FOREIGN_MARKER));
             }
             variants.push((parent.to_owned(), changed));
         }
@@ -87,10 +87,10 @@ pub(super) fn with_foreign_values(spec: &Value) -> Vec<(String, Value)> {
 /// Returns a foreign value in the same format as `text`, so that it passes API validation.
 fn foreign_like(text: &str) -> String {
     match text {
-        url if url.contains("://") => format!("https://{FOREIGN}.example"),
-        path if path.starts_with('/') => format!("/{FOREIGN}"),
-        address if address.ends_with(":6379") => format!("{FOREIGN}.example:6379"),
-        _ => FOREIGN.to_owned(),
+        url if url.contains("://") => format!("https://{FOREIGN_MARKER}.example"),
+        path if path.starts_with('/') => format!("/{FOREIGN_MARKER}"),
+        address if address.ends_with(":6379") => format!("{FOREIGN_MARKER}.example:6379"),
+        _ => FOREIGN_MARKER.to_owned(),
     }
 }
 
@@ -114,7 +114,7 @@ pub(super) fn unsafe_paths_reached(admitted: &DynamicObject) -> Result<BTreeSet<
     for (pointer, value) in leaves(&json!(objects)) {
         let segments: Vec<&str> = pointer.split('/').filter(|step| step.parse::<usize>().is_err()).collect();
         let path = segments.join("/").replace("/initContainers/", "/containers/");
-        if value.as_str().is_some_and(|text| text.contains(FOREIGN))
+        if value.as_str().is_some_and(|text| text.contains(FOREIGN_MARKER))
             && !HARMLESS_PATHS.iter().any(|part| path.contains(part))
         {
             reached.insert(path);

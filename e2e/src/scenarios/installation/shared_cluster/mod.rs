@@ -34,7 +34,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 /// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(1);
 /// The name of the restricted user, who exists only in a `RoleBinding`.
-const AUTHOR: &str = "author";
+const USER_NAME: &str = "author";
 /// The name of the policy and of its binding, for an operator in the namespace `shared`.
 const POLICY: &str = "valkey-shared-cluster.shared";
 /// Chart values that permit the specs from `testkit::every_field`.
@@ -58,8 +58,8 @@ async fn check_policy(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
     let (restricted, unlabelled) = (context.namespace().await?, context.namespace().await?);
     context.kubectl(&["label", "namespace", &unlabelled, "pod-security.kubernetes.io/enforce-"]).await?;
     let (author, unlabelled_author) = (
-        Author::new(context, sandbox, &restricted).await?,
-        Author::new(context, sandbox, &unlabelled).await?,
+        RestrictedUser::new(context, sandbox, &restricted).await?,
+        RestrictedUser::new(context, sandbox, &unlabelled).await?,
     );
     let preexisting_spec = json!({ "shards": 1, "paused": true, "imagePullSecrets": [{ "name": "registry" }],
         "podMetadata": { "labels": { "app": "mine" } },
@@ -115,7 +115,7 @@ async fn check_policy(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
 
 /// Checks the chart's defaults: an ordinary cluster is admitted, and every kind of extra permission is
 /// rejected.
-async fn check_defaults(author: &Author, unlabelled_author: &Author) -> Result<()> {
+async fn check_defaults(author: &RestrictedUser, unlabelled_author: &RestrictedUser) -> Result<()> {
     let ordinary = json!({ "shards": 3, "replicas": 1, "exporter": { "enabled": true },
         "users": [{ "name": "default", "enabled": false }, { "name": "app", "passwordSecret": { "name": "valkey-users" } }],
         "backup": { "storage": { "s3": { "bucket": "backups", "secretName": "valkey-bucket" } } } });
@@ -135,7 +135,7 @@ async fn check_defaults(author: &Author, unlabelled_author: &Author) -> Result<(
 
 /// Checks that a cluster that predates the policy can still be updated, but cannot gain new
 /// permissions.
-async fn check_preexisting_cluster(author: &Author) -> Result<()> {
+async fn check_preexisting_cluster(author: &RestrictedUser) -> Result<()> {
     let change = async |spec: Value| {
         author
             .clusters
@@ -158,7 +158,7 @@ async fn check_preexisting_cluster(author: &Author) -> Result<()> {
 
 /// Puts a foreign value into each spec field in turn, and checks that it is rejected or reaches only harmless
 /// fields.
-async fn every_field(context: &TestContext, author: &Author) -> Result<()> {
+async fn every_field(context: &TestContext, author: &RestrictedUser) -> Result<()> {
     let (mut tried, mut refused) = (0, 0);
     for spec in permitted_specs() {
         author.try_to_create(&spec).await?.map_err(anyhow::Error::msg).with_context(|| format!("{spec}"))?;
@@ -196,16 +196,16 @@ async fn pod_security_refuses_privileges(context: &TestContext, namespace: &str)
 }
 
 /// A client that acts as the restricted user in one namespace.
-struct Author {
+struct RestrictedUser {
     clusters: Api<DynamicObject>,
 }
 
-impl Author {
+impl RestrictedUser {
     async fn new(context: &TestContext, sandbox: &Sandbox, namespace: &str) -> Result<Self> {
         let role = [
             "create",
             "role",
-            AUTHOR,
+            USER_NAME,
             "--verb=create,patch",
             "--resource=valkeyclusters.valkey.io",
             "-n",
@@ -213,14 +213,14 @@ impl Author {
         ];
         context.kubectl(&role).await?;
         context
-            .kubectl(&["create", "rolebinding", AUTHOR, "--role", AUTHOR, "--user", AUTHOR, "-n", namespace])
+            .kubectl(&["create", "rolebinding", USER_NAME, "--role", USER_NAME, "--user", USER_NAME, "-n", namespace])
             .await?;
         let mut config = Config::from_custom_kubeconfig(
             Kubeconfig::read_from(sandbox.kubeconfig())?,
             &KubeConfigOptions::default(),
         )
         .await?;
-        config.auth_info.impersonate = Some(AUTHOR.to_owned());
+        config.auth_info.impersonate = Some(USER_NAME.to_owned());
         let kind = ApiResource::erase::<ValkeyCluster>(&());
         let author = Self { clusters: Api::namespaced_with(Client::try_from(config)?, namespace, &kind) };
         let smallest = json!({ "shards": 1 });

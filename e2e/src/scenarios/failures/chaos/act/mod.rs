@@ -122,7 +122,7 @@ impl<'a> FaultInjector<'a> {
     async fn sleep_and_repair(&self, time: Duration, state: &mut RoundState) -> Result<()> {
         let end = Instant::now() + time;
         loop {
-            while let Some(index) = state.due() {
+            while let Some(index) = state.next_due_fault() {
                 match state.active_faults.remove(index).remedy {
                     Remedy::Machine(remedy) | Remedy::Api(remedy) => remedy.repair()?,
                     Remedy::Cordon(worker) => drop(self.context.kubectl(&["uncordon", &worker]).await?),
@@ -134,7 +134,7 @@ impl<'a> FaultInjector<'a> {
             if Instant::now() >= end {
                 return Ok(());
             }
-            let next = state.repairable().map(|active| active.until).min().unwrap_or(end).min(end);
+            let next = state.repairable_faults().map(|active| active.until).min().unwrap_or(end).min(end);
             tokio::time::sleep(next.saturating_duration_since(Instant::now())).await;
         }
     }
@@ -319,13 +319,13 @@ impl RoundState {
     }
 
     /// Returns the faults that can be repaired now.
-    fn repairable(&self) -> impl Iterator<Item = &ActiveFault> {
+    fn repairable_faults(&self) -> impl Iterator<Item = &ActiveFault> {
         let api_down = self.is_api_down();
         self.active_faults.iter().filter(move |active| !api_down || matches!(active.remedy, Remedy::Api(_)))
     }
 
     /// Returns the index of a fault that is due for repair.
-    fn due(&self) -> Option<usize> {
+    fn next_due_fault(&self) -> Option<usize> {
         let (api_down, now) = (self.is_api_down(), Instant::now());
         self.active_faults
             .iter()
