@@ -1,5 +1,5 @@
-//! Cleans up after a deleted `ValkeyCluster`: releases the Pods waiting in their preStop hooks, then
-//! deletes the operator's password Secret.
+//! Cleans up after a deleted `ValkeyCluster`: releases its Pods, then deletes the operator's password Secret. A
+//! terminating Pod waits in its preStop hook until the operator releases it by setting a marker on its node.
 //!
 //! The Secret has no owner reference, because garbage collection would delete it while the operator
 //! still needs the passwords to release Pods. It is kept until no Pod with this `ValkeyCluster`'s UID

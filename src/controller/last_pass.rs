@@ -1,6 +1,8 @@
-//! The final reconciliation before the process exits. It resets tripped fences, which make a primary
-//! reject writes unless it can reach its replicas. There may be no other operator to reset them before
-//! a replica fails.
+//! The final reconciliation before the process exits. It only handles fences.
+//!
+//! A fence protects a primary against split brain. While it is armed, the operator must keep renewing it, or it
+//! trips. The primary then rejects writes unless it can reach its replicas, until the fence is reset. After
+//! this process exits, there may be no other operator to reset it before a replica fails.
 
 use std::time::Duration;
 

@@ -14,7 +14,7 @@ use crate::resources::labels::operator_selector;
 use crate::state::context::Ctx;
 
 /// Interval between checks.
-const INTERVAL: Duration = Duration::from_secs(15);
+const CHECK_INTERVAL: Duration = Duration::from_secs(15);
 /// Maximum backoff while checks fail or the standby keeps landing on the leader's worker.
 const MAX_BACKOFF: Duration = Duration::from_hours(1);
 
@@ -23,7 +23,7 @@ const MAX_BACKOFF: Duration = Duration::from_hours(1);
 pub async fn keep_apart(ctx: &Ctx) {
     let mut attempts = 0;
     loop {
-        tokio::time::sleep(doubled_delay(INTERVAL, attempts, MAX_BACKOFF)).await;
+        tokio::time::sleep(doubled_delay(CHECK_INTERVAL, attempts, MAX_BACKOFF)).await;
         if !ctx.leadership.holds_lease() {
             continue;
         }

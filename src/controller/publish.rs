@@ -34,6 +34,8 @@ pub(super) async fn publish(
         publish_result(ctx, cr, result);
     }
     let (namespace, name) = (cr.namespace().unwrap_or_default(), cr.name_any());
+    // A fence (split-brain protection) trips when its primary loses contact with the operator. The primary then
+    // rejects writes unless it can reach its replicas.
     let tripped_fences = report.gauges.tripped_fences;
     ctx.metrics.set_tripped_fences(
         &namespace,

@@ -29,11 +29,11 @@ const AFTER_STEP: Duration = Duration::from_millis(20);
 const FIRST_POLL: Duration = Duration::from_millis(40);
 
 /// Delay after steps that failed, were skipped, or need no follow-up.
-const AFTER_ATTEMPT: Duration = Duration::from_millis(500);
+const SHORT_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Delay while a standby (an operator without the Lease) waits to see whether the leader fails over a dead
 /// primary.
-const DURING_HEAD_START: Duration = Duration::from_millis(50);
+const WHILE_LEADER_MAY_FAIL_OVER: Duration = Duration::from_millis(50);
 
 /// Maximum delay while primaries have different function libraries. Only polling reveals when a client
 /// has finished updating a library on all of them.
@@ -53,9 +53,9 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_secs(2);
 const PASSES_PER_DOUBLING: u32 = 50;
 
 /// Bounds for a settled cluster's base delay, in milliseconds. Jitter can double the delay.
-const SETTLED_MS: RangeInclusive<u64> = 20_000..=40_000;
+const SETTLED_DELAY_MS: RangeInclusive<u64> = 20_000..=40_000;
 
-/// Base delay per managed cluster, in milliseconds; the total is clamped to [`SETTLED_MS`]. Periodic
+/// Base delay per managed cluster, in milliseconds; the total is clamped to [`SETTLED_DELAY_MS`]. Periodic
 /// passes therefore use no more CPU for 200 clusters than for 100.
 const SETTLED_MS_PER_CLUSTER: u64 = 200;
 
@@ -69,7 +69,7 @@ pub(super) fn requeue_delay(
     cluster_count: usize,
 ) -> Duration {
     if plan.is_left_to_leader {
-        return DURING_HEAD_START;
+        return WHILE_LEADER_MAY_FAIL_OVER;
     }
     let mut delay = delay_for_plan(snapshot, plan, results, memory.published.repeats, cluster_count);
     if memory.history.observations.losses.found != snapshot.history.losses.found {
@@ -110,19 +110,20 @@ pub(super) fn requeue_delay(
     if snapshot.desired.failover.is_safe {
         delay = delay.min(MAX_POLL_INTERVAL);
     }
-    // A fence protects a primary against split brain, and trips unless the operator keeps renewing it.
-    // Without the Lease, renewing or resetting one requires a recent observation, so keep polling.
+    // A fence protects a primary against split brain: unless the operator keeps renewing it, it trips, and the
+    // primary rejects writes while it cannot reach its replicas. Without the Lease, renewing or resetting one
+    // requires a recent observation, so keep polling.
     let is_renewing = plan.fences.values().any(|order| matches!(order, FenceOrder::Arm(_)));
     if !may_renew_fences(snapshot) && (is_renewing || has_tripped_fence(snapshot)) {
         delay = delay.min(MAX_POLL_INTERVAL);
     }
     // With safe failover, a primary may be cut off from a majority of the slot owners.
     if !memory.history.observations.contested_since.is_empty() {
-        delay = delay.min(AFTER_ATTEMPT);
+        delay = delay.min(SHORT_RETRY_DELAY);
     }
     // An address probe has no verdict yet, or a Service was just rerouted and clients may be stuck.
     if snapshot.history.clients.probes.are_pending() || is_watching_clients(snapshot) {
-        delay = delay.min(AFTER_ATTEMPT);
+        delay = delay.min(SHORT_RETRY_DELAY);
     }
     if let Some(settings) = snapshot.desired.balance {
         delay = delay.min(Duration::from_millis(settings.sample_interval_ms().unsigned_abs()));
@@ -154,7 +155,7 @@ fn delay_for_plan(
     } else if let Some(interval) = soonest_poll {
         doubled_delay(interval, repeats / PASSES_PER_DOUBLING, MAX_POLL_INTERVAL)
     } else if !results.is_empty() {
-        AFTER_ATTEMPT
+        SHORT_RETRY_DELAY
     } else if plan.blocked.iter().any(may_clear_by_itself) {
         MAX_POLL_INTERVAL
     } else {
@@ -219,7 +220,7 @@ fn is_forming_and_responsive(snapshot: &Snapshot) -> bool {
 /// spread the load.
 fn settled_delay(snapshot: &Snapshot, cluster_count: usize) -> Duration {
     let base_ms =
-        (cluster_count as u64 * SETTLED_MS_PER_CLUSTER).clamp(*SETTLED_MS.start(), *SETTLED_MS.end());
+        (cluster_count as u64 * SETTLED_MS_PER_CLUSTER).clamp(*SETTLED_DELAY_MS.start(), *SETTLED_DELAY_MS.end());
     let mut hasher = DefaultHasher::new();
     (&snapshot.desired.key.uid, snapshot.now.0).hash(&mut hasher);
     Duration::from_millis(base_ms + hasher.finish() % base_ms)

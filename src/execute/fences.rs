@@ -1,6 +1,8 @@
-//! Forwards a plan's fence instructions to the tasks that renew the fences. A fence protects against split
-//! brain: it trips unless the operator keeps renewing it, and the primary then rejects writes unless it
-//! can reach its replicas.
+//! Forwards a plan's fence instructions to the tasks that renew the fences.
+//!
+//! A fence protects a primary against split brain. While it is armed, the operator must keep renewing it, or it
+//! trips: the primary then rejects writes unless it can reach its replicas. Disarming removes a fence without
+//! tripping it.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -31,6 +31,7 @@ pub async fn execute(
     plan: &Plan,
     memory: &mut ClusterMemory,
 ) -> Vec<StepResult> {
+    // Tell the background tasks which fences (split-brain protection on primaries) to keep renewing.
     fences::update_fences(ctx, snapshot, plan, memory);
     // Close the pooled migration connections once no key-by-key migration needs them.
     if !plan.steps.iter().any(|p| p.step.kind() == StepKind::MigrateSlotsByKey) {
@@ -70,12 +71,15 @@ fn valkey_executor(ctx: &Ctx, snapshot: &Snapshot, memory: &ClusterMemory) -> Op
     Some(executor.with_pod_addresses(snapshot.pod_addresses()))
 }
 
+/// The state that the steps of one plan share.
 struct Executor<'a> {
     ctx: &'a Ctx,
     snapshot: &'a Snapshot,
+    /// Stops waiting for the API server when that could delay a failover.
     api_wait: ApiWait<'a>,
     /// Behind a mutex, because concurrent lanes share it.
     memory: Mutex<&'a mut ClusterMemory>,
+    /// Runs the steps on Valkey nodes. `None` until the passwords and certificates are known.
     nodes: Option<ValkeyExecutor>,
     /// Whether the `ValkeyCluster` exists. Read once per pass, and only if the pass creates an
     /// object.

@@ -24,7 +24,7 @@ const WITHDRAWAL_TIMEOUT: Duration = Duration::from_millis(1200);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Executor<'_> {
-    /// Disconnects the clients of the primary `from`, provided that `on` can take over.
+    /// Disconnects the clients of the primary `from`, provided that the replica `on` can take over.
     pub(super) async fn lock_out_clients(
         &self,
         nodes: &ValkeyExecutor,

@@ -34,7 +34,7 @@ const DEDUP_WINDOW: SignedDuration = SignedDuration::from_mins(6);
 /// message per member.
 const MAX_DISTINCT_EVENTS: usize = 50;
 
-/// Maximum number of concurrent event writes.
+/// Number of lanes, each of which writes one event at a time.
 const LANES: u64 = 8;
 /// Queue length at which new events are dropped. The limit for warnings is twice as high. For scale,
 /// creating a small cluster produces about ten events.

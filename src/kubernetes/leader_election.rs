@@ -58,7 +58,7 @@ impl LeaseSettings {
 /// change. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Leadership {
-    validity: watch::Receiver<Validity>,
+    validity: watch::Receiver<LeaseValidity>,
     contact: Arc<ApiContact>,
 }
 
@@ -77,7 +77,7 @@ const MIN_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Whether, and for how long, this process holds the Lease.
 #[derive(Clone, Copy, Debug)]
-enum Validity {
+enum LeaseValidity {
     /// Not acquired yet, or no longer held after a release or another process's takeover.
     Standby,
     /// Held until this deadline, unless renewed.
@@ -90,7 +90,7 @@ impl Leadership {
     /// Returns a handle that is always the leader, for development and tests.
     pub fn always() -> Self {
         // The sender can be dropped: a receiver keeps the last value.
-        Self { validity: watch::channel(Validity::Always).1, contact: Arc::default() }
+        Self { validity: watch::channel(LeaseValidity::Always).1, contact: Arc::default() }
     }
 
     /// Returns whether this process may start a change now.
@@ -101,17 +101,17 @@ impl Leadership {
     /// Returns the current role of this process.
     pub fn state(&self) -> LeadershipState {
         match *self.validity.borrow() {
-            Validity::Standby => LeadershipState::Standby,
-            Validity::Until(deadline) if Instant::now() < deadline => LeadershipState::Leader,
-            Validity::Until(_) => LeadershipState::LeaseExpired,
-            Validity::Always => LeadershipState::Leader,
+            LeaseValidity::Standby => LeadershipState::Standby,
+            LeaseValidity::Until(deadline) if Instant::now() < deadline => LeadershipState::Leader,
+            LeaseValidity::Until(_) => LeadershipState::LeaseExpired,
+            LeaseValidity::Always => LeadershipState::Leader,
         }
     }
 
     /// Returns the time since the start of the last attempt that reached the API server. Returns zero
     /// if leader election is disabled, because there is no competing operator.
     pub fn api_silence(&self) -> Duration {
-        if matches!(*self.validity.borrow(), Validity::Always) {
+        if matches!(*self.validity.borrow(), LeaseValidity::Always) {
             return Duration::ZERO;
         }
         lock(&self.contact.last).map_or(Duration::MAX, |began| began.elapsed())
@@ -125,7 +125,7 @@ impl Leadership {
     /// Waits until the Lease is first acquired. Blocks for as long as another process holds it, so the
     /// caller must be able to cancel the wait.
     pub async fn acquired(&mut self) {
-        if self.validity.wait_for(|v| !matches!(v, Validity::Standby)).await.is_err() {
+        if self.validity.wait_for(|v| !matches!(v, LeaseValidity::Standby)).await.is_err() {
             // The election ended without acquiring the Lease. Another branch of the caller's `select!`
             // reports why.
             std::future::pending::<()>().await;
@@ -154,8 +154,10 @@ pub const UNAUTHORIZED_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Result of one attempt to acquire or renew the Lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Attempt {
+enum AttemptOutcome {
+    /// This process holds the Lease.
     Held,
+    /// The process with this identity holds the Lease.
     HeldBy(String),
     /// Another process has written the Lease between the read and the write.
     Raced,
@@ -166,7 +168,7 @@ pub struct Election {
     api: Api<Lease>,
     settings: LeaseSettings,
     metrics: Metrics,
-    validity: watch::Sender<Validity>,
+    validity: watch::Sender<LeaseValidity>,
     contact: Arc<ApiContact>,
     observed: ObservedLease,
 }
@@ -181,7 +183,7 @@ struct ObservedLease {
 impl Election {
     /// Creates a candidate, and the handle that shows whether it may act.
     pub fn new(api: Api<Lease>, settings: LeaseSettings, metrics: Metrics) -> (Self, Leadership) {
-        let (validity, receiver) = watch::channel(Validity::Standby);
+        let (validity, receiver) = watch::channel(LeaseValidity::Standby);
         let contact = Arc::<ApiContact>::default();
         let leadership = Leadership { validity: receiver, contact: Arc::clone(&contact) };
         (Self { api, settings, metrics, validity, contact, observed: ObservedLease::default() }, leadership)
@@ -203,11 +205,11 @@ impl Election {
                 return ElectionOutcome::Unauthorized;
             }
             match attempt {
-                Ok(Ok(Attempt::Held)) => self.record_renewal(began),
-                Ok(Ok(Attempt::HeldBy(holder))) => {
+                Ok(Ok(AttemptOutcome::Held)) => self.record_renewal(began),
+                Ok(Ok(AttemptOutcome::HeldBy(holder))) => {
                     if self.was_held() {
                         self.metrics.set_leader(false);
-                        self.validity.send_replace(Validity::Standby);
+                        self.validity.send_replace(LeaseValidity::Standby);
                         return ElectionOutcome::Lost { holder };
                     }
                     *lock(&self.contact.last) = Some(began);
@@ -216,7 +218,7 @@ impl Election {
                         logged_holder = Some(holder);
                     }
                 }
-                Ok(Ok(Attempt::Raced)) => {}
+                Ok(Ok(AttemptOutcome::Raced)) => {}
                 Ok(Err(error)) => self.record_failure(&error.to_string()),
                 Err(_) => self.record_failure("the API server did not respond in time"),
             }
@@ -235,7 +237,7 @@ impl Election {
     }
 
     fn was_held(&self) -> bool {
-        !matches!(*self.validity.borrow(), Validity::Standby)
+        !matches!(*self.validity.borrow(), LeaseValidity::Standby)
     }
 
     fn record_renewal(&self, began: Instant) {
@@ -244,14 +246,14 @@ impl Election {
         }
         *lock(&self.contact.last) = Some(began);
         // Measure from the start of the attempt, because the renewal cannot have happened earlier.
-        self.validity.send_replace(Validity::Until(began + self.settings.renew_deadline));
+        self.validity.send_replace(LeaseValidity::Until(began + self.settings.renew_deadline));
         self.metrics.set_leader(true);
     }
 
     fn record_failure(&self, error: &str) {
         let is_lease_valid = match *self.validity.borrow() {
-            Validity::Until(deadline) => Instant::now() < deadline,
-            Validity::Standby | Validity::Always => false,
+            LeaseValidity::Until(deadline) => Instant::now() < deadline,
+            LeaseValidity::Standby | LeaseValidity::Always => false,
         };
         self.metrics.set_leader(is_lease_valid);
         if is_lease_valid || !self.was_held() {
@@ -262,7 +264,7 @@ impl Election {
     }
 
     /// Tries to acquire or renew the Lease, with one read and at most one write.
-    async fn attempt(&mut self) -> kube::Result<Attempt> {
+    async fn attempt(&mut self) -> kube::Result<AttemptOutcome> {
         let Some(mut lease) = self.api.get_opt(&self.settings.name).await? else {
             return self.create().await;
         };
@@ -270,9 +272,9 @@ impl Election {
         self.observed.observe(&spec);
         let is_holder = spec.holder_identity.as_deref() == Some(self.settings.identity.as_str());
         if let Some(holder) = spec.holder_identity.as_ref().filter(|h| !is_holder && !h.is_empty())
-            && !self.observed.expired(&spec, self.settings.duration)
+            && !self.observed.has_expired(&spec, self.settings.duration)
         {
-            return Ok(Attempt::HeldBy(holder.clone()));
+            return Ok(AttemptOutcome::HeldBy(holder.clone()));
         }
         let now = MicroTime(jiff::Timestamp::now());
         if !is_holder {
@@ -287,16 +289,16 @@ impl Election {
         match self.api.replace(&self.settings.name, &PostParams::default(), &lease).await {
             Ok(written) => {
                 self.observed.observe(&written.spec.unwrap_or_default());
-                Ok(Attempt::Held)
+                Ok(AttemptOutcome::Held)
             }
             Err(kube::Error::Api(status)) if status.is_conflict() || status.is_not_found() => {
-                Ok(Attempt::Raced)
+                Ok(AttemptOutcome::Raced)
             }
             Err(error) => Err(error),
         }
     }
 
-    async fn create(&self) -> kube::Result<Attempt> {
+    async fn create(&self) -> kube::Result<AttemptOutcome> {
         let now = MicroTime(jiff::Timestamp::now());
         let lease = Lease {
             metadata: ObjectMeta { name: Some(self.settings.name.clone()), ..ObjectMeta::default() },
@@ -310,8 +312,8 @@ impl Election {
             }),
         };
         match self.api.create(&PostParams::default(), &lease).await {
-            Ok(_) => Ok(Attempt::Held),
-            Err(kube::Error::Api(s)) if s.is_already_exists() || s.is_conflict() => Ok(Attempt::Raced),
+            Ok(_) => Ok(AttemptOutcome::Held),
+            Err(kube::Error::Api(s)) if s.is_already_exists() || s.is_conflict() => Ok(AttemptOutcome::Raced),
             Err(error) => Err(error),
         }
     }
@@ -321,7 +323,7 @@ impl Election {
         if !self.was_held() {
             return;
         }
-        self.validity.send_replace(Validity::Standby);
+        self.validity.send_replace(LeaseValidity::Standby);
         self.metrics.set_leader(false);
         match timeout(self.settings.retry * 2, self.clear_holder()).await {
             Ok(Ok(())) => tracing::info!(lease = %self.settings.name, "released the lease"),
@@ -360,7 +362,7 @@ impl ObservedLease {
 
     /// Returns whether the Lease has been unchanged for its full duration, or for `default_duration` if
     /// it specifies none.
-    fn expired(&self, spec: &LeaseSpec, default_duration: Duration) -> bool {
+    fn has_expired(&self, spec: &LeaseSpec, default_duration: Duration) -> bool {
         let lease_seconds =
             spec.lease_duration_seconds.and_then(|s| u64::try_from(s).ok()).filter(|s| *s > 0);
         let duration = lease_seconds.map_or(default_duration, Duration::from_secs);

@@ -93,7 +93,7 @@ pub async fn ensure_transport(
     }
     if !matches!(memory.credentials.certificates.transport, NodeTransport::Tls(_)) {
         read_node_secret(ctx, desired, memory).await;
-        read_source(ctx, desired, now, memory).await;
+        read_spec_certificates(ctx, desired, now, memory).await;
         memory.credentials.certificates.update_transport(pods);
     }
     let tls_state = &mut memory.credentials.certificates;
@@ -117,7 +117,7 @@ pub async fn refresh_certificates(
     if cached_version.as_deref() != tls_state.version() || tls_state.read_error.is_some() {
         read_node_secret(ctx, desired, memory).await;
     }
-    read_source(ctx, desired, now, memory).await;
+    read_spec_certificates(ctx, desired, now, memory).await;
     memory.credentials.certificates.update_transport(pods);
 }
 
@@ -162,12 +162,12 @@ async fn read_node_secret(ctx: &Ctx, desired: &Desired, memory: &mut ClusterMemo
 }
 
 /// Reads the certificates that the spec references, which are the source of those published for the nodes.
-async fn read_source(ctx: &Ctx, desired: &Desired, now: Moment, memory: &mut ClusterMemory) {
+async fn read_spec_certificates(ctx: &Ctx, desired: &Desired, now: Moment, memory: &mut ClusterMemory) {
     let Some(name) = desired.template.tls.as_ref().and_then(|t| t.secret.clone()) else {
         memory.credentials.certificates.source = None;
         return;
     };
-    if let Err(error) = try_read_source(ctx, desired, name, now, memory).await {
+    if let Err(error) = try_read_spec_certificates(ctx, desired, name, now, memory).await {
         tracing::warn!(%error, "failed to read the certificates of the spec");
         let failure = failed_read(ctx, "a certificate in spec.networking.tls", error);
         memory
@@ -178,7 +178,7 @@ async fn read_source(ctx: &Ctx, desired: &Desired, now: Moment, memory: &mut Clu
     }
 }
 
-async fn try_read_source(
+async fn try_read_spec_certificates(
     ctx: &Ctx,
     desired: &Desired,
     name: String,

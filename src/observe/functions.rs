@@ -18,11 +18,11 @@ use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::{commands, functions};
 
 /// Minimum interval between reads, in milliseconds.
-const INTERVAL_MS: i64 = 1_000;
+const READ_INTERVAL_MS: i64 = 1_000;
 
 /// How long a mismatch must stay unchanged to count as permanent, in milliseconds. Brief mismatches are
 /// normal, because clients update one primary at a time.
-const SETTLED_MS: i64 = 5_000;
+const PERMANENT_MISMATCH_MS: i64 = 5_000;
 
 /// The ACL rule that the operator's user needs to list libraries. Nodes set up by an earlier release
 /// must be granted it first.
@@ -58,7 +58,7 @@ pub async fn observe_libraries(
         let line = n.users.as_ref().and_then(|users| users.get(OPERATOR_USER));
         line.is_some_and(|line| line.split(' ').any(|word| word == REQUIRED_PERMISSION))
     };
-    let is_too_soon = cache.read_at.is_some_and(|at| now.since(at) < INTERVAL_MS);
+    let is_too_soon = cache.read_at.is_some_and(|at| now.since(at) < READ_INTERVAL_MS);
     if is_too_soon || !owned_slots.is_all() || !owners.iter().all(|(_, n)| has_permission(n)) {
         return unchanged;
     }
@@ -93,7 +93,7 @@ pub async fn observe_libraries(
     }
     cache.read = by_node;
     let per_node = cache.read.iter().map(|(id, (_, cached))| (id.clone(), cached.clone())).collect();
-    let settled = now.since(cache.since) >= SETTLED_MS;
+    let settled = now.since(cache.since) >= PERMANENT_MISMATCH_MS;
     let functions = Functions { by_node: per_node, settled, ..unchanged };
     cache.is_repairable = functions.differing().any(|(_, newest)| newest != NewestLibrary::Unclear);
     functions

@@ -20,7 +20,7 @@ pub(super) async fn add_generated_secrets(
 ) {
     for (user, spec) in &desired.users {
         let Some(name) = spec.generated_secret() else { continue };
-        if !is_urgent && let Err(error) = refresh(ctx, &desired.key.namespace, name, credentials).await {
+        if !is_urgent && let Err(error) = refresh_cached_secret(ctx, &desired.key.namespace, name, credentials).await {
             secrets
                 .user_passwords
                 .insert(user.clone(), Err(format!("spec.users: the Secret {name} cannot be read: {error}")));
@@ -50,7 +50,7 @@ pub(super) async fn add_generated_secrets(
 
 /// Reads the Secret unless the watch shows that it is unchanged. Only a live read can confirm that it
 /// is missing.
-async fn refresh(
+async fn refresh_cached_secret(
     ctx: &Ctx,
     namespace: &str,
     name: &str,

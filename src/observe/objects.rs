@@ -17,11 +17,11 @@ use crate::resources::{self, disruption_budgets, labels, ownership};
 use crate::state::context::Ctx;
 
 /// An object kind that the operator manages for a cluster.
-trait Owned:
+trait ManagedObject:
     Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + Serialize + DeserializeOwned
 {
 }
-impl<K> Owned for K where
+impl<K> ManagedObject for K where
     K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
         + Clone
         + Debug
@@ -81,7 +81,7 @@ pub(super) async fn add_outdated_objects(ctx: &Ctx, snapshot: &mut Snapshot) {
 
 /// Compares one object. A cache miss falls back to the API server, because the caches only hold objects
 /// with the operator's label.
-async fn compare_object<K: Owned>(
+async fn compare_object<K: ManagedObject>(
     ctx: &Ctx,
     desired: &Desired,
     expected: &K,
@@ -111,7 +111,7 @@ async fn compare_object<K: Owned>(
 }
 
 /// Compares an optional object, which should not exist if `expected` is `None`.
-async fn compare_optional<K: Owned>(
+async fn compare_optional<K: ManagedObject>(
     ctx: &Ctx,
     desired: &Desired,
     expected: Option<K>,

@@ -49,6 +49,7 @@ pub(super) async fn explain_slow_starts(
     }
 }
 
+/// Returns the problem to report when no event explains the delay.
 fn slow_start() -> PodProblem {
     PodProblem { reason: "SlowStart".to_owned(), message: "it has not started after 10 s".to_owned() }
 }

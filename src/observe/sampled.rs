@@ -73,16 +73,16 @@ pub async fn observe_sampled(
     options.connection_pool.retain(&probes.iter().map(|p| p.addr).collect());
     let depth_for = |uid: &PodUid| {
         if first_round.needs_full_report.contains(uid) {
-            Depth::FullReport
+            QueryDepth::FullReport
         } else {
-            Depth::SummaryOnly { is_slot_owner: sampler.owns_slots(uid) }
+            QueryDepth::SummaryOnly { is_slot_owner: sampler.owns_slots(uid) }
         }
     };
     let replies = options.probe_all(probes.iter().map(|p| (p, depth_for(&p.uid))).collect()).await;
     let second_round = sampler
         .second_round(&first_round, &replies, context.shards, |uid| context.long_unreachable.contains(uid));
     let follow_up = probes.iter().filter(|p| second_round.needs_full_report.contains(&p.uid));
-    let follow_up = options.probe_all(follow_up.map(|p| (p, Depth::FullReport)).collect()).await;
+    let follow_up = options.probe_all(follow_up.map(|p| (p, QueryDepth::FullReport)).collect()).await;
     let mut reports = sampler.finish(second_round, replies, follow_up);
     node::share_equal_peer_lists(reports.values_mut());
     reports
@@ -90,7 +90,7 @@ pub async fn observe_sampled(
 
 /// How much to query from a node.
 #[derive(Clone, Copy)]
-enum Depth {
+enum QueryDepth {
     FullReport,
     /// A summary only. For a slot owner, it includes slots and memory usage.
     SummaryOnly {
@@ -99,7 +99,7 @@ enum Depth {
 }
 
 impl ProbeOptions<'_> {
-    async fn probe_all(&self, targets: Vec<(&Probe, Depth)>) -> BTreeMap<PodUid, ProbeResult> {
+    async fn probe_all(&self, targets: Vec<(&Probe, QueryDepth)>) -> BTreeMap<PodUid, ProbeResult> {
         let access = with_probe_timeouts(self.access, &self.probe_limits);
         let retry_access = with_retry_timeouts(&access, &self.probe_limits);
         let mut queries: Vec<BoxFuture<'_, ProbeResult>> = Vec::with_capacity(targets.len());
@@ -113,7 +113,7 @@ impl ProbeOptions<'_> {
         targets.iter().map(|(probe, _)| probe.uid.clone()).zip(replies).collect()
     }
 
-    async fn probe_with_retry(&self, addr: SocketAddr, access: &ConnectOptions, depth: Depth) -> ProbeResult {
+    async fn probe_with_retry(&self, addr: SocketAddr, access: &ConnectOptions, depth: QueryDepth) -> ProbeResult {
         let result = match self.query(addr, access, depth).await {
             // The pooled connection's server has exited. Reconnect in case another process is listening
             // at this address.
@@ -130,10 +130,10 @@ impl ProbeOptions<'_> {
         &self,
         addr: SocketAddr,
         access: &ConnectOptions,
-        depth: Depth,
+        depth: QueryDepth,
     ) -> Result<ProbeResult, ValkeyError> {
         let node = self.connection_pool.connector(self.connector).connect(addr, access).await?;
-        if let Depth::SummaryOnly { is_slot_owner } = depth {
+        if let QueryDepth::SummaryOnly { is_slot_owner } = depth {
             match read_summary(node.as_ref(), self.settings, is_slot_owner).await {
                 Ok(summary) => return Ok(ProbeResult::Summary(Box::new(summary))),
                 Err(why) if why.is_connection_error() => return Err(why),

@@ -51,6 +51,7 @@ pub(super) fn observe_transfers(ctx: &Ctx, key: &ClusterKey, memory: &mut Cluste
         }
         pod
     });
+    // Journal Pods alternate between two names (turns), so that a replacement can start beside the old Pod.
     let journals = JournalTurn::ALL.map(|turn| read_pod(TransferKind::Journal(turn)));
     let transfers = Transfers { backup, restore, journals, contact: None };
     let (poll, active) = (&mut memory.connections.journal, transfers.active_journal());

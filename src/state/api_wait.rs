@@ -27,6 +27,7 @@ impl<'a> ApiWait<'a> {
     pub(crate) fn new(ctx: &'a Ctx, key: &ClusterKey, node_timeout_ms: u32, memory: &ClusterMemory) -> Self {
         let history = &memory.history.observations;
         let latest_loss = history.unreachable_since.values().chain(history.contested_since.values()).max();
+        // The time after which a primary that is cut off from the majority stops accepting writes.
         let stops_after_ms = minority_stops_after_ms(node_timeout_ms);
         Self {
             ctx,
@@ -41,11 +42,12 @@ impl<'a> ApiWait<'a> {
         tokio::select! {
             biased;
             result = requests => Some(result),
-            () = self.expired() => None,
+            () = self.wait_for_api_outage() => None,
         }
     }
 
-    async fn expired(&self) {
+    /// Completes once a node has been lost and the API server is unresponsive.
+    async fn wait_for_api_outage(&self) {
         loop {
             let has_loss = self.has_recent_loss || self.ctx.monitors.losses(&self.key) != self.losses;
             if has_loss && self.ctx.leadership.api_silence() > UNRESPONSIVE_AFTER {

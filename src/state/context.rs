@@ -61,7 +61,7 @@ pub struct Ctx {
     pub connector: Arc<dyn Connector>,
     /// One open connection to every running node. Losing a connection triggers a pass immediately.
     pub monitors: HealthMonitors<ClusterKey, PodUid>,
-    /// Where the monitors and fence renewals run.
+    /// The runtimes for the monitors, and for renewing fences (split-brain protection on primaries).
     pub runtimes: Runtimes,
     /// Per-cluster in-memory state.
     pub memory: OperatorMemory,

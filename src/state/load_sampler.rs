@@ -47,7 +47,7 @@ impl LoadSampler {
     /// Starts measuring, taking the first sample immediately.
     pub fn start(config: LoadSamplerConfig, connector: Arc<dyn Connector>, since: Moment) -> Self {
         let ((config, config_updates), (results, latest)) = (watch::channel(config), watch::channel(None));
-        Self { since, config, latest, task: tokio::spawn(measure(config_updates, results, connector)) }
+        Self { since, config, latest, task: tokio::spawn(run_sampling_loop(config_updates, results, connector)) }
     }
 
     /// Whether this sampler uses the metric and window that `settings` specifies.
@@ -69,7 +69,8 @@ impl Drop for LoadSampler {
     }
 }
 
-async fn measure(
+/// Samples the primaries forever, and publishes the load over the sliding window after each sample.
+async fn run_sampling_loop(
     config_updates: watch::Receiver<LoadSamplerConfig>,
     results: watch::Sender<Option<Arc<Load>>>,
     connector: Arc<dyn Connector>,

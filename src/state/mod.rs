@@ -79,7 +79,7 @@ pub struct ClusterMemory {
     pub expected_pods: BTreeMap<PodName, tokio::time::Instant>,
     /// The last pass's start time, and how many connections to this cluster the monitors had lost by then.
     pub last_pass: Option<(Instant, u64)>,
-    /// See [`AppliedSettings`].
+    /// The settings and users applied to each node, with the values that it reported back.
     pub applied: AppliedSettings,
     /// Whether the namespace is being deleted. The API server also reports this when it refuses to
     /// create an object.
@@ -97,7 +97,8 @@ pub struct Connections {
     pub migration: ConnectionPool,
     /// Tasks that throttle writes on a primary while it forks, each with a dedicated connection.
     pub guards: ForkGuards,
-    /// Tasks that renew the nodes' fences (split-brain protection), each with a dedicated connection.
+    /// Tasks that renew the nodes' fences, each with a dedicated connection. A fence protects against split
+    /// brain: unless it is renewed in time, the primary rejects writes while it cannot reach its replicas.
     pub fences: Fences,
     /// Progress pollers for running transfers.
     pub transfers: BTreeMap<TransferKind, ProgressPoll<TransferProgress>>,
@@ -242,7 +243,8 @@ impl OperatorMemory {
         memory.lock_owned().await
     }
 
-    /// Stops every cluster's fork guards, waiting for any in-progress pass first.
+    /// Stops every cluster's fork guards (tasks that throttle writes while a primary forks), waiting for any
+    /// in-progress pass first.
     pub async fn stop_guards(&self) {
         let clusters: Vec<_> = lock(&self.clusters).values().cloned().collect();
         let stops =

@@ -97,9 +97,9 @@ pub(crate) struct NodeSecret {
     published_certs: Option<PublishedCertificates>,
     cert_store: CertificateStore,
     /// Why the contents cannot be parsed, if the Secret was modified externally.
-    altered: Option<String>,
+    parse_error: Option<String>,
     /// Whether the Secret must be rewritten to update its metadata.
-    outdated: bool,
+    has_old_metadata: bool,
 }
 
 impl CertificateState {
@@ -129,14 +129,14 @@ impl CertificateState {
     pub fn store_node_secret(&mut self, secret: &Secret, key: &ClusterKey) {
         let is_owned = secret.annotations().get(labels::CLUSTER_UID) == Some(&key.uid);
         let version = secret.resource_version();
-        let outdated = labels::has_legacy_instance_label(&secret.metadata);
+        let has_old_metadata = labels::has_legacy_instance_label(&secret.metadata);
         self.node_secret = Some(match secret::read_published(secret) {
             Ok((cert_store, published_certs)) => NodeSecret {
                 version,
                 published_certs: is_owned.then_some(published_certs),
                 cert_store,
-                altered: None,
-                outdated,
+                parse_error: None,
+                has_old_metadata,
             },
             // The nodes still have the previous certificates.
             Err(why) => {
@@ -147,8 +147,8 @@ impl CertificateState {
                     version,
                     published_certs,
                     cert_store,
-                    altered: is_owned.then_some(why),
-                    outdated,
+                    parse_error: is_owned.then_some(why),
+                    has_old_metadata,
                 }
             }
         });
@@ -168,9 +168,9 @@ impl CertificateState {
     /// the spec enables hostnames.
     pub(crate) fn observed(&self, host_domain: Option<&str>) -> Certificates {
         let published_certs = self.node_secret.as_ref().and_then(|r| r.published_certs.clone());
-        let altered = self.node_secret.as_ref().and_then(|r| r.altered.clone());
+        let parse_error = self.node_secret.as_ref().and_then(|r| r.parse_error.clone());
         let source = self.source.as_ref().map(|s| s.contents.as_ref().map(|(_, trust)| trust.clone()));
-        let wanted = match (altered, source, &published_certs) {
+        let wanted = match (parse_error, source, &published_certs) {
             (Some(why), ..) => Err(why),
             (None, Some(contents), _) => contents.map_err(Clone::clone),
             // The spec no longer references a Secret, so the nodes keep their certificates.
@@ -182,7 +182,7 @@ impl CertificateState {
         let uncovered_names = wanted.as_ref().ok().zip(host_domain).and_then(|(trust, host_domain)| {
             certificates::check_names(&cert_store, &trust.leaf, host_domain).err()
         });
-        let is_outdated = self.node_secret.as_ref().is_some_and(|r| r.outdated);
+        let is_outdated = self.node_secret.as_ref().is_some_and(|r| r.has_old_metadata);
         let missing = published_certs.is_some() && (self.version().is_none() || is_outdated);
         Certificates {
             wanted,

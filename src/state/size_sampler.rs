@@ -46,13 +46,13 @@ impl SizeSampler {
         let due = if self.running.is_empty() { self.survey.take_due(snapshot) } else { Vec::new() };
         if !due.is_empty() {
             let primaries = due.into_iter().map(|ip| SocketAddr::new(ip, port)).collect();
-            self.running.spawn(measure(primaries, Arc::clone(connector), access.clone()));
+            self.running.spawn(measure_primaries(primaries, Arc::clone(connector), access.clone()));
         }
         self.survey.observe(snapshot)
     }
 }
 
-async fn measure(
+async fn measure_primaries(
     primaries: Vec<SocketAddr>,
     connector: Arc<dyn Connector>,
     access: ConnectOptions,

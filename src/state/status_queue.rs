@@ -17,7 +17,7 @@ pub type QueuedStatus = (Arc<ValkeyCluster>, ValkeyClusterStatus);
 pub struct StatusQueue {
     next: Mutex<Option<QueuedStatus>>,
     /// Locked during each write.
-    writing: tokio::sync::Mutex<()>,
+    write_lock: tokio::sync::Mutex<()>,
     /// Generation and resource version of the `ValkeyCluster` after the last write.
     version: Mutex<Option<(i64, String)>>,
 }
@@ -40,7 +40,7 @@ impl StatusQueue {
     /// Acquires the write lock and takes the queued status. Other writers wait until the guard is
     /// dropped.
     pub async fn lock_and_take(&self) -> (MutexGuard<'_, ()>, Option<QueuedStatus>) {
-        let guard = self.writing.lock().await;
+        let guard = self.write_lock.lock().await;
         (guard, lock(&self.next).take())
     }
 

@@ -21,7 +21,7 @@ pub struct LoadRatios {
     shards: BTreeMap<Shard, u32>,
     hottest_slot: u16,
     /// The load of `hottest_slot`, the busiest slot.
-    hottest: u32,
+    hottest_ratio: u32,
 }
 
 impl LoadRatios {
@@ -32,14 +32,14 @@ impl LoadRatios {
         let ratio = |load| u32::try_from(mul_div(1000, load, mean)).unwrap_or(u32::MAX);
         let hottest_slot = (0..SLOTS).rev().max_by_key(|slot| weights.of(*slot))?;
         let shards = weights.by_shard(&facts.owners).into_iter().map(|(shard, load)| (shard, ratio(load)));
-        Some(Self { shards: shards.collect(), hottest_slot, hottest: ratio(weights.of(hottest_slot)) })
+        Some(Self { shards: shards.collect(), hottest_slot, hottest_ratio: ratio(weights.of(hottest_slot)) })
     }
 }
 
 #[derive(Clone)]
 pub(super) struct LoadMetrics {
     shards: GaugeVec,
-    hottest: GaugeVec,
+    hottest_ratio: GaugeVec,
     hottest_slot: IntGaugeVec,
 }
 
@@ -51,13 +51,13 @@ impl LoadMetrics {
                 metric_opts("shard_load_ratio", SHARD_HELP),
                 &cluster_label_names(&["shard"]),
             )?,
-            hottest: GaugeVec::new(metric_opts("hottest_slot_ratio", HOTTEST_RATIO_HELP), &label_names)?,
+            hottest_ratio: GaugeVec::new(metric_opts("hottest_slot_ratio", HOTTEST_RATIO_HELP), &label_names)?,
             hottest_slot: IntGaugeVec::new(metric_opts("hottest_slot", HOTTEST_HELP), &label_names)?,
         })
     }
 
     pub(super) fn collectors(&self) -> [Box<dyn Collector>; 3] {
-        [Box::new(self.shards.clone()), Box::new(self.hottest.clone()), Box::new(self.hottest_slot.clone())]
+        [Box::new(self.shards.clone()), Box::new(self.hottest_ratio.clone()), Box::new(self.hottest_slot.clone())]
     }
 
     /// Replaces a cluster's series. `exported` tracks the shards that are currently exported.
@@ -78,7 +78,7 @@ impl LoadMetrics {
         *exported = shards;
         let labels = cluster_labels(namespace, cluster, &[]);
         let Some(current) = current else {
-            let _ = self.hottest.remove_label_values(&labels);
+            let _ = self.hottest_ratio.remove_label_values(&labels);
             let _ = self.hottest_slot.remove_label_values(&labels);
             return;
         };
@@ -87,7 +87,7 @@ impl LoadMetrics {
                 .with_label_values(&cluster_labels(namespace, cluster, &[&shard.to_string()]))
                 .set(f64::from(*ratio) / 1000.0);
         }
-        self.hottest.with_label_values(&labels).set(f64::from(current.hottest) / 1000.0);
+        self.hottest_ratio.with_label_values(&labels).set(f64::from(current.hottest_ratio) / 1000.0);
         self.hottest_slot.with_label_values(&labels).set(current.hottest_slot.into());
     }
 }
@@ -153,6 +153,6 @@ mod tests {
     #[test]
     fn idle_cluster_has_zero_ratios() {
         let idle = ratios(2, &["load weights 0-16383=0"]).unwrap();
-        assert_eq!((idle.shards.into_values().collect(), idle.hottest), (vec![0, 0], 0));
+        assert_eq!((idle.shards.into_values().collect(), idle.hottest_ratio), (vec![0, 0], 0));
     }
 }

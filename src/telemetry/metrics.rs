@@ -223,8 +223,8 @@ impl Metrics {
     }
 
     /// Records the slots migrated since the last observation.
-    pub fn moved(&self, namespace: &str, cluster: &str, moved: &MigrationActivity) {
-        self.migrations.count(namespace, cluster, moved);
+    pub fn moved(&self, namespace: &str, cluster: &str, activity: &MigrationActivity) {
+        self.migrations.count(namespace, cluster, activity);
     }
 
     /// Sets whether this process is the leader.
@@ -257,7 +257,9 @@ impl Metrics {
         self.gauges.set_conditions(namespace, cluster, conditions);
     }
 
-    /// Publishes the number of a cluster's tripped fences; `None` removes it.
+    /// Publishes the number of a cluster's tripped fences; `None` removes it. A fence protects against split
+    /// brain: it trips when a primary loses contact with the operator, and the primary then rejects writes
+    /// unless it can reach its replicas.
     pub fn set_tripped_fences(&self, namespace: &str, cluster: &str, tripped: Option<i64>) {
         self.gauges.set_tripped_fences(namespace, cluster, tripped);
     }

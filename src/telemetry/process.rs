@@ -10,6 +10,7 @@ use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{Counter, Gauge, Opts};
 
+// The name and help text of each metric.
 const CPU: (&str, &str) = ("process_cpu_seconds_total", "Total user and system CPU time spent in seconds.");
 const OPEN_FILES: (&str, &str) = ("process_open_fds", "Number of open file descriptors.");
 const MAX_FILES: (&str, &str) = ("process_max_fds", "Maximum number of open file descriptors.");

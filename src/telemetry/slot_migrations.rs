@@ -56,16 +56,16 @@ impl Migrations {
     }
 
     /// Records migrated slots and finished jobs.
-    pub(super) fn count(&self, namespace: &str, cluster: &str, moved: &MigrationActivity) {
+    pub(super) fn count(&self, namespace: &str, cluster: &str, activity: &MigrationActivity) {
         let labels = cluster_labels(namespace, cluster, &[]);
-        if moved.slots > 0 {
-            self.slots.with_label_values(&labels).inc_by(moved.slots);
-            self.bytes.with_label_values(&labels).inc_by(moved.bytes);
+        if activity.slots > 0 {
+            self.slots.with_label_values(&labels).inc_by(activity.slots);
+            self.bytes.with_label_values(&labels).inc_by(activity.bytes);
         }
-        if moved.failed > 0 {
-            self.failures.with_label_values(&labels).inc_by(moved.failed);
+        if activity.failed > 0 {
+            self.failures.with_label_values(&labels).inc_by(activity.failed);
         }
-        for ms in &moved.jobs_ms {
+        for ms in &activity.jobs_ms {
             let clamped_ms = u32::try_from((*ms).max(0)).unwrap_or(u32::MAX);
             self.seconds.observe(f64::from(clamped_ms) / 1000.0);
         }

@@ -6,7 +6,7 @@ use super::protocol::client_list::parse_queued_bytes;
 use super::protocol::error::ValkeyError;
 use super::protocol::guard_commands::{self, Pipeline};
 
-/// Pipelines the commands. Only the last one has to succeed.
+/// Sends the commands in `burst` as one pipeline. Only the last one has to succeed.
 pub async fn send(node: &dyn Connection, burst: &Pipeline) -> Result<(), ValkeyError> {
     let burst: Vec<Vec<&str>> = burst.iter().map(|args| args.iter().map(String::as_str).collect()).collect();
     node.call_many(&burst).await.pop().ok_or(ValkeyError::Reset)??.ok()

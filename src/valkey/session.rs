@@ -24,7 +24,7 @@ const MAX_REPLY_BYTES: usize = 64 << 20;
 pub(super) struct Session {
     socket: Socket,
     requests: mpsc::UnboundedReceiver<Request>,
-    /// The handle that passes clone to send `requests`.
+    /// The sending side of `requests`. Reconcile passes use clones of it.
     pub(super) shared: SharedConnection,
 }
 

@@ -25,7 +25,7 @@ pub(crate) struct MockServer {
     pub(crate) addr: SocketAddr,
     task: JoinHandle<()>,
     /// The number of open connections.
-    open: watch::Receiver<usize>,
+    open_connections: watch::Receiver<usize>,
 }
 
 impl Drop for MockServer {
@@ -47,7 +47,7 @@ impl MockServer {
     ) -> Self {
         let listener = TcpListener::bind(addr).await.unwrap();
         let addr = listener.local_addr().unwrap();
-        let (open_count, open) = watch::channel(0);
+        let (open_count, open_connections) = watch::channel(0);
         let script: Arc<Script> = Arc::new(script);
         let task = tokio::spawn(async move {
             let mut connections = tokio::task::JoinSet::new();
@@ -61,12 +61,12 @@ impl MockServer {
                 }
             }
         });
-        Self { addr, task, open }
+        Self { addr, task, open_connections }
     }
 
     /// Waits until exactly `expected` connections are open.
     pub(crate) async fn wait_for_connections(&mut self, expected: usize) {
-        let wait = self.open.wait_for(|n| *n == expected);
+        let wait = self.open_connections.wait_for(|n| *n == expected);
         tokio::time::timeout(Duration::from_secs(5), wait)
             .await
             .unwrap_or_else(|_| panic!("expected {expected} open connections within 5 s"))

@@ -41,6 +41,7 @@ impl Executor<'_> {
     }
 }
 
+/// Returns the patch that turns `live` into `updated`. Data keys that `updated` lacks are removed.
 fn merge_patch(live: &Secret, updated: &Secret) -> Value {
     let mut data: Map<String, Value> =
         live.data.iter().flatten().map(|(key, _)| (key.clone(), Value::Null)).collect();

@@ -24,7 +24,7 @@ const MAX_ATTEMPTS: usize = 3;
 const OUTDATED_CRD: &str = "the installed CRD has no status.inSync; apply this release's CRD";
 
 /// `status.inSync` as read from the API server.
-struct LiveSets {
+struct StoredInSyncSets {
     sets: InSyncSets,
     /// The `resourceVersion` of the `ValkeyCluster` that was read.
     version: Option<String>,
@@ -55,6 +55,7 @@ impl Executor<'_> {
         if !prepared.is_empty() && !self.write_if_unchanged(live, &prepared).await? {
             return Ok(stale_outcome());
         }
+        // Now that the new sets are recorded, the nodes no longer need to satisfy the old ones.
         let mut relax_futures = Vec::new();
         for (_, change) in prepared {
             relax_futures.push(nodes.relax_for(change).boxed());
@@ -65,7 +66,7 @@ impl Executor<'_> {
 
     /// Reads `status.inSync`, bypassing the cache. Returns `None` if an affected set has changed since
     /// planning.
-    async fn read_if_unchanged(&self, changes: &[(&Shard, &SetChange)]) -> kube::Result<Option<LiveSets>> {
+    async fn read_if_unchanged(&self, changes: &[(&Shard, &SetChange)]) -> kube::Result<Option<StoredInSyncSets>> {
         let key = &self.snapshot.desired.key;
         let cluster = self.api::<ValkeyCluster>().get_opt(&key.name).await?;
         let Some(cluster) = cluster.filter(|live| live.uid().as_ref() == Some(&key.uid)) else {
@@ -74,14 +75,14 @@ impl Executor<'_> {
         let sets = in_sync_sets(&cluster);
         lock(&self.memory).published.in_sync = Some(sets.clone());
         let is_unchanged = changes.iter().all(|(shard, change)| sets.get(shard) == change.from.as_ref());
-        Ok(is_unchanged.then(|| LiveSets { sets, version: cluster.resource_version() }))
+        Ok(is_unchanged.then(|| StoredInSyncSets { sets, version: cluster.resource_version() }))
     }
 
     /// Writes the changes, retrying conflicts as long as the affected sets are unchanged. Returns whether they
     /// were written.
     async fn write_if_unchanged(
         &self,
-        mut live: LiveSets,
+        mut live: StoredInSyncSets,
         changes: &[(&Shard, &SetChange)],
     ) -> kube::Result<bool> {
         for _ in 0..MAX_ATTEMPTS {
@@ -99,7 +100,7 @@ impl Executor<'_> {
     /// would prune.
     async fn patch_in_sync(
         &self,
-        live: &LiveSets,
+        live: &StoredInSyncSets,
         changes: &[(&Shard, &SetChange)],
         params: &PatchParams,
     ) -> kube::Result<bool> {

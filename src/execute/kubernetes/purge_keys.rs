@@ -36,6 +36,7 @@ pub(crate) fn is_purge_requested(
     if !requested.purge || requested.paused || requested.deleting {
         return Err("the spec no longer requests it".to_owned());
     }
+    // The plan may have used the last working spec or Pod template instead of the current one.
     let is_fallback = !matches!(planned_spec.source, SpecSource::Current | SpecSource::UntriedTemplate);
     if is_fallback || requested.generation != planned_spec.generation {
         return Err("it was planned for an earlier spec".to_owned());

@@ -35,12 +35,11 @@ impl Executor<'_> {
                 ) {
                     return Ok(Outcome::Stale(why));
                 }
-                // Keep the operator's current and previous (`adopted`) passwords: the previous cluster's Pods
-                // may still be waiting in their preStop hooks, and the operator must log in to their nodes to
-                // release them.
-                if let Ok(adopted) = Credentials::from_secret(&live) {
-                    credentials.operator = adopted.operator;
-                    credentials.former = adopted.former;
+                // Keep the operator's current and previous passwords: the previous cluster's Pods may still be
+                // waiting in their preStop hooks, and the operator must log in to their nodes to release them.
+                if let Ok(inherited_credentials) = Credentials::from_secret(&live) {
+                    credentials.operator = inherited_credentials.operator;
+                    credentials.former = inherited_credentials.former;
                     secret = self.build_secret(&credentials);
                 }
                 secret.metadata.resource_version = live.resource_version();

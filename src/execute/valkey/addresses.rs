@@ -22,6 +22,7 @@ const BLOCKING_POP_COMMANDS: [&str; 3] = ["blpop", "brpop", "blmpop"];
 const CONSUMER_GRACE: Duration = Duration::from_millis(400);
 
 impl ValkeyExecutor {
+    /// Closes the connections of the selected application clients.
     pub(super) async fn close_clients(&self, target: &Target, selection: Clients) -> NodeResult {
         let (node, facts) = self.facts(target).await?;
         if !facts.own.slots.is_empty() {

@@ -14,7 +14,7 @@ use crate::valkey::commands;
 const ROUND_DELAY: Duration = Duration::from_millis(50);
 
 /// Maximum number of rounds per pass.
-const ROUNDS: usize = 40;
+const MAX_ROUNDS: usize = 40;
 
 impl ValkeyExecutor {
     pub(super) async fn bump_epoch(&self, on: &Target) -> NodeResult {
@@ -26,7 +26,7 @@ impl ValkeyExecutor {
     /// Bumps the primaries' epochs in turn until all exceed `threshold`. Loops here, because later
     /// passes may block on the API server until the network partition heals.
     pub(super) async fn raise_epochs(&self, on: &[Target], threshold: u64) -> NodeResult {
-        for _ in 0..ROUNDS {
+        for _ in 0..MAX_ROUNDS {
             let mut all_above_threshold = true;
             for (target, result) in self.query_nodes(on).await {
                 let (node, facts) = result?;

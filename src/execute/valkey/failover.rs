@@ -27,7 +27,7 @@ use crate::valkey::protocol::Replication;
 use crate::valkey::protocol::error::ValkeyError;
 
 /// Maximum number of attempts to confirm a forced failover before deferring to the next pass.
-const ATTEMPTS: u32 = 8;
+const MAX_ATTEMPTS: u32 = 8;
 
 /// Delay between attempts.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
@@ -70,7 +70,7 @@ impl ValkeyExecutor {
         };
         let mut confirmations = 0;
         let mut last_rejection = String::new();
-        for attempt in 0..ATTEMPTS {
+        for attempt in 0..MAX_ATTEMPTS {
             if attempt > 0 {
                 sleep(RETRY_DELAY).await;
             }

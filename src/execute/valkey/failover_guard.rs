@@ -202,7 +202,8 @@ fn has_lost_contact(node: &NodeFacts, dead: &NodeId) -> bool {
         || peer.ip.is_none()
 }
 
-/// Checks that a node may forget a primary whose data is lost: it must not hold any of that data.
+/// Checks that a node may forget a primary whose data is lost: it must not hold any of that data. Returns
+/// `Ok(None)` if it has already forgotten it.
 pub fn check_forget_lost_primary(facts: &NodeFacts, id: &NodeId) -> Result<Option<()>, String> {
     if facts.own.id == *id {
         return Err("it is that node".to_owned());

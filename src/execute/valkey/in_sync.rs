@@ -48,6 +48,7 @@ impl ValkeyExecutor {
         Ok(())
     }
 
+    /// Pauses writes on the node for `ms` milliseconds.
     pub(super) async fn hold_writes(&self, target: &Target, ms: u64) -> NodeResult {
         let node = self.connect_verified(target).await?;
         pause::pause_writes(node.as_ref(), ms).await.map_err(|error| refusal_error(target, &error))

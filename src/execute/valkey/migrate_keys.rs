@@ -70,7 +70,7 @@ struct TimeBudget {
     /// Held while a large key moves, so that an interrupt cannot end the call. The transfer blocks both
     /// nodes, which makes them look lost. Ending the call would let the next pass restore the target's
     /// client memory limit, which would abort the transfer.
-    large_key: tokio::sync::Mutex<()>,
+    large_key_lock: tokio::sync::Mutex<()>,
 }
 
 impl TimeBudget {
@@ -80,12 +80,12 @@ impl TimeBudget {
 
     /// Completes when the call should be abandoned: after an interrupt, once the grace period has passed and no
     /// large key is in transit.
-    async fn abandoned(&self) {
+    async fn wait_until_abandoned(&self) {
         while !(self.interrupt)() {
             sleep(INTERRUPT_POLL).await;
         }
         sleep(INTERRUPT_GRACE).await;
-        drop(self.large_key.lock().await);
+        drop(self.large_key_lock.lock().await);
     }
 }
 
@@ -111,6 +111,7 @@ struct MigrationEndpoint<'a> {
 struct RemainingSlots {
     /// Slots that are open on either node, so their keys may be on both.
     open: Vec<u16>,
+    /// Slots whose migration has not started.
     closed: Vec<u16>,
 }
 
@@ -120,11 +121,11 @@ impl ValkeyExecutor {
     pub(super) async fn migrate_by_key(&self, on: &Target, to: &Target, slots: &Slots) -> NodeResult {
         let interrupt = Arc::clone(&self.interrupt);
         let budget =
-            TimeBudget { start_time: Instant::now(), interrupt, large_key: tokio::sync::Mutex::default() };
+            TimeBudget { start_time: Instant::now(), interrupt, large_key_lock: tokio::sync::Mutex::default() };
         tokio::select! {
             biased;
             done = Box::pin(self.migrate_groups(on, to, slots, &budget)) => done,
-            () = budget.abandoned() => Err(stale_error(on, "a member was lost while its slots were migrating")),
+            () = budget.wait_until_abandoned() => Err(stale_error(on, "a member was lost while its slots were migrating")),
         }
     }
 
@@ -276,7 +277,7 @@ impl ValkeyExecutor {
             }
         }
         let Some((key, bytes)) = large_key_candidate.filter(|_| !has_sent) else { return Ok(()) };
-        let _uninterrupted = budget.large_key.lock().await;
+        let _uninterrupted = budget.large_key_lock.lock().await;
         self.send_large_key(path, database, &key, bytes).await
     }
 

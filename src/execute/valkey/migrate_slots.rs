@@ -11,8 +11,8 @@ use crate::valkey::commands::{self, SlotState};
 use crate::valkey::protocol::error::ValkeyError;
 
 impl ValkeyExecutor {
-    /// Starts one atomic migration for all the slots. Falls back to key-by-key migration if either node
-    /// has keys outside database 0.
+    /// Starts one atomic migration of all the slots from `on` to `to`. Falls back to key-by-key migration if
+    /// either node has keys outside database 0.
     pub(super) async fn migrate_slots(&self, on: &Target, to: &Target, slots: &Slots) -> NodeResult {
         let (node, source) = self.facts(on).await?;
         let (target_node, target) = self.facts(to).await?;
@@ -65,7 +65,8 @@ impl ValkeyExecutor {
         commands::set_slots(node.as_ref(), &missing, owner).await.map_err(|e| refusal_error(on, &e))
     }
 
-    /// Closes slots that are open only on replicas: the primary forwards the command to them.
+    /// Clears a `MIGRATING` or `IMPORTING` state that remains only on replicas: the primary forwards the
+    /// command to them.
     pub(super) async fn clear_migration_state(&self, on: &Target, slots: &Slots) -> NodeResult {
         let (node, primary) = self.facts(on).await?;
         guard::check_clear_migration_state(&primary, slots).map_err(|why| stale_error(on, &why))?;

@@ -84,6 +84,7 @@ pub struct ValkeyExecutor {
     migration_pool: ConnectionPool,
     interrupt: Interrupt,
     large_key_limit: Duration,
+    /// The tasks that throttle writes while a node forks.
     guards: ForkGuards,
     pod_addresses: PodAddresses,
     lanes: Mutex<BTreeMap<NodeId, Arc<Lanes>>>,
@@ -154,7 +155,7 @@ impl ValkeyExecutor {
                 self.change_library(on, name, old_digest.as_ref(), from.as_ref()).await
             }
             NodeStep::EnableReplication { on } => self.enable_replication(on).await,
-            NodeStep::AssignSlots { on, slots } => self.assign(on, slots).await,
+            NodeStep::AssignSlots { on, slots } => self.assign_slots(on, slots).await,
             NodeStep::SetEpoch { on, epoch } => self.set_epoch(on, *epoch).await,
             NodeStep::KeepServing { on, settings } => self.configure(on, settings, false).await,
             NodeStep::HoldWrites { on, ms } => self.hold_writes(on, *ms).await,
@@ -225,7 +226,7 @@ impl ValkeyExecutor {
         results.into_iter().find_map(Result::err).map_or(Outcome::Done, Outcome::from)
     }
 
-    async fn assign(&self, on: &Target, slots: &Slots) -> NodeResult {
+    async fn assign_slots(&self, on: &Target, slots: &Slots) -> NodeResult {
         let (node, facts) = self.facts(on).await?;
         match guard::check_assign_slots(&facts, slots).map_err(|why| stale_error(on, &why))? {
             None => Ok(()),

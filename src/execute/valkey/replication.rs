@@ -23,6 +23,7 @@ use crate::valkey::protocol::error::ValkeyError;
 const FORK_GUARD_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl ValkeyExecutor {
+    /// Enables the ACL user that replicas log in as.
     pub(super) async fn enable_replication(&self, target: &Target) -> NodeResult {
         let node = self.connect_verified(target).await?;
         let version = commands::info(node.as_ref(), &["server"]).await.and_then(|i| i.version());

@@ -25,6 +25,7 @@ impl ValkeyExecutor {
             guard::check_hostname_redirects(&facts).map_err(|why| stale_error(target, &why))?;
         }
         if let Err(error) = commands::config_set(node.as_ref(), settings).await {
+            // `not_taken` turns the error into a marker that is recorded in place of the node's value.
             if let (ValkeyError::Server(why), 1) = (&error, settings.len()) {
                 self.record_applied(target, settings, |_| Some(not_taken(why)));
             }
@@ -37,6 +38,7 @@ impl ValkeyExecutor {
         Ok(())
     }
 
+    /// Records each requested value together with the value that the node reported for it.
     fn record_applied(
         &self,
         target: &Target,

@@ -19,6 +19,7 @@ impl ValkeyExecutor {
         match commands::acl_setuser(node.as_ref(), user, &rule_args).await {
             Ok(()) => {}
             Err(ValkeyError::Server(why)) => {
+                // `not_taken` turns the error into a marker that is recorded in place of the node's rules.
                 self.record_applied_user(target, user, rules, not_taken(&why));
                 return Err(StepError::Failed(format!("the node rejected user {user}: {why}")));
             }

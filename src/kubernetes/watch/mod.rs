@@ -93,7 +93,7 @@ impl Stores {
     /// Waits for the required stores, and then signals `synced`. Only one task may call this, because kube only
     /// wakes the last waiter and the others would hang (kube-runtime 5.0, `delayed_init`: a oneshot receiver
     /// keeps one waker).
-    async fn wait(&self) {
+    async fn signal_when_synced(&self) {
         // An error means that the store's writer was dropped, which only happens at shutdown.
         let _ = self.clusters.wait_until_ready().await;
         let _ = self.pods.wait_until_ready().await;
@@ -154,7 +154,7 @@ pub fn start_watches(
         let namespace_watch = is_cluster_wide
             .then(|| source.watch(None, Api::all(source.client.clone()), watcher_config(), strip_nothing));
         tokio::join!(
-            task_stores.wait(),
+            task_stores.signal_when_synced(),
             clusters
                 .follow(source.watches(&scopes, &watcher_config(), strip_nothing), |change| task_triggers
                     .on_cluster(&change, &task_stores.secrets)),
@@ -206,7 +206,7 @@ struct WatchFactory {
 impl WatchFactory {
     fn watches<K>(&self, scopes: &[Scope], config: &watcher::Config, strip: fn(&mut K)) -> Vec<Watch<K>>
     where
-        K: Watched + Resource<Scope = NamespaceResourceScope>,
+        K: WatchedResource + Resource<Scope = NamespaceResourceScope>,
     {
         let watch_scope = |scope: &Scope| {
             let api = match scope {
@@ -218,7 +218,7 @@ impl WatchFactory {
         scopes.iter().map(watch_scope).collect()
     }
 
-    fn watch<K: Watched>(
+    fn watch<K: WatchedResource>(
         &self,
         scope: Scope,
         api: Api<Item<K>>,
@@ -232,7 +232,7 @@ impl WatchFactory {
 }
 
 /// Requirements for a watched kind.
-trait Watched:
+trait WatchedResource:
     Resource<DynamicType = ()>
     + Lookup<DynamicType = ()>
     + DeserializeOwned
@@ -244,7 +244,7 @@ trait Watched:
     + 'static
 {
 }
-impl<K> Watched for K where
+impl<K> WatchedResource for K where
     K: Resource<DynamicType = ()>
         + Lookup<DynamicType = ()>
         + DeserializeOwned

@@ -14,7 +14,7 @@ use crate::resources::labels::CLUSTER_UID;
 use crate::util::mutex::lock;
 
 /// A namespace and the value of the `valkey.io/cluster-uid` label.
-type Owner = (String, String);
+type ClusterId = (String, String);
 /// Objects by namespace and name.
 type ByName<K> = BTreeMap<(Option<String>, String), Arc<K>>;
 
@@ -26,14 +26,14 @@ pub struct ObjectIndex<G, K> {
 }
 
 /// The cached objects of one kind, by cluster.
-pub type ClusterIndex<K> = ObjectIndex<Owner, K>;
+pub type ClusterIndex<K> = ObjectIndex<ClusterId, K>;
 
 /// The cached Pods by worker. Unscheduled Pods are in the group `None`.
 pub type WorkerIndex = ObjectIndex<Option<String>, Pod>;
 
 impl<K: Resource> Default for ClusterIndex<K> {
     fn default() -> Self {
-        Self { groups: Arc::default(), group_of: owner_of }
+        Self { groups: Arc::default(), group_of: cluster_of }
     }
 }
 
@@ -52,6 +52,7 @@ impl<K: Resource> ClusterIndex<K> {
 }
 
 impl<G: Eq + Hash, K: Resource> ObjectIndex<G, K> {
+    /// Returns the objects in this group.
     pub(super) fn group(&self, group: &G) -> Vec<Arc<K>> {
         lock(&self.groups).get(group).map(|objects| objects.values().cloned().collect()).unwrap_or_default()
     }
@@ -79,7 +80,7 @@ impl<G: Eq + Hash, K: Resource> ObjectIndex<G, K> {
     }
 }
 
-fn owner_of(object: &impl Resource) -> Option<Owner> {
+fn cluster_of(object: &impl Resource) -> Option<ClusterId> {
     Some((object.namespace()?, object.labels().get(CLUSTER_UID)?.clone()))
 }
 

@@ -87,14 +87,14 @@ impl<K: Resource> Resource for Item<K> {
 /// Unwraps the items in a watch's events, and reports each unreadable object once.
 pub struct Reader {
     /// The last logged parse error of each object, by UID.
-    reported: BTreeMap<String, String>,
+    reported_errors: BTreeMap<String, String>,
     metrics: Metrics,
 }
 
 impl Reader {
-    /// Creates a reader that has not reported anything yet.
+    /// Creates an instance that has not reported anything yet.
     pub fn new(metrics: Metrics) -> Self {
-        Self { reported: BTreeMap::new(), metrics }
+        Self { reported_errors: BTreeMap::new(), metrics }
     }
 
     /// Replaces the event's [`Item`] with the object that it wraps.
@@ -105,7 +105,7 @@ impl Reader {
             Event::InitApply(item) => Event::InitApply(self.report(item)),
             Event::Apply(item) => Event::Apply(self.report(item)),
             Event::Delete(item) => {
-                self.reported.remove(&item.object.uid().unwrap_or_default());
+                self.reported_errors.remove(&item.object.uid().unwrap_or_default());
                 Event::Delete(item.object)
             }
         }
@@ -115,14 +115,14 @@ impl Reader {
     fn report<K: Resource<DynamicType = ()>>(&mut self, Item { object, parse_error }: Item<K>) -> K {
         let uid = object.uid().unwrap_or_default();
         match parse_error {
-            None => drop(self.reported.remove(&uid)),
-            Some(parse_error) if self.reported.get(&uid) == Some(&parse_error) => {}
+            None => drop(self.reported_errors.remove(&uid)),
+            Some(parse_error) if self.reported_errors.get(&uid) == Some(&parse_error) => {}
             Some(parse_error) => {
                 let (kind, namespace, name) =
                     (K::kind(&()), object.namespace().unwrap_or_default(), object.name_any());
                 tracing::warn!(%kind, namespace, name, error = parse_error, "failed to read an object; others are not affected");
                 self.metrics.unreadable(&kind);
-                self.reported.insert(uid, parse_error);
+                self.reported_errors.insert(uid, parse_error);
             }
         }
         object

@@ -1,3 +1,5 @@
+//! Tests the `exporter` subcommand against mock Valkey nodes.
+
 use clap::Parser as _;
 
 use super::*;

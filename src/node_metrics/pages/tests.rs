@@ -1,3 +1,5 @@
+//! Tests the HTTP endpoints for node metrics, load and service discovery, with a fake list of clusters.
+
 use std::collections::BTreeMap;
 
 use testkit::plan_world::parse_world;

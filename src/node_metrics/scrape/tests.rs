@@ -1,3 +1,5 @@
+//! Tests scraping metrics from mock Valkey nodes.
+
 use std::fs;
 use std::net::Ipv4Addr;
 

@@ -145,6 +145,7 @@ impl Prober<'_> {
         let info = commands::info(node.as_ref(), &["errorstats", "commandstats"]).await.ok()?;
         let errors: u64 = ["MOVED", "NOAUTH", "WRONGPASS"].into_iter().map(|code| info.errors(code)).sum();
         let mut newest_client = None;
+        // Whether this sample includes the node's list of connections.
         let is_listed = is_departing(self.view.by_id(id)?);
         if is_listed {
             let clients = commands::applications(node.as_ref()).await.ok()?;

@@ -1,3 +1,6 @@
+//! Tests which nodes of a large cluster are asked for a full report (including `CLUSTER NODES`), and which only
+//! for a summary of their own state.
+
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 

@@ -17,7 +17,7 @@ fn cluster_a_series(metrics: &Metrics) -> Vec<String> {
 }
 
 /// The only series that remains after cluster `a` is deleted.
-const DELETED: [&str; 1] = [r#"valkey_operator_cluster_deleted{cluster="a",namespace="ns"} 1"#];
+const DELETION_MARKER: [&str; 1] = [r#"valkey_operator_cluster_deleted{cluster="a",namespace="ns"} 1"#];
 
 fn gauges(blocked: &[(&str, i64)]) -> ClusterGauges {
     ClusterGauges {
@@ -59,7 +59,7 @@ fn replaces_and_removes_cluster_gauges() {
     metrics.forget_cluster("ns", "a");
     metrics.forget_cluster("ns", "never-seen");
     let text = page(&metrics);
-    assert_eq!(cluster_a_series(&metrics), DELETED);
+    assert_eq!(cluster_a_series(&metrics), DELETION_MARKER);
     assert!(text.contains(r#"valkey_operator_shards{cluster="b",namespace="ns",state="ok"} 3"#), "{text}");
 }
 
@@ -99,7 +99,7 @@ fn initializes_and_removes_cluster_counters() {
     metrics.init_cluster("ns", "a");
     assert!(page(&metrics).contains(&format!("{} 1\n", series("shards_lost"))));
     metrics.forget_cluster("ns", "a");
-    assert_eq!(cluster_a_series(&metrics), DELETED);
+    assert_eq!(cluster_a_series(&metrics), DELETION_MARKER);
 }
 
 #[test]
@@ -167,7 +167,7 @@ fn condition_series_mirror_status() {
     metrics.set_conditions("ns", "a", &[("Ready", "True"), ("SlotsAssigned", "Unknown")].map(condition));
     assert_eq!(cluster_a_series(&metrics), [line("Ready", 1), line("SlotsAssigned", 0)]);
     metrics.forget_cluster("ns", "a");
-    assert_eq!(cluster_a_series(&metrics), DELETED);
+    assert_eq!(cluster_a_series(&metrics), DELETION_MARKER);
 }
 
 #[tokio::test(start_paused = true)]
@@ -176,7 +176,7 @@ async fn deletion_marker_ends_on_expiry_or_recreation() {
     metrics.forget_cluster("ns", "a");
     tokio::time::advance(Duration::from_mins(14)).await;
     metrics.init_cluster("ns", "b");
-    assert_eq!(cluster_a_series(&metrics), DELETED);
+    assert_eq!(cluster_a_series(&metrics), DELETION_MARKER);
     tokio::time::advance(Duration::from_mins(1)).await;
     assert_eq!(cluster_a_series(&metrics), [""; 0]);
     metrics.forget_cluster("ns", "a");

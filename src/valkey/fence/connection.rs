@@ -1,8 +1,13 @@
-//! The connection that holds a fence: queued commands that restrict the node's writes unless the
-//! operator replaces them in time.
+//! The connection that holds one node's fence.
 //!
-//! It bypasses the client library, which sends one packet per command. A network partition between
-//! two packets would disarm the old fence without arming the new one.
+//! A fence protects against split brain. The operator *arms* it by queueing a `CONFIG SET` behind commands that
+//! block the connection for a few seconds. If the `CONFIG SET` runs, the fence *trips*: as a primary, the node
+//! then rejects writes unless it can reach its replicas, until the setting is *reset*. Closing the connection
+//! discards the queued commands, which *disarms* the fence. The operator keeps *renewing* the fence before it
+//! trips, by arming it on a new connection and killing the old one.
+//!
+//! This module bypasses the client library, which sends one packet per command. A network partition between two
+//! packets would disarm the old fence without arming the new one.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -33,7 +38,7 @@ pub struct Renewal {
     pub access: ConnectOptions,
     /// The fence to arm.
     pub fence: Fence,
-    /// See [`Permit`].
+    /// Returns whether this process may still renew the fence.
     pub permit: Permit,
 }
 
@@ -56,6 +61,7 @@ struct Session {
     socket: Socket,
     /// The connection's `CLIENT ID`.
     client: u64,
+    /// When the connection was opened, which is just before its fence was armed.
     opened_at: Instant,
 }
 
@@ -63,10 +69,10 @@ struct Session {
 #[derive(Default)]
 pub(super) struct FenceConnection {
     /// The connection that holds the currently armed fence.
-    armed: Option<Session>,
+    armed_session: Option<Session>,
     /// The last fence and the encoded commands that arm it. They are cached because building them for a
     /// replica searches for a key name that hashes to a given slot, which takes a millisecond.
-    commands: Option<(Fence, Vec<u8>)>,
+    cached_commands: Option<(Fence, Vec<u8>)>,
     /// The TLS configuration, and a copy with session resumption for this node. A full handshake would
     /// block the node's main thread for a millisecond or more.
     tls: Option<(Arc<ClientConfig>, Tls)>,
@@ -84,22 +90,22 @@ impl FenceConnection {
         if !(renewal.permit)() {
             bail!("this process may no longer renew it");
         }
-        let arm_commands = match self.commands.take() {
+        let arm_commands = match self.cached_commands.take() {
             Some((cached, arm_commands)) if cached == renewal.fence => arm_commands,
             _ => encode(fence_commands::arm(&renewal.fence)),
         };
-        let disarm_commands = fence_commands::disarm(self.armed.as_ref().map(|old| old.client));
+        let disarm_commands = fence_commands::disarm(self.armed_session.as_ref().map(|old| old.client));
         // The old fence may have tripped since the last pass. Reset it now, because the next pass may
         // be seconds away and clients would be blocked until then.
-        let is_late = self.armed.as_ref().is_some_and(|old| old.opened_at.elapsed() >= LATE_RENEWAL_AGE);
+        let is_late = self.armed_session.as_ref().is_some_and(|old| old.opened_at.elapsed() >= LATE_RENEWAL_AGE);
         let reset_commands = if is_late { fence_commands::open(&renewal.fence) } else { Pipeline::new() };
         let mut packet = encode(disarm_commands.iter().chain(&reset_commands));
         packet.extend(&arm_commands);
-        self.commands = Some((renewal.fence, arm_commands));
+        self.cached_commands = Some((renewal.fence, arm_commands));
         session.socket.send(&packet).await?;
         let confirmation = timeout(CONFIRMATION_TIMEOUT, session.socket.receive()).await??;
         confirmation?;
-        self.armed = Some(session);
+        self.armed_session = Some(session);
         Ok(())
     }
 

@@ -1,6 +1,8 @@
-//! Arms and renews a cluster's [fences](crate::model::fence), which protect against split brain. A
-//! fence trips unless it is renewed in time, and the primary then rejects writes unless it can reach
-//! its replicas.
+//! Arms and renews a cluster's [fences](crate::model::fence), which protect against split brain.
+//!
+//! An *armed* fence is a `CONFIG SET` that is queued on a blocked connection to the node. *Renewing* it
+//! replaces that connection before the command runs. Otherwise the fence *trips*, and the primary then rejects
+//! writes unless it can reach its replicas. Closing the connection *disarms* the fence without tripping it.
 //!
 //! Each fence is renewed by a background task, because a pass can outlast the fence's timeout.
 
@@ -29,9 +31,11 @@ static FIRST_TICK: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 /// One cluster's fences. Dropping this disarms them, as does exiting the process.
 #[derive(Default)]
-pub struct Fences(BTreeMap<PodUid, Task>);
+pub struct Fences(BTreeMap<PodUid, RenewalTask>);
 
-struct Task {
+/// The background task that renews one node's fence.
+struct RenewalTask {
+    /// Tells the task which fence to renew. `None` lets the fence trip.
     renewal: watch::Sender<Option<Renewal>>,
     _running: AbortOnDropHandle<()>,
 }
@@ -59,7 +63,7 @@ impl Fences {
             } else if requested.is_some() {
                 let (renewal, updates) = watch::channel(requested);
                 let running = AbortOnDropHandle::new(tokio::spawn(renew(updates)));
-                self.0.insert(pod, Task { renewal, _running: running });
+                self.0.insert(pod, RenewalTask { renewal, _running: running });
             }
         }
     }

@@ -1,5 +1,7 @@
-//! Tests fences against real servers of each version. A fence protects against split brain: unless it is
-//! renewed in time, it trips, and the node then rejects writes while it cannot reach a replica.
+//! Tests fences against real servers of each version. A fence protects against split brain: once it is armed,
+//! the operator must keep renewing it, or it trips. The node then rejects writes while it cannot reach a
+//! replica, until the fence is reset. The operator only renews a fence while its permit (a callback) returns
+//! `true`.
 
 use std::net::SocketAddr;
 use std::process::Command;
@@ -18,12 +20,13 @@ use crate::valkey::connection::ConnectOptions;
 use crate::valkey::protocol::Info;
 use crate::valkey::{Connection, Connector, FredConnector, commands};
 
-/// The write condition while the fence has not tripped: writes need no replica.
+/// `min-replicas-to-write` and `min-replicas-max-lag` while the fence has not tripped: writes need no replica.
 const UNFENCED: WriteCondition = WriteCondition { replicas: 0, lag_s: 10 };
 
 /// Long enough for an unrenewed fence to trip.
 const PAST_TRIP_TIME: Duration = Duration::from_millis(TRIPS_AFTER_MS + 1000);
 
+/// A real server, with a client for test commands and a connection for reading its state.
 struct Node {
     server: Server,
     client: Client,
@@ -76,6 +79,7 @@ fn pod() -> PodUid {
     PodUid::new("pod")
 }
 
+/// Returns a fence that requires one replica once it has tripped, and does not reset by itself.
 fn fence() -> Fence {
     Fence { open: UNFENCED, tripped: UNFENCED.tripped(1), expires_after_ms: None, replicated_slot: None }
 }

@@ -22,8 +22,8 @@ use crate::valkey::protocol::guard_commands::{self, SECTIONS};
 use crate::valkey::release::Releaser;
 use crate::valkey::{commands, pause};
 
-/// Reply timeout for a dead man's switch. It is long because timing out closes the connection, which
-/// disarms the switch.
+/// Reply timeout for a dead man's switch (queued commands that abort the fork if the guard stops). It is long
+/// because timing out closes the connection, which disarms the switch.
 const SWITCH_REPLY_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The primary to guard.
@@ -64,7 +64,7 @@ impl Shared {
     }
 }
 
-struct Task {
+struct GuardTask {
     primary: Primary,
     /// Lets paused writers through one batch at a time. Created for the first batch.
     releaser: Option<Releaser>,
@@ -93,7 +93,7 @@ pub(super) async fn run_fork_guard(
     let settings = commands::config_get(primary.node.as_ref(), &[GUARD_MARK]).await;
     // A guard marks the node while it pauses writes, so a mark here was left by an earlier guard.
     let is_marked = settings.as_ref().is_ok_and(is_marked_by_guard);
-    let mut task = Task {
+    let mut task = GuardTask {
         primary,
         releaser: None,
         switch: None,
@@ -137,7 +137,7 @@ pub(super) async fn run_fork_guard(
     }
 }
 
-impl Task {
+impl GuardTask {
     /// Runs until nothing is left to guard.
     async fn guard(&mut self, inbox: &mut mpsc::UnboundedReceiver<Request>) -> Result<(), ValkeyError> {
         while !self.guard.has_ended() {

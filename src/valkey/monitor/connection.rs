@@ -166,7 +166,7 @@ impl HealthMonitor {
     pub(crate) async fn run(self, mut report: impl FnMut(Change)) {
         loop {
             // Box the login future, so that the long-lived task does not reserve memory for it.
-            let mut node = Box::pin(self.open()).await;
+            let mut node = Box::pin(self.connect_with_retries()).await;
             lock(&self.link).connection = Some(node.shared.clone());
             report(Change::Up);
             let Err(why) = self.poll(&mut node, &mut report).await;
@@ -182,7 +182,7 @@ impl HealthMonitor {
         ConnectOptions { limits, ack_timeout: Some(self.settings.ack_timeout), ..access }
     }
 
-    async fn open(&self) -> Session {
+    async fn connect_with_retries(&self) -> Session {
         let start_time = Instant::now();
         let mut attempt = 0;
         loop {

@@ -1,4 +1,9 @@
-//! Remembers a node's last monitored state, for use after the node is lost.
+//! Remembers a node's last monitored state, for use after the node is lost: its write count, and whether its
+//! fence was armed.
+//!
+//! A fence protects against split brain. While it is *armed*, a blocked connection holds commands that make the
+//! primary reject writes unless it can reach its replicas. An operator keeps *renewing* the fence before they
+//! run, by opening a new connection and closing the old one with `CLIENT KILL`.
 
 use std::time::Duration;
 

@@ -23,15 +23,16 @@ pub(super) struct HealthInfo {
     alarms: Vec<Alarm>,
     /// The concatenated `INFO` fields that trigger a pass whenever they change: whether the node accepts writes and
     /// connections, and the administrative command counters.
-    watched: String,
+    trigger_fields: String,
     /// Whether the node reports that no RDB save is in progress.
     has_no_fork: bool,
     pub(super) has_replica: bool,
     pub(super) has_blocked_clients: bool,
     /// `rdb_changes_since_last_save`, which counts writes.
     pub(super) changes: Option<u64>,
-    /// The `CLIENT KILL` statistics, which change whenever an operator renews the node's fence (its
-    /// split-brain protection), because a renewal kills the previous fence's connection.
+    /// The `CLIENT KILL` statistics, which change whenever an operator renews the node's fence. A fence
+    /// protects against split brain: it is a blocked connection whose queued commands restrict writes, unless a
+    /// renewal kills and replaces that connection first.
     pub(super) renewals: String,
 }
 
@@ -73,7 +74,7 @@ impl HealthInfo {
             | "cmdstat_cluster|reset"
             | "cmdstat_cluster|forget"
             | "cmdstat_cluster|setslot"
-            | "cmdstat_cluster|replicate" => self.watched.extend([name, value]),
+            | "cmdstat_cluster|replicate" => self.trigger_fields.extend([name, value]),
             _ if name.starts_with("slave") => {
                 self.has_replica |= name == "slave0";
                 if value.contains("state=wait_bgsave") {
@@ -91,7 +92,7 @@ impl HealthInfo {
         // be waiting out a backoff.
         let awaits_fork = self.has_no_fork && self.alarms.contains(&Alarm::SyncWaiting);
         let has_new_alarm = self.alarms.iter().any(|alarm| !previous.alarms.contains(alarm));
-        awaits_fork || has_new_alarm || self.watched != previous.watched
+        awaits_fork || has_new_alarm || self.trigger_fields != previous.trigger_fields
     }
 }
 

@@ -77,7 +77,8 @@ fn operator_access() -> ConnectOptions {
     }
 }
 
-/// A fork guard's control connection, and the two connections of its releaser.
+/// The connections of a fork guard (a task that throttles writes while a node forks): one for control, and the
+/// two of its releaser.
 struct Guard(Box<dyn Connection>, Releaser);
 
 impl Guard {

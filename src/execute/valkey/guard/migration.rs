@@ -9,7 +9,7 @@ use crate::valkey::protocol::{Direction, Flag};
 /// The target must know who owns them, or it replies `CLUSTERDOWN` to the source and to redirected
 /// clients (seen with Valkey 8.1.1, right after `CLUSTER MEET`).
 ///
-/// Returns the slots that the source still owns.
+/// Returns the slots that the source still owns, or `None` if all have moved.
 pub fn check_migrate_by_key(
     source: &NodeFacts,
     target: &NodeFacts,

@@ -7,6 +7,7 @@ use crate::model::{NodeId, Slots};
 use crate::valkey::protocol::parse_cluster_nodes;
 use crate::valkey::testing::recorded;
 
+/// Returns the node ID that consists of this character, repeated.
 pub(crate) fn id(name: char) -> NodeId {
     NodeId::new(name.to_string().repeat(40))
 }
@@ -40,6 +41,7 @@ pub(crate) fn facts(keys: u64, view: &[&str]) -> NodeFacts {
     NodeFacts::new(parse_cluster_nodes(&lines.collect::<String>()).unwrap(), keys).unwrap()
 }
 
+/// Builds a node's facts from `CLUSTER NODES` output that was recorded from this Valkey version.
 pub(crate) fn recorded_facts(version: &str, fixture: &str, keys: u64) -> NodeFacts {
     NodeFacts::new(parse_cluster_nodes(&recorded(version, fixture)).unwrap(), keys).unwrap()
 }

@@ -37,7 +37,7 @@ impl MigrationPath<'_> {
         group: &[u16],
         max_blocking_time: Duration,
     ) -> Result<MovableSlots, StepError> {
-        let contents = self.measure(group).await?;
+        let contents = self.measure_slots(group).await?;
         let info = commands::info(self.to.node.as_ref(), &["memory", "keyspace"]).await;
         let memory = info.map_err(|e| refusal_error(self.to.member, &e))?.memory();
         let capped_memory = memory.filter(|memory| memory.limit > 0 && !memory.evicts);
@@ -69,7 +69,7 @@ impl MigrationPath<'_> {
     }
 
     /// Measures each slot of `group` on the source, and returns the results in the same order.
-    async fn measure(&self, group: &[u16]) -> Result<Vec<SlotContent>, StepError> {
+    async fn measure_slots(&self, group: &[u16]) -> Result<Vec<SlotContent>, StepError> {
         let (node, to_step_error) = (self.on.node.as_ref(), |e| refusal_error(self.on.member, &e));
         let mut contents = vec![SlotContent::default(); group.len()];
         let keys_per_slot = MAX_MEASURED_KEYS / group.len().max(1);

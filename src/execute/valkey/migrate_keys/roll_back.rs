@@ -22,7 +22,7 @@ use crate::valkey::protocol::client_list::client_field;
 use crate::valkey::protocol::error::ValkeyError;
 
 /// Permissions that the operator's user has only during a rollback.
-const PERMISSIONS: [&str; 6] = ["asking", "watch", "dump", "pexpiretime", "unlink", "client|no-evict"];
+const ROLLBACK_PERMISSIONS: [&str; 6] = ["asking", "watch", "dump", "pexpiretime", "unlink", "client|no-evict"];
 
 /// Maximum number of keys to roll back per slot. The source is blocked while it restores them.
 const MAX_KEYS: usize = 100_000;
@@ -61,6 +61,7 @@ impl ValkeyExecutor {
         max_bytes: u64,
     ) -> NodeResult {
         let Some((path, remaining)) = self.migration_path(on, to, slots).await? else { return Ok(()) };
+        // A fork guard (a task that throttles writes while a node forks) also pauses and unpauses writes.
         if self.guards.suspend(&to.uid).await.is_some() {
             return Err(stale_error(to, "its writes are throttled for a fork"));
         }
@@ -76,7 +77,7 @@ impl ValkeyExecutor {
     /// Grants (`+`) or revokes (`-`) the rollback permissions on both nodes.
     async fn set_rollback_permissions(&self, path: &MigrationPath<'_>, sign: char) -> NodeResult {
         let user = self.access.user();
-        let rules = PERMISSIONS.map(|permission| format!("{sign}{permission}"));
+        let rules = ROLLBACK_PERMISSIONS.map(|permission| format!("{sign}{permission}"));
         for endpoint in [&path.on, &path.to] {
             let result =
                 commands::acl_setuser(endpoint.node.as_ref(), user, &rules.each_ref().map(String::as_str))
@@ -176,7 +177,7 @@ async fn copy_keys_back(
     // The second `SETSLOT` waits until the replicas have the keys.
     pipeline.extend([byte_args(&["CONFIG", "SET", MAXMEMORY, maxmemory]), close_command]);
     let keep_paused = || pause::pause_writes(target, PAUSE_MS);
-    let closing = close_target(path, slot, &readers, &keys);
+    let closing = close_slot_on_target(path, slot, &readers, &keys);
     let mut replies = run_atomically(writer, source, pipeline, keep_paused, closing).await?;
     // Ignore the last `SETSLOT` reply: the source has all keys even if a replica timed out.
     replies.pop();
@@ -236,7 +237,7 @@ async fn dump_and_watch(
 }
 
 /// Closes the slot on the target, and checks that its contents still match `keys`.
-async fn close_target(
+async fn close_slot_on_target(
     path: &MigrationPath<'_>,
     slot: u16,
     readers: &[Box<dyn Connection>],

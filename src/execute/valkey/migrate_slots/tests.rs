@@ -1,5 +1,6 @@
-//! Tests slot migration between real servers: atomic where supported, and key by key otherwise. Every
-//! key must arrive, including keys with binary names.
+//! Tests slot migration between real servers: atomic where supported, and key by key otherwise. Every key must
+//! arrive, including keys with binary names. Servers 0 and 1 are the source and target primaries, and 2 and 3
+//! are their replicas.
 //!
 //! Ignored by default. To run them:
 //! `VALKEY_SERVERS=/path/valkey-server[:…] cargo test --lib -- --ignored on_real_servers`.
@@ -17,7 +18,7 @@ use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::{ConnectOptions, Connection, Connector, FredConnector, commands};
 
 /// Number of small keys to write before the migration.
-const KEYS: usize = 3000;
+const SMALL_KEY_COUNT: usize = 3000;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
@@ -38,7 +39,7 @@ async fn slots_move_on_real_servers() {
             })
             .await;
         assert!(nodes.iter().all(|n| n.open_slots.is_empty()), "{nodes:#?}");
-        assert!(nodes[1].keys >= KEYS as u64, "{} keys arrived", nodes[1].keys);
+        assert!(nodes[1].keys >= SMALL_KEY_COUNT as u64, "{} keys arrived", nodes[1].keys);
         env.wait_until("the replicas catch up", |n| n[3].keys == n[1].keys && n[2].keys == n[0].keys).await;
         // Repeating a completed step is a no-op.
         env.run_ok(step(&env, &slots, is_atomic)).await;
@@ -123,7 +124,7 @@ async fn check_slot_open_on_replica(env: &TestCluster) {
 
 /// The small keys, plus the non-UTF-8 key and the large key.
 fn total_keys() -> u64 {
-    KEYS as u64 + 2
+    SMALL_KEY_COUNT as u64 + 2
 }
 
 fn step(env: &TestCluster, slots: &Slots, is_atomic: bool) -> NodeStep {
@@ -140,7 +141,7 @@ fn step(env: &TestCluster, slots: &Slots, is_atomic: bool) -> NodeStep {
 async fn write_keys(env: &TestCluster) {
     let access = ConnectOptions { username: None, password: None, ..ConnectOptions::default() };
     let node = FredConnector.connect(env.servers[0].addr(), &access).await.unwrap();
-    let names: Vec<String> = (0..KEYS).map(|n| format!("{{b}}{n}")).collect();
+    let names: Vec<String> = (0..SMALL_KEY_COUNT).map(|n| format!("{{b}}{n}")).collect();
     let burst: Vec<Vec<&str>> = names.iter().map(|n| vec!["SET", n, "x"]).collect();
     assert!(node.call_many(&burst).await.iter().all(Result::is_ok));
     let large = vec![b'y'; 4 << 20];

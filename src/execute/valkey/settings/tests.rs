@@ -14,7 +14,7 @@ use crate::observe::valkey::read_report;
 use crate::valkey::{Connector, FredConnector};
 
 /// Valid values, spelled as users would write them.
-const ACCEPTED: &[(&str, &[&str])] = &[
+const ACCEPTED_VALUES: &[(&str, &[&str])] = &[
     ("maxmemory", &["100mb", "100MB", "1gb", "104857600", "100m", "0"]),
     ("maxmemory-policy", &["allkeys-lru", "ALLKEYS-LFU", "noeviction"]),
     ("maxmemory-clients", &["5%", "10mb", "0"]),
@@ -32,7 +32,7 @@ const ACCEPTED: &[(&str, &[&str])] = &[
 ];
 
 /// Values that every version rejects, with a substring of the error.
-const REJECTED: &[(&str, &str, &str)] = &[
+const REJECTED_VALUES: &[(&str, &str, &str)] = &[
     ("maxmemory", "100Mi", "must be a memory value"),
     ("maxmemory", "1.5gb", "must be a memory value"),
     ("maxmemory", "60%", "must be a memory value"),
@@ -53,14 +53,14 @@ async fn setting_comparison_matches_real_servers() {
             .iter()
             .map(|n| n.id.clone())
             .collect();
-        for (key, value) in ACCEPTED.iter().flat_map(|(key, values)| values.iter().map(move |v| (*key, *v))) {
+        for (key, value) in ACCEPTED_VALUES.iter().flat_map(|(key, values)| values.iter().map(move |v| (*key, *v))) {
             assert_eq!(set(&env, key, value).await, Outcome::Done, "{key} {value:?}");
             let node = report_with(&env, &[key]).await;
             // Compare without the operator's record of applied values, because a restart loses that record.
             let is_set = is_in_effect(&node, key, value, &AppliedValues::new());
             assert!(is_set, "{}: {key} {value:?} is shown as {:?}", node.version, node.config[key]);
         }
-        for (key, value, expected_error) in REJECTED {
+        for (key, value, expected_error) in REJECTED_VALUES {
             let outcome = set(&env, key, value).await;
             assert!(matches!(outcome, Outcome::Failed(_)), "{key} {value:?}: {outcome:?}");
             let (node, applied) =

@@ -11,7 +11,7 @@ use crate::state::sampling::{ReportSampler, Sampling, ShardMembership};
 use crate::valkey::ConnectionPool;
 
 /// Clears a report's volatile fields (offsets, idle time, uptime, memory), so that reports can be compared.
-fn comparable(report: &NodeReport) -> NodeReport {
+fn without_volatile_fields(report: &NodeReport) -> NodeReport {
     let role = match &report.role {
         Role::Replica { of, link } => Role::Replica {
             of: of.clone(),
@@ -56,7 +56,7 @@ pub(super) async fn assert_sampled_matches_full(env: &TestCluster) {
             observations.into_values().filter_map(|s| s.reported().cloned()).collect();
         let full = env.wait_until("all nodes respond", |n| n.len() == probes.len()).await;
         let inferred = sampled_reports.iter().filter(|n| n.peers.is_inferred()).count();
-        let reports_match = sampled_reports.iter().map(comparable).eq(full.iter().map(comparable));
+        let reports_match = sampled_reports.iter().map(without_volatile_fields).eq(full.iter().map(without_volatile_fields));
         if inferred + 1 == probes.len() && reports_match {
             assert_eq!(pool.len(), probes.len());
             return;

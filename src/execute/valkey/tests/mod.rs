@@ -20,12 +20,14 @@ use crate::valkey::commands::Failover;
 use crate::valkey::testing::{REAL_PORTS, start_server};
 use crate::valkey::{Change, FredConnector, HealthMonitors, MonitorSettings};
 
+/// Real Valkey servers, and an executor that runs steps on them.
 pub(in crate::execute) struct TestCluster {
     pub(in crate::execute) servers: Vec<Server>,
     program: String,
     subnet: Subnet,
     credentials: Credentials,
     pub(in crate::execute) executor: ValkeyExecutor,
+    /// The node ID of each server, in the same order.
     pub(in crate::execute) ids: Vec<NodeId>,
 }
 
@@ -154,6 +156,7 @@ impl TestCluster {
         NodeStep::Configure { on: self.target(i), settings, only_empty: true }
     }
 
+    /// Writes this many keys to server `i`.
     async fn write(&self, i: usize, keys: usize) {
         let access = ConnectOptions { username: None, password: None, ..self.executor.access.clone() };
         let node = FredConnector.connect(self.servers[i].addr(), &access).await.unwrap();

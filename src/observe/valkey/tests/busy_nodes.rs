@@ -18,7 +18,7 @@ use crate::valkey::testing::{REAL_PORTS, start_server};
 use crate::valkey::{FredConnector, commands};
 
 /// Enough keys that a replica takes a few seconds to load them.
-const KEYS: usize = 20_000;
+const KEY_COUNT: usize = 20_000;
 /// Arguments that make a node load slowly while staying responsive.
 const SLOW_LOADING_ARGS: [&str; 4] =
     ["--key-load-delay", "100", "--loading-process-events-interval-bytes", "1024"];
@@ -82,7 +82,7 @@ async fn observes_dumping_and_loading_nodes_on_real_servers() {
         primary_client.call(&["ACL", "SETUSER", REPLICATION_USER, "on"]).await.unwrap();
         primary_client.call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]).await.unwrap().ok().unwrap();
         wait_until(&primary, "the cluster state is ok", |n| n.state_ok).await;
-        let names: Vec<String> = (0..KEYS).map(|n| format!("k{n}")).collect();
+        let names: Vec<String> = (0..KEY_COUNT).map(|n| format!("k{n}")).collect();
         let pipeline: Vec<Vec<&str>> =
             names.iter().map(|n| vec!["SET", n, "a value of some length"]).collect();
         // The reply timeout applies to a whole pipeline.

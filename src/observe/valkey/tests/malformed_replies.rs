@@ -57,7 +57,7 @@ async fn send(stream: &mut tokio::net::TcpStream, raw_reply: &[u8], endless: boo
 
 /// Two replies of lists nested 50,000 deep: one incomplete and one complete. The stack has room for twice this
 /// depth.
-static NESTED: LazyLock<[Vec<u8>; 2]> = LazyLock::new(|| {
+static NESTED_LIST_REPLIES: LazyLock<[Vec<u8>; 2]> = LazyLock::new(|| {
     let lists = b"*1\r\n".repeat(50_000);
     [lists.clone(), [lists, b":1\r\n".to_vec()].concat()]
 });
@@ -80,7 +80,7 @@ fn read_nested_lists() {
         .build()
         .unwrap();
     let bad_replies: Vec<BadReply> =
-        NESTED.iter().map(|nested| ("nested lists", nested.as_slice(), false)).collect();
+        NESTED_LIST_REPLIES.iter().map(|nested| ("nested lists", nested.as_slice(), false)).collect();
     runtime
         .block_on(runtime.spawn(async move {
             assert_other_reports_unaffected(&bad_replies, Duration::from_secs(2)).await;

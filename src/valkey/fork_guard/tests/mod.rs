@@ -20,8 +20,8 @@ const ALLOW_SYNC: &str = "CONFIG SET rdbcompression no repl-diskless-sync-delay 
 const FORBID_SYNC: &str = "CONFIG SET rdbcompression no repl-diskless-sync-delay 2147483647";
 const PAUSE: &str = "CLIENT PAUSE 82000 WRITE";
 /// A guard sets this value to record on the node that the write pause is its own.
-const MARK: &str = "CONFIG SET repl-diskless-sync-max-replicas 2147483647";
-const UNMARK: &str = "CONFIG SET repl-diskless-sync-max-replicas 0";
+const SET_PAUSE_MARKER: &str = "CONFIG SET repl-diskless-sync-max-replicas 2147483647";
+const CLEAR_PAUSE_MARKER: &str = "CONFIG SET repl-diskless-sync-max-replicas 0";
 const UNPAUSE: &str = "CLIENT UNPAUSE";
 
 /// A mock primary with a 128 MiB memory limit, and its guard.
@@ -111,7 +111,7 @@ async fn throttles_full_primary_throughout_fork() {
     // To let a batch of writes through, the guard unpauses and pauses again on separate connections, so
     // their order varies.
     before_sync[2..].chunks_mut(2).for_each(<[String]>::sort);
-    assert_eq!(before_sync, [MARK, PAUSE, PAUSE, UNPAUSE, PAUSE, UNPAUSE]);
+    assert_eq!(before_sync, [SET_PAUSE_MARKER, PAUSE, PAUSE, UNPAUSE, PAUSE, UNPAUSE]);
     primary.set_info(&[SYNC_WAITING, FORKED].concat());
     primary.wait_for_state(|state| state.is_some_and(|state| state.is_running && !state.allows_sync)).await;
     primary.set_info("");
@@ -120,8 +120,8 @@ async fn throttles_full_primary_throughout_fork() {
     let mut settings: Vec<&String> =
         commands.iter().filter(|command| command.starts_with("CONFIG")).collect();
     settings.dedup();
-    assert_eq!(settings, [MARK, ALLOW_SYNC, FORBID_SYNC, UNMARK]);
-    assert_eq!(commands[commands.len() - 2..], [UNPAUSE, UNMARK]);
+    assert_eq!(settings, [SET_PAUSE_MARKER, ALLOW_SYNC, FORBID_SYNC, CLEAR_PAUSE_MARKER]);
+    assert_eq!(commands[commands.len() - 2..], [UNPAUSE, CLEAR_PAUSE_MARKER]);
 }
 
 #[tokio::test]

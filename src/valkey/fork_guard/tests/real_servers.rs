@@ -19,7 +19,7 @@ use crate::resources::system_users::{OPERATOR_USER, user_permissions};
 use crate::valkey::{CommandTimeouts, ConnectOptions, Connector, FredConnector};
 
 /// Number of 20 kB keys. The forked child takes 5 ms to send each key.
-const KEYS: u64 = 3000;
+const KEY_COUNT: u64 = 3000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Fault {
@@ -93,7 +93,7 @@ fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     }
 }
 
-/// Starts a primary that owns all slots, holds `KEYS` keys and postpones full syncs until a guard allows one.
+/// Starts a primary that owns all slots, holds `KEY_COUNT` keys and postpones full syncs until a guard allows one.
 fn full_primary(program: &str, subnet: &mut Subnet) -> (Server, Client) {
     let permissions = user_permissions(OPERATOR_USER).collect::<Vec<_>>().join(" ");
     let lines = format!(
@@ -104,7 +104,7 @@ fn full_primary(program: &str, subnet: &mut Subnet) -> (Server, Client) {
     let mut client = Client::open(&addr.to_string(), &Access::default()).unwrap();
     client.call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]).unwrap();
     wait_until("the primary accepts writes", || client.call(&["SET", "count", "0"]).is_ok());
-    for key in 0..KEYS {
+    for key in 0..KEY_COUNT {
         client.call(&["SETRANGE", &key.to_string(), "20000", "x"]).unwrap();
     }
     (server, client)

@@ -14,12 +14,12 @@ fn assert_rejected<T: Debug>(outcome: Result<T, String>, expected_message: &str)
 }
 
 /// The view of node `a`, a migration's source.
-fn source() -> NodeFacts {
+fn source_view() -> NodeFacts {
     facts(5, &["a1 master 0-9", "b2 master 10-19"])
 }
 
 /// The view of node `b`, a migration's target.
-fn target() -> NodeFacts {
+fn target_view() -> NodeFacts {
     facts(5, &["b2 master 10-19", "a1 master 0-9"])
 }
 
@@ -27,28 +27,28 @@ fn target() -> NodeFacts {
 fn migration_requires_mutually_known_primaries() {
     let migrating_slots = slots("0-4");
     let check = |a: &NodeFacts, b: &NodeFacts| check_migrate_by_key(a, b, &migrating_slots);
-    assert_eq!(check(&source(), &target()), Ok(Some(migrating_slots.clone())));
-    assert_eq!(check(&source(), &facts(5, &["b2 master 0-2", "a1 master 3-9"])), Ok(Some(slots("3-4"))));
-    assert_eq!(check(&source(), &facts(5, &["b2 master 0-4", "a1 master 5-9"])), Ok(None));
-    assert_rejected(check(&facts(5, &["a1 slave:b", "b2 master 0-9"]), &target()), "it has become a replica");
+    assert_eq!(check(&source_view(), &target_view()), Ok(Some(migrating_slots.clone())));
+    assert_eq!(check(&source_view(), &facts(5, &["b2 master 0-2", "a1 master 3-9"])), Ok(Some(slots("3-4"))));
+    assert_eq!(check(&source_view(), &facts(5, &["b2 master 0-4", "a1 master 5-9"])), Ok(None));
+    assert_rejected(check(&facts(5, &["a1 slave:b", "b2 master 0-9"]), &target_view()), "it has become a replica");
     assert_rejected(
-        check(&source(), &facts(5, &["b2 slave:a", "a1 master 0-9"])),
+        check(&source_view(), &facts(5, &["b2 slave:a", "a1 master 0-9"])),
         "its target has become a replica",
     );
     assert_rejected(
-        check_migrate_by_key(&source(), &target(), &slots("8-9 20")),
+        check_migrate_by_key(&source_view(), &target_view(), &slots("8-9 20")),
         "it no longer owns slots 20",
     );
     for peer_line in ["b2 slave:a", "b2 master,fail"] {
         assert_rejected(
-            check(&facts(5, &["a1 master 0-9", peer_line]), &target()),
+            check(&facts(5, &["a1 master 0-9", peer_line]), &target_view()),
             "it does not see its target as a running primary",
         );
     }
-    assert_rejected(check(&facts(5, &["a1 master 0-9"]), &target()), "do not know each other");
-    assert_rejected(check(&source(), &facts(5, &["b2 master 10-19"])), "do not know each other");
+    assert_rejected(check(&facts(5, &["a1 master 0-9"]), &target_view()), "do not know each other");
+    assert_rejected(check(&source_view(), &facts(5, &["b2 master 10-19"])), "do not know each other");
     assert_rejected(
-        check(&source(), &facts(5, &["b2 master 10-19", "a1 handshake"])),
+        check(&source_view(), &facts(5, &["b2 master 10-19", "a1 handshake"])),
         "do not know each other",
     );
 }
@@ -56,7 +56,7 @@ fn migration_requires_mutually_known_primaries() {
 #[test]
 fn migration_target_must_know_slot_owner() {
     let check =
-        |peer_line| check_migrate_by_key(&source(), &facts(0, &["b2 master", peer_line]), &slots("0-4"));
+        |peer_line| check_migrate_by_key(&source_view(), &facts(0, &["b2 master", peer_line]), &slots("0-4"));
     assert_rejected(check("a1 master"), "its target does not list an owner for slots 0-4 yet");
     assert_rejected(check("a1 master 0-2"), "its target does not list an owner for slots 3-4 yet");
     assert_eq!(check("a1 master 0-9"), Ok(Some(slots("0-4"))));
@@ -88,19 +88,19 @@ fn meet_rejects_handshake_without_address() {
 fn atomic_migration_rejects_open_slots() {
     let migrating_slots = slots("0-4");
     assert_eq!(
-        check_migrate_slots(&source(), &target(), &migrating_slots),
+        check_migrate_slots(&source_view(), &target_view(), &migrating_slots),
         Ok(Some(migrating_slots.clone()))
     );
     assert_rejected(
-        check_migrate_slots(&facts(5, &["a1 master 0-9 [5->-b]", "b2 master"]), &target(), &migrating_slots),
+        check_migrate_slots(&facts(5, &["a1 master 0-9 [5->-b]", "b2 master"]), &target_view(), &migrating_slots),
         "has open slots",
     );
     assert_rejected(
-        check_migrate_slots(&source(), &facts(5, &["b2 master [5-<-a]", "a1 master 0-9"]), &migrating_slots),
+        check_migrate_slots(&source_view(), &facts(5, &["b2 master [5-<-a]", "a1 master 0-9"]), &migrating_slots),
         "has open slots",
     );
     assert_rejected(
-        check_migrate_slots(&facts(5, &["a1 slave:b", "b2 master 0-9"]), &target(), &migrating_slots),
+        check_migrate_slots(&facts(5, &["a1 slave:b", "b2 master 0-9"]), &target_view(), &migrating_slots),
         "has become a replica",
     );
 }
@@ -157,7 +157,7 @@ fn detects_unobserved_pods() {
 
 #[test]
 fn checks_purge_and_configure_preconditions() {
-    assert_eq!(check_purge_keys(&source()), Ok(()));
+    assert_eq!(check_purge_keys(&source_view()), Ok(()));
     assert_rejected(check_purge_keys(&facts(5, &["a1 slave:b", "b2 master 0-9"])), "it has become a replica");
     assert_eq!(
         (check_configure(&facts(3, &["a1 master"]), false), check_configure(&facts(0, &["a1 master"]), true)),
@@ -168,8 +168,8 @@ fn checks_purge_and_configure_preconditions() {
 
 #[test]
 fn never_removes_primary_or_last_copy() {
-    assert_rejected(check_retire(&source()), "it has become a primary");
-    assert_rejected(check_forget(&source(), &id('a'), true), "it is that node");
+    assert_rejected(check_retire(&source_view()), "it has become a primary");
+    assert_rejected(check_forget(&source_view(), &id('a'), true), "it is that node");
     assert_eq!(check_empty(&facts(0, &["a1 master", "b2 master 0-9"])), Ok(()));
     assert_rejected(check_empty(&facts(0, &["a1 master 0-9"])), "owns 10 slots and holds 0 keys");
     assert_rejected(check_empty(&facts(1, &["a1 master"])), "owns 0 slots and holds 1 keys");

@@ -1,5 +1,5 @@
 //! Tests slot migration on real servers with keys in several databases, and with read commands that are
-//! replicated (`PFCOUNT`).
+//! replicated (`PFCOUNT`). Servers 0 and 1 are primaries, and 2 and 3 are their replicas.
 //!
 //! Ignored by default. To run them:
 //! `VALKEY_SERVERS=/path/valkey-server[:…] cargo test --lib -- --ignored on_real_servers`.

@@ -1,4 +1,5 @@
-//! Tests that a node failure interrupts a migration, and that the next attempt completes it.
+//! Tests that a node failure interrupts a migration, and that the next attempt completes it. Servers 0 and 1
+//! are the source and target primaries, and 2 and 3 are their replicas.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,7 +12,7 @@ use crate::valkey::{ConnectOptions, Connector, FredConnector};
 
 /// One of these slots holds the keys with the hash tag `{b}`. The others are empty.
 const SLOTS: &str = "3250-3399";
-const KEYS: u64 = 1200;
+const KEY_COUNT: u64 = 1200;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
@@ -20,7 +21,7 @@ async fn interrupt_ends_replica_wait_on_real_servers() {
         let (mut cluster, _) = TestCluster::formed(&program, &[]).await;
         let source =
             FredConnector.connect(cluster.servers[0].addr(), &ConnectOptions::default()).await.unwrap();
-        let names: Vec<String> = (0..KEYS).map(|n| format!("{{b}}{n}")).collect();
+        let names: Vec<String> = (0..KEY_COUNT).map(|n| format!("{{b}}{n}")).collect();
         let writes: Vec<Vec<&str>> = names.iter().map(|name| vec!["SET", name, "x"]).collect();
         assert!(source.call_many(&writes).await.iter().all(Result::is_ok));
         let slots: Slots = SLOTS.parse().unwrap();
@@ -59,7 +60,7 @@ async fn interrupt_ends_replica_wait_on_real_servers() {
             .wait_until("slots and keys have moved", |n| {
                 n.len() == 4
                     && slots.is_subset(n[1].slots())
-                    && n.iter().map(|node| node.keys).eq([0, KEYS, 0, KEYS])
+                    && n.iter().map(|node| node.keys).eq([0, KEY_COUNT, 0, KEY_COUNT])
                     && n.iter().all(|node| node.open_slots.is_empty())
             })
             .await;

@@ -1,5 +1,5 @@
-//! Tests on real servers that a slot is not opened (set to `MIGRATING` and `IMPORTING`) if its migration
-//! cannot finish.
+//! Tests on real servers that a slot is not opened (set to `MIGRATING` and `IMPORTING`) if its migration cannot
+//! finish. Server 0 is the source, and server 1 is the target.
 
 use std::time::Duration;
 

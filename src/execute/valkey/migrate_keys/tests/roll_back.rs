@@ -58,7 +58,7 @@ impl Client {
 }
 
 /// Opens the slot with one key on the source and many 201-byte keys on the target.
-async fn half_migrated(program: &str) -> (TestCluster, Client) {
+async fn start_half_migrated_cluster(program: &str) -> (TestCluster, Client) {
     let (env, _) = TestCluster::formed(program, &[]).await;
     let client = Client::connect(&env).await;
     client.call(&["SET", "{b}stays", "x"]).await;
@@ -114,7 +114,7 @@ async fn roll_back_under_load(env: &TestCluster) {
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn rolls_back_busy_slot_on_real_servers() {
     for program in server_binaries() {
-        let (env, client) = half_migrated(&program).await;
+        let (env, client) = start_half_migrated_cluster(&program).await;
         client.call(&["SET", "{b}expires", "x", "PXAT", "99999999999999"]).await;
         // An interrupted `MIGRATE` leaves a key on both nodes.
         client.0[1].call_many(&[vec!["ASKING"], vec!["SET", "{b}stays", "outdated"]]).await;
@@ -148,7 +148,7 @@ async fn rolls_back_busy_slot_on_real_servers() {
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn failed_rollback_keeps_keys_readable_on_real_servers() {
     for program in server_binaries() {
-        let (env, client) = half_migrated(&program).await;
+        let (env, client) = start_half_migrated_cluster(&program).await;
         let assert_fails = async |max_bytes, expected_message: &str| {
             let outcome = env.executor.run(&roll_back(&env, max_bytes)).await;
             assert!(
@@ -206,7 +206,7 @@ async fn close_slot_on_target_replica(env: &TestCluster, target: &dyn Connection
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn fails_over_with_open_slot_on_real_servers() {
     for program in server_binaries() {
-        let (env, client) = half_migrated(&program).await;
+        let (env, client) = start_half_migrated_cluster(&program).await;
         hand_over(&env, 0, 2).await;
         close_slot_on_target_replica(&env, client.0[1].as_ref()).await;
 
