@@ -22,7 +22,7 @@ fn spawn_cleanup(ctx: &Arc<Ctx>) {
     tokio::spawn(cleanup::run(Arc::clone(ctx), CancellationToken::new()));
 }
 
-fn secrets(server: &ApiServer) -> Vec<String> {
+fn secret_names(server: &ApiServer) -> Vec<String> {
     server.all::<Secret>().iter().map(ResourceExt::name_any).collect()
 }
 
@@ -42,13 +42,13 @@ async fn deletes_secret_after_last_pod() {
 
     server.remove::<ValkeyCluster>("ns", "a");
     sleep(Duration::from_secs(30)).await;
-    assert_eq!(secrets(&server).len(), 1);
+    assert_eq!(secret_names(&server).len(), 1);
     server.remove::<Pod>("ns", "valkey-a-0-0");
     sleep(Duration::from_secs(5)).await;
-    assert_eq!(secrets(&server).len(), 1);
+    assert_eq!(secret_names(&server).len(), 1);
     server.remove::<Pod>("ns", "valkey-a-1-0");
     sleep(Duration::from_millis(100)).await;
-    assert!(secrets(&server).is_empty(), "the Secret should be deleted with the last Pod");
+    assert!(secret_names(&server).is_empty(), "the Secret should be deleted with the last Pod");
     assert_eq!(server.writes(), ["delete secrets ns/internal-a-system-passwords"]);
 }
 
@@ -66,10 +66,10 @@ async fn keeps_secret_for_orphaned_pods() {
     server.put(&orphan);
     server.remove::<ValkeyCluster>("ns", "a");
     sleep(Duration::from_hours(1)).await;
-    assert_eq!(secrets(&server).len(), 1);
+    assert_eq!(secret_names(&server).len(), 1);
     server.remove::<Pod>("ns", "valkey-a-0-0");
     sleep(Duration::from_millis(100)).await;
-    assert!(secrets(&server).is_empty(), "the Secret should be found by the Pod's label");
+    assert!(secret_names(&server).is_empty(), "the Secret should be found by the Pod's label");
 }
 
 #[tokio::test(start_paused = true)]
@@ -88,7 +88,7 @@ async fn keeps_secret_for_recreated_cluster() {
     sleep(Duration::from_secs(2)).await;
     server.remove::<Pod>("ns", "valkey-a-0-0");
     sleep(Duration::from_mins(1)).await;
-    assert_eq!(secrets(&server).len(), 1, "the new cluster should keep the Secret");
+    assert_eq!(secret_names(&server).len(), 1, "the new cluster should keep the Secret");
     assert!(server.writes().is_empty(), "{:?}", server.writes());
 }
 
@@ -106,7 +106,7 @@ async fn cleans_up_leftovers_at_startup() {
     let ctx = start_watches(&server, &Namespaces::All).await;
     spawn_cleanup(&ctx);
     sleep(Duration::from_secs(1)).await;
-    assert_eq!(secrets(&server), ["other"]);
+    assert_eq!(secret_names(&server), ["other"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -127,7 +127,7 @@ async fn precondition_protects_modified_secret() {
     server.remove::<ValkeyCluster>("ns", "a");
     spawn_cleanup(&ctx);
     sleep(Duration::from_mins(2)).await;
-    assert_eq!(secrets(&server).len(), 1, "the precondition should prevent the deletion");
+    assert_eq!(secret_names(&server).len(), 1, "the precondition should prevent the deletion");
     assert_eq!(server.writes().len(), 1, "{:?}", server.writes());
 }
 
@@ -143,10 +143,10 @@ async fn keeps_secret_on_api_errors() {
     });
     server.remove::<ValkeyCluster>("ns", "a");
     sleep(Duration::from_mins(1)).await;
-    assert_eq!(secrets(&server).len(), 1);
+    assert_eq!(secret_names(&server).len(), 1);
     server.heal();
     sleep(Duration::from_secs(31)).await;
-    assert!(secrets(&server).is_empty(), "the cleanup should be retried within 30 s");
+    assert!(secret_names(&server).is_empty(), "the cleanup should be retried within 30 s");
 }
 
 #[tokio::test(start_paused = true)]
@@ -160,8 +160,8 @@ async fn cleanup_requires_lease() {
     spawn_cleanup(&ctx);
     server.remove::<ValkeyCluster>("ns", "a");
     sleep(Duration::from_mins(1)).await;
-    assert_eq!(secrets(&server).len(), 1);
+    assert_eq!(secret_names(&server).len(), 1);
     tokio::spawn(election.run(CancellationToken::new()));
     sleep(Duration::from_secs(3)).await;
-    assert!(secrets(&server).is_empty());
+    assert!(secret_names(&server).is_empty());
 }

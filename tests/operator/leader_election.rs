@@ -35,7 +35,7 @@ fn holder(server: &ApiServer) -> String {
     lease.spec.unwrap().holder_identity.unwrap()
 }
 
-fn leaders(candidates: &[Candidate]) -> usize {
+fn leader_count(candidates: &[Candidate]) -> usize {
     candidates.iter().filter(|c| c.leadership.holds_lease()).count()
 }
 
@@ -45,7 +45,7 @@ async fn elects_single_stable_leader() {
     let candidates: Vec<_> = (0..20).map(|i| candidate(&server, &format!("p{i}"))).collect();
     for second in 0..60 {
         sleep(Duration::from_secs(1)).await;
-        assert_eq!(leaders(&candidates), 1, "leaders after {second} s");
+        assert_eq!(leader_count(&candidates), 1, "leaders after {second} s");
     }
     let lease: Lease = server.find("ns", "operator").unwrap();
     assert_eq!(lease.spec.unwrap().lease_transitions, Some(0));
@@ -62,9 +62,9 @@ async fn takeover_waits_full_lease_duration() {
     sleep(Duration::from_mins(1)).await;
     let candidates: Vec<_> = (0..20).map(|i| candidate(&server, &format!("p{i}"))).collect();
     sleep(Duration::from_secs(15)).await;
-    assert_eq!(leaders(&candidates), 0, "no candidate may take over within 15 s");
+    assert_eq!(leader_count(&candidates), 0, "no candidate may take over within 15 s");
     sleep(Duration::from_secs(4)).await;
-    assert_eq!(leaders(&candidates), 1);
+    assert_eq!(leader_count(&candidates), 1);
     let lease: Lease = server.find("ns", "operator").unwrap();
     assert_eq!(lease.spec.unwrap().lease_transitions, Some(1), "only one takeover should succeed");
 }

@@ -32,12 +32,12 @@ async fn setup() -> (ApiServer, Arc<Ctx>) {
     (server, ctx)
 }
 
-fn stored(server: &ApiServer) -> ValkeyCluster {
+fn stored_cluster(server: &ApiServer) -> ValkeyCluster {
     server.find("ns", "a").unwrap()
 }
 
 fn scale(server: &ApiServer, shards: u16) {
-    let mut changed = stored(server);
+    let mut changed = stored_cluster(server);
     changed.spec.shards = shards.into();
     server.put(&changed);
 }
@@ -47,8 +47,8 @@ fn has_shard(server: &ApiServer, shard: u16) -> bool {
 }
 
 fn is_status_current(server: &ApiServer) -> bool {
-    let stored = stored(server);
-    stored.status.unwrap().observed_generation == stored.metadata.generation
+    let stored_cluster = stored_cluster(server);
+    stored_cluster.status.unwrap().observed_generation == stored_cluster.metadata.generation
 }
 
 #[tokio::test(start_paused = true)]

@@ -49,7 +49,7 @@ fn put_unreadable<K: Resource<DynamicType = ()>>(server: &ApiServer, namespace: 
     server.put_value::<K>(&object);
 }
 
-fn pods(server: &ApiServer) -> Vec<String> {
+fn pod_names(server: &ApiServer) -> Vec<String> {
     server.names::<Pod>()
 }
 
@@ -86,13 +86,13 @@ async fn healthy_clusters_are_unaffected() {
     let ctx = start_watches(&server, &Namespaces::All).await;
     let _controller = run_controller(&ctx, reconcile);
     sleep(Duration::from_secs(5)).await;
-    let pods = pods(&server);
+    let pod_names = pod_names(&server);
     for index in 0..20 {
         let prefix = format!("valkey-c{index:02}-");
-        assert_eq!(pods.iter().filter(|name| name.starts_with(&prefix)).count(), 3, "{prefix}: {pods:?}");
+        assert_eq!(pod_names.iter().filter(|name| name.starts_with(&prefix)).count(), 3, "{prefix}: {pod_names:?}");
     }
     assert_eq!(status(&server, "odd")["reason"], "InvalidSpec");
-    assert!(!pods.iter().any(|name| name.starts_with("valkey-odd")), "{pods:?}");
+    assert!(!pod_names.iter().any(|name| name.starts_with("valkey-odd")), "{pod_names:?}");
     let text = ctx.metrics.encode().unwrap();
     for kind in [
         "ValkeyCluster",
@@ -118,7 +118,7 @@ async fn reports_unreadable_spec_until_fixed() {
     let ctx = start_watches(&server, &Namespaces::All).await;
     let controller = run_controller(&ctx, reconcile);
     sleep(Duration::from_secs(2)).await;
-    let before = pods(&server);
+    let before = pod_names(&server);
     assert_eq!(before.len(), 3);
     let generation = status(&server, "a")["observedGeneration"].clone();
 
@@ -131,12 +131,12 @@ async fn reports_unreadable_spec_until_fixed() {
     assert_eq!(invalid_status["reason"], "InvalidSpec");
     assert_ne!(invalid_status["observedGeneration"], generation);
     sleep(Duration::from_mins(3)).await;
-    assert_eq!(pods(&server), before, "the unreadable spec must not be applied");
+    assert_eq!(pod_names(&server), before, "the unreadable spec must not be applied");
 
     controller.passes.take();
     put_cluster(&server, "a", &json!({"shards": 4}));
     sleep(Duration::from_secs(2)).await;
-    assert_eq!(pods(&server).len(), 4);
+    assert_eq!(pod_names(&server).len(), 4);
     assert_ne!(status(&server, "a")["reason"], "InvalidSpec");
 }
 
@@ -151,9 +151,9 @@ async fn unreadable_pod_is_not_replaced() {
     let ctx = start_watches(&server, &Namespaces::All).await;
     let _controller = run_controller(&ctx, reconcile);
     sleep(Duration::from_mins(2)).await;
-    assert_eq!(pods(&server).iter().filter(|name| name.starts_with("valkey-a")).count(), 1);
+    assert_eq!(pod_names(&server).iter().filter(|name| name.starts_with("valkey-a")).count(), 1);
     assert_eq!(
-        pods(&server).iter().filter(|name| name.starts_with("valkey-b")).count(),
+        pod_names(&server).iter().filter(|name| name.starts_with("valkey-b")).count(),
         3,
         "{}",
         b.name_any()
@@ -186,7 +186,7 @@ async fn creates_nothing_for_deleted_cluster() {
     assert_eq!(resource_writes(&server), Vec::<String>::new());
     server.heal();
     sleep(Duration::from_secs(15)).await;
-    assert_eq!(pods(&server).len(), 3);
+    assert_eq!(pod_names(&server).len(), 3);
 }
 
 /// With `--cascade=foreground`, the cluster exists until its Pods are gone. Each Pod's preStop hook waits

@@ -12,6 +12,7 @@ use valkey_cluster_operator::valkey::{ConnectOptions, Connector, FredConnector};
 
 use crate::world::{NAMESPACE, World};
 
+/// The password that an administrator sets by hand after the Secret is lost.
 const PASSWORD: &str = "ChosenByTheUser0123456789";
 
 /// Asserts that the status neither advises deleting anything nor reports a lost primary.

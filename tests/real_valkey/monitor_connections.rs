@@ -61,7 +61,7 @@ async fn measure() {
     };
     let (events, mut receiver) = mpsc::unbounded_channel();
     let monitors = HealthMonitors::new(MonitorSettings::default(), events);
-    let memory_before = memory();
+    let memory_before = resident_bytes();
     let targets: Vec<(usize, SocketAddr)> = (0..NODES).map(|n| (n, addr)).collect();
     for cluster in 0..CLUSTERS {
         monitors.set_members(&cluster, &targets, &ConnectOptions::default());
@@ -74,7 +74,7 @@ async fn measure() {
     }
     assert_eq!(monitors.counts().up, CLUSTERS * NODES, "not all links came up");
     while receiver.try_recv().is_ok() {}
-    let (used_bytes, cpu_before) = (memory().saturating_sub(memory_before), cpu_time());
+    let (used_bytes, cpu_before) = (resident_bytes().saturating_sub(memory_before), cpu_time());
     sleep(MEASUREMENT_TIME).await;
     let cpu_share = (cpu_time() - cpu_before) / MEASUREMENT_TIME.as_secs_f64();
     let per_connection = used_bytes / (CLUSTERS * NODES) as u64;
@@ -135,7 +135,7 @@ async fn serve_connection(stream: TcpStream) {
 }
 
 /// Returns the resident memory of this process in bytes.
-fn memory() -> u64 {
+fn resident_bytes() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let line = status.lines().find(|l| l.starts_with("VmRSS:")).unwrap();
     line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() * 1024

@@ -21,7 +21,7 @@ use valkey_cluster_operator::state::sampling::{ReportSampler, Sampling, ShardMem
 use valkey_cluster_operator::valkey::{CommandTimeouts, ConnectOptions, ConnectionPool, FredConnector};
 
 /// Number of nodes per shard: a primary and two replicas.
-const COPIES: u16 = 3;
+const NODES_PER_SHARD: u16 = 3;
 
 /// A simulated cluster: the peer lists that its nodes return, and how many bytes they have sent.
 struct Cluster {
@@ -52,10 +52,10 @@ fn id(node: u16) -> String {
 
 /// Returns a `CLUSTER NODES` line. A `|` marks where the `myself` flag goes in the node's own reply.
 fn line(shards: u16, node: u16) -> String {
-    let (shard, copy) = (node / COPIES, node % COPIES);
+    let (shard, copy) = (node / NODES_PER_SHARD, node % NODES_PER_SHARD);
     let (role, primary_id) = match copy {
         0 => ("master", "-".to_owned()),
-        _ => ("slave", id(shard * COPIES)),
+        _ => ("slave", id(shard * NODES_PER_SHARD)),
     };
     let slots = if copy == 0 { format!(" {}", Slots::share(shard, shards)) } else { String::new() };
     let epoch = shard + 1;
@@ -77,7 +77,7 @@ fn bulk(text: &str) -> String {
 
 impl Cluster {
     fn new(shards: u16) -> Self {
-        let lines = (0..shards * COPIES).map(|node| line(shards, node)).collect();
+        let lines = (0..shards * NODES_PER_SHARD).map(|node| line(shards, node)).collect();
         let recorded = ["cluster-info-formed", "info-primary", "info-replica"].map(recorded);
         Self {
             shards,
@@ -90,7 +90,7 @@ impl Cluster {
     }
 
     fn nodes(&self) -> u16 {
-        self.shards * COPIES
+        self.shards * NODES_PER_SHARD
     }
 
     /// Returns a node's `CLUSTER NODES` reply.
@@ -111,7 +111,7 @@ impl Cluster {
             Some(("cluster_known_nodes", _)) => format!("cluster_known_nodes:{}", self.nodes()),
             Some(("cluster_size", _)) => format!("cluster_size:{}", self.shards),
             Some(("cluster_current_epoch", _)) => format!("cluster_current_epoch:{}", self.shards),
-            Some(("cluster_my_epoch", _)) => format!("cluster_my_epoch:{}", own_index / COPIES + 1),
+            Some(("cluster_my_epoch", _)) => format!("cluster_my_epoch:{}", own_index / NODES_PER_SHARD + 1),
             _ => line.to_owned(),
         };
         self.recorded[0].lines().map(patch_line).collect::<Vec<_>>().join("\r\n")
@@ -119,7 +119,7 @@ impl Cluster {
 
     /// Returns `INFO` with these sections.
     fn info_sections(&self, own_index: u16, requested: &[&str]) -> String {
-        let primary = own_index.is_multiple_of(COPIES);
+        let primary = own_index.is_multiple_of(NODES_PER_SHARD);
         let text = &self.recorded[if primary { 1 } else { 2 }];
         let text = if primary {
             let replica_line = |n: u16| {
@@ -129,12 +129,12 @@ impl Cluster {
                     ip(own_index + n)
                 )
             };
-            let replica_lines: Vec<String> = (1..COPIES).map(replica_line).collect();
+            let replica_lines: Vec<String> = (1..NODES_PER_SHARD).map(replica_line).collect();
             text.lines()
                 .map(|l| if l.starts_with("slave0:") { replica_lines.join("\r\n") } else { l.to_owned() })
                 .collect::<Vec<_>>()
         } else {
-            let host = format!("master_host:{}", ip(own_index - own_index % COPIES));
+            let host = format!("master_host:{}", ip(own_index - own_index % NODES_PER_SHARD));
             text.lines()
                 .map(|l| if l.starts_with("master_host:") { host.clone() } else { l.to_owned() })
                 .collect()
@@ -157,7 +157,7 @@ impl Cluster {
 
     /// Returns `CLUSTER SLOT-STATS` with the default statistics for each slot.
     fn slot_stats(&self, own_index: u16) -> String {
-        let slots = Slots::share(own_index / COPIES, self.shards);
+        let slots = Slots::share(own_index / NODES_PER_SHARD, self.shards);
         let slot_entry = |slot: u16| format!("*2\r\n:{slot}\r\n%1\r\n$9\r\nkey-count\r\n:0\r\n");
         let all: String = slots.ranges().iter().flat_map(|r| r.first..=r.last).map(slot_entry).collect();
         format!("*{}\r\n{all}", slots.len())
@@ -290,7 +290,7 @@ async fn measure_observation(
 async fn observation_reads_under_five_megabytes() {
     let _serial = crate::SERIAL.lock().await;
     let nodes: u16 = std::env::var("NODES").map_or(300, |n| n.parse().unwrap());
-    let cluster = Arc::new(Cluster::new(nodes / COPIES));
+    let cluster = Arc::new(Cluster::new(nodes / NODES_PER_SHARD));
     let listener = TcpListener::bind("0.0.0.0:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let server = Arc::clone(&cluster);

@@ -10,11 +10,11 @@ type Segments = Vec<String>;
 
 /// Maps each module to the modules that it depends on.
 pub(crate) fn imports(files: &[PathBuf], roots: &[PathBuf]) -> BTreeMap<Module, BTreeSet<Module>> {
-    let parsed: BTreeMap<Module, Code> = files
+    let parsed: BTreeMap<Module, SourcePaths> = files
         .iter()
         .filter_map(|file| {
             let relative_path = roots.iter().find_map(|root| file.strip_prefix(root).ok())?;
-            Some((module(relative_path), Code::read(&fs::read_to_string(file).ok()?)))
+            Some((module(relative_path), SourcePaths::read(&fs::read_to_string(file).ok()?)))
         })
         .collect();
     let resolver = Resolver::new(&parsed);
@@ -31,14 +31,14 @@ fn module(file: &Path) -> Module {
 }
 
 /// The paths that a source file references.
-struct Code {
+struct SourcePaths {
     /// Paths in `use` declarations, each with whether it is re-exported.
     imports: Vec<(Segments, bool)>,
     /// Qualified paths elsewhere in the code.
     paths: Vec<Segments>,
 }
 
-impl Code {
+impl SourcePaths {
     fn read(text: &str) -> Self {
         let tokens = tokens(text.split("\n#[cfg(test)]").next().unwrap_or_default());
         let (mut imports, mut paths, mut pos) = (Vec::new(), Vec::new(), 0);
@@ -137,12 +137,12 @@ struct Resolver<'a> {
 }
 
 impl<'a> Resolver<'a> {
-    fn new(parsed: &'a BTreeMap<Module, Code>) -> Self {
+    fn new(parsed: &'a BTreeMap<Module, SourcePaths>) -> Self {
         let mut resolver = Self { files: parsed.keys().collect(), reexports: BTreeMap::new() };
         for (module, code) in parsed {
             for (path, _) in code.imports.iter().filter(|(_, public)| *public) {
                 if let (Some(name), Some(full)) =
-                    (path.last(), resolver.absolute(path, module, &BTreeMap::new()))
+                    (path.last(), resolver.absolute_path(path, module, &BTreeMap::new()))
                 {
                     resolver.reexports.insert((module, name), full);
                 }
@@ -151,18 +151,18 @@ impl<'a> Resolver<'a> {
         resolver
     }
 
-    fn dependencies_of(&self, module: &Module, code: &Code) -> BTreeSet<Module> {
+    fn dependencies_of(&self, module: &Module, code: &SourcePaths) -> BTreeSet<Module> {
         let none = BTreeMap::new();
         let imported: Vec<Segments> =
-            code.imports.iter().filter_map(|(path, _)| self.absolute(path, module, &none)).collect();
+            code.imports.iter().filter_map(|(path, _)| self.absolute_path(path, module, &none)).collect();
         let modules: BTreeMap<&str, &Segments> = imported
             .iter()
             .filter(|path| self.files.contains(path))
             .filter_map(|path| Some((path.last()?.as_str(), path)))
             .collect();
         let private = code.imports.iter().filter(|(_, public)| !public);
-        let items = private.filter_map(|(path, _)| self.absolute(path, module, &none));
-        let qualified = code.paths.iter().filter_map(|path| self.absolute(path, module, &modules));
+        let items = private.filter_map(|(path, _)| self.absolute_path(path, module, &none));
+        let qualified = code.paths.iter().filter_map(|path| self.absolute_path(path, module, &modules));
         // Importing a module only counts as a dependency if one of its items is used.
         let used = items.chain(qualified).filter_map(|path| self.defining_module(&path));
         used.filter(|defining_module| defining_module != module && !defining_module.is_empty()).collect()
@@ -170,7 +170,7 @@ impl<'a> Resolver<'a> {
 
     /// Resolves `path`, as written in `module`, to a path from the crate root. `modules` holds the modules
     /// imported there, by name. Returns `None` if the path starts with any other name.
-    fn absolute(
+    fn absolute_path(
         &self,
         path: &[String],
         module: &Module,
@@ -232,7 +232,7 @@ pub(crate) fn cycles(imports: &BTreeMap<Module, BTreeSet<Module>>) -> Vec<String
 
 #[test]
 fn parses_imports_and_paths() {
-    let code = Code::read(
+    let code = SourcePaths::read(
         "use crate::a::{self, b::{C, D as E}};\npub use d::F;\nfn f() { g::h(\"x::y\"); } // i::j\n",
     );
     let text = |path: &Segments| path.join("::");

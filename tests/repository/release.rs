@@ -7,14 +7,14 @@ use crate::architecture::files_with_extension;
 
 const DOCKERFILE: &str = include_str!("../../Dockerfile");
 
-fn notes_of(tag: &str) -> Output {
+fn run_release_notes_script(tag: &str) -> Output {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tools/release/notes");
     Command::new(script).arg(tag).output().unwrap()
 }
 
 #[test]
 fn release_notes_match_changelog() {
-    let output = notes_of(concat!("v", env!("CARGO_PKG_VERSION")));
+    let output = run_release_notes_script(concat!("v", env!("CARGO_PKG_VERSION")));
     assert!(output.status.success(), "{output:?}");
     let notes = String::from_utf8(output.stdout).unwrap();
     let heading = concat!("\n## ", env!("CARGO_PKG_VERSION"), "\n");
@@ -25,7 +25,7 @@ fn release_notes_match_changelog() {
 
 #[test]
 fn rejects_mismatched_tag() {
-    let output = notes_of("v0.1.0");
+    let output = run_release_notes_script("v0.1.0");
     assert_eq!(output.status.code(), Some(1));
     let advice = concat!("Change the version, or tag v", env!("CARGO_PKG_VERSION"));
     assert!(String::from_utf8_lossy(&output.stderr).contains(advice), "{output:?}");

@@ -20,7 +20,7 @@ use valkey_cluster_operator::model::Version;
 use crate::env_number;
 
 /// The cluster sizes to search, as (shards, replicas per shard).
-const WORLDS: [(u16, u16); 4] = [(2, 1), (3, 1), (1, 2), (2, 0)];
+const CLUSTER_SIZES: [(u16, u16); 4] = [(2, 1), (3, 1), (1, 2), (2, 0)];
 
 #[test]
 fn recovers_from_any_single_fault() {
@@ -29,7 +29,7 @@ fn recovers_from_any_single_fault() {
     let selected_world = std::env::var("WORLD").ok();
     let is_selected = |(s, r): &&(u16, u16)| selected_world.as_ref().is_none_or(|w| *w == format!("{s}x{r}"));
     std::thread::scope(|scope| {
-        for (shards, replicas) in WORLDS.iter().filter(is_selected).copied() {
+        for (shards, replicas) in CLUSTER_SIZES.iter().filter(is_selected).copied() {
             scope.spawn(move || search_world(shards, replicas, depth, max_states));
         }
     });

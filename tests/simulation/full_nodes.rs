@@ -38,21 +38,21 @@ fn has_fault(script: &Script, matches: impl Fn(&Action) -> bool) -> bool {
 }
 
 /// Whether the run changes the image, which replaces every member and so causes full syncs.
-fn restarts(script: &Script) -> bool {
+fn changes_image(script: &Script) -> bool {
     has_fault(script, |a| matches!(a, Action::Image(_)))
 }
 
 #[test]
 fn compressing_fork_causes_oom() {
     assert_mutant_fails(Protection(COMPRESSION), "OOMKilled: compression", |load, script| {
-        load.value_bytes == 10_000 && load.writes == 0 && restarts(script)
+        load.value_bytes == 10_000 && load.writes == 0 && changes_image(script)
     });
 }
 
 #[test]
 fn unthrottled_fork_causes_oom() {
     assert_mutant_fails(Protection(PACING), "OOMKilled: copy-on-write", |load, script| {
-        load.is_cache && load.value_bytes < 1000 && load.writes > 0 && restarts(script)
+        load.is_cache && load.value_bytes < 1000 && load.writes > 0 && changes_image(script)
     });
 }
 

@@ -24,7 +24,7 @@ use crate::scripts;
 const RUNS: u64 = 300;
 
 /// Name prefixes of the mutants that may go undetected, each with the reason.
-const SURVIVORS: &[(&str, &str)] = &[
+const ALLOWED_SURVIVORS: &[(&str, &str)] = &[
     ("admission: the delay after a failure", "it only affects when a step is retried"),
     (
         "guard ",
@@ -146,7 +146,7 @@ fn every_mutant_is_noticed() {
             run.unwrap_or_default(),
             seed.map_or_else(none, |seed| seed.to_string())
         );
-        match SURVIVORS.iter().find(|(name, _)| mutant.to_string().starts_with(name)) {
+        match ALLOWED_SURVIVORS.iter().find(|(name, _)| mutant.to_string().starts_with(name)) {
             Some((_, why)) if !detected => println!("undetected, as expected: {why}"),
             None if !detected => undetected.push(mutant.to_string()),
             Some(_) | None => {}

@@ -55,7 +55,7 @@ fn fastest_plan_times(
 
 #[test]
 fn planning_time_is_subquadratic() {
-    for (name, world, limit) in worlds() {
+    for (name, world, limit) in test_clusters() {
         let ratio = |small: Duration, large: Duration| large.as_secs_f64() / small.as_secs_f64();
         let is_acceptable = |small, large| ratio(small, large) < MAX_SLOWDOWN && large < limit;
         let (small, large) = fastest_plan_times(&world(125, REPLICAS), &world(500, REPLICAS), is_acceptable);
@@ -82,11 +82,11 @@ fn fixtures_produce_expected_plans() {
 }
 
 /// Builds the snapshot of a test cluster from its shard count and replicas per shard.
-type World = fn(u16, u16) -> Snapshot;
+type SnapshotBuilder = fn(u16, u16) -> Snapshot;
 
 /// Returns the test clusters, each with its planning time limit at 500 shards. The `joining` limit is
 /// higher because each new member must be introduced to every node, so one plan lists 180,000 node names.
-fn worlds() -> [(&'static str, World, Duration); 4] {
+fn test_clusters() -> [(&'static str, SnapshotBuilder, Duration); 4] {
     let (default_limit, joining_limit) = (Duration::from_millis(200), Duration::from_secs(1));
     [
         ("settled", large_cluster::settled, default_limit),

@@ -24,7 +24,7 @@ pub(crate) const FOLDER: &str = "tests/simulation/scripts";
 const SEPARATOR: &str = "----\n";
 
 /// The scripts whose files also have the full log, as examples.
-const WITH_LOG: &[&str] = &["create_1x0", "create_3x0", "full_first_replica", "only_member_deleted"];
+const SCRIPTS_WITH_LOG: &[&str] = &["create_1x0", "create_3x0", "full_first_replica", "only_member_deleted"];
 
 #[test]
 fn summaries_match() {
@@ -47,7 +47,7 @@ fn summaries_match() {
         }
         match result.failure {
             Some(why) => Err(format!("{why}\nSCRIPTS={name} LOG=1 prints the log")),
-            None if WITH_LOG.contains(&name) => Ok([script, summary, log].join(SEPARATOR)),
+            None if SCRIPTS_WITH_LOG.contains(&name) => Ok([script, summary, log].join(SEPARATOR)),
             None => Ok([script, summary].join(SEPARATOR)),
         }
     });

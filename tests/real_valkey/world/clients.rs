@@ -31,7 +31,7 @@ pub(crate) struct SharedState {
     /// Whether the cluster has no replicas, in which case writes are recorded without `WAIT`.
     pub without_replicas: bool,
     /// Each slot's latest confirmed counter value: one that reached a replica, or any if there are no replicas.
-    acknowledged: BTreeMap<u16, i64>,
+    confirmed_values: BTreeMap<u16, i64>,
     /// Slots whose counter fell below a confirmed value.
     pub regressed: BTreeSet<u16>,
     /// The number of successful increments, whether or not they were replicated.
@@ -41,9 +41,9 @@ pub(crate) struct SharedState {
 impl SharedState {
     /// Records a lost write if `value` is below the slot's last confirmed value.
     fn check_value(&mut self, slot: u16, value: i64) {
-        if self.acknowledged.get(&slot).is_some_and(|confirmed| value < *confirmed) {
+        if self.confirmed_values.get(&slot).is_some_and(|confirmed| value < *confirmed) {
             self.regressed.insert(slot);
-            self.acknowledged.remove(&slot);
+            self.confirmed_values.remove(&slot);
         }
     }
 }
@@ -68,7 +68,7 @@ impl Clients {
     /// any time.
     pub(crate) async fn end(mut self) -> Result<BTreeSet<u16>, String> {
         self.tasks.shutdown().await;
-        let slots: Vec<u16> = lock(&self.state).acknowledged.keys().copied().collect();
+        let slots: Vec<u16> = lock(&self.state).confirmed_values.keys().copied().collect();
         for slot in slots {
             let value = self.read(slot).await.ok_or_else(|| format!("slot {slot} cannot be read"))?;
             lock(&self.state).check_value(slot, value);
@@ -105,7 +105,7 @@ async fn write(slot: u16, state: Arc<Mutex<SharedState>>) {
         }
         let has_no_replicas = lock(&state).without_replicas;
         if has_no_replicas || connection.is_replicated().await {
-            lock(&state).acknowledged.insert(slot, value);
+            lock(&state).confirmed_values.insert(slot, value);
         }
     }
 }

@@ -58,15 +58,15 @@ enum EffectResult {
 /// One operator's fault state, shared by its API server and node connections.
 pub(crate) struct Process {
     /// The queued faults, which all operators share.
-    shared: Arc<Mutex<PendingFaults>>,
+    pending_faults: Arc<Mutex<PendingFaults>>,
     dead: AtomicBool,
     /// Number of effects in the current pass.
     effects: AtomicUsize,
 }
 
 impl Process {
-    pub(crate) fn new(shared: Arc<Mutex<PendingFaults>>) -> Arc<Self> {
-        Arc::new(Self { shared, dead: AtomicBool::new(false), effects: AtomicUsize::new(0) })
+    pub(crate) fn new(pending_faults: Arc<Mutex<PendingFaults>>) -> Arc<Self> {
+        Arc::new(Self { pending_faults, dead: AtomicBool::new(false), effects: AtomicUsize::new(0) })
     }
 
     /// Whether the operator has crashed, after which none of its requests are sent.
@@ -74,13 +74,14 @@ impl Process {
         self.dead.load(SeqCst)
     }
 
+    /// Marks the operator as crashed.
     pub(crate) fn die(&self) {
         self.dead.store(true, SeqCst);
     }
 
     /// Returns a timeout error if the operators cannot reach this address.
     async fn check_reachable(&self, ip: IpAddr) -> Result<(), ValkeyError> {
-        if !lock(&self.shared).hidden.contains(&ip) {
+        if !lock(&self.pending_faults).hidden.contains(&ip) {
             return Ok(());
         }
         tokio::time::sleep(UNREACHABLE_TIMEOUT).await;
@@ -91,7 +92,7 @@ impl Process {
     pub(crate) fn pass_ended(&self) -> usize {
         let effects = self.effects.swap(0, SeqCst);
         if effects > 0 {
-            let mut faults = lock(&self.shared);
+            let mut faults = lock(&self.pending_faults);
             faults.slow_passes = faults.slow_passes.saturating_sub(1);
         }
         effects
@@ -100,7 +101,7 @@ impl Process {
     /// Returns the next effect's outcome and whether to delay it, or `None` if the operator crashes
     /// first.
     fn next_result(&self) -> Option<(EffectResult, bool)> {
-        let mut faults = lock(&self.shared);
+        let mut faults = lock(&self.pending_faults);
         if self.is_dead() {
             return None;
         }
@@ -130,10 +131,10 @@ impl Process {
         if self.is_dead() {
             return Some(Fault::Silence);
         }
-        if lock(&self.shared).api_unreachable {
+        if lock(&self.pending_faults).api_unreachable {
             return Some(Fault::Break);
         }
-        if call.verb == "get" && lock(&self.shared).forbidden.contains(call.name.as_str()) {
+        if call.verb == "get" && lock(&self.pending_faults).forbidden.contains(call.name.as_str()) {
             return Some(Fault::Refuse(403, "Forbidden"));
         }
         // Reads, and writes of events, leases and the status, do not count as effects.

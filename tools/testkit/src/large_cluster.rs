@@ -22,7 +22,7 @@ const NOW: i64 = 1_000_000;
 const PEER_LISTS: usize = 4;
 const WORKERS: u16 = 60;
 /// Number of members that join at once.
-const NEWCOMERS: u16 = 125;
+const JOINING_MEMBERS: u16 = 125;
 
 /// Returns a cluster that matches its spec.
 pub fn settled(shards: u16, replicas: u16) -> Snapshot {
@@ -32,7 +32,7 @@ pub fn settled(shards: u16, replicas: u16) -> Snapshot {
             add_member(&mut s, shard, index, "now");
         }
     }
-    list_all_nodes(&mut s);
+    fill_peer_lists(&mut s);
     s
 }
 
@@ -45,7 +45,7 @@ pub fn upgrading(shards: u16, replicas: u16) -> Snapshot {
     }
     let shard = Shard(shards / 3);
     add_member(&mut s, shard, replicas + 1, "now");
-    list_all_nodes(&mut s);
+    fill_peer_lists(&mut s);
     s
 }
 
@@ -81,12 +81,12 @@ pub fn half_dead(shards: u16, replicas: u16) -> Snapshot {
 pub fn joining(shards: u16, replicas: u16) -> Snapshot {
     let mut s = empty(shards, replicas);
     for shard in (0..shards).map(Shard) {
-        for index in 0..=replicas - u16::from(shard.0 < NEWCOMERS) {
+        for index in 0..=replicas - u16::from(shard.0 < JOINING_MEMBERS) {
             add_member(&mut s, shard, index, "now");
         }
     }
-    list_all_nodes(&mut s);
-    for shard in (0..shards.min(NEWCOMERS)).map(Shard) {
+    fill_peer_lists(&mut s);
+    for shard in (0..shards.min(JOINING_MEMBERS)).map(Shard) {
         let pod = Pod { gate: None, ..pod(shard, replicas, "now") };
         let mut node = report(&s, shard, replicas);
         node.role = Role::Primary { slots: Slots::none() };
@@ -253,7 +253,7 @@ fn full_peer_list(s: &Snapshot) -> BTreeMap<NodeId, Peer> {
     reports.map(to_entry).collect()
 }
 
-fn list_all_nodes(s: &mut Snapshot) {
+fn fill_peer_lists(s: &mut Snapshot) {
     let lines = full_peer_list(s);
     share_peer_lists(s, &lines, 1);
 }

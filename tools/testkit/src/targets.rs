@@ -37,25 +37,25 @@ pub struct Target {
     /// The target's name. Unless it uses recorded replies, its seeds are in `fuzz/seeds/<name>`.
     pub name: &'static str,
     /// A file name substring that selects the recorded replies to use as seeds.
-    recorded: Option<&'static str>,
+    recorded_reply_filter: Option<&'static str>,
     /// Parses one input.
     pub run: fn(&str),
 }
 
 /// All fuzz targets.
 pub const TARGETS: [Target; 12] = [
-    Target { name: "nodes", recorded: Some("-nodes-"), run: nodes },
-    Target { name: "cluster-info", recorded: Some("-cluster-info-"), run: cluster_info },
-    Target { name: "info", recorded: Some("-info-"), run: info },
-    Target { name: "node-metrics", recorded: Some("-everything-"), run: node_metrics },
-    Target { name: "jobs", recorded: None, run: migrations },
-    Target { name: "slot-stats", recorded: None, run: slot_stats },
-    Target { name: "users", recorded: None, run: acl },
-    Target { name: "spec", recorded: None, run: spec },
-    Target { name: "objects", recorded: None, run: choices },
-    Target { name: "rdb", recorded: None, run: snapshot },
-    Target { name: "writes", recorded: None, run: writes },
-    Target { name: "segments", recorded: None, run: segments },
+    Target { name: "nodes", recorded_reply_filter: Some("-nodes-"), run: nodes },
+    Target { name: "cluster-info", recorded_reply_filter: Some("-cluster-info-"), run: cluster_info },
+    Target { name: "info", recorded_reply_filter: Some("-info-"), run: info },
+    Target { name: "node-metrics", recorded_reply_filter: Some("-everything-"), run: node_metrics },
+    Target { name: "jobs", recorded_reply_filter: None, run: migrations },
+    Target { name: "slot-stats", recorded_reply_filter: None, run: slot_stats },
+    Target { name: "users", recorded_reply_filter: None, run: acl },
+    Target { name: "spec", recorded_reply_filter: None, run: spec },
+    Target { name: "objects", recorded_reply_filter: None, run: generated_spec },
+    Target { name: "rdb", recorded_reply_filter: None, run: snapshot },
+    Target { name: "writes", recorded_reply_filter: None, run: writes },
+    Target { name: "segments", recorded_reply_filter: None, run: segments },
 ];
 
 impl Target {
@@ -64,7 +64,7 @@ impl Target {
     /// # Errors
     /// If the seed directory cannot be read.
     pub fn seeds(self, root: &Path) -> io::Result<Vec<PathBuf>> {
-        let (folder, substring) = match self.recorded {
+        let (folder, substring) = match self.recorded_reply_filter {
             Some(substring) => (root.join("core/src/protocol/testdata"), substring),
             None => (root.join("fuzz/seeds").join(self.name), ""),
         };
@@ -142,12 +142,12 @@ fn node_metrics(text: &str) {
 /// the name and the value of a field.
 fn migrations(text: &str) {
     let as_map = |block: &str| Reply::Map(block.lines().map(field).collect());
-    let as_list = |block: &str| Reply::List(block.lines().map(word).collect());
+    let as_list = |block: &str| Reply::List(block.lines().map(word_to_reply).collect());
     let blocks = || text.split("\n\n");
     for (reply, now) in [
         (Reply::List(blocks().map(as_map).collect()), i64::MAX),
         (Reply::List(blocks().map(as_list).collect()), i64::MIN),
-        (Reply::List(text.lines().map(word).collect()), 0),
+        (Reply::List(text.lines().map(word_to_reply).collect()), 0),
     ] {
         let Some(migrations) = check_parsed(parse_slot_migrations(&reply, now)) else { continue };
         assert!(migrations.len() <= blocks().count());
@@ -160,9 +160,9 @@ fn migrations(text: &str) {
 
 /// Parses `CLUSTER SLOT-STATS`. Each line holds a slot and its statistics.
 fn slot_stats(text: &str) {
-    let parse_line = |line: &str| Reply::List(line.split(' ').map(word).collect());
+    let parse_line = |line: &str| Reply::List(line.split(' ').map(word_to_reply).collect());
     let all = Reply::List(text.lines().map(parse_line).collect());
-    for reply in [all, Reply::List(text.lines().map(word).collect()), word(text)] {
+    for reply in [all, Reply::List(text.lines().map(word_to_reply).collect()), word_to_reply(text)] {
         let stats_list = check_parsed(parse_slot_stats(&reply));
         let Some(owned) = check_parsed(parse_owned_slots(&reply)) else { continue };
         assert!(stats_list.into_iter().flatten().all(|stats| owned.contains(stats.slot)));
@@ -172,7 +172,7 @@ fn slot_stats(text: &str) {
 }
 
 /// Converts a word to a reply: an integer, nil or text.
-fn word(text: &str) -> Reply {
+fn word_to_reply(text: &str) -> Reply {
     match text.parse() {
         Ok(number) => Reply::Int(number),
         Err(_) if text == "nil" => Reply::Nil,
@@ -182,7 +182,7 @@ fn word(text: &str) -> Reply {
 
 fn field(line: &str) -> (String, Reply) {
     let (name, value) = line.split_once(' ').unwrap_or((line, ""));
-    (name.to_owned(), word(value))
+    (name.to_owned(), word_to_reply(value))
 }
 
 /// Parses `ACL LIST` and `ACL GETUSER`.
@@ -190,8 +190,8 @@ fn acl(text: &str) {
     let map: BTreeMap<String, Reply> = text.lines().map(field).collect();
     check_parsed(AclUser::parse(&Reply::Map(map)));
     let lists = |line: &str| match line.split_once(' ') {
-        Some((name, values)) => [word(name), Reply::List(values.split(' ').map(word).collect())],
-        None => [word(line), Reply::Nil],
+        Some((name, values)) => [word_to_reply(name), Reply::List(values.split(' ').map(word_to_reply).collect())],
+        None => [word_to_reply(line), Reply::Nil],
     };
     check_parsed(AclUser::parse(&Reply::List(text.lines().flat_map(lists).collect())));
     let list = Reply::List(text.lines().map(|l| Reply::Text(l.to_owned())).collect());
@@ -286,7 +286,7 @@ static SCHEMA: LazyLock<Value> = LazyLock::new(|| {
 });
 
 /// Generates a `ValkeyCluster` from the CRD schema; each byte of the input is one choice.
-fn choices(text: &str) {
+fn generated_spec(text: &str) {
     let mut bytes = text.bytes();
     let generated = objects::generate_object(&SCHEMA, &mut |n| usize::from(bytes.next().unwrap_or(0)) % n);
     assert_readable(&generated);

@@ -24,6 +24,7 @@ impl Addresses {
         released.unwrap_or_else(|| self.subnet.next_ip())
     }
 
+    /// Releases an address, so that a later server may reuse it.
     pub(crate) fn free(&mut self, ip: IpAddr) {
         self.free.push(ip);
     }

@@ -104,6 +104,7 @@ impl Machines {
         }
     }
 
+    /// Starts a Pod's server once its volumes exist, or reports that its image cannot be pulled.
     async fn start(&mut self, pod: &Pod, uid: &str) {
         if image(pod).contains("missing") {
             let waiting =

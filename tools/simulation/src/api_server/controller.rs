@@ -108,7 +108,7 @@ pub async fn wait_until_idle() {
 
 /// Returns a `ValkeyCluster` with three shards.
 pub fn cluster(namespace: &str, name: &str) -> ValkeyCluster {
-    from(json!({
+    from_json(json!({
         "apiVersion": "valkey.io/v1alpha1", "kind": "ValkeyCluster",
         "metadata": { "namespace": namespace, "name": name }, "spec": { "shards": 3 },
     }))
@@ -117,7 +117,7 @@ pub fn cluster(namespace: &str, name: &str) -> ValkeyCluster {
 /// Returns a Pod owned by `owner`.
 pub fn pod(owner: &ValkeyCluster, name: &str) -> Pod {
     let (owner_name, uid) = (owner.name_any(), owner.uid().unwrap());
-    from(json!({
+    from_json(json!({
         "metadata": {
             "namespace": owner.namespace(), "name": name,
             "labels": {
@@ -135,7 +135,7 @@ pub fn pod(owner: &ValkeyCluster, name: &str) -> Pod {
 
 /// Returns the Secret with the system passwords of a cluster.
 pub fn secret(owner: &ValkeyCluster) -> Secret {
-    from(json!({
+    from_json(json!({
         "metadata": {
             "namespace": owner.namespace(), "name": format!("internal-{}-system-passwords", owner.name_any()),
             "labels": {
@@ -150,7 +150,7 @@ pub fn secret(owner: &ValkeyCluster) -> Secret {
 
 /// Returns a Ready worker node.
 pub fn worker(name: &str) -> Node {
-    from(json!({
+    from_json(json!({
         "metadata": { "name": name }, "spec": {},
         "status": {
             "conditions": [{ "type": "Ready", "status": "True" }],
@@ -160,6 +160,6 @@ pub fn worker(name: &str) -> Node {
     }))
 }
 
-fn from<T: serde::de::DeserializeOwned>(value: Value) -> T {
+fn from_json<T: serde::de::DeserializeOwned>(value: Value) -> T {
     serde_json::from_value(value).unwrap()
 }

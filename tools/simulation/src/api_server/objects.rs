@@ -46,7 +46,7 @@ pub(crate) struct Objects {
     /// The cluster IPs still available for new Services.
     pub service_ips: Vec<IpAddr>,
     /// The number of objects created so far, used to generate UIDs and names.
-    uids: u64,
+    created_count: u64,
 }
 
 /// The part of an object that a write may change.
@@ -77,7 +77,7 @@ impl Objects {
         let meta = &mut object["metadata"];
         if meta["name"].is_null() {
             let prefix = meta["generateName"].as_str().unwrap_or_default().to_owned();
-            meta["name"] = json!(format!("{prefix}{:05}", self.uids));
+            meta["name"] = json!(format!("{prefix}{:05}", self.created_count));
         }
         meta["name"].as_str().unwrap_or_default().clone_into(&mut key.name);
         if self.all.contains_key(&key) {
@@ -93,14 +93,14 @@ impl Objects {
         {
             object["spec"]["clusterIP"] = json!(ip);
         }
-        self.uids += 1;
+        self.created_count += 1;
         let meta = &mut object["metadata"];
         if !key.namespace.is_empty() {
             meta["namespace"] = json!(key.namespace);
         }
         // Tests may set the UID and the creation time; the real server does not allow that.
         if meta["uid"].is_null() {
-            meta["uid"] = json!(format!("uid-{}", self.uids));
+            meta["uid"] = json!(format!("uid-{}", self.created_count));
         }
         if meta["creationTimestamp"].is_null() {
             meta["creationTimestamp"] = json!(timestamp(self.uses_real_time, "2026-01-01T00:00:00Z"));

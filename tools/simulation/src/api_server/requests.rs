@@ -27,7 +27,7 @@ impl ApiServer {
             .get("accept")
             .is_some_and(|v| v.to_str().unwrap_or_default().contains("PartialObject"));
         let query = parts.uri.query().unwrap_or_default();
-        let mut target = Target::parse_request(&parts.method, parts.uri.path(), query);
+        let mut target = ParsedRequest::parse_request(&parts.method, parts.uri.path(), query);
         target.call.metadata_only = metadata_only;
         self.client_state.calls.lock().unwrap().push(target.call.clone());
         // Yield, so that other clients can run between this client's read and write.
@@ -70,7 +70,7 @@ impl ApiServer {
         })
     }
 
-    fn handle_request(&self, target: &Target, content_type: &str, body: &[u8]) -> Result<Value, ApiError> {
+    fn handle_request(&self, target: &ParsedRequest, content_type: &str, body: &[u8]) -> Result<Value, ApiError> {
         let parse = || -> Result<Value, ApiError> {
             if body.is_empty() {
                 Ok(json!({}))
@@ -104,7 +104,7 @@ impl ApiServer {
         }
     }
 
-    fn list(&self, target: &Target) -> Value {
+    fn list(&self, target: &ParsedRequest) -> Value {
         let objects = self.objects();
         let items: Vec<&Value> = objects
             .all
@@ -118,7 +118,7 @@ impl ApiServer {
         })
     }
 
-    fn watch(&self, target: Target) -> Reply {
+    fn watch(&self, target: ParsedRequest) -> Reply {
         if target.from < *self.shared.compacted.lock().unwrap() {
             // Like the real server, send this error as an event in a 200 response.
             let status = status(&ApiError(410, "Expired", "too old resource version".to_owned()));
@@ -152,7 +152,7 @@ impl ApiServer {
     }
 
     /// Returns the first event for `target` newer than `after_version`, and advances that version.
-    fn next_event(&self, target: &Target, after_version: &mut u64) -> Option<String> {
+    fn next_event(&self, target: &ParsedRequest, after_version: &mut u64) -> Option<String> {
         let objects = self.objects();
         let start = objects.history.partition_point(|change| change.version <= *after_version);
         objects.history[start..].iter().find_map(|change| {
@@ -163,7 +163,7 @@ impl ApiServer {
 }
 
 /// A parsed request.
-struct Target {
+struct ParsedRequest {
     call: Call,
     key: Key,
     part: Part,
@@ -174,7 +174,7 @@ struct Target {
     from: u64,
 }
 
-impl Target {
+impl ParsedRequest {
     fn parse_request(method: &Method, path: &str, query: &str) -> Self {
         let mut parts = path.trim_matches('/').split('/');
         let group_version = match parts.next() {

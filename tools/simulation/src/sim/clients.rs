@@ -147,7 +147,7 @@ impl Clients {
 
     fn accept_losses_in(&mut self, slots: Vec<u16>, valkey: &Valkey, doomed: &BTreeSet<NodeId>) {
         for slot in slots {
-            let surviving = best_copy(valkey, slot, doomed, true);
+            let surviving = highest_value(valkey, slot, doomed, true);
             let acknowledged = self.acknowledged.get_mut(&slot).expect("the slot should have a write");
             if surviving < *acknowledged {
                 self.accepted_losses += *acknowledged - surviving;
@@ -169,7 +169,7 @@ impl Clients {
         self.acknowledged
             .iter()
             .map(|(slot, acknowledged)| {
-                (*slot, *acknowledged, best_copy(valkey, *slot, &BTreeSet::new(), false))
+                (*slot, *acknowledged, highest_value(valkey, *slot, &BTreeSet::new(), false))
             })
             .find(|(_, acknowledged, surviving)| surviving < acknowledged)
     }
@@ -228,7 +228,7 @@ fn owns_or_imports(node: &Node, slot: u16) -> bool {
 /// Returns a slot's highest counter value on any node not in `except`. `durable_only` skips replicas that
 /// are about to lose the data, because their primary has migrated the keys away, or because they are
 /// partitioned and do not replicate from the slot's newest owner.
-fn best_copy(valkey: &Valkey, slot: u16, except: &BTreeSet<NodeId>, durable_only: bool) -> u64 {
+fn highest_value(valkey: &Valkey, slot: u16, except: &BTreeSet<NodeId>, durable_only: bool) -> u64 {
     let owners = valkey.nodes.values().filter(|n| n.cluster == 0 && n.owns_slots() && n.slots.contains(slot));
     let newest_owner = if durable_only { owners.max_by_key(|n| n.epoch).map(|n| &n.id) } else { None };
     let is_durable = |n: &Node| {

@@ -293,6 +293,7 @@ impl World {
         self.resource.desired.generation += 1;
     }
 
+    /// Returns the name of the Pod that an event targets, if there is one.
     pub(crate) fn find(&self, target_pod: &TargetPod) -> Option<PodName> {
         let in_shard = |s: u16| self.kube.pods.values().filter(move |o| o.pod.shard == Shard(s));
         let owns_slots =

@@ -10,7 +10,7 @@ use crate::sim::kubernetes::ResizeOutcome;
 use crate::sim::world::World;
 
 /// The interval at which kubelets process resize requests, in ticks.
-const KUBELET_TICKS: i64 = 3;
+const RESIZE_INTERVAL_TICKS: i64 = 3;
 
 impl World {
     pub(crate) fn request_resize(
@@ -49,6 +49,7 @@ impl World {
         Ok(())
     }
 
+    /// Returns the live Pod, or an error if its UID or revision has changed since the snapshot.
     fn unchanged_pod(&mut self, pod: &PodRef, snapshot: &Snapshot) -> Result<&mut Pod, String> {
         let observed = &snapshot.kubernetes.pods[&pod.name];
         let live = self.kube.pods.get_mut(&pod.name).map(|object| &mut object.pod);
@@ -59,7 +60,7 @@ impl World {
     /// Lets each reachable kubelet process its Pods' resize requests. Lowering a memory limit in place
     /// is a violation.
     pub(crate) fn run_resizes(&mut self) {
-        if self.kube.unreachable || self.now % KUBELET_TICKS != 0 {
+        if self.kube.unreachable || self.now % RESIZE_INTERVAL_TICKS != 0 {
             return;
         }
         for pod in self.kube.pods.values_mut().map(|object| &mut object.pod) {

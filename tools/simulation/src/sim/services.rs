@@ -25,7 +25,7 @@ impl World {
             kind: ServiceKind::ClusterIp,
             port: Some(6379),
             is_current: true,
-            follows_readiness: service.publishes_unready == must_publish(s, target, service.route.as_ref()),
+            follows_readiness: service.publishes_unready == must_publish_unready(s, target, service.route.as_ref()),
             terminating: false,
             ip: Some(service.ip),
             route: service.route.clone(),
@@ -102,7 +102,7 @@ impl World {
         }
         self.services.writes += 1;
         let version = self.services.writes;
-        let publishes_unready = must_publish(snapshot, target, route.as_ref());
+        let publishes_unready = must_publish_unready(snapshot, target, route.as_ref());
         self.services
             .all
             .insert(target, Service { ip, route, publishes_unready, version, former, changed_at: self.now });
@@ -161,6 +161,6 @@ impl World {
 }
 
 /// Whether the Service must set `publishNotReadyAddresses`.
-fn must_publish(s: &Snapshot, target: ServiceTarget, route: Option<&Route>) -> bool {
+fn must_publish_unready(s: &Snapshot, target: ServiceTarget, route: Option<&Route>) -> bool {
     publishes_unready(&s.desired.key.name, &s.kubernetes, target, route)
 }

@@ -15,7 +15,7 @@ const FILL_MS: u64 = 5000;
 
 /// Bytes that an overwrite dirties in addition to its value: one page for the key and one for the hash
 /// table.
-const PAGES_BYTES: u64 = 2 * 4096;
+const EXTRA_DIRTY_BYTES: u64 = 2 * 4096;
 
 impl World {
     /// Runs the load for one tick. Clients start writing once the cluster has formed.
@@ -45,7 +45,7 @@ impl World {
             if node.data.is_empty() {
                 node.memory.data = 0;
             }
-            node.publish(load, self.now);
+            node.buffer_for_subscribers(load, self.now);
             self.valkey.close_overflowing_links(id, self.now);
             self.kill_if_above_limit(id, load);
         }
@@ -106,13 +106,13 @@ impl Node {
         self.stream.at.offset += writes * load.value_bytes;
         if let Some(fork) = &mut self.fork {
             let shared_bytes = self.memory.data.saturating_sub(fork.copied_on_write);
-            let touched = writes * (load.value_bytes + PAGES_BYTES);
+            let touched = writes * (load.value_bytes + EXTRA_DIRTY_BYTES);
             fork.copied_on_write += (touched * shared_bytes / self.memory.data.max(1)).min(shared_bytes);
         }
     }
 
     /// Buffers the messages of one tick for subscribers that do not read.
-    fn publish(&mut self, load: Load, now: i64) {
+    fn buffer_for_subscribers(&mut self, load: Load, now: i64) {
         let added_bytes = load.limit() * TICK_MS.unsigned_abs() / FILL_MS;
         let unread = if now < self.memory.subscribers_resume_at {
             self.memory.subscriber_buffers + added_bytes

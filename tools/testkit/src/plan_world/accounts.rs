@@ -42,6 +42,8 @@ pub(super) fn add_user(s: &mut Snapshot, name: &str, words: &[&str]) {
     }
 }
 
+/// Changes the system users' Secret. `former` keeps a previous password, `asked` requests a rotation, and
+/// `exporters-since` dates the exporter's password to now. Any other word names a new set of passwords.
 pub(super) fn apply_passwords(s: &mut Snapshot, word: &str) {
     let hashes = s.secrets.system_users.get_or_insert_default();
     match word {

@@ -176,10 +176,12 @@ fn record_probe_failure(s: &mut Snapshot, probe: Probe, ms: &str) -> ParseResult
     Ok(())
 }
 
+/// Returns the time this many milliseconds before now.
 fn ago(ms: &str) -> Result<Moment, String> {
     Ok(Moment(NOW - parse::<i64>(ms)?))
 }
 
+/// Parses a Service's name in a test case: `primary`, or a member such as `0-1`.
 fn target(address: &str) -> Result<ServiceTarget, String> {
     if address == "primary" {
         return Ok(ServiceTarget::Primary);
@@ -187,6 +189,7 @@ fn target(address: &str) -> Result<ServiceTarget, String> {
     parse_member(address).map(|(shard, index)| ServiceTarget::Member(shard, index))
 }
 
+/// Returns the record saying that this member announces a Service's address.
 fn holder((shard, index): Place) -> Holder {
     Holder { node: node_id(shard, index), pod_ip: ip(shard, index) }
 }

@@ -6,7 +6,8 @@ use valkey_cluster_core::resources::labels;
 
 use super::base::rebuild_peer_lists;
 
-/// Sets the stage that the cluster has reached in switching to hostnames.
+/// Sets the stage that the cluster has reached in switching to hostnames: `off`, `asked` (only the spec has
+/// them), `announced` (nodes announce them but still redirect by IP) or `used` (nodes redirect by hostname).
 pub(super) fn apply_host_names(s: &mut Snapshot, state: &str) -> Result<(), String> {
     if state == "off" {
         s.desired.host_names = None;

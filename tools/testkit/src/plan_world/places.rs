@@ -5,6 +5,7 @@ use valkey_cluster_core::model::{HandOverRequest, Snapshot, SpreadMode, Zone};
 use super::base::pod_name;
 use super::words::{ParseResult, parse_member, split_pair};
 
+/// Requests a planned failover. `wanted` is a Pod name or a shard number.
 pub(super) fn apply_request(s: &mut Snapshot, wanted: &str, words: &[&str]) -> ParseResult {
     let mut request = HandOverRequest { wanted: wanted.to_owned(), from: None, done: false };
     for word in words {
@@ -20,6 +21,7 @@ pub(super) fn apply_request(s: &mut Snapshot, wanted: &str, words: &[&str]) -> P
     Ok(())
 }
 
+/// Applies one word of a `spread` line, such as `node.shard=Required` or `pinned=a,b` (zones).
 pub(super) fn apply_spread(s: &mut Snapshot, word: &str) -> ParseResult {
     let (key, value) = split_pair(word);
     let scheduling = &mut s.desired.template.scheduling;

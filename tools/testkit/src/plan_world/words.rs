@@ -13,6 +13,7 @@ pub(super) fn parse<T: std::str::FromStr>(text: &str) -> Result<T, String> {
     text.parse().map_err(|_| format!("cannot parse {text:?}"))
 }
 
+/// Parses `<shard>-<index>`, such as `1-0`.
 pub(super) fn parse_member(word: &str) -> Result<(Shard, u16), String> {
     let (s, i) = word.split_once('-').ok_or_else(|| format!("expected <shard>-<index>, not {word:?}"))?;
     Ok((Shard(parse(s)?), parse(i)?))

@@ -14,7 +14,7 @@ use crate::sim::world::World;
 
 /// Ticks that an operator process may take to reset a fence. Includes time for the nodes to reconnect
 /// after a partition.
-const RESET_TICKS: i64 = 60;
+const FENCE_RESET_TICKS: i64 = 60;
 
 impl World {
     /// Returns an error if a fence rejects writes although an operator could have reset it.
@@ -23,13 +23,13 @@ impl World {
         for id in self.tripped_primaries() {
             let node = &self.valkey.nodes[&id];
             let mut ticks = previous_ticks.get(&id).copied().unwrap_or(0);
-            if (0..self.processes.len()).any(|process_index| self.can_reset(process_index, node)) {
+            if (0..self.processes.len()).any(|process_index| self.can_reset_fence(process_index, node)) {
                 ticks += 1;
-            } else if ticks <= RESET_TICKS {
+            } else if ticks <= FENCE_RESET_TICKS {
                 ticks = 0;
             }
             let would_serve = node.state_ok && !node.is_blocked();
-            if ticks > RESET_TICKS && would_serve && node.lacks_replicas(self.now) {
+            if ticks > FENCE_RESET_TICKS && would_serve && node.lacks_replicas(self.now) {
                 return Some(format!(
                     "plain Valkey would serve the slots of {id}, but its fence was not reset"
                 ));
@@ -44,11 +44,11 @@ impl World {
     pub(crate) fn note_clean_exit(&mut self, process_index: usize) {
         for id in self.tripped_primaries() {
             let node = &self.valkey.nodes[&id];
-            if self.can_reset(process_index, node)
+            if self.can_reset_fence(process_index, node)
                 && self.sees_all_following(process_index, node)
                 && !node.lacks_replicas(self.now)
             {
-                self.checks.partitions.resettable_for.insert(id, RESET_TICKS + 1);
+                self.checks.partitions.resettable_for.insert(id, FENCE_RESET_TICKS + 1);
             }
         }
     }
@@ -72,7 +72,7 @@ impl World {
 
     /// Whether this operator process is healthy, can reach the primary, and can tell that no replica is
     /// taking over.
-    fn can_reset(&self, process_index: usize, primary: &Node) -> bool {
+    fn can_reset_fence(&self, process_index: usize, primary: &Node) -> bool {
         let (process, operator, faults) =
             (&self.processes[process_index], &self.operators[process_index], &self.operator_faults);
         let is_impaired = operator.has_empty_caches

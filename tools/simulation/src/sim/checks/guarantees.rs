@@ -17,7 +17,7 @@ use crate::sim::world::World;
 use crate::sim::{TICK_MS, ticks};
 
 /// Milliseconds that a node may need after a stall to notice how much time has passed.
-const RESUMING_MS: i64 = 2_000;
+const STALL_DETECTION_MS: i64 = 2_000;
 
 /// Milliseconds for which the old primary may keep accepting writes after an election, if no operator
 /// can reach the winner to pause it.
@@ -25,7 +25,7 @@ const ELECTION_OVERLAP_MS: i64 = 1_000;
 
 /// Once a stale primary has served for this many milliseconds, the operator may keep its data and
 /// report the loss instead of refilling the shard.
-const LONG_SERVICE_MS: i64 = 30_000;
+const KEEP_STALE_PRIMARY_AFTER_MS: i64 = 30_000;
 
 /// Milliseconds that a healthy leader may take to react to a new encryption key.
 const KEY_REACTION_MS: i64 = 15_000;
@@ -48,7 +48,7 @@ impl World {
             .split_brain_violation()
             .or_else(|| self.missing_confirmed_write())
             .or_else(|| self.unenforced_fence())
-            .or_else(|| self.stop_without_operator());
+            .or_else(|| self.outage_without_operator());
         if let Some(why) = violation {
             self.checks.record_violation(self.now, why);
         }
@@ -119,21 +119,21 @@ impl World {
         let is_force_deleted = matches!(old.dies_at, Some((_, ExitCause::Environment)));
         let is_reachable_by_operator =
             self.processes.iter().any(|process| self.is_running(process) && self.can_query(process, new));
-        is_within(old.resumed_at, RESUMING_MS)
+        is_within(old.resumed_at, STALL_DETECTION_MS)
             || self.resource.desired.failover.give_up_after_ms.is_some()
             || is_force_deleted
             || (is_within(new.elected_at, ELECTION_OVERLAP_MS) && !is_reachable_by_operator)
     }
 
     /// Checks that a writable primary has every confirmed write, unless a newer primary has replaced it. If
-    /// Valkey elected it, or `forgotten_takeover` applies, a missing write is only recorded. A refill must
+    /// Valkey elected it, or `unrecorded_promotion_tick` applies, a missing write is only recorded. A refill must
     /// then restore the write, or the status must report its loss.
     fn missing_confirmed_write(&mut self) -> Option<String> {
         for (slot, write) in &self.checks.guarantees.confirmed {
             let owners = self.valkey.nodes.values().filter(|n| n.cluster == 0 && n.slots.contains(*slot));
             let Some(owner) = owners.max_by_key(|node| node.epoch) else { continue };
             if !self.is_writable(owner)
-                || self.is_outranked(owner, *slot)
+                || self.has_newer_owner(owner, *slot)
                 || self.clients.purged_slots.contains(slot)
             {
                 continue;
@@ -147,7 +147,7 @@ impl World {
                     branch.served_until = self.now;
                 }
             } else if self.lacks_write(owner, *slot, write) {
-                let Some(since) = owner.elected_at.or_else(|| self.forgotten_takeover(&owner.id)) else {
+                let Some(since) = owner.elected_at.or_else(|| self.unrecorded_promotion_tick(&owner.id)) else {
                     return Some(format!(
                         "WAITAOF: {} serves slot {slot} without the confirmed write {}",
                         owner.id, write.value
@@ -163,7 +163,7 @@ impl World {
 
     /// Returns the tick at which the operator promoted this node in failover mode `Fast`, if it then exited
     /// before recording the new primary in the status.
-    fn forgotten_takeover(&self, id: &NodeId) -> Option<i64> {
+    fn unrecorded_promotion_tick(&self, id: &NodeId) -> Option<i64> {
         let guarantees = &self.checks.guarantees;
         if self.resource.desired.failover.is_safe || !guarantees.unrecorded_successors.contains(id) {
             return None;
@@ -172,7 +172,7 @@ impl World {
     }
 
     /// Whether some node knows of a newer owner of the slot, which may have died since.
-    fn is_outranked(&self, owner: &Node, slot: u16) -> bool {
+    fn has_newer_owner(&self, owner: &Node, slot: u16) -> bool {
         let mut entries = self.valkey.nodes.values().flat_map(|node| node.peers.values());
         entries.any(|entry| entry.epoch > owner.epoch && entry.slots.contains(slot))
     }
@@ -202,7 +202,7 @@ impl World {
         };
         let guarantees = &mut self.checks.guarantees;
         let is_accepted = |slot: &u16, branch: &mut StaleBranch| {
-            branch.served_until - branch.since >= ticks(LONG_SERVICE_MS)
+            branch.served_until - branch.since >= ticks(KEEP_STALE_PRIMARY_AFTER_MS)
                 && loss.time.0.as_second() >= branch.since * TICK_MS / 1000
                 && loss.slots.parse().is_ok_and(|slots: Slots| slots.contains(*slot))
         };
@@ -298,7 +298,7 @@ impl World {
 
     /// Checks that, with `Safe`, no primary that reaches a majority rejects writes while the operator is
     /// stopped. Applies only if `is_protected_by_majority` held when the operator stopped.
-    fn stop_without_operator(&self) -> Option<String> {
+    fn outage_without_operator(&self) -> Option<String> {
         if !self.checks.guarantees.must_serve_without_operator || !self.resource.desired.failover.is_safe {
             return None;
         }

@@ -20,7 +20,7 @@ use crate::sim::valkey::commands::normalize_config_value;
 use crate::sim::world::World;
 
 /// Ticks for which two nodes may claim the same slot while an election result propagates.
-const SETTLING_TICKS: i64 = 30;
+const PROPAGATION_TICKS: i64 = 30;
 
 impl World {
     /// Checks the invariants. Called after each tick.
@@ -90,7 +90,7 @@ impl World {
             self.valkey.partitioned.contains(w) || self.valkey.hidden_from_operator.contains(w)
         };
         let out_of_reach = |n: &Node| {
-            is_unreachable(&n.worker) || n.is_blocked() || self.now - self.valkey.healed_at < SETTLING_TICKS
+            is_unreachable(&n.worker) || n.is_blocked() || self.now - self.valkey.healed_at < PROPAGATION_TICKS
         };
         let is_harmless =
             |n: &Node| self.resource.formation_complete && (is_empty_primary(n) || out_of_reach(n));
@@ -104,15 +104,15 @@ impl World {
         };
         let since = *self.checks.low_timeout_since.get_or_insert(self.now);
         // A pass with a stale snapshot can also briefly lower the timeout on a slot owner.
-        let is_tolerated = is_tolerated || self.now - self.checks.invalidated_at <= SETTLING_TICKS;
-        if is_tolerated && self.now - since <= SETTLING_TICKS {
+        let is_tolerated = is_tolerated || self.now - self.checks.invalidated_at <= PROPAGATION_TICKS;
+        if is_tolerated && self.now - since <= PROPAGATION_TICKS {
             return None;
         }
         (has_keys && !forming_timeouts.contains(&i64::from(self.current_spec().node_timeout_ms())))
             .then(|| format!("{id} runs with node-timeout {timeout} while keys exist"))
     }
 
-    /// Checks that no slot has two owners for longer than `SETTLING_TICKS`, and that some node knows each
+    /// Checks that no slot has two owners for longer than `PROPAGATION_TICKS`, and that some node knows each
     /// slot's owner. Slots whose dead owner was forgotten, or that an administrator unassigned, need no
     /// owner.
     fn ownership_violation(&mut self) -> Option<String> {
@@ -150,7 +150,7 @@ impl World {
         let since = *self.checks.overlap_since.get_or_insert(now);
         if !has_overlap {
             self.checks.overlap_since = None;
-        } else if now - since > SETTLING_TICKS {
+        } else if now - since > PROPAGATION_TICKS {
             return second_owner.map(|id| format!("{id} claims slots that another node owns, for 3 s"));
         }
         None

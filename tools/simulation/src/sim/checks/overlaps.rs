@@ -47,7 +47,7 @@ impl World {
         let uses_budget = |s: &Shard| self.is_impaired(*s) && !is_exempt(*s);
         let disrupted: BTreeSet<Shard> = serving_shards.filter(uses_budget).collect();
         let budget = usize::from(self.resource.desired.max_disrupted_shards);
-        if disrupted.len() >= budget && !self.keys_are_dropped() {
+        if disrupted.len() >= budget && !self.are_keys_purged() {
             let why =
                 format!("shard {shard} is disrupted ({why:?}) beside {disrupted:?}, and {budget} may be");
             self.checks.record_violation(self.now, why);
@@ -170,7 +170,7 @@ impl World {
 
     /// Whether the spec asks to purge the keys on a change, and the status shows that this was done for the
     /// current shard count and Pod revision. There is then no data to protect.
-    fn keys_are_dropped(&self) -> bool {
+    fn are_keys_purged(&self) -> bool {
         let spec = self.current_spec();
         let desired_layout = DataLayout { shards: spec.shards, revision: Self::revision(&spec) };
         spec.purge && self.resource.shape == Some(desired_layout)

@@ -20,10 +20,10 @@ use crate::sim::{TICK_MS, ticks};
 /// Milliseconds for which a fenced primary may accept writes after a `Fast` failover. The simulated
 /// operator detects a partition sooner than a real operator can, so this allows the full time that a
 /// fence needs to take effect.
-const FAST_OVERLAP_MS: i64 = 4_000;
+const FAST_SPLIT_BRAIN_MS: i64 = 4_000;
 
 /// Milliseconds beyond the node timeout for which two nodes may accept writes for one slot.
-const OVERLAP_MARGIN_MS: i64 = 2_500;
+const SPLIT_BRAIN_MARGIN_MS: i64 = 2_500;
 
 /// Milliseconds for which `Safe` may reject writes after a replica crashes.
 const SAFE_STALL_MS: i64 = 2_000;
@@ -67,9 +67,9 @@ impl World {
         let FailoverBasis::WithoutMajority(evidence) = basis else { return };
         self.tally.increment(tally::TAKEOVERS);
         let overlap_ms = match evidence {
-            StopEvidence::Fence if self.has_failed_open(primary) => return self.record_unfenced(primary),
-            StopEvidence::Fence if !self.resource.desired.failover.is_safe => FAST_OVERLAP_MS,
-            StopEvidence::Minority if self.has_given_up_voter() => return self.record_unfenced(primary),
+            StopEvidence::Fence if self.is_fence_ineffective(primary) => return self.record_unfenced(primary),
+            StopEvidence::Fence if !self.resource.desired.failover.is_safe => FAST_SPLIT_BRAIN_MS,
+            StopEvidence::Minority if self.is_presumed_dead_primary_running() => return self.record_unfenced(primary),
             StopEvidence::Fence | StopEvidence::Minority => 0,
             StopEvidence::WorkerNotReady => return self.record_unfenced(primary),
         };
@@ -86,11 +86,11 @@ impl World {
     ///
     /// * A primary presumed dead is still running, so the isolated side has a majority and the standby
     ///   operator there resets that side's fences.
-    fn has_failed_open(&self, primary: &NodeId) -> bool {
+    fn is_fence_ineffective(&self, primary: &NodeId) -> bool {
         if self.resource.desired.failover.is_safe {
             return false;
         }
-        if self.has_given_up_voter() {
+        if self.is_presumed_dead_primary_running() {
             return true;
         }
         let Some(armed) = self.processes.iter().find_map(|process| process.fences.get(primary)) else {
@@ -106,7 +106,7 @@ impl World {
 
     /// Whether a primary that the operator may give up on is still running, and so can still vote on its
     /// side of the partition.
-    fn has_given_up_voter(&self) -> bool {
+    fn is_presumed_dead_primary_running(&self) -> bool {
         self.valkey.nodes.values().any(|node| node.owns_slots() && self.may_give_up(node))
     }
 
@@ -165,7 +165,7 @@ impl World {
     /// Returns the first violation of the network partition guarantees.
     pub(crate) fn partition_violation(&mut self) -> Option<String> {
         self.unfenced_primary()
-            .or_else(|| self.lasting_overlap())
+            .or_else(|| self.prolonged_split_brain())
             .or_else(|| self.unreported_partition_losses())
             .or_else(|| self.needless_fence())
             .or_else(|| self.needless_outage())
@@ -190,8 +190,8 @@ impl World {
     }
 
     /// Returns an error if, during a partition, two nodes accept writes for one slot for longer than the node
-    /// timeout plus `OVERLAP_MARGIN_MS`. Skipped if some primary was replaced without a fence.
-    fn lasting_overlap(&mut self) -> Option<String> {
+    /// timeout plus `SPLIT_BRAIN_MARGIN_MS`. Skipped if some primary was replaced without a fence.
+    fn prolonged_split_brain(&mut self) -> Option<String> {
         let (mut writable, mut contested) = (Slots::none(), Slots::none());
         if !self.valkey.partitioned.is_empty() {
             for node in self.valkey.nodes.values().filter(|n| n.cluster == 0 && n.accepts_writes(self.now)) {
@@ -207,7 +207,7 @@ impl World {
             return None;
         }
         let lasted_ms = (self.now - *partitions.overlap_since.get_or_insert(self.now)) * TICK_MS;
-        (lasted_ms > i64::from(self.current_spec().node_timeout_ms()) + OVERLAP_MARGIN_MS)
+        (lasted_ms > i64::from(self.current_spec().node_timeout_ms()) + SPLIT_BRAIN_MARGIN_MS)
             .then(|| format!("two nodes have accepted writes for slots {contested} for {lasted_ms} ms"))
     }
 

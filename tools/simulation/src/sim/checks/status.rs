@@ -46,7 +46,7 @@ impl World {
         let was_ready = self.resource.status.as_ref().is_some_and(reports_ready);
         let is_idle = pass.fresh && pass.plan.quiet() && pass.plan.blocked.is_empty();
         let needless_write = self.needless_write(&status, is_idle);
-        if self.refuses_layout(&status) {
+        if self.fault_rejects_balance_update(&status) {
             return;
         }
         // A status computed for an outdated generation must not overwrite a newer status.
@@ -59,8 +59,8 @@ impl World {
             }
         }
         let unreported = self
-            .unreported_block(&status, pass, is_problem_list_full)
-            .or_else(|| self.unreported_wait(&status, snapshot));
+            .unreported_blocked_step(&status, pass, is_problem_list_full)
+            .or_else(|| self.unreported_stall(&status, snapshot));
         // Checking the whole world is expensive, so do it only periodically and on a transition to
         // Ready.
         let is_check_due =
@@ -84,7 +84,7 @@ impl World {
     }
 
     /// Whether an injected fault rejects this status write because it changes `status.balance`.
-    fn refuses_layout(&mut self, status: &ValkeyClusterStatus) -> bool {
+    fn fault_rejects_balance_update(&mut self, status: &ValkeyClusterStatus) -> bool {
         let before = self.resource.status.as_ref().and_then(|status| status.balance.as_ref());
         let refuses = self.operator_faults.refuse_layouts > 0 && before != status.balance.as_ref();
         if refuses {
@@ -114,7 +114,7 @@ impl World {
     /// Returns an error if the status omits a blocked step. A step that unblocks by itself may be omitted
     /// for `MAX_UNREPORTED_TICKS`. `is_problem_list_full` means that the `Degraded` condition has no room
     /// for another problem.
-    fn unreported_block(
+    fn unreported_blocked_step(
         &mut self,
         status: &ValkeyClusterStatus,
         pass: &Pass,
@@ -156,7 +156,7 @@ impl World {
 
     /// Returns an error if the status message and the Pods have not changed for longer than any stage
     /// may take, yet no problem is reported.
-    fn unreported_wait(&mut self, status: &ValkeyClusterStatus, snapshot: &Snapshot) -> Option<String> {
+    fn unreported_stall(&mut self, status: &ValkeyClusterStatus, snapshot: &Snapshot) -> Option<String> {
         let unchanged = &mut self.checks.unreported.unchanged;
         if reports_ready(status) || degraded(status) || snapshot.desired.paused {
             *unchanged = None;
@@ -219,6 +219,7 @@ pub(crate) fn reports_ready(status: &ValkeyClusterStatus) -> bool {
     status.conditions.iter().any(|c| c.type_ == "Ready" && c.status == "True")
 }
 
+/// Whether the `Degraded` condition is true.
 fn degraded(status: &ValkeyClusterStatus) -> bool {
     status.conditions.iter().any(|c| c.type_ == "Degraded" && c.status == "True")
 }

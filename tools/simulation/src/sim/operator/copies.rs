@@ -31,7 +31,7 @@ impl World {
             guard::check_mark_stale(&facts, &primary.node, deposed, awaits_full_sync),
             || (),
         )?;
-        self.set_mark(&target.node, STALE_USER, "yes")?;
+        self.set_staleness_settings(&target.node, STALE_USER, "yes")?;
         if awaits_full_sync {
             self.valkey.disconnect(&primary.node, &target.node, self.now);
         }
@@ -43,7 +43,7 @@ impl World {
             return Err("it owns no slots".to_owned());
         }
         self.checks.stale.entry(target.node.clone()).and_modify(|mark| *mark = StaleCopyState::Accepted);
-        self.set_mark(&target.node, REPLICATION_USER, "no")
+        self.set_staleness_settings(&target.node, REPLICATION_USER, "no")
     }
 
     pub(crate) fn shut_down(&mut self, id: &NodeId, ip: IpAddr) -> Result<(), Stale> {
@@ -58,7 +58,7 @@ impl World {
 
     /// Stores whether a node is stale in its settings: the user that it replicates as, and whether it is
     /// barred from automatic failover.
-    fn set_mark(&mut self, target: &NodeId, user: &str, no_failover: &str) -> Result<(), Stale> {
+    fn set_staleness_settings(&mut self, target: &NodeId, user: &str, no_failover: &str) -> Result<(), Stale> {
         self.valkey.config_set(target, PRIMARY_USER, user)?;
         self.valkey.config_set(target, "cluster-replica-no-failover", no_failover)
     }

@@ -101,7 +101,7 @@ impl World {
     fn run_task(&mut self, task: &mut GuardTask) {
         let now = self.valkey.clock_ms;
         let Some(ip) = self.valkey.nodes.get(&task.node).map(|node| node.ip) else { return task.give_up() };
-        self.run_waiting_commands(task);
+        self.run_queued_commands(task);
         if now < task.acts_at.max(task.frozen_until) {
             return;
         }
@@ -130,7 +130,7 @@ impl World {
     /// Runs the commands that the guard has queued on the node, once they are due: pausing writes again, and
     /// aborting the fork if the guard has stopped responding. The node runs them even while the guard is
     /// frozen.
-    fn run_waiting_commands(&mut self, task: &mut GuardTask) {
+    fn run_queued_commands(&mut self, task: &mut GuardTask) {
         let now = self.valkey.clock_ms;
         if let Some((_, pause_ms)) = task.admission.take_if(|(ends_at, _)| now >= *ends_at) {
             self.pause_writers(&task.node, pause_ms);

@@ -29,7 +29,7 @@ pub enum Mutant {
 const DISRUPTION_BUDGET: &str = "the budget of disruptions";
 const PENDING_ROLE_CHANGES: &str = "changes of roles that are on their way";
 const BACK_OFF: &str = "the delay after a failure";
-const PAUSE: &str = "the pause";
+const SPEC_PAUSED: &str = "the pause";
 const UPGRADE_WARNING: &str = "the warning before an upgrade";
 
 /// The protection that throttles writes during a fork.
@@ -48,7 +48,7 @@ pub const MEASURED_SIZES: &str = "the measured sizes of slots";
 pub const ROLLBACK: &str = "the rollback of stalled migrations";
 
 /// The limits that can be disabled.
-pub const LIMITS: &[&str] = &[DISRUPTION_BUDGET, PENDING_ROLE_CHANGES, BACK_OFF, PAUSE, UPGRADE_WARNING];
+pub const LIMITS: &[&str] = &[DISRUPTION_BUDGET, PENDING_ROLE_CHANGES, BACK_OFF, SPEC_PAUSED, UPGRADE_WARNING];
 
 /// The executor guards that the simulation runs.
 pub const GUARDS: &[&str] = &[
@@ -104,7 +104,7 @@ impl Mutant {
                 let edited_history = ObservationHistory { role_changes: Vec::new(), ..cloned().history };
                 plan_for(Snapshot { history: edited_history, ..cloned() })
             }
-            Mutant::Limit(PAUSE) => {
+            Mutant::Limit(SPEC_PAUSED) => {
                 let mut desired = cloned().desired;
                 desired.paused = false;
                 plan_for(Snapshot { desired, ..cloned() })

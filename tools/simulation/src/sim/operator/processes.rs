@@ -24,7 +24,7 @@ const RENEW_DEADLINE_MS: i64 = 10_000;
 const LEASE_DURATION_MS: i64 = 15_000;
 
 /// The node monitors' polling interval, in milliseconds.
-const MONITOR_MS: i64 = 1_000;
+const POLL_INTERVAL_MS: i64 = 1_000;
 
 impl World {
     /// Runs a leader and a standby on the given workers.
@@ -88,8 +88,8 @@ impl World {
                 self.renew_fences(index);
                 self.monitor(index);
             }
-            self.disarm_on_reset(index);
-            self.run_fences(index);
+            self.disarm_on_tcp_reset(index);
+            self.trip_and_expire_fences(index);
         }
     }
 
@@ -143,7 +143,7 @@ impl World {
     }
 
     /// Disarms the fences whose connections a firewall has closed.
-    fn disarm_on_reset(&mut self, index: usize) {
+    fn disarm_on_tcp_reset(&mut self, index: usize) {
         let (valkey, Process { fences, worker, .. }) = (&self.valkey, &mut self.processes[index]);
         fences
             .retain(|id, _| valkey.nodes.get(id).is_none_or(|n| !valkey.resets(&n.worker, worker.as_ref())));
@@ -211,7 +211,7 @@ impl World {
     }
 
     /// Trips the fences that were not renewed in time, and resets tripped fences that have expired.
-    fn run_fences(&mut self, index: usize) {
+    fn trip_and_expire_fences(&mut self, index: usize) {
         for (id, armed) in &mut self.processes[index].fences {
             let Some(node) = self.valkey.nodes.get_mut(id) else { continue };
             let trips_at = armed.renewed_at + ticks(TRIPS_AFTER_MS.cast_signed());
@@ -232,10 +232,10 @@ impl World {
         }
     }
 
-    /// Every `MONITOR_MS`, polls the reachable nodes, and records each one's write count and whether its
+    /// Every `POLL_INTERVAL_MS`, polls the reachable nodes, and records each one's write count and whether its
     /// fence appears to be armed.
     fn monitor(&mut self, index: usize) {
-        if self.now % ticks(MONITOR_MS) != 0 {
+        if self.now % ticks(POLL_INTERVAL_MS) != 0 {
             return;
         }
         let is_waiting =

@@ -102,7 +102,7 @@ fn continue_with(mut world: World, script: &Script) -> RunResult {
             (quiet_since, last_event) = (world.now, world.now);
         }
         world.tick();
-        let passes = due_passes(&mut world);
+        let passes = run_due_passes(&mut world);
         if passes.iter().any(is_busy)
             || world.has_waiting_eviction()
             || world.is_storage_moving()
@@ -118,7 +118,7 @@ fn continue_with(mut world: World, script: &Script) -> RunResult {
             // Keep waiting if this pass found work or more is coming. The operator relocates members only
             // after a quiet minute, and a retry backoff or the rebalancing cooldown can also last longer
             // than `QUIET_TICKS`.
-            let has_pending_work = will_retry(&world, &pass) || world.awaits_round();
+            let has_pending_work = will_retry_step(&world, &pass) || world.awaits_round();
             if (is_busy(&pass) || has_pending_work) && world.now - last_event <= timeout {
                 quiet_since = world.now;
                 continue;
@@ -142,7 +142,7 @@ fn continue_with(mut world: World, script: &Script) -> RunResult {
     }
 }
 
-fn due_passes(world: &mut World) -> Vec<Pass> {
+fn run_due_passes(world: &mut World) -> Vec<Pass> {
     let mut passes = Vec::new();
     for index in 0..world.operators.len() {
         if world.operators[index].next_pass <= world.now {
@@ -159,7 +159,7 @@ fn is_busy(pass: &Pass) -> bool {
 
 /// Whether a step is backing off and can succeed on retry. Settings that the server rejects never
 /// succeed.
-fn will_retry(world: &World, pass: &Pass) -> bool {
+fn will_retry_step(world: &World, pass: &Pass) -> bool {
     let is_backing_off = pass.plan.blocked.iter().any(|b| b.code == BlockReason::BackingOff);
     is_backing_off && world.resource.desired.config.is_empty()
 }

@@ -46,17 +46,18 @@ static FAULTS: [TargetedFault; 17] = [
 
 /// Ticks (tenths of a second) between the two faults. The second one starts before anything reacts, right
 /// after the operator's first pass, during its reaction, and after `repl-timeout`.
-const GAP_TICKS: [i64; 4] = [1, AFTER_FIRST_PASS, 15, LONGEST_GAP];
-const AFTER_FIRST_PASS: i64 = 2;
+const GAP_TICKS: [i64; 4] = [1, GAP_AFTER_FIRST_PASS, 15, LONGEST_GAP];
+const GAP_AFTER_FIRST_PASS: i64 = 2;
 const LONGEST_GAP: i64 = 250;
 
 /// Each fault's duration in seconds. Long enough for both faults to overlap even with the longest gap.
 const FAULT_SECONDS: i64 = 32;
 
-/// The first fault's duration in seconds when the gap is [`AFTER_FIRST_PASS`]. Its node then recovers
+/// The first fault's duration in seconds when the gap is [`GAP_AFTER_FIRST_PASS`]. Its node then recovers
 /// while the second fault is still delaying the operator's reaction.
 const BRIEF_FAULT_SECONDS: i64 = 3;
 
+/// The configuration of a cluster in which pairs run.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Cluster {
     /// The number of shards, and of replicas per shard.
@@ -115,7 +116,7 @@ impl Pair {
             self.faults.iter().any(|(_, fault, _)| matches!(fault, Fault::Storage | Fault::Key));
         if !self.cluster.has_journal() {
             let is_searched = size == (1, 1) || (size == (1, 2) && mode == "cache");
-            return is_searched && has_spare_capacity && !hits_storage && self.gap != AFTER_FIRST_PASS;
+            return is_searched && has_spare_capacity && !hits_storage && self.gap != GAP_AFTER_FIRST_PASS;
         }
         match size {
             (_, 0) => {
@@ -174,10 +175,10 @@ pub struct PairRunner {
 impl PairRunner {
     /// Runs a pair until the cluster has recovered or an invariant is violated.
     pub fn run(&mut self, pair: &Pair, trace: Trace) -> RunResult {
-        let mut world = self.settled.entry(pair.cluster).or_insert_with(|| settle(pair.cluster)).clone();
+        let mut world = self.settled.entry(pair.cluster).or_insert_with(|| settled_world(pair.cluster)).clone();
         world.trace = trace;
         let (mut events, second_at) = (Vec::new(), world.now + pair.gap);
-        let first_seconds = if pair.gap == AFTER_FIRST_PASS { BRIEF_FAULT_SECONDS } else { FAULT_SECONDS };
+        let first_seconds = if pair.gap == GAP_AFTER_FIRST_PASS { BRIEF_FAULT_SECONDS } else { FAULT_SECONDS };
         let times = [(world.now, first_seconds), (second_at, FAULT_SECONDS)];
         for ((_, fault, target_pod), (at, seconds)) in pair.faults.into_iter().zip(times) {
             let worker = worker_of(&world, target_pod).expect("the target Pod should be running");
@@ -187,7 +188,7 @@ impl PairRunner {
     }
 }
 
-fn settle(cluster: Cluster) -> World {
+fn settled_world(cluster: Cluster) -> World {
     let Cluster { size: (shards, replicas), has_spare_capacity, mode } = cluster;
     let mode = if mode == "cache" { "fast" } else { mode };
     let spread = if has_spare_capacity { "" } else { "strict" };

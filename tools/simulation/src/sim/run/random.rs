@@ -65,7 +65,7 @@ pub fn random_script(seed: u64) -> Script {
     }
     let mut network_rng = StdRng::seed_from_u64(seed ^ 0x0AFE);
     events.extend(operator_network_faults(&mut network_rng, &start, span));
-    events.extend(address_changes(&mut StdRng::seed_from_u64(seed ^ 0xADD5), span));
+    events.extend(random_address_changes(&mut StdRng::seed_from_u64(seed ^ 0xADD5), span));
     if shards == 1 {
         events.extend(standalone_client_events(&mut StdRng::seed_from_u64(seed ^ 0xC11E)));
     }
@@ -308,7 +308,7 @@ pub fn shrink_script(script: &Script) -> Script {
 
 /// In one run out of five, returns events that switch between Service and Pod addresses or delete
 /// Services.
-fn address_changes(rng: &mut StdRng, span: i64) -> Vec<(When, Action)> {
+fn random_address_changes(rng: &mut StdRng, span: i64) -> Vec<(When, Action)> {
     let actions = [
         Action::Addresses(Addresses::Service),
         Action::Addresses(Addresses::Pod),

@@ -11,7 +11,7 @@ use crate::sim::ticks;
 pub const FIRST_SEED: u64 = 3_000_000_000;
 
 /// The tick by which the cluster has formed and its continuous backup is working.
-const SETTLED_AT: i64 = 300;
+const SETTLED_TICK: i64 = 300;
 
 /// Returns the script for a seed.
 pub fn script_with_overlaps(seed: u64) -> Script {
@@ -28,7 +28,7 @@ pub fn script_with_overlaps(seed: u64) -> Script {
          at 15 back up continuously"
     );
     let mut script: Script = text.parse().expect("the script should parse");
-    let (mut events, mut at, mut end) = (Vec::new(), SETTLED_AT, SETTLED_AT);
+    let (mut events, mut at, mut end) = (Vec::new(), SETTLED_TICK, SETTLED_TICK);
     if rng.random_bool(0.5) {
         events.push((at, Action::BlockClients));
     }

@@ -10,7 +10,7 @@ use crate::sim::run::script::{Action, When};
 use crate::sim::state::start::Start;
 
 /// The tick by which a fault-free cluster has formed and its split-brain protection is armed.
-const FORMED_AT: i64 = 150;
+const FORMED_TICK: i64 = 150;
 
 /// Returns the events for an outage in one run out of three.
 pub(super) fn random_events(start: &Start, span: i64) -> Vec<(When, Action)> {
@@ -23,7 +23,7 @@ pub(super) fn random_events(start: &Start, span: i64) -> Vec<(When, Action)> {
     let mut events = Vec::new();
     if rng.random_bool(0.6) {
         workers.shuffle(rng);
-        events.push((FORMED_AT - 50, Action::PlaceOperators(workers[0], workers[1])));
+        events.push((FORMED_TICK - 50, Action::PlaceOperators(workers[0], workers[1])));
     }
     let give_up_after_ms = rng.random_bool(0.15).then(|| rng.random_range(5..=30) * 1000);
     let is_safe = rng.random_bool(0.3);
@@ -32,7 +32,7 @@ pub(super) fn random_events(start: &Start, span: i64) -> Vec<(When, Action)> {
 
     workers.shuffle(rng);
     let (first, second) = (workers[0], workers[1]);
-    let at = FORMED_AT + rng.random_range(0..span);
+    let at = FORMED_TICK + rng.random_range(0..span);
     let max_ticks = if rng.random_bool(0.5) { 80 } else { 900 };
     let end = at + rng.random_range(5..=max_ticks);
     match rng.random_range(0..8) {

@@ -97,6 +97,7 @@ fn balanced_cluster_is_restored(rng: &mut StdRng) -> (u16, String) {
     (2, lines)
 }
 
+/// Restores a backup of two shards into one, which is too small. The user follows the status's advice.
 fn backup_is_too_large(rng: &mut StdRng) -> (u16, String) {
     let (filled, advice) = (rng.random_range(60..=90), follow_advice(rng));
     (2, format!("load limit 128 filled {filled}\n{advice}\nquiet back up\nquiet restore into 1"))

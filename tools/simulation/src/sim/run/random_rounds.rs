@@ -28,7 +28,7 @@ pub fn script_with_rounds(seed: u64) -> Script {
     let rng = &mut StdRng::seed_from_u64(seed);
     let start = random_start(rng, seed);
     if seed % 4 == 3 {
-        return balance_removed(rng, &start);
+        return script_removing_balance(rng, &start);
     }
     let mut events = vec![
         (When::At(0), Action::Demand(random_demand(rng))),
@@ -74,7 +74,7 @@ pub fn script_with_rounds(seed: u64) -> Script {
 /// Returns a run that removes `spec.balance` after a rebalancing round has spread out the largest slots. By
 /// then the data has grown, often so much that it would not fit if every shard had the same number of
 /// slots. The run ends with a fix that the status suggests.
-fn balance_removed(rng: &mut StdRng, start: &Start) -> Script {
+fn script_removing_balance(rng: &mut StdRng, start: &Start) -> Script {
     let skew_percent = rng.random_range(LARGE_SKEW_PERCENT..=80);
     // Shard 0 owns the first 100 slots, which hold the extra data. Make it start at 85% of its capacity.
     let initial_fill = 8500 / (u64::from(start.shards) * skew_percent + 100 - skew_percent);

@@ -30,12 +30,12 @@ pub struct SearchResult {
 }
 
 /// Returns the faults that can be injected in a given state.
-type Faults = fn(&World) -> Vec<Action>;
+type FaultGenerator = fn(&World) -> Vec<Action>;
 
 /// Searches all states reachable with up to `max_faults` faults, stopping after `max_states` states.
-pub fn search_states(start: &Start, max_faults: usize, max_states: usize, faults: Faults) -> SearchResult {
+pub fn search_states(start: &Start, max_faults: usize, max_states: usize, faults: FaultGenerator) -> SearchResult {
     let mut search = Search {
-        converging: HashSet::new(),
+        converging_states: HashSet::new(),
         seen: vec![HashSet::new(); max_faults + 1],
         max_states,
         faults,
@@ -54,12 +54,12 @@ pub fn search_states(start: &Start, max_faults: usize, max_states: usize, faults
 
 struct Search {
     /// States that are known to converge if no further fault occurs.
-    converging: HashSet<u64>,
+    converging_states: HashSet<u64>,
     /// The visited states, by fault depth. Every fault has been tried in each state, except at the
     /// maximum depth.
     seen: Vec<HashSet<u64>>,
     max_states: usize,
-    faults: Faults,
+    faults: FaultGenerator,
     runs: usize,
 }
 
@@ -81,7 +81,7 @@ impl Search {
             let state = world.state_hash();
             world.rng = StdRng::seed_from_u64(state);
             let is_seen = self.seen[..=depth].iter().any(|seen| seen.contains(&state));
-            if is_seen && self.converging.contains(&state) {
+            if is_seen && self.converging_states.contains(&state) {
                 break;
             }
             visited.push(state);
@@ -109,7 +109,7 @@ impl Search {
                 return fail("the end is not reached".to_owned());
             }
         }
-        self.converging.extend(visited);
+        self.converging_states.extend(visited);
         Ok(())
     }
 

@@ -45,6 +45,7 @@ struct Canonicalizer<'w> {
     out: String,
 }
 
+/// Maps each value to its position in sorted order.
 fn ranks<T: Ord>(all: BTreeSet<T>) -> BTreeMap<T, usize> {
     all.into_iter().enumerate().map(|(i, t)| (t, i)).collect()
 }
@@ -70,24 +71,25 @@ impl<'w> Canonicalizer<'w> {
     }
 
     /// Returns the ticks since `at`, capped at `MAX_AGE_TICKS`.
-    fn ago(&self, at: i64) -> i64 {
+    fn capped_age(&self, at: i64) -> i64 {
         (self.w.now - at).min(MAX_AGE_TICKS)
     }
 
+    /// Returns the small number that stands for this node ID.
     fn id(&self, id: &NodeId) -> usize {
         self.ids.get(id).copied().unwrap_or(usize::MAX)
     }
 
     fn text(mut self) -> String {
-        self.spec();
-        self.machines();
+        self.write_spec();
+        self.write_machines();
         self.services();
         for node in self.w.valkey.nodes.values() {
             self.node(node);
         }
         for t in &self.w.valkey.migrations {
             let endpoints = (self.id(&t.source), self.id(&t.target));
-            let times = (self.ago(t.ends_at), self.ago(t.moved_at));
+            let times = (self.capped_age(t.ends_at), self.capped_age(t.moved_at));
             let _ = write!(self.out, "job {endpoints:?} {} {:?} {times:?};", t.slots, t.state);
         }
         self.operators();
@@ -96,7 +98,7 @@ impl<'w> Canonicalizer<'w> {
         self.out
     }
 
-    fn spec(&mut self) {
+    fn write_spec(&mut self) {
         let r = &self.w.resource;
         let d = &r.desired;
         let fields =
@@ -114,11 +116,11 @@ impl<'w> Canonicalizer<'w> {
     }
 
     /// Writes the state of the workers, the Pods and the network.
-    fn machines(&mut self) {
+    fn write_machines(&mut self) {
         let (now, kube) = (self.w.now, &self.w.kube);
         for w in kube.workers.values() {
-            let unreachable_for = w.worker.unreachable_since.map(|m| self.ago(m.0 / crate::sim::TICK_MS));
-            let offline_for = w.offline_since.map(|t| self.ago(t));
+            let unreachable_for = w.worker.unreachable_since.map(|m| self.capped_age(m.0 / crate::sim::TICK_MS));
+            let offline_for = w.offline_since.map(|t| self.capped_age(t));
             let fields =
                 (w.worker.schedulable, w.worker.draining, w.worker.out_of_service, w.capacity, w.powered_off);
             let shutdown_state = w.shutdown.map(|s| ((s.off_at - now).max(0), s.boots));
@@ -128,7 +130,7 @@ impl<'w> Canonicalizer<'w> {
             let p = &o.pod;
             let due_in = [o.starts_at, o.stops_at, o.gone_at].map(|t| t.map(|t| (t - now).max(0)));
             let ages =
-                [Some(p.created.0 / crate::sim::TICK_MS), o.started_at].map(|t| t.map(|t| self.ago(t)));
+                [Some(p.created.0 / crate::sim::TICK_MS), o.started_at].map(|t| t.map(|t| self.capped_age(t)));
             let ip = p.ip.and_then(|ip| self.ips.get(&ip).copied());
             let process = o.process.as_ref().map(|id| self.id(id));
             let ended = matches!(p.phase, valkey_cluster_operator::model::Phase::Finished { .. });
@@ -158,6 +160,7 @@ impl<'w> Canonicalizer<'w> {
         }
     }
 
+    /// Writes each Service's route and endpoints.
     fn services(&mut self) {
         for (target, service) in &self.w.services.all {
             let route = service.route.as_ref();
@@ -167,6 +170,7 @@ impl<'w> Canonicalizer<'w> {
         }
     }
 
+    /// Writes the state of one node.
     fn node(&mut self, n: &Node) {
         let now = self.w.now;
         let pod = self.w.kube.pods.values().find(|o| o.pod.uid == n.uid).map(|o| &o.pod.name);
@@ -188,8 +192,8 @@ impl<'w> Canonicalizer<'w> {
         let (r, election_in) = (&n.repl, n.election_at.map(|t| t - now));
         let partner = r.partner.as_ref().map(|id| self.id(id));
         let link = (partner, r.up, r.sync_until.map(|t| t - now), r.loading, r.synced, r.is_full);
-        let down_for = if r.up { 0 } else { self.ago(r.down_since) };
-        let times = (self.ago(n.started).min(30), self.ago(n.minority_at).min(60), down_for, election_in);
+        let down_for = if r.up { 0 } else { self.capped_age(r.down_since) };
+        let times = (self.capped_age(n.started).min(30), self.capped_age(n.minority_at).min(60), down_for, election_in);
         let dies_in = n.dies_at.map(|(t, cause)| ((t - now).min(MAX_AGE_TICKS), cause));
         let same_lineage: Vec<usize> = self
             .w
@@ -215,11 +219,11 @@ impl<'w> Canonicalizer<'w> {
         let flags = (e.handshake, e.started_by_meet, e.suspected, e.failed, e.connected, e.answers());
         let ip = e.ip.and_then(|ip| self.ips.get(&ip));
         let times = (
-            self.ago(e.since).min(60),
-            self.ago(e.last_heard_at),
-            if e.failed { self.ago(e.failed_at).min(60) } else { 0 },
+            self.capped_age(e.since).min(60),
+            self.capped_age(e.last_heard_at),
+            if e.failed { self.capped_age(e.failed_at).min(60) } else { 0 },
         );
-        let reports: Vec<_> = e.reports.iter().map(|(by, t)| (self.id(by), self.ago(*t).min(60))).collect();
+        let reports: Vec<_> = e.reports.iter().map(|(by, t)| (self.id(by), self.capped_age(*t).min(60))).collect();
         let primary = e.replica_of.as_ref().map(|id| self.id(id));
         format!(
             "{}{ip:?}{primary:?}{}{:?}{flags:?}{times:?}{reports:?}",
@@ -235,6 +239,7 @@ impl<'w> Canonicalizer<'w> {
         cluster_nodes.filter_map(|n| n.data.get(&slot).copied()).max().unwrap_or(0)
     }
 
+    /// Writes each operator's in-memory state.
     fn operators(&mut self) {
         let (now, moment) = (self.w.now, self.w.moment());
         for o in &self.w.operators {

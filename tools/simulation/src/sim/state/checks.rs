@@ -25,7 +25,7 @@ pub(crate) struct CheckState {
     /// The nodes of other Valkey clusters.
     pub foreign_nodes: BTreeSet<NodeId>,
     /// The Pods that the operator has deleted.
-    deleted: BTreeSet<PodUid>,
+    deleted_pods: BTreeSet<PodUid>,
     /// When two nodes started claiming the same slot.
     pub overlap_since: Option<i64>,
     /// When something last made the operator's earlier decisions outdated, such as a stale read or a killed
@@ -130,7 +130,7 @@ impl CheckState {
     }
 
     pub(crate) fn record_operator_deletion(&mut self, uid: PodUid) {
-        self.deleted.insert(uid);
+        self.deleted_pods.insert(uid);
     }
 
     pub(crate) fn count_hand_over(&mut self, succeeded: bool) {
@@ -142,7 +142,7 @@ impl CheckState {
     }
 
     pub(crate) fn deleted_by_operator(&self, uid: &PodUid) -> bool {
-        self.deleted.contains(uid)
+        self.deleted_pods.contains(uid)
     }
 }
 

@@ -13,6 +13,7 @@ use valkey_cluster_operator::state::history::PassHistory;
 pub(crate) struct Operator {
     pub history: PassHistory,
     pub applied: AppliedSettings,
+    /// The tick at which the next reconcile pass is due.
     pub next_pass: i64,
     /// The tick until which a failed step may still be backing off.
     pub backoff_until: Option<i64>,

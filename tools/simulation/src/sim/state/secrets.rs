@@ -12,10 +12,11 @@ use valkey_cluster_operator::resources::system_users::OPERATOR_USER;
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct SystemSecret {
     current: u64,
+    /// The previous password, while it is still stored after a rotation.
     former: Option<u64>,
-    /// The number of rotations requested. A rotation is pending while this differs from `fulfilled`.
+    /// The number of rotations requested. A rotation is pending while this differs from `rotations_done`.
     pub requested: u64,
-    fulfilled: u64,
+    rotations_done: u64,
 }
 
 fn digest(user: &str, generation: u64) -> String {
@@ -32,15 +33,15 @@ impl SystemSecret {
             exporter: digest("exporter", self.current),
             transfer: digest("transfer", self.current),
             exporter_since: Moment(0),
-            renew: (self.requested != self.fulfilled && self.former.is_none())
+            renew: (self.requested != self.rotations_done && self.former.is_none())
                 .then(|| "asked for".to_owned()),
         }
     }
 
     /// Rotates the passwords if a rotation is pending and no previous password is still stored.
     pub(crate) fn renew(&mut self) {
-        if self.requested != self.fulfilled && self.former.is_none() {
-            (self.former, self.current, self.fulfilled) =
+        if self.requested != self.rotations_done && self.former.is_none() {
+            (self.former, self.current, self.rotations_done) =
                 (Some(self.current), self.current + 1, self.requested);
         }
     }

@@ -7,13 +7,17 @@ use valkey_cluster_operator::model::step::StepKind;
 /// The log. Lines are kept only if they will be printed.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Trace {
+    /// Whether logging is enabled.
     pub(crate) on: bool,
     /// The lines so far.
     pub text: String,
     /// The parts of the summary that are complete.
     pub summary: String,
+    /// The part of the summary that is in progress.
     pub(crate) part: Part,
+    /// The state that was logged last, kept so that repeats can be omitted.
     pub(crate) last_state: String,
+    /// The pass that was logged last, kept so that repeats can be omitted.
     pub(crate) last_pass: String,
 }
 

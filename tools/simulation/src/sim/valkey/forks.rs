@@ -28,7 +28,7 @@ impl Valkey {
     pub(crate) fn run_forks(&mut self, load: Load, now: i64) {
         for id in self.nodes.keys().cloned().collect::<Vec<_>>() {
             if self.nodes[&id].fork.is_some() {
-                self.send(&id, load, now);
+                self.advance_fork(&id, load, now);
             }
             if self.nodes[&id].fork.is_none() && !self.nodes[&id].is_blocked() {
                 self.fork_if_due(&id, load, now);
@@ -47,7 +47,7 @@ impl Valkey {
             |t: &&mut Migration| t.source == *id && t.state == MigrationState::Running && t.ends_at == QUEUED;
         let finish_tick = |size| now + ticks(load.copy_ms(size));
         let mut size = node.memory.data;
-        if self.waiting_for(id).filter_map(|n| n.repl.waits_since).any(|since| now - since >= delay) {
+        if self.replicas_awaiting_fork(id).filter_map(|n| n.repl.waits_since).any(|since| now - since >= delay) {
             self.begin_full_sync(id, finish_tick(size), now);
         } else if let Some(migration) = self.migrations.iter_mut().rev().find(is_queued) {
             size = node.bytes_in(&migration.slots, load);
@@ -64,8 +64,8 @@ impl Valkey {
     /// Returns what a node reports about the full syncs that it serves.
     pub(crate) fn full_syncs(&self, node: &Node) -> FullSyncs {
         FullSyncs {
-            receivers: self.linked_to(&node.id).filter(|n| n.repl.is_full).map(|n| Some(n.ip)).collect(),
-            is_forked: node.fork.is_some() || self.receiving_from(&node.id).next().is_some(),
+            receivers: self.linked_replicas(&node.id).filter(|n| n.repl.is_full).map(|n| Some(n.ip)).collect(),
+            is_forked: node.fork.is_some() || self.replicas_in_full_sync(&node.id).next().is_some(),
             forks: node.stream.forks,
             requested: node.stream.full_syncs,
             overflows: node.stream.overflows,
@@ -81,7 +81,7 @@ impl Valkey {
     /// in a full sync.
     pub(crate) fn abort_fork(&mut self, source: &NodeId, now: i64) {
         if self.get_mut(source).fork.take().is_some() {
-            let replicas = self.linked_to(source).filter(|n| n.repl.is_full).map(|n| n.id.clone());
+            let replicas = self.linked_replicas(source).filter(|n| n.repl.is_full).map(|n| n.id.clone());
             for id in replicas.collect::<Vec<_>>() {
                 self.disconnect(source, &id, now);
             }
@@ -94,22 +94,22 @@ impl Valkey {
     }
 
     /// Returns the replicas that are waiting for this node to fork (`wait_bgsave`).
-    fn waiting_for<'a>(&'a self, source: &'a NodeId) -> impl Iterator<Item = &'a Node> {
-        self.linked_to(source).filter(|n| n.repl.waits_since.is_some())
+    fn replicas_awaiting_fork<'a>(&'a self, source: &'a NodeId) -> impl Iterator<Item = &'a Node> {
+        self.linked_replicas(source).filter(|n| n.repl.waits_since.is_some())
     }
 
     /// Returns the replicas that are receiving a full sync from this node.
-    fn receiving_from<'a>(&'a self, source: &'a NodeId) -> impl Iterator<Item = &'a Node> {
-        self.linked_to(source).filter(|n| n.repl.is_full && n.repl.sync_until.is_some())
+    fn replicas_in_full_sync<'a>(&'a self, source: &'a NodeId) -> impl Iterator<Item = &'a Node> {
+        self.linked_replicas(source).filter(|n| n.repl.is_full && n.repl.sync_until.is_some())
     }
 
-    fn linked_to<'a>(&'a self, source: &'a NodeId) -> impl Iterator<Item = &'a Node> {
+    fn linked_replicas<'a>(&'a self, source: &'a NodeId) -> impl Iterator<Item = &'a Node> {
         self.nodes.values().filter(move |n| n.repl.partner.as_ref() == Some(source))
     }
 
     fn begin_full_sync(&mut self, source: &NodeId, until: i64, now: i64) {
         let sent = self.nodes[source].stream.at.offset;
-        for id in self.waiting_for(source).map(|n| n.id.clone()).collect::<Vec<_>>() {
+        for id in self.replicas_awaiting_fork(source).map(|n| n.id.clone()).collect::<Vec<_>>() {
             let replica = self.get_mut(&id);
             (replica.repl.waits_since, replica.repl.sync_until) = (None, Some(until));
             let link = ReplicaLink { ip: replica.ip, sent, last_heard_at: now };
@@ -118,7 +118,7 @@ impl Valkey {
     }
 
     /// Sends one tick's worth of data, and ends the fork once it has no receivers.
-    fn send(&mut self, source: &NodeId, load: Load, now: i64) {
+    fn advance_fork(&mut self, source: &NodeId, load: Load, now: i64) {
         let node = self.get_mut(source);
         let Some(fork) = &mut node.fork else { return };
         fork.sent = load.copied_in((now - fork.began) * TICK_MS).min(fork.size);
@@ -127,14 +127,14 @@ impl Valkey {
             fork.report = ChildReport { copied, percent_done: fork.sent * 100 / fork.size.max(1) };
         }
         let sent = fork.sent;
-        for id in self.receiving_from(source).map(|n| n.id.clone()).collect::<Vec<_>>() {
-            if !self.get_mut(&id).receive(sent) {
+        for id in self.replicas_in_full_sync(source).map(|n| n.id.clone()).collect::<Vec<_>>() {
+            if !self.get_mut(&id).receive_sync_data(sent) {
                 self.disconnect(source, &id, now);
             }
         }
         let is_sending =
             |t: &Migration| t.source == *source && t.state == MigrationState::Running && t.ends_at != QUEUED;
-        if self.receiving_from(source).next().is_none() && !self.migrations.iter().any(is_sending) {
+        if self.replicas_in_full_sync(source).next().is_none() && !self.migrations.iter().any(is_sending) {
             self.get_mut(source).fork = None;
         }
     }
@@ -144,7 +144,7 @@ impl Node {
     /// Records that `bytes` of a full sync have arrived, in addition to the node's existing keys. Returns
     /// whether they can be stored. Unless `repl-diskless-load` is `swapdb`, a non-empty node must write them
     /// to a file, which only works if its `dir` is `/dev/shm` and they fit there.
-    fn receive(&mut self, bytes: u64) -> bool {
+    fn receive_sync_data(&mut self, bytes: u64) -> bool {
         self.repl.received = bytes;
         let needs_file = !self.data.is_empty() && !self.is_set(SYNC_LOAD, "swapdb");
         !needs_file || (self.is_set(DIRECTORY, "/dev/shm") && bytes <= SHM_BYTES)

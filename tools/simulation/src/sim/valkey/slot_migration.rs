@@ -82,7 +82,7 @@ impl Valkey {
         if source.replica_of.is_some() || target.replica_of.is_some() || !t.slots.is_subset(&source.slots) {
             return Some("a failover has taken place");
         }
-        if self.overfills(t) && !target.evicts() {
+        if self.overfills_target(t) && !target.evicts() {
             return Some("the target is out of memory");
         }
         let is_disconnected = source.is_blocked() || !self.responds_to(target, Some(&source.worker));
@@ -91,7 +91,7 @@ impl Valkey {
     }
 
     /// Whether the migrated data would push the target over its `maxmemory`.
-    fn overfills(&self, t: &Migration) -> bool {
+    fn overfills_target(&self, t: &Migration) -> bool {
         let (source, target) = (&self.nodes[&t.source], &self.nodes[&t.target]);
         self.load.is_some_and(|load| {
             target.memory.data + source.bytes_in(&t.slots, load) > target.numeric_setting(MAXMEMORY)
@@ -103,7 +103,7 @@ impl Valkey {
         let epoch = self.nodes.values().map(|n| n.current_epoch.max(n.epoch)).max().unwrap_or(0) + 1;
         // An overfilled target evicts keys without replicating that during an import (before 9.0.7 and
         // 9.1.3), so its data diverges from its replicas'.
-        if self.overfills(t) {
+        if self.overfills_target(t) {
             self.get_mut(&t.target).stream.unreplicated_write = now;
         }
         let source = self.get_mut(&t.source);
@@ -112,7 +112,7 @@ impl Valkey {
         source.data.retain(|slot, _| !t.slots.contains(*slot));
         self.take(&t.target, &t.slots, epoch);
         self.get_mut(&t.target).data.extend(data);
-        self.announce(&t.target, now, rng);
+        self.announce_slots(&t.target, now, rng);
     }
 
     /// `FLUSHALL` on a primary: drops its keys and fails its migrations. Returns the affected
@@ -143,7 +143,7 @@ impl Valkey {
     }
 
     /// Pings all peers, so that they learn the node's slots and epoch immediately.
-    fn announce(&mut self, id: &NodeId, now: i64, rng: &mut StdRng) {
+    fn announce_slots(&mut self, id: &NodeId, now: i64, rng: &mut StdRng) {
         let peer_ids: Vec<NodeId> = self.nodes[id].peers.keys().cloned().collect();
         for peer_id in peer_ids {
             self.ping(id, &peer_id, now, rng);
@@ -223,7 +223,7 @@ impl Valkey {
             entry.slots = entry.slots.or(&finished);
             entry.epoch = epoch;
         }
-        self.announce(to, now, rng);
+        self.announce_slots(to, now, rng);
         result
     }
 
@@ -280,7 +280,7 @@ impl Valkey {
             entry.slots = entry.slots.minus(slots);
         }
         self.bump_epoch(on);
-        self.announce(on, now, rng);
+        self.announce_slots(on, now, rng);
     }
 
     fn set_slot_on_replicas(&mut self, id: &NodeId, slot: u16, state: Option<&(bool, NodeId)>) {

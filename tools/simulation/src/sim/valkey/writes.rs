@@ -12,7 +12,7 @@ const WRITE_BYTES: u64 = 50;
 
 /// Valkey stops counting a silent replica at most this many milliseconds after its last acknowledgement has
 /// become older than `min-replicas-max-lag`.
-const LAG_NOTICED_MS: i64 = 1_900;
+const LAG_DETECTION_MS: i64 = 1_900;
 
 impl Valkey {
     /// Records replica acknowledgements. A primary detects a closed link immediately, but detects a
@@ -47,7 +47,7 @@ impl Node {
         let Some(condition) = WriteCondition::in_settings(&self.config).filter(|c| c.lag_s > 0) else {
             return false;
         };
-        let max_lag_ticks = ticks(condition.lag_s.cast_signed() * 1000 + LAG_NOTICED_MS);
+        let max_lag_ticks = ticks(condition.lag_s.cast_signed() * 1000 + LAG_DETECTION_MS);
         let good_replicas = self.acknowledged.values().filter(|ack| now - ack.at < max_lag_ticks).count();
         (good_replicas as u64) < condition.replicas
     }

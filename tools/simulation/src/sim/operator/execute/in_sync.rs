@@ -38,6 +38,7 @@ impl World {
         result
     }
 
+    /// Applies the stricter settings that must precede a change, and checks that the joining members are in sync.
     fn prepare_set_change(&mut self, change: &SetChange) -> Result<(), String> {
         self.apply_settings(&change.tighten)?;
         let Some(primary) = &change.primary else { return Ok(()) };
@@ -62,6 +63,7 @@ impl World {
         Ok(())
     }
 
+    /// Pauses a node's writes for at least `ms` milliseconds.
     pub(super) fn hold_writes(&mut self, on: &Target, ms: u64) -> Result<(), StepError> {
         self.verified_facts(on).map_err(StepError::Stale)?;
         let until = self.moment().0 + ms.cast_signed();
