@@ -25,7 +25,7 @@ pub enum CheckResult<Why = String> {
     Allowed,
     /// The request would be rejected.
     Refused(Why),
-    /// There is a potential problem, but the request may still succeed.
+    /// A warning: there is a potential problem, but the request may still succeed.
     Doubtful(Why),
     /// The check was skipped, for the given reason.
     Skipped(String),

@@ -86,7 +86,7 @@ pub async fn test_client_path(
     users: &[AppUser],
 ) -> Option<ClientPath> {
     let (pod, own_ip) = client_pod(status, pods)?;
-    let client = Client { nodes: nodes.with_command_timeout(COMMAND_TIMEOUT), desired, pod, own_ip };
+    let client = TestClient { nodes: nodes.with_command_timeout(COMMAND_TIMEOUT), desired, pod, own_ip };
     let mut path = ClientPath { pod: pod.to_owned(), ..ClientPath::default() };
 
     // Connect to the Pod's own node first. If even that fails, as it does while TLS is being enabled or disabled, skip
@@ -146,7 +146,7 @@ fn last_shard_slot(status: &ValkeyClusterStatus) -> Option<u16> {
     status.topology.iter().rev().find_map(|shard| shard.slots.parse::<Slots>().ok()?.iter().next())
 }
 
-/// Returns the Service's `IP:PORT` if it is assigned to a node.
+/// Returns the Service's `IP:PORT` if the operator has assigned it to a node, which is then called its holder.
 fn stable_address(service: &Service) -> Option<String> {
     recorded_route(service)?.holder?;
     Some(format!("{}:{CLIENT_PORT}", service.spec.as_ref()?.cluster_ip.as_ref()?))
@@ -191,14 +191,14 @@ fn entry_points(desired: &Desired, status: &ValkeyClusterStatus, services: &[Ser
 }
 
 /// A test client: `valkey-cli` running in `pod`, whose IP address is `own_ip`.
-struct Client<'a> {
+struct TestClient<'a> {
     nodes: Nodes,
     desired: &'a Desired,
     pod: &'a str,
     own_ip: &'a str,
 }
 
-impl Client<'_> {
+impl TestClient<'_> {
     fn needs_certificate(&self) -> bool {
         self.desired.template.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Required)
     }

@@ -21,9 +21,9 @@ use crate::kube_selection::KubeSelection;
 use crate::terminal::print_line;
 
 /// The executable that kubectl runs to get completions.
-const PROGRAM: &str = "kubectl_complete-valkey";
+const COMPLETION_PROGRAM: &str = "kubectl_complete-valkey";
 /// The Cobra directive that disables file completion.
-const NO_FILES: &str = ":4";
+const NO_FILES_DIRECTIVE: &str = ":4";
 /// Timeout for listing cluster names. It is short because the user is waiting.
 const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -31,7 +31,7 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 pub fn words_to_complete() -> Option<Vec<String>> {
     let mut words = std::env::args();
     let program = words.next()?;
-    (Path::new(&program).file_stem()? == PROGRAM).then(|| words.collect())
+    (Path::new(&program).file_stem()? == COMPLETION_PROGRAM).then(|| words.collect())
 }
 
 /// Returns the completion output for kubectl.
@@ -42,7 +42,7 @@ pub async fn completion_lines(words: &[String]) -> Vec<String> {
         let prefix = words.last().map_or("", String::as_str);
         lines.extend(names.unwrap_or_default().into_iter().filter(|name| name.starts_with(prefix)));
     }
-    lines.push(NO_FILES.to_owned());
+    lines.push(NO_FILES_DIRECTIVE.to_owned());
     lines
 }
 
@@ -68,7 +68,7 @@ pub fn command_completions(words: &[String]) -> Vec<String> {
 
 /// Returns the cluster names in the namespace that the command line selects.
 async fn cluster_names(words: &[String]) -> Vec<String> {
-    let line = std::iter::once(PROGRAM).chain(words.iter().map(String::as_str));
+    let line = std::iter::once(COMPLETION_PROGRAM).chain(words.iter().map(String::as_str));
     let Ok(arg_matches) = Arguments::command().ignore_errors(true).try_get_matches_from(line) else {
         return Vec::new();
     };
@@ -87,7 +87,7 @@ async fn cluster_names(words: &[String]) -> Vec<String> {
 pub fn install_link() -> Result<()> {
     let invoked_path = std::env::args_os().next().map(PathBuf::from).filter(|path| path.is_absolute());
     let program = invoked_path.map_or_else(std::env::current_exe, Ok)?;
-    let link = program.with_file_name(PROGRAM).with_extension(std::env::consts::EXE_EXTENSION);
+    let link = program.with_file_name(COMPLETION_PROGRAM).with_extension(std::env::consts::EXE_EXTENSION);
     if link.symlink_metadata().is_err() {
         make_link(&program, &link).with_context(|| link.display().to_string())?;
     }

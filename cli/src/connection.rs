@@ -286,9 +286,9 @@ pub fn known<T>(result: kube::Result<T>, permission: &str) -> Known<T> {
 }
 
 /// Returns the names that are most similar to this one.
-pub fn nearest_names<'a>(name: &str, known: &'a [String]) -> Vec<&'a str> {
+pub fn nearest_names<'a>(name: &str, candidates: &'a [String]) -> Vec<&'a str> {
     let mut scored: Vec<(f64, &str)> =
-        known.iter().map(|other| (strsim::jaro_winkler(name, other), other.as_str())).collect();
+        candidates.iter().map(|other| (strsim::jaro_winkler(name, other), other.as_str())).collect();
     scored.retain(|(score, _)| *score >= MIN_SIMILARITY);
     scored.sort_by(|a, b| b.0.total_cmp(&a.0));
     scored.into_iter().take(MAX_SUGGESTIONS).map(|(_, name)| name).collect()

@@ -60,6 +60,7 @@ impl Destination {
     }
 }
 
+/// The Kubernetes Service that a hostname may refer to.
 pub(crate) struct ServiceName<'a> {
     pub(crate) name: &'a str,
     /// `None` means the cluster's own namespace.

@@ -35,6 +35,8 @@ pub fn egress_obstacle(policies: &[NetworkPolicy], needed: &NeededPod) -> Option
     ))
 }
 
+/// Whether `rule` could allow traffic to `destination`. For a Service, peers that select members, backup and restore
+/// Pods or the operator do not count.
 fn may_allow(rule: &NetworkPolicyEgressRule, destination: &Destination) -> bool {
     let ports = rule.ports.as_deref().unwrap_or_default();
     let has_port = ports.is_empty() || ports.iter().any(|port| covers_port(port, destination.port.into()));

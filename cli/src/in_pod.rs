@@ -25,7 +25,7 @@ use crate::logins::{Login, spec_users};
 
 /// Wrapper script that reads the header from [`stdin_header`], prints a start marker and runs
 /// `valkey-cli`. The plugin hides anything that the terminal echoes before the marker.
-const SCRIPT: &str = r#"IFS= read -r VALKEYCLI_AUTH; read -r length
+const WRAPPER_SCRIPT: &str = r#"IFS= read -r VALKEYCLI_AUTH; read -r length
 if [ -n "$VALKEYCLI_AUTH" ]; then REDISCLI_AUTH=$VALKEYCLI_AUTH; export VALKEYCLI_AUTH REDISCLI_AUTH
 else unset VALKEYCLI_AUTH; fi
 printf '\036'
@@ -74,7 +74,7 @@ pub async fn wait_for_exit(
 
 /// Returns the command that starts `valkey-cli` with these arguments.
 pub fn valkey_cli_command(arguments: &[String]) -> Vec<String> {
-    let wrapper = ["sh", "-c", SCRIPT, "valkey-cli"].map(str::to_owned);
+    let wrapper = ["sh", "-c", WRAPPER_SCRIPT, "valkey-cli"].map(str::to_owned);
     wrapper.into_iter().chain(arguments.iter().cloned()).collect()
 }
 

@@ -1,4 +1,4 @@
-//! Reads the current and desired slot layouts from the status. Does no I/O.
+//! Reads the current and desired slot layouts from the status. A *layout* maps each shard to its slots. Does no I/O.
 
 use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::model::Shard;

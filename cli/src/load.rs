@@ -30,7 +30,7 @@ const PORT_FORWARD_PERMISSION: &str = "create and get pods/portforward in the op
 /// from one that has no measurement yet.
 const UNKNOWN_PATH_BODY: &[u8] = b"not found";
 /// The `Unbalanced` condition's reason when the load cannot be measured.
-const NO_STATISTICS: &str = "NoStatistics";
+const NO_STATISTICS_REASON: &str = "NoStatistics";
 
 /// Why an operator Pod did not return the load. Variants are ordered by priority: if the Pods give different reasons,
 /// the one declared first is reported.
@@ -93,7 +93,7 @@ pub fn unmeasured_reason(cluster: &ValkeyCluster) -> Option<String> {
     }
     let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
     let no_statistics =
-        conditions.find(|c| c.type_ == StatusReason::Unbalanced.as_str() && c.reason == NO_STATISTICS);
+        conditions.find(|c| c.type_ == StatusReason::Unbalanced.as_str() && c.reason == NO_STATISTICS_REASON);
     no_statistics.map(|condition| condition.message.clone())
 }
 

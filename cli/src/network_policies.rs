@@ -70,7 +70,7 @@ pub(crate) fn restricting_spec<'a>(
     labels: &BTreeMap<String, String>,
 ) -> Option<&'a NetworkPolicySpec> {
     let spec = policy.spec.as_ref()?;
-    let selects = selector(spec.pod_selector.as_ref()).is_ok_and(|selector| selector.matches(labels));
+    let selects = parse_selector(spec.pod_selector.as_ref()).is_ok_and(|selector| selector.matches(labels));
     (selects && spec.policy_types.iter().flatten().any(|kind| kind == direction)).then_some(spec)
 }
 
@@ -128,24 +128,24 @@ fn foreign_egress_policies(
 pub async fn match_peers(connection: &Connection, peers: &[NetworkPolicyPeer]) -> Vec<AllowedPeer> {
     let match_peer = async |peer: &NetworkPolicyPeer| AllowedPeer {
         peer: peer.clone(),
-        is_matched: has_pods(connection, peer).await,
+        is_matched: matches_application_pod(connection, peer).await,
     };
     join_all(peers.iter().map(match_peer)).await
 }
 
 /// Whether the peer matches any Pod that the operator does not manage. Always true for an `ipBlock`.
-async fn has_pods(connection: &Connection, peer: &NetworkPolicyPeer) -> Known<bool> {
+async fn matches_application_pod(connection: &Connection, peer: &NetworkPolicyPeer) -> Known<bool> {
     if peer.ip_block.is_some() {
         return Ok(true);
     }
     let is_application = |pod: &kube::core::PartialObjectMeta<Pod>| !labels::is_managed(pod);
-    let pod_filter = ListParams::default().labels_from(&selector(peer.pod_selector.as_ref())?);
+    let pod_filter = ListParams::default().labels_from(&parse_selector(peer.pod_selector.as_ref())?);
     let Some(namespace_selector) = &peer.namespace_selector else {
         return Ok(known(connection.pods().list_metadata(&pod_filter).await, "list pods")?
             .iter()
             .any(is_application));
     };
-    let namespace_filter = ListParams::default().labels_from(&selector(Some(namespace_selector))?);
+    let namespace_filter = ListParams::default().labels_from(&parse_selector(Some(namespace_selector))?);
     let namespaces = Api::<Namespace>::all(connection.client.clone()).list_metadata(&namespace_filter).await;
     let namespaces: BTreeSet<String> =
         known(namespaces, "list namespaces")?.iter().map(kube::ResourceExt::name_any).collect();
@@ -163,7 +163,7 @@ pub(crate) fn describe_peer(peer: &NetworkPolicyPeer) -> String {
         [("podSelector", &peer.pod_selector), ("namespaceSelector", &peer.namespace_selector)]
     {
         let Some(label_selector) = label_selector else { continue };
-        parts.push(match selector(Some(label_selector)) {
+        parts.push(match parse_selector(Some(label_selector)) {
             Ok(labels) if !labels.selects_all() => format!("the {field} {labels}"),
             _ => format!("the {field}"),
         });
@@ -171,7 +171,7 @@ pub(crate) fn describe_peer(peer: &NetworkPolicyPeer) -> String {
     parts.join(" and ")
 }
 
-fn selector(label_selector: Option<&LabelSelector>) -> Known<Selector> {
+fn parse_selector(label_selector: Option<&LabelSelector>) -> Known<Selector> {
     Selector::try_from(label_selector.cloned().unwrap_or_default())
         .map_err(|_| "its selector is invalid".to_owned())
 }

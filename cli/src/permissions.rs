@@ -5,25 +5,25 @@ use std::fmt::Write as _;
 /// API group, resources and verbs.
 type Permission = (&'static str, &'static str, &'static [&'static str]);
 
-const CLUSTERS: &str = "valkeyclusters";
+const CLUSTER_RESOURCE: &str = "valkeyclusters";
 const VALKEY_GROUP: &str = "valkey.io";
-const READ_CLUSTER: Permission = (VALKEY_GROUP, CLUSTERS, &["get", "watch"]);
-const PATCH_CLUSTER: Permission = (VALKEY_GROUP, CLUSTERS, &["get", "patch", "watch"]);
-const PODS: Permission = ("", "pods", &["list"]);
+const READ_CLUSTER: Permission = (VALKEY_GROUP, CLUSTER_RESOURCE, &["get", "watch"]);
+const PATCH_CLUSTER: Permission = (VALKEY_GROUP, CLUSTER_RESOURCE, &["get", "patch", "watch"]);
+const LIST_PODS: Permission = ("", "pods", &["list"]);
 const CREATE_POD: Permission = ("", "pods", &["create"]);
 const EXEC: Permission = ("", "pods/exec", &["create", "get"]);
-const LOGS: Permission = ("", "pods/log", &["get"]);
+const READ_LOGS: Permission = ("", "pods/log", &["get"]);
 const PORT_FORWARD: Permission = ("", "pods/portforward", &["create", "get"]);
-const EVENTS: Permission = ("", "events", &["list"]);
-const SECRETS: Permission = ("", "secrets", &["get"]);
-const CLAIMS: Permission = ("", "persistentvolumeclaims", &["get"]);
+const LIST_EVENTS: Permission = ("", "events", &["list"]);
+const READ_SECRETS: Permission = ("", "secrets", &["get"]);
+const READ_VOLUME_CLAIMS: Permission = ("", "persistentvolumeclaims", &["get"]);
 const REFERENCED_OBJECTS: Permission = ("", "configmaps, serviceaccounts, services", &["get"]);
-const SERVICES: Permission = ("", "services", &["list"]);
+const LIST_SERVICES: Permission = ("", "services", &["list"]);
 const CREATE_SERVICE: Permission = ("", "services", &["create"]);
-const ENDPOINTS: Permission = ("discovery.k8s.io", "endpointslices", &["list"]);
-const BUDGETS: Permission = ("policy", "poddisruptionbudgets", &["list"]);
+const LIST_ENDPOINTS: Permission = ("discovery.k8s.io", "endpointslices", &["list"]);
+const LIST_BUDGETS: Permission = ("policy", "poddisruptionbudgets", &["list"]);
 const NETWORKING_GROUP: &str = "networking.k8s.io";
-const LIST_CLUSTERS: Permission = (VALKEY_GROUP, CLUSTERS, &["list"]);
+const LIST_CLUSTERS: Permission = (VALKEY_GROUP, CLUSTER_RESOURCE, &["list"]);
 
 /// The permissions of a command.
 pub struct CommandPermissions {
@@ -51,22 +51,22 @@ pub const COMMANDS: &[CommandPermissions] = &[
     },
     CommandPermissions {
         optional: &[
-            ((VALKEY_GROUP, CLUSTERS, &["create", "patch"]), "server-side validation (dry run)"),
+            ((VALKEY_GROUP, CLUSTER_RESOURCE, &["create", "patch"]), "server-side validation (dry run)"),
             (CREATE_POD, "a replacement Pod (dry run)"),
             (EXEC, "the amount of data to move, and setting names"),
-            (SECRETS, "referenced Secrets, and logging in if the default user is restricted"),
-            (CLAIMS, "the backup volume"),
+            (READ_SECRETS, "referenced Secrets, and logging in if the default user is restricted"),
+            (READ_VOLUME_CLAIMS, "the backup volume"),
             (REFERENCED_OBJECTS, "other referenced objects"),
             (("", "resourcequotas", &["list"]), "quota for the Pods and Services"),
-            (SERVICES, "other Services that select the Pods"),
-            (BUDGETS, "other budgets that select the Pods"),
+            (LIST_SERVICES, "other Services that select the Pods"),
+            (LIST_BUDGETS, "other budgets that select the Pods"),
             (CREATE_SERVICE, "a Service (dry run)"),
             (
                 (NETWORKING_GROUP, "networkpolicies", &["create", "list"]),
                 "the NetworkPolicy (dry run), and egress to the storage",
             ),
-            (ENDPOINTS, "Service endpoints"),
-            (PODS, "Pods"),
+            (LIST_ENDPOINTS, "Service endpoints"),
+            (LIST_PODS, "Pods"),
         ],
         outside_namespace: "list nodes and, with spec.balance, the permissions for top --slots",
         ..required_permissions("plan", &[READ_CLUSTER])
@@ -74,17 +74,17 @@ pub const COMMANDS: &[CommandPermissions] = &[
     CommandPermissions {
         optional: &[
             (LIST_CLUSTERS, "without a name"),
-            (PODS, "Pods"),
-            (ENDPOINTS, "Service endpoints"),
+            (LIST_PODS, "Pods"),
+            (LIST_ENDPOINTS, "Service endpoints"),
             (CREATE_POD, "a replacement Pod (dry run)"),
             (("", "pods/eviction", &["create"]), "an eviction (dry run)"),
-            (SECRETS, "referenced Secrets, and user logins"),
-            (CLAIMS, "the backup volume"),
+            (READ_SECRETS, "referenced Secrets, and user logins"),
+            (READ_VOLUME_CLAIMS, "the backup volume"),
             (REFERENCED_OBJECTS, "other referenced objects"),
-            (SERVICES, "missing Services, and load balancer addresses"),
+            (LIST_SERVICES, "missing Services, and load balancer addresses"),
             (CREATE_SERVICE, "a Service (dry run)"),
             ((NETWORKING_GROUP, "networkpolicies", &["list"]), "which clients are allowed"),
-            (BUDGETS, "other budgets that select the Pods"),
+            (LIST_BUDGETS, "other budgets that select the Pods"),
             (EXEC, "client connectivity, writes and memory usage"),
         ],
         outside_namespace: "get customresourcedefinitions, list nodes and deployments, create subjectaccessreviews, \
@@ -96,34 +96,34 @@ pub const COMMANDS: &[CommandPermissions] = &[
     required_permissions("pause", &[PATCH_CLUSTER]),
     required_permissions("resume", &[PATCH_CLUSTER]),
     required_permissions("restart", &[PATCH_CLUSTER]),
-    required_permissions("rotate-passwords", &[PATCH_CLUSTER, EVENTS]),
+    required_permissions("rotate-passwords", &[PATCH_CLUSTER, LIST_EVENTS]),
     required_permissions("failover", &[PATCH_CLUSTER]),
     required_permissions("gone", &[PATCH_CLUSTER]),
     required_permissions("backup", &[PATCH_CLUSTER]),
     required_permissions("rewind", &[PATCH_CLUSTER]),
     required_permissions("import", &[PATCH_CLUSTER]),
     CommandPermissions {
-        optional: &[(SECRETS, "password for --user")],
+        optional: &[(READ_SECRETS, "password for --user")],
         ..required_permissions("cli", &[READ_CLUSTER, EXEC])
     },
     CommandPermissions {
         outside_namespace: "with --operator: list deployments, list pods and get pods/log in the operator's namespace",
-        ..required_permissions("logs", &[READ_CLUSTER, PODS, LOGS])
+        ..required_permissions("logs", &[READ_CLUSTER, LIST_PODS, READ_LOGS])
     },
     CommandPermissions {
-        optional: &[(SECRETS, "if the default user is restricted")],
+        optional: &[(READ_SECRETS, "if the default user is restricted")],
         outside_namespace: "with --slots, to cover the operator's full measurement window: list deployments; in the \
                   operator's namespace, list pods, and create and get pods/portforward",
-        ..required_permissions("top", &[READ_CLUSTER, PODS, EXEC])
+        ..required_permissions("top", &[READ_CLUSTER, LIST_PODS, EXEC])
     },
     CommandPermissions {
-        optional: &[(PODS, "Pods"), (LOGS, "logs"), (EVENTS, "events"), (EXEC, "INFO and CLUSTER NODES")],
+        optional: &[(LIST_PODS, "Pods"), (READ_LOGS, "logs"), (LIST_EVENTS, "events"), (EXEC, "INFO and CLUSTER NODES")],
         outside_namespace: "the permissions for check and logs",
         ..required_permissions("bundle", &[READ_CLUSTER])
     },
     CommandPermissions {
-        optional: &[(SECRETS, "password for --user")],
-        ..required_permissions("probe", &[READ_CLUSTER, PODS, PORT_FORWARD, SERVICES])
+        optional: &[(READ_SECRETS, "password for --user")],
+        ..required_permissions("probe", &[READ_CLUSTER, LIST_PODS, PORT_FORWARD, LIST_SERVICES])
     },
 ];
 

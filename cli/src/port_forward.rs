@@ -30,9 +30,9 @@ pub fn pod_connector(client: Client, namespace: &str) -> Connector {
 /// Opens a port-forward and returns it as a socket: a pair of sockets on 127.0.0.1 with a copy task
 /// in between.
 async fn open_port_forward(pods: &Api<Pod>, services: &Api<Service>, addr: SocketAddr) -> Result<TcpStream> {
-    let name = match pod_at(pods, addr.ip()).await? {
+    let name = match pod_with_ip(pods, addr.ip()).await? {
         Some(name) => name,
-        None => pod_behind(services, addr.ip()).await?,
+        None => pod_behind_service(services, addr.ip()).await?,
     };
     let mut forwarder = pods.portforward(&name, &[addr.port()]).await.context("port-forward")?;
     let mut remote = forwarder.take_stream(addr.port()).context("the port-forward has no stream")?;
@@ -55,7 +55,7 @@ async fn open_port_forward(pods: &Api<Pod>, services: &Api<Service>, addr: Socke
 }
 
 /// Returns the Pod that currently has this IP address.
-async fn pod_at(pods: &Api<Pod>, ip: IpAddr) -> Result<Option<String>> {
+async fn pod_with_ip(pods: &Api<Pod>, ip: IpAddr) -> Result<Option<String>> {
     let by_ip = ListParams::default().fields(&format!("status.podIP={ip}"));
     let candidates = pods.list(&by_ip).await?.items;
     let alive = |pod: &Pod| {
@@ -66,7 +66,7 @@ async fn pod_at(pods: &Api<Pod>, ip: IpAddr) -> Result<Option<String>> {
 }
 
 /// Returns the Pod that the Service with this cluster IP (a node's stable address) currently routes to.
-async fn pod_behind(services: &Api<Service>, ip: IpAddr) -> Result<String> {
+async fn pod_behind_service(services: &Api<Service>, ip: IpAddr) -> Result<String> {
     let by_cluster_label = ListParams::default().labels(labels::CLUSTER);
     let cluster_services =
         services.list(&by_cluster_label).await.with_context(|| format!("no Pod has the address {ip}"))?;

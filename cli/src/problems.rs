@@ -36,7 +36,7 @@ pub fn cluster_problems(cluster: &ValkeyCluster) -> Vec<Problem> {
         for message in condition.message.split(PROBLEM_SEPARATOR) {
             let mut problem = Problem {
                 reason: StatusReason::from(condition.reason.as_str()),
-                is_failure: cause_of(condition).severity() != Severity::Notice,
+                is_failure: reason_code_of(condition).severity() != Severity::Notice,
                 advice: split_advice(message),
             };
             if problems.iter().any(|earlier| has_same_cause(earlier, &problem)) {
@@ -102,7 +102,7 @@ pub fn problem_conditions(status: &ValkeyClusterStatus) -> impl Iterator<Item = 
 
 /// Returns the code by which a condition's severity and remedy are looked up. That is the condition's reason, except
 /// that an `Unbalanced` condition always maps to `Unbalanced`, whatever its reason.
-fn cause_of(condition: &Condition) -> StatusReason {
+fn reason_code_of(condition: &Condition) -> StatusReason {
     match StatusReason::from(condition.type_.as_str()) {
         StatusReason::Unbalanced => StatusReason::Unbalanced,
         _ => StatusReason::from(condition.reason.as_str()),
@@ -112,7 +112,7 @@ fn cause_of(condition: &Condition) -> StatusReason {
 /// Returns the remedy for a condition; `None` if no user action is needed.
 fn remedy_for_condition(cluster: &ValkeyCluster, condition: &Condition) -> Option<String> {
     let is_loading = cluster.status.as_ref().is_some_and(|status| status.restore.is_some());
-    match cause_of(condition) {
+    match reason_code_of(condition) {
         StatusReason::Unbalanced if condition.reason == "Waiting" => None,
         // No action is needed: shards are not backed up while they load data, so backups resume after the restore.
         StatusReason::BackupFailed | StatusReason::JournalInterrupted if is_loading => None,

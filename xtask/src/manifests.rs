@@ -19,7 +19,7 @@ pub const PLACEHOLDER: &str = "my-namespace";
 pub const DELETION_PROTECTION: &str = include_str!("../../manifests/deletion-protection.yaml");
 /// References to the objects that an uninstall deletes.
 pub const UNINSTALL: &str = include_str!("../../manifests/uninstall.yaml");
-const INSTALL: &str = include_str!("../../manifests/install.yaml");
+const INSTALL_YAML: &str = include_str!("../../manifests/install.yaml");
 const NAMESPACED: &str = include_str!("../../manifests/namespaced.yaml");
 
 /// Returns the CRD.
@@ -29,7 +29,7 @@ pub fn crd_yaml() -> Result<String> {
 
 /// Returns the manifests of an operator that manages these namespaces, or all if there are none.
 pub fn install_yaml(namespaces: &[String], image: &str) -> Result<String> {
-    let objects = if namespaces.is_empty() { from_multiple(INSTALL)? } else { restricted_to(namespaces)? };
+    let objects = if namespaces.is_empty() { from_multiple(INSTALL_YAML)? } else { objects_for_namespaces(namespaces)? };
     yaml_with_image(objects, image)
 }
 
@@ -46,12 +46,12 @@ pub(crate) fn survives_uninstall(object: &Value) -> bool {
 
 /// Returns the objects for an operator that manages only `namespaces`. Starts from `namespaced.yaml`, moves the
 /// operator to [`NAMESPACE`], and copies its Role and `RoleBinding` into each managed namespace.
-fn restricted_to(namespaces: &[String]) -> Result<Vec<Value>> {
+fn objects_for_namespaces(namespaces: &[String]) -> Result<Vec<Value>> {
     let moved = NAMESPACED
         .replace(&format!(".{PLACEHOLDER}"), "")
         .replace(PLACEHOLDER, NAMESPACE)
         .replace(&format!("value: {NAMESPACE}"), &format!("value: {}", json!(namespaces.join(","))));
-    let mut objects: Vec<Value> = from_multiple(INSTALL)?;
+    let mut objects: Vec<Value> = from_multiple(INSTALL_YAML)?;
     objects.retain(survives_uninstall);
     for object in from_multiple::<Value>(&moved)? {
         let is_rbac = matches!(text_at(&object, "/kind"), "Role" | "RoleBinding");

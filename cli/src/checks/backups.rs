@@ -40,7 +40,7 @@ pub(super) fn check_backups(
         let text = format!("last backup: {last}; next backup: {next}");
         if let Some(newest) = backups.recent.first() {
             findings.push(Finding::new(&name, Level::Ok, text));
-            findings.push(unchecked_storage(&facts.cluster, &newest.name));
+            findings.push(unchecked_storage_finding(&facts.cluster, &newest.name));
             findings.extend(check_changed_secrets(facts, newest.finished_at.0));
         } else if status.restore.is_none() {
             let next = "see what the first backup is waiting for: kubectl valkey status";
@@ -92,7 +92,7 @@ fn check_next_backup(facts: &ClusterFacts) -> Vec<Finding> {
 
 /// Notes that the backup may no longer be in the storage: the status only proves that it was complete when it was
 /// taken.
-fn unchecked_storage(cluster: &ValkeyCluster, backup: &str) -> Finding {
+fn unchecked_storage_finding(cluster: &ValkeyCluster, backup: &str) -> Finding {
     let (name, cluster_args) = (cluster.name_any(), cluster_arguments(cluster));
     Finding::new(&name, Level::Unchecked, "whether the storage is reachable and still has that backup")
         .with_next_step(format!("kubectl valkey backup verify {cluster_args} {backup}"))

@@ -22,28 +22,28 @@ pub(super) fn check_admission(
 ) -> Vec<Finding> {
     let name = &desired.key.name;
     let peers: Option<Vec<NetworkPolicyPeer>> =
-        policies.clients.as_ref().map(|all| all.iter().map(|admitted| admitted.peer.clone()).collect());
-    let mut all = Vec::new();
+        policies.clients.as_ref().map(|clients| clients.iter().map(|allowed| allowed.peer.clone()).collect());
+    let mut findings = Vec::new();
     let worker_advice = blocked_workers_advice(desired, peers.as_deref().unwrap_or_default(), workers);
     for advice in spec_advice(desired, peers.as_deref()).into_iter().chain(worker_advice) {
-        all.push(Finding::new(name, Level::Warning, advice.problem).with_next_step(advice.next));
+        findings.push(Finding::new(name, Level::Warning, advice.problem).with_next_step(advice.next));
     }
-    all.extend(
+    findings.extend(
         unchecked_gateway(desired, peers.as_deref()).map(|what| Finding::new(name, Level::Unchecked, what)),
     );
-    all.extend(policies.clients.iter().flat_map(|clients| check_peers(desired, clients)));
+    findings.extend(policies.clients.iter().flat_map(|clients| check_peers(desired, clients)));
     if !is_ready && desired.egress.is_none() && !policies.egress_policies.is_empty() {
         let text = format!(
             "the NetworkPolicy {} restricts egress from the Valkey Pods, which must be able to reach each \
              other",
             policies.egress_policies.join(", ")
         );
-        all.push(
+        findings.push(
             Finding::new(name, Level::Warning, text)
                 .with_next_step("set spec.networking.egress.enabled to true"),
         );
     }
-    all
+    findings
 }
 
 /// Warns about each `allowedClients` peer that matches no Pod, or if the policies allow no existing Pod

@@ -28,7 +28,7 @@ use crate::render::status::{cluster_arguments, describe_loss, pause_condition};
 use crate::render::text::format_count;
 
 /// Warning threshold for memory usage, as a percentage of `maxmemory`.
-const FULL_PERCENT: u64 = 90;
+const MEMORY_WARNING_PERCENT: u64 = 90;
 /// How long data loss is reported at warning level, in seconds. After that, it is only informational.
 const RECENT_LOSS_S: i64 = 7 * 86_400;
 /// Status reasons that blocked network traffic can cause.
@@ -91,7 +91,7 @@ pub fn check_cluster(facts: &ClusterFacts, workers: &Known<Vec<Node>>, now: Time
         findings.extend(check_failover(&name, &desired, status));
         findings.extend(check_missing_backup(&name, &desired));
         findings.extend(check_memory(facts, &desired));
-        findings.extend(check_open_access(&name, &desired));
+        findings.extend(check_passwordless_access(&name, &desired));
         let workers = workers.as_deref().unwrap_or_default();
         findings.extend(check_admission(
             &desired,
@@ -332,11 +332,11 @@ fn check_memory(facts: &ClusterFacts, desired: &Desired) -> Vec<Finding> {
         )
         .with_next_step("set spec.resources.limits.memory")
     });
-    let is_full = |used: u64, limit: u64| limit > 0 && used * 100 >= limit * FULL_PERCENT;
+    let is_full = |used: u64, limit: u64| limit > 0 && used * 100 >= limit * MEMORY_WARNING_PERCENT;
     let full_pods = facts.primaries.iter().filter(|p| p.memory.is_some_and(|m| is_full(m.used, m.limit)));
     let full_pods: Vec<&str> = full_pods.map(|primary| primary.pod.as_str()).collect();
     let used = if !full_pods.is_empty() {
-        let text = format!("at least {FULL_PERCENT}% of maxmemory is in use on {}", full_pods.join(", "));
+        let text = format!("at least {MEMORY_WARNING_PERCENT}% of maxmemory is in use on {}", full_pods.join(", "));
         Some(Finding::new(&name, Level::Warning, text).with_next_step("add memory or shards"))
     } else if facts.primaries.iter().any(|primary| primary.memory.is_none()) {
         Some(Finding::new(
@@ -351,7 +351,7 @@ fn check_memory(facts: &ClusterFacts, desired: &Desired) -> Vec<Finding> {
 }
 
 /// Returns a warning if a client needs neither a password nor a certificate.
-fn check_open_access(name: &str, desired: &Desired) -> Option<Finding> {
+fn check_passwordless_access(name: &str, desired: &Desired) -> Option<Finding> {
     let needs_certificate =
         desired.template.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Required);
     let listed_users = desired.users.iter().filter(|(_, user)| user.enabled && user.is_open());

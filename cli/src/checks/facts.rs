@@ -237,7 +237,7 @@ pub async fn read_cluster_facts(
     let mut users = Vec::new();
     let nodes = Nodes::of(connection, &facts.cluster).await;
     if let Ok(desired) = spec_to_check(&facts.cluster, facts.services.as_deref().unwrap_or_default()) {
-        Box::pin(add_needs(cache, operator, &desired, &status, &mut facts)).await;
+        Box::pin(add_prerequisites(cache, operator, &desired, &status, &mut facts)).await;
         users = app_users(cache, &desired).await;
         // Skip the client tests during a restore, when shards deliberately reject clients.
         if status.formed && status.restore.is_none() {
@@ -252,7 +252,7 @@ pub async fn read_cluster_facts(
 
 /// Checks the cluster's prerequisites, such as referenced objects and Pod admission, and adds the results to `facts`.
 /// Also adds the network policies and other objects that select its Pods.
-async fn add_needs(
+async fn add_prerequisites(
     cache: &NamespaceCache,
     operator: &OperatorState,
     desired: &Desired,

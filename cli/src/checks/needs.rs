@@ -8,6 +8,7 @@ use super::facts::ClusterFacts;
 use super::{Finding, Level};
 use crate::check_result::CheckResult;
 
+/// Reports whether a replacement Pod can be created, and any unmet prerequisite of the Pods or of `spec.restore`.
 pub(super) fn check_needs(facts: &ClusterFacts) -> Vec<Finding> {
     let name = &facts.cluster.name_any();
     let mut findings = vec![check_new_pod(name, &facts.new_pod)];

@@ -19,6 +19,7 @@ use crate::render::text::format_count;
 /// a few minutes.
 const LOAD_BALANCER_TIMEOUT_S: i64 = 300;
 
+/// Checks the client Service's endpoints, the addresses that clients are given, and the state of each Service.
 pub(super) fn check_services(
     facts: &ClusterFacts,
     status: &ValkeyClusterStatus,
@@ -37,9 +38,9 @@ pub(super) fn check_services(
     findings.extend(check_missing_service(facts, status));
     match &facts.services {
         Ok(services) => {
-            findings.extend(check_balancers(name, services, now));
+            findings.extend(check_load_balancers(name, services, now));
             findings.extend(check_traffic_policies(name, services));
-            findings.extend(services.iter().find_map(|service| check_deleted(name, service)));
+            findings.extend(services.iter().find_map(|service| check_stuck_deletion(name, service)));
         }
         Err(why) => findings.push(Finding::new(name, Level::Unchecked, format!("Services: {why}"))),
     }
@@ -150,13 +151,13 @@ fn local_policy(spec: &ServiceSpec) -> Option<&'static str> {
 }
 
 /// Reports a Service that was deleted but is still held by finalizers.
-fn check_deleted(name: &str, service: &Service) -> Option<Finding> {
+fn check_stuck_deletion(name: &str, service: &Service) -> Option<Finding> {
     service.metadata.deletion_timestamp.as_ref()?;
     Some(Finding::held_by_finalizers(name, service))
 }
 
 /// Reports `LoadBalancer` Services that have no address yet.
-fn check_balancers(name: &str, services: &[Service], now: Timestamp) -> Option<Finding> {
+fn check_load_balancers(name: &str, services: &[Service], now: Timestamp) -> Option<Finding> {
     let pending: Vec<&Service> = services.iter().filter(|service| awaits_address(service)).collect();
     let oldest = pending.iter().min_by_key(|service| service.creation_timestamp())?;
     let is_late = oldest

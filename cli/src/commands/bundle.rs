@@ -27,7 +27,7 @@ const MAX_LOG_BYTES: i64 = 1 << 20;
 /// Maximum archive size in bytes.
 const MAX_ARCHIVE_BYTES: usize = 50 << 20;
 /// Annotation that holds a copy of the manifest, and would leak the redacted values.
-const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+const LAST_APPLIED_ANNOTATION: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// Placeholder for a redacted value.
 const REDACTED: &str = "(removed)";
@@ -125,7 +125,7 @@ pub fn redacted_yaml(object: impl serde::Serialize) -> Result<String> {
 }
 
 /// Redacts environment variable and HTTP header values. Removes `managedFields` and the copies of the spec in
-/// `LAST_APPLIED` and `lastWorkingSpec`. Also redacts commands and arguments, except in the server container, where
+/// `LAST_APPLIED_ANNOTATION` and `lastWorkingSpec`. Also redacts commands and arguments, except in the server container, where
 /// the operator generates them.
 fn redact_secrets(value: &mut Value, in_server_container: bool) {
     match value {
@@ -133,7 +133,7 @@ fn redact_secrets(value: &mut Value, in_server_container: bool) {
             let in_server_container =
                 in_server_container || fields.get("name").is_some_and(|name| name == SERVER);
             fields.remove("managedFields");
-            fields.remove(LAST_APPLIED);
+            fields.remove(LAST_APPLIED_ANNOTATION);
             fields.remove("lastWorkingSpec");
             for list in ["env", "httpHeaders"] {
                 let variables = fields.get_mut(list).and_then(Value::as_array_mut);

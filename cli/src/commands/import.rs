@@ -136,7 +136,7 @@ fn unverifiable_error(is_following: bool) -> anyhow::Error {
 }
 
 fn blocked_error(why: &str, readiness: &ReadinessReport) -> anyhow::Error {
-    print_readiness(readiness);
+    print_incompatible_writes(readiness);
     Failure::Refused(format!(
         "the cutover is blocked, and the import keeps following the source: {why}. Then run this command \
          again, or add --force to accept that writes may be left behind"
@@ -144,7 +144,8 @@ fn blocked_error(why: &str, readiness: &ReadinessReport) -> anyhow::Error {
     .into()
 }
 
-fn print_readiness(readiness: &ReadinessReport) {
+/// Warns about the source's writes that would fail on a cluster, if there were any.
+fn print_incompatible_writes(readiness: &ReadinessReport) {
     if let Some(summary) = describe_readiness(readiness) {
         print_sentence(&format!("warning: {summary}; {READINESS_REMEDY}"));
         for example in &readiness.examples {
@@ -157,7 +158,7 @@ fn report_cutover(name: &str, last: LastRestore, seconds: f64, force: bool) -> R
     if let Some(comparison) = &last.comparison {
         print_sentence(&format!("compared with the source: {comparison}"));
     }
-    print_readiness(&last.readiness.unwrap_or_default());
+    print_incompatible_writes(&last.readiness.unwrap_or_default());
     let Some(warning) = last.warning else {
         print_sentence(&format!(
             "the cutover from {} took {seconds:.1} s; clients can use {name} now",

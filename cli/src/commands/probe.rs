@@ -59,6 +59,7 @@ pub async fn run(connection: &Connection, arguments: &ProbeArguments) -> Result<
     if let Err(error) = &outcome {
         print_note(format_args!("error: {error:#}"));
     }
+    // `judged` holds the totals of the report, and `unread` counts the writes that could not be read back.
     Ok(outcome.is_ok() && report.lost() == 0 && report.judged.unread == 0)
 }
 

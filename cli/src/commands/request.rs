@@ -22,7 +22,7 @@ use crate::forecast::{is_changing, request_timestamp};
 use crate::terminal::print_note;
 
 /// Reason of the event emitted once all nodes use the new passwords.
-const PASSWORDS_SETTLED: &str = "PasswordsSettled";
+const ROTATION_DONE_REASON: &str = "PasswordsSettled";
 /// Polling interval for events.
 const EVENT_POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(500);
 
@@ -158,7 +158,7 @@ pub async fn rotate_passwords(connection: &Connection, args: &RequestArguments) 
 async fn rotation_event_versions(connection: &Connection, name: &str) -> Result<BTreeSet<Option<String>>> {
     let events: Api<Event> = Api::namespaced(connection.client.clone(), &connection.namespace);
     let params =
-        ListParams::default().fields(&format!("involvedObject.name={name},reason={PASSWORDS_SETTLED}"));
+        ListParams::default().fields(&format!("involvedObject.name={name},reason={ROTATION_DONE_REASON}"));
     let list = events.list(&params).await.map_err(|error| connection.explain_error(&error, "list events"))?;
     Ok(list.items.iter().map(kube::ResourceExt::resource_version).collect())
 }

@@ -38,7 +38,7 @@ pub async fn run(connection: &Connection, arguments: &RewindArguments) -> Result
         print_sentence(&sentence);
     }
     if !arguments.yes {
-        confirm(name)?;
+        ask_for_confirmation(name)?;
     }
     let request = RewindRequest {
         uid: cluster.uid().unwrap_or_default(),
@@ -79,7 +79,7 @@ fn finished_rewind<'a>(cluster: &'a ValkeyCluster, request: &RewindRequest) -> O
     (has_ended || rewind.number > request.number).then_some(rewind)
 }
 
-fn confirm(name: &str) -> Result<()> {
+fn ask_for_confirmation(name: &str) -> Result<()> {
     if !std::io::stdin().is_terminal() {
         return Err(
             Failure::Usage("nothing was changed; add --yes to rewind without a prompt".to_owned()).into()

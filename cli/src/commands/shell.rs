@@ -21,7 +21,7 @@ use crate::terminal::print_note;
 
 /// Version 4 of the exec protocol, which cannot close individual streams. Version 5 is enabled by
 /// default since Kubernetes 1.30.
-const PROTOCOL_4: &str = "v4.channel.k8s.io";
+const EXEC_PROTOCOL_V4: &str = "v4.channel.k8s.io";
 
 /// Runs the command. Returns whether `valkey-cli` succeeded.
 ///
@@ -53,9 +53,9 @@ pub async fn run(connection: &Connection, arguments: &CliArguments) -> Result<bo
     let (mut process, can_close_input) = start_valkey_cli(connection, &pod, &args, tty).await?;
     // `valkey-cli` only reads stdin if it has no command, or if an option such as `-x` precedes the command.
     let input = match arguments.arguments.first() {
-        Some(arg) if !arg.starts_with('-') => Input::Unused,
-        _ if can_close_input || std::io::stdin().is_terminal() => Input::Stream,
-        _ => Input::Buffered(read_all_input().await?),
+        Some(arg) if !arg.starts_with('-') => StdinMode::Unused,
+        _ if can_close_input || std::io::stdin().is_terminal() => StdinMode::Stream,
+        _ => StdinMode::Buffered(read_all_input().await?),
     };
     let raw = if tty { Some(RawTerminal::new()?) } else { None };
     let result = relay_streams(&mut process, &password, input).await;
@@ -64,7 +64,7 @@ pub async fn run(connection: &Connection, arguments: &CliArguments) -> Result<bo
 }
 
 /// How standard input reaches `valkey-cli`.
-enum Input {
+enum StdinMode {
     /// Stdin is not forwarded, because the command is in the arguments.
     Unused,
     /// Stdin is streamed, and EOF closes the stream.
@@ -92,7 +92,7 @@ async fn start_valkey_cli(
     let pods = Connection { client, ..connection.clone() }.pods();
     let started = pods.exec(pod, in_pod::valkey_cli_command(args), &in_pod::attach_params(tty)).await;
     let process = started.map_err(|error| connection.explain_error(&error, "create and get pods/exec"))?;
-    let can_close_input = protocol.borrow().as_ref().is_some_and(|name| name != PROTOCOL_4);
+    let can_close_input = protocol.borrow().as_ref().is_some_and(|name| name != EXEC_PROTOCOL_V4);
     Ok((process, can_close_input))
 }
 
@@ -135,7 +135,7 @@ pub fn connection_options(cluster: &ValkeyCluster) -> Vec<String> {
 }
 
 /// Sends the password, then relays this process's standard streams to and from the Pod.
-async fn relay_streams(process: &mut AttachedProcess, password: &str, input: Input) -> Result<bool> {
+async fn relay_streams(process: &mut AttachedProcess, password: &str, input: StdinMode) -> Result<bool> {
     let stdin = process.stdin().context("no standard input")?;
     let stdout = process.stdout().context("no standard output")?;
     // Reading stdin cannot be cancelled, so this task may run until the process exits.
@@ -156,14 +156,14 @@ async fn relay_streams(process: &mut AttachedProcess, password: &str, input: Inp
 async fn send_input(
     mut writer: impl AsyncWrite + Unpin,
     password: String,
-    input: Input,
+    input: StdinMode,
 ) -> std::io::Result<()> {
-    let length = if let Input::Buffered(bytes) = &input { Some(bytes.len()) } else { None };
+    let length = if let StdinMode::Buffered(bytes) = &input { Some(bytes.len()) } else { None };
     writer.write_all(in_pod::stdin_header(&password, length).as_bytes()).await?;
     match input {
-        Input::Unused => Ok(()),
-        Input::Buffered(bytes) => writer.write_all(&bytes).await,
-        Input::Stream => {
+        StdinMode::Unused => Ok(()),
+        StdinMode::Buffered(bytes) => writer.write_all(&bytes).await,
+        StdinMode::Stream => {
             let copied = tokio::io::copy(&mut tokio::io::stdin(), &mut writer).await;
             writer.shutdown().await.and(copied.map(drop))
         }

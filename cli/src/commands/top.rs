@@ -25,7 +25,7 @@ use crate::terminal::{Screen, print_line, print_note};
 /// Sampling interval for CPU usage.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// Threshold for highlighting memory usage, as a percentage of `maxmemory`.
-const FULL_PERCENT: u64 = 90;
+const MEMORY_WARNING_PERCENT: u64 = 90;
 
 /// Runs the command.
 ///
@@ -111,7 +111,7 @@ fn member_row(Sample { pod, ip, before, now }: &Sample, lags: &BTreeMap<IpAddr, 
     let number = |name: &str| now.number::<u64>(name).unwrap_or(0);
     let (used, maxmemory) = (number("used_memory"), number("maxmemory"));
     let memory_tone =
-        if maxmemory > 0 && used * 100 >= maxmemory * FULL_PERCENT { Tone::Bad } else { Tone::Plain };
+        if maxmemory > 0 && used * 100 >= maxmemory * MEMORY_WARNING_PERCENT { Tone::Bad } else { Tone::Plain };
     let is_primary = now.get("role") == Some("master");
     let lag = ip
         .and_then(|ip| lags.get(&ip))

@@ -32,6 +32,7 @@ pub(super) fn for_change(old: &ValkeyCluster, before: &Desired, after: &Desired)
     notes.into_iter().flatten().collect()
 }
 
+/// Returns how many Services stable addresses need: one more per shard than the shard has copies.
 fn count_services(desired: &Desired) -> usize {
     usize::from(desired.shards) * (desired.copies() + 1)
 }

@@ -70,7 +70,7 @@ pub fn kubectl_errors(manifest: &Value) -> Vec<String> {
             errors.push(format!("unknown field {field}; remove it, or indent it under spec"));
         }
     }
-    errors.extend(manifest.get("metadata").into_iter().flat_map(unknown_metadata));
+    errors.extend(manifest.get("metadata").into_iter().flat_map(unknown_metadata_errors));
     for map in ["labels", "annotations"] {
         let entries = manifest.pointer(&format!("/metadata/{map}")).and_then(Value::as_object);
         for (key, value) in
@@ -84,7 +84,7 @@ pub fn kubectl_errors(manifest: &Value) -> Vec<String> {
 }
 
 /// Returns an error for each unknown metadata field, that is, one that a round trip through `ObjectMeta` drops.
-fn unknown_metadata(provided: &Value) -> Vec<String> {
+fn unknown_metadata_errors(provided: &Value) -> Vec<String> {
     let Ok(known) = serde_json::from_value::<ObjectMeta>(provided.clone()).and_then(serde_json::to_value)
     else {
         return Vec::new();

@@ -160,7 +160,7 @@ pub fn forecast_change(
             .chain(restore.note)
             .chain(rewind::for_change(old, new))
             .chain(change_notes(old, &before, &after))
-            .chain(search_note(&after).filter(|_| replaces_pods || after.members() > kept))
+            .chain(search_module_note(&after).filter(|_| replaces_pods || after.members() > kept))
             .chain(advice_notes(&after))
             .collect(),
         unchecked: slots.unchecked.into_iter().chain(restore.unchecked).chain(unchecked).collect(),
@@ -212,7 +212,7 @@ fn advice_notes(desired: &Desired) -> impl Iterator<Item = String> {
 
 /// Warns that the valkey-search module suspends writes during a new Pod's full sync (see `AtForkPrepare` in the
 /// module's source).
-fn search_note(desired: &Desired) -> Option<String> {
+fn search_module_note(desired: &Desired) -> Option<String> {
     desired.template.modules.iter().any(|module| module.path.contains(SEARCH)).then(|| {
         "valkey-search suspends writes to indexed keys during each full sync, by default for up to 60 s"
             .to_owned()
@@ -270,7 +270,7 @@ fn change_notes(old: &ValkeyCluster, before: &Desired, after: &Desired) -> Vec<S
     notes.extend(addresses::for_change(old, before, after));
     notes.extend(failover::notes(Some(before), after));
     notes.extend(journal::notes(Some(before), after));
-    notes.extend(external_note(before, after));
+    notes.extend(external_access_note(before, after));
     if after.replicas == 0 && before.replicas > 0 {
         notes.push(NO_REPLICAS_WARNING.to_owned());
     }
@@ -289,7 +289,7 @@ fn change_notes(old: &ValkeyCluster, before: &Desired, after: &Desired) -> Vec<S
 }
 
 /// Describes how changing the external hostnames or ports affects clients.
-fn external_note(before: &Desired, after: &Desired) -> Option<String> {
+fn external_access_note(before: &Desired, after: &Desired) -> Option<String> {
     let exposure = |desired: &Desired| desired.access.external.as_ref().map(|e| (e.mode, e.domain.clone()));
     let new_exposure = exposure(after);
     (exposure(before) != new_exposure).then(|| match new_exposure {

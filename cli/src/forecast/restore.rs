@@ -14,10 +14,10 @@ const CUTOVER_NOTE: &str =
 const FORCED_CUTOVER_NOTE: &str =
     "the import finishes even if the cutover checks fail, so writes may be left behind";
 const CANCEL_NOTE: &str = "loading stops, and the cluster opens with only the keys loaded so far";
-const UNCHECKED_SOURCE: &str = "whether the data from spec.restore is readable and fits in any slot layout";
+const UNCHECKED_SOURCE_NOTE: &str = "whether the data from spec.restore is readable and fits in any slot layout";
 const NEW_LAYOUT_NOTE: &str = "shards are waiting for their data: the slot layout depends on its size, so \
                           different slots may move, possibly only after the shards open";
-const UNCHECKED_FIT: &str = "whether the data still to be loaded fits";
+const UNCHECKED_FIT_NOTE: &str = "whether the data still to be loaded fits";
 const IGNORED_NOTE: &str = "spec.restore has no effect: it only applies when a cluster is created";
 
 /// The restore-related part of a forecast.
@@ -37,7 +37,7 @@ pub(super) fn for_creation(after: &Desired) -> RestoreForecast {
     let note = if restore.follow == Follow::On { FOLLOW_NOTE } else { CLOSED_NOTE };
     RestoreForecast {
         note: Some(note.to_owned()),
-        unchecked: Some(UNCHECKED_SOURCE.to_owned()),
+        unchecked: Some(UNCHECKED_SOURCE_NOTE.to_owned()),
         hides_sizes: false,
     }
 }
@@ -57,7 +57,7 @@ pub(super) fn unprotected_data(after: &Desired) -> Option<String> {
 pub(super) fn for_change(old: &ValkeyCluster, (before, after): (&Desired, &Desired)) -> RestoreForecast {
     let Some(status) = &old.status else { return RestoreForecast::default() };
     if status.restore.is_some() && before.shards != after.shards {
-        let (note, unchecked) = (Some(NEW_LAYOUT_NOTE.to_owned()), Some(UNCHECKED_FIT.to_owned()));
+        let (note, unchecked) = (Some(NEW_LAYOUT_NOTE.to_owned()), Some(UNCHECKED_FIT_NOTE.to_owned()));
         return RestoreForecast { note, unchecked, hides_sizes: true };
     }
     if status.restore.as_ref().is_some_and(|restore| restore.reason == RestoreCause::Create) {

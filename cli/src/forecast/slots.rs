@@ -15,7 +15,7 @@ use valkey_cluster_core::plan::algorithms::slot_moves::{SlotMove, balancing_move
 use crate::layouts::{recorded_layout, slots_by_shard};
 
 /// Caveat for when the data fits only if slots are similar in size.
-const UNEVEN_SLOTS: &str =
+const UNEVEN_SLOTS_CAVEAT: &str =
     "whether slots of very different sizes fit; the operator measures them before it moves any";
 
 /// Memory usage of each shard's primary, where known.
@@ -121,7 +121,7 @@ pub(super) fn forecast_slots(
         notes: note.into_iter().chain(eviction).collect(),
         unchecked: unknown_load
             .map(|why| format!("the load, so these numbers assume evenly spread slots: {why}"))
-            .or_else(|| (depends_on_sizes && shortage.is_none()).then(|| UNEVEN_SLOTS.to_owned())),
+            .or_else(|| (depends_on_sizes && shortage.is_none()).then(|| UNEVEN_SLOTS_CAVEAT.to_owned())),
     }
 }
 

@@ -29,14 +29,14 @@ pub(super) fn explain_unreadable(spec: &Value) -> Option<String> {
     let error_path = ValkeyClusterSpec::deserialize(Lenient(spec)).err()?.within("spec").path;
     // Report only the field that failed to deserialize. Other mismatches may be harmless, because `--set` accepts a
     // number for a string field.
-    let mut errors = mismatches("spec", spec, &spec_schema()?).into_iter();
+    let mut errors = find_mismatches("spec", spec, &spec_schema()?).into_iter();
     errors.find(|mismatch| mismatch.path.starts_with(&error_path)).map(Mismatch::describe)
 }
 
 /// Returns a message for each manifest value that has the wrong type. Unlike `--set`, kubectl does not convert types.
 /// Ignores missing fields, which the existing cluster may already have.
 pub(super) fn explain_wrong_types(spec: &Value) -> Vec<String> {
-    let errors = spec_schema().map(|schema| mismatches("spec", spec, &schema)).unwrap_or_default();
+    let errors = spec_schema().map(|schema| find_mismatches("spec", spec, &schema)).unwrap_or_default();
     let type_errors = errors.into_iter().filter(|mismatch| mismatch.actual.is_some());
     type_errors.map(Mismatch::describe).collect()
 }
@@ -47,7 +47,7 @@ fn spec_schema() -> Option<Value> {
 }
 
 /// Recursively finds the values that do not match their schema.
-fn mismatches(path: &str, value: &Value, schema: &Value) -> Vec<Mismatch> {
+fn find_mismatches(path: &str, value: &Value, schema: &Value) -> Vec<Mismatch> {
     if !matches_type(value, schema) {
         return vec![Mismatch {
             path: path.to_owned(),
@@ -62,11 +62,11 @@ fn mismatches(path: &str, value: &Value, schema: &Value) -> Vec<Mismatch> {
             errors.push(Mismatch { path: format!("{path}.{name}"), actual: None, expected });
         }
         for (name, field) in fields {
-            errors.extend(mismatches(&format!("{path}.{name}"), field, field_schema(schema, name)));
+            errors.extend(find_mismatches(&format!("{path}.{name}"), field, field_schema(schema, name)));
         }
     }
     for (index, item) in value.as_array().into_iter().flatten().enumerate() {
-        errors.extend(mismatches(&format!("{path}[{index}]"), item, &schema["items"]));
+        errors.extend(find_mismatches(&format!("{path}[{index}]"), item, &schema["items"]));
     }
     errors
 }

@@ -9,6 +9,8 @@ use crate::check_result::CheckResult;
 use crate::connection::{Connection, known};
 use crate::destination::{Destination, ServiceName};
 
+/// Checks that the Service that this Pod connects to exists, exposes the port and has a ready endpoint. Passes if the
+/// destination is not a Service.
 pub(super) async fn try_source_service(connection: &Connection, needed: &NeededPod) -> CheckResult<Advice> {
     let Some(destination) = needed.work.as_ref().and_then(Destination::of) else {
         return CheckResult::Allowed;

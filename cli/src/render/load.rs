@@ -18,7 +18,7 @@ use crate::layouts::{recorded_layout, slots_by_shard};
 /// Maximum number of slots or moves to list.
 const MAX_LISTED: usize = 10;
 /// Label of the line that says whether the load is balanced.
-const VERDICT: &str = "Verdict";
+const VERDICT_LABEL: &str = "Verdict";
 
 /// Returns the lines that `kubectl valkey top NAME --slots` prints.
 pub fn render_load(cluster: &ValkeyCluster, facts: &LoadFacts, style: &Style) -> Vec<String> {
@@ -53,11 +53,13 @@ pub fn render_moving_slots(cluster: &ValkeyCluster, style: &Style) -> Option<Vec
         format_age(record.planned_at.0, style.now),
         format_count(moves.iter().map(|m| usize::from(m.slots.len())).sum(), "slot")
     );
-    let mut entries = vec![Entry::new(Tone::Busy, VERDICT, message)];
+    let mut entries = vec![Entry::new(Tone::Busy, VERDICT_LABEL, message)];
     entries.extend(move_entries(&moves, describe_move));
     Some(render_entries(style, &entries))
 }
 
+/// Returns a row per shard. Highlights a load that exceeds the tolerance and is at least `facts.floor`, the lowest load
+/// that triggers rebalancing.
 fn shard_rows(facts: &LoadFacts) -> Vec<Vec<Cell>> {
     let row = |(shard, slots): (&Shard, &Slots)| {
         let load = facts.load.weights.sum(slots);
@@ -97,14 +99,14 @@ fn verdict_entries(cluster: &ValkeyCluster, facts: &LoadFacts, style: &Style) ->
     let problem_entry = |label, message: String| Entry::new(Tone::Bad, label, message);
     match remedy {
         BalanceRemedy::Round(layout) => {
-            let mut entries = vec![Entry::new(Tone::Busy, VERDICT, format!("unbalanced: {excess}"))];
+            let mut entries = vec![Entry::new(Tone::Busy, VERDICT_LABEL, format!("unbalanced: {excess}"))];
             entries.extend(round_entries(facts, &layout));
             entries.push(round_action(cluster, facts, style));
             entries
         }
         BalanceRemedy::NoRoom => vec![
             problem_entry(
-                VERDICT,
+                VERDICT_LABEL,
                 format!(
                     "no capacity: {excess}, and the other shards do not have enough memory for its slots"
                 ),
@@ -116,7 +118,7 @@ fn verdict_entries(cluster: &ValkeyCluster, facts: &LoadFacts, style: &Style) ->
             let slot = ranked.and_then(|ranked| ranked.first().map(|(slot, _)| *slot)).unwrap_or_default();
             vec![
                 problem_entry(
-                    VERDICT,
+                    VERDICT_LABEL,
                     format!(
                         "hot slot: {excess}, and moving slots would not help because slot {slot} is {}",
                         facts.load.by.overload_phrase()
@@ -142,7 +144,7 @@ pub(super) fn list_keys_command(cluster: &ValkeyCluster, shard: Shard, slot: u16
 
 /// Returns the entries that explain why the operator reports no imbalance.
 fn no_imbalance_entries(facts: &LoadFacts) -> Vec<Entry> {
-    let verdict = |tone, message: String| vec![Entry::new(tone, VERDICT, message)];
+    let verdict = |tone, message: String| vec![Entry::new(tone, VERDICT_LABEL, message)];
     let Some((shard, load)) = facts.load.busiest(&facts.owners).filter(|_| facts.is_current()) else {
         let interval = format_duration(facts.settings.sample_interval_ms() / 1000);
         return verdict(

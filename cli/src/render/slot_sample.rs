@@ -32,7 +32,7 @@ pub fn render_sample(cluster: &ValkeyCluster, slots: &[SlotLoad], style: &Style)
     }
     let shards: Vec<_> = by_shard
         .iter()
-        .map(|(shard, loads)| row([shard.to_string(), loads.len().to_string()], loads))
+        .map(|(shard, loads)| load_row([shard.to_string(), loads.len().to_string()], loads))
         .collect();
     let mut lines = render_table(style, &["SHARD", "SLOTS", "CPU", "TRAFFIC", "KEYS"], &shards);
 
@@ -42,7 +42,7 @@ pub fn render_sample(cluster: &ValkeyCluster, slots: &[SlotLoad], style: &Style)
     if !hottest.is_empty() {
         let rows: Vec<_> = hottest
             .iter()
-            .map(|load| row([load.slot.to_string(), load.shard.to_string()], &[**load]))
+            .map(|load| load_row([load.slot.to_string(), load.shard.to_string()], &[**load]))
             .collect();
         lines.push(String::new());
         lines.extend(render_table(style, &["SLOT", "SHARD", "CPU", "TRAFFIC", "KEYS"], &rows));
@@ -52,7 +52,7 @@ pub fn render_sample(cluster: &ValkeyCluster, slots: &[SlotLoad], style: &Style)
         "a {} s sample from the primaries; the operator measures over its full window",
         INTERVAL.as_secs()
     );
-    let mut entries = vec![Entry::new(Tone::Faint, "Source", source), verdict(cluster)];
+    let mut entries = vec![Entry::new(Tone::Faint, "Source", source), verdict_entry(cluster)];
     if let Some(first) = hottest.first() {
         entries.push(Entry::new(Tone::Plain, "Keys", list_keys_command(cluster, first.shard, first.slot)));
     }
@@ -61,7 +61,7 @@ pub fn render_sample(cluster: &ValkeyCluster, slots: &[SlotLoad], style: &Style)
     lines
 }
 
-fn row(leading_cells: [String; 2], loads: &[SlotLoad]) -> Vec<Cell> {
+fn load_row(leading_cells: [String; 2], loads: &[SlotLoad]) -> Vec<Cell> {
     let sum = |metric: fn(&SlotLoad) -> u64| loads.iter().map(metric).fold(0, u64::saturating_add);
     let figures = [
         format_measure(Measure::Cpu, sum(|load| load.cpu)),
@@ -71,7 +71,7 @@ fn row(leading_cells: [String; 2], loads: &[SlotLoad]) -> Vec<Cell> {
     leading_cells.into_iter().chain(figures).map(Cell::from).collect()
 }
 
-fn verdict(cluster: &ValkeyCluster) -> Entry {
+fn verdict_entry(cluster: &ValkeyCluster) -> Entry {
     let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
     match conditions.find(|c| c.type_ == StatusReason::Unbalanced.as_str() && c.status == "True") {
         Some(condition) => Entry::new(Tone::Busy, "Verdict", condition.message.as_str()),

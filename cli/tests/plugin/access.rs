@@ -12,7 +12,7 @@ use super::test_env::{
 };
 
 /// A command that makes several API requests.
-const STATUS: &str = "status demo";
+const STATUS_COMMAND: &str = "status demo";
 /// An ID token that expired in 1970.
 const EXPIRED_ID_TOKEN: &str = "e30.eyJleHAiOjF9.";
 /// An ID token that is valid until 2100.
@@ -35,7 +35,7 @@ fn honours_https_proxy_and_no_proxy() {
     let (proxy, proxied) = http_proxy(env.port);
     let proxied_request = |exceptions: &str| {
         let variables = [("HTTPS_PROXY", &*format!("http://me:p%40ss@{proxy}")), ("NO_PROXY", exceptions)];
-        env.first_request(env.command(STATUS).envs(variables));
+        env.first_request(env.command(STATUS_COMMAND).envs(variables));
         proxied.take().pop()
     };
     // This `NO_PROXY` list contains the proxy's address and an empty entry. Neither matches the server.
@@ -50,11 +50,11 @@ fn kubeconfig_proxy_overrides_no_proxy() {
     let env = TestEnv::new();
     for (scheme, (proxy, proxied)) in [("http", http_proxy(env.port)), ("socks5", socks_proxy(env.port))] {
         env.configure(|c| c["clusters"][0]["cluster"]["proxy-url"] = json!(format!("{scheme}://{proxy}")));
-        env.first_request(env.command(STATUS).env("NO_PROXY", "*"));
+        env.first_request(env.command(STATUS_COMMAND).env("NO_PROXY", "*"));
         assert!(proxied.take()[0].contains(&format!("0.0.0.0:{}", env.port)), "{scheme}");
     }
     env.configure(|config| config["clusters"][0]["cluster"]["proxy-url"] = json!("ftp://127.0.0.1"));
-    assert_fails_early(&env, STATUS, "proxy-url in the kubeconfig is not a usable proxy URL");
+    assert_fails_early(&env, STATUS_COMMAND, "proxy-url in the kubeconfig is not a usable proxy URL");
 }
 
 #[test]
@@ -74,7 +74,7 @@ fn empty_kubeconfig_variable_uses_home_directory() {
     env.configure(|c| c["clusters"][0]["cluster"]["certificate-authority"] = json!("../ca.pem"));
     std::fs::create_dir(env.folder.join(".kube")).unwrap();
     std::fs::rename(env.folder.join("config"), env.folder.join(".kube/config")).unwrap();
-    assert!(env.first_request(env.command(STATUS).env("KUBECONFIG", "")).contains("/namespaces/shop/"));
+    assert!(env.first_request(env.command(STATUS_COMMAND).env("KUBECONFIG", "")).contains("/namespaces/shop/"));
 }
 
 /// Only the last case, an empty kubeconfig, may fall back to the in-cluster config.
@@ -87,13 +87,13 @@ fn invalid_selection_fails_without_fallback() {
     assert_fails_early(&env, "status --user w", "has no user w");
     assert_fails_early(&env, "status --server localhost", "use https://HOST:PORT");
     env.configure(|config| config["current-context"] = json!("deleted"));
-    assert_fails_early(&env, STATUS, "has no context deleted");
+    assert_fails_early(&env, STATUS_COMMAND, "has no context deleted");
     env.configure(|config| config["clusters"][0]["cluster"]["server"] = json!(""));
-    assert_fails_early(&env, STATUS, "has no server");
+    assert_fails_early(&env, STATUS_COMMAND, "has no server");
     env.write("config", "clusters: 5");
-    assert_fails_early(&env, STATUS, "config: failed to parse");
+    assert_fails_early(&env, STATUS_COMMAND, "config: failed to parse");
     env.write("config", "");
-    assert_fails_early(&env, STATUS, "no Kubernetes cluster is selected");
+    assert_fails_early(&env, STATUS_COMMAND, "no Kubernetes cluster is selected");
 }
 
 #[test]
@@ -169,7 +169,7 @@ fn retries_overloaded_server() {
             reply(head, &mut stream, 429, &json!({}));
         }
     });
-    assert!(env.first_request(&mut env.command(STATUS)).contains("/demo "));
+    assert!(env.first_request(&mut env.command(STATUS_COMMAND)).contains("/demo "));
 }
 
 /// Configures a credential plugin that prints an `ExecCredential` with this `status`, in which the string `RUN` is
@@ -213,18 +213,18 @@ fn refreshes_expired_token_unless_overridden() {
     use_credential_plugin(&env, &json!({ "token": "RUN", "expirationTimestamp": "2000-01-01T00:00:00Z" }));
     assert!(env.first_request(&mut env.command("status demo --token given")).contains("Bearer given"));
     assert_eq!(plugin_invocations(&env), [""; 0]);
-    assert!(env.first_request(&mut env.command(STATUS)).contains("Bearer 2"));
+    assert!(env.first_request(&mut env.command(STATUS_COMMAND)).contains("Bearer 2"));
 }
 
 #[test]
 fn reports_credential_plugin_errors() {
     let env = TestEnv::new();
     set_user(&env, json!({ "exec": { "command": "login", "installHint": "ask your administrator" } }));
-    assert_fails_early(&env, STATUS, "login cannot be started (ask your administrator)");
+    assert_fails_early(&env, STATUS_COMMAND, "login cannot be started (ask your administrator)");
     env.install("login", "echo the session has ended >&2; exit 1");
-    assert_fails_early(&env, STATUS, "the session has ended\nerror: the credential plugin login failed");
+    assert_fails_early(&env, STATUS_COMMAND, "the session has ended\nerror: the credential plugin login failed");
     env.install("login", "echo hello");
-    assert_fails_early(&env, STATUS, "did not return an ExecCredential");
+    assert_fails_early(&env, STATUS_COMMAND, "did not return an ExecCredential");
 }
 
 #[test]
@@ -243,7 +243,7 @@ fn renews_expired_oidc_token() {
         "idp-issuer-url": format!("https://localhost:{}", env.port) });
     set_user(&env, json!({ "auth-provider": { "name": "oidc", "config": config } }));
     let requests = || {
-        let (code, text) = outcome(&env.command(STATUS).env("SSL_CERT_FILE", "ca.pem").output().unwrap());
+        let (code, text) = outcome(&env.command(STATUS_COMMAND).env("SSL_CERT_FILE", "ca.pem").output().unwrap());
         assert_eq!(code, Some(0), "{text}");
         env.requests.take()
     };

@@ -23,7 +23,7 @@ const HOT_SLOTS: [(u16, u64); 4] = [(685, 110), (1200, 150), (3300, 90), (4100, 
 /// A layout in which two of the hot slots have moved.
 const MOVED_LAYOUT: [&str; 3] = ["0-684 686-1199 1201-5460", "1200 5461-10921", "685 10922-16383"];
 
-fn balanced_by(by: &str, mode: &str) -> ValkeyCluster {
+fn cluster_balanced_by(by: &str, mode: &str) -> ValkeyCluster {
     let mut cluster = healthy();
     cluster.spec.balance = serde_json::from_value(json!({ "by": by, "mode": mode })).unwrap();
     cluster.status.as_mut().unwrap().conditions.retain(|c| c.type_ != "Degraded");
@@ -48,7 +48,7 @@ fn with_target_layout(mut cluster: ValkeyCluster, is_reached: bool) -> ValkeyClu
 }
 
 /// Adds an `Unbalanced` condition with this reason and message.
-fn with_condition(mut cluster: ValkeyCluster, reason: &str, message: &str) -> ValkeyCluster {
+fn with_unbalanced_condition(mut cluster: ValkeyCluster, reason: &str, message: &str) -> ValkeyCluster {
     let conditions = &mut cluster.status.as_mut().unwrap().conditions;
     conditions.push(Condition {
         type_: "Unbalanced".to_owned(),
@@ -90,7 +90,7 @@ fn facts(cluster: &ValkeyCluster, hot: &[(u16, u64)]) -> LoadFacts {
 
 #[test]
 fn load_verdicts_match_golden_files() {
-    let (automatic, report) = (balanced_by("CPU", "Automatic"), balanced_by("CPU", "Report"));
+    let (automatic, report) = (cluster_balanced_by("CPU", "Automatic"), cluster_balanced_by("CPU", "Report"));
     expect("load", &render_load(&report, &facts(&report, &HOT_SLOTS), &style()));
     let changed = |change: fn(&mut LoadFacts)| {
         let mut facts = facts(&automatic, &HOT_SLOTS);
@@ -125,7 +125,7 @@ fn lists_hottest_slot_first_with_unit() {
     for (by, row) in
         [("CPU", "1200 0 150m"), ("Traffic", "1200 0 143.0 MiB/s"), ("Memory", "1200 0 143.0 MiB")]
     {
-        let cluster = balanced_by(by, "Report");
+        let cluster = cluster_balanced_by(by, "Report");
         let lines = render_load(&cluster, &facts(&cluster, &HOT_SLOTS), &style());
         let first = lines.iter().skip_while(|line| !line.starts_with("SLOT")).nth(1).unwrap();
         assert_eq!(
@@ -137,7 +137,7 @@ fn lists_hottest_slot_first_with_unit() {
 
 #[test]
 fn forecast_uses_operator_layout() {
-    let (automatic, report) = (balanced_by("CPU", "Automatic"), balanced_by("CPU", "Report"));
+    let (automatic, report) = (cluster_balanced_by("CPU", "Automatic"), cluster_balanced_by("CPU", "Report"));
     let (moving, recorded) =
         (with_target_layout(automatic.clone(), false), with_target_layout(report.clone(), true));
     let load = |cluster| Some(Ok(facts(cluster, &HOT_SLOTS)));
@@ -164,7 +164,7 @@ fn forecast_uses_operator_layout() {
 
 #[test]
 fn queries_load_only_for_balanced_moves() {
-    let (with, without) = (balanced_by("CPU", "Report"), healthy());
+    let (with, without) = (cluster_balanced_by("CPU", "Report"), healthy());
     let larger = |cluster: &ValkeyCluster| {
         let mut larger = cluster.clone();
         larger.spec.shards += 1;
@@ -177,11 +177,11 @@ fn queries_load_only_for_balanced_moves() {
 
 #[test]
 fn status_shows_imbalance_and_rebalancing() {
-    let cluster = || balanced_by("CPU", "Automatic");
+    let cluster = || cluster_balanced_by("CPU", "Automatic");
     let summary = |title, cluster| titled(title, render_summary(&cluster, None, &style()));
     let cases = [
-        summary("hot slot", with_condition(cluster(), "HotSlot", "Slot 7000 is too hot")),
-        summary("waiting", with_condition(cluster(), "Waiting", "A round starts later")),
+        summary("hot slot", with_unbalanced_condition(cluster(), "HotSlot", "Slot 7000 is too hot")),
+        summary("waiting", with_unbalanced_condition(cluster(), "Waiting", "A round starts later")),
         summary("round", with_target_layout(cluster(), false)),
         summary("after the round", with_target_layout(cluster(), true)),
     ];
@@ -191,10 +191,10 @@ fn status_shows_imbalance_and_rebalancing() {
 
 #[test]
 fn explains_unknown_load() {
-    let measured = balanced_by("CPU", "Report");
-    assert_eq!(unmeasured_reason(&with_condition(measured.clone(), "HotSlot", "")), None);
+    let measured = cluster_balanced_by("CPU", "Report");
+    assert_eq!(unmeasured_reason(&with_unbalanced_condition(measured.clone(), "HotSlot", "")), None);
     let crashing =
-        with_condition(measured.clone(), "NoStatistics", "Slot statistics would crash Valkey 8.0.1");
+        with_unbalanced_condition(measured.clone(), "NoStatistics", "Slot statistics would crash Valkey 8.0.1");
     let mut lines: Vec<String> =
         [healthy(), crashing].iter().map(|c| unmeasured_reason(c).unwrap()).collect();
     let unresponsive = LoadError::Failed("cannot query the operator Pod a: it is not responding".to_owned());
@@ -208,7 +208,7 @@ fn explains_unknown_load() {
 
 /// Fetches the load from a mock server that sends its response in small chunks. The server keeps the
 /// stream open, unless it truncates the body by `missing_bytes`.
-async fn read_reply(code: &str, body: &str, missing_bytes: usize) -> Result<LoadFacts, LoadError> {
+async fn fetch_from_mock_server(code: &str, body: &str, missing_bytes: usize) -> Result<LoadFacts, LoadError> {
     let reply = format!("HTTP/1.0 {code}\r\ncontent-length: {}\r\n\r\n{body}", body.len() + missing_bytes);
     let (client, mut server) = tokio::io::duplex(1000);
     let serve = async {
@@ -226,13 +226,13 @@ async fn read_reply(code: &str, body: &str, missing_bytes: usize) -> Result<Load
 
 #[tokio::test]
 async fn classifies_operator_responses() {
-    let facts = facts(&balanced_by("CPU", "Report"), &HOT_SLOTS);
-    assert_eq!(read_reply("200 OK", &serde_json::to_string(&facts).unwrap(), 0).await, Ok(facts));
+    let facts = facts(&cluster_balanced_by("CPU", "Report"), &HOT_SLOTS);
+    assert_eq!(fetch_from_mock_server("200 OK", &serde_json::to_string(&facts).unwrap(), 0).await, Ok(facts));
     let older = "not found; use GET and /metrics, /metrics/nodes, /metrics/targets, /livez or /readyz\n";
-    assert_eq!(read_reply("404 Not Found", older, 0).await, Err(LoadError::OlderOperator));
+    assert_eq!(fetch_from_mock_server("404 Not Found", older, 0).await, Err(LoadError::OlderOperator));
     let standby = "the load of this cluster is not known\n";
-    assert_eq!(read_reply("404 Not Found", standby, 0).await, Err(LoadError::NotMeasured));
+    assert_eq!(fetch_from_mock_server("404 Not Found", standby, 0).await, Err(LoadError::NotMeasured));
     for (code, missing) in [("200 OK", 0), ("200 OK", 5), ("503 Service Unavailable", 0)] {
-        assert!(matches!(read_reply(code, "{}", missing).await, Err(LoadError::Failed(_))), "{code}");
+        assert!(matches!(fetch_from_mock_server(code, "{}", missing).await, Err(LoadError::Failed(_))), "{code}");
     }
 }

@@ -45,7 +45,7 @@ fn lease(age_seconds: i64) -> LeaseSpec {
 }
 
 /// Returns a healthy installation.
-fn healthy() -> Installation {
+fn healthy_installation() -> Installation {
     Installation {
         operator: OperatorState {
             namespace: "shop".to_owned(),
@@ -68,7 +68,7 @@ fn format_problems(findings: Vec<Finding>) -> String {
 
 /// Applies `change` to a healthy installation and returns the problems that `check` reports.
 fn problems_after(change: impl FnOnce(&mut Installation)) -> String {
-    let mut installation = healthy();
+    let mut installation = healthy_installation();
     change(&mut installation);
     format_problems(check_installation(&installation, now()))
 }
@@ -143,7 +143,7 @@ fn operator_inactivity_requires_evidence() {
 #[test]
 fn update_advice_matches_install_method() {
     let next_steps = |deployments: Vec<Deployment>| {
-        let mut installation = Installation { missing_permissions: Ok(vec!["x".into()]), ..healthy() };
+        let mut installation = Installation { missing_permissions: Ok(vec!["x".into()]), ..healthy_installation() };
         installation.operator.deployments = Ok(deployments);
         let findings = check_installation(&installation, now()).into_iter();
         findings.filter(|f| f.level == Level::Failure).map(|f| f.next).collect::<String>()

@@ -28,7 +28,7 @@ use super::checks::{facts, now, problem_text};
 
 /// Returns the facts for a healthy cluster with this spec patch applied. Every `allowedClients` entry is marked as
 /// matching an existing Pod.
-fn with_spec(patch: &Value) -> ClusterFacts {
+fn facts_with_spec(patch: &Value) -> ClusterFacts {
     let mut cluster_facts = facts(&json!([]));
     let mut spec = serde_json::to_value(&cluster_facts.cluster.spec).unwrap();
     json_patch::merge(&mut spec, patch);
@@ -40,7 +40,7 @@ fn with_spec(patch: &Value) -> ClusterFacts {
 }
 
 /// Returns a spec patch that enables external access in `mode`, with `clients` as `allowedClients`.
-fn external(mode: &str, clients: &Value) -> Value {
+fn external_access_patch(mode: &str, clients: &Value) -> Value {
     json!({ "networking": { "discovery": { "preferredEndpointType": "Hostname" }, "allowedClients": clients,
         "external": { "mode": mode, "domain": "valkey.example.com" } } })
 }
@@ -61,10 +61,10 @@ fn all_commands_report_spec_mistakes() {
             json!({ "users": [{ "name": "app", "commands": { "allow": ["@write"] } }] }),
             "cannot access any keys",
         ),
-        (external("NodePort", &json!([{ "podSelector": {} }])), "allowedClients only allows Pods"),
+        (external_access_patch("NodePort", &json!([{ "podSelector": {} }])), "allowedClients only allows Pods"),
         (json!({ "backup": { "storage": s3, "schedule": "*/90 * * * *" } }), "matches once every hour"),
     ] {
-        let cluster_facts = with_spec(&patch);
+        let cluster_facts = facts_with_spec(&patch);
         let status = render_status(&cluster_facts.cluster, None, &Style::plain(now())).concat();
         let plan = forecast_creation(&cluster_facts.cluster).notes.concat();
         for text in [status, problem_text(&cluster_facts), plan] {
@@ -72,7 +72,7 @@ fn all_commands_report_spec_mistakes() {
         }
     }
     assert_eq!(
-        problem_text(&with_spec(&external("NodePort", &json!([{ "ipBlock": { "cidr": "10.0.0.0/8" } }])))),
+        problem_text(&facts_with_spec(&external_access_patch("NodePort", &json!([{ "ipBlock": { "cidr": "10.0.0.0/8" } }])))),
         ""
     );
 }
@@ -87,7 +87,7 @@ fn node_ports_require_worker_ip_blocks() {
         (json!({ "cidr": "192.0.2.0/24" }), true),
         (json!({ "cidr": "0.0.0.0/0", "except": ["10.0.0.0/8"] }), true),
     ] {
-        let cluster_facts = with_spec(&external("NodePort", &json!([{ "ipBlock": block }])));
+        let cluster_facts = facts_with_spec(&external_access_patch("NodePort", &json!([{ "ipBlock": block }])));
         let findings = check_cluster(&cluster_facts, &workers, now());
         assert_eq!(
             findings.iter().any(|finding| finding.text.contains("10.0.0.7 (worker w1)")),
@@ -99,9 +99,9 @@ fn node_ports_require_worker_ip_blocks() {
 
 #[test]
 fn gateway_access_is_unchecked() {
-    let mut spec = external("SNI", &json!([{ "podSelector": {} }]));
+    let mut spec = external_access_patch("SNI", &json!([{ "podSelector": {} }]));
     spec["networking"]["tls"] = json!({ "certificates": { "server": { "secretName": "tls" } } });
-    let cluster_facts = with_spec(&spec);
+    let cluster_facts = facts_with_spec(&spec);
     for text in [problem_text(&cluster_facts), forecast_creation(&cluster_facts.cluster).unchecked.concat()] {
         assert!(text.contains("allows the gateway Pods"), "{text}");
     }
@@ -112,7 +112,7 @@ fn withholds_password_from_custom_domains() {
     let networking =
         |domain| json!({ "discovery": { "preferredEndpointType": "Hostname" }, "clusterDomain": domain });
     for (domain, expected) in [("cluster.local", true), ("example.com", false)] {
-        let spec = desired(&with_spec(&json!({ "networking": networking(domain) })).cluster).unwrap();
+        let spec = desired(&facts_with_spec(&json!({ "networking": networking(domain) })).cluster).unwrap();
         let host = format!("valkey-demo-0-0.{}", labels::host_domain(&spec).unwrap());
         assert_eq!(can_send_password(&spec, &host), expected, "{host}");
         assert!(can_send_password(&spec, "10.0.0.1"));
@@ -121,7 +121,7 @@ fn withholds_password_from_custom_domains() {
 
 #[test]
 fn requested_failover_is_not_shown_as_repair() {
-    let mut cluster = with_spec(&json!({})).cluster;
+    let mut cluster = facts_with_spec(&json!({})).cluster;
     let mut status = serde_json::to_value(&cluster.status).unwrap();
     status["operation"] = json!({ "kind": "Repairing", "stage": "HandingOver", "done": 0, "total": 0, "unit": "", "progress": "" });
     status["handOver"] = json!({ "request": "0", "state": "Pending", "message": "" });
@@ -132,13 +132,13 @@ fn requested_failover_is_not_shown_as_repair() {
 
 #[test]
 fn warns_about_unmatched_peer() {
-    let mut cluster_facts = with_spec(
+    let mut cluster_facts = facts_with_spec(
         &json!({ "networking": { "allowedClients": [{ "podSelector": { "matchLabels": { "app": "shpo" } } }] } }),
     );
     assert_eq!(problem_text(&cluster_facts), "");
     cluster_facts.policies.clients.as_mut().unwrap()[0].is_matched = Ok(false);
     assert!(problem_text(&cluster_facts).starts_with("Warning: no Pod matches the podSelector app=shpo in"));
-    let mut by_default = with_spec(&json!({}));
+    let mut by_default = facts_with_spec(&json!({}));
     by_default.policies.clients = Some(Vec::new());
     assert!(problem_text(&by_default).contains("do not allow any existing application"));
 }
@@ -147,7 +147,7 @@ fn warns_about_unmatched_peer() {
 fn network_policies_are_additive() {
     let shop = json!({ "podSelector": { "matchLabels": { "app": "shop" } } });
     let own = build_network_policy(
-        &desired(&with_spec(&json!({ "networking": { "allowedClients": [shop] } })).cluster).unwrap(),
+        &desired(&facts_with_spec(&json!({ "networking": { "allowedClients": [shop] } })).cluster).unwrap(),
     );
     let member = BTreeMap::from([("valkey.io/cluster-uid".to_owned(), "u".to_owned())]);
     let peer_count_with = |selector: Value, rule: Value| {
@@ -202,7 +202,7 @@ fn client_failures_have_next_steps() {
         ),
         (LoginResult::WithoutTopology, internal, Reachability::Replied, Level::Warning, "cluster|slots"),
     ] {
-        let mut cluster_facts = with_spec(&external("LoadBalancer", &json!([])));
+        let mut cluster_facts = facts_with_spec(&external_access_patch("LoadBalancer", &json!([])));
         let (logins, connections) =
             (vec![("app".to_owned(), login)], [(endpoint.to_owned(), reachability)].into());
         cluster_facts.client_path =
@@ -252,7 +252,7 @@ fn classifies_valkey_cli_output() {
 
 #[test]
 fn output_fits_narrow_terminal() {
-    let cluster_facts = with_spec(&external("NodePort", &json!([{ "podSelector": {} }])));
+    let cluster_facts = facts_with_spec(&external_access_patch("NodePort", &json!([{ "podSelector": {} }])));
     let lines = |style: &Style| {
         let findings = render_findings(&check_cluster(&cluster_facts, &Ok(Vec::new()), now()), true, style);
         [findings, render_status(&cluster_facts.cluster, None, style)].concat()
@@ -275,7 +275,7 @@ fn computes_hot_slots_from_two_samples() {
         json!([slot(1, 9_000_000), slot(2, hot_slot_bytes)]).to_string()
     };
     let slots = load_between(Shard(0), (&reading(0), &reading(4096)), Duration::from_secs(2)).unwrap();
-    let cluster = with_spec(&json!({ "balance": { "by": "Traffic" } })).cluster;
+    let cluster = facts_with_spec(&json!({ "balance": { "by": "Traffic" } })).cluster;
     let lines = render_sample(&cluster, &slots, &Style::plain(now()));
     assert_eq!(lines[3..6], ["SLOT  SHARD  CPU  TRAFFIC    KEYS", "2     0      2m   2.0 KiB/s  2", ""]);
     assert!(lines.concat().ends_with("--shard 0 -- cluster getkeysinslot 2 10"), "{lines:?}");

@@ -8,7 +8,7 @@ use super::program::{Server, refusal};
 const PREAMBLE: &str = "apiVersion: valkey.io/v1alpha1\nkind: ValkeyCluster\nmetadata: {name: a}\n";
 
 /// Returns the errors that kubectl would report for the first document in `text`.
-fn refusals(text: &str) -> String {
+fn kubectl_error_text(text: &str) -> String {
     kubectl_errors(&parse_documents(text.as_bytes()).unwrap()[0]).join("; ")
 }
 
@@ -48,7 +48,7 @@ fn rejects_manifests_that_kubectl_rejects() {
         ("metadata: {name: a, lables: {a: b}}", "unknown field metadata.lables"),
         ("apiVersion: valkey.io/v1", "apiVersion must be valkey.io/v1alpha1"),
     ] {
-        let errors = refusals(&format!("{PREAMBLE}{rest}"));
+        let errors = kubectl_error_text(&format!("{PREAMBLE}{rest}"));
         assert!(errors.contains(expected), "{rest}: {errors}");
     }
 }
@@ -82,10 +82,10 @@ fn dry_run_includes_manifest_labels() {
 #[test]
 fn accepts_all_valid_specs() {
     for spec in testkit::every_field::permitted_specs() {
-        assert_eq!(refusals(&format!("{PREAMBLE}spec: {spec}")), "");
+        assert_eq!(kubectl_error_text(&format!("{PREAMBLE}spec: {spec}")), "");
     }
     assert_eq!(
-        refusals(&format!("{PREAMBLE}spec: {{config: {{timeout: 5}}, podDisruptionBudget: Disabled}}")),
+        kubectl_error_text(&format!("{PREAMBLE}spec: {{config: {{timeout: 5}}, podDisruptionBudget: Disabled}}")),
         ""
     );
 }

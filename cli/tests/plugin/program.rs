@@ -97,7 +97,7 @@ pub(crate) fn refusal(code: u16, message: &str) -> (u16, String) {
     (code, status.to_string())
 }
 
-/// Returns a minimal `ValkeyCluster` named `demo` in the namespace `shop`.
+/// Returns a minimal `ValkeyCluster` named "demo" in the namespace `shop`.
 pub(crate) fn demo() -> Value {
     let metadata = json!({ "name": "demo", "namespace": "shop", "resourceVersion": "1" });
     json!({ "apiVersion": "valkey.io/v1alpha1", "kind": "ValkeyCluster", "metadata": metadata,

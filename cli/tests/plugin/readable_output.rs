@@ -17,7 +17,7 @@ fn condition(type_: &str, status: &str, reason: &str, message: &str) -> Value {
     json!({ "type": type_, "status": status, "reason": reason, "message": message, "lastTransitionTime": now() })
 }
 
-fn check(cluster_facts: &ClusterFacts) -> Vec<String> {
+fn check_output(cluster_facts: &ClusterFacts) -> Vec<String> {
     render_findings(&check_cluster(cluster_facts, &Ok(Vec::new()), now()), false, &Style::plain(now()))
 }
 
@@ -44,7 +44,7 @@ fn check_sorts_and_deduplicates_failures() {
         condition("ContinuousBackupReady", "False", "JournalInterrupted", "no journal Pod; set its CPU"),
     ]));
     cluster_facts.backup_needs = vec![CheckResult::Refused(Advice::new("no Pod", "set its CPU")); 2];
-    let lines = check(&cluster_facts);
+    let lines = check_output(&cluster_facts);
     assert!(lines[1].starts_with("  failure    backups are failing: no backup Pod"), "{lines:#?}");
     assert!(lines.last().unwrap().starts_with("1 failure, 1 warning") && lines.len() == 6, "{lines:#?}");
 }

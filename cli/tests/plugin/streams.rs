@@ -26,7 +26,7 @@ const VALKEY_CLI: &str = r#"shift
 case $1 in ping) echo PONG;; wrong) echo unknown >&2; exit 1;; *) echo "<$(cat)>";; esac"#;
 
 /// Accepts a WebSocket with the given version of the `channel.k8s.io` protocol.
-fn accept(head: &str, mut stream: Tls, version: u8) -> WebSocket<Tls> {
+fn accept_websocket(head: &str, mut stream: Tls, version: u8) -> WebSocket<Tls> {
     let key =
         tungstenite::handshake::derive_accept_key(header(head, "sec-websocket-key").unwrap().as_bytes());
     let protocol = format!("sec-websocket-protocol: v{version}.channel.k8s.io");
@@ -36,7 +36,7 @@ fn accept(head: &str, mut stream: Tls, version: u8) -> WebSocket<Tls> {
 }
 
 /// Builds a message for a channel: 0 to 2 are the standard streams, and 3 carries the exit status.
-fn on_channel(channel: u8, bytes: &[u8]) -> Message {
+fn channel_message(channel: u8, bytes: &[u8]) -> Message {
     Message::binary([&[channel], bytes].concat())
 }
 
@@ -79,7 +79,7 @@ fn serve_exec(mut socket: WebSocket<Tls>, mut process: Child) {
     let failure = json!({ "status": "Failure", "reason": "NonZeroExitCode" });
     let status = if output.status.success() { json!({ "status": "Success" }) } else { failure };
     for (channel, bytes) in [(1, output.stdout), (2, output.stderr), (3, status.to_string().into_bytes())] {
-        socket.send(on_channel(channel, &bytes)).unwrap();
+        socket.send(channel_message(channel, &bytes)).unwrap();
     }
     read_to_close(socket);
 }
@@ -94,7 +94,7 @@ fn read_to_close(mut socket: WebSocket<Tls>) {
 fn with_exec(version: u8, serve: impl Fn(&str, WebSocket<Tls>) + Send + Sync + 'static) -> TestEnv {
     TestEnv::with(move |head, mut stream| {
         if head.contains("/exec?") {
-            serve(head, accept(head, stream, version));
+            serve(head, accept_websocket(head, stream, version));
         } else {
             default_reply(head, &mut stream);
         }
@@ -140,7 +140,7 @@ fn exec_without_exit_status_fails() {
     };
     let refused: fn(WebSocket<Tls>) = |mut socket| {
         let status = json!({ "status": "Failure", "message": "container not found" });
-        socket.send(on_channel(3, status.to_string().as_bytes())).unwrap();
+        socket.send(channel_message(3, status.to_string().as_bytes())).unwrap();
         read_to_close(socket);
     };
     for (end_session, expected) in
@@ -162,11 +162,11 @@ fn serve_port_forward(mut socket: WebSocket<Tls>) {
     let port = u16::try_from(valkey_cluster_core::installation::HTTP_PORT).unwrap().to_le_bytes();
     // The data channel (0) and the error channel (1) each start with the port number.
     for channel in [0, 1] {
-        socket.send(on_channel(channel, &port)).unwrap();
+        socket.send(channel_message(channel, &port)).unwrap();
     }
     assert!(socket.read().unwrap().into_data().starts_with(b"\0GET /metrics/load/shop/demo HTTP/1.1\r\n"));
     let page = b"HTTP/1.1 404 -\r\ntransfer-encoding: chunked\r\n\r\n7\r\nunknown\r\n0\r\n\r\n";
-    socket.send(on_channel(0, page)).unwrap();
+    socket.send(channel_message(0, page)).unwrap();
     read_to_close(socket);
 }
 
@@ -179,7 +179,7 @@ fn port_forward_uses_proxy_and_reports_denial() {
             match head.split([' ', '?']).nth(1).unwrap().rsplit('/').next().unwrap() {
                 "demo" => reply(head, &mut stream, 200, &cluster),
                 "pods" => reply(head, &mut stream, 200, &pod_list("operator", "127.0.0.1")),
-                "portforward" if is_allowed => serve_port_forward(accept(head, stream, 4)),
+                "portforward" if is_allowed => serve_port_forward(accept_websocket(head, stream, 4)),
                 "portforward" => {
                     reply(head, &mut stream, 403, &json!({ "code": 403, "reason": "Forbidden" }));
                 }

@@ -45,7 +45,7 @@ pub(crate) struct TestEnv {
 }
 
 impl TestEnv {
-    /// Starts an API server that serves the cluster `demo`, and empty lists for everything else.
+    /// Starts an API server that serves the cluster "demo", and empty lists for everything else.
     pub(crate) fn new() -> Self {
         Self::with(|head, mut stream| default_reply(head, &mut stream))
     }
@@ -185,7 +185,7 @@ pub(crate) fn reply(head: &str, stream: &mut Tls, code: u16, body: &Value) {
     stream.write_all(text.as_bytes()).unwrap();
 }
 
-/// Replies with the cluster `demo`, a list containing it, or an empty list, depending on the path.
+/// Replies with the cluster "demo", a list containing it, or an empty list, depending on the path.
 pub(crate) fn default_reply(head: &str, stream: &mut Tls) {
     let body = match head.split([' ', '?']).nth(1).unwrap().rsplit('/').next() {
         Some("demo") => demo(),

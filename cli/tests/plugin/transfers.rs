@@ -25,14 +25,14 @@ fn merged(mut object: Value, patch: &Value) -> Value {
     object
 }
 
-fn parsed(object: Value) -> ValkeyCluster {
+fn parse_object(object: Value) -> ValkeyCluster {
     let stored = merged(object, &json!({ "metadata": { "uid": "u" } }));
     parse_cluster(serde_json::from_value(stored).unwrap()).unwrap()
 }
 
 /// Starts a mock API server for `object`. After each patch, `operator` returns the status patch to
 /// apply.
-fn serve(object: Value, operator: impl Fn(&Value) -> Value + Send + Sync + 'static) -> Server {
+fn mock_server(object: Value, operator: impl Fn(&Value) -> Value + Send + Sync + 'static) -> Server {
     let object = Mutex::new(object);
     Server::with_bodies(move |method, path, body| {
         if !path.ends_with("/demo") {
@@ -50,7 +50,7 @@ fn serve(object: Value, operator: impl Fn(&Value) -> Value + Send + Sync + 'stat
 
 /// Runs the plugin with the arguments in `line`. Asserts that it exits with `code` and prints `expected`.
 #[track_caller]
-fn expect(server: &Server, line: &str, code: i32, expected: &str) {
+fn assert_command(server: &Server, line: &str, code: i32, expected: &str) {
     let (exit_code, text) = server.run(&line.split(' ').collect::<Vec<_>>());
     assert!(exit_code == Some(code) && text.contains(expected), "{line}: {exit_code:?} {text}");
 }
@@ -59,12 +59,12 @@ fn condition(type_: &str, status: &str, reason: &str, message: &str) -> Value {
     json!({ "type": type_, "status": status, "reason": reason, "message": message, "lastTransitionTime": TIME })
 }
 
-fn ready() -> Value {
+fn ready_status() -> Value {
     json!({ "state": "Ready", "conditions": [condition("Ready", "True", "ClusterHealthy", "")] })
 }
 
 /// Returns a `status.backup.recent` list with one backup.
-fn backups(name: &str) -> Value {
+fn recent_backups(name: &str) -> Value {
     json!([{ "name": name, "finishedAt": TIME, "keys": 1200, "bytes": 1536 }])
 }
 
@@ -74,11 +74,11 @@ fn run() -> Value {
 }
 
 /// Returns a ready cluster with one backup, named `old`, for a request whose annotation value was `earlier`.
-fn backed_up() -> Value {
+fn cluster_with_backup() -> Value {
     let backup = json!({ "storage": { "persistentVolumeClaim": { "claimName": "c" } } });
     let status = merged(
-        ready(),
-        &json!({ "backup": { "recent": backups("old"), "request": "earlier", "lastRun": run() } }),
+        ready_status(),
+        &json!({ "backup": { "recent": recent_backups("old"), "request": "earlier", "lastRun": run() } }),
     );
     merged(demo(), &json!({ "spec": { "backup": backup }, "status": status }))
 }
@@ -87,26 +87,26 @@ const HELD_BACKUP: &str = "20260101T030000Z-u";
 
 fn after_data_loss() -> Value {
     let message = format!("Backup {HELD_BACKUP} with 1200 keys is the last one before the loss of a shard");
-    let held = merged(backups(HELD_BACKUP)[0].clone(), &json!({ "reason": "ShardLost", "message": message }));
-    let foreign = merged(backups("20260102T020000Z-v")[0].clone(), &json!({ "cluster": "shop/staging" }));
-    let backup = json!({ "recent": [backups("20260102T030000Z-u")[0], foreign], "held": [held], "nextAt": "2026-01-02T06:00:00Z" });
+    let held = merged(recent_backups(HELD_BACKUP)[0].clone(), &json!({ "reason": "ShardLost", "message": message }));
+    let foreign = merged(recent_backups("20260102T020000Z-v")[0].clone(), &json!({ "cluster": "shop/staging" }));
+    let backup = json!({ "recent": [recent_backups("20260102T030000Z-u")[0], foreign], "held": [held], "nextAt": "2026-01-02T06:00:00Z" });
     let loss = json!({ "time": TIME, "reason": "ShardLost", "slots": "0-99", "message": "Data was lost", "backup": HELD_BACKUP });
     let conditions = [condition("BackupHeld", "True", "BackupHeld", &message)];
     let spec = json!({ "backup": { "keep": { "pinned": ["20250101T000000Z-u"] } } });
     merged(
-        backed_up(),
+        cluster_with_backup(),
         &json!({ "spec": spec, "status": { "backup": backup, "lastLoss": loss, "conditions": conditions } }),
     )
 }
 
 /// Returns a cluster whose restore found no backup and loaded no keys.
-fn restored_empty() -> Value {
+fn cluster_restored_empty() -> Value {
     let restore = json!({ "finishedAt": TIME, "keys": 0, "warning": "s3://backups/taem has no backup for this cluster" });
-    merged(demo(), &json!({ "status": merged(ready(), &json!({ "lastRestore": restore })) }))
+    merged(demo(), &json!({ "status": merged(ready_status(), &json!({ "lastRestore": restore })) }))
 }
 
 /// Returns an import's report of the source's commands that would fail in cluster mode.
-fn readiness() -> Value {
+fn readiness_report() -> Value {
     let examples = [r#"LMOVE "queue:default" "queue:working" (CROSSSLOT)"#];
     json!({ "crossSlotCommands": 3, "crossSlotTransactions": 1, "unsupportedCommands": 0, "examples": examples })
 }
@@ -114,13 +114,13 @@ fn readiness() -> Value {
 fn with_unresponsive_source() -> Value {
     let import =
         json!({ "sourceProblem": "the source is not responding (old:6379: timed out waiting for a reply)" });
-    merged(importing(true), &json!({ "status": { "restore": { "lagBytes": null, "import": import } } }))
+    merged(importing_cluster(true), &json!({ "status": { "restore": { "lagBytes": null, "import": import } } }))
 }
 
 /// Returns a cluster with a running import. `follow` is the value of `spec.restore.server.follow`.
-fn importing(follow: bool) -> Value {
+fn importing_cluster(follow: bool) -> Value {
     let import =
-        json!({ "readiness": readiness(), "lastRestart": "the source ran SWAPDB, which cannot be replayed" });
+        json!({ "readiness": readiness_report(), "lastRestart": "the source ran SWAPDB, which cannot be replayed" });
     let restore =
         json!({ "reason": "Create", "shards": [0], "since": TIME, "lagBytes": 2048, "import": import });
     let spec = json!({ "restore": { "server": { "address": "old:6379", "follow": follow } } });
@@ -130,47 +130,47 @@ fn importing(follow: bool) -> Value {
 #[test]
 fn backup_prints_name_or_error() {
     let server_with_result = |result: Value| {
-        serve(backed_up(), move |object| {
+        mock_server(cluster_with_backup(), move |object| {
             let request = json!({ "request": object["metadata"]["annotations"]["valkey.io/backup"] });
             json!({ "backup": merged(request, &result) })
         })
     };
-    let server = server_with_result(json!({ "recent": backups("new") }));
-    expect(&server, "backup now demo", 0, "backup new has 1200 keys (1.5 KiB)\n");
-    expect(&server, "backup list demo", 0, "\nnew ");
-    expect(&server, "backup list demo -o json", 0, r#""name": "new""#);
+    let server = server_with_result(json!({ "recent": recent_backups("new") }));
+    assert_command(&server, "backup now demo", 0, "backup new has 1200 keys (1.5 KiB)\n");
+    assert_command(&server, "backup list demo", 0, "\nnew ");
+    assert_command(&server, "backup list demo -o json", 0, r#""name": "new""#);
     let server = server_with_result(json!({ "lastError": "no such bucket" }));
-    expect(&server, "backup now demo", 1, "error: the backup failed: no such bucket");
-    expect(&server, "backup list demo", 0, "the last backup failed: no such bucket");
-    expect(&serve(backed_up(), |_| json!({})), "backup now demo --timeout 1", 1, "timed out waiting");
+    assert_command(&server, "backup now demo", 1, "error: the backup failed: no such bucket");
+    assert_command(&server, "backup list demo", 0, "the last backup failed: no such bucket");
+    assert_command(&mock_server(cluster_with_backup(), |_| json!({})), "backup now demo --timeout 1", 1, "timed out waiting");
 }
 
 #[test]
 fn verify_succeeds_only_for_intact_backup() {
     for (result, code) in [("Intact", 0), ("Damaged", 1), ("Failed", 1)] {
-        let server = serve(backed_up(), move |object| {
+        let server = mock_server(cluster_with_backup(), move |object| {
             let request = object["metadata"]["annotations"]["valkey.io/verify-backup"].as_str().unwrap();
             let message = format!("it says why about {}", request.split(' ').next().unwrap());
             json!({ "lastVerification": { "request": request, "backup": "", "result": result, "message": message, "run": run() } })
         });
-        expect(&server, "backup verify demo", code, "it says why about latest\n");
-        expect(&server, "backup verify demo old", code, "it says why about old\n");
+        assert_command(&server, "backup verify demo", code, "it says why about latest\n");
+        assert_command(&server, "backup verify demo old", code, "it says why about old\n");
     }
 }
 
 #[test]
 fn pins_unpins_and_releases_backups() {
-    let server = serve(after_data_loss(), |object| {
+    let server = mock_server(after_data_loss(), |object| {
         let is_released = object["spec"]["backup"]["keep"]["released"] == json!([HELD_BACKUP]);
         if is_released { json!({ "backup": { "held": null } }) } else { json!({}) }
     });
-    expect(&server, &format!("backup pin demo {HELD_BACKUP}"), 0, "is pinned");
-    expect(&server, "backup list demo", 0, "pinned, held (ShardLost)");
-    expect(&server, &format!("backup unpin demo {HELD_BACKUP}"), 0, "is no longer pinned");
-    expect(&server, &format!("backup unpin demo {HELD_BACKUP}"), 1, "is not pinned");
-    expect(&server, "backup release demo 20260102T030000Z-u", 1, "is not held");
-    expect(&server, &format!("backup release demo {HELD_BACKUP}"), 0, "is released");
-    expect(&server, "backup list demo", 0, "20250101T000000Z-u");
+    assert_command(&server, &format!("backup pin demo {HELD_BACKUP}"), 0, "is pinned");
+    assert_command(&server, "backup list demo", 0, "pinned, held (ShardLost)");
+    assert_command(&server, &format!("backup unpin demo {HELD_BACKUP}"), 0, "is no longer pinned");
+    assert_command(&server, &format!("backup unpin demo {HELD_BACKUP}"), 1, "is not pinned");
+    assert_command(&server, "backup release demo 20260102T030000Z-u", 1, "is not held");
+    assert_command(&server, &format!("backup release demo {HELD_BACKUP}"), 0, "is released");
+    assert_command(&server, "backup list demo", 0, "20250101T000000Z-u");
 }
 
 #[test]
@@ -209,11 +209,11 @@ fn plan_rejects_broken_backup_config() {
 
 #[test]
 fn backup_requires_storage_and_unpaused_cluster() {
-    let server = serve(demo(), |_| panic!("no patch expected"));
-    expect(&server, "backup now demo", 1, "set spec.backup.storage");
-    expect(&server, "backup list demo", 1, "set spec.backup.storage");
-    let paused = merged(backed_up(), &json!({ "spec": { "paused": true } }));
-    expect(&serve(paused, |_| panic!("no patch expected")), "backup now demo", 1, "resume demo -n shop");
+    let server = mock_server(demo(), |_| panic!("no patch expected"));
+    assert_command(&server, "backup now demo", 1, "set spec.backup.storage");
+    assert_command(&server, "backup list demo", 1, "set spec.backup.storage");
+    let paused = merged(cluster_with_backup(), &json!({ "spec": { "paused": true } }));
+    assert_command(&mock_server(paused, |_| panic!("no patch expected")), "backup now demo", 1, "resume demo -n shop");
 }
 
 #[test]
@@ -222,7 +222,7 @@ fn backup_request_accepts_only_newer_results() {
     let is_answered = |annotation: &str, request: &str| {
         let metadata = json!({ "annotations": { "valkey.io/backup": annotation } });
         let change = json!({ "metadata": metadata, "status": { "backup": { "request": request } } });
-        status_for_request("mine", &parsed(backed_up()), &parsed(merged(backed_up(), &change))).is_some()
+        status_for_request("mine", &parse_object(cluster_with_backup()), &parse_object(merged(cluster_with_backup(), &change))).is_some()
     };
     assert!(is_answered("later", "mine") && is_answered("later", "later"));
     assert!(!is_answered("mine", "other") && !is_answered("earlier", "earlier"));
@@ -233,35 +233,35 @@ fn restart_does_not_wait_for_backup() {
     let during = |kind: &'static str| {
         let operation =
             json!({ "kind": kind, "stage": "x", "done": 0, "total": 1, "unit": "x", "progress": "" });
-        serve(backed_up(), move |_| json!({ "operation": operation }))
+        mock_server(cluster_with_backup(), move |_| json!({ "operation": operation }))
     };
-    expect(&during("BackingUp"), "restart demo --timeout 1", 0, "BackingUp");
-    expect(&during("Upgrading"), "restart demo --timeout 1", 1, "timed out waiting");
+    assert_command(&during("BackingUp"), "restart demo --timeout 1", 0, "BackingUp");
+    assert_command(&during("Upgrading"), "restart demo --timeout 1", 1, "timed out waiting");
 }
 
 #[test]
 fn cutover_prints_duration_and_requires_active_import() {
     let cutover_server = |warning: Option<&'static str>| {
-        serve(importing(true), move |object| {
-            assert_eq!(object["spec"], importing(false)["spec"]);
+        mock_server(importing_cluster(true), move |object| {
+            assert_eq!(object["spec"], importing_cluster(false)["spec"]);
             let last = json!({ "finishedAt": TIME, "source": "old:6379", "keys": 5, "warning": warning });
-            let mut status = merged(ready(), &json!({ "lastRestore": last }));
+            let mut status = merged(ready_status(), &json!({ "lastRestore": last }));
             status["restore"] = Value::Null;
             status
         })
     };
     let server = cutover_server(None);
-    expect(&server, "import cut demo", 0, "the cutover from old:6379 took ");
-    expect(&server, "import cut demo", 1, "demo has no import to cut over: it is already open to clients");
-    expect(
+    assert_command(&server, "import cut demo", 0, "the cutover from old:6379 took ");
+    assert_command(&server, "import cut demo", 1, "demo has no import to cut over: it is already open to clients");
+    assert_command(
         &cutover_server(Some("3 were evicted")),
         "import cut demo",
         1,
         "keys may be missing: 3 were evicted",
     );
-    expect(&serve(demo(), |_| panic!("no patch expected")), "import cut demo", 1, "no spec.restore.server");
-    expect(
-        &serve(importing(false), |_| panic!("no patch expected")),
+    assert_command(&mock_server(demo(), |_| panic!("no patch expected")), "import cut demo", 1, "no spec.restore.server");
+    assert_command(
+        &mock_server(importing_cluster(false), |_| panic!("no patch expected")),
         "import cut demo",
         1,
         "is already false",
@@ -274,43 +274,43 @@ fn blocked_cutover_is_cancelled_unless_forced() {
         let server = &object["spec"]["restore"]["server"];
         if server["forceCutOver"] == true {
             let last = json!({ "finishedAt": TIME, "source": "old:6379", "keys": 5, "warning": "it was forced",
-                "comparison": "5 keys at the source, 5 in the cluster", "readiness": readiness() });
-            let mut status = merged(ready(), &json!({ "lastRestore": last }));
+                "comparison": "5 keys at the source, 5 in the cluster", "readiness": readiness_report() });
+            let mut status = merged(ready_status(), &json!({ "lastRestore": last }));
             status["restore"] = Value::Null;
             return status;
         }
         let refusal = (server["follow"] == false).then_some("the source is still being written to");
         json!({ "restore": { "import": { "cutOverRefused": refusal } } })
     };
-    let server = serve(importing(true), operator);
+    let server = mock_server(importing_cluster(true), operator);
     // The first command turns `follow` back on, so the second can attempt the cutover again.
-    expect(
+    assert_command(
         &server,
         "import cut demo",
         1,
         "the import keeps following the source: the source is still being written to",
     );
-    expect(
+    assert_command(
         &server,
         "import cut demo",
         1,
         "3 cross-slot commands, 1 cross-slot transaction; use the same hash tag",
     );
-    expect(&server, "import cut demo --force", 0, "compared with the source: 5 keys at the source");
-    expect(&serve(importing(false), operator), "import cut demo --force", 0, "  LMOVE \"queue:default\"");
-    let unresponsive = serve(with_unresponsive_source(), |_| panic!("no patch expected"));
-    expect(
+    assert_command(&server, "import cut demo --force", 0, "compared with the source: 5 keys at the source");
+    assert_command(&mock_server(importing_cluster(false), operator), "import cut demo --force", 0, "  LMOVE \"queue:default\"");
+    let unresponsive = mock_server(with_unresponsive_source(), |_| panic!("no patch expected"));
+    assert_command(
         &unresponsive,
         "import cut demo",
         1,
         "the import keeps following the source: the source is not responding",
     );
     let early =
-        merged(importing(true), &json!({ "status": { "restore": { "lagBytes": null, "import": null } } }));
-    expect(&serve(early, |_| panic!("no patch expected")), "import cut demo", 1, "has not started copying");
-    let old = merged(importing(true), &json!({ "status": { "restore": { "import": null } } }));
-    expect(
-        &serve(old, |_| panic!("no patch expected")),
+        merged(importing_cluster(true), &json!({ "status": { "restore": { "lagBytes": null, "import": null } } }));
+    assert_command(&mock_server(early, |_| panic!("no patch expected")), "import cut demo", 1, "has not started copying");
+    let old = merged(importing_cluster(true), &json!({ "status": { "restore": { "import": null } } }));
+    assert_command(
+        &mock_server(old, |_| panic!("no patch expected")),
         "import cut demo",
         1,
         "started by an earlier release",
@@ -319,7 +319,7 @@ fn blocked_cutover_is_cancelled_unless_forced() {
 
 #[test]
 fn plan_describes_changes_to_running_import() {
-    let remarks_for = |restore: Value| remarks(&forecast(importing(true), &json!({ "restore": restore })));
+    let remarks_for = |restore: Value| notes_and_unchecked(&forecast(importing_cluster(true), &json!({ "restore": restore })));
     assert!(remarks_for(json!({ "server": { "follow": false } })).contains("once the source is idle"));
     assert!(
         remarks_for(json!({ "server": { "follow": false, "forceCutOver": true } }))
@@ -332,23 +332,23 @@ fn plan_describes_changes_to_running_import() {
 #[test]
 fn status_shows_backups_and_imports() {
     let failed = [condition("BackupReady", "False", "BackupFailed", "no such bucket")];
-    let failing = merged(backed_up(), &json!({ "status": { "conditions": failed } }));
+    let failing = merged(cluster_with_backup(), &json!({ "status": { "conditions": failed } }));
     let mut lines = Vec::new();
     let clusters = [
-        backed_up(),
+        cluster_with_backup(),
         failing,
-        importing(true),
+        importing_cluster(true),
         with_unresponsive_source(),
         after_data_loss(),
-        restored_empty(),
+        cluster_restored_empty(),
     ];
-    let clusters: Vec<ValkeyCluster> = clusters.into_iter().map(parsed).collect();
+    let clusters: Vec<ValkeyCluster> = clusters.into_iter().map(parse_object).collect();
     for cluster in &clusters {
         lines.extend(render_summary(cluster, None, &style()));
         lines.push(String::new());
     }
     lines.extend(render_overview(&clusters, false, &BTreeMap::new(), &style()));
-    let cluster = parsed(after_data_loss());
+    let cluster = parse_object(after_data_loss());
     lines.push(String::new());
     lines.extend(render_backups(
         &cluster,
@@ -359,7 +359,7 @@ fn status_shows_backups_and_imports() {
 }
 
 /// Joins a forecast's notes and the items that it could not check.
-fn remarks(impact: &Forecast) -> String {
+fn notes_and_unchecked(impact: &Forecast) -> String {
     [impact.notes.as_slice(), &impact.unchecked].concat().join("\n")
 }
 
@@ -370,35 +370,35 @@ fn forecast(object: Value, spec: &Value) -> Forecast {
     let new = merged(old.clone(), &json!({ "spec": spec }));
     let memory = Memory { used: 1 << 20, data: 1 << 20, limit: 1 << 30, ..Memory::default() };
     let measured = Measured { sizes: [(Shard(0), memory)].into(), ..Measured::default() };
-    forecast_change(&parsed(old), &parsed(new), &measured, None)
+    forecast_change(&parse_object(old), &parse_object(new), &measured, None)
 }
 
 #[test]
 fn plan_leaves_restore_size_unchecked() {
-    let with_restore = remarks(&forecast_creation(&parsed(importing(false))));
+    let with_restore = notes_and_unchecked(&forecast_creation(&parse_object(importing_cluster(false))));
     assert!(
         with_restore.contains("clients are rejected until")
             && with_restore.contains("fits in any slot layout"),
         "{with_restore}"
     );
-    assert!(!remarks(&forecast_creation(&parsed(demo()))).contains("restore"));
+    assert!(!notes_and_unchecked(&forecast_creation(&parse_object(demo()))).contains("restore"));
 }
 
 #[test]
 fn plan_ignores_sizes_of_closed_shards() {
     let more_shards = json!({ "shards": 2 });
-    let closed = forecast(importing(false), &more_shards);
+    let closed = forecast(importing_cluster(false), &more_shards);
     assert_eq!(closed.bytes, None);
-    assert!(remarks(&closed).contains("slot layout depends on its size"), "{closed:?}");
-    assert!(remarks(&closed).contains("still to be loaded fits"), "{closed:?}");
-    let open = forecast(backed_up(), &more_shards);
+    assert!(notes_and_unchecked(&closed).contains("slot layout depends on its size"), "{closed:?}");
+    assert!(notes_and_unchecked(&closed).contains("still to be loaded fits"), "{closed:?}");
+    let open = forecast(cluster_with_backup(), &more_shards);
     assert_eq!(open.bytes, Some((1 << 19, 1 << 20)));
-    assert!(!remarks(&open).contains("slot layout"), "{open:?}");
+    assert!(!notes_and_unchecked(&open).contains("slot layout"), "{open:?}");
 }
 
 #[test]
 fn plan_warns_about_ignored_restore() {
-    let formed = merged(backed_up(), &json!({ "status": { "formed": true } }));
+    let formed = merged(cluster_with_backup(), &json!({ "status": { "formed": true } }));
     let impact = forecast(formed, &json!({ "restore": { "backup": {} } }));
-    assert!(remarks(&impact).contains("spec.restore has no effect"), "{impact:?}");
+    assert!(notes_and_unchecked(&impact).contains("spec.restore has no effect"), "{impact:?}");
 }

@@ -4,9 +4,9 @@ use std::time::Instant;
 
 use valkey_cluster_core::protocol::node_metrics::{Detail, NodeLabels, NodeMetrics};
 
-const PRIMARY: &str = include_str!("../../src/protocol/testdata/9.1-everything-primary.txt");
-const REPLICA: &str = include_str!("../../src/protocol/testdata/9.1-everything-replica.txt");
-const CLUSTER: &str = include_str!("../../src/protocol/testdata/9.1-cluster-info-formed.txt");
+const PRIMARY_INFO: &str = include_str!("../../src/protocol/testdata/9.1-everything-primary.txt");
+const REPLICA_INFO: &str = include_str!("../../src/protocol/testdata/9.1-everything-replica.txt");
+const CLUSTER_INFO: &str = include_str!("../../src/protocol/testdata/9.1-cluster-info-formed.txt");
 
 /// Prints the size of a metrics page and its single-core rendering time: `NODES=1500 cargo test -p
 /// valkey-cluster-core --test parsers node_metrics -- --nocapture`.
@@ -17,8 +17,8 @@ fn metrics_size_per_node_is_bounded() {
     for detail in [Detail::Basic, Detail::All] {
         let (mut page, began) = (NodeMetrics::new(detail), Instant::now());
         for node in 0..count {
-            let info = if node % 3 == 0 { PRIMARY } else { REPLICA };
-            page.add_node(Some(&member(node)), info, CLUSTER);
+            let info = if node % 3 == 0 { PRIMARY_INFO } else { REPLICA_INFO };
+            page.add_node(Some(&node_labels(node)), info, CLUSTER_INFO);
         }
         let (text, took) = (page.text(), began.elapsed());
         let series = text.lines().filter(|line| !line.starts_with('#')).count();
@@ -33,7 +33,7 @@ fn metrics_size_per_node_is_bounded() {
     }
 }
 
-fn member(node: u32) -> NodeLabels {
+fn node_labels(node: u32) -> NodeLabels {
     NodeLabels {
         namespace: "shop".to_owned(),
         cluster: "cache".to_owned(),

@@ -24,7 +24,7 @@ fn cluster(spec: &Value) -> ValkeyCluster {
 }
 
 /// Returns the serialized spec that the operator would store as the last working one.
-fn store(spec: &Value) -> Option<String> {
+fn stored_working_spec(spec: &Value) -> Option<String> {
     working_spec::to_store(&cluster(spec), None, &SpecSource::Current, ProvenTemplate::All)
 }
 
@@ -61,7 +61,7 @@ fn crash_fails_over_with_any_spec() {
                 spec[field] = value.clone();
             }
         }
-        let desired = working_spec::choose(&cluster(&spec), store(&before).as_deref(), false).unwrap();
+        let desired = working_spec::choose(&cluster(&spec), stored_working_spec(&before).as_deref(), false).unwrap();
         let is_invalid = desired.source.error().is_some();
         let steps = steps_with(cluster_with_crashed_primary(shards), desired);
         assert_eq!(promoted_pod(&steps), Some("valkey-c-0-1"), "{spec}");
@@ -74,7 +74,7 @@ fn crash_fails_over_with_any_spec() {
             );
         } else {
             let restored =
-                working_spec::choose(&cluster(&json!({"shards": 0})), store(&spec).as_deref(), false);
+                working_spec::choose(&cluster(&json!({"shards": 0})), stored_working_spec(&spec).as_deref(), false);
             let restored = Desired { source: SpecSource::Current, ..restored.unwrap() };
             assert_eq!(
                 Ok(restored),
@@ -103,13 +103,13 @@ fn invalid_spec_without_fallback_only_fails_over() {
 
 #[test]
 fn stores_only_proven_pod_templates() {
-    let stored = store(&json!({"shards": 1, "image": "old"}));
+    let stored = stored_working_spec(&json!({"shards": 1, "image": "old"}));
     let changed = cluster(&json!({"shards": 2, "image": "new"}));
     let source = working_spec::choose(&changed, stored.as_deref(), false).unwrap().source;
     for (proven, image) in
         [(ProvenTemplate::Nothing, "old"), (ProvenTemplate::AllButImage, "old"), (ProvenTemplate::All, "new")]
     {
         let next = working_spec::to_store(&changed, stored.as_deref(), &source, proven);
-        assert_eq!(next, store(&json!({"shards": 2, "image": image})));
+        assert_eq!(next, stored_working_spec(&json!({"shards": 2, "image": image})));
     }
 }

@@ -33,7 +33,7 @@ struct World {
     rng: StdRng,
     now: Moment,
     /// The clock skews of the Pod, the operator and the storage. Only one clock is ever wrong.
-    skews: [i64; 3],
+    clock_skews_ms: [i64; 3],
     skewed_clock: usize,
     clusters: Vec<Cluster>,
     manifests: BTreeMap<String, (Backup, Ledger)>,
@@ -54,7 +54,7 @@ impl World {
             skewed_clock: rng.random_range(0..3),
             rng,
             now: Moment(10 * YEAR_MS),
-            skews: [0; 3],
+            clock_skews_ms: [0; 3],
             clusters: Vec::new(),
             manifests: BTreeMap::new(),
             true_history: BTreeMap::new(),
@@ -90,12 +90,12 @@ impl World {
     }
 
     fn clocks(&self) -> Clocks {
-        let [pod, operator, storage] = self.skews.map(|skew| self.now.plus_ms(skew));
+        let [pod, operator, storage] = self.clock_skews_ms.map(|skew| self.now.plus_ms(skew));
         Clocks { pod, operator, storage }
     }
 
     /// Advances the time and returns a new backup whose lineage is not filled in yet. Records its true parent.
-    fn snapshot(&mut self, index: usize) -> Backup {
+    fn new_backup(&mut self, index: usize) -> Backup {
         self.now = self.now.plus_ms(self.rng.random_range(HOUR_MS..12 * HOUR_MS));
         let (clocks, cluster) = (self.clocks(), &mut self.clusters[index]);
         let name = format!("{:015}-{}", clocks.pod.0, cluster.key.uid);
@@ -116,7 +116,7 @@ impl World {
     }
 
     fn back_up(&mut self, index: usize, counts: &mut OutcomeCounts) {
-        let (mut backup, mut catalog, now) = (self.snapshot(index), self.catalog(), self.clocks());
+        let (mut backup, mut catalog, now) = (self.new_backup(index), self.catalog(), self.clocks());
         let cluster = &mut self.clusters[index];
         let has_lost_keys = std::mem::take(&mut cluster.is_flushed);
         let ledger;
@@ -249,7 +249,7 @@ impl World {
                 self.break_history(0);
                 self.record_loss(0, None);
             }
-            let backup = self.snapshot(0);
+            let backup = self.new_backup(0);
             self.manifests.insert(backup.name.clone(), (backup, Ledger::default()));
         }
         self.back_up(0, counts);
@@ -270,7 +270,7 @@ impl World {
             7 => {
                 self.clusters[index].keep.pinned.extend(self.manifests.keys().choose(&mut self.rng).cloned());
             }
-            8 | 9 => self.skews[self.skewed_clock] = self.rng.random_range(-1..=1) * YEAR_MS,
+            8 | 9 => self.clock_skews_ms[self.skewed_clock] = self.rng.random_range(-1..=1) * YEAR_MS,
             _ => self.back_up(index, counts),
         }
     }
@@ -299,7 +299,7 @@ fn latest_legacy_backup(history: &[(&str, u64)]) -> Result<u64, String> {
     let mut world = World::new(0);
     for (uid, keys) in history {
         (*uid).clone_into(&mut world.clusters[0].key.uid);
-        let backup = Backup { keys: *keys, ..world.snapshot(0) };
+        let backup = Backup { keys: *keys, ..world.new_backup(0) };
         world.manifests.insert(backup.name.clone(), (backup, Ledger::default()));
     }
     world.catalog().latest(&world.clusters[0].key, false).map(|chosen| chosen.unwrap().keys)
@@ -396,7 +396,7 @@ fn detects_shared_directory_despite_frequent_backups() {
 fn legacy_backup_is_latest_after_rollback() {
     let mut world = World::new(0);
     world.back_up(0, &mut OutcomeCounts::new());
-    let newest = world.snapshot(0);
+    let newest = world.new_backup(0);
     world.manifests.insert(newest.name.clone(), (newest.clone(), Ledger::default()));
     assert_eq!(world.catalog().latest(&world.clusters[0].key, false).unwrap().unwrap().name, newest.name);
 }

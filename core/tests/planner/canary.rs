@@ -7,7 +7,7 @@ use valkey_cluster_core::resources::rollout::canary::held_images;
 /// Returns the image that each shard should run, separated by spaces. `running` lists the current images in the same
 /// format, with `-` for a shard without Pods. `limit` is `spec.canaryShards`, and the last fully rolled out image is
 /// always `a`.
-fn images(running: &str, spec_image: &str, limit: Option<u16>) -> String {
+fn target_images(running: &str, spec_image: &str, limit: Option<u16>) -> String {
     let mut desired = Desired { canary_shards: limit, ..defaults::desired(3, 1) };
     spec_image.clone_into(&mut desired.template.image);
     let running = (0..).map(Shard).zip(running.split(' ')).filter(|(_, image)| *image != "-").collect();
@@ -22,30 +22,30 @@ fn images(running: &str, spec_image: &str, limit: Option<u16>) -> String {
 #[test]
 fn lowest_shards_go_first() {
     for (limit, expected) in [(Some(0), "a a a"), (Some(1), "b a a"), (Some(9), "b b b"), (None, "b b b")] {
-        assert_eq!(images("a a a", "b", limit), expected);
-        assert_eq!(images(expected, "b", limit), expected);
+        assert_eq!(target_images("a a a", "b", limit), expected);
+        assert_eq!(target_images(expected, "b", limit), expected);
     }
 }
 
 #[test]
 fn updated_shards_count_towards_limit() {
-    assert_eq!(images("a a b", "b", Some(1)), "a a b");
-    assert_eq!(images("a a b", "b", Some(2)), "b a b");
+    assert_eq!(target_images("a a b", "b", Some(1)), "a a b");
+    assert_eq!(target_images("a a b", "b", Some(2)), "b a b");
 }
 
 #[test]
 fn lower_limit_downgrades_nothing() {
-    assert_eq!(images("b b a", "b", Some(0)), "b b a");
-    assert_eq!(images("b b a", "c", Some(1)), "c b a");
+    assert_eq!(target_images("b b a", "b", Some(0)), "b b a");
+    assert_eq!(target_images("b b a", "c", Some(1)), "c b a");
 }
 
 #[test]
 fn rollback_is_not_held() {
-    assert_eq!(images("b b a", "a", Some(0)), "a a a");
+    assert_eq!(target_images("b b a", "a", Some(0)), "a a a");
 }
 
 #[test]
 fn shards_without_pods_respect_limit() {
-    assert_eq!(images("b - -", "b", Some(1)), "b a a");
-    assert_eq!(images("- - -", "b", Some(1)), "b a a");
+    assert_eq!(target_images("b - -", "b", Some(1)), "b a a");
+    assert_eq!(target_images("- - -", "b", Some(1)), "b a a");
 }

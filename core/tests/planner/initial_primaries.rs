@@ -64,7 +64,7 @@ fn sum_of_squares(primary_counts: &[usize]) -> usize {
 
 /// Returns a choice's cost, most important part first: the sum of squared primary counts per worker, the same per
 /// zone, and the number of primaries that differ from `from`.
-fn cost(candidates: &Candidates, chosen: &Assignment, from: &Assignment) -> (usize, usize, usize) {
+fn assignment_cost(candidates: &Candidates, chosen: &Assignment, from: &Assignment) -> (usize, usize, usize) {
     let moved = chosen.iter().filter(|(shard, i)| from[shard] != **i).count();
     (
         sum_of_squares(&primary_counts(candidates, chosen, worker)),
@@ -117,10 +117,10 @@ fn converges_with_fewest_failovers() {
         let candidates = random_candidates(&mut rng);
         let mut current: Assignment =
             candidates.iter().map(|(s, o)| (*s, rng.random_range(0..o.len()))).collect();
-        let best = all_assignments(&candidates).map(|c| cost(&candidates, &c, &current)).min().unwrap();
+        let best = all_assignments(&candidates).map(|c| assignment_cost(&candidates, &c, &current)).min().unwrap();
         let desired = even_out(&candidates, &current, WORKERS_AND_ZONES);
         assert_eq!(
-            cost(&candidates, &desired, &current),
+            assignment_cost(&candidates, &desired, &current),
             best,
             "seed {seed}: {candidates:?} from {current:?}"
         );
@@ -132,7 +132,7 @@ fn converges_with_fewest_failovers() {
                 .expect("a failover should remain");
             current.insert(shard, to);
             assert_eq!(
-                cost(&candidates, &even_out(&candidates, &current, WORKERS_AND_ZONES), &current).2,
+                assignment_cost(&candidates, &even_out(&candidates, &current, WORKERS_AND_ZONES), &current).2,
                 remaining,
                 "seed {seed}"
             );

@@ -30,7 +30,7 @@ struct Shard {
     /// The primary's replication stream.
     stream: Vec<Command>,
     /// The replica's offset in the stream.
-    replicated: usize,
+    replica_offset: usize,
     epoch: u64,
     slots: Slots,
     /// The replication ID of a former primary whose missing writes the operator has accepted as lost.
@@ -42,11 +42,12 @@ struct Shard {
 struct Pod {
     recorder: Recorder,
     /// The offset that the Pod has read up to, by replication ID.
-    links: BTreeMap<String, u64>,
+    read_offsets: BTreeMap<String, u64>,
     /// What the Pod has read but not yet stored in a segment.
     chunks: Vec<(Chunk, Vec<Command>)>,
 }
 
+/// A simulated cluster, with its journal Pod, the stored segments and the newest backup.
 struct History {
     random: StdRng,
     now: Moment,
@@ -72,7 +73,7 @@ fn apply(counters: &mut Counters, commands: &[Command]) {
     }
 }
 
-fn state_of(commands: &[Command]) -> Counters {
+fn counters_after(commands: &[Command]) -> Counters {
     let mut counters = Counters::new();
     apply(&mut counters, commands);
     counters
@@ -82,7 +83,7 @@ fn single_slot(slot: u16) -> Slots {
     [slot].into_iter().collect()
 }
 
-fn index(offset: u64) -> usize {
+fn offset_to_index(offset: u64) -> usize {
     usize::try_from(offset).unwrap()
 }
 
@@ -118,13 +119,13 @@ impl History {
         let slot = self.random.random_range(0..COUNTER_SLOTS);
         let holder = match self.migration {
             Some((migrating, from, to))
-                if migrating == slot && !state_of(&self.shards[from].stream).contains_key(&slot) =>
+                if migrating == slot && !counters_after(&self.shards[from].stream).contains_key(&slot) =>
             {
                 to
             }
             _ => self.owner_of(slot),
         };
-        let value = state_of(&self.shards[holder].stream).get(&slot).map_or(1, |value| value + 1);
+        let value = counters_after(&self.shards[holder].stream).get(&slot).map_or(1, |value| value + 1);
         self.shards[holder].stream.push((slot, Some(value)));
     }
 
@@ -136,7 +137,7 @@ impl History {
             self.migration = Some((slot, self.owner_of(slot), to)).filter(|(_, from, to)| from != to);
             return;
         };
-        if let Some(value) = state_of(&self.shards[from].stream).get(&slot) {
+        if let Some(value) = counters_after(&self.shards[from].stream).get(&slot) {
             self.shards[to].stream.push((slot, Some(*value)));
             self.shards[from].stream.push((slot, None));
         } else {
@@ -147,7 +148,7 @@ impl History {
         }
         // Replicate both shards at once, so that a failover never loses a `MIGRATE` or `SETSLOT` in this model.
         for shard_index in [from, to] {
-            self.shards[shard_index].replicated = self.shards[shard_index].stream.len();
+            self.shards[shard_index].replica_offset = self.shards[shard_index].stream.len();
         }
     }
 
@@ -158,11 +159,11 @@ impl History {
     fn fail_over(&mut self, shard_index: usize) {
         let (epoch, shard) = (self.next_epoch(), &mut self.shards[shard_index]);
         let former = std::mem::replace(&mut shard.id, format!("{shard_index}.{epoch}"));
-        shard.stream.truncate(shard.replicated);
-        self.pod.links.remove(&former);
+        shard.stream.truncate(shard.replica_offset);
+        self.pod.read_offsets.remove(&former);
         self.pod.recorder.note_disconnected(&former, self.now);
         (shard.epoch, shard.branch) =
-            (epoch, Some(StreamPosition { id: former, offset: shard.replicated as u64 }));
+            (epoch, Some(StreamPosition { id: former, offset: shard.replica_offset as u64 }));
     }
 
     /// Returns what the journal Pod sees when it polls a shard's primary.
@@ -191,13 +192,13 @@ impl History {
             incoming,
             maxmemory: 0,
             used_memory: 0,
-            confirmable: shard.replicated as u64,
+            confirmable: shard.replica_offset as u64,
             waived: shard.waived.clone(),
         }
     }
 
     /// Observes the primaries one by one while the cluster keeps changing. Some do not respond.
-    fn round(&mut self) {
+    fn poll_primaries(&mut self) {
         let mut observed = Vec::new();
         let first = self.random.random_range(0..SHARDS);
         for shard_index in (0..SHARDS).map(|shard_index| (shard_index + first) % SHARDS) {
@@ -209,14 +210,14 @@ impl History {
         let rechecked = (0..SHARDS)
             .map(|shard_index| self.primary(shard_index))
             .filter(|primary| targets.contains(&primary.node));
-        let is_linked = |primary: &Primary| self.pod.links.contains_key(&primary.end.id);
+        let is_linked = |primary: &Primary| self.pod.read_offsets.contains_key(&primary.end.id);
         let rechecked: Vec<Primary> = rechecked.filter(is_linked).collect();
         let (linked, unlinked): (Vec<Primary>, _) =
             observed.into_iter().map(|(_, primary)| primary).partition(is_linked);
         self.pod.recorder.observe(&linked, &rechecked, self.now);
         for primary in unlinked {
             let from = self.pod.recorder.resume(&primary, self.now).unwrap();
-            self.pod.links.insert(primary.end.id.clone(), from);
+            self.pod.read_offsets.insert(primary.end.id.clone(), from);
             self.pod.chunks.push((Chunk { id: primary.end.id, from, length: 0 }, Vec::new()));
         }
     }
@@ -232,13 +233,13 @@ impl History {
     /// Lets the journal Pod read the rest of a shard's stream, if it is connected.
     fn read(&mut self, shard_index: usize) {
         let shard = &self.shards[shard_index];
-        let Some(read_offset) = self.pod.links.get_mut(&shard.id) else { return };
+        let Some(read_offset) = self.pod.read_offsets.get_mut(&shard.id) else { return };
         let (from, end) =
             (std::mem::replace(read_offset, shard.stream.len() as u64), shard.stream.len() as u64);
         self.pod.recorder.note_read(&shard.id, (end, end), &[]);
         self.pod.chunks.push((
             Chunk { id: shard.id.clone(), from, length: end - from },
-            shard.stream[index(from)..].to_vec(),
+            shard.stream[offset_to_index(from)..].to_vec(),
         ));
     }
 
@@ -251,7 +252,7 @@ impl History {
         self.segments.push((header, commands));
         for shard in &self.shards {
             let Some(offset) = confirmations.get(&shard.id) else { continue };
-            let written = &shard.stream[..index(*offset)];
+            let written = &shard.stream[..offset_to_index(*offset)];
             for (slot, value) in written.iter().filter_map(|(slot, value)| Some((*slot, (*value)?))) {
                 let confirmed_value = self.confirmed.entry(slot).or_default();
                 self.confirmations += usize::from(value > *confirmed_value);
@@ -275,11 +276,11 @@ impl History {
             })
             .collect();
         // Snapshots are taken from replicas that have caught up.
-        self.shards.iter_mut().for_each(|shard| shard.replicated = shard.stream.len());
+        self.shards.iter_mut().for_each(|shard| shard.replica_offset = shard.stream.len());
         let base =
             Base { start, shards: snapshots.iter().map(|snapshot| snapshot.position.clone()).collect() };
         self.backup =
-            Some((base, snapshots, self.shards.iter().map(|shard| state_of(&shard.stream)).collect()));
+            Some((base, snapshots, self.shards.iter().map(|shard| counters_after(&shard.stream)).collect()));
     }
 
     fn crash_pod(&mut self) {
@@ -306,7 +307,7 @@ impl History {
             };
             while (chunk.from..chunk.end()).contains(&next) && is_on_route(next) {
                 if next >= leg.since {
-                    apply(&mut counters, &[commands[index(next - chunk.from)]]);
+                    apply(&mut counters, &[commands[offset_to_index(next - chunk.from)]]);
                 }
                 next += 1;
             }
@@ -318,9 +319,9 @@ impl History {
 
     /// Returns the data that restoring all slots from the backup and the journal would load, and whether it would be
     /// reported as complete.
-    fn refill(&self) -> Option<(Counters, bool)> {
+    fn restored_counters(&self) -> Option<(Counters, bool)> {
         let (base, snapshots, states) = self.backup.as_ref()?;
-        let (mut routes, first) = (Routes::new(snapshots, None), index(base.start.bookmark.segment.sequence));
+        let (mut routes, first) = (Routes::new(snapshots, None), offset_to_index(base.start.bookmark.segment.sequence));
         self.segments[first..].iter().for_each(|(header, _)| routes.add(header));
         let replay = routes.replay(&Slots::all());
         let legs = replay.importers.iter().chain(&replay.owners);
@@ -328,7 +329,7 @@ impl History {
     }
 
     /// Describes a slot's recent segments for a failure message.
-    fn describe(&self, slot: u16) -> String {
+    fn describe_slot_history(&self, slot: u16) -> String {
         let mut lines = vec![format!("{:?}", self.backup.as_ref().map(|(base, ..)| base))];
         for (header, commands) in self.segments.iter().rev().take(6).rev() {
             lines.push(format!("segment {}", header.bookmark.segment.sequence));
@@ -346,10 +347,10 @@ impl History {
         let shard = self.random.random_range(0..SHARDS);
         match self.random.random_range(0..100) {
             0..20 => self.advance_cluster(),
-            20..40 => self.round(),
+            20..40 => self.poll_primaries(),
             40..70 => self.read(shard),
             70..82 => self.store_segment(),
-            82..94 => self.shards[shard].replicated = self.shards[shard].stream.len(),
+            82..94 => self.shards[shard].replica_offset = self.shards[shard].stream.len(),
             94..97 => self.fail_over(shard),
             97 => self.crash_pod(),
             _ => self.back_up(),
@@ -362,11 +363,11 @@ impl History {
         let primaries: Vec<Primary> = (0..SHARDS).map(|shard_index| self.primary(shard_index)).collect();
         for primary in primaries
             .iter()
-            .filter(|primary| !self.pod.links.contains_key(&primary.end.id))
+            .filter(|primary| !self.pod.read_offsets.contains_key(&primary.end.id))
             .collect::<Vec<_>>()
         {
             let from = self.pod.recorder.resume(primary, self.now).unwrap();
-            self.pod.links.insert(primary.end.id.clone(), from);
+            self.pod.read_offsets.insert(primary.end.id.clone(), from);
         }
         self.pod.recorder.observe(&primaries, &primaries, self.now);
         (0..SHARDS).for_each(|shard_index| self.read(shard_index));
@@ -401,24 +402,24 @@ fn confirmed_writes_survive_power_failure() {
         let mut history = History::new(seed);
         for step in 0..400 {
             history.step();
-            let Some((counters, _)) = history.refill() else { continue };
+            let Some((counters, _)) = history.restored_counters() else { continue };
             for (slot, value) in &history.confirmed {
                 assert!(
                     counters.get(slot) >= Some(value),
                     "seed {seed}, step {step}: slot {slot} lacks {value}\n{}",
-                    history.describe(*slot)
+                    history.describe_slot_history(*slot)
                 );
             }
         }
         confirmations += history.confirmations;
         history.settle();
-        let current: Counters = history.shards.iter().flat_map(|shard| state_of(&shard.stream)).collect();
+        let current: Counters = history.shards.iter().flat_map(|shard| counters_after(&shard.stream)).collect();
         assert!(
             history.pod.recorder.is_whole(),
             "seed {seed}: the journal did not recover: {:?}",
             history.pod.recorder.stale_primaries()
         );
-        assert_eq!(history.refill(), Some((current, true)), "seed {seed}");
+        assert_eq!(history.restored_counters(), Some((current, true)), "seed {seed}");
     }
     assert!(confirmations as u64 > 10 * seeds, "only {confirmations} writes were confirmed");
 }
@@ -429,7 +430,7 @@ fn empty_shard_restart_requires_new_snapshot() {
         let mut history = History::new(0);
         history.shards[1].stream.push((1, Some(7)));
         history.settle();
-        history.pod.links.remove("1");
+        history.pod.read_offsets.remove("1");
         history.pod.recorder.note_disconnected("1", history.now);
         if crashes {
             history.crash_pod();
@@ -439,7 +440,7 @@ fn empty_shard_restart_requires_new_snapshot() {
         history.catch_up();
         (history.shards[1].slots, history.shards[1].epoch) = (single_slot(1), 9);
         (0..2).for_each(|_| history.catch_up());
-        assert_eq!(history.refill(), Some((Counters::from([(1, 7)]), false)));
+        assert_eq!(history.restored_counters(), Some((Counters::from([(1, 7)]), false)));
         assert!(history.pod.recorder.needs_snapshot());
     }
 }

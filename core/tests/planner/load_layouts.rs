@@ -125,7 +125,7 @@ fn incoming_bytes(facts: &LoadFacts, layout: &Layout) -> BTreeMap<Shard, u64> {
     layout.iter().map(bytes).collect()
 }
 
-fn ranges(layout: &Layout) -> usize {
+fn count_ranges(layout: &Layout) -> usize {
     layout.values().map(|slots| slots.ranges().len()).sum()
 }
 
@@ -223,7 +223,7 @@ fn many_rounds_leave_few_ranges() {
         if let Some(layout) = round_layout(&facts(owners.clone(), weights(pattern, &mut rng))) {
             (owners, rounds) = (layout, rounds + 1);
         }
-        assert!(ranges(&owners) < 150, "{} ranges after {rounds} rounds", ranges(&owners));
+        assert!(count_ranges(&owners) < 150, "{} ranges after {rounds} rounds", count_ranges(&owners));
     }
     assert!(rounds > 150, "only {rounds} rounds");
 }

@@ -54,7 +54,7 @@ impl Cluster {
     }
 
     /// Simulates a minute of this load, samples it, and reconciles until no work is left.
-    fn minute(&mut self, tenants: &[Tenant]) {
+    fn simulate_minute(&mut self, tenants: &[Tenant]) {
         self.snapshot.now = self.snapshot.now.plus_ms(MINUTE_MS);
         for (slot, rate) in (0..SLOTS).map(|slot| (slot, BASELINE_TRAFFIC)).chain(tenants.iter().copied()) {
             self.counters[usize::from(slot)] += rate * 60;
@@ -130,7 +130,7 @@ impl Cluster {
 }
 
 /// Returns the tenants with up to ±10% noise added to their load.
-fn noisy(tenants: &[Tenant], rng: &mut StdRng) -> Vec<Tenant> {
+fn with_noise(tenants: &[Tenant], rng: &mut StdRng) -> Vec<Tenant> {
     tenants.iter().map(|(slot, rate)| (*slot, rate * rng.random_range(90..=110) / 100)).collect()
 }
 
@@ -139,7 +139,7 @@ fn sustained_load_triggers_one_round() {
     let (mut cluster, mut rng) = (Cluster::new(3), StdRng::seed_from_u64(1));
     let tenants = cluster.tenants_in(1, &mut rng);
     for minute in 1..=6 {
-        cluster.minute(&noisy(&tenants, &mut rng));
+        cluster.simulate_minute(&with_noise(&tenants, &mut rng));
         assert_eq!(
             cluster.rounds,
             usize::from(minute == 6),
@@ -148,7 +148,7 @@ fn sustained_load_triggers_one_round() {
     }
     cluster.status_writes = 0;
     for _ in 0..90 {
-        cluster.minute(&noisy(&tenants, &mut rng));
+        cluster.simulate_minute(&with_noise(&tenants, &mut rng));
     }
     assert_eq!((cluster.rounds, cluster.status_writes), (1, 0));
     assert!(cluster.busiest_percent() < 115, "{} %", cluster.busiest_percent());
@@ -160,9 +160,9 @@ fn short_bursts_are_ignored() {
     for _ in 0..40 {
         let tenants = cluster.tenants_in(rng.random_range(0..3), &mut rng);
         for _ in 0..rng.random_range(1..=4) {
-            cluster.minute(&tenants);
+            cluster.simulate_minute(&tenants);
         }
-        cluster.minute(&[]);
+        cluster.simulate_minute(&[]);
     }
     assert_eq!((cluster.rounds, cluster.status_writes), (0, 0));
 }
@@ -178,7 +178,7 @@ fn shifting_load_respects_cooldown() {
             cluster.owners[&largest].iter().filter(|slot| cluster.moved_at[usize::from(*slot)].is_some());
         tenants.extend(arrived.take(3).map(|slot| (slot, BASELINE_TRAFFIC * 4000)));
         for _ in 0..7 {
-            cluster.minute(&tenants);
+            cluster.simulate_minute(&tenants);
         }
     }
     assert!((3..=4).contains(&cluster.rounds), "{} rounds", cluster.rounds);
@@ -192,7 +192,7 @@ fn tenant_churn_keeps_rounds_and_ranges_bounded() {
         (1..=30).map(|rank| (rng.random_range(0..SLOTS), 15_000_000 / rank)).collect();
     for _ in 0..HOURS * 60 {
         tenants[rng.random_range(0..30)].0 = rng.random_range(0..SLOTS);
-        cluster.minute(&noisy(&tenants, &mut rng));
+        cluster.simulate_minute(&with_noise(&tenants, &mut rng));
     }
     assert!((3..=HOURS).contains(&cluster.rounds), "{} rounds", cluster.rounds);
     let ranges: usize = cluster.owners.values().map(|slots| slots.ranges().len()).sum();

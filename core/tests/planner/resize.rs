@@ -7,8 +7,8 @@ use valkey_cluster_core::plan::plan;
 use valkey_cluster_core::resources::pod_revision;
 use valkey_cluster_core::resources::rollout::add_rollout;
 
-const SMALL: &str = "limits.memory=256Mi";
-const LARGE: &str = "limits.memory=1Gi";
+const SMALL_LIMIT: &str = "limits.memory=256Mi";
+const LARGE_LIMIT: &str = "limits.memory=1Gi";
 const PRIMARY: &str = "valkey-c-0-0";
 const REPLICA: &str = "valkey-c-0-1";
 
@@ -48,18 +48,18 @@ fn pod<'a>(s: &'a mut Snapshot, name: &str) -> &'a mut PodResources {
     &mut s.kubernetes.pods.get_mut(&PodName::new(name)).unwrap().resources
 }
 
-/// Marks a Pod's resize from `SMALL` to `LARGE` as requested but not yet applied.
+/// Marks a Pod's resize from `SMALL_LIMIT` to `LARGE_LIMIT` as requested but not yet applied.
 fn request_resize<'a>(s: &'a mut Snapshot, name: &str) -> &'a mut PodResources {
-    let attempt = ResizeAttempt { to: resources(LARGE), since: s.now, rejection: None };
+    let attempt = ResizeAttempt { to: resources(LARGE_LIMIT), since: s.now, rejection: None };
     let pod = pod(s, name);
-    pod.recorded = Some(resources(SMALL));
+    pod.recorded = Some(resources(SMALL_LIMIT));
     pod.requested = attempt.to.with_default_requests();
     pod.attempt = Some(attempt);
     pod
 }
 
 /// Acts as the kubelet, and applies the requested resources.
-fn apply(pod: &mut PodResources) {
+fn apply_resize(pod: &mut PodResources) {
     pod.applied = Some(pod.requested.clone());
 }
 
@@ -84,9 +84,9 @@ fn resize_failure(s: &mut Snapshot, name: &str) -> Option<String> {
 #[test]
 fn changes_in_place() {
     for (before, after) in [
-        (SMALL, LARGE),
-        (SMALL, "limits.memory=1Gi requests.memory=256Mi requests.cpu=100m"),
-        ("limits.memory=256Mi requests.memory=64Mi", LARGE),
+        (SMALL_LIMIT, LARGE_LIMIT),
+        (SMALL_LIMIT, "limits.memory=1Gi requests.memory=256Mi requests.cpu=100m"),
+        ("limits.memory=256Mi requests.memory=64Mi", LARGE_LIMIT),
         ("requests.cpu=2", "requests.cpu=0.5"),
         ("limits.memory=1Gi limits.cpu=1", "limits.memory=1.1Gi limits.cpu=2"),
     ] {
@@ -101,13 +101,13 @@ fn changes_in_place() {
 #[test]
 fn changes_that_replace_pods() {
     for (before, after) in [
-        (LARGE, SMALL),
-        (SMALL, "limits.memory=1Gi requests.memory=64Mi"),
+        (LARGE_LIMIT, SMALL_LIMIT),
+        (SMALL_LIMIT, "limits.memory=1Gi requests.memory=64Mi"),
         ("requests.cpu=1", "requests.cpu=1 limits.memory=1Gi"),
         ("", "requests.cpu=1"),
-        (SMALL, "limits.memory=1Gi limits.cpu=1"),
-        ("limits.memory=256Mi requests.cpu=1", LARGE),
-        (SMALL, "limits.memory=1Gi limits.ephemeral-storage=1Gi"),
+        (SMALL_LIMIT, "limits.memory=1Gi limits.cpu=1"),
+        ("limits.memory=256Mi requests.cpu=1", LARGE_LIMIT),
+        (SMALL_LIMIT, "limits.memory=1Gi limits.ephemeral-storage=1Gi"),
     ] {
         assert_eq!(
             steps(&mut with_changed_resources(before, after)),
@@ -115,44 +115,44 @@ fn changes_that_replace_pods() {
             "{before} to {after}"
         );
     }
-    let mut s = with_changed_resources(SMALL, LARGE);
+    let mut s = with_changed_resources(SMALL_LIMIT, LARGE_LIMIT);
     s.desired.template.restarted_at = Some("now".to_owned());
-    set_spec(&mut s, LARGE);
+    set_spec(&mut s, LARGE_LIMIT);
     assert_eq!(steps(&mut s), [StepKind::CreatePod]);
 }
 
 #[test]
 fn limit_range_defaults_are_ignored() {
-    let mut s = with_changed_resources(SMALL, LARGE);
+    let mut s = with_changed_resources(SMALL_LIMIT, LARGE_LIMIT);
     for name in [PRIMARY, REPLICA] {
         let pod = pod(&mut s, name);
         pod.requested = resources("limits.memory=256Mi requests.memory=256Mi limits.cpu=1 requests.cpu=10m");
-        apply(pod);
+        apply_resize(pod);
     }
     assert_eq!(steps(&mut s), [StepKind::ResizePod]);
 }
 
 #[test]
 fn primary_follows_its_replica() {
-    let mut s = with_changed_resources(SMALL, LARGE);
+    let mut s = with_changed_resources(SMALL_LIMIT, LARGE_LIMIT);
     assert!(plan_text(&mut s).starts_with(&format!("resize {REPLICA}")));
     request_resize(&mut s, REPLICA);
     assert_eq!(steps(&mut s), []);
-    apply(pod(&mut s, REPLICA));
+    apply_resize(pod(&mut s, REPLICA));
     assert_eq!(steps(&mut s), [StepKind::ResizePod, StepKind::CompleteResize]);
 }
 
 #[test]
 fn retries_request_after_operator_crash() {
-    let mut s = with_changed_resources(SMALL, LARGE);
-    request_resize(&mut s, REPLICA).requested = resources(SMALL).with_default_requests();
+    let mut s = with_changed_resources(SMALL_LIMIT, LARGE_LIMIT);
+    request_resize(&mut s, REPLICA).requested = resources(SMALL_LIMIT).with_default_requests();
     s.now = s.now.plus_ms(600_000);
     assert!(plan_text(&mut s).starts_with(&format!("resize {REPLICA}")));
 }
 
 #[test]
 fn fallback_names_its_cause() {
-    let mut s = with_changed_resources(SMALL, LARGE);
+    let mut s = with_changed_resources(SMALL_LIMIT, LARGE_LIMIT);
     let condition = |is_infeasible| Some(ResizeCondition { is_infeasible, message: "no room".to_owned() });
     request_resize(&mut s, REPLICA).condition = condition(true);
     assert!(resize_failure(&mut s, REPLICA).unwrap().ends_with("Infeasible: no room"));
@@ -167,16 +167,16 @@ fn fallback_names_its_cause() {
 
 #[test]
 fn revert_cancels_request_without_shrinking() {
-    let mut s = with_changed_resources(SMALL, SMALL);
+    let mut s = with_changed_resources(SMALL_LIMIT, SMALL_LIMIT);
     request_resize(&mut s, REPLICA);
     assert_eq!(steps(&mut s), [StepKind::ResizePod]);
-    apply(pod(&mut s, REPLICA));
+    apply_resize(pod(&mut s, REPLICA));
     assert_eq!(steps(&mut s), [StepKind::CreatePod]);
 }
 
 #[test]
 fn growth_never_purges() {
-    let mut s = with_changed_resources(SMALL, LARGE);
+    let mut s = with_changed_resources(SMALL_LIMIT, LARGE_LIMIT);
     s.desired.purge = true;
     assert_eq!(steps(&mut s), [StepKind::ResizePod]);
     pod(&mut s, PRIMARY).applied = None;
@@ -188,7 +188,7 @@ fn growth_never_purges() {
 
 #[test]
 fn backlog_growth_waits_for_maxmemory() {
-    let mut s = with_changed_resources(LARGE, LARGE);
+    let mut s = with_changed_resources(LARGE_LIMIT, LARGE_LIMIT);
     let full = "node 0-0 config.maxmemory=174483046 config.repl-backlog-size=8388608 used=174000000";
     change_world(&mut s, &["pod 0-0 memory=1073741824", "pod 0-1 memory=268435456", full]).unwrap();
     assert!(!plan_text(&mut s).contains("repl-backlog-size"));
@@ -198,7 +198,7 @@ fn backlog_growth_waits_for_maxmemory() {
 
 #[test]
 fn backlog_fits_smallest_member() {
-    let mut s = with_changed_resources(LARGE, LARGE);
+    let mut s = with_changed_resources(LARGE_LIMIT, LARGE_LIMIT);
     let replacement = "node 0-1 config.repl-backlog-size=33554432";
     change_world(&mut s, &["pod 0-0 memory=268435456", "pod 0-1 memory=1073741824", replacement]).unwrap();
     let plan = plan_text(&mut s);

@@ -14,15 +14,15 @@ const MIB: u64 = 1 << 20;
 
 /// The count and size of the shards to load. Sizes are in bytes.
 #[derive(Clone, Copy, Debug)]
-struct Shape {
+struct TargetCluster {
     shards: u16,
     limit: u64,
     /// The `maxmemory` set in `spec.config`, if any.
     maxmemory: Option<u64>,
 }
 
-fn shape(shards: u16, limit_mib: u64) -> Shape {
-    Shape { shards, limit: limit_mib * MIB, maxmemory: None }
+fn target(shards: u16, limit_mib: u64) -> TargetCluster {
+    TargetCluster { shards, limit: limit_mib * MIB, maxmemory: None }
 }
 
 /// Returns source data with these (slot, bytes) sizes.
@@ -36,17 +36,17 @@ fn even_layout(shards: u16) -> Vec<Slots> {
 
 /// Returns the layout that a restore loads into, starting from the `current` slots. Asserts that the data fits, and
 /// that a second restore Pod would not change the layout again.
-fn loaded_layout(shape: Shape, current: &[Slots], data: &SourceData) -> Result<Vec<Slots>, TooLarge> {
-    let config = shape.maxmemory.iter().map(|size| ("maxmemory".to_owned(), size.to_string()));
-    let budget = MemoryBudget::new(shape.limit, &config.collect::<BTreeMap<_, _>>());
-    let maxmemory = shape.maxmemory.unwrap_or(budget.data + budget.client_buffers);
+fn loaded_layout(target: TargetCluster, current: &[Slots], data: &SourceData) -> Result<Vec<Slots>, TooLarge> {
+    let config = target.maxmemory.iter().map(|size| ("maxmemory".to_owned(), size.to_string()));
+    let budget = MemoryBudget::new(target.limit, &config.collect::<BTreeMap<_, _>>());
+    let maxmemory = target.maxmemory.unwrap_or(budget.data + budget.client_buffers);
     let mut task = Task {
         cluster: ClusterKey::default(),
         seeds: Vec::new(),
         tls: false,
         memory: Some(NodeMemory { limit: budget.limit, data: budget.data, replica_buffer: 0 }),
         slots: current.iter().fold(Slots::none(), |all, slots| all.or(slots)),
-        reshard_to: Some(shape.shards).filter(|shards| usize::from(*shards) != current.len()),
+        reshard_to: Some(target.shards).filter(|shards| usize::from(*shards) != current.len()),
         origin: Origin::default(),
         module_limits: BTreeMap::new(),
         journal: None,
@@ -64,7 +64,7 @@ fn loaded_layout(shape: Shape, current: &[Slots], data: &SourceData) -> Result<V
     };
     task.reshard_to = None;
     assert_eq!(choose_layout(&task, &layout, maxmemory, data), LayoutChoice::Keep);
-    assert_eq!(layout.len(), usize::from(shape.shards));
+    assert_eq!(layout.len(), usize::from(target.shards));
     assert!(layout.iter().all(|slots| data.bytes.sum(slots) <= budget.data));
     Ok(layout)
 }
@@ -72,7 +72,7 @@ fn loaded_layout(shape: Shape, current: &[Slots], data: &SourceData) -> Result<V
 #[test]
 fn splits_tenants_with_even_slot_counts() {
     let tenants = data((0..60).map(|tenant| (tenant * 131, 3 * MIB / 2)));
-    let layout = loaded_layout(shape(2, 128), &even_layout(2), &tenants).unwrap();
+    let layout = loaded_layout(target(2, 128), &even_layout(2), &tenants).unwrap();
     let sizes: Vec<_> = layout.iter().map(|slots| (tenants.bytes.sum(slots), slots.len())).collect();
     assert_eq!(sizes, [(45 * MIB, 8192); 2]);
 }
@@ -81,11 +81,11 @@ fn splits_tenants_with_even_slot_counts() {
 fn keeps_adequate_or_optimal_layout() {
     let uneven = ["0-99".parse().unwrap(), "100-16383".parse().unwrap()];
     assert_eq!(
-        loaded_layout(shape(2, 128), &uneven, &data((0..16384).map(|slot| (slot, 1000)))).unwrap(),
+        loaded_layout(target(2, 128), &uneven, &data((0..16384).map(|slot| (slot, 1000)))).unwrap(),
         uneven
     );
     assert_eq!(
-        loaded_layout(shape(3, 128), &even_layout(3), &data((0..16384).map(|slot| (slot, 15_900)))).unwrap(),
+        loaded_layout(target(3, 128), &even_layout(3), &data((0..16384).map(|slot| (slot, 15_900)))).unwrap(),
         even_layout(3)
     );
 }
@@ -97,31 +97,31 @@ fn falls_back_to_source_layout() {
     let sizes = [[13, 13, 0, 0, 0, 0], [9, 9, 8, 0, 0, 0], [5, 5, 4, 4, 4, 4]].concat();
     let mut source = data((0..).zip(sizes.iter().map(|size| size * MIB)));
     source.shards = ["0-5", "6-11", "12-16383"].map(|slots| slots.parse().unwrap()).into();
-    let exact = Shape { maxmemory: Some(26 * MIB), ..shape(3, 128) };
+    let exact = TargetCluster { maxmemory: Some(26 * MIB), ..target(3, 128) };
     assert!(loaded_layout(exact, &even_layout(3), &source).is_ok());
 }
 
 #[test]
 fn thousand_shard_layout_fits_result_message() {
     let skewed = data((0..16384).map(|slot| (slot, if slot < 4000 { 6 * MIB } else { MIB })));
-    assert!(loaded_layout(shape(1000, 128), &even_layout(1000), &skewed).is_ok());
+    assert!(loaded_layout(target(1000, 128), &even_layout(1000), &skewed).is_ok());
 }
 
 #[test]
 fn suggests_only_viable_remedies() {
     let advice =
-        |shape, data: &SourceData| loaded_layout(shape, &even_layout(2), data).unwrap_err().to_string();
+        |target, data: &SourceData| loaded_layout(target, &even_layout(2), data).unwrap_err().to_string();
     let uniform = data((0..16384).map(|slot| (slot, 12 << 10)));
     assert_eq!(
-        advice(shape(2, 128), &uniform),
+        advice(target(2, 128), &uniform),
         "even with the best slot layout, one shard's keys need about 96 MiB, and maxmemory is 83 MiB; raise \
          spec.resources.limits.memory to 197Mi, or raise spec.shards by 2"
     );
-    let configured = Shape { maxmemory: Some(90 * MIB), ..shape(2, 1024) };
+    let configured = TargetCluster { maxmemory: Some(90 * MIB), ..target(2, 1024) };
     assert!(advice(configured, &uniform).contains("; raise maxmemory in spec.config to 128mb, or"));
-    assert!(advice(shape(2, 128), &data([(7, 90 * MIB)])).ends_with("since a slot cannot be split)"));
+    assert!(advice(target(2, 128), &data([(7, 90 * MIB)])).ends_with("since a slot cannot be split)"));
     let one_value = SourceData { largest_value: 50 * MIB, ..data([(7, 50 * MIB)]) };
-    assert!(advice(shape(2, 128), &one_value).contains("loading a value of 50 MiB exceeds the memory limit"));
+    assert!(advice(target(2, 128), &one_value).contains("loading a value of 50 MiB exceeds the memory limit"));
 }
 
 #[test]
@@ -144,15 +144,15 @@ fn either_remedy_makes_data_fit() {
         // Sometimes use only a subset of the shards, as when lost shards are reloaded from a backup.
         let current: Vec<Slots> = even_layout(4).into_iter().step_by(1 + case % 3).collect();
         let shards = u16::try_from(current.len()).unwrap();
-        let before = Shape { maxmemory: (random_below(3) == 0).then_some(50 * MIB), ..shape(shards, 128) };
+        let before = TargetCluster { maxmemory: (random_below(3) == 0).then_some(50 * MIB), ..target(shards, 128) };
         let Err(too_large) = loaded_layout(before, &current, &source) else { continue };
         refusals += 1;
         let (limit, maxmemory) =
             (too_large.limit.unwrap_or(before.limit), too_large.maxmemory.or(before.maxmemory));
         let more = too_large
             .more_shards
-            .map(|more| Shape { shards: shards + u16::try_from(more).unwrap(), ..before });
-        for remedied in more.into_iter().chain([Shape { shards, limit, maxmemory }]) {
+            .map(|more| TargetCluster { shards: shards + u16::try_from(more).unwrap(), ..before });
+        for remedied in more.into_iter().chain([TargetCluster { shards, limit, maxmemory }]) {
             assert!(
                 loaded_layout(remedied, &current, &source).is_ok(),
                 "case {case}: {remedied:?} after: {too_large}"

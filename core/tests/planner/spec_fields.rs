@@ -2,7 +2,7 @@
 //! without effect does not belong in the CRD.
 //!
 //! The test reads the schema, so it covers new fields automatically. Values are derived from the field
-//! types. [`SAMPLES`] provides values where the type is not specific enough, and [`PREREQUISITES`] lists the
+//! types. [`FIELD_SAMPLES`] provides values where the type is not specific enough, and [`PREREQUISITES`] lists the
 //! other fields that a field depends on.
 
 use std::fmt::Write as _;
@@ -20,7 +20,7 @@ use valkey_cluster_core::resources::pod::transfer::build_transfer_pod;
 use valkey_cluster_core::resources::{self, Credentials, PodIds, PodPlan};
 
 /// Two different valid values for fields whose type is not specific enough.
-const SAMPLES: &[(&str, &str, &str)] = &[
+const FIELD_SAMPLES: &[(&str, &str, &str)] = &[
     ("image", r#""registry.example/valkey:9.0""#, r#""registry.example/valkey:9.1""#),
     ("config", r#"{"maxmemory-policy": "allkeys-lru"}"#, r#"{"maxmemory-policy": "noeviction"}"#),
     ("modules", r#"[{"path": "/a.so"}]"#, r#"[{"path": "/a.so", "args": ["b"]}]"#),
@@ -170,10 +170,10 @@ fn spec_schema() -> Value {
     CRD["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"].clone()
 }
 
-/// Collects the leaf fields in schema order. A field in `SAMPLES` counts as a leaf.
+/// Collects the leaf fields in schema order. A field in `FIELD_SAMPLES` counts as a leaf.
 fn collect_leaves(schema: &Value, steps: &[String], required: bool, out: &mut Vec<Field>) {
     let path = steps.join(".").replace(".[]", "[]");
-    let has_sample = SAMPLES.iter().any(|(sample, ..)| *sample == path);
+    let has_sample = FIELD_SAMPLES.iter().any(|(sample, ..)| *sample == path);
     if let Some(properties) = schema["properties"].as_object().filter(|_| !has_sample) {
         for (name, property) in properties {
             let is_required = schema["required"].as_array().is_some_and(|names| names.contains(&json!(name)));
@@ -190,7 +190,7 @@ fn collect_leaves(schema: &Value, steps: &[String], required: bool, out: &mut Ve
 
 /// Returns different values for the field.
 fn values(field: &Field) -> Vec<Value> {
-    if let Some((_, a, b)) = SAMPLES.iter().find(|(path, ..)| *path == field.path) {
+    if let Some((_, a, b)) = FIELD_SAMPLES.iter().find(|(path, ..)| *path == field.path) {
         return [a, b].iter().map(|text| serde_json::from_str(text).unwrap()).collect();
     }
     sample_values(&field.schema)
@@ -296,7 +296,7 @@ fn effects(spec: &Value) -> Result<String, String> {
     for object in objects {
         let _ = writeln!(out, "{}", object.unwrap());
     }
-    for world in worlds(&desired) {
+    for world in sample_clusters(&desired) {
         let _ = writeln!(out, "{}", plan(&world, &FailureBackoff::default()));
     }
     let _ = writeln!(out, "{:?}", transfer_pods(&desired));
@@ -322,7 +322,7 @@ fn transfer_pods(desired: &Desired) -> Vec<Pod> {
 
 /// Returns three clusters: one that matches the base spec, one with outdated members, and one with
 /// fewer shards.
-fn worlds(desired: &Desired) -> Vec<Snapshot> {
+fn sample_clusters(desired: &Desired) -> Vec<Snapshot> {
     let baseline = || Snapshot {
         desired: EffectiveSpec::unadjusted(desired.clone()),
         revision: "now".into(),

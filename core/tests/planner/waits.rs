@@ -6,7 +6,7 @@ use valkey_cluster_core::model::{FailureBackoff, Snapshot, StepKind};
 use valkey_cluster_core::plan::plan;
 use valkey_cluster_core::report::report;
 
-fn hands_over(snapshot: &Snapshot) -> bool {
+fn plans_failover(snapshot: &Snapshot) -> bool {
     plan(snapshot, &FailureBackoff::default())
         .steps
         .iter()
@@ -40,9 +40,10 @@ fn early_failover_requires_shortage_and_same_version() {
         "pod 0-2 worker=w3",
     ])
     .unwrap();
-    assert!(!hands_over(&snapshot));
+    assert!(!plans_failover(&snapshot));
+    // The shortage: there was no capacity to create a replacement Pod ahead of time.
     snapshot.history.prestart_given_up = Some(snapshot.now);
-    assert!(hands_over(&snapshot));
+    assert!(plans_failover(&snapshot));
     change_world(&mut snapshot, &["node 0-2 version=9.9.0"]).unwrap();
-    assert!(!hands_over(&snapshot));
+    assert!(!plans_failover(&snapshot));
 }

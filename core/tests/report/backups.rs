@@ -1,7 +1,7 @@
 //! Tests backup scheduling and status over several reconciliation passes.
 //!
-//! `Passes::after` applies changes in the `testkit::plan_world` notation, runs six passes of one second each, and
-//! returns the steps that start or stop a backup Pod.
+//! `Passes::after` applies changes in the `testkit::plan_world` notation, runs six passes of one second
+//! each, and returns the steps that start or stop a backup Pod.
 
 use valkey_cluster_core::api::transfer_status::VerificationResult;
 use valkey_cluster_core::model::history::QuotaRefusals;
@@ -14,8 +14,8 @@ use valkey_cluster_core::report::in_sync_status;
 use super::passes::Passes;
 use super::restores::lose;
 
-const START: &str = "start backup of 0-16383";
-const STOP: &str = "stop backup";
+const START_BACKUP: &str = "start backup of 0-16383";
+const STOP_BACKUP: &str = "stop backup";
 const NO_STEPS: [&str; 0] = [];
 const SUCCEEDED: &str = "transfer backup succeeded";
 const FAILED: &str = "transfer backup failed";
@@ -25,9 +25,9 @@ fn running() -> Passes {
     Passes::new(&["cluster 3x1 healthy", "backup"])
 }
 
-fn backed_up() -> Passes {
+fn cluster_with_backup() -> Passes {
     let mut c = running();
-    assert_eq!(c.after(&[SUCCEEDED]), [STOP]);
+    assert_eq!(c.after(&[SUCCEEDED]), [STOP_BACKUP]);
     c
 }
 
@@ -38,7 +38,7 @@ fn stays_ready_during_first_backup() {
     assert!(c.is_ready() && c.condition("BackupReady").starts_with("False NoBackupYet"), "{:?}", c.status);
     assert_eq!(c.status.operation.as_ref().unwrap().progress, "Copying 5/30 keys");
     assert_eq!(c.status.backup.as_ref().unwrap().running.as_deref(), Some("valkey-c-backup"));
-    assert_eq!(c.after(&[SUCCEEDED]), [STOP]);
+    assert_eq!(c.after(&[SUCCEEDED]), [STOP_BACKUP]);
     assert_eq!(
         c.condition("BackupReady"),
         "True BackupCompleted: Backup t1000000 contains 30 keys (900 bytes)"
@@ -48,32 +48,32 @@ fn stays_ready_during_first_backup() {
 
 #[test]
 fn each_request_triggers_one_backup() {
-    let mut c = backed_up();
-    assert_eq!(c.after(&["backup request=a"]), [START]);
+    let mut c = cluster_with_backup();
+    assert_eq!(c.after(&["backup request=a"]), [START_BACKUP]);
     assert_eq!(c.after(&["backup request=b"]), NO_STEPS, "only one backup should run at a time");
-    assert_eq!(c.after(&[SUCCEEDED]), [STOP, START], "the second request should get its own backup");
+    assert_eq!(c.after(&[SUCCEEDED]), [STOP_BACKUP, START_BACKUP], "the second request should get its own backup");
     assert_eq!(c.status.backup.as_ref().unwrap().request.as_deref(), Some("a"));
-    assert_eq!(c.after(&[SUCCEEDED]), [STOP]);
+    assert_eq!(c.after(&[SUCCEEDED]), [STOP_BACKUP]);
     c.wait(1_000_000);
     assert_eq!(c.after(&[]), NO_STEPS);
 }
 
 #[test]
 fn schedule_coalesces_missed_backups() {
-    let mut c = backed_up();
+    let mut c = cluster_with_backup();
     assert_eq!(c.after(&["backup schedule=@hourly"]), NO_STEPS);
     c.wait(3599 - c.snapshot.now.0 / 1000);
     assert_eq!((c.pass().len(), c.pass().len()), (0, 1), "the backup should start on the hour");
-    assert_eq!(c.after(&[SUCCEEDED]), [STOP]);
+    assert_eq!(c.after(&[SUCCEEDED]), [STOP_BACKUP]);
     c.wait(5 * 3600);
-    assert_eq!(c.after(&[]), [START]);
-    assert_eq!(c.after(&[SUCCEEDED]), [STOP]);
+    assert_eq!(c.after(&[]), [START_BACKUP]);
+    assert_eq!(c.after(&[SUCCEEDED]), [STOP_BACKUP]);
 }
 
 #[test]
 fn invalid_schedule_still_allows_requests() {
-    let mut c = backed_up();
-    assert_eq!(c.after(&["backup schedule=@never request=a"]), [START]);
+    let mut c = cluster_with_backup();
+    assert_eq!(c.after(&["backup schedule=@never request=a"]), [START_BACKUP]);
     assert!(
         c.is_ready() && c.condition("BackupReady").starts_with("False BackupFailed: spec.backup.schedule")
     );
@@ -81,48 +81,48 @@ fn invalid_schedule_still_allows_requests() {
 
 #[test]
 fn failed_backup_retries_with_backoff() {
-    let mut c = backed_up();
+    let mut c = cluster_with_backup();
     c.after(&["backup request=a"]);
-    assert_eq!(c.after(&[FAILED]), [STOP]);
+    assert_eq!(c.after(&[FAILED]), [STOP_BACKUP]);
     assert_eq!(c.condition("BackupReady"), "False BackupFailed: it says why");
     assert!(c.is_ready() && c.status.backup.as_ref().unwrap().recent.len() == 1);
-    assert_eq!(c.after(&[]), [START], "the first retry should start after 10 s");
-    assert_eq!([c.after(&[FAILED]), c.after(&[]), c.after(&[])].concat(), [STOP]);
-    assert_eq!(c.after(&[]), [START], "the second retry should start after 20 s");
+    assert_eq!(c.after(&[]), [START_BACKUP], "the first retry should start after 10 s");
+    assert_eq!([c.after(&[FAILED]), c.after(&[]), c.after(&[])].concat(), [STOP_BACKUP]);
+    assert_eq!(c.after(&[]), [START_BACKUP], "the second retry should start after 20 s");
     assert_eq!(c.condition("BackupReady"), "False BackupFailed: it says why");
-    assert_eq!(c.after(&[SUCCEEDED]), [STOP]);
+    assert_eq!(c.after(&[SUCCEEDED]), [STOP_BACKUP]);
     assert!(c.condition("BackupReady").starts_with("True") && c.count_events("BackupFailed") == 2);
 }
 
 #[test]
 fn storage_change_replaces_stuck_pod() {
-    let mut c = backed_up();
+    let mut c = cluster_with_backup();
     c.after(&["backup claim=wrong"]);
     assert!(c.condition("BackupReady").starts_with("False NoBackupYet"));
     assert_eq!(c.after(&["transfer backup stuck"]), NO_STEPS);
     assert_eq!(c.condition("BackupReady"), "False BackupFailed: no such volume");
-    assert_eq!(c.after(&["backup claim=right"]), [STOP, START]);
+    assert_eq!(c.after(&["backup claim=right"]), [STOP_BACKUP, START_BACKUP]);
 }
 
 #[test]
 fn rejected_pod_fails_backup_not_cluster() {
-    let mut c = backed_up();
+    let mut c = cluster_with_backup();
     c.refusal = Some("exceeded quota");
-    assert_eq!(c.after(&["backup request=a"]), [START]);
+    assert_eq!(c.after(&["backup request=a"]), [START_BACKUP]);
     assert_eq!(
         c.condition("BackupReady"),
         "False BackupFailed: its Pod cannot be created: exceeded quota; raise that ResourceQuota"
     );
     assert!(c.is_ready());
-    assert_eq!(c.after(&[]), [START]);
+    assert_eq!(c.after(&[]), [START_BACKUP]);
 }
 
 #[test]
 fn deleted_pod_is_recreated_without_failure() {
-    let mut c = backed_up();
+    let mut c = cluster_with_backup();
     c.after(&["backup request=a"]);
     assert_eq!(c.after(&["transfer backup terminating", FAILED]), NO_STEPS);
-    assert_eq!(c.after(&["transfer backup absent"]), [START]);
+    assert_eq!(c.after(&["transfer backup absent"]), [START_BACKUP]);
     assert!(c.condition("BackupReady").starts_with("True") && c.count_events("BackupFailed") == 0);
 }
 
@@ -134,29 +134,29 @@ fn backup_survives_operator_restart() {
     c.change(&[SUCCEEDED]);
     c.pass();
     c.restart_operator();
-    assert_eq!((c.after(&[]), c.count_events("BackupCompleted")), (vec![STOP.to_owned()], 1));
+    assert_eq!((c.after(&[]), c.count_events("BackupCompleted")), (vec![STOP_BACKUP.to_owned()], 1));
 }
 
 #[test]
 fn backup_yields_to_slot_migration() {
     let mut c = running();
     let before = c.snapshot.valkey.nodes.clone();
-    assert_eq!(c.after(&["node 2-0 job=0-0:10922-11000", "node 0-0 incoming=2-0:10922-11000"]), [STOP]);
+    assert_eq!(c.after(&["node 2-0 job=0-0:10922-11000", "node 0-0 incoming=2-0:10922-11000"]), [STOP_BACKUP]);
     c.snapshot.valkey.nodes = before;
-    assert_eq!((c.after(&[]), c.count_events("BackupFailed")), (vec![START.to_owned()], 0));
+    assert_eq!((c.after(&[]), c.count_events("BackupFailed")), (vec![START_BACKUP.to_owned()], 0));
 }
 
 #[test]
 fn backup_waits_for_all_primaries() {
-    let mut c = backed_up();
+    let mut c = cluster_with_backup();
     assert_eq!(c.after(&["node 1-0 silent=Timeout", "backup request=a"]), NO_STEPS);
-    assert_eq!(c.after(&["pod 1-0 absent", "node 1-1 primary=5461-10921 epoch=9", "known"]), [START]);
+    assert_eq!(c.after(&["pod 1-0 absent", "node 1-1 primary=5461-10921 epoch=9", "known"]), [START_BACKUP]);
 }
 
 #[test]
 fn disabling_backups_clears_status() {
     let mut c = running();
-    assert_eq!(c.after(&["backup off"]), [STOP]);
+    assert_eq!(c.after(&["backup off"]), [STOP_BACKUP]);
     assert_eq!((c.is_ready(), c.condition("BackupReady"), c.status.backup), (true, String::new(), None));
 }
 
@@ -165,10 +165,10 @@ fn backup_briefly_yields_quota_to_member() {
     let mut c = running();
     let now = c.snapshot.now;
     c.snapshot.history.quota_refusals = Some(QuotaRefusals { first: now, last: now });
-    assert_eq!(c.after(&[]), [STOP]);
+    assert_eq!(c.after(&[]), [STOP_BACKUP]);
     assert_eq!(c.after(&[]), NO_STEPS);
     c.wait(60);
-    assert_eq!(c.after(&[]), [START], "backups should resume if yielding the quota did not help");
+    assert_eq!(c.after(&[]), [START_BACKUP], "backups should resume if yielding the quota did not help");
 }
 
 fn task_of(c: &Passes) -> &Task {
@@ -183,7 +183,7 @@ fn finish_backup_pod(c: &mut Passes, result: TransferResult) -> Vec<String> {
 
 #[test]
 fn status_shows_next_backup_time() {
-    let mut c = backed_up();
+    let mut c = cluster_with_backup();
     let next = |c: &Passes| c.status.backup.as_ref().unwrap().next_at.as_ref().map(|at| at.0.as_second());
     assert_eq!(next(&c), None);
     c.after(&["backup schedule=@hourly"]);
@@ -197,7 +197,7 @@ fn loss_records_last_backup_and_restarts_current() {
     c.after(&["backup request=a"]);
     let before = task_of(&c).origin.clone();
     lose(&mut c, 1, 0);
-    assert_eq!([c.after(&[]), c.after(&[])].concat(), [STOP, START]);
+    assert_eq!([c.after(&[]), c.after(&[])].concat(), [STOP_BACKUP, START_BACKUP]);
     let (loss, origin) = (c.status.last_loss.as_ref().unwrap(), &task_of(&c).origin);
     assert_eq!((loss.backup.as_deref(), origin.last_good.as_deref()), (Some("t1000000"), Some("t1000000")));
     assert!(origin.mark != before.mark && origin.cause == LineageCause::ShardLost);
@@ -222,7 +222,7 @@ fn reports_held_backup_until_released() {
         findings: vec!["it says why".to_owned()],
         ..BackedUp::default()
     };
-    assert_eq!(finish_backup_pod(&mut c, TransferResult::BackedUp(result)), [STOP]);
+    assert_eq!(finish_backup_pod(&mut c, TransferResult::BackedUp(result)), [STOP_BACKUP]);
     assert!(
         c.condition("BackupHeld")
             .contains("Backup good with 30 keys is the last one before the loss of a shard")
@@ -233,16 +233,16 @@ fn reports_held_backup_until_released() {
     );
     assert!(c.condition("BackupWarning").ends_with("it says why") && c.is_ready());
     assert_eq!(c.after(&["backup release=other"]), NO_STEPS);
-    assert_eq!(c.after(&["backup release=good"]), [START]);
-    assert_eq!(c.after(&[FAILED]), [STOP], "the retry should wait for the usual backoff");
-    assert_eq!([c.after(&[]), c.after(&[SUCCEEDED])].concat(), [START, STOP]);
+    assert_eq!(c.after(&["backup release=good"]), [START_BACKUP]);
+    assert_eq!(c.after(&[FAILED]), [STOP_BACKUP], "the retry should wait for the usual backoff");
+    assert_eq!([c.after(&[]), c.after(&[SUCCEEDED])].concat(), [START_BACKUP, STOP_BACKUP]);
     assert_eq!(c.condition("BackupHeld"), "");
 }
 
 #[test]
 fn new_pin_restarts_running_backup() {
     let mut c = running();
-    assert_eq!(c.after(&["backup pin=old"]), [STOP, START]);
+    assert_eq!(c.after(&["backup pin=old"]), [STOP_BACKUP, START_BACKUP]);
     assert!(matches!(&task_of(&c).work, Work::Backup { keep, .. } if keep.pinned.contains("old")));
 }
 
@@ -250,7 +250,7 @@ fn new_pin_restarts_running_backup() {
 fn verification_waits_and_is_recorded_separately() {
     let mut c = running();
     assert_eq!(c.after(&["backup verify=latest"]), NO_STEPS);
-    assert_eq!(c.after(&[SUCCEEDED]), [STOP, "verify backup latest"]);
+    assert_eq!(c.after(&[SUCCEEDED]), [STOP_BACKUP, "verify backup latest"]);
     let backups = c.status.backup.clone();
     assert!(c.is_ready() && !c.snapshot.kubernetes.transfers.is_backing_up());
     c.restart_operator();
@@ -260,7 +260,7 @@ fn verification_waits_and_is_recorded_separately() {
         damage: Some("a part is missing".to_owned()),
         journal: None,
     };
-    assert_eq!(finish_backup_pod(&mut c, TransferResult::Verified(damaged)), [STOP]);
+    assert_eq!(finish_backup_pod(&mut c, TransferResult::Verified(damaged)), [STOP_BACKUP]);
     assert_eq!(
         c.condition("BackupWarning"),
         "True BackupWarning: Backup t1000000 is damaged: a part is missing"
@@ -271,7 +271,7 @@ fn verification_waits_and_is_recorded_separately() {
     );
     assert_eq!(
         [c.after(&["backup verify=other"]), c.after(&[FAILED])].concat(),
-        ["verify backup other", STOP]
+        ["verify backup other", STOP_BACKUP]
     );
     c.wait(1000);
     assert_eq!(c.after(&[]), NO_STEPS, "a failed verification should not be retried");
@@ -280,7 +280,7 @@ fn verification_waits_and_is_recorded_separately() {
 
 #[test]
 fn failed_verification_stays_until_one_succeeds() {
-    let mut c = backed_up();
+    let mut c = cluster_with_backup();
     for (request, outcome, reason) in [
         ("backup verify=mistyped", FAILED, "ClusterHealthy"),
         ("backup verify=t1000000", FAILED, "VerificationFailed"),
@@ -311,9 +311,9 @@ fn reason_shows_failing_backup_or_journal() {
 
 #[test]
 fn reports_deleted_encryption_key_early() {
-    let mut c = backed_up();
+    let mut c = cluster_with_backup();
     c.snapshot.desired.backup.as_mut().unwrap().storage.key_secret = Some("key".to_owned());
-    assert_eq!([c.after(&[]), c.after(&[SUCCEEDED])].concat(), [START, STOP]);
+    assert_eq!([c.after(&[]), c.after(&[SUCCEEDED])].concat(), [START_BACKUP, STOP_BACKUP]);
     c.snapshot.secrets.missing_for_backup.insert("key".to_owned());
     assert_eq!(c.after(&[]), NO_STEPS);
     let condition = c.condition("BackupReady");
@@ -325,7 +325,7 @@ fn reports_deleted_encryption_key_early() {
 
 #[test]
 fn warns_about_unsupported_valkey_version() {
-    let mut c = backed_up();
+    let mut c = cluster_with_backup();
     for (tag, should_warn) in [("9.2.1", false), ("9", false), ("9.3", true), ("10.0.0", true)] {
         c.snapshot.desired.template.image = format!("valkey/valkey:{tag}");
         c.pass();
@@ -335,7 +335,7 @@ fn warns_about_unsupported_valkey_version() {
 
 #[test]
 fn cpu_quota_error_suggests_backup_resources() {
-    let mut c = backed_up();
+    let mut c = cluster_with_backup();
     c.refusal = Some("must specify limits.cpu for: transfer");
     c.after(&["backup request=a"]);
     assert!(c.condition("BackupReady").ends_with("spec.backup.resources"));
@@ -343,9 +343,9 @@ fn cpu_quota_error_suggests_backup_resources() {
 
 #[test]
 fn schedule_recovers_from_clock_jump() {
-    let mut c = backed_up();
+    let mut c = cluster_with_backup();
     c.wait(365 * 86_400);
-    assert_eq!([c.after(&["backup schedule=@hourly"]), c.after(&[SUCCEEDED])].concat(), [START, STOP]);
+    assert_eq!([c.after(&["backup schedule=@hourly"]), c.after(&[SUCCEEDED])].concat(), [START_BACKUP, STOP_BACKUP]);
     c.wait(-365 * 86_400);
-    assert_eq!([c.after(&[]), c.after(&[SUCCEEDED]), c.after(&[])].concat(), [START, STOP]);
+    assert_eq!([c.after(&[]), c.after(&[SUCCEEDED]), c.after(&[])].concat(), [START_BACKUP, STOP_BACKUP]);
 }

@@ -131,9 +131,9 @@ fn briefly_unowned_slot_keeps_cluster_ready() {
 #[test]
 fn stays_ready_throughout_rebalancing() {
     let mut c = cluster(&[HOT_SLOTS]);
-    let planned = c.status.balance.clone().unwrap();
-    assert_eq!(planned.layout, BALANCED_LAYOUT);
-    assert_eq!((planned.planned_for, &planned.reached_at), (PlannedFor::Load, &None));
+    let initial_record = c.status.balance.clone().unwrap();
+    assert_eq!(initial_record.layout, BALANCED_LAYOUT);
+    assert_eq!((initial_record.planned_for, &initial_record.reached_at), (PlannedFor::Load, &None));
     assert!(c.is_ready() && c.condition("Unbalanced").is_empty());
     assert!(
         c.condition("Progressing").starts_with("True RebalancingSlots"),
@@ -146,13 +146,13 @@ fn stays_ready_throughout_rebalancing() {
     assert!(c.pass().is_empty() && c.is_ready(), "rebalancing should wait for the slot sizes");
     c.change(&["sizes unknown 30000"]);
     assert_eq!(c.pass().len(), 2);
-    assert!(c.is_ready() && c.status.balance.as_ref() == Some(&planned));
+    assert!(c.is_ready() && c.status.balance.as_ref() == Some(&initial_record));
     assert_eq!(c.status.operation.as_ref().map(|operation| operation.kind), Some(OperationKind::Rebalancing));
 
     // The target claims a slot before the source has given it up.
     c.change(&[REBALANCED_NODES[1]]);
     c.pass();
-    assert!(c.is_ready() && c.status.balance.as_ref() == Some(&planned), "{:?}", c.status.conditions);
+    assert!(c.is_ready() && c.status.balance.as_ref() == Some(&initial_record), "{:?}", c.status.conditions);
 
     c.change(&REBALANCED_NODES);
     assert_eq!(
@@ -163,7 +163,7 @@ fn stays_ready_throughout_rebalancing() {
     assert!(c.is_ready());
     c.after(&[HOT_SLOTS]);
     let reached = c.status.balance.clone().unwrap();
-    assert!(reached.reached_at.is_some() && reached.planned_at == planned.planned_at);
+    assert!(reached.reached_at.is_some() && reached.planned_at == initial_record.planned_at);
     assert_eq!(["BalancingStarted", "BalancingCompleted"].map(|reason| c.count_events(reason)), [1, 1]);
     assert!(c.condition("Progressing").starts_with("False") && c.status.operation.is_none());
     assert!(!causes_update(&mut c, &[]));
@@ -303,7 +303,7 @@ fn disabling_balance_clears_status() {
 }
 
 /// Returns a cluster that has completed a rebalancing round.
-fn rebalanced() -> Passes {
+fn rebalanced_cluster() -> Passes {
     let layout = "layout Load 0-199,201-299,301-5460 300,5461-10921 200,10922-16383 reached=1000";
     let mut c = cluster(&[&[EVEN_LOAD, layout][..], &REBALANCED_NODES].concat());
     c.pass();
@@ -313,7 +313,7 @@ fn rebalanced() -> Passes {
 
 #[test]
 fn unresponsive_primaries_keep_their_slots() {
-    let mut c = rebalanced();
+    let mut c = rebalanced_cluster();
     c.change(&["node 0-0 silent=Timeout", "node 1-0 silent=Timeout"]);
     let owners = report_for(&c.snapshot, Some(&c.status)).load.unwrap().owners;
     assert_eq!(owners.values().map(ToString::to_string).collect::<Vec<_>>(), BALANCED_LAYOUT);
@@ -324,7 +324,7 @@ fn unresponsive_primaries_keep_their_slots() {
 
 #[test]
 fn detects_manually_moved_slots() {
-    let mut c = rebalanced();
+    let mut c = rebalanced_cluster();
     c.change(&["node 0-0 primary=0-199,201-5460", "node 1-0 primary=5461-10921 known"]);
     c.pass();
     assert_eq!(c.count_events("SlotsMovedByHand"), 1);

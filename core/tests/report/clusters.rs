@@ -166,11 +166,11 @@ pub(crate) fn lose(s: &mut Snapshot, shard: u16, index: u16) {
 }
 
 /// Modifies a member's node report.
-pub(crate) fn change(s: &mut Snapshot, shard: u16, index: u16, change: impl Fn(&mut NodeReport)) {
+pub(crate) fn change(s: &mut Snapshot, shard: u16, index: u16, modify: impl Fn(&mut NodeReport)) {
     let Some(Observed::Reported(node)) = s.valkey.nodes.get_mut(&pod_uid(shard, index)) else {
         panic!("no such node")
     };
-    change(node);
+    modify(node);
 }
 
 pub(crate) fn planned(s: &Snapshot) -> Plan {

@@ -7,7 +7,7 @@ use valkey_cluster_core::resources::disruption_budgets::{min_available, protecte
 
 use super::clusters::{planned, successful_results};
 
-const REFUSAL: &str = "pods \"valkey-c-0-1\" is forbidden: exceeded quota: pods";
+const QUOTA_ERROR: &str = "pods \"valkey-c-0-1\" is forbidden: exceeded quota: pods";
 
 fn world(lines: &[&str]) -> Snapshot {
     parse_world(lines).unwrap()
@@ -51,7 +51,7 @@ fn blocked_drain_reports_remedy() {
     for (extra_lines, creation, remedy) in [
         (&["worker w2 cordoned", "worker w3 cordoned"][..], Outcome::Done, "add or uncordon a worker"),
         (&["spec paused=true"], Outcome::Done, "resume reconciliation"),
-        (&[], Outcome::Failed(REFUSAL.to_owned()), "raise the quota"),
+        (&[], Outcome::Failed(QUOTA_ERROR.to_owned()), "raise the quota"),
     ] {
         let message = drain_notice(&draining_with(extra_lines), &creation).unwrap();
         assert!(message.starts_with("The drain of w1 is waiting for valkey-c-0-0, "), "{message}");
@@ -82,7 +82,7 @@ fn tracks_consecutive_quota_rejections() {
     let mut s = world(&["cluster 1x1 healthy", "pod 0-1 absent"]);
     let steps = planned(&s).steps;
     let create = &steps.iter().find(|p| p.step.kind() == StepKind::CreatePod).unwrap().step;
-    let (start, refused) = (s.now, Outcome::Failed(REFUSAL.to_owned()));
+    let (start, refused) = (s.now, Outcome::Failed(QUOTA_ERROR.to_owned()));
     // Records an outcome at `ms`, and returns when the current run of quota rejections began. Both are in milliseconds
     // since `start`.
     let mut series_start_after = |outcome: &Outcome, ms: i64| {

@@ -18,7 +18,7 @@ struct Namespace {
 }
 
 impl Namespace {
-    fn with(secret: Option<Secret>) -> Self {
+    fn with_secret(secret: Option<Secret>) -> Self {
         let mut cluster = Passes::new(&["cluster 2x1 healthy"]);
         let passwords = Passwords::Generated { secret: "valkey-c-app".to_owned() };
         let user = User { enabled: true, passwords, rules: Vec::new(), databases: None };
@@ -59,7 +59,7 @@ impl Namespace {
         self.settle(password);
     }
 
-    fn entry(&self, key: &str) -> &str {
+    fn secret_value(&self, key: &str) -> &str {
         str::from_utf8(&self.secret.as_ref().unwrap().data.as_ref().unwrap()[key].0).unwrap()
     }
 
@@ -73,22 +73,22 @@ impl Namespace {
 
 #[test]
 fn rotation_keeps_previous_password() {
-    let mut namespace = Namespace::with(None);
-    assert_eq!(namespace.entry("uri"), format!("redis://app%40shop:first@{}:6379", namespace.entry("host")));
+    let mut namespace = Namespace::with_secret(None);
+    assert_eq!(namespace.secret_value("uri"), format!("redis://app%40shop:first@{}:6379", namespace.secret_value("host")));
     namespace.rotate("second");
     assert!(
-        namespace.entry("uri").contains(":second@")
+        namespace.secret_value("uri").contains(":second@")
             && namespace.accepts("first")
             && namespace.accepts("second")
     );
     namespace.secret.as_mut().unwrap().data.as_mut().unwrap().remove("previous-password");
     namespace.rotate("");
-    assert!(namespace.entry("password") == "second" && !namespace.accepts("first"));
+    assert!(namespace.secret_value("password") == "second" && !namespace.accepts("first"));
 }
 
 #[test]
 fn deleted_secret_is_replaced_only_on_request() {
-    let mut namespace = Namespace::with(None);
+    let mut namespace = Namespace::with_secret(None);
     namespace.secret = None;
     namespace.cluster.restart_operator();
     namespace.settle("second");
@@ -100,7 +100,7 @@ fn deleted_secret_is_replaced_only_on_request() {
 
 #[test]
 fn foreign_secret_is_left_alone() {
-    let mut namespace = Namespace::with(Some(Secret::default()));
+    let mut namespace = Namespace::with_secret(Some(Secret::default()));
     namespace.rotate("second");
     assert_eq!(namespace.secret, Some(Secret::default()));
     assert!(namespace.cluster.condition("UsersReady").contains("was not generated for"));

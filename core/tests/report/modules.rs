@@ -8,7 +8,7 @@ use super::clusters::{change, formed, healthy, member_positions, report_for};
 
 /// Returns a notice's message, if present. Asserts that the cluster is Ready and that the notice comes
 /// with an event.
-fn notice(s: &Snapshot, type_: &str) -> Option<String> {
+fn condition_message(s: &Snapshot, type_: &str) -> Option<String> {
     let report = report_for(s, Some(&healthy()));
     assert_eq!(report.status.state, Some(State::Ready));
     let condition = report.status.conditions.into_iter().find(|c| c.type_ == type_);
@@ -31,7 +31,7 @@ fn with_module(name: &str, handles_io_errors: bool, args: &[&str]) -> Snapshot {
 fn warns_about_bundle_without_modules() {
     let warns = |image: &str, mut s: Snapshot| {
         image.clone_into(&mut s.desired.template.image);
-        notice(&s, "ModulesNotLoaded").is_some()
+        condition_message(&s, "ModulesNotLoaded").is_some()
     };
     for image in ["valkey/valkey-bundle", "mirror:5000/valkey-bundle:9.1", "valkey-bundle@sha256:00"] {
         assert!(warns(image, formed(1)), "{image}");
@@ -42,7 +42,7 @@ fn warns_about_bundle_without_modules() {
 
 #[test]
 fn reports_module_limitations() {
-    let limit = |s: Snapshot| notice(&s, "ModuleLimited");
+    let limit = |s: Snapshot| condition_message(&s, "ModuleLimited");
     assert_eq!(limit(with_module("json", true, &[])), None);
     assert!(limit(with_module("old", false, &[])).unwrap().contains("Module old does not declare"));
     assert!(limit(with_module("search", true, &[])).unwrap().contains("add --use-coordinator"));

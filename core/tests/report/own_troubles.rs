@@ -12,7 +12,7 @@ fn condition<'s>(status: &'s ValkeyClusterStatus, type_: &str) -> Option<&'s str
     status.conditions.iter().find(|c| c.type_ == type_ && c.status == "True").map(|c| c.message.as_str())
 }
 
-fn observe(s: &mut Snapshot) {
+fn record_in_history(s: &mut Snapshot) {
     let mut history = s.history.clone();
     record_snapshot(&mut history, s);
     s.history = history;
@@ -33,7 +33,7 @@ fn reports_expired_certificate_as_root_cause() {
         let silent = format!("all nodes silent={failure}");
         let mut s = parse_world(&["cluster 1x1 healthy", "tls wanted=b/m given=a/l", &silent]).unwrap();
         s.secrets.certificates.as_mut().unwrap().expires = Some(s.now);
-        observe(&mut s);
+        record_in_history(&mut s);
         s.now = s.now.plus_ms(60_000);
         let status = report_for(&s, None).status;
         assert_eq!((status.state, status.reason.as_str()), (Some(State::Degraded), "CertificateRefused"));
@@ -67,7 +67,7 @@ fn reverted_change_backs_off_and_warns() {
     let (mut s, mut attempts) = (parse_world(&lines).unwrap(), 0);
     for _ in 0..600 {
         s.now = s.now.plus_ms(100);
-        observe(&mut s);
+        record_in_history(&mut s);
         for proposal in planned(&s).steps {
             s.history.repeats.record(&proposal, s.now);
             attempts += 1;
@@ -81,7 +81,7 @@ fn reverted_change_backs_off_and_warns() {
 
     change_world(&mut s, &["node 0-0 config.hz=20"]).unwrap();
     s.now = s.now.plus_ms(75_000);
-    observe(&mut s);
+    record_in_history(&mut s);
     assert_eq!(report_for(&s, None).status.state, Some(State::Ready));
 }
 
@@ -100,7 +100,7 @@ fn slow_optional_move_does_not_degrade() {
 
 /// Returns a cluster whose primary was resized from a memory limit of 96Mi to 512Mi. Its replica still has 96Mi, and
 /// both nodes still have the `maxmemory` for that limit.
-fn resized(extra_lines: &[&str]) -> Snapshot {
+fn resized_cluster(extra_lines: &[&str]) -> Snapshot {
     let lines = [
         "cluster 1x1 healthy",
         "pod 0-0 memory=536870912",
@@ -121,23 +121,23 @@ fn planned_primary_maxmemory(s: &Snapshot) -> Option<String> {
 
 #[test]
 fn smallest_replica_caps_maxmemory() {
-    assert_eq!(planned_primary_maxmemory(&resized(&[])), None);
+    assert_eq!(planned_primary_maxmemory(&resized_cluster(&[])), None);
     assert_eq!(
-        planned_primary_maxmemory(&resized(&["dead 0-1 Refused", "pod 0-1 finished=900000:100"])),
+        planned_primary_maxmemory(&resized_cluster(&["dead 0-1 Refused", "pod 0-1 finished=900000:100"])),
         None
     );
-    assert_eq!(planned_primary_maxmemory(&resized(&["spec config.maxmemory=300mb"])), None);
+    assert_eq!(planned_primary_maxmemory(&resized_cluster(&["spec config.maxmemory=300mb"])), None);
     assert_eq!(
-        planned_primary_maxmemory(&resized(&["pod 0-1 memory=536870912"])).as_deref(),
+        planned_primary_maxmemory(&resized_cluster(&["pod 0-1 memory=536870912"])).as_deref(),
         Some("348966092")
     );
 }
 
 #[test]
 fn lowers_maxmemory_only_without_evictions() {
-    let light = resized(&["node 0-0 config.maxmemory=348966092 used=10000000"]);
+    let light = resized_cluster(&["node 0-0 config.maxmemory=348966092 used=10000000"]);
     assert_eq!(planned_primary_maxmemory(&light).as_deref(), Some("65431142"));
-    let full = resized(&["node 0-0 config.maxmemory=348966092 used=150000000"]);
+    let full = resized_cluster(&["node 0-0 config.maxmemory=348966092 used=150000000"]);
     assert_eq!(planned_primary_maxmemory(&full), None);
     assert!(condition(&report_for(&full, None).status, "MemoryOvercommitted").unwrap().contains("96 MiB"));
 }
@@ -151,7 +151,7 @@ fn exports_do_not_delay_each_other() {
         let Some(Observed::Reported(node)) = s.valkey.nodes.values_mut().next() else { panic!("no report") };
         node.syncs.requested += 1;
         node.syncs.forks += 1;
-        observe(&mut s);
+        record_in_history(&mut s);
         assert!(
             planned(&s)
                 .steps

@@ -10,35 +10,36 @@ use valkey_cluster_core::view::history::record_snapshot;
 use super::clusters::{planned, report_for};
 
 /// Returns a cluster in a rolling update, whose first replacement is syncing.
-fn upgrading() -> Snapshot {
+fn upgrading_cluster() -> Snapshot {
     let old = ["pod 0-0 revision=old", "pod 0-1 revision=old", "pod 1-0 revision=old"];
     parse_world(&[&["cluster 2x1 healthy", "member 0-2", "node 0-2 link=syncing"][..], &old].concat())
         .unwrap()
 }
 
-fn prestarts(s: &Snapshot, attempts: &FailureBackoff) -> bool {
+fn plans_prestart(s: &Snapshot, attempts: &FailureBackoff) -> bool {
     plan(s, attempts).steps.iter().any(|p| p.step.is_prestart())
 }
 
 fn assert_no_problem(s: &Snapshot, step_results: &[StepResult]) {
-    let before = report_for(&upgrading(), None).status;
+    let before = report_for(&upgrading_cluster(), None).status;
     let report = report(s, &planned(s), step_results, Some(&before));
     let degraded = report.status.conditions.iter().find(|c| c.type_ == "Degraded" && c.status == "True");
     assert_eq!(degraded, None);
     assert_eq!(report.events.iter().find(|event| event.warning).map(|event| &event.note), None);
 }
 
+/// Asserts that no prestart is planned now, but that one is planned five minutes later.
 fn assert_prestarts_pause(mut s: Snapshot) {
     change_world(&mut s, &["pod 0-2 age=0"]).unwrap();
-    assert!(!prestarts(&s, &FailureBackoff::default()));
+    assert!(!plans_prestart(&s, &FailureBackoff::default()));
     s.now = s.now.plus_ms(300_000);
     s.kubernetes.pods.values_mut().for_each(|pod| pod.created = s.now);
-    assert!(prestarts(&s, &FailureBackoff::default()));
+    assert!(plans_prestart(&s, &FailureBackoff::default()));
 }
 
 #[test]
 fn quota_rejection_silently_suspends_prestarts() {
-    let mut s = upgrading();
+    let mut s = upgrading_cluster();
     let proposal = planned(&s).steps.into_iter().find(|p| p.step.is_prestart()).unwrap();
     let refused = StepResult { proposal, outcome: Outcome::Failed("exceeded quota".to_owned()) };
     assert_no_problem(&s, std::slice::from_ref(&refused));
@@ -48,7 +49,7 @@ fn quota_rejection_silently_suspends_prestarts() {
 
 #[test]
 fn unschedulable_pod_silently_suspends_prestarts() {
-    let (mut s, mut later) = (upgrading(), upgrading());
+    let (mut s, mut later) = (upgrading_cluster(), upgrading_cluster());
     change_world(
         &mut s,
         &["pod 1-2 pending", "pod 1-2 prestarted worker=none asked=w1 trouble=Unschedulable"],
@@ -65,5 +66,5 @@ fn no_prestart_while_replacement_awaits_quota() {
     let needed = planned(&s).steps.into_iter().find(|p| p.step.kind() == StepKind::CreatePod).unwrap();
     let mut attempts = FailureBackoff::default();
     attempts.record_failure(&needed.step, s.now, "exceeded quota");
-    assert!(!needed.step.is_prestart() && !prestarts(&s, &attempts));
+    assert!(!needed.step.is_prestart() && !plans_prestart(&s, &attempts));
 }

@@ -1,8 +1,8 @@
 //! Tests restores, imports and refills (reloading a lost shard from a backup) over several reconciliation passes.
 //! Shards stay closed to clients until they are fully loaded, and shards with live data are never closed.
 //!
-//! `Passes::after` applies changes in the `testkit::plan_world` notation, runs several passes, and returns the steps
-//! that start, stop or cut over a restore or backup.
+//! `Passes::after` applies changes in the `testkit::plan_world` notation, runs several passes, and returns
+//! the steps that start, stop or cut over a restore or backup.
 
 use testkit::plan_world::parse_world;
 use valkey_cluster_core::api::ValkeyClusterStatus;
@@ -11,7 +11,7 @@ use valkey_cluster_core::model::{Observed, RecordedState};
 use super::passes::Passes;
 
 const START: &str = "start restore of 0-16383";
-const REFILL: &str = "start restore of 5461-10921";
+const START_REFILL: &str = "start restore of 5461-10921";
 const STOP: &str = "stop restore";
 const NO_STEPS: [&str; 0] = [];
 const SUCCEEDED: &str = "transfer restore succeeded";
@@ -20,7 +20,7 @@ const ALL_NODES: &str = "n0-0 n0-1 n1-0 n1-1 n2-0 n2-1";
 const FAILOVER: [&str; 3] = ["pod 1-0 absent", "node 1-1 primary=5461-10921 epoch=9", "known"];
 
 /// Returns a new cluster whose restore Pod has just started. `restore` is the line that sets `spec.restore`.
-fn loading(restore: &str) -> Passes {
+fn restoring_cluster(restore: &str) -> Passes {
     let mut c = Passes::new(&["cluster 3x1 fresh", restore, "backup"]);
     assert!(
         c.status.restore.is_some() && !c.status.formed,
@@ -29,7 +29,7 @@ fn loading(restore: &str) -> Passes {
     assert_eq!(c.after(&[]), NO_STEPS);
     assert!(c.status.formed);
     assert_closed(&c);
-    // `Passes` does not simulate formation, so swap in formed, empty nodes and keep the users that were set so far.
+    // Formation is not simulated, so swap in formed, empty nodes and keep the users that were set so far.
     let mut formed = parse_world(&["cluster 3x1 healthy", "all nodes keys=0", "all pods gate=none"]).unwrap();
     for (uid, observed) in &mut formed.valkey.nodes {
         let Observed::Reported(node) = observed else { continue };
@@ -55,15 +55,15 @@ fn assert_open(c: &Passes, nodes: &str) {
     assert_eq!((c.nodes_open_to("default").as_str(), c.nodes_open_to("_restore").as_str()), (nodes, ""));
 }
 
-fn restored() -> Passes {
-    let mut c = loading("restore backup");
+fn restored_cluster() -> Passes {
+    let mut c = restoring_cluster("restore backup");
     assert_eq!(c.after(&["backup off", SUCCEEDED]), [STOP]);
     c
 }
 
 #[test]
 fn stays_closed_until_restore_succeeds() {
-    let mut c = loading("restore backup");
+    let mut c = restoring_cluster("restore backup");
     c.wait(86_400);
     assert_eq!(c.after(&["transfer restore copying"]), NO_STEPS);
     assert_closed(&c);
@@ -76,7 +76,7 @@ fn stays_closed_until_restore_succeeds() {
 
 #[test]
 fn revokes_restore_user_before_opening() {
-    let mut c = loading("restore backup");
+    let mut c = restoring_cluster("restore backup");
     c.change(&[SUCCEEDED]);
     let mut next = || {
         c.pass();
@@ -87,7 +87,7 @@ fn revokes_restore_user_before_opening() {
 
 #[test]
 fn failed_restore_retries_and_stays_closed() {
-    let mut c = loading("restore backup");
+    let mut c = restoring_cluster("restore backup");
     for _ in 0..3 {
         assert_eq!(c.after(&["transfer restore failed"]), [STOP]);
         assert_eq!(c.condition("Ready"), "False RestoreFailed: it says why");
@@ -101,7 +101,7 @@ fn failed_restore_retries_and_stays_closed() {
 
 #[test]
 fn deleted_pod_restarts_restore() {
-    let mut c = loading("restore backup");
+    let mut c = restoring_cluster("restore backup");
     assert_eq!(c.after(&["transfer restore terminating", "transfer restore failed"]), NO_STEPS);
     assert_eq!(c.after(&["transfer restore absent"]), [START]);
     assert_closed(&c);
@@ -109,7 +109,7 @@ fn deleted_pod_restarts_restore() {
 
 #[test]
 fn restore_survives_operator_restart() {
-    let mut c = loading("restore backup");
+    let mut c = restoring_cluster("restore backup");
     c.restart_operator();
     assert_eq!(c.after(&[]), NO_STEPS);
     assert_closed(&c);
@@ -120,7 +120,7 @@ fn restore_survives_operator_restart() {
 
 #[test]
 fn failover_invalidates_restore_result() {
-    let mut c = loading("restore backup");
+    let mut c = restoring_cluster("restore backup");
     assert_eq!(c.after(&[SUCCEEDED, "node 1-0 silent=Timeout"]), NO_STEPS);
     assert_closed(&c);
     assert_eq!(c.after(&FAILOVER), [STOP, START]);
@@ -129,7 +129,7 @@ fn failover_invalidates_restore_result() {
 
 #[test]
 fn shard_loss_restarts_restore() {
-    let mut c = loading("restore backup");
+    let mut c = restoring_cluster("restore backup");
     c.change(&[SUCCEEDED, "dead 1-0 Refused", "dead 1-1 Refused", "pod 1-0 absent", "pod 1-1 absent"]);
     assert_eq!(c.after(&["pod 1-2 fresh", "node 1-2 admitted=true", "known"]), [STOP, START]);
     assert_closed(&c);
@@ -137,14 +137,14 @@ fn shard_loss_restarts_restore() {
 
 #[test]
 fn source_change_invalidates_restore_result() {
-    let mut c = loading("restore backup");
+    let mut c = restoring_cluster("restore backup");
     assert_eq!(c.after(&[SUCCEEDED, "restore import"]), [STOP, START]);
     assert_closed(&c);
 }
 
 #[test]
 fn removing_restore_opens_cluster_with_warning() {
-    let mut c = loading("restore backup");
+    let mut c = restoring_cluster("restore backup");
     assert_eq!(c.after(&["backup off", "restore off"]), [STOP]);
     assert_open(&c, ALL_NODES);
     assert!(c.status.last_restore.as_ref().unwrap().warning.is_some());
@@ -159,7 +159,7 @@ fn removing_restore_opens_cluster_with_warning() {
 #[test]
 fn running_cluster_ignores_restore() {
     for should_warn in [true, false] {
-        let mut c = if should_warn { Passes::new(&["cluster 3x1 healthy"]) } else { restored() };
+        let mut c = if should_warn { Passes::new(&["cluster 3x1 healthy"]) } else { restored_cluster() };
         for line in ["restore backup", "restore follow"] {
             c.change(&[line]);
             assert_eq!((c.pass(), c.pass()), (vec![], vec![]));
@@ -171,7 +171,7 @@ fn running_cluster_ignores_restore() {
 
 #[test]
 fn stale_record_does_not_close_cluster() {
-    let mut c = loading("restore backup");
+    let mut c = restoring_cluster("restore backup");
     let outdated = (c.status.clone(), c.snapshot.recorded.clone());
     c.after(&["backup off", SUCCEEDED]);
     (c.status, c.snapshot.recorded) = outdated;
@@ -182,7 +182,7 @@ fn stale_record_does_not_close_cluster() {
 #[test]
 fn erased_status_does_not_repeat_restore() {
     for starts_unresponsive in [false, true] {
-        let mut c = restored();
+        let mut c = restored_cluster();
         (c.status, c.snapshot.recorded) = (ValkeyClusterStatus::default(), RecordedState::default());
         if starts_unresponsive {
             let nodes = c.snapshot.valkey.nodes.clone();
@@ -196,7 +196,7 @@ fn erased_status_does_not_repeat_restore() {
 
 #[test]
 fn erased_status_keeps_loading_cluster_closed() {
-    let mut c = loading("restore backup");
+    let mut c = restoring_cluster("restore backup");
     (c.status, c.snapshot.recorded) = (ValkeyClusterStatus::default(), RecordedState::default());
     assert_eq!(c.after(&[]), [STOP, START]);
     assert_closed(&c);
@@ -204,7 +204,7 @@ fn erased_status_keeps_loading_cluster_closed() {
 
 #[test]
 fn paused_cluster_opens_on_resume() {
-    let mut c = loading("restore backup");
+    let mut c = restoring_cluster("restore backup");
     assert_eq!(c.after(&["backup off", "spec paused=true", SUCCEEDED]), NO_STEPS);
     assert_closed(&c);
     assert_eq!(c.after(&["spec paused=false"]), [STOP]);
@@ -232,7 +232,7 @@ fn import_follows_until_cutover() {
         let nodes = c.snapshot.valkey.nodes.values().filter_map(Observed::reported);
         nodes.map(|node| node.config["import-mode"].clone()).collect()
     };
-    let mut c = loading("restore follow");
+    let mut c = restoring_cluster("restore follow");
     assert_eq!(c.after(&["backup off", "transfer restore following"]), NO_STEPS);
     assert_eq!(c.status.restore.as_ref().unwrap().lag_bytes, Some(7));
     assert_eq!(import_mode(&c), ["yes"; 6]);
@@ -245,7 +245,7 @@ fn import_follows_until_cutover() {
 
 #[test]
 fn cancelling_cutover_does_not_resync() {
-    let mut c = loading("restore follow");
+    let mut c = restoring_cluster("restore follow");
     c.after(&["backup off", "transfer restore silent"]);
     let restore = c.status.restore.clone().unwrap();
     assert_eq!((restore.lag_bytes, restore.progress.as_deref()), (None, Some("Following, lag unknown")));
@@ -264,7 +264,7 @@ fn cancelling_cutover_does_not_resync() {
 
 #[test]
 fn new_import_pod_resumes_checks_and_counters() {
-    let mut c = loading("restore follow");
+    let mut c = restoring_cluster("restore follow");
     c.after(&["backup off", "transfer restore following"]);
     c.after(&["restore import"]);
     c.restart_operator();
@@ -278,14 +278,14 @@ fn new_import_pod_resumes_checks_and_counters() {
 
 #[test]
 fn following_import_restarts_if_pod_exits() {
-    let mut c = loading("restore follow");
+    let mut c = restoring_cluster("restore follow");
     assert_eq!(c.after(&[SUCCEEDED]), [STOP, START]);
     assert_closed(&c);
 }
 
 #[test]
 fn rotation_keeps_restore_pod_password() {
-    let mut c = loading("restore follow");
+    let mut c = restoring_cluster("restore follow");
     assert_eq!(c.after(&["passwords new"]), NO_STEPS);
     for node in c.snapshot.valkey.nodes.values().filter_map(Observed::reported) {
         let line = &node.users.as_ref().unwrap()["_restore"];
@@ -295,7 +295,7 @@ fn rotation_keeps_restore_pod_password() {
 
 #[test]
 fn applies_requested_layout_before_retrying() {
-    let mut c = loading("restore backup");
+    let mut c = restoring_cluster("restore backup");
     c.change(&["all nodes keys=0"]);
     assert_eq!(c.after(&["backup off", "transfer restore needs=10922-16383/0-99/100-10921"]), [STOP]);
     c.restart_operator();
@@ -333,7 +333,7 @@ fn refills_only_lost_shard_before_next_backup() {
     let mut c = with_refill();
     for index in 0..2 {
         lose(&mut c, 1, index);
-        assert_eq!(c.after(&[&format!("backup request={index}")]), [REFILL]);
+        assert_eq!(c.after(&[&format!("backup request={index}")]), [START_REFILL]);
         assert_eq!(c.nodes_open_to("default"), "n0-0 n2-0");
         assert_eq!(c.nodes_open_to("_restore"), format!("n1-{}", index + 1));
         assert!(!c.is_ready() && c.condition("Degraded").contains("Refilling"), "{:?}", c.status);
@@ -351,13 +351,13 @@ fn refill_includes_newly_added_shard() {
     c.after(&[]);
     assert_eq!(c.after(&["transfer restore failed"]), [STOP]);
     c.wait(10);
-    assert_eq!(c.after(&["spec shards=4"]), [format!("{REFILL} for 2 shards")]);
+    assert_eq!(c.after(&["spec shards=4"]), [format!("{START_REFILL} for 2 shards")]);
     assert_eq!(c.after(&["transfer restore needs=5461-7999/8000-10921"]), [STOP]);
     c.change(&["pod 3-0 fresh", "node 3-0 admitted=true", "pod 3-0 leads=true", "known"]);
     assert_eq!(c.after(&[]), NO_STEPS);
     assert_eq!(c.nodes_open_to("default"), "n0-0 n2-0");
     let moved = ["node 1-1 primary=8000-10921", "node 3-0 primary=5461-7999 state=ok epoch=100", "known"];
-    assert_eq!(c.after(&moved), [REFILL]);
+    assert_eq!(c.after(&moved), [START_REFILL]);
     c.after(&[SUCCEEDED]);
     assert_eq!(c.nodes_open_to("default"), "n0-0 n1-1 n2-0 n3-0");
 }
@@ -367,7 +367,7 @@ fn refill_stops_running_backup() {
     let mut c = with_refill();
     c.after(&["backup request=a"]);
     lose(&mut c, 1, 0);
-    assert_eq!(c.after(&[]), ["stop backup", REFILL]);
+    assert_eq!(c.after(&[]), ["stop backup", START_REFILL]);
 }
 
 #[test]

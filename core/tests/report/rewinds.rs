@@ -12,7 +12,7 @@ const TARGET_TIME: Moment = Moment(900_000);
 const NO_STEPS: [&str; 0] = [];
 
 /// Returns a cluster whose journal covers [`TARGET_TIME`].
-fn recording() -> Passes {
+fn cluster_with_journal() -> Passes {
     let mut c = Passes::new(&["cluster 2x1 healthy", "backup continuous", "user app ~* +@all"]);
     c.snapshot.recorded.image = Some(c.snapshot.desired.template.image.clone());
     c.after(&[]);
@@ -26,6 +26,7 @@ fn span(from_s: i64, until_s: i64) -> Span {
     Span { from: Moment(from_s * 1000), until: Moment(until_s * 1000) }
 }
 
+/// Returns the journal Pod's latest report, so that a test can modify it.
 fn journal(c: &mut Passes) -> &mut JournalReport {
     c.snapshot.kubernetes.transfers.contact.as_mut().unwrap().report.as_mut().unwrap()
 }
@@ -38,8 +39,8 @@ fn request(c: &mut Passes, number: i64, to: Moment) -> Vec<String> {
 }
 
 /// Returns a cluster in which the check for rewind request 2 has finished with `result`.
-fn checked(result: Result<(), String>) -> Passes {
-    let mut c = recording();
+fn after_rewind_check(result: Result<(), String>) -> Passes {
+    let mut c = cluster_with_journal();
     assert_eq!(request(&mut c, 2, TARGET_TIME), ["check the rewind"]);
     assert_ne!(c.nodes_open_to("default"), "");
     c.snapshot.kubernetes.transfers.backup.as_mut().unwrap().state =
@@ -50,7 +51,7 @@ fn checked(result: Result<(), String>) -> Passes {
 
 /// Returns a cluster whose rewind has passed its check and started loading the data.
 fn loading() -> Passes {
-    let mut c = checked(Ok(()));
+    let mut c = after_rewind_check(Ok(()));
     // Loading only starts once the journal has stored the final writes, up to the offsets recorded in the status.
     let offsets = c.status.rewind.clone().unwrap().offsets;
     journal(&mut c).restorable =
@@ -65,7 +66,7 @@ fn phase(c: &Passes) -> RewindState {
 
 #[test]
 fn reopens_if_final_writes_are_not_stored() {
-    let mut c = checked(Ok(()));
+    let mut c = after_rewind_check(Ok(()));
     assert_eq!(c.after(&["backup request=a"]), NO_STEPS);
     assert_eq!((phase(&c), c.nodes_open_to("default").as_str()), (RewindState::Closing, ""));
     c.wait(120);
@@ -106,7 +107,7 @@ fn new_request_waits_for_healthy_load() {
 
 #[test]
 fn rejects_request_predating_upgrade() {
-    let mut c = recording();
+    let mut c = cluster_with_journal();
     c.snapshot.recorded.image = None;
     assert_eq!(request(&mut c, 1, TARGET_TIME), NO_STEPS);
     assert_eq!(phase(&c), RewindState::Refused);
@@ -114,7 +115,7 @@ fn rejects_request_predating_upgrade() {
 
 #[test]
 fn survives_long_check_but_not_frozen_operator() {
-    let mut c = recording();
+    let mut c = cluster_with_journal();
     request(&mut c, 1, TARGET_TIME);
     for _ in 0..10 {
         c.wait(100);
@@ -128,7 +129,7 @@ fn survives_long_check_but_not_frozen_operator() {
 
 #[test]
 fn stays_closing_while_paused() {
-    let mut c = checked(Ok(()));
+    let mut c = after_rewind_check(Ok(()));
     c.after(&["spec paused=true"]);
     c.wait(3600);
     c.pass();
@@ -147,7 +148,7 @@ fn reopens_user_with_deleted_secret() {
 
 #[test]
 fn ignores_used_numbers_and_other_uids() {
-    let mut c = checked(Err("it would not fit".to_owned()));
+    let mut c = after_rewind_check(Err("it would not fit".to_owned()));
     assert!(c.condition("RestoreIgnored").contains("changed no data: it would not fit"));
     let uid = c.snapshot.desired.key.uid.clone();
     for (annotation, why) in [
@@ -176,7 +177,7 @@ fn erased_status_does_not_repeat_rewind() {
 
 #[test]
 fn stale_record_never_supersedes_newer() {
-    let mut c = checked(Ok(()));
+    let mut c = after_rewind_check(Ok(()));
     let closing = c.status.rewind.clone().unwrap();
     c.wait(120);
     c.pass();
@@ -195,7 +196,7 @@ fn windows_reflect_storage_contents() {
         let windows = c.status.backup.as_ref().unwrap().continuous.as_ref().unwrap().windows();
         windows.into_iter().map(|(from, until)| span(from.0.as_second(), until.0.as_second())).collect()
     };
-    let mut c = recording();
+    let mut c = cluster_with_journal();
     journal(&mut c).earlier_windows = vec![span(100, 200)];
     assert_eq!(reported_windows(&mut c), [span(100, 200), span(800, 1000)]);
     c.change(&["journal refused"]);
@@ -210,7 +211,7 @@ fn windows_reflect_storage_contents() {
 
 #[test]
 fn shows_subsecond_window() {
-    let mut c = recording();
+    let mut c = cluster_with_journal();
     journal(&mut c).windows = vec![Span { from: Moment(800_100), until: Moment(800_400) }];
     c.pass();
     let journal = c.status.backup.unwrap().continuous.unwrap();

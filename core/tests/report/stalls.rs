@@ -25,7 +25,7 @@ fn with_changed_setting() -> Snapshot {
     s
 }
 
-fn degraded(status: &ValkeyClusterStatus) -> Option<(&str, &str)> {
+fn degraded_condition(status: &ValkeyClusterStatus) -> Option<(&str, &str)> {
     let condition = status.conditions.iter().find(|c| c.type_ == "Degraded" && c.status == "True");
     condition.map(|c| (c.reason.as_str(), c.message.as_str()))
 }
@@ -33,9 +33,9 @@ fn degraded(status: &ValkeyClusterStatus) -> Option<(&str, &str)> {
 #[test]
 fn reports_repeatedly_failing_step() {
     let failed = Outcome::Failed("ERR no".to_owned());
-    assert_eq!(degraded(&status_after(with_changed_setting(), 10, &failed)), None);
+    assert_eq!(degraded_condition(&status_after(with_changed_setting(), 10, &failed)), None);
     let status = status_after(with_changed_setting(), 20, &failed);
-    let (reason, message) = degraded(&status).unwrap();
+    let (reason, message) = degraded_condition(&status).unwrap();
     assert!(
         reason == "StepFails" && message.contains("valkey-c-1-1") && message.contains("ERR no"),
         "{message}"
@@ -44,8 +44,8 @@ fn reports_repeatedly_failing_step() {
 
 #[test]
 fn reports_step_without_lasting_effect() {
-    assert_eq!(degraded(&status_after(with_changed_setting(), 50, &Outcome::Done)), None);
+    assert_eq!(degraded_condition(&status_after(with_changed_setting(), 50, &Outcome::Done)), None);
     let status = status_after(with_changed_setting(), 70, &Outcome::Done);
-    let (reason, message) = degraded(&status).unwrap();
+    let (reason, message) = degraded_condition(&status).unwrap();
     assert!(reason == "NoProgress" && message.contains("valkey-c-1-1"), "{message}");
 }

@@ -11,7 +11,7 @@ use valkey_cluster_core::resources::pod::scheduling::{HOSTNAME, ZONE};
 use valkey_cluster_core::resources::worker::worker_from_node;
 use valkey_cluster_core::resources::{self, PodIds, PodPlan};
 
-const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
+const PREFERRED_TERMS_KEY: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 
 /// Returns the affinity of a Pod planned for the worker `plain`, when a second worker has `labels`.
 fn affinity_with_other_worker(desired: &Desired, labels: &Value) -> Value {
@@ -36,7 +36,7 @@ fn affinity_with_other_worker(desired: &Desired, labels: &Value) -> Value {
 /// Lists the preferences in the order that Karpenter relaxes them: anti-affinity terms by descending
 /// weight, then node affinity terms.
 fn relaxation_order(affinity: &Value) -> Vec<&str> {
-    let terms = |kind: &str| affinity[kind][PREFERRED].as_array().into_iter().flatten();
+    let terms = |kind: &str| affinity[kind][PREFERRED_TERMS_KEY].as_array().into_iter().flatten();
     let mut anti_affinity: Vec<&Value> = terms("podAntiAffinity").collect();
     anti_affinity.sort_by_key(|term| Reverse(term["weight"].as_i64()));
     let keys = anti_affinity.into_iter().map(|term| term["podAffinityTerm"]["topologyKey"].as_str().unwrap());

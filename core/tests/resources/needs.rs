@@ -12,7 +12,7 @@ use super::crd::admission_errors;
 use super::security::desired;
 
 /// Fields that admission always rejects, or that no valid Pod can use.
-const NEVER_VALID: [&str; 12] = [
+const NEVER_VALID_FIELDS: [&str; 12] = [
     "spec.acl.users[].enabled",
     "spec.acl.users[].nopass",
     "spec.acl.users[].passwordSecret",
@@ -36,7 +36,7 @@ fn needs(spec: &Value) -> Needs {
 #[test]
 fn every_field_has_a_valid_example() {
     let mut missing = fields_without_example();
-    missing.retain(|field| !NEVER_VALID.contains(&field.as_str()));
+    missing.retain(|field| !NEVER_VALID_FIELDS.contains(&field.as_str()));
     assert!(missing.is_empty(), "add these to testkit::every_field: {missing:?}");
     for spec in permitted_specs().into_iter().chain(open_network_specs()) {
         let object = json!({ "apiVersion": "valkey.io/v1alpha1", "kind": "ValkeyCluster",

@@ -20,7 +20,7 @@ const HANGING_CLI: &str = "exec sleep 60";
 const COREUTILS_TIMEOUT: &str =
     r#"s=$1; shift; "$@" & p=$!; sleep "$s" && kill $p & wait $p; [ $? -gt 128 ] && exit 124; exit 0"#;
 /// A fake `timeout` that never expires and passes on the command's exit code.
-const NEVER_EXPIRES: &str = r#"shift; exec "$@""#;
+const NON_EXPIRING_TIMEOUT: &str = r#"shift; exec "$@""#;
 /// A fake `BusyBox` `timeout`, which exits with the killed command's status (143) on expiry.
 const BUSYBOX_TIMEOUT: &str = r#"s=$1; shift; "$@" & p=$!; sleep "$s" && kill $p & wait $p"#;
 
@@ -55,7 +55,7 @@ fn script(pod: PodSpec) -> (String, String) {
 }
 
 /// Like [`script`], with /dev/shm replaced by `dir`.
-fn hook(dir: &Path) -> (String, String) {
+fn hook_script_in(dir: &Path) -> (String, String) {
     let (script, seconds) = script(pod(HOOK_TIMEOUT_SECONDS + 15));
     (script.replace("/dev/shm", dir.to_str().unwrap()), seconds)
 }
@@ -95,7 +95,7 @@ fn run_modified_hook(
         "" => drop(fs::remove_file(dir.join("nodes.conf"))),
         nodes_conf => fs::write(dir.join("nodes.conf"), nodes_conf).unwrap(),
     }
-    let (script, seconds) = hook(&dir);
+    let (script, seconds) = hook_script_in(&dir);
     let script = change(script);
     let path = format!("{}:{}", dir.display(), std::env::var("PATH").unwrap());
     let began = Instant::now();
@@ -214,7 +214,7 @@ fn keeps_waiting_after_error_replies() {
                 let fake_script = format!("echo '{reply}'; exit {code}");
                 threads.spawn(move || {
                     assert_eq!(
-                        hook_duration(&name, &fake_script, NEVER_EXPIRES, serving, limit),
+                        hook_duration(&name, &fake_script, NON_EXPIRING_TIMEOUT, serving, limit),
                         None,
                         "{name}"
                     );
@@ -222,7 +222,7 @@ fn keeps_waiting_after_error_replies() {
             }
         }
         threads.spawn(|| {
-            let took = hook_duration("no-cli", "exit 127", NEVER_EXPIRES, &serving, limit);
+            let took = hook_duration("no-cli", "exit 127", NON_EXPIRING_TIMEOUT, &serving, limit);
             assert_eq!(took, None, "a missing valkey-cli should not count as a hung server");
         });
     });
@@ -272,7 +272,7 @@ fn works_in_minimal_image() {
     let dir = image("small", &[("sleep", INTEGER_ONLY_SLEEP)]);
     fs::write(dir.join("nodes.conf"), format!("{}{PEER_LINE}", myself_line("valkey-c-0-0", "101-200")))
         .unwrap();
-    let (script, seconds) = hook(&dir);
+    let (script, seconds) = hook_script_in(&dir);
     let began = Instant::now();
     let mut child = Command::new("/bin/sh")
         .args(["-c", &script, "hold", &seconds])

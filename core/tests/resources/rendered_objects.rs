@@ -21,6 +21,7 @@ fn yaml(object: &impl Serialize) -> String {
     serde_saphyr::to_string(&serde_json::to_value(object).unwrap()).unwrap()
 }
 
+/// Returns a spec that leaves the optional settings at their defaults.
 fn minimal() -> Desired {
     Desired {
         key: ClusterKey { namespace: "ns".into(), name: "c".into(), uid: "uid-1".into() },
@@ -48,6 +49,7 @@ fn quantities(list: &[(&str, &str)]) -> BTreeMap<String, Quantity> {
     list.iter().map(|(k, v)| ((*k).to_owned(), Quantity((*v).to_owned()))).collect()
 }
 
+/// Returns a spec with a custom image, resources, security context, grace period and config.
 fn full() -> Desired {
     let mut desired = minimal();
     desired.template = Template {
@@ -77,7 +79,7 @@ fn full() -> Desired {
     desired
 }
 
-fn encrypted() -> Desired {
+fn spec_with_tls() -> Desired {
     let mut desired = minimal();
     desired.template.tls =
         Some(TlsSettings { secret: Some("certs".into()), client_auth: ClientAuth::Required });
@@ -153,7 +155,7 @@ fn config_map() {
     );
     golden::check(
         "core/tests/golden/config-map-tls.yaml",
-        &yaml(&resources::build_config_map(&EffectiveSpec::unadjusted(encrypted()))),
+        &yaml(&resources::build_config_map(&EffectiveSpec::unadjusted(spec_with_tls()))),
     );
 }
 
@@ -200,7 +202,7 @@ fn pod() {
         "core/tests/golden/pod-full.yaml",
         &yaml(&resources::build_pod(&full, &resources::pod_revision(&full), &anywhere)),
     );
-    let tls = encrypted();
+    let tls = spec_with_tls();
     golden::check(
         "core/tests/golden/pod-tls.yaml",
         &yaml(&resources::build_pod(&tls, &resources::pod_revision(&tls), &plan())),
@@ -220,12 +222,12 @@ fn revisions_are_pinned() {
     let mut with_startup_setting = minimal();
     with_startup_setting.config.insert("io-threads".into(), "4".into());
     line("minimal, io-threads 4", &with_startup_setting);
-    line("minimal, tls", &encrypted());
+    line("minimal, tls", &spec_with_tls());
     golden::check("core/tests/golden/revisions.txt", &text);
 }
 
 /// A named spec mutation.
-type Change = (&'static str, &'static dyn Fn(&mut Desired));
+type SpecChange = (&'static str, &'static dyn Fn(&mut Desired));
 
 #[test]
 fn revision_tracks_only_immutable_fields() {
@@ -235,14 +237,14 @@ fn revision_tracks_only_immutable_fields() {
         change(&mut desired);
         resources::pod_revision(&desired)
     };
-    let immutable_changes: &[Change] = &[
+    let immutable_changes: &[SpecChange] = &[
         ("image", &|d| d.template.image = "other".into()),
         ("pull secrets", &|d| d.template.image_pull_secrets.clear()),
         ("limits", &|d| d.template.resources.limits = Some(quantities(&[("memory", "2Gi")]))),
         ("requests", &|d| d.template.resources.requests = None),
         ("security", &|d| d.template.pod_security_context.fs_group = Some(1)),
         ("grace", &|d| d.template.termination_grace_period_seconds = 31),
-        ("tls", &|d| d.template.tls = encrypted().template.tls),
+        ("tls", &|d| d.template.tls = spec_with_tls().template.tls),
         ("exporter", &|d| d.template.exporter = Some(Exporter::default())),
         ("containers", &|d| {
             d.template.containers = vec![Container { name: "server".into(), ..Container::default() }];
@@ -252,7 +254,7 @@ fn revision_tracks_only_immutable_fields() {
     for (name, change) in immutable_changes {
         assert_ne!(revision_after(*change), base, "{name}");
     }
-    let live_changes: &[Change] = &[
+    let live_changes: &[SpecChange] = &[
         ("shards", &|d| d.shards = 9),
         ("replicas", &|d| d.replicas = 0),
         ("paused", &|d| d.paused = true),
@@ -273,7 +275,7 @@ fn revision_tracks_only_immutable_fields() {
 
 #[test]
 fn tls_settings_do_not_affect_revision() {
-    let (base, mut other) = (encrypted(), encrypted());
+    let (base, mut other) = (spec_with_tls(), spec_with_tls());
     other.template.tls = Some(TlsSettings { secret: None, client_auth: ClientAuth::Disabled });
     assert_eq!(resources::pod_revision(&base), resources::pod_revision(&other));
     // The preStop hook does not depend on TLS settings either.

@@ -18,7 +18,7 @@ pub(crate) fn desired(spec: &Value) -> Desired {
     api::desired(&cr).unwrap()
 }
 
-fn of_kind<'a>(objects: &'a [Value], kind: &str) -> Vec<&'a Value> {
+fn objects_of_kind<'a>(objects: &'a [Value], kind: &str) -> Vec<&'a Value> {
     objects.iter().filter(|o| o["kind"] == kind).collect()
 }
 
@@ -55,7 +55,7 @@ fn pods_meet_restricted_security_level() {
     assert_eq!(member.automount_service_account_token, Some(false));
     assert!(member.service_account_name.is_none());
     let objects = crate::installed_objects();
-    let operator = of_kind(&objects, "Deployment")[0]["spec"]["template"]["spec"].clone();
+    let operator = objects_of_kind(&objects, "Deployment")[0]["spec"]["template"]["spec"].clone();
     assert_restricted(&serde_json::from_value(operator).unwrap(), "the operator");
 }
 
@@ -76,7 +76,7 @@ fn map(list: &[(&str, &str)]) -> BTreeMap<String, String> {
 }
 
 /// Whether a rule's `peer` entry selects the Pod `from`. `own_namespace` is the policy's namespace.
-fn is_peer(peer: &NetworkPolicyPeer, own_namespace: &str, from: &Peer<'_>) -> bool {
+fn peer_selects(peer: &NetworkPolicyPeer, own_namespace: &str, from: &Peer<'_>) -> bool {
     assert!(peer.ip_block.is_none(), "ipBlock is not supported here");
     let namespace = match &peer.namespace_selector {
         Some(selector) => matches(selector, &map(from.namespace_labels)),
@@ -93,7 +93,7 @@ fn allows_ingress(policy: &NetworkPolicy, from: &Peer<'_>, port: i32) -> bool {
     spec.ingress.iter().flatten().any(|rule| {
         let has_port = rule.ports.iter().flatten().any(|p| p.port == Some(IntOrString::Int(port)));
         has_port
-            && rule.from.as_ref().is_none_or(|peers| peers.iter().any(|p| is_peer(p, own_namespace, from)))
+            && rule.from.as_ref().is_none_or(|peers| peers.iter().any(|p| peer_selects(p, own_namespace, from)))
     })
 }
 
@@ -104,7 +104,7 @@ fn allows_egress(policy: &NetworkPolicy, to: &Peer<'_>, protocol: &str, port: i3
     spec.egress.iter().flatten().any(|rule| {
         let mut ports = rule.ports.as_ref().unwrap().iter();
         ports.any(|p| p.port == Some(IntOrString::Int(port)) && p.protocol.as_deref() == Some(protocol))
-            && rule.to.as_ref().unwrap().iter().any(|peer| is_peer(peer, "ns", to))
+            && rule.to.as_ref().unwrap().iter().any(|peer| peer_selects(peer, "ns", to))
     })
 }
 
@@ -249,10 +249,10 @@ fn egress_allows_members_dns_and_custom_rules() {
 fn operator_exposes_only_health_and_metrics() {
     let objects = crate::installed_objects();
     let policy: NetworkPolicy =
-        serde_json::from_value(of_kind(&objects, "NetworkPolicy")[0].clone()).unwrap();
+        serde_json::from_value(objects_of_kind(&objects, "NetworkPolicy")[0].clone()).unwrap();
     assert!(allows_ingress(&policy, &APPLICATION, 8080));
     assert!(!allows_ingress(&policy, &APPLICATION, 443) && !allows_ingress(&policy, &MEMBER, 6379));
-    let template = of_kind(&objects, "Deployment")[0]["spec"]["template"]["metadata"]["labels"].clone();
+    let template = objects_of_kind(&objects, "Deployment")[0]["spec"]["template"]["metadata"]["labels"].clone();
     let labels: BTreeMap<String, String> = serde_json::from_value(template).unwrap();
     assert!(matches(&policy.spec.unwrap().pod_selector.unwrap(), &labels));
 }

@@ -38,7 +38,7 @@ fn first_pod(desired: &Desired) -> (Pod, Task) {
     (build_transfer_pod(desired, &task, settings, image, PodIds::default()), task)
 }
 
-fn specs() -> [(&'static str, Desired); 3] {
+fn transfer_specs() -> [(&'static str, Desired); 3] {
     let bucket =
         json!({"bucket": "b", "endpoint": "https://s3.example", "secretName": "s3", "caSecretName": "ca"});
     let volume = json!({"persistentVolumeClaim": {"claimName": "backups"}});
@@ -53,7 +53,7 @@ fn specs() -> [(&'static str, Desired); 3] {
 
 #[test]
 fn transfer_pods_match_golden_files() {
-    for (name, desired) in specs() {
+    for (name, desired) in transfer_specs() {
         let text = serde_saphyr::to_string(&serde_json::to_value(first_pod(&desired).0).unwrap()).unwrap();
         golden::check(&format!("core/tests/golden/pod-{name}.yaml"), &text);
     }
@@ -61,7 +61,7 @@ fn transfer_pods_match_golden_files() {
 
 #[test]
 fn mounts_secrets_without_operator_password() {
-    for (name, desired) in specs() {
+    for (name, desired) in transfer_specs() {
         let (pod, task) = first_pod(&desired);
         let annotated_task: Task =
             serde_json::from_str(&pod.metadata.annotations.unwrap()[labels::TASK]).unwrap();
@@ -87,7 +87,7 @@ fn transfer_pods_are_clients_not_members() {
             .unwrap()
             .contains(labels::TRANSFER_OF)
     };
-    for (name, desired) in specs() {
+    for (name, desired) in transfer_specs() {
         let metadata = first_pod(&desired).0.metadata;
         let pod_labels = metadata.labels.unwrap();
         let selector = resources::build_client_service(&desired).spec.unwrap().selector.unwrap();
@@ -100,7 +100,7 @@ fn transfer_pods_are_clients_not_members() {
 
 #[test]
 fn transfer_settings_do_not_affect_revision() {
-    for (name, with_transfer) in specs() {
+    for (name, with_transfer) in transfer_specs() {
         assert_eq!(
             resources::pod_revision(&with_transfer),
             resources::pod_revision(&desired(json!({}))),
@@ -142,7 +142,7 @@ fn latest_accepts_foreign_backup_only_with_explicit_path() {
 /// storage as new after an operator upgrade.
 #[test]
 fn storage_json_is_stable() {
-    let [(_, desired), ..] = specs();
+    let [(_, desired), ..] = transfer_specs();
     let bucket =
         r#"{"name":"b","region":null,"endpoint":"https://s3.example","secret":"s3","caSecret":"ca"}"#;
     let expected = format!(r#"{{"place":{{"s3":{bucket}}},"path":"ns/c","keySecret":"keys"}}"#);

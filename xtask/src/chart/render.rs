@@ -25,7 +25,7 @@ const NAMESPACED_HEADER: &str = "\
 const UNINSTALL_HEADER: &str = "\
 # kubectl delete -f manifests/uninstall.yaml removes the operator, but keeps the CRD and all clusters.
 ";
-const PROTECTION_HEADER: &str = "\
+const DELETION_PROTECTION_HEADER: &str = "\
 # Blocks deletion of a ValkeyCluster with spec.deletionProtection. Requires Kubernetes 1.30 or later, covers
 # all operators, and is kept on uninstall. The Helm chart includes it. Without Helm, apply it once:
 # kubectl apply --server-side -f manifests/deletion-protection.yaml
@@ -51,7 +51,7 @@ const APPLY_ORDER: [&str; 15] = [
 ];
 /// Helm arguments that render only the deletion protection policy, which is a separate manifest because
 /// Kubernetes 1.29 rejects it.
-const PROTECTION_ARGS: [&str; 2] = [
+const DELETION_PROTECTION_ARGS: [&str; 2] = [
     "--api-versions=admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy",
     "--show-only=templates/deletion-protection.yaml",
 ];
@@ -66,12 +66,12 @@ pub fn plain_manifests() -> Result<Vec<File>> {
         install.iter().filter(|object| !survives_uninstall(object)).map(reference_to).collect();
     let namespaced =
         render_chart(PLACEHOLDER, &[&format!("--set=crds.install=false,namespaces={{{PLACEHOLDER}}}")])?;
-    let protection = render_chart(NAMESPACE, &PROTECTION_ARGS)?;
+    let protection = render_chart(NAMESPACE, &DELETION_PROTECTION_ARGS)?;
     Ok(vec![
         manifest("install", "", &install)?,
         manifest("uninstall", UNINSTALL_HEADER, &uninstall)?,
         manifest("namespaced", NAMESPACED_HEADER, &namespaced)?,
-        manifest("deletion-protection", PROTECTION_HEADER, &protection)?,
+        manifest("deletion-protection", DELETION_PROTECTION_HEADER, &protection)?,
     ])
 }
 

@@ -35,7 +35,7 @@ const RANDOM_RUNS_TEST: &str = "random_runs::all_runs_converge";
 const PLANNER_COST_TEST: &str = "planner_cost::planning_time";
 /// Simulation tests for the safeguards that protect nodes near their memory limit. Each disables a safeguard and
 /// expects some random run to fail. They take minutes without the optimised build.
-const PROTECTION_TESTS: &str = "full_nodes::";
+const MEMORY_SAFEGUARD_TESTS: &str = "full_nodes::";
 /// Name prefixes of the simulation searches: slow tests that simulate thousands of clusters.
 const SEARCH_TESTS: [&str; 8] = [
     "scripts::summaries_match",
@@ -143,7 +143,7 @@ pub(crate) fn run_tests(progress: &Progress) -> Result<Count> {
     command.env("PROMTOOL", servers::prometheus_dir(&cache, progress)?.join("promtool"));
     command.env("REDIS_7", write_redis_script(&cache, progress)?);
     command.envs(redis_8.iter().map(|program| ("REDIS_8", program)));
-    let mut count = run_test_programs("tests", command, progress)?;
+    let mut count = run_cargo_test("tests", command, progress)?;
     if redis_8.is_none() {
         count.add(Count::skipped("the tests with Redis 8: micromamba is not installed".to_owned()));
     }
@@ -153,10 +153,10 @@ pub(crate) fn run_tests(progress: &Progress) -> Result<Count> {
 /// Runs the tests that need neither Kubernetes nor a server, except for the slow ones.
 pub(crate) fn run_quick_tests(progress: &Progress) -> Result<Count> {
     let mut arguments = vec!["test", "--workspace", "--locked", "--no-fail-fast", "--tests", "--"];
-    for name in SEARCH_TESTS.into_iter().chain([PLANNER_COST_TEST, PROTECTION_TESTS]) {
+    for name in SEARCH_TESTS.into_iter().chain([PLANNER_COST_TEST, MEMORY_SAFEGUARD_TESTS]) {
         arguments.extend(["--skip", name]);
     }
-    run_test_programs("tests", cargo_command(&arguments), progress)
+    run_cargo_test("tests", cargo_command(&arguments), progress)
 }
 
 /// Runs the first few random runs of the simulation.
@@ -164,7 +164,7 @@ pub(crate) fn run_short_simulation(progress: &Progress) -> Result<Count> {
     let mut command =
         cargo_command(["test", "--workspace", "--locked", "--test", SIMULATION_BINARY, RANDOM_RUNS_TEST]);
     command.env("RUNS", QUICK_RUN_COUNT);
-    run_test_programs("simulated runs", command, progress)
+    run_cargo_test("simulated runs", command, progress)
 }
 
 /// Runs the simulation searches.
@@ -172,11 +172,11 @@ pub(crate) fn run_searches(background: &Background, progress: &Progress) -> Resu
     let arguments = ["test", "--workspace", "--locked", "--no-fail-fast", "--test", SIMULATION_BINARY, "--"];
     let mut command = cargo_command(arguments.iter().chain(&SEARCH_TESTS));
     command.env("RUNS", RANDOM_RUN_COUNT).env("PAIRS", FAULT_PAIR_COUNT);
-    run_test_programs("simulated runs and searches", background.command(command), progress)
+    run_cargo_test("simulated runs and searches", background.command(command), progress)
 }
 
 /// Runs a `cargo test` command and totals its results. Also prints any Markdown table rows in its output.
-fn run_test_programs(label: &str, mut command: Command, progress: &Progress) -> Result<Count> {
+fn run_cargo_test(label: &str, mut command: Command, progress: &Progress) -> Result<Count> {
     let step = progress.step(label);
     let output = run_for_output(&mut command, CARGO_TIMEOUT, Some(&step)).context("cargo test")?;
     let text = String::from_utf8_lossy(&output.stdout);

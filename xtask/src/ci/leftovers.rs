@@ -18,7 +18,7 @@ const KILLED_SANDBOX: &str = "killed-at-startup";
 /// cached.
 const MACHINE_START_TIMEOUT: Duration = Duration::from_mins(2);
 /// Number of machines in `KILLED_SANDBOX`: the control plane and one worker.
-const MACHINES: usize = 2;
+const MACHINE_COUNT: usize = 2;
 const IPTABLES_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs all checks, removing the named sandbox in the process.
@@ -39,6 +39,7 @@ pub(crate) fn check_up_and_down(name: &str, progress: &Progress) -> Count {
     count
 }
 
+/// Checks that `up` returns quickly if the sandbox is already running.
 fn check_second_up(name: &str, progress: &Progress) -> Result<()> {
     let began = Instant::now();
     Sandbox::up(name, UpOptions::default(), progress)?;
@@ -48,6 +49,7 @@ fn check_second_up(name: &str, progress: &Progress) -> Result<()> {
     Ok(())
 }
 
+/// Removes the sandbox, and checks that nothing of it remains.
 fn check_down(name: &str, progress: &Progress) -> Result<()> {
     Sandbox::down(name, progress)?;
     let leftovers = Sandbox::leftovers(name)?;
@@ -64,7 +66,7 @@ fn check_down_after_killed_up(progress: &Progress) -> Result<()> {
     let startup_result = wait_for("`up` to start its machines", MACHINE_START_TIMEOUT, || {
         let machines =
             Sandbox::leftovers(KILLED_SANDBOX)?.iter().filter(|trace| trace.starts_with("process")).count();
-        ensure!(machines >= MACHINES, "only {machines} machines are running");
+        ensure!(machines >= MACHINE_COUNT, "only {machines} machines are running");
         Ok(())
     });
     let has_finished = up.try_wait()?.is_some();

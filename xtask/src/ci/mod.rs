@@ -1,4 +1,5 @@
-//! Runs the CI suite, then prints a timing table and the test totals.
+//! Runs the CI suite, then prints a timing table and the test totals. A `Count` holds the numbers of passed, failed and
+//! skipped checks. A *sandbox* is a local Kubernetes cluster, and a *scenario* is an end-to-end test.
 
 mod checks;
 mod fuzz;

@@ -15,14 +15,14 @@ use super::rules::AlertSeverity::{Critical, Warning};
 
 /// The alerts, by Prometheus rule group.
 pub const GROUPS: [(&str, &[Alert]); 5] = [
-    ("valkey-clusters", CLUSTERS),
-    ("valkey-nodes", NODES),
-    ("valkey-certificates", CERTIFICATES),
-    ("valkey-backups", BACKUPS),
-    ("valkey-operator", OPERATOR),
+    ("valkey-clusters", CLUSTER_ALERTS),
+    ("valkey-nodes", NODE_ALERTS),
+    ("valkey-certificates", CERTIFICATE_ALERTS),
+    ("valkey-backups", BACKUP_ALERTS),
+    ("valkey-operator", OPERATOR_ALERTS),
 ];
 
-const CLUSTERS: &[Alert] = &[
+const CLUSTER_ALERTS: &[Alert] = &[
     Alert {
         name: "ValkeyShardDown",
         severity: Critical,
@@ -132,7 +132,7 @@ const CLUSTERS: &[Alert] = &[
 ];
 
 // Other redis_exporter instances use the same metric names, so filter on our `valkey_cluster` label.
-const NODES: &[Alert] = &[
+const NODE_ALERTS: &[Alert] = &[
     Alert {
         name: "ValkeyMemoryNearlyFull",
         severity: Warning,
@@ -166,7 +166,7 @@ const NODES: &[Alert] = &[
     },
 ];
 
-const CERTIFICATES: &[Alert] = &[
+const CERTIFICATE_ALERTS: &[Alert] = &[
     Alert {
         name: "ValkeyCertificateExpiresSoon",
         severity: Warning,
@@ -202,7 +202,7 @@ const CERTIFICATES: &[Alert] = &[
 // `ValkeyBackupMissing` waits an hour, because a backup counts as due while it is running or waiting for a slot
 // migration. By then, a failing backup has been attempted about ten times. The alert's value is the age of the last
 // successful backup, or 0 if there is none.
-const BACKUPS: &[Alert] = &[
+const BACKUP_ALERTS: &[Alert] = &[
     Alert {
         name: "ValkeyBackupMissing",
         severity: Warning,
@@ -227,7 +227,7 @@ const BACKUPS: &[Alert] = &[
     },
 ];
 
-const OPERATOR: &[Alert] = &[
+const OPERATOR_ALERTS: &[Alert] = &[
     Alert {
         name: "ValkeyOperatorNoLeader",
         severity: Critical,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 /// The runbook directory, relative to the repository root. Releases prefix it with the repository URL.
-const RUNBOOKS: &str = "docs/runbooks";
+const RUNBOOK_DIR: &str = "docs/runbooks";
 /// The labels that identify a cluster, substituted for `@` in expressions. Unlike `namespace`, they never clash with a
 /// scrape target's own labels, so Prometheus never overwrites them.
 const CLUSTER_LABELS: &str = "valkey_namespace, valkey_cluster";
@@ -49,7 +49,7 @@ impl Alert {
             "annotations": {
                 "summary": self.summary.replace('@', CLUSTER_NAME),
                 "description": self.description.replace('@', CLUSTER_NAME),
-                "runbook_url": format!("{RUNBOOKS}/{}.md", self.name),
+                "runbook_url": format!("{RUNBOOK_DIR}/{}.md", self.name),
             },
         });
         if self.minutes > 0

@@ -12,7 +12,7 @@ use valkey_cluster_core::installation::NAMESPACE;
 use valkey_cluster_core::resources::labels::{OPERATOR, operator_selector, own_labels};
 
 /// The scrape interval.
-const INTERVAL: &str = "30s";
+const SCRAPE_INTERVAL: &str = "30s";
 /// Path of the operator's own metrics.
 const OPERATOR_PATH: &str = "/metrics";
 /// Path of the node metrics for all clusters.
@@ -35,11 +35,11 @@ pub(crate) fn service_monitor() -> Value {
             "selector": { "matchLabels": operator_selector() },
             "endpoints": [
                 {
-                    "port": "metrics", "path": OPERATOR_PATH, "interval": INTERVAL, "honorLabels": true,
+                    "port": "metrics", "path": OPERATOR_PATH, "interval": SCRAPE_INTERVAL, "honorLabels": true,
                     "relabelings": [path],
                 },
                 {
-                    "port": "metrics", "path": NODES_PATH, "interval": INTERVAL, "honorLabels": true,
+                    "port": "metrics", "path": NODES_PATH, "interval": SCRAPE_INTERVAL, "honorLabels": true,
                     "relabelings": [path], "metricRelabelings": [instance],
                 },
             ],
@@ -61,7 +61,7 @@ fn scrape_job(name: &str, path: &str, relabel: &Value) -> Value {
     json!({
         "job_name": name,
         "metrics_path": path,
-        "scrape_interval": INTERVAL,
+        "scrape_interval": SCRAPE_INTERVAL,
         "honor_labels": true,
         "kubernetes_sd_configs": [{ "role": "pod", "namespaces": { "names": [NAMESPACE] } }],
         "relabel_configs": [

@@ -8,14 +8,14 @@ use e2e::harness::capture::Capture;
 use crate::files::{File, write_files};
 
 /// The image directory, relative to the repository root.
-const FOLDER: &str = "docs/pictures";
+const PICTURE_DIR: &str = "docs/pictures";
 /// Maximum image size in bytes, so that the manual's pages load quickly.
 const MAX_IMAGE_BYTES: usize = 60_000;
 
-/// Renders a capture and saves the image in [`FOLDER`].
+/// Renders a capture and saves the image in [`PICTURE_DIR`].
 pub(crate) fn save_picture(capture: &Capture) -> Result<()> {
     let Capture { name, typed, frames } = capture;
     let picture = terminal::draw_terminal(typed, frames);
     ensure!(picture.len() <= MAX_IMAGE_BYTES, "image {name} is too large: {} bytes", picture.len());
-    write_files(&crate::root().join(FOLDER), &[File::new(format!("{name}.svg"), picture)])
+    write_files(&crate::root().join(PICTURE_DIR), &[File::new(format!("{name}.svg"), picture)])
 }

@@ -18,7 +18,7 @@ const LINE_HEIGHT: usize = 18;
 /// Character width in pixels, which is 0.6 times the font size in most monospaced fonts.
 const CHAR_WIDTH: f64 = 8.4;
 /// SVG attributes for the default font and text colour.
-const TEXT: &str = "font-family=\"ui-monospace, Menlo, Consolas, monospace\" font-size=\"14\" \
+const TEXT_ATTRIBUTES: &str = "font-family=\"ui-monospace, Menlo, Consolas, monospace\" font-size=\"14\" \
                     fill=\"#e6edf3\"";
 const BACKGROUND: &str = "#161b22";
 /// CSS that preserves whitespace and styles bold, faint, red, green and yellow text. Each class is
@@ -51,7 +51,7 @@ pub(super) fn draw_terminal(command: &str, frames: &[Frame]) -> String {
     let _ = writeln!(content, "<g id=\"film\">\n{stacked_frames}</g>");
     let width = f64::from(COLUMNS) * CHAR_WIDTH + 2.0 * as_pixels(MARGIN);
     format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" {TEXT}>\n\
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" {TEXT_ATTRIBUTES}>\n\
          <rect width=\"100%\" height=\"100%\" fill=\"{BACKGROUND}\"/>\n\
          {content}</svg>\n"
     )
@@ -126,7 +126,7 @@ mod tests {
 </g>
 </svg>
 "##;
-        let expected = expected.replace("TEXT", TEXT).replace("STYLES", STYLES);
+        let expected = expected.replace("TEXT", TEXT_ATTRIBUTES).replace("STYLES", STYLES);
         assert_eq!(draw_terminal("a & b", &frames), expected);
     }
 

@@ -23,7 +23,7 @@ Each section lists the RBAC permissions the command requires. Some commands can 
 which `kubectl valkey rights` includes as comments in the Role it prints.";
 
 pub(super) fn flags_page() -> Page {
-    let program = finalize(Flags::command());
+    let program = finalize_command(Flags::command());
     let mut page = Page::new("flags.md", "Operator flags", "src/cli.rs");
     page.text(FLAGS_INTRO);
     page.heading(2, "Flags");
@@ -38,13 +38,13 @@ pub(super) fn flags_page() -> Page {
 }
 
 pub(super) fn plugin_page() -> Result<Page> {
-    let program = finalize(Arguments::command());
+    let program = finalize_command(Arguments::command());
     let mut page = Page::new("kubectl-valkey.md", "kubectl valkey", "cli/src/args.rs");
     page.text(PLUGIN_INTRO);
     let commands = runnable_commands(&program);
     page.table(
         ["Command", "Description"],
-        commands.iter().map(|(name, _, command)| [code(name), sentence(command.get_about())]),
+        commands.iter().map(|(name, _, command)| [code(name), help_sentence(command.get_about())]),
     );
     page.heading(2, "Global options");
     add_options(&mut page, arguments(&program));
@@ -60,7 +60,7 @@ pub(super) fn plugin_page() -> Result<Page> {
 }
 
 /// Finalizes a clap command for introspection, omitting `help` and `version`.
-fn finalize(program: Command) -> Command {
+fn finalize_command(program: Command) -> Command {
     let mut program =
         program.disable_help_subcommand(true).disable_help_flag(true).disable_version_flag(true);
     program.build();
@@ -99,7 +99,7 @@ fn add_flags(page: &mut Page, command: &Command) {
         page.text(&argument_description(flag));
         let values = flag.get_possible_values();
         let explained = values.iter().filter(|value| value.get_help().is_some());
-        page.list(explained.map(|value| format!("`{}`: {}", value.get_name(), sentence(value.get_help()))));
+        page.list(explained.map(|value| format!("`{}`: {}", value.get_name(), help_sentence(value.get_help()))));
     }
 }
 
@@ -125,15 +125,15 @@ fn default_value(argument: &Arg) -> Option<String> {
 }
 
 fn command_description(command: &Command) -> String {
-    sentence(command.get_long_about().or(command.get_about()))
+    help_sentence(command.get_long_about().or(command.get_about()))
 }
 
 fn argument_description(argument: &Arg) -> String {
-    sentence(argument.get_long_help().or(argument.get_help()))
+    help_sentence(argument.get_long_help().or(argument.get_help()))
 }
 
 /// Returns help text with a trailing period, which clap strips from short help.
-fn sentence(help: Option<&StyledStr>) -> String {
+fn help_sentence(help: Option<&StyledStr>) -> String {
     help.map(|help| format!("{}.", help.to_string().trim_end_matches('.'))).unwrap_or_default()
 }
 

@@ -8,8 +8,8 @@ use valkey_cluster_core::protocol::node_metrics::{Detail, NodeMetrics, field_nam
 use valkey_cluster_operator::telemetry::Metrics;
 
 /// Recorded replies to `INFO everything`.
-const PRIMARY: &str = include_str!("../../../core/src/protocol/testdata/9.1-everything-primary.txt");
-const REPLICA: &str = include_str!("../../../core/src/protocol/testdata/9.1-everything-replica.txt");
+const PRIMARY_INFO: &str = include_str!("../../../core/src/protocol/testdata/9.1-everything-primary.txt");
+const REPLICA_INFO: &str = include_str!("../../../core/src/protocol/testdata/9.1-everything-replica.txt");
 /// Extra `INFO` lines for I/O threads and the availability zone, which the recordings lack.
 const EXTRA_INFO_LINES: &str = "used_active_time_io_thread_1:0\navailability_zone:any\n";
 
@@ -50,8 +50,8 @@ pub(super) fn node_families(detail: Detail) -> BTreeMap<String, Family> {
     // versions.
     let all_fields: String = field_names().flat_map(|name| [name, ":0\n"]).collect();
     let mut metrics = NodeMetrics::new(detail);
-    metrics.add_node(None, PRIMARY, EXTRA_INFO_LINES);
-    metrics.add_node(None, REPLICA, &all_fields);
+    metrics.add_node(None, PRIMARY_INFO, EXTRA_INFO_LINES);
+    metrics.add_node(None, REPLICA_INFO, &all_fields);
     parse_families(&metrics.text())
 }
 

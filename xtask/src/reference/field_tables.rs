@@ -22,7 +22,7 @@ pub(super) enum Columns {
 pub(super) struct FieldTables<'a> {
     columns: Columns,
     /// The objects that already have a section.
-    described: Vec<&'a Field>,
+    objects_with_section: Vec<&'a Field>,
 }
 
 /// A table that is being built.
@@ -36,7 +36,7 @@ struct Table<'a> {
 
 impl<'a> FieldTables<'a> {
     pub(super) fn new(columns: Columns) -> Self {
-        Self { columns, described: Vec::new() }
+        Self { columns, objects_with_section: Vec::new() }
     }
 
     /// Adds a table of `fields`, named relative to `owner`, followed by the sections it links to.
@@ -56,13 +56,13 @@ impl<'a> FieldTables<'a> {
     /// Adds a field's row, and rows for its nested fields unless a separate section lists them.
     fn add_rows(&mut self, page: &mut Page, table: &mut Table<'a>, field: &'a Field) {
         page.link_here(&field.path);
-        let same_object = self.described.iter().find(|known| known.has_same_fields(field));
+        let same_object = self.objects_with_section.iter().find(|known| known.has_same_fields(field));
         if let Some(known) = same_object.filter(|_| field.details().is_none()) {
             table.rows.push(self.row(field, table.owner, Some(known)));
         } else if needs_section(field) {
             table.rows.push(self.row(field, table.owner, Some(field)));
             table.subsections.push(field);
-            self.described.extend(field.has_fields().then_some(field));
+            self.objects_with_section.extend(field.has_fields().then_some(field));
         } else {
             table.rows.push(self.row(field, table.owner, None));
             for child in field.documented_children() {

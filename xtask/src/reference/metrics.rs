@@ -13,7 +13,7 @@ const INTRODUCTION: &str = "\
 Every operator Pod serves metrics on port 8080, without authentication. They contain no keys, passwords or client
 addresses. [Monitoring](../production/monitoring.md) shows how to scrape them.";
 
-const PATHS: [&str; 5] = [
+const PATH_DESCRIPTIONS: [&str; 5] = [
     "`/metrics` serves the [operator metrics](#operator-metrics) and [cluster metrics](#cluster-metrics).",
     "`/metrics/nodes` serves the [node metrics](#node-metrics) of all clusters. Only the leader returns data, so you can
      scrape every operator Pod without getting duplicates.",
@@ -50,7 +50,7 @@ shown in parentheses unless it is part of the metric name.";
 pub(super) fn metrics_page() -> Result<Page> {
     let mut page = Page::new("metrics.md", "Metrics", "the help texts of the metrics");
     page.text(INTRODUCTION);
-    page.list(PATHS.map(str::to_owned));
+    page.list(PATH_DESCRIPTIONS.map(str::to_owned));
     add_operator_metrics(&mut page)?;
     add_step_labels(&mut page);
     add_node_metrics(&mut page);

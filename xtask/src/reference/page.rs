@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 /// Maximum line length in characters, matching the handwritten pages.
-const WIDTH: usize = 120;
+const MAX_LINE_WIDTH: usize = 120;
 
 /// A reference page.
 pub(super) struct Page {
@@ -178,7 +178,7 @@ fn wrap(text: &str, marker: &str) -> String {
     let mut wrapped: Vec<String> = Vec::new();
     for phrase in unbreakable_phrases(text) {
         match wrapped.last_mut() {
-            Some(line) if line.len() + phrase.len() < WIDTH => line.extend([" ", &phrase]),
+            Some(line) if line.len() + phrase.len() < MAX_LINE_WIDTH => line.extend([" ", &phrase]),
             Some(_) => wrapped.push(" ".repeat(marker.len()) + &phrase),
             None => wrapped.push(marker.to_owned() + &phrase),
         }
@@ -230,7 +230,7 @@ mod tests {
 
     #[test]
     fn never_wraps_in_code_or_before_numbers() {
-        let long = "x".repeat(WIDTH - 5);
+        let long = "x".repeat(MAX_LINE_WIDTH - 5);
         assert_eq!(wrap(&format!("{long} is 1. Next"), "* "), format!("* {long}\n  is 1. Next"));
         assert_eq!(wrap(&format!("{long} `a b c`"), ""), format!("{long}\n`a b c`"));
     }

@@ -9,7 +9,7 @@ use super::field_tables::{Columns, FieldTables};
 use super::page::{Page, code, join_names};
 use super::schema::{Field, crd_version};
 
-const SOURCE: &str = "the descriptions in core/src/api/";
+const PAGE_SOURCE: &str = "the descriptions in core/src/api/";
 
 const SPEC_INTRO: &str = "\
 This page lists every field you can set, as does `kubectl explain vkc.spec`. Linked fields have nested fields or more
@@ -26,13 +26,13 @@ The status shows what the operator last observed, and `kubectl valkey status` su
 omitted. Linked fields have nested fields or more details. See also [Reasons](reasons.md) and
 [Conditions and events](conditions-and-events.md).";
 
-const ALTERNATIVES: &str = "\
+const REJECTED_FIELDS_ADVICE: &str = "\
 The error message explains what to use instead. Placement belongs in `spec.scheduling`, TLS and external access in
 `spec.networking`, and passwords in `spec.users`. `workloadType: StatefulSet` is accepted but ignored.";
 
 pub(super) fn spec_page(root: &Field) -> Result<Page> {
     let spec = root.child("spec")?;
-    let mut page = Page::new("spec.md", "ValkeyCluster spec", SOURCE);
+    let mut page = Page::new("spec.md", "ValkeyCluster spec", PAGE_SOURCE);
     page.text(SPEC_INTRO);
     page.text(&format!("`metadata.name` is limited to {MAX_NAME} lower-case letters, digits and hyphens."));
     page.heading(2, "Top-level fields");
@@ -45,7 +45,7 @@ pub(super) fn spec_page(root: &Field) -> Result<Page> {
 
 pub(super) fn status_page(root: &Field) -> Result<Page> {
     let status = root.child("status")?;
-    let mut page = Page::new("status.md", "ValkeyCluster status", SOURCE);
+    let mut page = Page::new("status.md", "ValkeyCluster status", PAGE_SOURCE);
     page.text(STATUS_INTRO);
     add_columns(&mut page)?;
     page.heading(2, "Top-level fields");
@@ -81,7 +81,7 @@ fn add_compatibility_fields(page: &mut Page, spec: &Field) {
         "These fields, mostly from other operators, are rejected rather than silently dropped: {}.",
         join_names(rejected.map(|field| field.path_within(spec)), "and")
     ));
-    page.text(ALTERNATIVES);
+    page.text(REJECTED_FIELDS_ADVICE);
 }
 
 /// Adds a table of the columns that `kubectl get` prints.

@@ -43,7 +43,7 @@ const LISTED_FIRST: [&str; 10] = [
 const ALIASES: [&str; 2] = ["spec.acl", "spec.replicasPerShard"];
 
 /// The prefix of the description of a field that exists only to be rejected.
-const ALWAYS_REJECTED: &str = "Always rejected: ";
+const REJECTED_PREFIX: &str = "Always rejected: ";
 
 /// Maximum length of a Kubernetes object name. The page omits this limit, since every field that names an object has
 /// it.
@@ -131,7 +131,7 @@ impl Field {
     /// Whether the field exists only to be rejected.
     pub(super) fn is_rejected(&self) -> bool {
         unsupported_fields::FIELDS.iter().any(|field| field.path() == self.path)
-            || self.description().starts_with(ALWAYS_REJECTED)
+            || self.description().starts_with(REJECTED_PREFIX)
     }
 
     pub(super) fn has_fields(&self) -> bool {
@@ -175,8 +175,8 @@ impl Field {
         let max_keys = schema.max_properties.filter(|_| schema.properties.is_none());
         let max_chars =
             schema.max_length.filter(|length| *length != OBJECT_NAME_LENGTH && schema.format.is_none());
-        range(schema.minimum, schema.maximum)
-            .or(range(schema.min_items, schema.max_items.or(max_keys).or(max_chars)))
+        format_range(schema.minimum, schema.maximum)
+            .or(format_range(schema.min_items, schema.max_items.or(max_keys).or(max_chars)))
     }
 
     /// Returns the default that the API server stores, or "required". An object's defaults are
@@ -212,7 +212,7 @@ fn simple_type(schema: &JSONSchemaProps) -> &str {
     }
 }
 
-fn range<T: std::fmt::Display>(min: Option<T>, max: Option<T>) -> Option<String> {
+fn format_range<T: std::fmt::Display>(min: Option<T>, max: Option<T>) -> Option<String> {
     match (min, max) {
         (Some(min), Some(max)) => Some(format!("{min} to {max}")),
         (Some(min), None) => Some(format!("≥{min}")),

@@ -7,6 +7,7 @@ use valkey_cluster_core::api::transfer_status::BackupStatus;
 use crate::connection::Connection;
 use crate::failure::Failure;
 
+/// Reads the cluster, and fails if it has no `spec.backup`.
 pub(super) async fn cluster_with_backups(connection: &Connection, name: &str) -> Result<ValkeyCluster> {
     let cluster = connection.cluster(name).await?;
     if cluster.spec.backup.is_none() {

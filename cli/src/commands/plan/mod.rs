@@ -29,7 +29,7 @@ use crate::render;
 use crate::terminal::{Screen, print_line, print_note};
 
 /// Annotation in which `kubectl apply` stores the last applied manifest.
-const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+const LAST_APPLIED_ANNOTATION: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// The file extensions that kubectl reads from a directory.
 const MANIFEST_EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
@@ -118,7 +118,7 @@ fn manifest_metadata(name: &str, manifest: Option<&Value>) -> ObjectMeta {
 /// Returns the spec patch that `kubectl apply` would send for a manifest.
 fn manifest_patch(cluster: Option<&ValkeyCluster>, manifest: &Value) -> Value {
     let last_applied = cluster
-        .and_then(|cluster| serde_json::from_str::<Value>(cluster.annotations().get(LAST_APPLIED)?).ok());
+        .and_then(|cluster| serde_json::from_str::<Value>(cluster.annotations().get(LAST_APPLIED_ANNOTATION)?).ok());
     let spec = manifest.get("spec").cloned().unwrap_or_else(|| json!({}));
     change::kubectl_apply_patch(&spec, last_applied.as_ref().and_then(|value| value.get("spec")))
 }

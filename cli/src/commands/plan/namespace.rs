@@ -57,15 +57,15 @@ pub(super) async fn try_namespace(
     };
     let before = before.as_ref();
     if forecast.resized > 0 {
-        try_resize(connection, forecast).await;
+        check_resize_support(connection, forecast).await;
     }
-    try_members(cache, before, &after, forecast).await;
-    try_certificate(cache, before, &after.desired, forecast).await;
-    try_network(connection, before, &after, forecast).await;
+    check_member_pods(cache, before, &after, forecast).await;
+    check_new_certificate(cache, before, &after.desired, forecast).await;
+    check_network_changes(connection, before, &after, forecast).await;
     add_findings(forecast, find_foreign_selectors(cache, &after.desired, &after.needs).await);
-    try_quotas(connection, before, &after, forecast).await;
-    try_backups(cache, before, &after, forecast).await;
-    try_generated_secrets(cache, &after.desired, forecast).await;
+    check_quota_headroom(connection, before, &after, forecast).await;
+    check_backup_prerequisites(cache, before, &after, forecast).await;
+    check_generated_secrets(cache, &after.desired, forecast).await;
     if old.is_none() {
         add_results(forecast, needs::try_restore(cache, &after.needs).await, None);
     }
@@ -96,7 +96,7 @@ fn add_findings(forecast: &mut Forecast, findings: Vec<Finding>) {
 }
 
 /// Checks that the names of the generated Secrets are not taken.
-async fn try_generated_secrets(cache: &NamespaceCache, desired: &Desired, forecast: &mut Forecast) {
+async fn check_generated_secrets(cache: &NamespaceCache, desired: &Desired, forecast: &mut Forecast) {
     for (user, spec) in &desired.users {
         let Some(name) = spec.generated_secret() else { continue };
         let binding = Binding { desired, user, ca: None };
@@ -109,7 +109,7 @@ async fn try_generated_secrets(cache: &NamespaceCache, desired: &Desired, foreca
 }
 
 /// Checks that Kubernetes can resize Pods.
-async fn try_resize(connection: &Connection, forecast: &mut Forecast) {
+async fn check_resize_support(connection: &Connection, forecast: &mut Forecast) {
     match connection.client.list_core_api_resources("v1").await {
         Ok(served) if served.resources.iter().any(|resource| resource.name == "pods/resize") => {
             forecast.unchecked.push(
@@ -123,7 +123,7 @@ async fn try_resize(connection: &Connection, forecast: &mut Forecast) {
 
 /// Checks that the objects referenced by member Pods exist, and that new Pods would be admitted and
 /// scheduled.
-async fn try_members(
+async fn check_member_pods(
     cache: &NamespaceCache,
     before: Option<&SpecWithNeeds>,
     after: &SpecWithNeeds,
@@ -160,7 +160,7 @@ async fn try_members(
 
 /// Checks the certificate if it is new or must cover different names. An unreadable Secret is already
 /// reported by the reference check.
-async fn try_certificate(
+async fn check_new_certificate(
     cache: &NamespaceCache,
     before: Option<&SpecWithNeeds>,
     after: &Desired,
@@ -180,7 +180,7 @@ async fn try_certificate(
 }
 
 /// If the Services or network policies change, checks that they would be admitted and that clients could connect.
-async fn try_network(
+async fn check_network_changes(
     connection: &Connection,
     before: Option<&SpecWithNeeds>,
     after: &SpecWithNeeds,
@@ -212,7 +212,7 @@ async fn try_network(
     }
 }
 
-async fn try_quotas(
+async fn check_quota_headroom(
     connection: &Connection,
     before: Option<&SpecWithNeeds>,
     after: &SpecWithNeeds,
@@ -231,7 +231,7 @@ async fn try_quotas(
 }
 
 /// Checks the prerequisites for backups. Problems only reject the change if it modifies the backup settings.
-async fn try_backups(
+async fn check_backup_prerequisites(
     cache: &NamespaceCache,
     before: Option<&SpecWithNeeds>,
     after: &SpecWithNeeds,

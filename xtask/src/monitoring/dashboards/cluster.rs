@@ -4,7 +4,7 @@
 
 use super::grafana::{Dashboard, POD_COLOURS, Panel, Row, View};
 
-const BY_POD: &str = "{{valkey_pod}}";
+const POD_LEGEND: &str = "{{valkey_pod}}";
 
 pub(super) const DASHBOARD: Dashboard = Dashboard {
     uid: "valkey-cluster",
@@ -52,7 +52,7 @@ const STATE: &[Panel] = &[
         view: View::States([("down", "red"), ("up", "green")]),
         columns: 12,
         unit: "short",
-        queries: &[("max by (valkey_pod) (redis_up{@})", BY_POD)],
+        queries: &[("max by (valkey_pod) (redis_up{@})", POD_LEGEND)],
     },
     Panel {
         title: "Roles",
@@ -77,7 +77,7 @@ const LOAD: &[Panel] = &[
         unit: "ops",
         queries: &[(
             "sum by (valkey_pod) (rate(redis_commands_processed_total{@}[$__rate_interval]))",
-            BY_POD,
+            POD_LEGEND,
         )],
     },
     Panel {
@@ -99,7 +99,7 @@ const LOAD: &[Panel] = &[
         view: View::Lines,
         columns: 8,
         unit: "short",
-        queries: &[("max by (valkey_pod) (redis_connected_clients{@})", BY_POD)],
+        queries: &[("max by (valkey_pod) (redis_connected_clients{@})", POD_LEGEND)],
     },
     Panel {
         title: "Memory",
@@ -107,7 +107,7 @@ const LOAD: &[Panel] = &[
         view: View::Lines,
         columns: 8,
         unit: "bytes",
-        queries: &[("max by (valkey_pod) (redis_memory_used_bytes{@})", BY_POD)],
+        queries: &[("max by (valkey_pod) (redis_memory_used_bytes{@})", POD_LEGEND)],
     },
     Panel {
         title: "Memory utilisation",
@@ -119,7 +119,7 @@ const LOAD: &[Panel] = &[
         queries: &[(
             "max by (valkey_pod) (redis_memory_used_bytes{@} / (redis_memory_max_bytes > 0 or \
              redis_total_system_memory_bytes))",
-            BY_POD,
+            POD_LEGEND,
         )],
     },
     Panel {
@@ -131,7 +131,7 @@ const LOAD: &[Panel] = &[
         queries: &[(
             "sum by (valkey_pod) (rate(redis_cpu_user_main_thread_seconds_total{@}[$__rate_interval]) + \
              rate(redis_cpu_sys_main_thread_seconds_total{@}[$__rate_interval]))",
-            BY_POD,
+            POD_LEGEND,
         )],
     },
     Panel {
@@ -140,7 +140,7 @@ const LOAD: &[Panel] = &[
         view: View::Lines,
         columns: 12,
         unit: "Bps",
-        queries: &[("sum by (valkey_pod) (rate(redis_net_input_bytes_total{@}[$__rate_interval]))", BY_POD)],
+        queries: &[("sum by (valkey_pod) (rate(redis_net_input_bytes_total{@}[$__rate_interval]))", POD_LEGEND)],
     },
     Panel {
         title: "Network output",
@@ -148,7 +148,7 @@ const LOAD: &[Panel] = &[
         view: View::Lines,
         columns: 12,
         unit: "Bps",
-        queries: &[("sum by (valkey_pod) (rate(redis_net_output_bytes_total{@}[$__rate_interval]))", BY_POD)],
+        queries: &[("sum by (valkey_pod) (rate(redis_net_output_bytes_total{@}[$__rate_interval]))", POD_LEGEND)],
     },
 ];
 
@@ -223,7 +223,7 @@ const REPLICATION: &[Panel] = &[
         queries: &[(
             "clamp_min(max by (shard) (redis_master_repl_offset{@, role=\"master\"}) - on (shard) \
              group_right () max by (shard, valkey_pod) (redis_slave_repl_offset{@, role=\"slave\"}), 0)",
-            BY_POD,
+            POD_LEGEND,
         )],
     },
     Panel {
@@ -232,7 +232,7 @@ const REPLICATION: &[Panel] = &[
         view: View::States([("down", "red"), ("up", "green")]),
         columns: 12,
         unit: "short",
-        queries: &[("max by (valkey_pod) (redis_master_link_up{@, role=\"slave\"})", BY_POD)],
+        queries: &[("max by (valkey_pod) (redis_master_link_up{@, role=\"slave\"})", POD_LEGEND)],
     },
 ];
 

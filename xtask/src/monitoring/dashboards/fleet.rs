@@ -7,7 +7,7 @@
 
 use super::grafana::{Dashboard, POD_COLOURS, Panel, Row, View};
 
-const BY_CLUSTER: &str = "{{valkey_namespace}}/{{valkey_cluster}}";
+const CLUSTER_LEGEND: &str = "{{valkey_namespace}}/{{valkey_cluster}}";
 
 pub(super) const DASHBOARD: Dashboard = Dashboard {
     uid: "valkey-fleet",
@@ -70,7 +70,7 @@ const CLUSTERS: &[Panel] = &[
         unit: "short",
         queries: &[(
             "max by (valkey_namespace, valkey_cluster) (valkey_operator_shards{@, state=\"lost\"})",
-            BY_CLUSTER,
+            CLUSTER_LEGEND,
         )],
     },
     Panel {
@@ -81,7 +81,7 @@ const CLUSTERS: &[Panel] = &[
         unit: "short",
         queries: &[(
             "max by (valkey_namespace, valkey_cluster) (valkey_operator_shards{@, state=\"short\"})",
-            BY_CLUSTER,
+            CLUSTER_LEGEND,
         )],
     },
     Panel {
@@ -92,7 +92,7 @@ const CLUSTERS: &[Panel] = &[
         unit: "short",
         queries: &[(
             "sum by (valkey_namespace, valkey_cluster) (valkey_operator_members{@, state!=\"ready\"})",
-            BY_CLUSTER,
+            CLUSTER_LEGEND,
         )],
     },
 ];
@@ -107,7 +107,7 @@ const LOAD: &[Panel] = &[
         queries: &[(
             "sum by (valkey_namespace, valkey_cluster) \
              (rate(redis_commands_processed_total{@}[$__rate_interval]))",
-            BY_CLUSTER,
+            CLUSTER_LEGEND,
         )],
     },
     Panel {
@@ -118,7 +118,7 @@ const LOAD: &[Panel] = &[
         unit: "bytes",
         queries: &[(
             "sum by (valkey_namespace, valkey_cluster) (redis_memory_used_bytes{@, role=\"master\"})",
-            BY_CLUSTER,
+            CLUSTER_LEGEND,
         )],
     },
     Panel {
@@ -131,7 +131,7 @@ const LOAD: &[Panel] = &[
         queries: &[(
             "max by (valkey_namespace, valkey_cluster) (redis_memory_used_bytes{@, role=\"master\"} / \
              (redis_memory_max_bytes > 0 or redis_total_system_memory_bytes))",
-            BY_CLUSTER,
+            CLUSTER_LEGEND,
         )],
     },
 ];
@@ -146,7 +146,7 @@ const CHANGES: &[Panel] = &[
         queries: &[(
             "1 - max by (valkey_namespace, valkey_cluster) (valkey_operator_condition{@, \
              condition=\"Ready\"})",
-            BY_CLUSTER,
+            CLUSTER_LEGEND,
         )],
     },
     Panel {
@@ -172,7 +172,7 @@ const CHANGES: &[Panel] = &[
         queries: &[(
             "sum by (valkey_namespace, valkey_cluster) (clamp_min(valkey_operator_forced_failovers_total{@} \
              - valkey_operator_forced_failovers_total{@} offset $__rate_interval, 0))",
-            BY_CLUSTER,
+            CLUSTER_LEGEND,
         )],
     },
 ];

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 /// Grafana 10.1's dashboard schema version. Later versions migrate it on load.
 const SCHEMA_VERSION: u32 = 38;
 /// Number of columns in Grafana's grid.
-const COLUMNS: u32 = 24;
+const GRID_COLUMNS: u32 = 24;
 /// The label matchers for the dashboard variables, substituted for `@` in queries. The last matcher
 /// excludes other exporters' series while the variables are empty.
 const LABEL_MATCHERS: &str =
@@ -139,7 +139,7 @@ impl Dashboard {
     fn placed_panels(&self) -> Vec<Value> {
         let (mut placed, mut top) = (Vec::new(), 0);
         for row in self.rows {
-            let grid_pos = json!({ "x": 0, "y": top, "w": COLUMNS, "h": 1 });
+            let grid_pos = json!({ "x": 0, "y": top, "w": GRID_COLUMNS, "h": 1 });
             placed.push(json!({
                 "type": "row", "id": placed.len() + 1, "title": row.title, "gridPos": grid_pos,
                 "collapsed": false, "panels": [],
@@ -147,7 +147,7 @@ impl Dashboard {
             top += 1;
             let (mut left, mut height) = (0, 0);
             for panel in row.panels {
-                if left + panel.columns > COLUMNS {
+                if left + panel.columns > GRID_COLUMNS {
                     (top, left, height) = (top + height, 0, 0);
                 }
                 placed.push(panel.to_json(placed.len() + 1, (left, top)));
