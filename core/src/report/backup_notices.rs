@@ -21,7 +21,7 @@ pub(super) fn backup_notices(
 ) -> Vec<Problem> {
     let held = |is_foreign: bool| {
         let chosen = status.held.iter().filter(|held| (held.reason == OTHER_CLUSTER) == is_foreign);
-        joined(chosen.take(MAX_LISTED).map(|held| held.message.clone()))
+        join_sentences(chosen.take(MAX_LISTED).map(|held| held.message.clone()))
     };
     let blocks_restoring_latest =
         status.held.iter().any(|held| held.reason != LineageCause::Rewound.to_string());
@@ -40,7 +40,7 @@ pub(super) fn backup_notices(
     let all = [
         (StatusReason::BackupHeld, held_notice),
         (StatusReason::BackupFolderShared, shared_path_notice),
-        (StatusReason::BackupWarning, joined(warnings.chain(status.warnings.iter().cloned()))),
+        (StatusReason::BackupWarning, join_sentences(warnings.chain(status.warnings.iter().cloned()))),
     ];
     all.into_iter().filter_map(|(reason, message)| Some(Problem::new(reason, message?))).collect()
 }
@@ -59,6 +59,6 @@ fn unknown_version_warning(v: &ClusterView<'_>) -> Option<String> {
     unknown_release_warning(*all.last()?)
 }
 
-fn joined(sentences: impl Iterator<Item = String>) -> Option<String> {
+fn join_sentences(sentences: impl Iterator<Item = String>) -> Option<String> {
     sentences.reduce(|all, next| format!("{all}; {next}"))
 }

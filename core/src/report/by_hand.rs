@@ -16,14 +16,14 @@ pub(super) fn undone_changes(
 ) -> Vec<Problem> {
     let steps =
         || step_results.iter().filter(|result| result.outcome == Outcome::Done).map(|d| &d.proposal.step);
-    let mut warnings = removed_passwords(v.snapshot, steps());
-    warnings.extend(steps().filter_map(restored_slots));
-    warnings.extend(previous.and_then(|previous| moved_slots(v, status, previous)));
+    let mut warnings = removed_password_warnings(v.snapshot, steps());
+    warnings.extend(steps().filter_map(restored_slots_warning));
+    warnings.extend(previous.and_then(|previous| moved_slots_warning(v, status, previous)));
     warnings
 }
 
 /// Returns a warning for each user whose manually added password was removed.
-fn removed_passwords<'s>(s: &Snapshot, steps: impl Iterator<Item = &'s Step>) -> Vec<Problem> {
+fn removed_password_warnings<'s>(s: &Snapshot, steps: impl Iterator<Item = &'s Step>) -> Vec<Problem> {
     let mut pods: BTreeMap<(&str, bool), Vec<String>> = BTreeMap::new();
     for step in steps {
         if let Step::Node(NodeStep::SetUser { on, user, rules }) = step
@@ -61,7 +61,7 @@ fn removes_manual_password(s: &Snapshot, on: &Target, user: &str, rules: &[Strin
 }
 
 /// Returns a warning if the step reassigned slots to a node that had dropped them.
-fn restored_slots(step: &Step) -> Option<Problem> {
+fn restored_slots_warning(step: &Step) -> Option<Problem> {
     let Step::Node(NodeStep::RestoreSlots { on, slots }) = step else { return None };
     let message = format!(
         "{} dropped slots {slots} without a new owner (as happens after CLUSTER DELSLOTS or CLUSTER RESET); \
@@ -73,7 +73,7 @@ fn restored_slots(step: &Step) -> Option<Problem> {
 
 /// Warns if slots must be moved back after being moved manually: they changed shards while the cluster
 /// was Ready and its spec was unchanged.
-fn moved_slots(
+fn moved_slots_warning(
     v: &ClusterView<'_>,
     status: &ValkeyClusterStatus,
     previous: &ValkeyClusterStatus,

@@ -82,7 +82,7 @@ pub(super) fn all_conditions(
         all.retain(|draft| !is_about_spec(&draft.type_));
         all.extend(stalled_conditions(error));
     }
-    all.into_iter().map(|condition| with_times(condition, s.desired.generation, s.now, previous)).collect()
+    all.into_iter().map(|condition| finish_condition(condition, s.desired.generation, s.now, previous)).collect()
 }
 
 /// Returns the conditions for an invalid spec. Unrelated conditions are carried over.
@@ -94,7 +94,7 @@ pub(super) fn invalid_spec_conditions(
 ) -> Vec<Condition> {
     let unrelated = previous.iter().flat_map(|p| &p.conditions).filter(|c| !is_about_spec(&c.type_));
     let mut all: Vec<Condition> = unrelated.cloned().collect();
-    all.extend(stalled_conditions(error).map(|draft| with_times(draft, generation, now, previous)));
+    all.extend(stalled_conditions(error).map(|draft| finish_condition(draft, generation, now, previous)));
     all
 }
 
@@ -369,7 +369,7 @@ fn upgrade_condition(health: &Health<'_, '_>) -> Option<ConditionDraft> {
 
 /// Adds the observed generation and `lastTransitionTime`, which only changes when the condition's
 /// status does.
-fn with_times(
+fn finish_condition(
     draft: ConditionDraft,
     generation: i64,
     now: Moment,

@@ -39,7 +39,7 @@ pub(super) fn waiting_steps(plan: &Plan) -> Vec<DelayedStep> {
 /// Also returns the fixes that these entries suggest.
 pub(super) fn refused_steps(health: &Health<'_, '_>) -> (Vec<DelayedStep>, Vec<Remedy>) {
     let scheduling = &health.view.snapshot.desired.template.scheduling;
-    let failed = just_failed(health.step_results).map(backing_off);
+    let failed = just_failed(health.step_results).map(backoff_entry);
     // The flag means "only a temporary delay", so entries that need user action (`false`) sort first.
     let all = health.plan.blocked.iter().cloned().chain(failed).map(|b| {
         if let Some(problem) = persistent_problem(scheduling, &b) {
@@ -60,7 +60,7 @@ pub(super) fn refused_steps(health: &Health<'_, '_>) -> (Vec<DelayedStep>, Vec<R
     (entries, remedies.concat())
 }
 
-fn backing_off(failure: StepFailure) -> Blocked {
+fn backoff_entry(failure: StepFailure) -> Blocked {
     Blocked { failure: Some(failure), ..Blocked::new(BlockReason::BackingOff, None, String::new()) }
 }
 

@@ -159,7 +159,7 @@ fn has_changed(current: &Condition, previous_conditions: &[Condition]) -> bool {
 
 /// Whether the condition is identical in both statuses. This prevents repeated events when `status.reported`
 /// (the record of past warnings) is missing, as it is after an operator upgrade or with an outdated CRD.
-fn is_identical(type_: &str, status: &ValkeyClusterStatus, previous: &ValkeyClusterStatus) -> bool {
+fn is_condition_unchanged(type_: &str, status: &ValkeyClusterStatus, previous: &ValkeyClusterStatus) -> bool {
     find_condition(&status.conditions, type_) == find_condition(&previous.conditions, type_)
 }
 
@@ -172,7 +172,7 @@ fn have_lost_primaries_changed(
     let Some(previous) = previous else { return false };
     degraded.reason == StatusReason::PrimaryLost.as_str()
         && status.reported.lost_primaries != previous.reported.lost_primaries
-        && !is_identical(condition_type::DEGRADED, status, previous)
+        && !is_condition_unchanged(condition_type::DEGRADED, status, previous)
 }
 
 /// Returns a warning for each new notice (an informational condition). `KnownFault` warns again whenever it
@@ -194,7 +194,7 @@ fn notice_events(status: &ValkeyClusterStatus, previous: Option<&ValkeyClusterSt
 
 fn has_new_fault(status: &ValkeyClusterStatus, previous: &ValkeyClusterStatus) -> bool {
     status.reported.known_faults.iter().any(|id| !previous.reported.known_faults.contains(id))
-        && !is_identical(StatusReason::KnownFault.as_str(), status, previous)
+        && !is_condition_unchanged(StatusReason::KnownFault.as_str(), status, previous)
 }
 
 /// Returns the message about users that cannot be applied, if it has changed. It is reported even if
@@ -216,7 +216,7 @@ fn password_events(
     status: &ValkeyClusterStatus,
     previous: Option<&ValkeyClusterStatus>,
 ) -> Vec<Note> {
-    if previous.is_some_and(|previous| is_identical(condition_type::USERS_READY, status, previous)) {
+    if previous.is_some_and(|previous| is_condition_unchanged(condition_type::USERS_READY, status, previous)) {
         return Vec::new();
     }
     let reported = previous.map(|p| p.reported.user_warnings.as_slice()).unwrap_or_default();

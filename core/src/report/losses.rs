@@ -34,7 +34,7 @@ pub(super) fn new_losses(
     step_results: &[StepResult],
     last: Option<&DataLoss>,
 ) -> Vec<Loss> {
-    let detected = v.snapshot.history.losses.found.iter().filter(|lost| !is_reported(lost, last));
+    let detected = v.snapshot.history.losses.found.iter().filter(|lost| !is_already_reported(lost, last));
     let succeeded = step_results.iter().filter(|result| result.outcome == Outcome::Done);
     let recorded =
         v.snapshot.recorded.in_sync.iter().filter_map(|(shard, set)| recorded_loss(v, *shard, set, last));
@@ -46,7 +46,7 @@ pub(super) fn new_losses(
 }
 
 /// Whether `status.lastLoss` already shows these lost writes or a later loss.
-fn is_reported(writes: &LostWrites, last: Option<&DataLoss>) -> bool {
+fn is_already_reported(writes: &LostWrites, last: Option<&DataLoss>) -> bool {
     let Some(last) = last else { return false };
     let recorded_later_by_s = last.time.0.as_second() - api_time(writes.at).0.as_second();
     let is_same = last.reason == StatusReason::WritesLost.as_str()
@@ -180,19 +180,19 @@ mod tests {
     #[test]
     fn reports_each_loss_once() {
         let first = lost(100_100, "0-9");
-        assert!(!is_reported(&first, None));
+        assert!(!is_already_reported(&first, None));
         let status = last_loss(None, &[former_primary_loss(&first)], None, Moment(100_200));
-        assert!(is_reported(&first, status.as_ref()));
+        assert!(is_already_reported(&first, status.as_ref()));
         assert!(
-            is_reported(&lost(102_000, "0-9"), status.as_ref()),
+            is_already_reported(&lost(102_000, "0-9"), status.as_ref()),
             "a standby should not report the same loss again"
         );
         assert!(
-            !is_reported(&lost(100_900, "10-19"), status.as_ref()),
+            !is_already_reported(&lost(100_900, "10-19"), status.as_ref()),
             "another shard's loss in the same second should be new"
         );
         assert!(
-            !is_reported(&lost(130_000, "0-9"), status.as_ref()),
+            !is_already_reported(&lost(130_000, "0-9"), status.as_ref()),
             "a later loss of the same slots should be new"
         );
     }

@@ -108,7 +108,7 @@ pub fn report(
         addresses: snapshot.desired.access.addresses.map(Into::into),
         endpoints: external_endpoints(&view, previous),
         formed: snapshot.recorded.formation_started
-            || marked_formed(step_results)
+            || has_marked_formed(step_results)
             || previous.is_some_and(|p| p.formed),
         shape: purged_layout(step_results).or_else(|| purge::layout_to_record(&view)).map(|s| s.to_string()),
         image: stable_image(snapshot).map(str::to_owned),
@@ -232,7 +232,7 @@ fn purged_layout(step_results: &[StepResult]) -> Option<DataLayout> {
         .next_back()
 }
 
-fn marked_formed(step_results: &[StepResult]) -> bool {
+fn has_marked_formed(step_results: &[StepResult]) -> bool {
     step_results.iter().any(|result| {
         result.proposal.step == Step::Api(ApiStep::MarkFormed) && result.outcome == Outcome::Done
     })

@@ -25,13 +25,13 @@ pub(super) fn current_notices(health: &Health<'_, '_>) -> impl Iterator<Item = P
     let faults: Vec<&str> = health.known_faults.iter().map(|fault| fault.message.as_str()).collect();
     let all = [
         (StatusReason::KnownFault, (!faults.is_empty()).then(|| faults.join("; "))),
-        (StatusReason::FunctionsDiffer, functions_differ(v)),
+        (StatusReason::FunctionsDiffer, conflicting_functions_message(v)),
         (StatusReason::MemoryOvercommitted, replica_too_small(v).or_else(|| memory_overcommitted(v))),
         (StatusReason::GracePeriodTooShort, grace_period_too_short(v)),
         (StatusReason::ResizeFailed, failed_resize(v)),
         (StatusReason::DrainBlocked, blocked_drain(health)),
         (StatusReason::FenceTripped, tripped_fences(health)),
-        (StatusReason::WritesSlowed, writes_slowed(v)),
+        (StatusReason::WritesSlowed, throttled_writes_message(v)),
         (StatusReason::ModulesNotLoaded, modules_not_loaded(&v.snapshot.desired)),
         (StatusReason::ModuleLimited, module_limits(v)),
         (StatusReason::RestoreIgnored, ignored_rewind(v.snapshot).or_else(|| ignored_restore(v.snapshot))),
@@ -50,7 +50,7 @@ pub(super) fn known_faults(health: &Health<'_, '_>) -> Vec<Warning> {
 
 /// Returns a message if primaries have different versions of a function library, and it is unclear
 /// which is newest.
-fn functions_differ(v: &ClusterView<'_>) -> Option<String> {
+fn conflicting_functions_message(v: &ClusterView<'_>) -> Option<String> {
     let functions = &v.snapshot.valkey.functions;
     let unclear =
         functions.differing().filter(|(_, newest)| functions.settled && *newest == NewestLibrary::Unclear);
@@ -115,7 +115,7 @@ fn grace_period_too_short(v: &ClusterView<'_>) -> Option<String> {
 
 /// Returns a message while the operator throttles writes to keep a fork or a replication buffer within the
 /// memory limit.
-fn writes_slowed(v: &ClusterView<'_>) -> Option<String> {
+fn throttled_writes_message(v: &ClusterView<'_>) -> Option<String> {
     let slowed: BTreeSet<_> =
         v.snapshot.history.guards.values().filter(|g| g.slows_writers).map(|g| g.shard).collect();
     (!slowed.is_empty()).then(|| {

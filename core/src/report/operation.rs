@@ -220,7 +220,7 @@ fn stage_counts(health: &Health<'_, '_>, stage: Stage) -> (i64, i64, &'static st
         Stage::AddingPods => {
             (remaining(members, v.responding().filter(|(m, _)| m.is_staying()).count()), members, "pods")
         }
-        Stage::JoiningNodes => (remaining(members, joined_nodes(v)), members, "nodes"),
+        Stage::JoiningNodes => (remaining(members, count_joined_nodes(v)), members, "nodes"),
         Stage::AssigningSlots => {
             (i64::from(SLOTS.saturating_sub(health.known_slots)), i64::from(SLOTS), "slots")
         }
@@ -280,7 +280,7 @@ fn count_surplus_members(v: &ClusterView<'_>, shard: crate::model::Shard) -> usi
 }
 
 /// Counts the nodes that know, and are known by, all other responsive nodes.
-fn joined_nodes(v: &ClusterView<'_>) -> usize {
+fn count_joined_nodes(v: &ClusterView<'_>) -> usize {
     let all: Vec<_> = v.responding().filter(|(m, _)| m.is_staying()).map(|(_, n)| n).collect();
     all.iter().filter(|a| all.iter().all(|b| a.id == b.id || ClusterView::know_each_other(a, b))).count()
 }

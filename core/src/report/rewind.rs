@@ -44,7 +44,7 @@ fn next_record(health: &Health<'_, '_>, is_open: bool) -> Option<RewindRecord> {
     if let Some(record) = &mut record {
         match record.phase.clone() {
             RewindPhase::Checking => {
-                record.phase = after_checking(health, record);
+                record.phase = phase_after_checking(health, record);
                 if should_reset_timeout(s, record) {
                     record.since = s.now;
                 }
@@ -64,7 +64,7 @@ fn next_record(health: &Health<'_, '_>, is_open: bool) -> Option<RewindRecord> {
     }
     match s.requests.rewind.as_ref().map(|text| new_request(text, &s.desired.key.uid, s.rewind())) {
         Some(Ok(Some(request))) if can_replace(s, record.as_ref(), &request) => {
-            Some(accept(s, request, record.as_ref()))
+            Some(record_request(s, request, record.as_ref()))
         }
         _ => record,
     }
@@ -91,7 +91,7 @@ fn can_replace(s: &Snapshot, last: Option<&RewindRecord>, request: &RewindReques
 }
 
 /// Records a new request. Its number cannot be reused afterwards.
-fn accept(s: &Snapshot, request: RewindRequest, last: Option<&RewindRecord>) -> RewindRecord {
+fn record_request(s: &Snapshot, request: RewindRequest, last: Option<&RewindRecord>) -> RewindRecord {
     let undo_to = last.and_then(|last| last.undo_to);
     let mut refill_to = last.and_then(|last| last.refill_to);
     let phase = if last.is_some_and(|last| last.phase == RewindPhase::Loading) {
@@ -102,13 +102,13 @@ fn accept(s: &Snapshot, request: RewindRequest, last: Option<&RewindRecord>) -> 
     } else if request.to.since(s.now) > CLOCK_SKEW_MS {
         RewindPhase::Refused("that time is in the future; check its time zone".to_owned())
     } else {
-        refusal(s).unwrap_or(RewindPhase::Checking)
+        refused_phase(s).unwrap_or(RewindPhase::Checking)
     };
     RewindRecord { request, phase, since: s.now, undo_to, refill_to }
 }
 
 /// Returns the `Refused` phase if the rewind is impossible for a reason that waiting would not fix.
-fn refusal(s: &Snapshot) -> Option<RewindPhase> {
+fn refused_phase(s: &Snapshot) -> Option<RewindPhase> {
     let why = if s.requests.rewind.is_none() {
         "its annotation was removed"
     } else if !s.recorded.formation_complete {
@@ -128,9 +128,9 @@ fn refusal(s: &Snapshot) -> Option<RewindPhase> {
 }
 
 /// Returns the next phase for a rewind that is in `Checking`.
-fn after_checking(health: &Health<'_, '_>, record: &RewindRecord) -> RewindPhase {
+fn phase_after_checking(health: &Health<'_, '_>, record: &RewindRecord) -> RewindPhase {
     let s = health.view.snapshot;
-    if let Some(refused) = refusal(s) {
+    if let Some(refused) = refused_phase(s) {
         return refused;
     }
     let mut delay_reason = current_obstacle(health, record).map(str::to_owned);
@@ -169,7 +169,7 @@ fn after_checking(health: &Health<'_, '_>, record: &RewindRecord) -> RewindPhase
 /// or to `Refused` if it has become impossible or timed out.
 fn advance_closing(health: &Health<'_, '_>, record: &mut RewindRecord, recorded: &BTreeMap<String, u64>) {
     let s = health.view.snapshot;
-    if let Some(refused) = refusal(s) {
+    if let Some(refused) = refused_phase(s) {
         record.phase = refused;
         return;
     }

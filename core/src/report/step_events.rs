@@ -103,7 +103,7 @@ fn event_for_step(proposal: &Proposal, is_new_cluster: bool) -> Option<StepEvent
 fn event_for_api_step(step: &ApiStep, proposal: &Proposal, is_new_cluster: bool) -> Option<StepEvent> {
     let prefix = if is_new_cluster { "Created the" } else { "Updated the" };
     Some(match step {
-        ApiStep::Apply(object) => (0, apply_reason(*object, is_new_cluster)?, prefix, format!("{object:?}")),
+        ApiStep::Apply(object) => (0, event_reason_for_object(*object, is_new_cluster)?, prefix, format!("{object:?}")),
         ApiStep::ApplyService { name, .. } => {
             (0, event_reason::SERVICE_WRITTEN, "Applied Services", name.clone())
         }
@@ -258,7 +258,7 @@ fn tls_switch_event(nodes: usize, to: TlsMode) -> StepEvent {
     (5, reason, prefix, format!("{nodes} nodes"))
 }
 
-fn apply_reason(object: Object, is_new_cluster: bool) -> Option<&'static str> {
+fn event_reason_for_object(object: Object, is_new_cluster: bool) -> Option<&'static str> {
     Some(match (object, is_new_cluster) {
         // Disruption budgets only change along with the shards, which have their own events.
         (Object::Budget | Object::Endpoints, _) => return None,

@@ -14,7 +14,7 @@ use crate::model::pod::Pod;
 use crate::model::snapshot::Snapshot;
 
 /// Returns the responsive members.
-fn members(s: &Snapshot) -> impl Iterator<Item = (&Pod, &NodeReport)> {
+fn responding_members(s: &Snapshot) -> impl Iterator<Item = (&Pod, &NodeReport)> {
     s.kubernetes.pods.values().filter_map(|pod| Some((pod, s.valkey.nodes.get(&pod.uid)?.reported()?)))
 }
 
@@ -23,7 +23,7 @@ fn members(s: &Snapshot) -> impl Iterator<Item = (&Pod, &NodeReport)> {
 /// expect one. That node, or one that has redirected or is refusing clients, may also still have clients from
 /// the primary Service.
 fn record_new_nodes(history: &mut ClientHistory, s: &Snapshot) {
-    for (pod, node) in members(s).filter(|(_, node)| !history.announced.contains_key(&node.id)) {
+    for (pod, node) in responding_members(s).filter(|(_, node)| !history.announced.contains_key(&node.id)) {
         let was_primary = pod.role_label.is_some();
         if was_primary {
             history.primaries.insert(node.id.clone(), primary_record(node, s.now));
@@ -63,7 +63,7 @@ fn assume_leader_disconnects(history: &mut ClientHistory, s: &Snapshot) {
         return;
     }
     let assumed_closed_at = s.now.plus_ms(-ASSUME_DISCONNECTED_MS);
-    for (_, node) in members(s) {
+    for (_, node) in responding_members(s) {
         let closed_at = history.closed_at.entry(node.id.clone()).or_insert(assumed_closed_at);
         *closed_at = assumed_closed_at.max(*closed_at);
     }
@@ -86,7 +86,7 @@ fn primary_record(node: &NodeReport, now: Moment) -> PrimaryRecord {
 
 /// Records when each node last owned slots, and when a former primary last redirected a client.
 fn record_primaries(history: &mut ClientHistory, s: &Snapshot) {
-    for (_, node) in members(s) {
+    for (_, node) in responding_members(s) {
         if !node.slots().is_empty() {
             history.primaries.insert(node.id.clone(), primary_record(node, s.now));
         } else if let Some(former) = history.primaries.get_mut(&node.id)
@@ -99,7 +99,7 @@ fn record_primaries(history: &mut ClientHistory, s: &Snapshot) {
 
 /// Records changes to the address that each node announces, and the Pod IP of a node that announces a stable address.
 fn record_announcements(history: &mut ClientHistory, s: &Snapshot) {
-    for (pod, node) in members(s) {
+    for (pod, node) in responding_members(s) {
         let (ip, endpoint) = (node.announced_ip(), node.endpoint());
         let known = history.announced.get(&node.id);
         if known.is_some_and(|known| known.ip == ip && known.endpoint == endpoint) {
@@ -135,8 +135,8 @@ fn record_services(history: &mut ClientHistory, s: &Snapshot) {
     }
     let lists_stable_address = |node: &NodeReport| node.peers.values().any(|peer| peer.announced.is_some());
     let is_used = || {
-        members(s).any(|(_, node)| node.announced_ip().is_some())
-            || one_per_peer_list(members(s).map(|(_, node)| node)).any(lists_stable_address)
+        responding_members(s).any(|(_, node)| node.announced_ip().is_some())
+            || one_per_peer_list(responding_members(s).map(|(_, node)| node)).any(lists_stable_address)
     };
     if s.kubernetes.has_stable_addresses()
         && (history.last_used.is_none() || s.desired.access.has_stable_addresses() || is_used())
@@ -152,7 +152,7 @@ fn record_route_uses(history: &mut ClientHistory, s: &Snapshot) {
         return;
     }
     let nodes: BTreeMap<(Shard, u16), &NodeId> =
-        members(s).map(|(pod, node)| (pod.place(), &node.id)).collect();
+        responding_members(s).map(|(pod, node)| (pod.place(), &node.id)).collect();
     let is_new_route_working = |target: ServiceTarget| {
         let Some(service) = s.kubernetes.service(target) else { return true };
         let next = target.selected_place(service.route.as_ref()).and_then(|place| nodes.get(&place));
@@ -187,7 +187,7 @@ fn record_unsettled_nodes(history: &mut ClientHistory, s: &Snapshot) {
             held.entry(&holder.node).or_default().push(service.ip);
         }
     }
-    for (_, node) in members(s).filter(|(_, node)| node.replication_enabled) {
+    for (_, node) in responding_members(s).filter(|(_, node)| node.replication_enabled) {
         let announced = node.announced_ip();
         if announced.is_none() || held.get(&node.id).is_none_or(|held| *held != [announced]) {
             let since = match before.get(&node.id) {

@@ -24,12 +24,12 @@ pub(super) fn record_copies(history: &mut ObservationHistory, s: &Snapshot) {
     let replies =
         s.kubernetes.pods.values().filter_map(|pod| Some((pod, s.valkey.nodes.get(&pod.uid)?.reported()?)));
     let nodes: Nodes<'_> = replies.map(|(pod, node)| (&node.id, (pod, node))).collect();
-    record_attempts(&mut history.copies, &nodes, s);
+    record_sync_attempts(&mut history.copies, &nodes, s);
     record_unseen_failovers(&mut history.copies, &nodes);
     record_current_primaries(&mut history.copies, &nodes, s.now);
     record_unresponsive_owners(&mut history.copies, &nodes, s);
     record_lagging_replicas(&mut history.copies, &history.synced, &nodes, s.now);
-    record_durations(&mut history.copies, &nodes, s.now);
+    record_sync_durations(&mut history.copies, &nodes, s.now);
 }
 
 /// Records the replicas whose Pods are labelled as primaries when the operator starts. It cannot tell whether
@@ -57,7 +57,7 @@ impl CopyHistory {
 }
 
 /// Whether the node is a replica whose link is in sync and that is not loading data.
-fn is_linked(node: &NodeReport) -> bool {
+fn is_synced_replica(node: &NodeReport) -> bool {
     matches!(node.role, Role::Replica { link, .. } if link.in_sync()) && !node.loading
 }
 
@@ -70,7 +70,7 @@ fn primary_of<'a>(node: &NodeReport, nodes: &Nodes<'a>) -> Option<&'a NodeReport
 /// Counts each primary's failed full syncs. Each member should need only one, so any further sync request
 /// means that an earlier one failed. The exception is a request from a backup or export, which is assumed if
 /// every member is in sync and none was disconnected for lagging.
-fn record_attempts(history: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot) {
+fn record_sync_attempts(history: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot) {
     let (now, has_backup) = (s.now, s.kubernetes.transfers.backup.is_some());
     let mut shards: BTreeMap<Shard, Vec<&NodeReport>> = BTreeMap::new();
     for (pod, node) in nodes.values() {
@@ -92,7 +92,7 @@ fn record_attempts(history: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot) {
         let is_for_member =
             || s.kubernetes.pods.values().any(|pod| pod.ip.is_some() && syncs.receivers.contains(&pod.ip));
         let is_backup_or_export = || {
-            others.iter().all(|node| is_linked(node))
+            others.iter().all(|node| is_synced_replica(node))
                 && (has_backup || (syncs.overflows == attempts.overflows && !is_for_member()))
         };
         // After the first failure, a request only counts as another if the primary has forked since.
@@ -104,7 +104,7 @@ fn record_attempts(history: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot) {
         if has_failed {
             attempts.failures = attempts.failures.saturating_add(1);
             (attempts.failed_at, attempts.forks) = (now, syncs.forks);
-        } else if others.iter().all(|node| is_linked(node)) {
+        } else if others.iter().all(|node| is_synced_replica(node)) {
             attempts.expected = 0;
             attempts.members.retain(|id| nodes.contains_key(id));
             if attempts.failures == 0 || now.since(attempts.failed_at) >= FAILURE_RESET_MS {
@@ -204,7 +204,7 @@ fn record_lagging_replicas(
     for (pod, node) in nodes.values() {
         let primary = primary_of(node, nodes).filter(|primary| !primary.slots().is_empty());
         let Some(primary) = primary else { continue };
-        if is_linked(node) || !synced.contains_key(&node.id) {
+        if is_synced_replica(node) || !synced.contains_key(&node.id) {
             history.unlinked_since.remove(&node.id);
             history.behind.remove(&node.id);
             continue;
@@ -217,7 +217,7 @@ fn record_lagging_replicas(
 }
 
 /// Measures how long full syncs take. A running sync replaces the last measurement as soon as it is slower.
-fn record_durations(history: &mut CopyHistory, nodes: &Nodes<'_>, now: Moment) {
+fn record_sync_durations(history: &mut CopyHistory, nodes: &Nodes<'_>, now: Moment) {
     for (pod, node) in nodes.values() {
         let Some(primary) = primary_of(node, nodes) else { continue };
         if primary.syncs.is_forked && primary.syncs.receivers.contains(&pod.ip) {
@@ -228,10 +228,10 @@ fn record_durations(history: &mut CopyHistory, nodes: &Nodes<'_>, now: Moment) {
         let sync = MeasuredSync { bytes, ms: now.since(*since).max(0).unsigned_abs() };
         let is_running = primary.syncs.is_forked || node.loading;
         let is_slower = history.measured.and_then(|known| known.ms_for(bytes)).is_none_or(|ms| sync.ms > ms);
-        if is_linked(node) || (is_running && is_slower) {
+        if is_synced_replica(node) || (is_running && is_slower) {
             history.measured = Some(sync);
         }
-        if is_linked(node) || !is_running {
+        if is_synced_replica(node) || !is_running {
             history.copying_since.remove(&node.id);
         }
     }

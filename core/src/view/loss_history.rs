@@ -17,7 +17,7 @@ pub(super) fn record_losses(history: &mut ObservationHistory, s: &Snapshot, repo
         return;
     }
     record_absences(history, s, reports);
-    record_unknown_podless(&mut history.losses, s);
+    record_untracked_podless_primaries(&mut history.losses, s);
     if history.losses.absent.is_empty() && history.losses.found.is_empty() {
         return;
     }
@@ -26,7 +26,7 @@ pub(super) fn record_losses(history: &mut ObservationHistory, s: &Snapshot, repo
     }
     run_deferred_comparisons(&mut history.losses, s);
     let lists: Vec<_> = one_per_peer_list(reports.iter().copied()).collect();
-    record_locked_out(&mut history.losses, s, &lists);
+    record_locked_out_primaries(&mut history.losses, s, &lists);
     history.losses.found.retain(|loss| s.now.since(loss.at) < LOSS_RETENTION_MS);
     history.losses.absent.retain(|id, absence| {
         let is_listed = lists.is_empty() || lists.iter().any(|node| node.peers.lines().contains_key(id));
@@ -73,13 +73,13 @@ fn record_absences(history: &mut ObservationHistory, s: &Snapshot, reports: &[&N
 /// Records the former primaries that return without a Pod, and were replaced before this process started.
 /// Without a Pod, their shard and their lost writes can only be found by comparing their replication history
 /// with each current primary's.
-fn record_unknown_podless(losses: &mut LossHistory, s: &Snapshot) {
+fn record_untracked_podless_primaries(losses: &mut LossHistory, s: &Snapshot) {
     let podless: Vec<_> = s.valkey.podless_nodes.values().filter_map(Observed::reported).collect();
     if podless.is_empty() {
         return;
     }
     for shard in s.desired.shards() {
-        let Some((primary, _)) = primary_of(s, shard) else { continue };
+        let Some((primary, _)) = primary_and_all_respond(s, shard) else { continue };
         for node in &podless {
             if let Some(LossExtent::Bytes(_)) = node.write_history.missing_from(&primary.write_history, None)
             {
@@ -100,7 +100,7 @@ fn record_unknown_podless(losses: &mut LossHistory, s: &Snapshot) {
 
 /// Records a possible loss for each former primary that its peers can reach again, but that rejects the
 /// operator's password because it missed a rotation.
-fn record_locked_out(losses: &mut LossHistory, s: &Snapshot, lists: &[&NodeReport]) {
+fn record_locked_out_primaries(losses: &mut LossHistory, s: &Snapshot, lists: &[&NodeReport]) {
     for (id, absence) in losses.absent.iter_mut().filter(|(_, absence)| absence.was_primary) {
         let refuses = s.valkey.podless_nodes.get(id) == Some(&Observed::Unreachable(ProbeFailure::Auth));
         let is_back = lists.iter().any(|node| node.peers.get(id).is_some_and(Peer::is_reached));
@@ -120,7 +120,7 @@ fn has_unseen_failover(history: &ObservationHistory, pod: &Pod, node: &NodeRepor
 /// may go on accepting writes, and is compared again.
 fn compare_returning_node(losses: &mut LossHistory, s: &Snapshot, node: &NodeReport) {
     let Some(absence) = losses.absent.get_mut(&node.id) else { return };
-    let Some((primary, all_respond)) = primary_of(s, absence.shard) else {
+    let Some((primary, all_respond)) = primary_and_all_respond(s, absence.shard) else {
         absence.uncompared = absence.was_primary.then(|| node.write_history.clone());
         return;
     };
@@ -161,7 +161,7 @@ fn compare_returning_node(losses: &mut LossHistory, s: &Snapshot, node: &NodeRep
 /// Compares the former primaries that returned while their shards had no responding primary.
 fn run_deferred_comparisons(losses: &mut LossHistory, s: &Snapshot) {
     for (id, absence) in &mut losses.absent {
-        if let Some((primary, _)) = primary_of(s, absence.shard) {
+        if let Some((primary, _)) = primary_and_all_respond(s, absence.shard) {
             absence.was_replaced = primary.id != *id;
             if let Some(node_writes) = absence.uncompared.take() {
                 losses.found.extend(absence.compare(
@@ -196,7 +196,7 @@ fn writes_lost_to_returning_node(s: &Snapshot, shard: Shard, winner: &NodeReport
 }
 
 /// Returns the shard's highest-epoch slot owner, and whether all members are responsive.
-fn primary_of(s: &Snapshot, shard: Shard) -> Option<(&NodeReport, bool)> {
+fn primary_and_all_respond(s: &Snapshot, shard: Shard) -> Option<(&NodeReport, bool)> {
     let members = s.kubernetes.pods.values().filter(|pod| pod.shard == shard);
     let observed: Vec<_> = members.filter_map(|pod| s.valkey.nodes.get(&pod.uid)).collect();
     let owners = observed.iter().filter_map(|seen| seen.reported()).filter(|node| !node.slots().is_empty());

@@ -66,7 +66,7 @@ impl<'a> PeerList<'a> {
     }
 
     /// Whether any node other than `id` has this list.
-    fn has_other_holder(&self, id: &NodeId) -> bool {
+    fn is_reported_by_other(&self, id: &NodeId) -> bool {
         !matches!(self.holders.as_slice(), [(_, only)] if only.id == *id)
     }
 }
@@ -135,7 +135,7 @@ impl<'a> PeerLists<'a> {
 
     /// Returns this node's entries in the other nodes' lists.
     pub fn entries_for(&self, id: &NodeId) -> impl Iterator<Item = &'a Peer> {
-        self.all.iter().filter(|list| list.has_other_holder(id)).filter_map(|list| list.line(id))
+        self.all.iter().filter(|list| list.is_reported_by_other(id)).filter_map(|list| list.line(id))
     }
 
     /// Returns the listed address of a node.

@@ -21,13 +21,13 @@ use crate::view::{ClusterView, Member};
 
 /// How long a node keeps announcing a stable address that is no longer assigned to it, in milliseconds. This is
 /// long enough for a deleted Service to be recreated.
-const ORPHAN_GRACE_MS: i64 = 3_000;
+const UNASSIGNED_ADDRESS_GRACE_MS: i64 = 3_000;
 
 pub(crate) fn update_announcements(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     let endpoints = DesiredEndpoints::new(v);
     for (member, node) in v.responding() {
-        let endpoint = endpoints.of(v, member, node).filter(|_| !is_orphaned(v, member, node));
+        let endpoint = endpoints.of(v, member, node).filter(|_| !announces_unassigned_address(v, member, node));
         let endpoint = endpoint.into_iter().flat_map(Endpoint::settings);
         let zone = v.snapshot.worker_of(member.pod).and_then(|worker| worker.zone.as_ref());
         let settings = endpoint.chain(zone.map(|zone| (ZONE, zone.as_str().to_owned())));
@@ -49,7 +49,7 @@ pub(crate) fn update_announcements(v: &ClusterView<'_>) -> Plan {
 
 /// Whether the node announces a stable address (a Service IP) that is not assigned to it, for example because
 /// the Service was deleted. Its hostname is then left unchanged.
-fn is_orphaned(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
+fn announces_unassigned_address(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
     node.announced_ip().is_some() && addresses::announced_by(v, member).is_none()
 }
 
@@ -74,7 +74,7 @@ fn address_step(
                 && addresses::route_verdict(v, address.ip, node) == Verdict::Works
                 && !awaits_name
         }
-        None => !addresses::are_enabled(v) || reach::unsettled_ms(v, node) >= ORPHAN_GRACE_MS,
+        None => !addresses::are_enabled(v) || reach::unsettled_ms(v, node) >= UNASSIGNED_ADDRESS_GRACE_MS,
     };
     let target = desired.map(|address| address.target()).or_else(|| external::target_of(v, member));
     let endpoint = endpoints.with_service(v, member, node, target).into_iter().flat_map(Endpoint::settings);

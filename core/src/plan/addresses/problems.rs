@@ -9,7 +9,7 @@ use crate::view::ClusterView;
 
 pub(crate) fn report_address_problems(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
-    report_unsettled_members(v, &mut plan);
+    report_members_awaiting_address(v, &mut plan);
     if host_names::domain_verdict(v) == Verdict::Pending && !host_names::are_in_use(v) {
         let message = "Waiting for the cluster domain to resolve".to_owned();
         plan.wait(None, Stage::SwitchingEndpoints, message);
@@ -73,7 +73,7 @@ fn unresolved_name(v: &ClusterView<'_>) -> Option<String> {
 }
 
 /// Reports members that are still switching addresses or have timed out waiting for a stable address.
-fn report_unsettled_members(v: &ClusterView<'_>, plan: &mut Plan) {
+fn report_members_awaiting_address(v: &ClusterView<'_>, plan: &mut Plan) {
     if !addresses::are_routed(v) {
         return;
     }

@@ -97,26 +97,26 @@ fn listed_addresses(v: &ClusterView<'_>) -> BTreeSet<IpAddr> {
 /// addresses that any node still advertises.
 fn route_shard(v: &ClusterView<'_>, shard: Shard, listed: &BTreeSet<IpAddr>, plan: &mut Plan) {
     let shard_addresses: Vec<Address<'_>> = addresses::of_shard(v, shard).collect();
-    let mut holders: BTreeMap<u16, Holder> = shard_addresses
+    let mut holder_by_index: BTreeMap<u16, Holder> = shard_addresses
         .iter()
         .filter_map(|address| Some((address.index, remaining_holder(v, address, listed)?)))
         .collect();
     let mut claimed = BTreeSet::new();
-    for member in claimants(v, shard) {
+    for member in members_that_may_claim(v, shard) {
         let announced_ip = member.node().and_then(NodeReport::announced_ip);
         let is_free = |address: &&Address<'_>| {
-            !holders.contains_key(&address.index)
+            !holder_by_index.contains_key(&address.index)
                 && (!listed.contains(&address.ip) || announced_ip == Some(address.ip))
         };
         if let Some(address) = better_address(v, member, shard_addresses.iter().filter(is_free)) {
-            holders.extend(as_holder(member).map(|holder| (address.index, holder)));
+            holder_by_index.extend(as_holder(member).map(|holder| (address.index, holder)));
             claimed.insert(address.index);
         }
     }
     for address in
         shard_addresses.iter().filter(|address| address.route.is_some() || addresses::are_enabled(v))
     {
-        let holder = holders.remove(&address.index);
+        let holder = holder_by_index.remove(&address.index);
         let route = Route { to: destination(v, address, holder.as_ref()), holder };
         if address.route == Some(&route) {
             continue;
@@ -147,7 +147,7 @@ fn remaining_holder(v: &ClusterView<'_>, address: &Address<'_>, listed: &BTreeSe
 /// Returns the members that may claim an address. Those that already hold one go first, so that a replacement can
 /// move from the shard's spare address (the extra one for joining members) to the regular address that its
 /// predecessor released.
-fn claimants<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Vec<&'v Member<'a>> {
+fn members_that_may_claim<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Vec<&'v Member<'a>> {
     if !addresses::are_needed(v, shard) {
         return Vec::new();
     }

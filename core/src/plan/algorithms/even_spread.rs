@@ -44,8 +44,8 @@ pub fn even_out(
 ) -> BTreeMap<Shard, usize> {
     let mut flow = Flow::new(choices, current, scope);
     while let Some(cycle) = flow.negative_cycle() {
-        for moved in cycle {
-            flow.chosen.insert(moved.0, moved.1);
+        for shard_move in cycle {
+            flow.chosen.insert(shard_move.0, shard_move.1);
         }
     }
     flow.chosen
@@ -60,7 +60,7 @@ struct Edge {
     to: usize,
     cost: i64,
     /// The move that this edge stands for; `None` if it only adjusts a worker's or zone's shard count.
-    moved: Option<Move>,
+    shard_move: Option<Move>,
 }
 
 /// The flow network. `initial` and `chosen` give each shard's index into `choices`, at the start and now.
@@ -109,9 +109,9 @@ impl<'c, 'a> Flow<'c, 'a> {
             }
         }
         let mut add_edge_pair = |from: usize, to: usize, load: i64, weight: i64| {
-            edges.push(Edge { from, to, cost: weight * (2 * load + 1), moved: None });
+            edges.push(Edge { from, to, cost: weight * (2 * load + 1), shard_move: None });
             if load > 0 {
-                edges.push(Edge { from: to, to: from, cost: -weight * (2 * load - 1), moved: None });
+                edges.push(Edge { from: to, to: from, cost: -weight * (2 * load - 1), shard_move: None });
             }
         };
         let sink = self.vertex_count() - 1;
@@ -153,7 +153,7 @@ impl<'c, 'a> Flow<'c, 'a> {
                     from: *from,
                     to: *to,
                     cost: cost(i) - cost(current_index),
-                    moved: Some((*shard, i)),
+                    shard_move: Some((*shard, i)),
                 });
             }
         }
@@ -203,7 +203,7 @@ fn predecessor_cycle(predecessors: &[Option<usize>], edges: &[Edge]) -> Option<V
         if visited.get(vertex).copied().flatten() == Some(start) && incoming_edge(vertex).is_some() {
             let (mut moves, end) = (Vec::new(), vertex);
             while let Some(edge) = incoming_edge(vertex) {
-                moves.extend(edge.moved);
+                moves.extend(edge.shard_move);
                 vertex = edge.from;
                 if vertex == end {
                     return Some(moves);

@@ -80,7 +80,7 @@ pub fn choose_layout(task: &Task, current: &[Slots], maxmemory: u64, data: &Sour
         return LayoutChoice::Keep;
     }
     let best = check.best_layout(task.reshard_to.map_or(current.len(), usize::from));
-    if can_keep_layout && check.is_as_good(current, &best) {
+    if can_keep_layout && check.is_no_fuller_than(current, &best) {
         return LayoutChoice::Keep;
     }
     let encoded_layout = EncodedLayout::of(&best).filter(|_| check.fits(&best, 100));
@@ -129,7 +129,7 @@ impl CapacityCheck<'_> {
         layout.iter().map(|slots| self.data.bytes.sum(slots)).max().unwrap_or(0)
     }
 
-    fn is_as_good(&self, layout: &[Slots], other: &[Slots]) -> bool {
+    fn is_no_fuller_than(&self, layout: &[Slots], other: &[Slots]) -> bool {
         self.fullest_shard_bytes(layout) <= percent_of(self.fullest_shard_bytes(other), EQUIVALENT_PERCENT)
     }
 
@@ -147,7 +147,7 @@ impl CapacityCheck<'_> {
         let spread = size_layouts.into_iter().map(|spread| spread()).find(is_encodable).unwrap_or_default();
         let source_layout = self.data.shards.iter().map(|slots| slots.and(self.slots));
         let source_layout: Vec<Slots> = source_layout.filter(|slots| !slots.is_empty()).collect();
-        let is_acceptable = |layout: &Vec<Slots>| self.fits(layout, 100) && self.is_as_good(layout, &spread);
+        let is_acceptable = |layout: &Vec<Slots>| self.fits(layout, 100) && self.is_no_fuller_than(layout, &spread);
         [even, source_layout].into_iter().filter(is_encodable).find(is_acceptable).unwrap_or(spread)
     }
 

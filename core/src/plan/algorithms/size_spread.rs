@@ -16,7 +16,7 @@ const MIN_EMPTY_RUN: u16 = 32;
 
 /// One shard's part of the layout: its slots, and their size in bytes.
 #[derive(Clone, Default)]
-struct Part {
+struct ShardPart {
     slots: Vec<u16>,
     bytes: u64,
 }
@@ -51,8 +51,8 @@ fn long_empty_runs(bytes: &PerSlot, slots: &Slots) -> Slots {
 
 /// Assigns each slot to the smallest part, largest slot first, then swaps slots as long as that shrinks
 /// the largest part.
-fn place_heavy_slots(bytes: &PerSlot, heavy: &[u16], count: usize) -> Vec<Part> {
-    let mut parts = vec![Part::default(); count];
+fn place_heavy_slots(bytes: &PerSlot, heavy: &[u16], count: usize) -> Vec<ShardPart> {
+    let mut parts = vec![ShardPart::default(); count];
     for slot in heavy {
         if let Some(part) = parts.iter_mut().min_by_key(|part| part.bytes) {
             part.slots.push(*slot);
@@ -70,7 +70,7 @@ fn place_heavy_slots(bytes: &PerSlot, heavy: &[u16], count: usize) -> Vec<Part> 
 
 /// Swaps a slot between the first part and another part, choosing the swap that minimizes the larger of
 /// the two. Returns `None` if no swap helps.
-fn shrink_first_part(bytes: &PerSlot, parts: &mut [Part]) -> Option<()> {
+fn shrink_first_part(bytes: &PerSlot, parts: &mut [ShardPart]) -> Option<()> {
     let (first, others) = parts.split_first_mut()?;
     let (mut best_swap, mut lowest_peak) = (None, first.bytes);
     for (index, other) in others.iter().enumerate() {
@@ -92,7 +92,7 @@ fn shrink_first_part(bytes: &PerSlot, parts: &mut [Part]) -> Option<()> {
 }
 
 /// Fills the parts in order with consecutive slots, using the lowest fill level at which all slots fit.
-fn place_light_slots(bytes: &PerSlot, light: &[u16], parts: &mut [Part]) {
+fn place_light_slots(bytes: &PerSlot, light: &[u16], parts: &mut [ShardPart]) {
     /// The binary search stops at a relative error of `1 / PRECISION`.
     const PRECISION: u64 = 1000;
     parts.sort_by_key(|part| part.slots.is_empty());
@@ -111,7 +111,7 @@ fn place_light_slots(bytes: &PerSlot, light: &[u16], parts: &mut [Part]) {
 
 /// Returns how many slots each part takes when filled to `level` bytes, or `None` if slots are left
 /// over. One slot is reserved for each later part that is still empty.
-fn run_lengths(sizes: &[u64], parts: &[Part], level: u64) -> Option<Vec<usize>> {
+fn run_lengths(sizes: &[u64], parts: &[ShardPart], level: u64) -> Option<Vec<usize>> {
     let mut without_slots = parts.iter().filter(|part| part.slots.is_empty()).count();
     let (mut remaining, mut lengths) = (sizes, Vec::with_capacity(parts.len()));
     for part in parts {
@@ -130,7 +130,7 @@ fn run_lengths(sizes: &[u64], parts: &[Part], level: u64) -> Option<Vec<usize>> 
 }
 
 /// Gives the empty slots to the parts with the fewest slots.
-fn even_out_counts(empty_slots: &Slots, parts: &mut [Part]) {
+fn even_out_counts(empty_slots: &Slots, parts: &mut [ShardPart]) {
     let mut counts: BinaryHeap<_> = parts.iter().map(|part| part.slots.len()).zip(0..).map(Reverse).collect();
     for _ in empty_slots.iter() {
         if let Some(mut fewest) = counts.peek_mut() {

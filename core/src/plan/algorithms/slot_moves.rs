@@ -130,16 +130,16 @@ impl<'a> SlotAssignment<'a> {
     fn extend_ranges(&mut self) {
         for to in self.deficit.keys().copied().collect::<Vec<_>>() {
             for slot in self.slots_of(to) {
-                self.grow(to, (slot + 1)..SLOTS);
+                self.move_adjacent_slots(to, (slot + 1)..SLOTS);
             }
             for slot in self.slots_of(to).into_iter().rev() {
-                self.grow(to, (0..slot).rev());
+                self.move_adjacent_slots(to, (0..slot).rev());
             }
         }
     }
 
     /// Moves `slots` to the shard `to` in order, stopping at the first that it already owns or that cannot move.
-    fn grow(&mut self, to: Shard, slots: impl Iterator<Item = u16>) {
+    fn move_adjacent_slots(&mut self, to: Shard, slots: impl Iterator<Item = u16>) {
         for slot in slots {
             if self.owner.get(usize::from(slot)) == Some(&Some(to)) || !self.move_slot(slot, to) {
                 return;

@@ -31,9 +31,9 @@ impl ClosedLayout {
             RestoreReason::Create => desired.shards().collect(),
             // A shard that a scale-in removes is refilled first, and gives its slots away afterwards.
             RestoreReason::ShardLost => {
-                let new =
+                let new_shards =
                     closed.into_iter().filter(|shard| desired.wants(*shard) && !owners.contains_key(shard));
-                owners.keys().copied().chain(new).take(all_slots(&owners).len().into()).collect()
+                owners.keys().copied().chain(new_shards).take(all_slots(&owners).len().into()).collect()
             }
         };
         Some(Self { owners, receivers })

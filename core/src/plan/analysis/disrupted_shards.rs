@@ -10,10 +10,10 @@ use crate::view::ClusterView;
 /// Returns the shards that currently count against the budget.
 pub(crate) fn disrupted_shards(v: &ClusterView<'_>) -> BTreeSet<Shard> {
     let in_spec = v.shards().map(|(shard, _)| shard).filter(|s| v.snapshot.desired.wants(*s));
-    in_spec.filter(|s| shards::has_slots(v, *s) && is_impaired(v, *s)).collect()
+    in_spec.filter(|s| shards::has_slots(v, *s) && is_disrupted(v, *s)).collect()
 }
 
-fn is_impaired(v: &ClusterView<'_>, shard: Shard) -> bool {
+fn is_disrupted(v: &ClusterView<'_>, shard: Shard) -> bool {
     let desired = &v.snapshot.desired;
     // A stopping or retired member without slots does not count: its shard has all its copies
     // without it.

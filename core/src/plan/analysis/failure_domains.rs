@@ -36,7 +36,7 @@ pub(crate) struct FailureDomains<'v, 'a> {
     missing: Vec<MissingPrimary<'v, 'a>>,
     /// The number of dead primaries whose worker has no responsive node, so that they may have been on the other
     /// side of a partition.
-    dead_across_partition: usize,
+    dead_maybe_partitioned: usize,
     /// The number of primaries in each domain.
     primaries: BTreeMap<Option<Domain<'a>>, usize>,
 }
@@ -50,9 +50,9 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
             missing_primaries(view).into_iter().partition(|primary| primary.proof_of_death(view).is_none());
         let has_responsive_node =
             |worker| view.responding().any(|(member, _)| member.pod.worker.as_ref() == Some(worker));
-        let dead_across_partition =
+        let dead_maybe_partitioned =
             dead.iter().filter(|primary| !primary.worker(view).is_some_and(has_responsive_node)).count();
-        let domains = Self { view, has_zones, missing, dead_across_partition, primaries: BTreeMap::new() };
+        let domains = Self { view, has_zones, missing, dead_maybe_partitioned, primaries: BTreeMap::new() };
         Self { primaries: domains.count_primaries(), ..domains }
     }
 
@@ -134,7 +134,7 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
     fn may_have_elected_majority(&self) -> bool {
         let (v, quorum) = (self.view, election_quorum(self.view));
         let had_majority =
-            v.peer_lists().voters() >= 3 && self.missing.len() + self.dead_across_partition >= quorum;
+            v.peer_lists().voters() >= 3 && self.missing.len() + self.dead_maybe_partitioned >= quorum;
         if !v.snapshot.desired.failover.is_safe || !had_majority {
             return false;
         }

@@ -20,7 +20,7 @@ pub(crate) struct OtherCopies {
     /// The number of unresponsive copies that may be promoted on the other side of a partition.
     pub unresponsive: u64,
     /// The number of `linked` copies in the member's failure domain.
-    linked_in_domain: u64,
+    synced_in_domain: u64,
     /// For a replica, the number of members in its failure domain that are not in sync yet. They would
     /// sync from it if it were elected on the other side of a partition.
     pub joining: u64,
@@ -32,7 +32,7 @@ impl OtherCopies {
     /// Counts the other copies of the member's shard. All counts are 0 without a responsive primary.
     pub(crate) fn of<'a>(v: &ClusterView<'a>, domains: &FailureDomains<'_, 'a>, member: &Member<'a>) -> Self {
         let mut copies =
-            Self { linked: 0, unresponsive: 0, linked_in_domain: 0, joining: 0, spans_workers: false };
+            Self { linked: 0, unresponsive: 0, synced_in_domain: 0, joining: 0, spans_workers: false };
         let Some((primary_member, primary)) = v.primary(member.pod.shard) else { return copies };
         let is_replica = primary_member.pod.uid != member.pod.uid;
         for other in v.members(member.pod.shard).iter().filter(|other| other.pod.uid != member.pod.uid) {
@@ -40,7 +40,7 @@ impl OtherCopies {
             if is_linked(other, primary) {
                 copies.linked += 1;
                 if shares_domain {
-                    copies.linked_in_domain += 1;
+                    copies.synced_in_domain += 1;
                 }
             } else if may_hold_copy(v, other) {
                 copies.unresponsive += 1;
@@ -68,7 +68,7 @@ impl OtherCopies {
         if !self.spans_workers {
             return None;
         }
-        Some((self.linked_in_domain + 1).min(self.linked + self.unresponsive))
+        Some((self.synced_in_domain + 1).min(self.linked + self.unresponsive))
     }
 }
 
@@ -131,7 +131,7 @@ pub(crate) fn will_be_fenced<'a>(
     primary: &MissingPrimary<'_, 'a>,
     successor: &NodeId,
 ) -> bool {
-    was_linked(v, successor, primary.id) && has_effective_fence(v, domains, primary)
+    was_synced_copy_of(v, successor, primary.id) && has_effective_fence(v, domains, primary)
 }
 
 /// Whether a lost primary's fence was armed and accounts for every replica that may still be connected
@@ -146,7 +146,7 @@ fn has_effective_fence<'a>(
     let mut accounted_for = Vec::new();
     for replica in possibly_alive_replicas(v, primary) {
         let unresponsive = evidence_about(v, replica, Slots::none());
-        if !was_linked(v, replica, primary.id) || domains.of_missing(&unresponsive) != domains.of(member) {
+        if !was_synced_copy_of(v, replica, primary.id) || domains.of_missing(&unresponsive) != domains.of(member) {
             return false;
         }
         accounted_for.push(unresponsive.address);
@@ -164,7 +164,7 @@ fn has_effective_fence<'a>(
 
 /// Whether the replica was seen in sync with this primary, and has not since lost its link while the primary kept
 /// running.
-fn was_linked(v: &ClusterView<'_>, replica: &NodeId, primary: &NodeId) -> bool {
+fn was_synced_copy_of(v: &ClusterView<'_>, replica: &NodeId, primary: &NodeId) -> bool {
     let history = &v.snapshot.history;
     history.synced_with(replica, primary).is_some() && !history.copies.unlinked_since.contains_key(replica)
 }

@@ -84,7 +84,7 @@ pub fn is_complete(v: &ClusterView<'_>) -> bool {
 
 /// Whether every staying member lists this node with the role and slots that it reports.
 pub(crate) fn is_listed_by_all(v: &ClusterView<'_>, node: &NodeReport) -> bool {
-    let has_staying_holder =
+    let is_from_staying_member =
         |list: &&PeerList<'_>| list.holders.iter().any(|(m, _)| m.is_staying() && !m.is_prestarted());
     // Nodes with the same view of the cluster share one peer list, and are called its holders. A list with a
     // single holder has no entry for that node, so skip it. A shared list has an entry for every node.
@@ -92,7 +92,7 @@ pub(crate) fn is_listed_by_all(v: &ClusterView<'_>, node: &NodeReport) -> bool {
         |list: &PeerList<'_>| matches!(list.holders.as_slice(), [(_, only)] if only.id == node.id);
     v.peer_lists()
         .iter()
-        .filter(has_staying_holder)
+        .filter(is_from_staying_member)
         .all(|list| is_own_list(list) || lists_as_reported(list, node))
 }
 

@@ -15,11 +15,11 @@ pub(crate) fn is_rotation_requested(s: &Snapshot, last_rotation: &str) -> bool {
 /// Whether this user's missing Secret may be created: it never existed, or new passwords were requested
 /// since.
 pub(crate) fn may_create(s: &Snapshot, user: &str) -> bool {
-    let recorded = secret_of(s, user).and_then(|name| s.recorded.generated_secrets.get(name));
+    let recorded = generated_secret_name(s, user).and_then(|name| s.recorded.generated_secrets.get(name));
     recorded.is_none_or(|last_rotation| is_rotation_requested(s, last_rotation))
 }
 
-fn secret_of<'a>(s: &'a Snapshot, user: &str) -> Option<&'a str> {
+fn generated_secret_name<'a>(s: &'a Snapshot, user: &str) -> Option<&'a str> {
     s.desired.users.get(user)?.generated_secret()
 }
 
@@ -27,7 +27,7 @@ fn secret_of<'a>(s: &'a Snapshot, user: &str) -> Option<&'a str> {
 pub(crate) fn problems(s: &Snapshot) -> Vec<String> {
     let (key, mut messages) = (&s.desired.key, Vec::new());
     for (user, state) in &s.secrets.generated {
-        let name = secret_of(s, user).unwrap_or_default();
+        let name = generated_secret_name(s, user).unwrap_or_default();
         match state {
             GeneratedSecret::Foreign => messages.push(format!(
                 "spec.users: the Secret {name} was not generated for {user}, so it is left unchanged and unused; \
@@ -49,7 +49,7 @@ pub(crate) fn problems(s: &Snapshot) -> Vec<String> {
 pub(crate) fn to_record(s: &Snapshot) -> BTreeMap<String, String> {
     let mut rotations = BTreeMap::new();
     for user in s.desired.users.keys() {
-        let Some(name) = secret_of(s, user) else { continue };
+        let Some(name) = generated_secret_name(s, user) else { continue };
         let last_rotation = match s.secrets.generated.get(user) {
             Some(GeneratedSecret::Present { rotation, next: None, .. }) => Some(rotation),
             Some(_) | None => s.recorded.generated_secrets.get(name),

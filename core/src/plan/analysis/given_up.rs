@@ -10,12 +10,12 @@ use crate::view::{ClusterView, Member};
 /// Whether the member is unresponsive and its shard has been given up.
 pub(crate) fn is_given_up(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     let Some(give_up_timeout_ms) = give_up_timeout_ms(v.snapshot) else { return false };
-    if !times_out(member) || v.primary(member.pod.shard).is_some() {
+    if !probe_timed_out(member) || v.primary(member.pod.shard).is_some() {
         return false;
     }
     for other in v.members(member.pod.shard) {
         let has_copy = other.node().is_some_and(|node| node.keys > 0 || node.loading) && !other.is_stale();
-        let may_return = times_out(other) && !is_lost_for(v, other, give_up_timeout_ms);
+        let may_return = probe_timed_out(other) && !is_lost_for(v, other, give_up_timeout_ms);
         if has_copy || may_return || other.replies_with_error() {
             return false;
         }
@@ -39,7 +39,7 @@ fn give_up_timeout_ms(s: &Snapshot) -> Option<i64> {
     Some(configured.max(i64::from(s.desired.node_timeout_ms())))
 }
 
-fn times_out(member: &Member<'_>) -> bool {
+fn probe_timed_out(member: &Member<'_>) -> bool {
     *member.observed == Observed::Unreachable(ProbeFailure::Timeout)
 }
 

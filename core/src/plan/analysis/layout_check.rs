@@ -18,10 +18,10 @@ pub(crate) fn headroom_for(v: &ClusterView<'_>, shards: u16) -> Headroom {
     let s = v.snapshot;
     let is_scale_in = shards < count_shards_with_slots(v) && !s.desired.purge;
     // A scale-in deletes Pods, so a shard with unknown memory usage is assumed to be full.
-    let full = Memory { limit: 1, used: 1, ..Memory::default() };
+    let assumed_full = Memory { limit: 1, used: 1, ..Memory::default() };
     let memory = |shard: Shard| match primary_or_designated(v, shard) {
         Some((_, node)) => node.memory,
-        None => (is_scale_in && has_slots(v, shard)).then_some(full),
+        None => (is_scale_in && has_slots(v, shard)).then_some(assumed_full),
     };
     let former_layout = s.recorded.balance.as_ref().filter(|_| s.desired.balance.is_none());
     Headroom {
@@ -95,7 +95,7 @@ pub(crate) fn scale_in_refusal(v: &ClusterView<'_>, shortage: Shortage) -> Block
         return Blocked::new(BlockReason::WouldNotFit, None, message);
     }
     let remedy = format!("raise the memory limits, delete keys, or set spec.shards back to {current_shards}");
-    refusal(v, &format!("spec.shards {desired}"), shortage, &remedy)
+    would_not_fit_problem(v, &format!("spec.shards {desired}"), shortage, &remedy)
         .with_remedies([Remedy::RevertShardsTo(current_shards)])
 }
 
@@ -114,11 +114,11 @@ pub(crate) fn layout_refusal(v: &ClusterView<'_>, shortage: Shortage) -> Blocked
             "set spec.balance to {by: Memory, mode: Automatic}, raise the memory limits, or delete keys",
         ),
     };
-    refusal(v, subject, shortage, remedy)
+    would_not_fit_problem(v, subject, shortage, remedy)
 }
 
 /// Builds the `WouldNotFit` problem for a shortage. Its message starts with `subject` and ends with `remedy`.
-fn refusal(
+fn would_not_fit_problem(
     v: &ClusterView<'_>,
     subject: &str,
     Shortage { shard, needed, free }: Shortage,

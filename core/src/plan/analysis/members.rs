@@ -41,12 +41,12 @@ pub(crate) fn is_retired(m: &Member<'_>) -> bool {
 /// Returns the workers with a missing member. New members are not placed there, whatever Kubernetes
 /// still reports about these workers.
 pub(crate) fn workers_with_missing_members<'a>(v: &ClusterView<'a>) -> impl Iterator<Item = &'a WorkerName> {
-    let lost = v.all_members().filter(move |m| (m.is_staying() && is_missing(v, m)) || is_left_behind(v, m));
+    let lost = v.all_members().filter(move |m| (m.is_staying() && is_missing(v, m)) || is_terminating_on_lost_worker(v, m));
     lost.filter_map(|m| m.pod.worker.as_ref())
 }
 
 /// Whether the Pod was deleted on a lost worker. It stays terminating until the worker returns.
-fn is_left_behind(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+fn is_terminating_on_lost_worker(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     m.pod.terminating && v.snapshot.is_unacknowledged(m.pod) && !v.is_alive(m)
 }
 

@@ -40,7 +40,7 @@ pub(crate) fn missing_writes_on_primary<'a>(
         match requested_recovery(s, primary) {
             Some(requested) => requested,
             None if can_refill(s)
-                && branch.is_some_and(|branch| served_ms(s, shard, branch) < MAX_STALE_SERVING_MS) =>
+                && branch.is_some_and(|branch| max_served_ms(s, shard, branch) < MAX_STALE_SERVING_MS) =>
             {
                 Recovery::Closing
             }
@@ -69,11 +69,11 @@ pub(crate) fn missing_writes_on_last_replica<'a>(
         Recovery::Refill
     } else if let Some(requested) = requested_recovery(s, replica) {
         requested
-    } else if !is_given_up(s) && set.members.keys().any(|id| is_unaccounted_for(v, set, id)) {
+    } else if !has_give_up_timeout_elapsed(s) && set.members.keys().any(|id| is_unaccounted_for(v, set, id)) {
         return None;
     } else if can_refill(s) && (branch.is_some() || closed_shards(v).contains(&shard)) {
         Recovery::Closing
-    } else if has_all_confirmed_writes(s, set, replica) || is_given_up(s) {
+    } else if has_all_confirmed_writes(s, set, replica) || has_give_up_timeout_elapsed(s) {
         // Keep the replica's data instead of refilling: it may have much more than a journal that was
         // interrupted.
         Recovery::Accepted
@@ -113,7 +113,7 @@ fn can_refill(s: &Snapshot) -> bool {
 
 /// Whether `giveUpShardAfterSeconds` has elapsed. Setting it accepts the loss of all keys, and
 /// therefore also a partial loss.
-fn is_given_up(s: &Snapshot) -> bool {
+fn has_give_up_timeout_elapsed(s: &Snapshot) -> bool {
     match (s.desired.failover.give_up_after_ms, s.history.primary_missing_since) {
         (Some(limit), Some(since)) => s.now.since(since) >= limit,
         _ => false,
@@ -121,7 +121,7 @@ fn is_given_up(s: &Snapshot) -> bool {
 }
 
 /// Returns an upper bound for how long a stale primary has been serving, in milliseconds.
-fn served_ms(s: &Snapshot, shard: Shard, branch: &ConfirmedBranch) -> i64 {
+fn max_served_ms(s: &Snapshot, shard: Shard, branch: &ConfirmedBranch) -> i64 {
     let journal_bound_ms = journal_report(s).map_or(i64::MAX, |report| report.at.since(branch.seen_at));
     let operator_bound_ms = s.history.unserved_at.get(&shard).map_or(i64::MAX, |at| s.now.since(*at));
     journal_bound_ms.min(operator_bound_ms)

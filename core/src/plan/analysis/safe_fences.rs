@@ -109,15 +109,15 @@ pub(crate) fn lacks_replicas<'a>(v: &ClusterView<'a>, primary: &MissingPrimary<'
     let with_pods = v
         .members(shard)
         .iter()
-        .filter(|other| other.pod.ip != primary.address && may_follow_unseen(v, other));
+        .filter(|other| other.pod.ip != primary.address && may_replicate_unobserved(v, other));
     let podless =
         possibly_alive_replicas(v, primary).filter(|id| evidence_about(v, id, Slots::none()).pod.is_none());
-    with_pods.count() + podless.count() + count_forgotten(v, shard) < usize::from(fence_of(v, primary))
+    with_pods.count() + podless.count() + count_forgotten_members(v, shard) < usize::from(fence_of(v, primary))
 }
 
 /// Counts the shard's former members that may still run on a lost worker. They replicate again as soon
 /// as they reach a primary, although their Pods are deleted and no node lists them.
-fn count_forgotten(v: &ClusterView<'_>, shard: Shard) -> usize {
+fn count_forgotten_members(v: &ClusterView<'_>, shard: Shard) -> usize {
     let history = &v.snapshot.history;
     let forgotten = history.departed.iter().filter(|(id, node)| {
         history.losses.absent.get(*id).is_some_and(|absence| absence.shard == shard)
@@ -130,7 +130,7 @@ fn count_forgotten(v: &ClusterView<'_>, shard: Shard) -> usize {
 
 /// Whether the member may be replicating on the other side of a partition. Any member that has joined
 /// the cluster may have synced there unobserved.
-fn may_follow_unseen(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
+fn may_replicate_unobserved(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     may_hold_copy(v, member) || (may_run_unseen(v, member) && is_listed(v, member))
 }
 
@@ -157,8 +157,8 @@ fn is_lost_majority_fenced<'a>(v: &ClusterView<'a>, domains: &FailureDomains<'_,
     for (shard, members) in
         v.shards().filter(|(_, members)| members.iter().any(|member| member.node().is_some()))
     {
-        let unseen: Vec<_> = members.iter().filter(|member| may_follow_unseen(v, member)).collect();
-        let copies = unseen.len() + count_forgotten(v, shard);
+        let unseen: Vec<_> = members.iter().filter(|member| may_replicate_unobserved(v, member)).collect();
+        let copies = unseen.len() + count_forgotten_members(v, shard);
         if unseen.iter().any(|member| usize::from(recorded_fence(v.snapshot, member)) < copies) {
             return false;
         }

@@ -44,7 +44,7 @@ pub(crate) fn setting_change(
     if let Some(message) = harmful_settings::refusal(&v.snapshot.desired, key, value) {
         return SettingChange::Refused(message);
     }
-    let is_set_at_startup = is_in_file(v, key);
+    let is_set_at_startup = is_in_startup_file(v, key);
     let Some(reported) = node.config.get(key) else {
         let comes_with_module = is_module_setting(key) && v.snapshot.is_outdated(member.pod);
         return if is_set_at_startup || comes_with_module || key == DATABASES {
@@ -87,7 +87,7 @@ pub(crate) fn setting_change(
 const MAX_ERROR_CHARACTERS: usize = 400;
 
 /// Whether the setting is in the configuration file that nodes start with.
-fn is_in_file(v: &ClusterView<'_>, key: &str) -> bool {
+fn is_in_startup_file(v: &ClusterView<'_>, key: &str) -> bool {
     let template = &v.snapshot.desired.template;
     template.at_start.as_ref().map_or_else(|| !is_live(key), |at_start| at_start.contains_key(key))
 }

@@ -92,7 +92,7 @@ pub(crate) fn max_bytes_in(v: &ClusterView<'_>, node: &NodeReport, slots: &Slots
 pub(crate) fn estimated_slot_sizes(v: &ClusterView<'_>) -> PerSlot {
     let (measured, mut bytes) = (&v.snapshot.valkey.sizes.latest.bytes, PerSlot::default());
     for (_, node) in v.shards().filter_map(|(shard, _)| v.primary(shard)) {
-        let (share, total) = shares_of(measured, node);
+        let (share, total) = relative_slot_sizes(measured, node);
         bytes.extend(node.slots().iter().map(|slot| (slot, mul_div(data_size(node), share(slot), total))));
     }
     bytes
@@ -100,7 +100,7 @@ pub(crate) fn estimated_slot_sizes(v: &ClusterView<'_>) -> PerSlot {
 
 /// Returns a function that gives the relative size of each of a node's slots, and the sum of these sizes.
 /// Without measurements, all slots count the same.
-fn shares_of(measured: &PerSlot, node: &NodeReport) -> (impl Fn(u16) -> u64, u64) {
+fn relative_slot_sizes(measured: &PerSlot, node: &NodeReport) -> (impl Fn(u16) -> u64, u64) {
     let sum = measured.sum(node.slots());
     let total = if sum == 0 { node.slots().len().into() } else { sum };
     (move |slot| if sum == 0 { 1 } else { measured.of(slot) }, total)
@@ -110,7 +110,7 @@ fn shares_of(measured: &PerSlot, node: &NodeReport) -> (impl Fn(u16) -> u64, u64
 pub(crate) fn first_slots_within(v: &ClusterView<'_>, node: &NodeReport, slots: &Slots, bytes: u64) -> Slots {
     let sizes = &v.snapshot.valkey.sizes.latest;
     let count_within = |limit: u64, amount: u64, measured: &PerSlot| {
-        let (share, total) = shares_of(measured, node);
+        let (share, total) = relative_slot_sizes(measured, node);
         let allowed = if amount == 0 { u64::MAX } else { mul_div(total, limit, amount) };
         let deduct_share =
             |budget: &mut u64, slot| budget.checked_sub(share(slot)).map(|rest| *budget = rest);

@@ -64,7 +64,7 @@ pub(crate) fn surviving_replicas<'v, 'a>(
 #[expect(clippy::struct_excessive_bools, reason = "independent sort criteria")]
 struct PromotionRank {
     /// The replica is not stale.
-    is_current: bool,
+    is_not_stale: bool,
     /// The operator has not yet allowed the replica's process to exit.
     keeps_running: bool,
     /// The most data wins even if that member is about to leave: it may be the only one with a write
@@ -81,7 +81,7 @@ pub(crate) fn candidate_with_most_data<'c, 'v, 'a>(
     candidates: impl Iterator<Item = &'c Candidate<'v, 'a>>,
 ) -> Option<&'c Candidate<'v, 'a>> {
     candidates.max_by_key(|candidate| PromotionRank {
-        is_current: !candidate.member.is_stale(),
+        is_not_stale: !candidate.member.is_stale(),
         keeps_running: !candidate.node.is_released(&candidate.member.pod.uid),
         offset: candidate.offset,
         is_staying: candidate.member.is_staying(),

@@ -40,12 +40,12 @@ pub(crate) fn decide_takeover<'a>(
     if domains.lost_domain().is_none() || s.desired.failover.is_unfenced {
         return Takeover::Never;
     }
-    let stop = if s.desired.failover.is_safe {
+    let write_stop = if s.desired.failover.is_safe {
         safe_fences::stop_evidence(v, domains, primary)
     } else {
         stop_evidence(v, domains, primary, successor)
     };
-    let Some((evidence, stops_after_ms)) = stop else {
+    let Some((evidence, stops_after_ms)) = write_stop else {
         if s.desired.failover.is_safe {
             return Takeover::Never;
         }

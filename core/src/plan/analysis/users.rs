@@ -19,7 +19,7 @@ use crate::view::{ClusterView, Member};
 pub(crate) const DEFAULT_USER: &str = "default";
 
 /// Rules that deny the commands that write data to disk.
-const FILE_COMMANDS: [&str; 3] = ["-save", "-bgsave", "-bgrewriteaof"];
+const DENY_FILE_WRITES: [&str; 3] = ["-save", "-bgsave", "-bgrewriteaof"];
 
 /// Rules that deny all keys, as well as the commands that delete keys without naming them. Key access is
 /// revoked immediately, even for open connections, scripts and blocked clients (measured on Valkey 8.0.1 to
@@ -28,15 +28,15 @@ const DENY_KEY_ACCESS: [&str; 5] = ["resetkeys", "clearselectors", "-flushall", 
 
 /// Rules that also deny listing and counting keys, which would expose a partly completed rewind (an in-place
 /// restore to an earlier time).
-const LISTING_COMMANDS: [&str; 4] = ["-scan", "-keys", "-randomkey", "-dbsize"];
+const DENY_KEY_LISTING: [&str; 4] = ["-scan", "-keys", "-randomkey", "-dbsize"];
 
 /// The ACL rules for the users in the spec and for the `default` user.
 pub struct UserRules<'v, 'a> {
     v: &'v ClusterView<'a>,
     /// The rules by username; `None` while a user's passwords are missing.
     pub(crate) rules: BTreeMap<&'v str, Option<AclRules>>,
-    /// The same rules plus [`FILE_COMMANDS`], for nodes that can write files.
-    without_files: BTreeMap<&'v str, Option<AclRules>>,
+    /// The same rules plus [`DENY_FILE_WRITES`], for nodes that can write files.
+    rules_denying_files: BTreeMap<&'v str, Option<AclRules>>,
     /// The closed shards, where these users have no key access.
     pub(crate) closed: BTreeSet<Shard>,
 }
@@ -52,13 +52,13 @@ impl<'v, 'a> UserRules<'v, 'a> {
     /// Builds the rules from the current spec.
     pub fn new(v: &'v ClusterView<'a>) -> Self {
         let users =
-            v.snapshot.desired.users.keys().map(String::as_str).chain([DEFAULT_USER]).chain(kept_users(v));
+            v.snapshot.desired.users.keys().map(String::as_str).chain([DEFAULT_USER]).chain(existing_users_to_keep(v));
         let rules: BTreeMap<_, _> =
             users.map(|user| (user, desired_rules(v, user).map(AclRules::new))).collect();
-        let deny_file_commands = |rules: &AclRules| with_more_rules(rules, &FILE_COMMANDS);
-        let without_files =
+        let deny_file_commands = |rules: &AclRules| with_more_rules(rules, &DENY_FILE_WRITES);
+        let rules_denying_files =
             rules.iter().map(|(user, rules)| (*user, rules.as_ref().map(deny_file_commands))).collect();
-        Self { v, rules, without_files, closed: closed_shards(v) }
+        Self { v, rules, rules_denying_files, closed: closed_shards(v) }
     }
 
     /// Whether users are denied key access on this node: its shard is closed, or the restore user is
@@ -74,7 +74,7 @@ impl<'v, 'a> UserRules<'v, 'a> {
     /// Returns `rules`, plus the rules that deny key access if the node is closed.
     fn rules_on_node<'r>(&self, node: &NodeReport, rules: &'r AclRules) -> Cow<'r, AclRules> {
         if self.v.snapshot.is_closed_for_rewind() {
-            Cow::Owned(with_more_rules(rules, &[&DENY_KEY_ACCESS[..], &LISTING_COMMANDS].concat()))
+            Cow::Owned(with_more_rules(rules, &[&DENY_KEY_ACCESS[..], &DENY_KEY_LISTING].concat()))
         } else if self.is_closed(node) {
             Cow::Owned(with_more_rules(rules, &DENY_KEY_ACCESS))
         } else {
@@ -109,7 +109,7 @@ impl<'v, 'a> UserRules<'v, 'a> {
             return UserChange::InEffect;
         }
         let acl_line = node_users.get(user);
-        let rules_by_user = if node.can_write_files() { &self.without_files } else { &self.rules };
+        let rules_by_user = if node.can_write_files() { &self.rules_denying_files } else { &self.rules };
         let Some(Some(rules)) = rules_by_user.get(user) else {
             return self.copy_from_existing_member(node, acl_line, user);
         };
@@ -162,7 +162,7 @@ impl<'v, 'a> UserRules<'v, 'a> {
 
 /// Returns the existing users to keep while the spec is rejected for leaving an exposed cluster
 /// unauthenticated. Without them, no client could log in.
-fn kept_users<'a>(v: &ClusterView<'a>) -> BTreeSet<&'a str> {
+fn existing_users_to_keep<'a>(v: &ClusterView<'a>) -> BTreeSet<&'a str> {
     let desired = &v.snapshot.desired;
     if desired.hold != Some(OpenUserHold::SpecIsOpen) || desired.access.external.is_none() {
         return BTreeSet::new();
@@ -214,7 +214,7 @@ fn passwords_before_rewind(v: &ClusterView<'_>, user: &str) -> Option<Vec<Digest
     v.snapshot.rewind()?;
     let mut acl_lines = v.responding().filter_map(|(_, node)| node.users.as_ref()?.get(user));
     let closed_acl =
-        acl_lines.find(|acl_line| LISTING_COMMANDS.iter().all(|rule| acl_line.contains(rule)))?;
+        acl_lines.find(|acl_line| DENY_KEY_LISTING.iter().all(|rule| acl_line.contains(rule)))?;
     Some(password_digests(closed_acl).map(str::to_owned).collect())
 }
 

@@ -86,8 +86,8 @@ pub(super) fn fully_rotated_users<'a>(v: &ClusterView<'_>) -> BTreeSet<&'a str> 
     };
     let is_accepted_everywhere =
         |user: &str| v.responding().all(|(_, n)| accepts_password(n, user, hash_of(accounts, user)));
-    let all = SYSTEM_USERS.into_iter().filter(|_| all_nodes_reply(v));
-    all.filter(|user| is_accepted_everywhere(user) && is_old_password_unused(user)).collect()
+    let checkable_users = SYSTEM_USERS.into_iter().filter(|_| all_nodes_reply(v));
+    checkable_users.filter(|user| is_accepted_everywhere(user) && is_old_password_unused(user)).collect()
 }
 
 pub(super) fn hash_of<'a>(accounts: &'a SystemUserHashes, user: &str) -> &'a Digest {

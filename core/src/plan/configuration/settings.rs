@@ -77,11 +77,11 @@ fn is_new_shard_primary(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeRep
 /// If more shards than this are added at once, their primaries do not get the low node timeout.
 const MAX_LOW_TIMEOUT_SHARDS: usize = 10;
 
-/// Returns the node timeout that this node should currently use, in milliseconds. `forming` says whether it may
+/// Returns the node timeout that this node should currently use, in milliseconds. `allows_low_timeout` says whether it may
 /// use the low timeout.
-pub(crate) fn node_timeout(v: &ClusterView<'_>, node: &NodeReport, forming: bool) -> u32 {
+pub(crate) fn node_timeout(v: &ClusterView<'_>, node: &NodeReport, allows_low_timeout: bool) -> u32 {
     let final_timeout = v.snapshot.desired.node_timeout_ms();
-    if !forming || (node.state_ok && !peers_have_old_state(v, node)) {
+    if !allows_low_timeout || (node.state_ok && !peers_have_old_state(v, node)) {
         return final_timeout;
     }
     let low_timeout = if v.snapshot.recorded.formation_complete {
@@ -123,11 +123,11 @@ fn apply_managed_settings(
     v: &ClusterView<'_>,
     member: &Member<'_>,
     node: &NodeReport,
-    forming: bool,
+    allows_low_timeout: bool,
     cache: &mut ManagedSettingsCache,
     plan: &mut Plan,
 ) {
-    let timeout = node_timeout(v, node, forming);
+    let timeout = node_timeout(v, node, allows_low_timeout);
     let expected = cache
         .entry((node.version, timeout))
         .or_insert_with(|| managed_settings(&v.snapshot.desired, node.version, timeout));

@@ -30,7 +30,7 @@ pub(crate) fn switch_tls_mode(v: &ClusterView<'_>) -> Plan {
     }
     let members: Vec<_> = members_not_in_mode(v, goal).filter(|(m, _)| !m.is_unused()).collect();
     if members.is_empty() {
-        plan.waiting.extend(last_member_without_tls(v));
+        plan.waiting.extend(wait_for_members_without_tls(v));
         return plan;
     }
     // The certificate problem is already reported, and waiting will not fix it.
@@ -55,7 +55,7 @@ pub(crate) fn switch_tls_mode(v: &ClusterView<'_>) -> Plan {
 
 /// Reports a wait while the last members without certificates are stopping. Otherwise the plan could
 /// look finished even though the nodes have not switched to TLS.
-fn last_member_without_tls(v: &ClusterView<'_>) -> Option<Waiting> {
+fn wait_for_members_without_tls(v: &ClusterView<'_>) -> Option<Waiting> {
     let usable = v.snapshot.secrets.certificates.as_ref().is_some_and(|c| c.wanted.is_ok());
     let without_certificates: Vec<_> =
         v.responding().filter(|(m, _)| !m.pod.has_certificates && !m.is_unused()).collect();

@@ -157,13 +157,13 @@ struct SystemUser<'a> {
     user: &'static str,
     on: bool,
     /// Whether the user gets the permissions to import slots during a slot migration.
-    imports: bool,
+    can_import_slots: bool,
     digests: Vec<&'a str>,
 }
 
 impl SystemUser<'_> {
     fn rules(&self, is_safe: bool) -> AclRules {
-        let mut rules = system_rules(self.user, self.on, self.imports, &self.digests);
+        let mut rules = system_rules(self.user, self.on, self.can_import_slots, &self.digests);
         // With the `Safe` failover policy, the preStop hook must not start a failover itself.
         if is_safe && self.on {
             rules.retain(|rule| rule != HAND_OVER_PERMISSION);
@@ -189,16 +189,16 @@ fn desired_system_user<'a>(
     }
     // The `EnableReplication` step enables this user and grants the permissions for the node's version.
     let is_enabled = user != REPLICATION_USER || is_on(acl_line);
-    let imports = user == REPLICATION_USER && is_enabled && node.version >= SLOT_MIGRATION_SINCE;
-    SystemUser { user, on: is_enabled, imports, digests }
+    let can_import_slots = user == REPLICATION_USER && is_enabled && node.version >= SLOT_MIGRATION_SINCE;
+    SystemUser { user, on: is_enabled, can_import_slots, digests }
 }
 
 /// Returns a system user's ACL rules.
-pub fn system_rules(user: &str, is_enabled: bool, imports: bool, digests: &[&str]) -> Vec<String> {
+pub fn system_rules(user: &str, is_enabled: bool, can_import_slots: bool, digests: &[&str]) -> Vec<String> {
     login_rules(
         is_enabled,
         digests,
-        user_permissions(user).chain(IMPORT_PERMISSIONS.into_iter().filter(|_| imports)),
+        user_permissions(user).chain(IMPORT_PERMISSIONS.into_iter().filter(|_| can_import_slots)),
     )
 }
 

@@ -21,7 +21,7 @@ use crate::resources::system_users::{NEEDED_FOR_FENCE, OPERATOR_USER};
 use crate::view::{ClusterView, Member};
 
 /// What to do with a node's fence.
-enum Decision {
+enum FenceDecision {
     /// Arm the fence, resetting it if it has tripped.
     Hold(Fence),
     /// Disarm the fence, resetting it if it has tripped.
@@ -47,11 +47,11 @@ pub(crate) fn plan_fences(v: &ClusterView<'_>) -> Plan {
             continue;
         };
         match decide(v, &domains, spread, member, node) {
-            Decision::Hold(fence) => {
+            FenceDecision::Hold(fence) => {
                 plan.fences.insert(on.uid.clone(), FenceOrder::Arm(fence));
             }
-            Decision::Remove => {}
-            Decision::LetTrip => {
+            FenceDecision::Remove => {}
+            FenceDecision::LetTrip => {
                 plan.fences.insert(on.uid, FenceOrder::LetTrip);
                 continue;
             }
@@ -86,61 +86,61 @@ fn decide<'a>(
     spread: Spread,
     member: &Member<'a>,
     node: &NodeReport,
-) -> Decision {
+) -> FenceDecision {
     let s = v.snapshot;
     if !s.recorded.formation_complete || s.desired.failover.is_unfenced {
-        return Decision::Remove;
+        return FenceDecision::Remove;
     }
     let Some((_, primary)) = v.primary(member.pod.shard) else {
         // A replica whose primary is missing may be elected, so its fence is decided after the
         // election.
-        return if member.link().is_some() { Decision::LetTrip } else { Decision::Remove };
+        return if member.link().is_some() { FenceDecision::LetTrip } else { FenceDecision::Remove };
     };
     if unseen_successor(v, member.pod.shard).is_some() {
-        return Decision::LetTrip;
+        return FenceDecision::LetTrip;
     }
     let is_primary = primary.id == node.id;
     if !is_primary && !node.slots().is_empty() {
         // The node either does not know yet that it was replaced, or is a second owner with its own
         // slots.
-        return if has_disputed_slots(v, node) { Decision::LetTrip } else { Decision::Remove };
+        return if has_disputed_slots(v, node) { FenceDecision::LetTrip } else { FenceDecision::Remove };
     }
     // If one domain hosts most primaries, they can still elect a replica after the operator has
     // replaced them.
     let is_electable_in_partition = spread == Spread::Concentrated && v.peer_lists().voters() >= 3;
     let needs_fence = is_primary || (is_electable_in_partition && is_linked(member, primary));
     if !needs_fence {
-        return Decision::Remove;
+        return FenceDecision::Remove;
     }
     let copies = OtherCopies::of(v, domains, member);
-    let Some(needed_replicas) = copies.needed_replicas() else { return Decision::Remove };
+    let Some(needed_replicas) = copies.needed_replicas() else { return FenceDecision::Remove };
     let lacks_replicas = copies.linked < needed_replicas;
     if !may_renew_fences(s) {
         let would_block_writes = lacks_replicas || is_tripped(v, node);
         if would_block_writes && domains.reaches_multi_domain_majority(node) {
-            return Decision::Remove;
+            return FenceDecision::Remove;
         }
         if copies.unresponsive > 0 || !is_reached_by_all_replicas(v, member.pod.shard) {
-            return Decision::LetTrip;
+            return FenceDecision::LetTrip;
         }
         // The standby leaves arming to the leader, which may still be running.
         if s.leadership == LeadershipState::Standby {
-            return Decision::Remove;
+            return FenceDecision::Remove;
         }
     }
     if lacks_replicas && domains.reaches_multi_domain_majority(node) {
-        return Decision::Remove;
+        return FenceDecision::Remove;
     }
     if copies.unresponsive > 0 && domains.is_majority_missing() {
         // The unreachable majority will elect this node's unresponsive replica. When the partition heals,
         // that replica's higher epoch wins (unless the operator replaces that majority), so this node must
         // stop accepting writes.
-        return Decision::LetTrip;
+        return FenceDecision::LetTrip;
     }
     // A fence only protects against a takeover without a majority. No such takeover happens while
     // reconciliation is paused, so the fence would block writes needlessly.
-    if s.desired.paused || s.desired.deleting || !allows_fence(node) {
-        return Decision::Remove;
+    if s.desired.paused || s.desired.deleting || !has_fence_permissions(node) {
+        return FenceDecision::Remove;
     }
     let baseline = WriteCondition::from_spec(&s.desired);
     // With a wide spread, no failure domain hosts half of the primaries. A partitioned primary is then in the
@@ -149,7 +149,7 @@ fn decide<'a>(
         Spread::Wide => Some(u64::from(s.desired.node_timeout_ms())),
         Spread::Halved | Spread::Concentrated => None,
     };
-    Decision::Hold(Fence {
+    FenceDecision::Hold(Fence {
         open: baseline,
         tripped: baseline.tripped(needed_replicas + copies.joining),
         expires_after_ms,
@@ -159,7 +159,7 @@ fn decide<'a>(
 
 /// Whether the operator may run the fence commands. On a node created by an earlier release, it must
 /// first grant itself the permissions.
-fn allows_fence(node: &NodeReport) -> bool {
+fn has_fence_permissions(node: &NodeReport) -> bool {
     let rules = node.users.as_ref().and_then(|users| users.get(OPERATOR_USER));
     rules.is_some_and(|rules| NEEDED_FOR_FENCE.iter().all(|permission| rules.contains(*permission)))
 }

@@ -150,14 +150,14 @@ fn decide_failover<'a>(
             return blocked;
         }
         // If it is dead and no copy is left, the rule for lost shards is responsible.
-        return if timed_out { decide_unproven(v, primary) } else { Decision::Nothing };
+        return if timed_out { decide_without_death_proof(v, primary) } else { Decision::Nothing };
     }
     if has_only_excluded_replicas(v, primary) {
         // Once the primary is proven dead, the rule for in-sync sets is responsible.
         return if primary.proof_of_loss(v).is_some() {
             Decision::Nothing
         } else {
-            decide_unproven(v, primary)
+            decide_without_death_proof(v, primary)
         };
     }
     if in_sync_set_for(v, primary)
@@ -184,7 +184,7 @@ fn decide_failover<'a>(
     let Some(synced) = candidate_with_most_data(seen_in_sync) else {
         return match proof {
             Some(proof) => decide_without_synced_replica(v, primary, proof, &candidates),
-            None if timed_out && has_only_stale_copies(primary) => decide_unproven(v, primary),
+            None if timed_out && has_only_stale_copies(primary) => decide_without_death_proof(v, primary),
             None => Decision::Wait("waiting for the replicas to elect a new primary"),
         };
     };
@@ -198,7 +198,7 @@ fn decide_failover<'a>(
             return Decision::Promote { on, by: FailoverBasis::WithoutVotes(proof), offset };
         }
     } else if !has_voters {
-        return decide_unproven(v, primary);
+        return decide_without_death_proof(v, primary);
     }
     // From here on, the other primaries vote.
     if let Some(basis) = majority_evidence {
@@ -262,14 +262,14 @@ fn decide_without_majority<'a>(
     let candidates = surviving_replicas(v, primary);
     let complete = candidates.iter().filter(|candidate| candidate.has_complete_copy(v));
     let Some(best) = candidate_with_most_data(complete) else {
-        return decide_unproven(v, primary);
+        return decide_without_death_proof(v, primary);
     };
     match (decide_takeover(v, domains, primary, &best.node.id), best.member.target()) {
         (Takeover::Now(evidence), Some(on)) => {
             Decision::Promote { on, by: FailoverBasis::WithoutMajority(evidence), offset: best.offset }
         }
         (Takeover::Later(why), _) => Decision::Wait(why),
-        (Takeover::Now(_) | Takeover::Never, _) => decide_unproven(v, primary),
+        (Takeover::Now(_) | Takeover::Never, _) => decide_without_death_proof(v, primary),
     }
 }
 
@@ -411,7 +411,7 @@ fn failover_witnesses(
 
 /// Handles a shard that cannot elect a replica while its primary or another possible copy is not proven
 /// dead. Only the user can confirm that these nodes have stopped.
-fn decide_unproven(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> Decision {
+fn decide_without_death_proof(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> Decision {
     if primary.reachability == Reachability::Refused {
         return Decision::Wait("waiting until another node loses its connection to it");
     }

@@ -16,7 +16,7 @@ const RENEWAL_MARGIN_MS: u64 = 500;
 pub(crate) fn pause_writes_on_candidates(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     for (primary, since) in &v.snapshot.history.contested_since {
-        let Some(ms) = pause_ms(v, primary, *since) else { continue };
+        let Some(ms) = required_pause_ms(v, primary, *since) else { continue };
         for replica in v.replicas_of(primary) {
             let Some((node, on)) = replica.node().zip(replica.target()) else { continue };
             if node.writes.paused_ms == 0 || node.writes.paused_ms + RENEWAL_MARGIN_MS < ms {
@@ -30,7 +30,7 @@ pub(crate) fn pause_writes_on_candidates(v: &ClusterView<'_>) -> Plan {
 
 /// Returns how long this primary's replicas must pause writes, in milliseconds. Returns `None` if it is too
 /// early for an election, or if the primary can no longer accept writes.
-fn pause_ms<'a>(v: &ClusterView<'a>, primary: &'a NodeId, contested_since: Moment) -> Option<u64> {
+fn required_pause_ms<'a>(v: &ClusterView<'a>, primary: &'a NodeId, contested_since: Moment) -> Option<u64> {
     let s = v.snapshot;
     if s.now.since(contested_since) < s.desired.minority_stops_after_ms() - MAX_REPLICA_PAUSE_MS {
         return None;

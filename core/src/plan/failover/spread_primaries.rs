@@ -51,15 +51,15 @@ fn has_replica(v: &ClusterView<'_>, predicate: impl Fn(&Member<'_>) -> bool) -> 
 }
 
 /// The possible primaries of each shard that has slots, starting with the current primary.
-type Choices<'v, 'a> = BTreeMap<Shard, Vec<&'v Member<'a>>>;
+type PrimaryChoices<'v, 'a> = BTreeMap<Shard, Vec<&'v Member<'a>>>;
 
 /// Returns each shard's primary and the given replicas that need no replacement, or `None` while any
 /// shard has no responsive primary.
 fn possible_primaries<'v, 'a>(
     v: &'v ClusterView<'a>,
     replicas: impl Fn(Shard) -> Vec<&'v Member<'a>>,
-) -> Option<Choices<'v, 'a>> {
-    let mut choices = Choices::new();
+) -> Option<PrimaryChoices<'v, 'a>> {
+    let mut choices = PrimaryChoices::new();
     for (shard, _) in v.shards().filter(|(shard, _)| shards::has_slots(v, *shard)) {
         let (primary, _) = v.primary(shard)?;
         let mut members = vec![primary];
@@ -76,7 +76,7 @@ fn possible_primaries<'v, 'a>(
 /// the first of them.
 fn next_hand_over<'v, 'a>(
     v: &ClusterView<'a>,
-    choices: &Choices<'v, 'a>,
+    choices: &PrimaryChoices<'v, 'a>,
 ) -> Option<(&'v Member<'a>, &'v Member<'a>)> {
     let locations: BTreeMap<Shard, Vec<Location<'_>>> = choices
         .iter()

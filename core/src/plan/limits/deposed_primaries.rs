@@ -14,7 +14,7 @@ use crate::view::ClusterView;
 pub(super) fn wait_for_successor(v: &ClusterView<'_>, review: &mut Review<'_>) {
     for (shard, set) in &v.snapshot.recorded.in_sync {
         let Some(successor) = unseen_successor(v, *shard) else { continue };
-        review.postpone_if(|proposal| affects(&proposal.step, *shard, successor));
+        review.postpone_if(|proposal| must_wait_for_successor(&proposal.step, *shard, successor));
         let remedy = match v.members(*shard).iter().find(|member| set.id_of(member.pod) == Some(successor)) {
             Some(member) => give_up_advice(v, member, " and lose its writes"),
             None => format!("if it has stopped, confirm it: {}", declare_dead_command(v, &[successor])),
@@ -27,7 +27,7 @@ pub(super) fn wait_for_successor(v: &ClusterView<'_>, review: &mut Review<'_>) {
     }
 }
 
-fn affects(step: &Step, shard: Shard, successor: &NodeId) -> bool {
+fn must_wait_for_successor(step: &Step, shard: Shard, successor: &NodeId) -> bool {
     match step {
         Step::Node(NodeStep::Forget { id, .. }) => id == successor,
         Step::Node(NodeStep::MigrateSlots { to, .. } | NodeStep::MigrateSlotsByKey { to, .. })

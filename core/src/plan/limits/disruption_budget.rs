@@ -14,7 +14,7 @@ use crate::view::ClusterView;
 
 pub(super) fn limit_disrupted_shards(v: &ClusterView<'_>, review: &mut Review<'_>) {
     let mut budget = Budget::new(v, review);
-    review.judge_steps(|proposal| budget.request(proposal));
+    review.judge_steps(|proposal| budget.charge_or_block(proposal));
 }
 
 struct Budget {
@@ -56,7 +56,7 @@ impl Budget {
     }
 
     /// Allows the step and charges its shard to the budget, or blocks it if the budget is used up.
-    fn request(&mut self, proposal: &Proposal) -> Verdict {
+    fn charge_or_block(&mut self, proposal: &Proposal) -> Verdict {
         let Some(shard) = shard_disrupted_by(proposal) else { return Verdict::Allow };
         let others = self.other_disrupted_shards(shard, proposal.why);
         if others.len() >= self.max_disrupted && !self.may_exceed(shard, proposal) {

@@ -107,7 +107,7 @@ mod tests {
 
     /// Returns how many steps remain once a primary has been missing for `missing_ms`, and whether the
     /// failover is deferred to the leader.
-    fn remaining_steps(leadership: LeadershipState, by: FailoverBasis, missing_ms: i64) -> (usize, bool) {
+    fn step_count_and_deferral(leadership: LeadershipState, by: FailoverBasis, missing_ms: i64) -> (usize, bool) {
         let history = ObservationHistory {
             primary_missing_since: Some(NOW.plus_ms(-missing_ms)),
             ..ObservationHistory::default()
@@ -121,17 +121,17 @@ mod tests {
 
     #[test]
     fn leader_keeps_all_steps() {
-        assert_eq!(remaining_steps(LeadershipState::Leader, FailoverBasis::ConnectionRefused, 0), (2, false));
+        assert_eq!(step_count_and_deferral(LeadershipState::Leader, FailoverBasis::ConnectionRefused, 0), (2, false));
     }
 
     #[test]
     fn expired_lease_allows_only_elected_failovers() {
         assert_eq!(
-            remaining_steps(LeadershipState::LeaseExpired, FailoverBasis::ConnectionRefused, 0),
+            step_count_and_deferral(LeadershipState::LeaseExpired, FailoverBasis::ConnectionRefused, 0),
             (1, false)
         );
         assert_eq!(
-            remaining_steps(
+            step_count_and_deferral(
                 LeadershipState::LeaseExpired,
                 FailoverBasis::WithoutVotes(DeathEvidence::ContainerExited),
                 0
@@ -142,13 +142,13 @@ mod tests {
 
     #[test]
     fn standby_gives_leader_head_start() {
-        assert_eq!(remaining_steps(LeadershipState::Standby, FailoverBasis::MajoritySuspects, 0), (0, true));
+        assert_eq!(step_count_and_deferral(LeadershipState::Standby, FailoverBasis::MajoritySuspects, 0), (0, true));
         assert_eq!(
-            remaining_steps(LeadershipState::Standby, FailoverBasis::MajoritySuspects, HEAD_START_MS),
+            step_count_and_deferral(LeadershipState::Standby, FailoverBasis::MajoritySuspects, HEAD_START_MS),
             (1, false)
         );
         assert_eq!(
-            remaining_steps(
+            step_count_and_deferral(
                 LeadershipState::Standby,
                 FailoverBasis::WithoutVotes(DeathEvidence::ContainerExited),
                 HEAD_START_MS

@@ -46,8 +46,8 @@ impl<'a> Review<'a> {
                     allowed.push(proposal);
                     continue;
                 }
-                Verdict::Wait(waiting) if is_reported(&proposal.step) => self.plan.waiting.push(waiting),
-                Verdict::Block(blocked) if is_reported(&proposal.step) => self.plan.blocked.push(blocked),
+                Verdict::Wait(waiting) if is_rejection_reported(&proposal.step) => self.plan.waiting.push(waiting),
+                Verdict::Block(blocked) if is_rejection_reported(&proposal.step) => self.plan.blocked.push(blocked),
                 Verdict::Postpone | Verdict::Wait(_) | Verdict::Block(_) => {}
             }
             self.rejected.push(proposal);
@@ -103,7 +103,7 @@ impl<'a> Review<'a> {
 
 /// Whether a rejection of this step is shown in the status. Backups have a condition of their own, and a
 /// prestart (creating a replacement Pod ahead of its turn) is only an optimization.
-fn is_reported(step: &Step) -> bool {
+fn is_rejection_reported(step: &Step) -> bool {
     !step.is_for_backup() && !step.is_prestart()
 }
 

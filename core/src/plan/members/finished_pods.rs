@@ -32,7 +32,7 @@ pub(crate) fn delete_finished_pods(v: &ClusterView<'_>) -> Plan {
         }
     }
     if !v.snapshot.recorded.formation_complete && v.responding().all(|(_, n)| n.keys == 0) {
-        plan.steps.extend(v.snapshot.desired.shards().filter_map(|shard| unusable_replica(v, shard)));
+        plan.steps.extend(v.snapshot.desired.shards().filter_map(|shard| delete_unusable_replica_step(v, shard)));
     }
     plan
 }
@@ -57,7 +57,7 @@ fn recreate_if_empty(v: &ClusterView<'_>, m: &Member<'_>, plan: &mut Plan) {
 /// If the shard has no primary, one replica is deleted once all its members are such replicas. If it has a new
 /// primary, a replica is deleted if it cannot be introduced to that primary because it still lists the dead
 /// one's slots.
-fn unusable_replica(v: &ClusterView<'_>, shard: Shard) -> Option<Proposal> {
+fn delete_unusable_replica_step(v: &ClusterView<'_>, shard: Shard) -> Option<Proposal> {
     let members: Vec<_> = v.staying(shard).collect();
     let mut orphans: Vec<_> = members.iter().filter(|m| follows_dead_primary(v, m)).collect();
     if let Some((_, owner)) = v.primary(shard) {

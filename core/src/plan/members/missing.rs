@@ -40,14 +40,14 @@ pub(crate) fn create_missing_members(v: &ClusterView<'_>) -> Plan {
         plan.wait(None, Stage::AddingPods, message);
     }
     if v.snapshot.recorded.formation_complete {
-        plan.waiting.extend(v.all_members().filter_map(pending_member));
+        plan.waiting.extend(v.all_members().filter_map(wait_for_member));
     }
     plan
 }
 
 /// Reports a Pod that has not started or is unresponsive. The cluster is not settled until its node
 /// responds.
-fn pending_member(m: &Member<'_>) -> Option<Waiting> {
+fn wait_for_member(m: &Member<'_>) -> Option<Waiting> {
     let state = match m.pod.phase {
         _ if m.pod.terminating => return None,
         Phase::Pending => "has not started",

@@ -45,7 +45,7 @@ fn next_index(v: &ClusterView<'_>, shard: Shard, nth: usize, reason: Reason) -> 
     if indexes.wants_stable_addresses || !services::carry_external_traffic(v) {
         return indexes.unused().nth(nth);
     }
-    indexes.nth_behind_service(nth, reason)
+    indexes.nth_for_pod_services(nth, reason)
 }
 
 /// The member indexes of a shard.
@@ -71,7 +71,7 @@ impl Indexes<'_, '_> {
     /// Chooses an index when clients connect through Services that select Pods by name. The baseline indexes,
     /// which get such Services in advance, are preferred. A planned replacement waits for an index whose
     /// Service has an address, but a missing copy never waits.
-    fn nth_behind_service(&self, nth: usize, reason: Reason) -> Option<u16> {
+    fn nth_for_pod_services(&self, nth: usize, reason: Reason) -> Option<u16> {
         let v = self.view;
         let range = baseline_indexes(&v.snapshot.desired);
         let mut baseline: Vec<u16> = range.clone().filter(|&index| self.is_free(index)).collect();

@@ -23,7 +23,7 @@ pub(crate) fn delete_obsolete_members(v: &ClusterView<'_>) -> Plan {
                     DeletionPrecondition::Obsolete,
                     "it owns no slots and does not replicate a slot owner, and every slot has an owner",
                 )
-            } else if is_orphaned(v, m) {
+            } else if is_empty_orphaned_replica(v, m) {
                 (DeletionPrecondition::Empty, "its primary is missing, and its shard has no slots yet")
             } else {
                 continue;
@@ -40,7 +40,7 @@ pub(crate) fn delete_obsolete_members(v: &ClusterView<'_>) -> Plan {
 
 /// Whether the member is an empty replica without a primary, in a new or lost shard that needs slots
 /// and has no other member to take them.
-fn is_orphaned(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+fn is_empty_orphaned_replica(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let shard = m.pod.shard;
     let Some(node) = m.node() else { return false };
     let idle = node.keys == 0 && !node.loading && !node.is_isolated() && !has_migrating_slots(v, m);

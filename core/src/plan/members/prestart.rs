@@ -36,7 +36,7 @@ pub(crate) fn prestart_replacements(v: &ClusterView<'_>) -> Plan {
             }
         }
     }
-    if plan.steps.is_empty() && discard_all_reason.is_none() && is_worthwhile(v) {
+    if plan.steps.is_empty() && discard_all_reason.is_none() && should_prestart(v) {
         plan.steps.extend(
             v.snapshot.desired.shards().flat_map(|s| create_steps(v, s)).take(remaining_prestarts(v)),
         );
@@ -46,7 +46,7 @@ pub(crate) fn prestart_replacements(v: &ClusterView<'_>) -> Plan {
 
 /// Whether a rolling update of small shards is making progress, with every Pod scheduled and no
 /// member lost.
-fn is_worthwhile(v: &ClusterView<'_>) -> bool {
+fn should_prestart(v: &ClusterView<'_>) -> bool {
     let s = v.snapshot;
     let is_resizing = v.all_members().any(|m| m.is_staying() && s.is_resizing(m.pod));
     if !s.recorded.formation_complete || lacks_capacity(v) || is_resizing {

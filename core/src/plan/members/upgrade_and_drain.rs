@@ -40,7 +40,7 @@ pub(crate) fn replace_outdated_members(v: &ClusterView<'_>) -> Plan {
     let trial_shard = replacement_backoff::first_failing_shard(v)
         .filter(|shard| queue.contains(&(Reason::Upgrade, *shard)));
     let has_prestarted_pods = v.all_members().any(Member::is_prestarted);
-    let mut turn = JoinTurn::Free;
+    let mut turn = PrestartJoinTurn::Free;
     for (reason, shard) in queue {
         let Some((primary, _)) = v.primary(shard) else { continue };
         if let Some(successor) = primary_successor(v, shard, primary) {
@@ -84,7 +84,7 @@ fn replacement_queue(v: &ClusterView<'_>) -> Vec<(Reason, Shard)> {
     queue.sort_by_key(|&(reason, shard)| QueuePosition {
         urgency: Urgency::of(reason),
         is_open: !closed.contains(&shard),
-        yields_turn: reason == Reason::Upgrade && yields_turn(v, shard),
+        lets_later_shards_go_first: reason == Reason::Upgrade && lets_later_shards_go_first(v, shard),
         shard,
     });
     queue
@@ -96,14 +96,14 @@ struct QueuePosition {
     urgency: Urgency,
     /// Closed shards go first, because they may need their new Pods before they can be loaded.
     is_open: bool,
-    yields_turn: bool,
+    lets_later_shards_go_first: bool,
     shard: Shard,
 }
 
 /// Whether only the primary is left to replace, and it has to wait: its replacement is still starting,
 /// or clients cannot reach a successor yet. The shard is fully replicated in the meantime, so a later
 /// shard's prestarted Pod joins first.
-fn yields_turn(v: &ClusterView<'_>, shard: Shard) -> bool {
+fn lets_later_shards_go_first(v: &ClusterView<'_>, shard: Shard) -> bool {
     let Some(next) = prestarted::prestarted_in(v, shard).first().copied() else { return false };
     let replicas = v.synced_replicas(shard);
     if replicas.is_empty() || replicas.iter().any(|m| v.replacement_reason(m).is_some()) {
@@ -202,20 +202,20 @@ fn add_replacement(v: &ClusterView<'_>, shard: Shard, reason: Reason, plan: &mut
 
 /// Whether the next shard in the queue may let its prestarted Pod join.
 #[derive(PartialEq, Eq)]
-enum JoinTurn {
+enum PrestartJoinTurn {
     Free,
     /// An earlier shard's Pod is still starting. Later shards wait, so that shards are updated in order.
     HeldByEarlierShard,
 }
 
 /// Lets the shard's next prestarted Pod join like any new member, or holds the turn until it can.
-fn join_prestarted(v: &ClusterView<'_>, shard: Shard, turn: &mut JoinTurn, plan: &mut Plan) {
-    if *turn == JoinTurn::HeldByEarlierShard {
+fn join_prestarted(v: &ClusterView<'_>, shard: Shard, turn: &mut PrestartJoinTurn, plan: &mut Plan) {
+    if *turn == PrestartJoinTurn::HeldByEarlierShard {
         return;
     }
     let Some(next) = prestarted::prestarted_in(v, shard).first().copied() else { return };
     if !prestarted::can_join(v, next) {
-        *turn = JoinTurn::HeldByEarlierShard;
+        *turn = PrestartJoinTurn::HeldByEarlierShard;
         return;
     }
     let Some(on) = next.target() else { return };

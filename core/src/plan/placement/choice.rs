@@ -9,7 +9,7 @@ use crate::view::{ClusterView, Member};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Score {
     /// Whether the worker has no capacity for another member of this size.
-    full: bool,
+    is_full: bool,
     /// Copies of the same shard on the worker.
     shard_on_worker: usize,
     /// Members recently `OOMKilled` or evicted on the worker.
@@ -18,7 +18,7 @@ pub(crate) struct Score {
     shard_in_zone: usize,
     /// Whether an autoscaler has marked the worker for removal, or a taint discourages scheduling on
     /// it.
-    avoided: bool,
+    is_discouraged: bool,
     /// Whether the shard's current or next primary is on the worker. The primary is the last member to
     /// leave a worker.
     hosts_primary: bool,
@@ -161,11 +161,11 @@ pub(crate) fn score_worker(
     let counts = colocation_counts(v, occupancy, shard, worker_index);
     let member_count = occupancy.members_on(worker_index) + occupancy.leaving_on(worker_index);
     Score {
-        full: worker.capacity.is_some_and(|capacity| member_count >= capacity),
+        is_full: worker.capacity.is_some_and(|capacity| member_count >= capacity),
         shard_on_worker: counts.shard_on_worker,
         recent_kills: occupancy.killed_on(worker_index),
         shard_in_zone: counts.shard_in_zone,
-        avoided: worker.avoid,
+        is_discouraged: worker.avoid,
         hosts_primary: primary_worker == Some(&worker.name),
         leaving_on_worker: occupancy.leaving_copies_on(shard, worker_index),
         members_on_worker: counts.members_on_worker,

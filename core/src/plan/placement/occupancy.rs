@@ -33,13 +33,13 @@ pub(crate) struct Occupancy<'a> {
     leaving: Counts,
     /// The subset of `leaving` whose Pods were deleted from healthy workers. Their replacements may reuse those
     /// workers: avoiding them would unbalance the spread and force a relocation later.
-    deleted: Counts,
+    deleted_in_place: Counts,
     /// The number of members recently `OOMKilled` or evicted on each worker.
-    killed: Vec<usize>,
+    kills_by_worker: Vec<usize>,
     /// The available worker that most recently received a member.
-    last: Option<usize>,
+    last_chosen: Option<usize>,
     /// The available worker at which the round-robin starts.
-    ring_start: usize,
+    first_in_round_robin: usize,
 }
 
 /// Maps names to indexes, assigned in order of first use.
@@ -135,7 +135,7 @@ impl<'a> Occupancy<'a> {
             all().map(|worker| Some(zones.index_or_insert(worker.zone.as_ref()?))).collect();
         let mut occupancy = Self {
             schedulable_zones: worker_zones.iter().take(available.len()).flatten().copied().collect(),
-            ring_start: round_robin_start(&v.snapshot.desired, available.len()),
+            first_in_round_robin: round_robin_start(&v.snapshot.desired, available.len()),
             available,
             workers,
             zones,
@@ -143,14 +143,14 @@ impl<'a> Occupancy<'a> {
             on_worker: Counts::default(),
             in_zone: Counts::default(),
             leaving: Counts::default(),
-            deleted: Counts::default(),
-            killed: Vec::new(),
-            last: None,
+            deleted_in_place: Counts::default(),
+            kills_by_worker: Vec::new(),
+            last_chosen: None,
         };
         for worker in
             v.all_members().filter(|m| was_oom_killed_or_evicted(m)).filter_map(|m| m.pod.worker.as_ref())
         {
-            increment_at(&mut occupancy.killed, occupancy.workers.index_or_insert(worker));
+            increment_at(&mut occupancy.kills_by_worker, occupancy.workers.index_or_insert(worker));
         }
         for m in v.all_members().filter(|m| !matches!(m.pod.phase, Phase::Finished { .. })) {
             if m.is_staying() && v.replacement_reason(m).is_none() {
@@ -159,7 +159,7 @@ impl<'a> Occupancy<'a> {
                 let worker = occupancy.workers.index_or_insert(worker);
                 occupancy.leaving.add(m.pod.shard, worker);
                 if m.is_deleted_in_place(v.snapshot) {
-                    occupancy.deleted.add(m.pod.shard, worker);
+                    occupancy.deleted_in_place.add(m.pod.shard, worker);
                 }
             }
         }
@@ -172,7 +172,7 @@ impl<'a> Occupancy<'a> {
         let worker_zone = worker.and_then(|w| self.zone_of(w));
         if let Some(worker) = worker {
             self.on_worker.add(shard, worker);
-            self.last = Some(worker).filter(|index| *index < self.available.len());
+            self.last_chosen = Some(worker).filter(|index| *index < self.available.len());
         }
         if let Some(zone) = worker_zone.or_else(|| zone.map(|z| self.zones.index_or_insert(z))) {
             self.in_zone.add(shard, zone);
@@ -240,18 +240,18 @@ impl<'a> Occupancy<'a> {
 
     /// Counts the shard's departing members on the worker that a replacement should avoid.
     pub(crate) fn leaving_copies_on(&self, shard: Shard, worker: usize) -> usize {
-        self.leaving.of_shard(shard, worker) - self.deleted.of_shard(shard, worker)
+        self.leaving.of_shard(shard, worker) - self.deleted_in_place.of_shard(shard, worker)
     }
 
     /// Counts the members recently `OOMKilled` or evicted on the worker.
     pub(crate) fn killed_on(&self, worker: usize) -> usize {
-        self.killed.get(worker).copied().unwrap_or(0)
+        self.kills_by_worker.get(worker).copied().unwrap_or(0)
     }
 
     /// Returns this worker's round-robin distance from the worker that most recently received a member.
     pub(crate) fn ring_distance(&self, worker: usize) -> usize {
         let worker_count = self.available.len().max(1);
-        let next = self.last.map_or(self.ring_start, |last| last + 1);
+        let next = self.last_chosen.map_or(self.first_in_round_robin, |last_chosen| last_chosen + 1);
         (worker + worker_count - next) % worker_count
     }
 }

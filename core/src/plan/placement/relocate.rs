@@ -39,7 +39,7 @@ pub(crate) fn misplaced_member(v: &ClusterView<'_>) -> Option<Misplaced> {
 fn relocation_in_progress(v: &ClusterView<'_>) -> Option<Misplaced> {
     let can_start = |m: &&Member<'_>| !m.pod.is_unschedulable() && !m.pod.is_failed_move(v.snapshot.now);
     v.all_members().filter(|m| m.is_staying()).filter(can_start).find_map(|m| {
-        let uid = m.pod.placement.replaces.as_ref().filter(|_| is_surplus(v, m.pod.shard))?;
+        let uid = m.pod.placement.replaces.as_ref().filter(|_| has_surplus_member(v, m.pod.shard))?;
         let old = v.staying(m.pod.shard).find(|old| old.pod.uid == *uid)?;
         let to = actual_or_requested_worker(m)?;
         let continues = !m.pod.missed_its_worker() || is_better_placed(v, m, old);
@@ -59,7 +59,7 @@ fn is_better_placed(v: &ClusterView<'_>, replacement: &Member<'_>, old: &Member<
     spread_improvement(v, &occupancy, old.pod.shard, current_worker, &to) > SpreadImprovement::default()
 }
 
-fn is_surplus(v: &ClusterView<'_>, shard: Shard) -> bool {
+fn has_surplus_member(v: &ClusterView<'_>, shard: Shard) -> bool {
     v.staying(shard).count() > v.snapshot.desired.copies()
 }
 
@@ -189,7 +189,7 @@ fn relocation_of(
         return None;
     }
     let to = best_worker_to_move_to(v, occupancy, shard, &constraints)
-        .filter(|w| *w != current_worker.name && has_settled(v, w))?;
+        .filter(|w| *w != current_worker.name && has_been_ready_long_enough(v, w))?;
     let gain = spread_improvement(v, occupancy, shard, current_worker, &to);
     let misplaced = Misplaced { uid: m.pod.uid.clone(), to };
     let moves_primary = m.link().is_none();
@@ -198,7 +198,7 @@ fn relocation_of(
 
 /// Whether the worker has been Ready for a while. After a partition, a kubelet reports Ready before its
 /// watches have recovered, so it does not see new Pods yet.
-fn has_settled(v: &ClusterView<'_>, worker: &WorkerName) -> bool {
+fn has_been_ready_long_enough(v: &ClusterView<'_>, worker: &WorkerName) -> bool {
     let ready_since = v.snapshot.kubernetes.workers.get(worker).and_then(|worker| worker.ready_since);
     ready_since.is_none_or(|since| v.snapshot.now.since(since) >= PAUSE_MS)
 }

@@ -16,7 +16,7 @@ pub(crate) fn guard_full_syncs(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     for (shard, _) in v.shards() {
         let Some((source, node)) = primary_or_designated(v, shard) else { continue };
-        plan.blocked.extend(repeated_failure(v, shard, source, node));
+        plan.blocked.extend(repeated_failure_problem(v, shard, source, node));
         let guard = forks::running_guard(v, source);
         if is_backup_sole_receiver(v, node) {
             continue;
@@ -73,7 +73,7 @@ fn is_backup_sole_receiver(v: &ClusterView<'_>, node: &NodeReport) -> bool {
 }
 
 /// Returns a problem if the shard is still missing a copy after several failed full syncs.
-fn repeated_failure(
+fn repeated_failure_problem(
     v: &ClusterView<'_>,
     shard: Shard,
     source: &Member<'_>,

@@ -104,7 +104,7 @@ pub(crate) fn clear_stale_migration_state(v: &ClusterView<'_>, plan: &mut Plan) 
 /// replica are listed under its primary.
 pub(super) fn stale_slots(v: &ClusterView<'_>) -> BTreeMap<Target, Slots> {
     let primaries = v.responding().filter(|(m, _)| m.link().is_none());
-    let in_progress = primaries.fold(Slots::none(), |all, (_, n)| all.or(&moving_slots(v, n)));
+    let in_progress = primaries.fold(Slots::none(), |all, (_, n)| all.or(&unfinished_open_slots(v, n)));
     let mut by_primary = BTreeMap::new();
     for (m, n) in v.responding().filter(|(_, n)| !n.open_slots.is_empty()) {
         let primary = m.link().map_or(Some(m), |(of, _)| v.by_id(of)).filter(|p| p.link().is_none());
@@ -118,7 +118,7 @@ pub(super) fn stale_slots(v: &ClusterView<'_>) -> BTreeMap<Target, Slots> {
 }
 
 /// Returns a primary's partly migrated slots, excluding outgoing slots that another node already owns.
-fn moving_slots(v: &ClusterView<'_>, primary: &NodeReport) -> Slots {
+fn unfinished_open_slots(v: &ClusterView<'_>, primary: &NodeReport) -> Slots {
     let mut moving = primary.open_slots.all();
     for outgoing in primary.open_slots.outgoing.values() {
         moving = moving.minus(&outgoing.minus(primary.slots()).and(v.owned_slots()));

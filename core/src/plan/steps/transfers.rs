@@ -83,13 +83,13 @@ fn required_backup(s: &Snapshot, work: &Work) -> Option<String> {
     (refill_source.storage != *storage).then(|| refill_source.backup.clone())
 }
 
-fn owns_any(v: &ClusterView<'_>, shard: Shard, slots: &Slots) -> bool {
+fn owns_any_slot(v: &ClusterView<'_>, shard: Shard, slots: &Slots) -> bool {
     v.primary(shard).is_some_and(|(_, node)| node.slots().overlaps(slots))
 }
 
 fn seed_addresses(v: &ClusterView<'_>, slots: &Slots, port: u16) -> Vec<SocketAddr> {
     let has_no_owner = v.responding_owners().next().is_none();
-    let members = v.responding().filter(|(member, _)| has_no_owner || owns_any(v, member.pod.shard, slots));
+    let members = v.responding().filter(|(member, _)| has_no_owner || owns_any_slot(v, member.pod.shard, slots));
     members
         .filter_map(|(member, _)| member.pod.ip)
         .map(|ip| SocketAddr::new(ip, port))
@@ -99,7 +99,7 @@ fn seed_addresses(v: &ClusterView<'_>, slots: &Slots, port: u16) -> Vec<SocketAd
 
 /// Returns the smallest memory budget among the members that hold these slots.
 fn smallest_memory(v: &ClusterView<'_>, slots: &Slots) -> Option<NodeMemory> {
-    let members = v.all_members().filter(|member| owns_any(v, member.pod.shard, slots));
+    let members = v.all_members().filter(|member| owns_any_slot(v, member.pod.shard, slots));
     let budgets = members.filter_map(|member| forks::member_budget(member, &v.snapshot.desired));
     let smallest = budgets.min_by_key(|budget| budget.limit)?;
     Some(NodeMemory { limit: smallest.limit, data: smallest.data, replica_buffer: smallest.replica_buffer })

@@ -22,7 +22,7 @@ pub(crate) fn enable_replication(v: &ClusterView<'_>) -> Plan {
     }
     let listed = ids_by_address(v);
     for (member, node) in new_members {
-        if let Some(other) = former_owner(&listed, member, node) {
+        if let Some(other) = former_id_at_address(&listed, member, node) {
             plan.block(
                 BlockReason::AddressInUse,
                 Some(member.pod.shard),
@@ -56,7 +56,7 @@ fn ids_by_address<'a>(v: &ClusterView<'a>) -> BTreeMap<IpAddr, Vec<&'a NodeId>> 
 }
 
 /// Returns a different node ID that is still listed at this member's address.
-fn former_owner<'a>(
+fn former_id_at_address<'a>(
     listed: &BTreeMap<IpAddr, Vec<&'a NodeId>>,
     member: &Member<'_>,
     node: &NodeReport,

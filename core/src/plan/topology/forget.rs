@@ -34,7 +34,7 @@ pub(crate) fn forget_removed_nodes(v: &ClusterView<'_>) -> Plan {
         };
         match obstacle {
             // Only departing members list this ID, so it disappears with them.
-            _ if !is_listed(v, id) => {}
+            _ if !has_member_to_forget_it(v, id) => {}
             None if is_tied_with_successor(v, id) => {
                 let (at, on) = (v.peer_lists().address(id), targets.of(v, id).to_vec());
                 let note = "its successor has the same epoch, so other nodes still list it as the slot owner";
@@ -83,7 +83,7 @@ impl TargetCache {
     }
 }
 
-fn is_listed(v: &ClusterView<'_>, id: &NodeId) -> bool {
+fn has_member_to_forget_it(v: &ClusterView<'_>, id: &NodeId) -> bool {
     members_listing(v, id).next().is_some()
 }
 
@@ -117,7 +117,7 @@ fn reason_to_keep_listed<'a>(v: &ClusterView<'a>, id: &'a NodeId) -> Option<Stri
     if has_unknown_owners(v) {
         return Some("it may own slots, and no primary is responding that would know".to_owned());
     }
-    if let Some(owner) = last_copy_of(v, id) {
+    if let Some(owner) = primary_if_last_copy(v, id) {
         return Some(format!("it may hold the last copy of the slots owned by node {}", short_id(owner)));
     }
     // Avoid a deadlock: a replacement that owns the slots is not introduced to nodes that list the dead
@@ -158,7 +158,7 @@ fn is_tied_with_successor(v: &ClusterView<'_>, id: &NodeId) -> bool {
 /// Returns the ID of this node's primary if this node may hold the last copy of that primary's data, because
 /// neither the primary nor any of its replicas responds. Forgetting the node would give up data that may only
 /// be behind a network partition.
-fn last_copy_of<'a>(v: &ClusterView<'a>, id: &'a NodeId) -> Option<&'a NodeId> {
+fn primary_if_last_copy<'a>(v: &ClusterView<'a>, id: &'a NodeId) -> Option<&'a NodeId> {
     let owner = v.peer_lists().entries_for(id).find_map(|p| p.replica_of.as_ref())?;
     let has_unserved_slots = || !v.listed_slots(owner).minus(v.owned_slots()).is_empty();
     let has_no_responsive_copy =

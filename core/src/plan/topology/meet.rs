@@ -78,11 +78,11 @@ fn unlisted_pairs<'l, 'v, 'a>(
         if unlisted.is_empty() {
             continue;
         }
-        let holder_indexes: Vec<usize> =
+        let reporter_indexes: Vec<usize> =
             list.holders.iter().filter_map(|(_, n)| indexes.get(&n.id).copied()).collect();
         for other in unlisted {
             pairs.extend(
-                holder_indexes
+                reporter_indexes
                     .iter()
                     .filter(|own| *own != other)
                     .map(|own| (*own.min(other), *own.max(other))),
@@ -125,7 +125,7 @@ fn sends_meet_to_first(v: &ClusterView<'_>, first: &NodeReport, second: &NodeRep
     if first.is_isolated() || second.is_isolated() {
         return first.is_isolated();
     }
-    let in_new_group = v.snapshot.recorded.formation_complete && holds_nothing(v, first);
+    let in_new_group = v.snapshot.recorded.formation_complete && is_in_empty_group(v, first);
     !in_new_group
 }
 
@@ -136,7 +136,7 @@ fn can_introduce(v: &ClusterView<'_>, a: &MemberNode<'_, '_>, b: &MemberNode<'_,
         return true;
     }
     let is_new = |(m, n): &MemberNode<'_, '_>| {
-        m.is_unused() || if formed { holds_nothing(v, n) } else { n.is_isolated() && n.keys == 0 }
+        m.is_unused() || if formed { is_in_empty_group(v, n) } else { n.is_isolated() && n.keys == 0 }
     };
     let claim_same_slots = claims_listed_slots(a.1, b.1) || claims_listed_slots(b.1, a.1);
     if !claim_same_slots && (is_new(a) || is_new(b)) {
@@ -154,7 +154,7 @@ fn have_common_peer(a: &NodeReport, b: &NodeReport) -> bool {
 
 /// Whether the node and all nodes that it lists are empty: new nodes that are connected only to
 /// each other.
-fn holds_nothing(v: &ClusterView<'_>, n: &NodeReport) -> bool {
+fn is_in_empty_group(v: &ClusterView<'_>, n: &NodeReport) -> bool {
     let empty = |n: &NodeReport| n.slots().is_empty() && n.keys == 0;
     let mut known = n.peers.iter().filter(|(_, p)| !p.handshake);
     empty(n)
@@ -186,7 +186,7 @@ fn claims_listed_slots(a: &NodeReport, b: &NodeReport) -> bool {
 /// isolated.
 fn refuse_isolated_node_with_data(v: &ClusterView<'_>, m: &Member<'_>, n: &NodeReport) -> Option<Blocked> {
     let has_other_data =
-        || v.responding().any(|(o, other)| o.pod.uid != m.pod.uid && !holds_nothing(v, other));
+        || v.responding().any(|(o, other)| o.pod.uid != m.pod.uid && !is_in_empty_group(v, other));
     let is_established =
         v.snapshot.recorded.formation_complete && n.is_isolated() && !m.is_unused() && has_other_data();
     is_established.then(|| Blocked::new(BlockReason::NotEmpty, Some(m.pod.shard), format!(

@@ -54,7 +54,7 @@ fn replicate_step(
         return None;
     }
     let can_attach = match &node.role {
-        Role::Primary { .. } => node.keys == 0 && !awaits_voters(v, m, node),
+        Role::Primary { .. } => node.keys == 0 && !awaits_slot_owners(v, m, node),
         Role::Replica { of, .. } => *of != primary.id && (node.keys == 0 || owns_nothing(v, node, of)),
     };
     (can_attach && knows_primary() && modules::can_all_replicate(v, m.pod.shard))
@@ -70,7 +70,7 @@ fn replicate_step(
 /// The uptime after which a new node stops waiting to learn the slots of all primaries (the voters in an
 /// election), in milliseconds. It applies only with the `Fast` failover policy, and only if the shard has no
 /// in-sync replica.
-const VOTERS_TIMEOUT_MS: i64 = 15_000;
+const SLOT_OWNERS_TIMEOUT_MS: i64 = 15_000;
 
 /// Whether a new node must wait before it replicates, because it has yet to learn the slots of a responding
 /// primary.
@@ -78,13 +78,13 @@ const VOTERS_TIMEOUT_MS: i64 = 15_000;
 /// Valkey derives the election quorum from the slot owners that the candidate knows. After a network
 /// partition, such a replica could win with half of the votes and give its side a second majority. That
 /// cannot happen with a quorum of two, so there is no need to wait then.
-fn awaits_voters(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> bool {
+fn awaits_slot_owners(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> bool {
     if !v.snapshot.recorded.formation_complete || election_quorum(v) <= 2 {
         return false;
     }
     // Redundancy takes priority if the only copy is about to stop.
     let is_stopping = v.primary(m.pod.shard).is_some_and(|(primary, _)| !primary.is_staying());
-    let is_overdue = node.uptime_ms > VOTERS_TIMEOUT_MS && !v.snapshot.desired.failover.is_safe;
+    let is_overdue = node.uptime_ms > SLOT_OWNERS_TIMEOUT_MS && !v.snapshot.desired.failover.is_safe;
     if (is_stopping || is_overdue) && v.synced_replicas(m.pod.shard).is_empty() {
         return false;
     }

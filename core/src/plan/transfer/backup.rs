@@ -17,8 +17,8 @@ use crate::plan::analysis::transfers::has_different_settings;
 use crate::plan::steps::transfers::{start_step, stop_step};
 use crate::view::ClusterView;
 
-const REWINDING: &str = "the cluster is being rewound";
-const CAPACITY_NEEDED: &str = "a member may need the capacity";
+const REWIND_REASON: &str = "the cluster is being rewound";
+const CAPACITY_REASON: &str = "a member may need the capacity";
 
 pub(crate) fn make_backups(v: &ClusterView<'_>) -> Plan {
     let step = match &v.snapshot.kubernetes.transfers.backup {
@@ -93,9 +93,9 @@ fn stop_verification(v: &ClusterView<'_>, pod: &TransferPod) -> Option<Proposal>
     let s = v.snapshot;
     let cancel_reason = match verified_storage(&s.desired) {
         _ if pod.result().is_some() => None,
-        _ if blocks_backups(s) => Some(REWINDING),
+        _ if blocks_backups(s) => Some(REWIND_REASON),
         Some(settings) if !has_different_settings(pod, &fingerprint_of(&settings)) => {
-            members::recently_lacked_capacity(v).then_some(CAPACITY_NEEDED)
+            members::recently_lacked_capacity(v).then_some(CAPACITY_REASON)
         }
         _ => Some("the storage has changed"),
     };
@@ -108,7 +108,7 @@ fn backup_blocker(v: &ClusterView<'_>) -> Option<&'static str> {
         return Some("shards are being loaded");
     }
     if blocks_backups(v.snapshot) {
-        return Some(REWINDING);
+        return Some(REWIND_REASON);
     }
     // If a shard is missing confirmed writes, a new backup would lack them too. Its retention could delete the
     // files that still have them, and a refill would start from the new backup.
@@ -116,7 +116,7 @@ fn backup_blocker(v: &ClusterView<'_>) -> Option<&'static str> {
         return Some("a shard is missing confirmed writes");
     }
     if members::recently_lacked_capacity(v) {
-        return Some(CAPACITY_NEEDED);
+        return Some(CAPACITY_REASON);
     }
     v.shards().any(|(shard, _)| is_migrating_slots(v, shard)).then_some("slots are moving")
 }

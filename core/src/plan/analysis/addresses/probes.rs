@@ -19,7 +19,7 @@ pub fn select_probes(s: &mut Snapshot) -> Vec<Probe> {
     if s.leadership == LeadershipState::Leader {
         let v = ClusterView::new(s);
         probes.extend(routes(&v).into_iter().chain(names(s)));
-        watched = watched_nodes(&v);
+        watched = nodes_to_sample(&v);
     }
     let history = &mut s.history.clients;
     history.activity.retain(|node, _| watched.contains(node));
@@ -60,7 +60,7 @@ fn names(s: &Snapshot) -> Vec<Probe> {
     probes
 }
 
-fn watched_nodes(v: &ClusterView<'_>) -> BTreeSet<NodeId> {
+fn nodes_to_sample(v: &ClusterView<'_>) -> BTreeSet<NodeId> {
     let watched = v
         .responding()
         .filter(|(member, node)| node.refuses_clients() || !rerouted_services(v, member, node).is_empty());

@@ -22,7 +22,7 @@ pub(crate) fn is_overdue(v: &ClusterView<'_>, node: &NodeReport) -> bool {
 }
 
 /// Returns how long the node has been announcing its current address and endpoint, in milliseconds.
-fn announced_ms(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> i64 {
+fn announced_for_ms(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> i64 {
     match v.snapshot.history.clients.announced.get(&node.id) {
         Some(known) if known.ip == node.announced_ip() && known.endpoint == node.endpoint() => {
             known.since.map_or(i64::MAX, |since| v.snapshot.now.since(since))
@@ -35,7 +35,7 @@ fn announced_ms(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> 
 /// Whether the node's announced address has propagated to all its peers, or has had enough time to.
 pub(crate) fn is_address_known(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
     v.peer_lists().entries_for(&node.id).all(|peer| peer.handshake || peer.announced == node.announced_ip())
-        || announced_ms(v, member, node) >= SERVICE_TIMEOUT_MS
+        || announced_for_ms(v, member, node) >= SERVICE_TIMEOUT_MS
 }
 
 /// Whether the member announces a stable address that routes to it and is known to its peers. Also true if
@@ -61,7 +61,7 @@ fn awaits_regular_address(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeR
     let mut regular = addresses::of_shard(v, member.pod.shard)
         .filter(|address| addresses::fit(v, member, address.index) == Fit::Permanent);
     addresses::uses_spare_address(v, member)
-        && announced_ms(v, member, node) < SERVICE_TIMEOUT_MS
+        && announced_for_ms(v, member, node) < SERVICE_TIMEOUT_MS
         && regular.any(is_becoming_free)
 }
 
@@ -70,7 +70,7 @@ fn awaits_regular_address(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeR
 pub(crate) fn can_take_clients(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     let is_newly_announced = |node: &NodeReport| {
         let uses_service = node.announced_ip().is_some() || external::external_endpoint(v, node).is_some();
-        uses_service && announced_ms(v, member, node) < v.snapshot.desired.access.min_reachable_ms
+        uses_service && announced_for_ms(v, member, node) < v.snapshot.desired.access.min_reachable_ms
     };
     let has_to_wait =
         member.node().is_some_and(|node| is_newly_announced(node) || awaits_regular_address(v, member, node));

@@ -34,12 +34,12 @@ pub struct DesiredServices {
 pub fn desired_services(v: &ClusterView<'_>) -> Option<DesiredServices> {
     let desired = &v.snapshot.desired;
     let is_frozen = external::is_in_use(v) && ExternalNames::desired(v).is_some_and(|names| names.is_frozen);
-    let is_stable = addresses::are_enabled(v);
-    let internal = (is_stable || desired.access.has_node_services).then_some(ServiceKind::ClusterIp);
+    let uses_stable_addresses = addresses::are_enabled(v);
+    let internal = (uses_stable_addresses || desired.access.has_node_services).then_some(ServiceKind::ClusterIp);
     let kind = external_kind(v, is_frozen).or(internal)?;
     let members = || v.all_members().filter(|m| !matches!(m.pod.phase, Phase::Finished { .. }));
     let shards: BTreeSet<Shard> = desired.shards().chain(members().map(|m| m.pod.shard)).collect();
-    let by_name = members().filter(|m| !is_stable || addresses::is_bound_to_name(v, m));
+    let by_name = members().filter(|m| !uses_stable_addresses || addresses::is_bound_to_name(v, m));
     let by_name = by_name.map(|m| ServiceTarget::Member(m.pod.shard, m.pod.index));
     let in_use = members().filter_map(|m| addresses::best_held(v, m)).map(|address| address.target());
     let targets = baseline_targets(desired, shards, kind).chain(by_name).chain(in_use);
