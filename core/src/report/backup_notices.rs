@@ -19,6 +19,7 @@ pub(super) fn backup_notices(
     status: &BackupStatus,
     verification: Option<&LastVerification>,
 ) -> Vec<Problem> {
+    // Describes the held backups of either other clusters (`is_foreign`) or this one.
     let held = |is_foreign: bool| {
         let chosen = status.held.iter().filter(|held| (held.reason == OTHER_CLUSTER) == is_foreign);
         join_sentences(chosen.take(MAX_LISTED).map(|held| held.message.clone()))

@@ -7,6 +7,7 @@ use crate::model::event::EventNote;
 /// An event and its related Pod, if any.
 pub(super) type Note = (EventNote, Option<PodName>);
 
+/// Creates an event that refers to no Pod. `note` is its message, as in the Kubernetes events API.
 pub(super) fn event_note(warning: bool, reason: &str, note: String) -> EventNote {
     EventNote { warning, reason: reason.to_owned(), note, pod: None }
 }

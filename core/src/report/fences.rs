@@ -30,6 +30,7 @@ pub(super) fn tripped_fences(health: &Health<'_, '_>) -> Option<String> {
     })
 }
 
+/// Whether the member's fence has tripped in a way that is worth reporting.
 fn has_tripped(health: &Health<'_, '_>, member: &Member<'_>, node: &NodeReport) -> bool {
     let v = health.view;
     if !is_tripped(v, node) {
@@ -47,6 +48,7 @@ fn has_tripped(health: &Health<'_, '_>, member: &Member<'_>, node: &NodeReport) 
     true
 }
 
+/// Whether a step in this pass has rewritten the member's fence settings or its shard's in-sync set.
 fn was_reset(health: &Health<'_, '_>, member: &Member<'_>) -> bool {
     let mut succeeded = health.step_results.iter().filter(|result| result.outcome == Outcome::Done);
     succeeded.any(|result| match &result.proposal.step {

@@ -100,6 +100,7 @@ fn event_for_step(proposal: &Proposal, is_new_cluster: bool) -> Option<StepEvent
     }
 }
 
+/// Returns a `StepEvent` for a Kubernetes step. The leading number sorts the events of a pass, lowest first.
 fn event_for_api_step(step: &ApiStep, proposal: &Proposal, is_new_cluster: bool) -> Option<StepEvent> {
     let prefix = if is_new_cluster { "Created the" } else { "Updated the" };
     Some(match step {

@@ -19,11 +19,11 @@ pub struct PeerList<'a> {
     lines: &'a BTreeMap<NodeId, Peer>,
     /// The nodes that share this list.
     pub holders: Vec<(Member<'a>, &'a NodeReport)>,
-    /// Number of holders that own slots.
+    /// How many of those nodes own slots.
     owners: usize,
-    /// Number of slot-owning holders whose list was read in this pass rather than inferred.
+    /// How many of those slot owners had their list read in this pass rather than inferred.
     witnesses: usize,
-    /// Number of slot-owning holders that can vote because they are not loading data.
+    /// How many of those slot owners can vote because they are not loading data.
     voters: usize,
     /// Number of listed nodes with slots.
     listed_owners: usize,

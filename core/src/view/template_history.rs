@@ -29,6 +29,7 @@ pub(super) fn record(fallback: &mut TemplateFallback, s: &Snapshot) {
     }
 }
 
+/// Whether a Pod with the new template has exited, or is stuck in `Pending`.
 fn has_failed_to_start(s: &Snapshot, pod: &Pod) -> bool {
     let is_stuck = match pod.phase {
         Phase::Pending => pod.problem.is_some() && s.now.since(pod.created) >= STUCK_AFTER_MS,

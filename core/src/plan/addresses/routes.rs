@@ -69,6 +69,7 @@ fn route_step(
     Proposal::new(ApiStep::RouteService { name, target, route }, reason, note)
 }
 
+/// Identifies the member as an address's holder: the node that the address is assigned to.
 fn as_holder(member: &Member<'_>) -> Option<Holder> {
     Some(Holder { node: member.node()?.id.clone(), pod_ip: member.pod.ip? })
 }

@@ -49,6 +49,7 @@ pub(crate) fn apply_node_services(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
+/// Reports what keeps the external access in the spec from being applied.
 fn report_obstacle(v: &ClusterView<'_>, plan: &mut Plan) {
     let Some(external) = &v.snapshot.desired.access.external else { return };
     let obstacle = if external::is_in_use(v) {

@@ -86,8 +86,8 @@ pub fn is_complete(v: &ClusterView<'_>) -> bool {
 pub(crate) fn is_listed_by_all(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let is_from_staying_member =
         |list: &&PeerList<'_>| list.holders.iter().any(|(m, _)| m.is_staying() && !m.is_prestarted());
-    // Nodes with the same view of the cluster share one peer list, and are called its holders. A list with a
-    // single holder has no entry for that node, so skip it. A shared list has an entry for every node.
+    // Nodes with the same view of the cluster share one peer list. A list that only one node
+    // reports has no entry for that node, so skip it. A shared list has an entry for every node.
     let is_own_list =
         |list: &PeerList<'_>| matches!(list.holders.as_slice(), [(_, only)] if only.id == node.id);
     v.peer_lists()

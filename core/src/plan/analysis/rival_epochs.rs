@@ -43,6 +43,7 @@ fn has_lost_primary(v: &ClusterView<'_>, shard: Shard) -> bool {
     v.members(shard).iter().any(|m| may_hold_copy(v, m) && has_been_primary(v, m))
 }
 
+/// Whether the member has a role label (primary or deposed), or stopped responding while it owned slots.
 fn has_been_primary(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     if member.pod.role_label.is_some() {
         return true;

@@ -98,6 +98,7 @@ pub(crate) fn remaining_in_minority_ms(s: &Snapshot, primary: &NodeId) -> Option
     Some(s.desired.minority_stops_after_ms() - s.now.since(*s.history.outnumbered_since.get(primary)?))
 }
 
+/// Returns how many replicas the primary's recorded fence requires; 0 if it has no fence.
 fn fence_of(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> u16 {
     let set = primary.shard().and_then(|shard| recorded_set(v.snapshot, shard));
     set.map_or(0, |set| set.fence_of(primary.id))

@@ -33,6 +33,7 @@ pub(crate) enum SettingChange {
     Refused(String),
 }
 
+/// Returns what it takes to apply one setting from the spec to this node.
 pub(crate) fn setting_change(
     v: &ClusterView<'_>,
     member: &Member<'_>,

@@ -21,6 +21,7 @@ pub(super) fn delay_failed_steps(v: &ClusterView<'_>, review: &mut Review<'_>) {
     });
 }
 
+/// Delays the steps that keep being repeated although nothing else has changed, because something reverts them.
 pub(super) fn delay_undone_steps(v: &ClusterView<'_>, review: &mut Review<'_>) {
     let s = v.snapshot;
     let circumstances_hash = circumstances_hash(s);

@@ -11,6 +11,7 @@ use crate::plan::analysis::declared_dead::{declare_dead_command, give_up_advice}
 use crate::plan::analysis::in_sync::unseen_successor;
 use crate::view::ClusterView;
 
+/// Postpones such a shard's steps, and reports its successor: the unresponsive replica that may have taken over.
 pub(super) fn wait_for_successor(v: &ClusterView<'_>, review: &mut Review<'_>) {
     for (shard, set) in &v.snapshot.recorded.in_sync {
         let Some(successor) = unseen_successor(v, *shard) else { continue };

@@ -44,6 +44,7 @@ fn shard_handing_over(v: &ClusterView<'_>) -> Option<Shard> {
     started.filter(|change| !has_completed(v, change)).map(|change| change.shard).min()
 }
 
+/// Whether the planned failover's new primary has taken over the slots.
 fn has_completed(v: &ClusterView<'_>, change: &RoleChange) -> bool {
     if v.primary(change.shard).is_some_and(|(_, node)| node.id == change.new_primary) {
         return true;

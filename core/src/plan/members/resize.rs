@@ -27,6 +27,7 @@ pub(crate) fn resize_members(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
+/// Whether the member is a primary, and one of its replicas has yet to get the new resources.
 fn waits_for_replicas(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     let shard = member.pod.shard;
     if v.primary(shard).is_none_or(|(primary, _)| primary.pod.uid != member.pod.uid) {

@@ -54,6 +54,7 @@ fn may_confirm_with_old_keys(v: &ClusterView<'_>, pod: &TransferPod) -> bool {
         && task.journal.as_ref().is_some_and(|link| link.storage != storage_with_keys(s, settings))
 }
 
+/// Returns why the journal Pod should be deleted, if it should.
 fn why_obsolete(v: &ClusterView<'_>, pod: &TransferPod) -> Option<&'static str> {
     let s = v.snapshot;
     let Some(settings) = journal_settings(s) else { return Some("spec.backup.continuous is off") };

@@ -92,6 +92,7 @@ fn step_for_existing_pod(
     Some(Proposal::new(step, Reason::Transfer, "spec.restore.server.follow has changed"))
 }
 
+/// Returns why the restore Pod no longer matches the requested load, if it does not.
 fn why_obsolete(pod: &TransferPod, load: &DesiredLoad<'_>) -> Option<&'static str> {
     if has_different_settings(pod, &load.settings) {
         return Some("its source, settings or slots have changed");

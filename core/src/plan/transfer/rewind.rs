@@ -36,6 +36,7 @@ pub(crate) fn prepare_rewind(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
+/// Returns why the Pod that checks the rewind should be deleted, if it should.
 fn why_obsolete(s: &Snapshot, pod: &TransferPod) -> Option<&'static str> {
     let Some((_, inputs)) = required_check(s) else { return Some("the rewind no longer needs it") };
     if has_different_settings(pod, &inputs) || !blocks_backups(s) {

@@ -86,10 +86,10 @@ pub(crate) fn count_members_to_switch(v: &ClusterView<'_>) -> usize {
     v.responding().filter(|(m, n)| needs_switch(v, use_host_names, m, n)).count()
 }
 
-/// Whether this peer list (a `CLUSTER NODES` view, shared by the nodes in `holders`) has a hostname for every node.
+/// Whether this peer list (a `CLUSTER NODES` view, which several nodes may share) has a hostname for every node.
 /// Nodes marked as failed are ignored unless they respond to the operator.
 pub(crate) fn has_all_names(v: &ClusterView<'_>, list: &PeerList<'_>) -> bool {
-    // A list with a single holder has no entry for that node.
+    // A list that only one node reports has no entry for that node.
     let is_own_list = |n: &NodeReport| matches!(list.holders.as_slice(), [(_, only)] if only.id == n.id);
     let lists_host_name =
         |n: &NodeReport| list.line(&n.id).is_some_and(|p| p.endpoint.is_some() && !p.handshake);

@@ -60,6 +60,7 @@ fn names(s: &Snapshot) -> Vec<Probe> {
     probes
 }
 
+/// Returns the nodes that may have stuck clients: they reject clients, or a Service was routed away from them.
 fn nodes_to_sample(v: &ClusterView<'_>) -> BTreeSet<NodeId> {
     let watched = v
         .responding()
