@@ -14,15 +14,15 @@ pub struct Fault {
     /// A stable name for `status.reported`.
     pub id: &'static str,
     /// The affected source versions.
-    from: Range,
+    from: VersionRange,
     /// The affected target versions.
-    to: Range,
+    to: VersionRange,
     /// What happens, and what to do about it.
     pub warning: &'static str,
 }
 
 /// A half-open range of versions.
-type Range = (Version, Version);
+type VersionRange = (Version, Version);
 
 const MIN_VERSION: Version = Version::new(0, 0, 0);
 const MAX_VERSION: Version = Version::new(u16::MAX, u16::MAX, u16::MAX);
@@ -33,7 +33,7 @@ const LENGTH_ENCODING_CHANGED: Version = Version::new(9, 1, 0);
 const LENGTH_ENCODING_FIXED: Version = Version::new(9, 1, 3);
 
 /// A bug in a running version.
-struct RunningFault {
+struct RunningVersionBug {
     /// A stable name for `status.reported`.
     id: &'static str,
     /// The first fixed release in each affected release line.
@@ -45,8 +45,8 @@ struct RunningFault {
 }
 
 /// Bugs in running versions, taken from the release notes of their fixes.
-const RUNNING_FAULTS: [RunningFault; 3] = [
-    RunningFault {
+const RUNNING_FAULTS: [RunningVersionBug; 3] = [
+    RunningVersionBug {
         id: "publish",
         fixed: &[
             Version::new(8, 0, 12),
@@ -57,7 +57,7 @@ const RUNNING_FAULTS: [RunningFault; 3] = [
         trigger_setting: None,
         effect: "has a heap overflow that any client with PUBLISH can trigger (GHSA-f4q9-j22m-xqq9)",
     },
-    RunningFault {
+    RunningVersionBug {
         id: "maxmemory-clients",
         fixed: &[
             Version::new(8, 0, 13),
@@ -73,14 +73,14 @@ const RUNNING_FAULTS: [RunningFault; 3] = [
 ];
 
 /// A crash caused by per-slot statistics, reproduced with Valkey 8.0.1.
-const STATISTICS_CRASH: RunningFault = RunningFault {
+const STATISTICS_CRASH: RunningVersionBug = RunningVersionBug {
     id: "slot-stats",
     fixed: &[Version::new(8, 0, 3), Version::new(8, 1, 1)],
     trigger_setting: Some(("cluster-slot-stats-enabled", "no")),
     effect: "crashes on the first write after a failover while cluster-slot-stats-enabled is yes",
 };
 
-impl RunningFault {
+impl RunningVersionBug {
     /// Returns the release with the fix if `version` is affected.
     fn fixed_in(&self, version: Version) -> Option<Version> {
         self.fixed.iter().copied().find(|fixed| fixed.line() == version.line() && version < *fixed)
@@ -98,8 +98,8 @@ pub fn running_version_warning<'a>(
     version: Version,
     setting: impl Fn(&str) -> Option<&'a str>,
 ) -> Option<Warning> {
-    let fixed = |fault: &RunningFault| fault.fixed_in(version);
-    let is_enabled = |fault: &&RunningFault| {
+    let fixed = |fault: &RunningVersionBug| fault.fixed_in(version);
+    let is_enabled = |fault: &&RunningVersionBug| {
         fault.trigger_setting.is_none_or(|(key, off)| setting(key).is_some_and(|v| v != off))
     };
     let applicable = RUNNING_FAULTS.iter().filter(is_enabled).filter(|fault| fixed(fault).is_some());
@@ -152,7 +152,7 @@ const UPGRADE_FAULTS: [Fault; 3] = [
 
 /// Returns the bugs that a change between these versions can trigger.
 pub fn upgrade_faults_between(from: Version, to: Version) -> impl Iterator<Item = &'static Fault> {
-    let within = |(first, end): Range, v: Version| first <= v && v < end;
+    let within = |(first, end): VersionRange, v: Version| first <= v && v < end;
     UPGRADE_FAULTS.iter().filter(move |f| from != to && within(f.from, from) && within(f.to, to))
 }
 
@@ -168,15 +168,15 @@ pub fn oldest_image_version(image: &str) -> Option<Version> {
     parse_tag_version(image, 0)
 }
 
-/// Parses an image tag, substituting `missing` for omitted version components.
-fn parse_tag_version(image: &str, missing: u16) -> Option<Version> {
+/// Parses an image tag, substituting `default_component` for omitted version components.
+fn parse_tag_version(image: &str, default_component: u16) -> Option<Version> {
     let name = image.split('@').next()?.rsplit('/').next()?;
     let (repository, tag) = name.split_once(':')?;
     let component_count = if repository == BUNDLE { 2 } else { 3 };
     let version = tag.trim_start_matches('v').split(['-', '+']).next()?;
     let mut numbers = version.split('.').take(component_count).map(str::parse::<u16>);
     let major = numbers.next()?.ok()?;
-    let mut next = || numbers.next().map_or(Some(missing), Result::ok);
+    let mut next = || numbers.next().map_or(Some(default_component), Result::ok);
     Some(Version::new(major, next()?, next()?))
 }
 

@@ -202,7 +202,7 @@ pub struct Pacer {
     /// The previous sample and the resulting pace.
     last: Option<(ForkSample, Pace)>,
     /// The cost of writes per millisecond during the last admission.
-    rate: Rate,
+    rate: CostRate,
     fork: Option<Fork>,
     /// The memory that was free at the previous sample, in bytes; `None` if no fork could use it.
     free_memory: Option<u64>,
@@ -243,7 +243,7 @@ impl Cost {
 
 /// The [`Cost`] of one millisecond of writing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-struct Rate {
+struct CostRate {
     memory_per_ms: u64,
     buffer_per_ms: u64,
 }
@@ -262,7 +262,7 @@ impl Headroom {
     }
 
     /// Returns how many milliseconds of writing at this rate fit into both the memory and the buffer.
-    fn affordable_ms(self, rate: Rate) -> u64 {
+    fn affordable_ms(self, rate: CostRate) -> u64 {
         let by_memory = self.memory.checked_div(rate.memory_per_ms).unwrap_or(u64::MAX);
         let by_buffer = self.buffer.checked_div(rate.buffer_per_ms).unwrap_or(u64::MAX);
         by_memory.min(by_buffer)

@@ -384,11 +384,11 @@ pub const EXCEEDED_QUOTA: &str = "exceeded quota";
 /// retry.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct FailureBackoff {
-    failed: BTreeMap<String, Attempt>,
+    failed: BTreeMap<String, FailureRecord>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Attempt {
+struct FailureRecord {
     failures: u32,
     last: Moment,
     error: String,
@@ -402,7 +402,7 @@ impl FailureBackoff {
 
     /// Records that the step failed.
     pub fn record_failure(&mut self, step: &Step, now: Moment, error: impl Into<String>) {
-        let attempts = self.failed.entry(step.backoff_key()).or_insert(Attempt {
+        let attempts = self.failed.entry(step.backoff_key()).or_insert(FailureRecord {
             failures: 0,
             last: now,
             error: String::new(),

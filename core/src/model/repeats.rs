@@ -23,11 +23,11 @@ pub struct Repeats {
     /// A hash of the cluster state, such as the spec and the members. When it changes, repeating a step is
     /// legitimate, so counting starts over.
     context_hash: u64,
-    series: BTreeMap<Step, Series>,
+    series: BTreeMap<Step, RepeatCount>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Series {
+struct RepeatCount {
     count: u32,
     last: Moment,
 }
@@ -45,8 +45,8 @@ impl Repeats {
     /// Records a step that has succeeded.
     pub fn record(&mut self, proposal: &Proposal, now: Moment) {
         if corrects_drift(proposal) {
-            let series = self.series.entry(proposal.step.clone()).or_insert(Series { count: 0, last: now });
-            *series = Series { count: series.count.saturating_add(1), last: now };
+            let series = self.series.entry(proposal.step.clone()).or_insert(RepeatCount { count: 0, last: now });
+            *series = RepeatCount { count: series.count.saturating_add(1), last: now };
         }
     }
 

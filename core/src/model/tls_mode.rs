@@ -18,15 +18,15 @@ pub const SEPARATE_TLS_PORT: u16 = 6380;
 
 const PORT: &str = "port";
 const TLS_PORT: &str = "tls-port";
-const BUS: &str = "tls-cluster";
-const REPLICATION: &str = "tls-replication";
+const TLS_CLUSTER: &str = "tls-cluster";
+const TLS_REPLICATION: &str = "tls-replication";
 /// Announced ports. Before Valkey 9.0, a node keeps announcing its earlier port until one of these
 /// settings changes (measured on 8.0.1 and 8.1.1).
 const ANNOUNCED_PORT: &str = "cluster-announce-port";
 const ANNOUNCED_TLS_PORT: &str = "cluster-announce-tls-port";
 
 /// Settings that show which mode a node uses.
-pub const SETTINGS: [&str; 4] = [PORT, TLS_PORT, BUS, REPLICATION];
+pub const SETTINGS: [&str; 4] = [PORT, TLS_PORT, TLS_CLUSTER, TLS_REPLICATION];
 
 /// Encryption of connections from clients, replicas and the cluster bus.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -55,16 +55,16 @@ impl TlsMode {
             (CLIENT_PORT.to_string(), SEPARATE_TLS_PORT.to_string(), text("yes"), text("no"));
         match self {
             Self::Plain => [
-                (BUS, no.clone()),
-                (REPLICATION, no),
+                (TLS_CLUSTER, no.clone()),
+                (TLS_REPLICATION, no),
                 (TLS_PORT, separate),
                 (PORT, client.clone()),
                 (ANNOUNCED_PORT, client),
                 (ANNOUNCED_TLS_PORT, text("0")),
             ],
             Self::Tls => [
-                (BUS, yes.clone()),
-                (REPLICATION, yes),
+                (TLS_CLUSTER, yes.clone()),
+                (TLS_REPLICATION, yes),
                 (PORT, text("0")),
                 (TLS_PORT, client.clone()),
                 (ANNOUNCED_PORT, text("0")),

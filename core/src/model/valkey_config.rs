@@ -175,9 +175,9 @@ pub fn is_live_on(key: &str, version: Version) -> bool {
 
 /// Returns the `spec.config` settings that go into the configuration file.
 pub fn start_settings(desired: &Desired) -> impl Iterator<Item = (&str, &str)> {
-    let learned = desired.template.at_start.as_ref();
-    let all = learned.unwrap_or(&desired.config).iter();
-    all.filter(move |(key, _)| learned.is_some() || !is_live(key)).map(|(k, v)| (k.as_str(), v.as_str()))
+    let resolved = desired.template.at_start.as_ref();
+    let all = resolved.unwrap_or(&desired.config).iter();
+    all.filter(move |(key, _)| resolved.is_some() || !is_live(key)).map(|(k, v)| (k.as_str(), v.as_str()))
 }
 
 /// Validates the value of an [`IMMUTABLE`] setting. With an invalid value, Valkey exits at startup and

@@ -21,7 +21,7 @@ pub fn arm(fence: &Fence) -> Pipeline {
     let mut commands = if key.is_some() { pipeline("READONLY") } else { Pipeline::new() };
     commands.extend(wait(TRIPS_AFTER_MS - LAST_WAIT_MS, key));
     commands.extend(wait(LAST_WAIT_MS, key));
-    commands.extend(set(fence.tripped));
+    commands.extend(set_write_condition(fence.tripped));
     if let Some(ms) = fence.expires_after_ms {
         commands.extend(wait(ms, key));
         commands.extend(open(fence));
@@ -31,9 +31,9 @@ pub fn arm(fence: &Fence) -> Pipeline {
 
 /// Returns the command that resets the fence.
 pub fn open(fence: &Fence) -> Pipeline {
-    set(fence.open)
+    set_write_condition(fence.open)
 }
 
-fn set(condition: WriteCondition) -> Pipeline {
+fn set_write_condition(condition: WriteCondition) -> Pipeline {
     pipeline(&format!("CONFIG SET {MIN_REPLICAS} {} {MAX_LAG} {}", condition.replicas, condition.lag_s))
 }

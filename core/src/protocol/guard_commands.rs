@@ -22,7 +22,7 @@ const SWITCH_KEY_PREFIX: &str = "valkey-operator:switch:";
 
 /// A sleep on the node: append a timeout in milliseconds. It always blocks for the full timeout, because no node
 /// has a million replicas.
-const WAIT: &str = "WAIT 1000000";
+const SLEEP_COMMAND: &str = "WAIT 1000000";
 
 /// Builds a reading for a fork that runs on the primary itself. `at_ms` is the time of the reply.
 pub fn reading_from_info(primary: &Info, at_ms: u64) -> Reading {
@@ -50,7 +50,7 @@ pub fn lift() -> Pipeline {
 /// guard or network cannot leave writes unpaused for longer. The `WAIT` used for this fails on a node that has
 /// become a replica.
 pub fn admit(admit_ms: u64, pause_ms: u64) -> Pipeline {
-    [lift(), pipeline(&format!("{WAIT} {}", admit_ms.max(1))), pause(pause_ms)].concat()
+    [lift(), pipeline(&format!("{SLEEP_COMMAND} {}", admit_ms.max(1))), pause(pause_ms)].concat()
 }
 
 /// Allows or postpones the fork for a full sync. Also disables RDB compression, which can make the child
@@ -73,7 +73,7 @@ pub fn mark(is_guarded: bool) -> Pipeline {
 /// reconnect.
 pub fn operator_switch() -> Pipeline {
     let abort_fork =
-        pipeline(&format!("CLIENT KILL TYPE replica; CLUSTER CANCELSLOTMIGRATIONS; {WAIT} {CHILD_EXIT_MS}"));
+        pipeline(&format!("CLIENT KILL TYPE replica; CLUSTER CANCELSLOTMIGRATIONS; {SLEEP_COMMAND} {CHILD_EXIT_MS}"));
     [countdown(Owner::Operator, None), pause(2 * CHILD_EXIT_MS), allow_sync(false), abort_fork, lift()]
         .concat()
 }
@@ -104,7 +104,7 @@ fn countdown(owner: Owner, key: Option<&str>) -> Pipeline {
 pub(super) fn wait(ms: u64, key: Option<&str>) -> Pipeline {
     match key {
         Some(key) => pipeline(&format!("XREAD BLOCK {ms} STREAMS {key} $")),
-        None => pipeline(&format!("{WAIT} {ms}")),
+        None => pipeline(&format!("{SLEEP_COMMAND} {ms}")),
     }
 }
 

@@ -64,15 +64,15 @@ impl Record {
     }
 
     /// Whether the result, or the lack of one, has stayed the same for at least `BROKEN_AFTER_MS`.
-    fn is_settled(&self) -> bool {
+    fn is_unchanged_for_long(&self) -> bool {
         self.tried_at.since(self.since) >= BROKEN_AFTER_MS
     }
 
     fn interval_ms(&self, probe: &Probe) -> i64 {
         match (self.result, probe) {
             (Some(true), _) => RECHECK_MS,
-            (None, Probe::Name(..) | Probe::Domain(_)) if self.is_settled() => RECHECK_MS,
-            _ if self.is_settled() => RETRY_BROKEN_MS,
+            (None, Probe::Name(..) | Probe::Domain(_)) if self.is_unchanged_for_long() => RECHECK_MS,
+            _ if self.is_unchanged_for_long() => RETRY_BROKEN_MS,
             // Clients are waiting for a new route, so probe it in every reconciliation.
             (_, Probe::Route(..)) if !self.has_worked => 0,
             // Unlike a new hostname, the domain already exists, so its first probe need not wait.
@@ -114,8 +114,8 @@ impl Probes {
         let Some(record) = self.0.get(probe) else { return Verdict::Works };
         match (record.result, probe) {
             (Some(true), _) => Verdict::Works,
-            (Some(false), _) if record.is_settled() => Verdict::Broken,
-            (None, Probe::Name(..) | Probe::Domain(_)) if record.is_settled() => Verdict::Works,
+            (Some(false), _) if record.is_unchanged_for_long() => Verdict::Broken,
+            (None, Probe::Name(..) | Probe::Domain(_)) if record.is_unchanged_for_long() => Verdict::Works,
             _ => Verdict::Pending,
         }
     }
@@ -127,7 +127,7 @@ impl Probes {
 
     /// Whether more probes are needed soon to reach a verdict.
     pub fn are_pending(&self) -> bool {
-        self.0.values().any(|record| record.result != Some(true) && !record.is_settled())
+        self.0.values().any(|record| record.result != Some(true) && !record.is_unchanged_for_long())
     }
 }
 

@@ -32,7 +32,7 @@ const UNKNOWN_LENGTH: u64 = u64::MAX;
 const FORK_SPEED: u64 = 10 << 20;
 /// How long a pause outlasts the timeout that aborts the fork, in milliseconds. A node's timers fire
 /// up to a second late.
-const MARGIN_MS: u64 = 2000;
+const PAUSE_MARGIN_MS: u64 = 2000;
 /// The operator's pause covers a fork that takes this many times longer than estimated.
 const SAFETY_FACTOR: u64 = 3;
 /// The minimum estimate for a fork that has not reported progress yet, in milliseconds.
@@ -51,7 +51,7 @@ pub(super) struct WriteThrottle {
     pace: Pace,
     /// This guard's write pause, if any.
     pause: Option<Pause>,
-    /// Whether the node carries the marker that identifies the write pause as a guard's (see `needs_mark`).
+    /// Whether the node carries the marker that identifies the write pause as a guard's (see `needs_pause_marker`).
     is_marked: bool,
     /// Whether someone else has set a longer pause, which the guard must not lift.
     has_foreign_pause: bool,
@@ -63,7 +63,7 @@ pub(super) struct WriteThrottle {
     /// When the running child was first seen.
     forked_at_ms: Option<u64>,
     /// [`Reading::sent`] when the guard began.
-    first_sent: Option<u64>,
+    sent_at_start: Option<u64>,
     /// The total time for which this guard has delayed writes, in milliseconds.
     delayed_ms: u64,
     /// How long the slowest supported storage would need for the data copied so far, in milliseconds. Delaying
@@ -101,7 +101,7 @@ impl WriteThrottle {
             changes_at_admission: 0,
             waited_ms: 0,
             forked_at_ms: None,
-            first_sent: None,
+            sent_at_start: None,
             delayed_ms: 0,
             justified_delay_ms: 0,
         }
@@ -156,7 +156,7 @@ impl WriteThrottle {
             if wait_ms > 0 {
                 actions.push(self.delay_writes(wait_ms));
             }
-            if !sample.is_replication_only && self.may_have_queued() {
+            if !sample.is_replication_only && self.must_check_queues() {
                 self.next_reading = NextReading::ChecksQueues;
             } else {
                 actions.extend(self.admit(sample, admit_ms, self.pause_ms(sample, limits)));
@@ -197,7 +197,7 @@ impl WriteThrottle {
             }
             Pace::Slowed { .. } => {
                 let pause_ms = self.pause_ms(sample, limits);
-                if self.needs_mark(sample) || !self.has_reliable_pause(sample, pause_ms) {
+                if self.needs_pause_marker(sample) || !self.has_reliable_pause(sample, pause_ms) {
                     actions.extend(self.renew_pause(sample, pause_ms));
                 }
             }
@@ -217,7 +217,7 @@ impl WriteThrottle {
         if self.is_active() { None } else { self.lift() }
     }
 
-    /// Stops throttling: unpauses writes, then removes the marker from the node (see `needs_mark`).
+    /// Stops throttling: unpauses writes, then removes the marker from the node (see `needs_pause_marker`).
     pub(super) fn leave(&mut self) -> Vec<Action> {
         self.next_reading = NextReading::DecidesPace;
         let mut actions = Vec::new();
@@ -243,7 +243,7 @@ impl WriteThrottle {
         }
         let copied = child.map_or(0, |child| limits.copy / 100 * child.percent_done.min(100));
         // Also measure progress in bytes sent: a child reports only after 1024 keys, which may be gigabytes.
-        let sent = reading.sent.saturating_sub(*self.first_sent.get_or_insert(reading.sent));
+        let sent = reading.sent.saturating_sub(*self.sent_at_start.get_or_insert(reading.sent));
         self.justified_delay_ms = self.justified_delay_ms.max(copied.max(sent) / SLOWEST_STORAGE);
     }
 
@@ -275,13 +275,13 @@ impl WriteThrottle {
 
     /// Whether a marker must be set on the node before pausing, so that the next operator knows that it may take
     /// over the long pause.
-    fn needs_mark(&self, sample: &ForkSample) -> bool {
+    fn needs_pause_marker(&self, sample: &ForkSample) -> bool {
         self.is_batched(sample) && !self.is_marked
     }
 
     fn renew_pause(&mut self, sample: &ForkSample, ms: u64) -> Vec<Action> {
         let mut actions = Vec::new();
-        if self.needs_mark(sample) {
+        if self.needs_pause_marker(sample) {
             self.is_marked = true;
             actions.push(Action::Mark(true));
         }
@@ -299,7 +299,7 @@ impl WriteThrottle {
     }
 
     /// Whether clients have waited so long that their queued writes must be measured before an admission.
-    fn may_have_queued(&self) -> bool {
+    fn must_check_queues(&self) -> bool {
         let threshold_ms = match self.owner {
             // Batches follow each other too closely to list all clients before each.
             Owner::Operator => POLL_MS,
@@ -350,13 +350,13 @@ impl WriteThrottle {
             0 => (limits.copy / ASSUMED_SPEED).max(elapsed_ms * 100),
             percent_done => elapsed_ms.max(SHORTEST_ELAPSED_MS) * (100 - percent_done) / percent_done,
         };
-        SAFETY_FACTOR * remaining_ms + u64::from(REPLICATION_TIMEOUT_S) * 1000 + MARGIN_MS
+        SAFETY_FACTOR * remaining_ms + u64::from(REPLICATION_TIMEOUT_S) * 1000 + PAUSE_MARGIN_MS
     }
 
     /// Returns the length of a backup's pause, in milliseconds. It only has to outlast the dead man's switch: the
     /// timeout that aborts the fork if the guard stops renewing it.
     fn backup_pause_ms(&self, limits: &ForkLimits) -> u64 {
-        (self.owner.switch_timeout_s() * 1000 + MARGIN_MS + fork_ms(limits)).min(LONGEST_PAUSE_MS)
+        (self.owner.switch_timeout_s() * 1000 + PAUSE_MARGIN_MS + fork_ms(limits)).min(LONGEST_PAUSE_MS)
     }
 }
 

@@ -37,14 +37,14 @@ fn entries() -> BTreeMap<NodeId, Peer> {
     ])
 }
 
-const UP: ReplicationLink = ReplicationLink { up: true, syncing: false, offset: 50, idle_seconds: 0 };
+const HEALTHY_LINK: ReplicationLink = ReplicationLink { up: true, syncing: false, offset: 50, idle_seconds: 0 };
 
 /// Returns the previous full report of node `n`. Node 2 is a replica of node 1, and all others are primaries.
 fn last_report(n: u8) -> NodeReport {
     NodeReport {
         uptime_ms: 1000,
         role: if n == 2 {
-            Role::Replica { of: id(1), link: UP }
+            Role::Replica { of: id(1), link: HEALTHY_LINK }
         } else {
             Role::Primary { slots: Slots::none() }
         },
@@ -60,7 +60,7 @@ fn summary(n: u8, slots: &str, primary: Option<u8>) -> NodeSummary {
         counters: ClusterCounters { known_nodes: 3, size: 2, current_epoch: 7, slots_assigned: 16384 },
         state_ok: true,
         epoch: 7,
-        primary_link: primary.map(|of| (ip(of), UP)),
+        primary_link: primary.map(|of| (ip(of), HEALTHY_LINK)),
         slots: slots.parse().unwrap(),
         online_replicas: BTreeSet::from([ip(2)]),
         has_sync_waiters: false,
@@ -78,7 +78,7 @@ fn infers_report_from_summary_and_shared_list() {
     assert_eq!((owner.slots().to_string().as_str(), owner.keys, owner.uptime_ms), ("0-99", 12, 1500));
     assert!(owner.peers.is_inferred() && owner.peers.len() == 2 && !owner.peers.contains_key(&id(1)));
     let replica = summary(2, "", Some(1)).infer_report(&last_report(2), 0, &entries).unwrap();
-    assert_eq!(replica.role, Role::Replica { of: id(1), link: UP });
+    assert_eq!(replica.role, Role::Replica { of: id(1), link: HEALTHY_LINK });
 }
 
 #[test]
@@ -107,7 +107,7 @@ fn rejects_summary_contradicting_peer_list() {
     );
     assert!(
         is_rejected(NodeSummary {
-            primary_link: Some((ip(1), ReplicationLink { up: false, ..UP })),
+            primary_link: Some((ip(1), ReplicationLink { up: false, ..HEALTHY_LINK })),
             ..summary(2, "", None)
         }),
         "should reject a replica whose link is down"

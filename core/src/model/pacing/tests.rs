@@ -9,7 +9,7 @@ const MIB: u64 = 1 << 20;
 
 /// The parameters of a simulated primary and its write load.
 #[derive(Clone, Copy, Debug)]
-struct Load {
+struct Scenario {
     limit: u64,
     /// Memory usage as a percentage of `maxmemory`.
     fill_percent: u64,
@@ -38,7 +38,7 @@ struct Run {
 }
 
 /// Simulates a full sync that forks after 10 ms. Each write copies three pages plus its value.
-fn copy(load: Load) -> Run {
+fn copy(load: Scenario) -> Run {
     let budget = MemoryBudget::new(load.limit, &BTreeMap::new());
     let data = budget.data / 100 * load.fill_percent;
     let limits = ForkLimits {
@@ -81,7 +81,7 @@ fn copy(load: Load) -> Run {
     run
 }
 
-const FULL_MEMORY: Load = Load {
+const FULL_MEMORY: Scenario = Scenario {
     limit: 1024 * MIB,
     fill_percent: 100,
     value_bytes: 100,
@@ -96,7 +96,7 @@ fn bounds_memory_buffer_and_write_latency() {
     for limit in [128 * MIB, 1024 * MIB, 48 << 30] {
         for (value_bytes, writes) in [(100, 200), (12_000, 40), (1 << 20, 1)] {
             for (fill_percent, speed) in [(100, 50_000), (100, 300_000), (60, 100_000), (10, 100_000)] {
-                let load = Load { limit, fill_percent, value_bytes, writes, speed, ..FULL_MEMORY };
+                let load = Scenario { limit, fill_percent, value_bytes, writes, speed, ..FULL_MEMORY };
                 let run = copy(load);
                 assert!(run.aborted.is_none() && run.peak < limit, "{load:?}: {run:?}");
                 let buffer = MemoryBudget::new(limit, &BTreeMap::new()).replica_buffer;
@@ -108,15 +108,15 @@ fn bounds_memory_buffer_and_write_latency() {
 
 #[test]
 fn light_writes_are_not_delayed() {
-    assert_eq!(copy(Load { writes: 1, fill_percent: 70, ..FULL_MEMORY }).paused_ms, 0);
-    assert_eq!(copy(Load { fill_percent: 20, speed: 200_000, ..FULL_MEMORY }).paused_ms, 0);
+    assert_eq!(copy(Scenario { writes: 1, fill_percent: 70, ..FULL_MEMORY }).paused_ms, 0);
+    assert_eq!(copy(Scenario { fill_percent: 20, speed: 200_000, ..FULL_MEMORY }).paused_ms, 0);
     assert!(copy(FULL_MEMORY).paused_ms > 0);
 }
 
 #[test]
 fn cautious_mode_lowers_peak_memory() {
-    let short = Load { speed: 500_000, ..FULL_MEMORY };
-    assert!(copy(Load { cautious: true, ..short }).peak < copy(short).peak);
+    let short = Scenario { speed: 500_000, ..FULL_MEMORY };
+    assert!(copy(Scenario { cautious: true, ..short }).peak < copy(short).peak);
 }
 
 #[test]
@@ -151,8 +151,8 @@ fn only_replica_lag_throttles_without_fork() {
 
 #[test]
 fn aborts_fork_that_cannot_fit() {
-    assert_eq!(copy(Load { fill_percent: 150, ..FULL_MEMORY }).aborted, Some(GuardFailure::NoRoom));
-    let endless = copy(Load { limit: 128 * MIB, speed: 100, ..FULL_MEMORY });
+    assert_eq!(copy(Scenario { fill_percent: 150, ..FULL_MEMORY }).aborted, Some(GuardFailure::NoRoom));
+    let endless = copy(Scenario { limit: 128 * MIB, speed: 100, ..FULL_MEMORY });
     assert_eq!(endless.aborted, Some(GuardFailure::TooSlow));
     assert!(endless.peak < 128 * MIB);
 }
@@ -160,7 +160,7 @@ fn aborts_fork_that_cannot_fit() {
 #[test]
 fn spreads_admissions_for_deep_pipelines() {
     for (limit, queued) in [(1024 * MIB, 2_500), (8 << 30, 10_000)] {
-        let load = Load { limit, queued, ..FULL_MEMORY };
+        let load = Scenario { limit, queued, ..FULL_MEMORY };
         let copy_ms = MemoryBudget::new(limit, &BTreeMap::new()).data / load.speed;
         let run = copy(load);
         assert!(run.aborted.is_none() && run.peak < limit, "{load:?}: {run:?}");

@@ -14,23 +14,23 @@ use crate::model::advice::Advice;
 use crate::model::ids::Moment;
 
 /// A cron field's value range, with optional names for the values starting at `first`.
-struct Field {
+struct CronField {
     first: usize,
     last: usize,
     names: &'static [&'static str],
 }
 
 /// Minute, hour, day, month and weekday.
-const FIELDS: [Field; 5] = [
-    Field { first: 0, last: 59, names: &[] },
-    Field { first: 0, last: 23, names: &[] },
-    Field { first: 1, last: 31, names: &[] },
-    Field {
+const FIELDS: [CronField; 5] = [
+    CronField { first: 0, last: 59, names: &[] },
+    CronField { first: 0, last: 23, names: &[] },
+    CronField { first: 1, last: 31, names: &[] },
+    CronField {
         first: 1,
         last: 12,
         names: &["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"],
     },
-    Field { first: 0, last: 6, names: &["sun", "mon", "tue", "wed", "thu", "fri", "sat"] },
+    CronField { first: 0, last: 6, names: &["sun", "mon", "tue", "wed", "thu", "fri", "sat"] },
 ];
 
 /// Returns the next scheduled time after `after`, evaluated in UTC. `@every` intervals start at
@@ -71,11 +71,11 @@ fn expand_fields(schedule: &str) -> String {
     if texts.len() != FIELDS.len() {
         return schedule.to_owned();
     }
-    let expand = |(text, field): (&str, &Field)| field.expand(text).unwrap_or_else(|| text.to_owned());
+    let expand = |(text, field): (&str, &CronField)| field.expand(text).unwrap_or_else(|| text.to_owned());
     texts.into_iter().zip(&FIELDS).map(expand).collect::<Vec<_>>().join(" ")
 }
 
-impl Field {
+impl CronField {
     /// Expands a field into `*` or a list of numbers. Returns `None` if Kubernetes would reject the
     /// field.
     ///

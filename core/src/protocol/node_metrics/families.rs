@@ -23,7 +23,7 @@ pub(super) fn field_families(detail: Detail) -> impl Iterator<Item = Field> {
         .into_iter()
         .map(to_field(FamilyType::Gauge))
         .chain(COUNTERS.into_iter().map(to_field(FamilyType::Counter)));
-    BASIC.into_iter().chain(detailed.filter(move |_| detail == Detail::All))
+    BASIC_METRICS.into_iter().chain(detailed.filter(move |_| detail == Detail::All))
 }
 
 const fn gauge_field(name: &'static str, family: &'static str, help: &'static str) -> Field {
@@ -35,7 +35,7 @@ const fn counter_field(name: &'static str, family: &'static str, help: &'static 
 }
 
 /// The metrics that dashboards and alerts need.
-const BASIC: [Field; 30] = [
+const BASIC_METRICS: [Field; 30] = [
     gauge_field("uptime_in_seconds", "redis_uptime_in_seconds", "Seconds since the process started."),
     gauge_field("connected_clients", "redis_connected_clients", "Client connections, excluding replicas."),
     gauge_field("blocked_clients", "redis_blocked_clients", "Clients waiting on a blocking command."),

@@ -18,7 +18,7 @@ const MAX_COMMAND_BYTES: usize = 64;
 
 /// The error prefixes in Valkey 9.1.2. Scripts can return arbitrary prefixes, which could leak key
 /// names.
-const ERRORS: &str = "ASK BUSY BUSYGROUP BUSYKEY CLUSTERDOWN CROSSSLOT DENIED ERR EXECABORT IOERR LOADING \
+const KNOWN_ERROR_PREFIXES: &str = "ASK BUSY BUSYGROUP BUSYKEY CLUSTERDOWN CROSSSLOT DENIED ERR EXECABORT IOERR LOADING \
                       MASTERDOWN MISCONF MOVED NOAUTH NOGROUP NOPERM NOPROTO NOREPLICAS NOSCRIPT NOTBUSY OOM \
                       READONLY REDIRECT TRYAGAIN UNBLOCKED UNKILLABLE WRONGPASS WRONGTYPE";
 
@@ -61,7 +61,7 @@ const LATENCY: Family = Family::new(
     FamilyType::Summary,
     Help::Text("Command latency in microseconds."),
 );
-const STARTED: Family = gauge_family("redis_start_time_seconds", "Process start time as a Unix timestamp.");
+const START_TIME: Family = gauge_family("redis_start_time_seconds", "Process start time as a Unix timestamp.");
 const FORK: Family = gauge_family("redis_latest_fork_seconds", "Duration of the last fork.");
 const CERTIFICATE: Family =
     gauge_family("redis_tls_certificate_info", "Always 1. The labels identify a certificate.");
@@ -83,7 +83,7 @@ pub(super) fn add_families(page: &mut Exposition, node_labels: &str, info: &Info
     if detail == Detail::All {
         add_replicas(page, node_labels, info);
         add_commands(page, node_labels, info);
-        add_times(page, node_labels, info);
+        add_times_and_certificates(page, node_labels, info);
         add_engines(page, node_labels, info);
     }
 }
@@ -156,7 +156,7 @@ fn add_errors(page: &mut Exposition, node_labels: &str, info: &Info) {
     let mut others = None;
     for (prefix, line) in with_prefix(info, "errorstat_") {
         let Some(count) = pair_number(line, "count") else { continue };
-        if ERRORS.split(' ').any(|known| known == prefix) {
+        if KNOWN_ERROR_PREFIXES.split(' ').any(|known| known == prefix) {
             page.add(&ERROR, &with_labels(node_labels, &[("err", prefix)]), count);
         } else {
             *others.get_or_insert(0.0) += count;
@@ -229,10 +229,10 @@ fn is_command(name: &str) -> bool {
 
 /// Adds the start time, the duration of the last fork, the active time of I/O threads, and the serial numbers
 /// of the TLS certificates.
-fn add_times(page: &mut Exposition, node_labels: &str, info: &Info) {
+fn add_times_and_certificates(page: &mut Exposition, node_labels: &str, info: &Info) {
     let now = field_number(info, "server_time_usec").map(|us| (us / 1e6).floor());
     page.add(
-        &STARTED,
+        &START_TIME,
         node_labels,
         now.zip(field_number(info, "uptime_in_seconds")).map(|(now, uptime)| now - uptime),
     );

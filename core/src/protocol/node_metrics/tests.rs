@@ -99,14 +99,14 @@ fn families_match_redis_exporter() {
 }
 
 /// Returns the labels that name a Pod and its cluster.
-fn own_labels(pod: &str) -> String {
+fn pod_labels(pod: &str) -> String {
     let base = format!(r#"namespace="shop",cluster="cache",shard="0",pod="{pod}""#);
     format!(r#"{base},valkey_namespace="shop",valkey_cluster="cache",valkey_pod="{pod}""#)
 }
 
 #[test]
 fn exports_values_and_labels_from_replies() {
-    let node_labels = &own_labels("valkey-cache-0-0");
+    let node_labels = &pod_labels("valkey-cache-0-0");
     let primary = page("9.1", "everything-primary", Detail::All);
     for line in [
         r#"redis_up{OWN,role="master",worker="w1"} 1"#,
@@ -165,7 +165,7 @@ fn handles_unresponsive_and_unlabelled_nodes() {
     page.add_node(Some(&member("c")), &"\n".repeat(30_000), "");
     let text = page.text();
     for (pod, up) in [("a", 0), ("b", 1), ("c", 0)] {
-        let line = format!(r#"redis_up{{{},worker="w1"}} {up}"#, own_labels(pod));
+        let line = format!(r#"redis_up{{{},worker="w1"}} {up}"#, pod_labels(pod));
         assert!(text.lines().any(|l| l == line), "{line} is not in\n{text}");
     }
     let mut page = NodeMetrics::new(Detail::All);

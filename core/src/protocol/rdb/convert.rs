@@ -13,15 +13,15 @@ use super::value::{ENTRY_ID_BYTES, counters_after_length, skip_consumer, skip_gr
 /// have a consumer.
 const RELEASED_CONSUMER: &[u8] = b"released-by-xnack";
 /// Valkey's timestamp for a field that never expires, or a consumer that was never active.
-const NEVER: i64 = -1;
+const NO_TIMESTAMP: i64 = -1;
 
 /// An in-memory value whose parts can be copied without decoding them.
-struct Original<'a> {
+struct SourceValue<'a> {
     bytes: &'a [u8],
     input: Input<&'a [u8], Sink>,
 }
 
-impl<'a> Original<'a> {
+impl<'a> SourceValue<'a> {
     fn new(bytes: &'a [u8]) -> Self {
         Self { bytes, input: Input::new(bytes, io::sink()) }
     }
@@ -37,22 +37,22 @@ impl<'a> Original<'a> {
 
 /// Hash fields in Valkey's format.
 #[derive(Default)]
-struct Fields {
+struct HashFields {
     /// The encoded field names and values.
     encoded: Vec<u8>,
     /// Each field's end offset in `encoded`, and its expiry time in Unix milliseconds.
     ends: Vec<(usize, i64)>,
 }
 
-impl Fields {
+impl HashFields {
     /// Finishes the field just appended to `encoded`. Redis uses 0 for "no expiry".
     fn end_field(&mut self, expires_ms: i64) {
-        self.ends.push((self.encoded.len(), if expires_ms == 0 { NEVER } else { expires_ms }));
+        self.ends.push((self.encoded.len(), if expires_ms == 0 { NO_TIMESTAMP } else { expires_ms }));
     }
 
     /// Returns a plain hash unless a field expires, so that Valkey 8 can load it too.
     fn into_hash(self) -> Vec<u8> {
-        let has_expiry = self.ends.iter().any(|(_, expires_ms)| *expires_ms != NEVER);
+        let has_expiry = self.ends.iter().any(|(_, expires_ms)| *expires_ms != NO_TIMESTAMP);
         let mut hash = vec![if has_expiry { EXPIRING_HASH } else { HASH }];
         write_length(&mut hash, self.ends.len() as u64);
         let mut start = 0;
@@ -70,7 +70,7 @@ impl Fields {
 /// Converts a Redis hash with expiring fields. `is_packed` means that it is stored as a listpack, and
 /// `has_minimum` that it starts with its earliest expiry time.
 pub(super) fn convert_hash(value: &[u8], is_packed: bool, has_minimum: bool) -> Result<Vec<u8>> {
-    let (mut original, mut fields) = (Original::new(value), Fields::default());
+    let (mut original, mut fields) = (SourceValue::new(value), HashFields::default());
     let minimum = if has_minimum { i64::from_le_bytes(original.input.array()?) } else { 1 };
     if is_packed {
         let packed = original.input.string()?;
@@ -100,7 +100,7 @@ pub(super) fn convert_hash(value: &[u8], is_packed: bool, has_minimum: bool) -> 
 /// The idempotency state from `XADD … IDMP` is dropped. The length is recomputed, because Redis has
 /// been known to write incorrect lengths, which Valkey 9.1 rejects.
 pub(super) fn convert_stream(value: &[u8], type_number: u8) -> Result<Option<Vec<u8>>> {
-    let (mut original, mut length) = (Original::new(value), 0_u64);
+    let (mut original, mut length) = (SourceValue::new(value), 0_u64);
     let entries = original.raw_bytes(|input| {
         for _ in 0..input.length()? {
             input.skip_string()?;
@@ -125,7 +125,7 @@ pub(super) fn convert_stream(value: &[u8], type_number: u8) -> Result<Option<Vec
     Ok(Some(stream))
 }
 
-fn convert_group(original: &mut Original<'_>, type_number: u8, stream: &mut Vec<u8>) -> Result<()> {
+fn convert_group(original: &mut SourceValue<'_>, type_number: u8, stream: &mut Vec<u8>) -> Result<()> {
     stream.extend_from_slice(original.raw_bytes(|input| skip_group_header(input, type_number))?);
     let count = original.input.length()?;
     let consumers =
@@ -138,7 +138,7 @@ fn convert_group(original: &mut Original<'_>, type_number: u8, stream: &mut Vec<
         write_string(stream, RELEASED_CONSUMER);
         // The placeholder consumer's last-seen and last-active times.
         stream.extend(0_i64.to_le_bytes());
-        stream.extend(NEVER.to_le_bytes());
+        stream.extend(NO_TIMESTAMP.to_le_bytes());
         write_length(stream, released);
         stream.extend_from_slice(
             original.raw_bytes(|input| input.skip(released.saturating_mul(ENTRY_ID_BYTES)))?,

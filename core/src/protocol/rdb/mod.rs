@@ -35,11 +35,11 @@ const FIRST_OPCODE: u8 = 37;
 /// How many bytes of a key name are shown in messages.
 const MAX_SHOWN_BYTES: usize = 80;
 
-const INLINE_COMMANDS: &str = "the snapshot contains inline commands from a forkless full sync, which \
+const INLINE_COMMANDS_ERROR: &str = "the snapshot contains inline commands from a forkless full sync, which \
     cannot be loaded; save it again with BGSAVE";
-const HASH_TEMPLATES: &str = "the snapshot contains Redis 8.10 hash templates, which this operator release \
+const HASH_TEMPLATES_ERROR: &str = "the snapshot contains Redis 8.10 hash templates, which this operator release \
     cannot read; copy the data with a tool that uses SCAN";
-const EARLY_FUNCTIONS: &str = "the snapshot contains functions in the Redis 7.0 release candidate format, \
+const EARLY_FUNCTIONS_ERROR: &str = "the snapshot contains functions in the Redis 7.0 release candidate format, \
     which Valkey cannot load; run FUNCTION FLUSH on the source and save it again";
 
 /// One item of an RDB.
@@ -173,8 +173,8 @@ impl<R: BufRead, W: Write> Reader<R, W> {
                 // A Redis flag that exempts the next key from eviction. Valkey has no equivalent.
                 241 if !is_valkey => {}
                 // Inline commands, which a server only sends to replicas that declare support for them.
-                242 if is_valkey => return Err(RdbError::Unsupported(INLINE_COMMANDS.to_owned())),
-                242 => return Err(RdbError::Unsupported(HASH_TEMPLATES.to_owned())),
+                242 if is_valkey => return Err(RdbError::Unsupported(INLINE_COMMANDS_ERROR.to_owned())),
+                242 => return Err(RdbError::Unsupported(HASH_TEMPLATES_ERROR.to_owned())),
                 // The slot ranges of an incoming migration.
                 243 if is_valkey => {
                     input.skip_string()?;
@@ -190,7 +190,7 @@ impl<R: BufRead, W: Write> Reader<R, W> {
                 // The size of a slot.
                 244 => input.skip_lengths(3)?,
                 245 => return Ok(Some(Entry::Library(input.string()?))),
-                246 => return Err(RdbError::Unsupported(EARLY_FUNCTIONS.to_owned())),
+                246 => return Err(RdbError::Unsupported(EARLY_FUNCTIONS_ERROR.to_owned())),
                 // Auxiliary module data.
                 247 => {
                     let name = value::module_type_name(input.length()?);

@@ -140,7 +140,7 @@ pub struct Routes {
     /// Slots with later writes that the journal cannot recover.
     behind: Slots,
     /// Slots that restarted empty after a data loss. Their later writes do not apply to the snapshot.
-    abandoned: Slots,
+    restarted_empty: Slots,
     /// The streams that lack confirmed writes, according to the last segment.
     stale_streams: Vec<String>,
     /// Whether no segment has been added yet. The first segment predates the snapshot.
@@ -172,7 +172,7 @@ impl Routes {
             states: in_snapshot.clone(),
             in_snapshot,
             behind: Slots::none(),
-            abandoned: Slots::none(),
+            restarted_empty: Slots::none(),
             stale_streams: Vec::new(),
             is_at_start: true,
         }
@@ -236,7 +236,7 @@ impl Routes {
         }
         let reachability = self.check_reachability(claim, run);
         if claim.starts_over && !self.is_at_start {
-            self.abandoned = self.abandoned.or(&claim.slots);
+            self.restarted_empty = self.restarted_empty.or(&claim.slots);
             self.behind = self.behind.or(&claim.slots);
         }
         // While one journal Pod takes over from another, both record claims. Their clocks may differ, so order
@@ -254,14 +254,14 @@ impl Routes {
                 _ => *at > claim.at,
             }
         };
-        let slots = claim.slots.minus(&self.abandoned).minus(&self.states.slots_where(is_ahead_of_claim));
+        let slots = claim.slots.minus(&self.restarted_empty).minus(&self.states.slots_where(is_ahead_of_claim));
         match reachability {
             Reachability::Reached(state) => self.states.set(&slots, state),
             Reachability::Outdated => {
                 for (group, state) in self.in_snapshot.within(&slots) {
                     self.states.set(&group, state.clone());
                 }
-                self.behind = self.behind.minus(&claim.slots.minus(&self.abandoned));
+                self.behind = self.behind.minus(&claim.slots.minus(&self.restarted_empty));
             }
             Reachability::Unreachable => {
                 self.behind = self.behind.or(&slots);
