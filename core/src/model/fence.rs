@@ -119,7 +119,7 @@ fn numeric_setting(config: &BTreeMap<String, String>, key: &str) -> Option<u64> 
 /// Parameters for the fence commands queued on a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Fence {
-    /// The condition from the spec, which applies while the fence is not tripped.
+    /// The condition from the spec, which applies while the fence is *open*, meaning not tripped.
     pub open: WriteCondition,
     /// The condition that is set when the fence trips.
     pub tripped: WriteCondition,

@@ -316,8 +316,8 @@ impl Plan {
         self.blocked.push(Blocked::new(code, shard, message));
     }
 
-    /// Whether there is nothing to do or wait for. Blocked actions are ignored because waiting does not
-    /// resolve them. Backups, stable address steps and fence resets are ignored too.
+    /// Whether the plan is *quiet*: there is nothing to do or wait for. Blocked actions are ignored because waiting
+    /// does not resolve them. Backups, stable address steps and fence resets are ignored too.
     pub fn quiet(&self) -> bool {
         self.is_complete() && self.waiting.is_empty()
     }

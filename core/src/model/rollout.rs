@@ -16,7 +16,7 @@ pub struct Rollout {
     pub resizes: BTreeMap<PodUid, Resize>,
 }
 
-/// The image and revision for the Pods of a held shard.
+/// The image and revision for the Pods of a shard that a canary keeps on an earlier image.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HeldImage {
     /// The image that replaces `spec.image`.

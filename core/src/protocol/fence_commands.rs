@@ -29,7 +29,8 @@ pub fn arm(fence: &Fence) -> Pipeline {
     commands
 }
 
-/// Returns the command that resets the fence.
+/// Returns the command that *opens* (resets) the fence, by restoring the `min-replicas-*` settings that apply while
+/// it is not tripped.
 pub fn open(fence: &Fence) -> Pipeline {
     set_write_condition(fence.open)
 }

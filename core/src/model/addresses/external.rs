@@ -41,7 +41,7 @@ impl Access {
 /// Why the operator postpones applying passwordless users while the cluster is reachable from outside Kubernetes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OpenUserHold {
-    /// The spec would allow unauthenticated access.
+    /// The spec would let clients connect with neither a password nor a certificate.
     SpecIsOpen,
     /// The spec requires client certificates instead of passwords, but not every node enforces them
     /// yet.

@@ -43,7 +43,8 @@ pub struct ClientHistory {
     pub last_used: Option<Moment>,
     /// Current and former slot owners.
     pub primaries: BTreeMap<NodeId, PrimaryRecord>,
-    /// The Services that have routed to each node. Established connections survive a route change.
+    /// For each node, the Services that have routed to it (its *visits*), and whether each still may. Established
+    /// connections survive a route change.
     pub visits: BTreeMap<NodeId, BTreeMap<ServiceTarget, RouteUse>>,
     /// When each node last closed its client connections.
     pub closed_at: BTreeMap<NodeId, Moment>,

@@ -130,8 +130,8 @@ enum Phase {
 }
 
 impl ForkGuard {
-    /// Creates a guard. `is_marked` is whether an earlier guard marked the node's write pause as its own. If so,
-    /// the new guard takes over that pause.
+    /// Creates a guard. `is_marked` is whether a setting on the node shows that an earlier guard started its write
+    /// pause. If so, the new guard takes over that pause.
     pub fn new(owner: Owner, request: GuardRequest, is_marked: bool) -> Self {
         Self {
             owner,

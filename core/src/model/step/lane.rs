@@ -72,8 +72,9 @@ impl Step {
 
     /// Whether the rest of the lane continues if this step does not succeed.
     ///
-    /// A failed `GuardFork` stops the lane unless it was for a full sync. A full sync cannot start without a guard,
-    /// but a slot migration later in the lane would fork unprotected.
+    /// `GuardFork` starts a guard that keeps a forking node within its memory limit. If it fails, the lane stops
+    /// unless the guard was for a full sync. A full sync cannot start without a guard, but a slot migration later
+    /// in the lane would fork unprotected.
     pub fn lane_continues_on_failure(&self) -> bool {
         matches!(
             self,

@@ -60,7 +60,7 @@ pub struct Findings {
     pub replicas: BTreeMap<String, u16>,
 }
 
-/// The writes at the source that would fail on a cluster.
+/// How ready the application is for a cluster: counts of its writes at the source that would fail on one.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Readiness {

@@ -61,7 +61,7 @@ pub struct RewindRecord {
     pub phase: RewindPhase,
     /// When the record last changed, in whole seconds.
     pub since: Moment,
-    /// The time to rewind to in order to undo the last rewind.
+    /// The point in time that would undo the last rewind if the cluster were rewound to it.
     pub undo_to: Option<Moment>,
     /// The point in time to restore a lost shard to, so that the discarded writes do not come back. Set until the
     /// rewound data has its own backup.

@@ -57,8 +57,8 @@ pub enum TransferKind {
     Journal(JournalTurn),
 }
 
-/// Journal Pods alternate between two names, because each Pod keeps running until its successor has
-/// taken over.
+/// Which of two names a journal Pod has. Journal Pods alternate between them, because each Pod keeps running until
+/// its successor has taken over.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum JournalTurn {
     /// The first name.

@@ -6,7 +6,7 @@ use crate::model::ids::ClusterKey;
 use crate::model::transfer::journal::{Bookmark, NeededSegments, Span, Timeline};
 
 impl Backup {
-    /// Whether the journal requested this backup outside the schedule.
+    /// Whether this is an *extra* backup: one that the journal requested outside the schedule.
     pub fn is_extra(&self) -> bool {
         self.journal.as_ref().is_some_and(|start| start.is_extra)
     }

@@ -39,7 +39,7 @@ pub struct Bookmark {
     pub bytes: u64,
 }
 
-/// Where the replay for a snapshot begins, as its manifest records it.
+/// The journal position from which writes are replayed onto a snapshot, as the backup's manifest records it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Start {

@@ -9,7 +9,7 @@ use crate::model::slots::Slots;
 pub struct PeakMemory(Vec<(Slots, u64)>);
 
 impl PeakMemory {
-    /// Updates the peak from the next segment.
+    /// Updates the peak from the next journal segment, whose header has one *track* per replication stream.
     pub fn add(&mut self, header: &Header) {
         // Count only the most recently seen streams, because a segment also lists those of former primaries.
         let latest = header.tracks.iter().map(|track| track.seen_at).max();

@@ -51,7 +51,7 @@ pub struct Recorder {
     is_taking_over: bool,
 }
 
-/// A [`Track`] plus in-memory state that is not stored in segments.
+/// A replication stream's [`Track`] (the recording state that segments store), plus state kept only in memory.
 #[derive(Clone, Debug, Default)]
 struct Stream {
     track: Track,

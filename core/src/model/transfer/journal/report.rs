@@ -19,7 +19,7 @@ pub struct JournalReport {
     /// Whether all slots are being recorded, and their latest writes can be replayed from the newest
     /// snapshot.
     pub is_whole: bool,
-    /// The primaries whose streams are being read.
+    /// The primaries whose replication streams the Pod is reading.
     pub followed: BTreeSet<NodeId>,
     /// The age of the oldest write that is not restorable yet, in milliseconds.
     pub lag_ms: u64,
