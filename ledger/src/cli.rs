@@ -142,7 +142,7 @@ impl Cli {
         let mut status_tick = interval(Duration::from_secs(1));
         let mut has_started = false;
         // Pending `flowing NAME` commands. Each waits for a new acknowledged write on every plain lane.
-        let mut flowing_waits: FuturesUnordered<BoxFuture<'_, (String, Result<()>)>> =
+        let mut ack_waits: FuturesUnordered<BoxFuture<'_, (String, Result<()>)>> =
             FuturesUnordered::new();
         eprintln!("writing on {} plain and {} client lanes", self.lanes, self.client_lanes);
         loop {
@@ -155,14 +155,14 @@ impl Cli {
                     has_started = true;
                     eprintln!("flowing: every plain lane has writes acknowledged");
                 }
-                Some((name, result)) = flowing_waits.next() => print_flowing(&name, result),
+                Some((name, result)) = ack_waits.next() => answer_flowing_command(&name, result),
                 line = next_line(&mut commands) => match line.as_deref().map(str::trim) {
                     None => commands = None,
                     Some("stop") => break,
                     Some(line) => match line.split_once(' ') {
                         Some(("flowing", name)) => {
                             let name = name.trim().to_owned();
-                            flowing_waits.push(Box::pin(async move { (name, handle.wait_flowing().await) }));
+                            ack_waits.push(Box::pin(async move { (name, handle.wait_flowing().await) }));
                         }
                         _ => run_command(handle, line),
                     },
@@ -221,7 +221,7 @@ fn run_command(handle: &WriteCheckerHandle, line: &str) {
 
 /// Answers the `flowing NAME` command, which waits for a new acknowledged write on every plain lane. A
 /// multi-line error is joined into one line.
-fn print_flowing(name: &str, result: Result<()>) {
+fn answer_flowing_command(name: &str, result: Result<()>) {
     match result {
         Ok(()) => eprintln!("flowing {name}"),
         Err(error) => eprintln!("not flowing {name}: {}", format!("{error:#}").replace('\n', " ")),

@@ -26,7 +26,7 @@ use crate::writers::router::{Router, RoutingContext};
 /// How long to wait for the first slot map from a seed.
 const SLOT_MAP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for [`WriteCheckerHandle::wait_flowing`].
-const FLOWING_TIMEOUT: Duration = Duration::from_secs(30);
+const ACK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval at which the progress counters are polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
@@ -45,7 +45,7 @@ pub struct WriteCheckerHandle {
     start_time: Instant,
     routes: RoutingContext,
     lanes: Vec<LiveLane>,
-    plain: Vec<JoinHandle<PlainLane>>,
+    plain_tasks: Vec<JoinHandle<PlainLane>>,
     client: Vec<JoinHandle<ClientLane>>,
     /// Measures this process's own scheduling delays, which lengthen gaps but are not caused by the cluster.
     delay_task: Option<JoinHandle<Control>>,
@@ -84,7 +84,7 @@ impl WriteChecker {
             start_time: Instant::now(),
             routes,
             lanes: Vec::new(),
-            plain: Vec::new(),
+            plain_tasks: Vec::new(),
             client: Vec::new(),
             delay_task: None,
             marks: Mutex::default(),
@@ -108,7 +108,7 @@ impl WriteCheckerHandle {
             let router = Router::new(lane.slot, self.routes.clone());
             let copies = self.options.copies;
             let lane = PlainLane { lane, router, recorder, interval, copies };
-            self.plain.push(tokio::spawn(lane.run(due, self.stop.clone())));
+            self.plain_tasks.push(tokio::spawn(lane.run(due, self.stop.clone())));
         }
         let Options { seeds, access, address_map, .. } = &self.options;
         let factory = ClientFactory {
@@ -169,7 +169,7 @@ impl WriteCheckerHandle {
     /// If any lanes are still stalled after 30 s plus the tunnel setup time. The error lists their
     /// slots.
     pub async fn wait_flowing(&self) -> Result<()> {
-        self.wait_flowing_within(FLOWING_TIMEOUT + self.options.access.tunnel_setup).await
+        self.wait_flowing_within(ACK_TIMEOUT + self.options.access.tunnel_setup).await
     }
 
     /// Like [`WriteCheckerHandle::wait_flowing`], but fails fast if the initial writes are rejected.
@@ -228,7 +228,7 @@ impl WriteCheckerHandle {
             None => Control::default(),
         };
         let mut ended = Vec::new();
-        for task in std::mem::take(&mut self.plain) {
+        for task in std::mem::take(&mut self.plain_tasks) {
             let PlainLane { lane, router, recorder, .. } = task.await.context("a plain lane died")?;
             ended.push((lane, router, recorder.record));
         }

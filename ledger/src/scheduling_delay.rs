@@ -13,7 +13,7 @@ use crate::milliseconds::as_milliseconds;
 /// Maximum number of stalls stored.
 const MAX_STALLS: usize = 1000;
 
-/// A run's scheduling delays. This is a control measurement that involves no Valkey node.
+/// A run's scheduling delays. They serve as the experiment's control, because no Valkey node is involved.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Control {
     /// The longest time that the process did not run, minus the write interval.

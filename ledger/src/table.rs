@@ -48,7 +48,7 @@ impl WriteReport {
         let show_all = self.lanes.len() <= MAX_LISTED_LANES;
         for lane in self.lanes.iter().filter(|lane| show_all || lane.lost > 0 || lane.errors.failures() > 0) {
             builder.push_record([
-                name(lane),
+                lane_label(lane),
                 lane.slot.to_string(),
                 lane.acked.to_string(),
                 format_loss(lane.lost, lane.lost_at_most, lane.unread.is_some()),
@@ -97,7 +97,7 @@ impl WriteReport {
 
     fn longest_gaps(&self) -> Vec<String> {
         let lane_gaps =
-            |lane: &'_ LaneReport| lane.gaps.iter().map(|gap| (name(lane), gap.clone())).collect::<Vec<_>>();
+            |lane: &'_ LaneReport| lane.gaps.iter().map(|gap| (lane_label(lane), gap.clone())).collect::<Vec<_>>();
         let mut gaps: Vec<(String, GapReport)> = self.lanes.iter().flat_map(lane_gaps).collect();
         gaps.sort_by(|(_, a), (_, b)| b.length_ms.total_cmp(&a.length_ms));
         gaps.truncate(MAX_LISTED_GAPS);
@@ -110,7 +110,7 @@ impl WriteReport {
     }
 }
 
-fn name(lane: &LaneReport) -> String {
+fn lane_label(lane: &LaneReport) -> String {
     match lane.kind {
         LaneKind::Plain => format!("plain {}", lane.lane),
         LaneKind::Client => format!("client {}", lane.lane),

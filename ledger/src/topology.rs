@@ -26,7 +26,7 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 const FAST_INTERVAL: Duration = Duration::from_millis(4);
 /// Number of nodes queried per round. Nodes with a pending request are skipped.
 const NODES_PER_ROUND: usize = 3;
-/// How long a node that is no longer in the slot map may be unreachable before it is forgotten.
+/// How long a node that is no longer in the slot map may be unreachable before polling it stops.
 const FORGET_AFTER: Duration = Duration::from_mins(1);
 
 /// Translates an announced endpoint into an address that is reachable from here.
@@ -184,7 +184,7 @@ impl Topology {
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,
-                Some(finished) = self.running.next() => self.take(finished),
+                Some(finished) = self.running.next() => self.handle_result(finished),
                 () = stalled.stall_started.notified() => due = Instant::now(),
                 Some(addr) = self.redirects.1.recv() => {
                     if self.add_nodes(&BTreeSet::from([addr])) {
@@ -236,7 +236,7 @@ impl Topology {
     }
 
     /// Handles a finished seed lookup or node query, and publishes the slot map if it changed.
-    fn take(&mut self, finished: TaskResult) {
+    fn handle_result(&mut self, finished: TaskResult) {
         match finished {
             TaskResult::Resolved(addrs) => {
                 self.add_nodes(&addrs);

@@ -17,7 +17,7 @@ const MAX_LAG_AGE: Duration = Duration::from_secs(2);
 pub struct Progress {
     /// The current phase and its total key count.
     phase: Mutex<(TransferPhase, u64)>,
-    done: AtomicU64,
+    keys_done: AtomicU64,
     /// An import's replication lag in bytes, and when it was measured.
     lag: Mutex<Option<(u64, Instant)>>,
     import: Mutex<Option<ImportReport>>,
@@ -32,7 +32,7 @@ impl Progress {
             locked(&self.lag).filter(|(_, at)| at.elapsed() < MAX_LAG_AGE).map(|(bytes, _)| bytes);
         TransferProgress {
             phase,
-            done: self.done.load(Relaxed),
+            done: self.keys_done.load(Relaxed),
             total,
             lag_bytes,
             import: locked(&self.import).clone(),
@@ -53,22 +53,22 @@ impl Progress {
         tracing::info!(?phase, keys = total, "next phase");
         *locked(&self.phase) = (phase, total);
         *locked(&self.lag) = None;
-        self.done.store(0, Relaxed);
+        self.keys_done.store(0, Relaxed);
     }
 
     pub(crate) fn add_keys(&self, keys: u64) {
-        self.done.fetch_add(keys, Relaxed);
+        self.keys_done.fetch_add(keys, Relaxed);
     }
 
     /// Subtracts the keys counted by a stream that has to restart.
     pub(crate) fn remove_keys(&self, keys: u64) {
-        self.done.fetch_sub(keys, Relaxed);
+        self.keys_done.fetch_sub(keys, Relaxed);
     }
 
     /// Records that an import has loaded its snapshots and is now replaying the source's writes.
     /// `lag_bytes` is `None` if the source is unresponsive.
     pub(crate) fn follow(&self, lag_bytes: Option<u64>) {
-        *locked(&self.phase) = (TransferPhase::Following, self.done.load(Relaxed));
+        *locked(&self.phase) = (TransferPhase::Following, self.keys_done.load(Relaxed));
         *locked(&self.lag) = lag_bytes.map(|bytes| (bytes, Instant::now()));
     }
 

@@ -15,6 +15,7 @@ pub(crate) struct Secret<'a> {
 }
 
 impl Secret<'_> {
+    /// Whether the entry exists and is not blank.
     pub(crate) fn has(&self, key: &str) -> bool {
         self.bytes(key).is_ok()
     }

@@ -54,7 +54,7 @@ impl Replication {
             link_up: fields.get("master_link_status") == Some(&"up"),
             syncing: is_set("master_sync_in_progress"),
             loading: is_set("loading") || is_set("async_loading"),
-            replicas: fields.iter().filter_map(|(name, value)| listed(name, value)).collect(),
+            replicas: fields.iter().filter_map(|(name, value)| parse_listed_replica(name, value)).collect(),
             offset: fields.get(offset).and_then(|value| value.parse().ok()).unwrap_or_default(),
         }
     }
@@ -72,7 +72,7 @@ impl Replication {
 }
 
 /// Parses `slave0:ip=127.0.1.4,port=7000,state=online,offset=42,lag=0`.
-fn listed(name: &str, value: &str) -> Option<ListedReplica> {
+fn parse_listed_replica(name: &str, value: &str) -> Option<ListedReplica> {
     name.strip_prefix("slave")?.parse::<u32>().ok()?;
     let fields: BTreeMap<_, _> = value.split(',').filter_map(|field| field.split_once('=')).collect();
     Some(ListedReplica {

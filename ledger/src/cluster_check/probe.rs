@@ -86,7 +86,7 @@ async fn query_node(
 ) -> Result<(NodeFacts, Connection), String> {
     if let Some(mut connection) = cached {
         match connection.pipeline(&COMMANDS, limit).await {
-            Ok(replies) => return Ok((facts(&replies)?, connection)),
+            Ok(replies) => return Ok((parse_facts(&replies)?, connection)),
             Err(timeout @ Fault::Timeout(_)) => return Err(timeout.to_string()),
             // Reconnect. The cached connection may only be broken because the node was replaced at the
             // same address.
@@ -95,7 +95,7 @@ async fn query_node(
     }
     let mut connection = Connection::open(access, addr, limit).await.map_err(|fault| fault.to_string())?;
     let replies = connection.pipeline(&COMMANDS, limit).await.map_err(|fault| fault.to_string())?;
-    Ok((facts(&replies)?, connection))
+    Ok((parse_facts(&replies)?, connection))
 }
 
 const COMMANDS: [&[&str]; 5] = [
@@ -106,7 +106,7 @@ const COMMANDS: [&[&str]; 5] = [
     &["CONFIG", "GET", "cluster-node-timeout"],
 ];
 
-fn facts(replies: &[Reply]) -> Result<NodeFacts, String> {
+fn parse_facts(replies: &[Reply]) -> Result<NodeFacts, String> {
     let [nodes, info, shard, replication, config] = replies else {
         return Err(format!("{} replies to {} commands", replies.len(), COMMANDS.len()));
     };

@@ -80,13 +80,13 @@ impl Sampler {
     /// The default sampling interval.
     pub const INTERVAL: Duration = Duration::from_millis(100);
 
-    /// Starts sampling `nodes`. If `follow` is set, peers discovered through `CLUSTER NODES` are
-    /// sampled too, since Pods come and go during a scenario. `follow` maps their announced endpoints
-    /// to addresses, and unmapped endpoints are ignored.
+    /// Starts sampling `nodes`. If `peer_address_map` is set, peers discovered through `CLUSTER NODES` are
+    /// sampled too, since Pods come and go during a scenario. `peer_address_map` maps their announced
+    /// endpoints to addresses, and unmapped endpoints are ignored.
     pub fn start(
         access: Access,
         nodes: Vec<SocketAddr>,
-        follow: Option<AddressMap>,
+        peer_address_map: Option<AddressMap>,
         period: Duration,
     ) -> SamplerHandle {
         let limit = REPLY_TIMEOUT + access.extra_latency;
@@ -98,7 +98,7 @@ impl Sampler {
             limit,
             idle_probers: Mutex::default(),
             seeds,
-            follow,
+            peer_address_map,
             latest_check,
             samples: Arc::clone(&samples),
             start_time,
@@ -107,7 +107,7 @@ impl Sampler {
         SamplerHandle { nodes, latest, samples, start_time, task, stop }
     }
 
-    /// Returns a map for `follow` that uses the announced addresses unchanged.
+    /// Returns a map for `peer_address_map` that uses the announced addresses unchanged.
     pub fn as_announced() -> AddressMap {
         Arc::new(|endpoint| Some(SocketAddr::new(endpoint.host.parse().ok()?, endpoint.port)))
     }
@@ -119,7 +119,7 @@ struct SamplerTask {
     /// A pool of idle probers with their open connections.
     idle_probers: Mutex<Vec<Prober>>,
     seeds: watch::Receiver<Vec<SocketAddr>>,
-    follow: Option<AddressMap>,
+    peer_address_map: Option<AddressMap>,
     latest_check: watch::Sender<ClusterCheck>,
     samples: Arc<Mutex<Vec<Sample>>>,
     start_time: Instant,
@@ -164,10 +164,11 @@ impl SamplerTask {
         index + 1 == samples.len()
     }
 
-    /// Returns the nodes to query: the seeds and, if `follow` is set, the peers listed in the latest check.
+    /// Returns the nodes to query: the seeds and, if `peer_address_map` is set, the peers listed in the
+    /// latest check.
     fn nodes(&self) -> BTreeSet<SocketAddr> {
         let mut nodes: BTreeSet<_> = self.seeds.borrow().iter().copied().collect();
-        if let Some(map) = &self.follow {
+        if let Some(map) = &self.peer_address_map {
             let check = self.latest_check.borrow();
             let lines = check.answered().flat_map(|(_, facts, _)| &facts.view.lines);
             nodes.extend(lines.filter_map(|line| map(line.endpoint.as_ref()?)));
@@ -177,7 +178,7 @@ impl SamplerTask {
 }
 
 impl SamplerHandle {
-    /// Replaces the nodes to sample. With `follow`, their peers are sampled too.
+    /// Replaces the nodes to sample. With `peer_address_map`, their peers are sampled too.
     pub fn set_nodes(&self, nodes: Vec<SocketAddr>) {
         self.nodes.send_replace(nodes);
     }
@@ -230,7 +231,7 @@ impl Sample {
 }
 
 impl History {
-    /// Returns when the cluster was first formed with all slots covered.
+    /// Returns when all nodes first agreed on roles and slots, with exactly one owner for every slot.
     pub fn first_formed(&self) -> Option<Duration> {
         self.samples.iter().find(|sample| sample.formed && sample.covered == usize::from(SLOTS)).map(|s| s.at)
     }

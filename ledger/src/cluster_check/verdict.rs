@@ -126,7 +126,7 @@ impl ClusterCheck {
     /// several times per check.
     fn owner_counts(&self) -> Vec<u16> {
         let mut counts = vec![0; usize::from(SLOTS)];
-        for (first, last) in self.owners().flat_map(|(_, me)| &me.slots) {
+        for (first, last) in self.responsive_primaries().flat_map(|(_, me)| &me.slots) {
             let range = counts.get_mut(usize::from(*first)..=usize::from(*last));
             range.into_iter().flatten().for_each(|count| *count += 1);
         }
@@ -134,20 +134,20 @@ impl ClusterCheck {
     }
 
     /// Returns each responsive primary, with or without slots, and its own line in `CLUSTER NODES`.
-    fn owners(&self) -> impl Iterator<Item = (SocketAddr, &ViewLine)> {
+    fn responsive_primaries(&self) -> impl Iterator<Item = (SocketAddr, &ViewLine)> {
         self.answered().filter(|(_, _, me)| me.primary).map(|(addr, _, me)| (addr, me))
     }
 
     /// Returns whether all nodes are responsive, see each other as healthy, and agree on roles and
     /// slots.
     pub fn formed(&self) -> bool {
-        !self.seen.is_empty() && self.unreachable().is_empty() && self.disagreements().is_empty()
+        !self.seen.is_empty() && self.unresponsive_nodes().is_empty() && self.disagreements().is_empty()
     }
 
     /// Returns a description of each problem. The list is empty for a healthy cluster.
     pub fn problems(&self) -> Vec<String> {
         let by_category = [
-            self.unreachable(),
+            self.unresponsive_nodes(),
             self.disagreements(),
             self.coverage_problems(),
             self.replication_problems(),
@@ -182,12 +182,12 @@ impl ClusterCheck {
         problems
     }
 
-    fn unreachable(&self) -> Vec<String> {
-        let unreachable = self.seen.iter().filter_map(|(addr, answer)| match answer {
+    fn unresponsive_nodes(&self) -> Vec<String> {
+        let unresponsive_nodes = self.seen.iter().filter_map(|(addr, answer)| match answer {
             Answer::Unresponsive(why) => Some(format!("{addr} is not responding: {why}")),
             Answer::Answered(_) => None,
         });
-        unreachable.collect()
+        unresponsive_nodes.collect()
     }
 
     /// Lists where a node's `CLUSTER NODES` differs from what the other nodes report about themselves.
@@ -227,7 +227,7 @@ impl ClusterCheck {
             let is_owner =
                 |me: &ViewLine| me.slots.iter().any(|(first, last)| (*first..=*last).contains(&slot));
             let claimants: Vec<_> =
-                self.owners().filter(|(_, me)| is_owner(me)).map(|(addr, _)| addr).collect();
+                self.responsive_primaries().filter(|(_, me)| is_owner(me)).map(|(addr, _)| addr).collect();
             problems.push(format!("{count} slots have several owners, e.g. {slot}: {claimants:?}"));
         }
         for (addr, _, me) in self.answered().filter(|(_, _, me)| !me.open.is_empty()) {

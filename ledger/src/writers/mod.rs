@@ -1,4 +1,4 @@
-//! The writers, called lanes, and their command routing.
+//! The write checker's lanes (writers that each increment counters under one key) and their command routing.
 
 pub(crate) mod library_writer;
 pub(crate) mod plain_writer;

@@ -41,15 +41,15 @@ impl Progress {
     /// Creates a reporter that shows spinners if stderr is a terminal, and plain lines otherwise.
     pub fn new() -> Self {
         let terminal = std::io::stderr().is_terminal().then(MultiProgress::new);
-        Self::with(terminal, false)
+        Self::with_output(terminal, false)
     }
 
     /// Creates a silent reporter, for tests and for callers that show their own progress.
     pub fn hidden() -> Self {
-        Self::with(None, true)
+        Self::with_output(None, true)
     }
 
-    fn with(terminal: Option<MultiProgress>, quiet: bool) -> Self {
+    fn with_output(terminal: Option<MultiProgress>, quiet: bool) -> Self {
         let inner = Inner {
             started: Instant::now(),
             compile_duration: start::compile_time(),

@@ -103,7 +103,7 @@ impl Archive {
     }
 
     /// Prepares to write a shard's snapshot as a series of files (parts), deleting any from an earlier attempt.
-    /// `window` limits the number of concurrent uploads.
+    /// `window` limits how many are uploaded at once.
     pub(crate) fn create_parts<'a>(
         &'a self,
         name: &'a str,

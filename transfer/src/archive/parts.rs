@@ -27,22 +27,23 @@ const ZSTD_LEVEL: i32 = 1;
 pub(crate) struct Window(u64);
 
 impl Window {
-    /// The largest window. Four parts in flight sustain 300 MB/s per shard at a storage latency of 100 ms.
+    /// The maximum. Four parts in flight sustain 300 MB/s per shard at a storage latency of 100 ms.
     const MAX: u64 = 4;
 
-    /// Returns the per-stream window for a backup or verification, reserving 64 MiB for the rest of the
-    /// process.
+    /// Returns the limit for each of `streams` snapshots in a backup or verification, reserving 64 MiB for
+    /// the rest of the process.
     pub(crate) fn for_copying(memory_limit: u64, streams: usize) -> Self {
         Self::fitting(memory_limit.saturating_sub(64 << 20), streams)
     }
 
-    /// Returns the per-stream window for a restore, reserving 256 MiB plus room for the largest value.
+    /// Returns the limit for each of `streams` snapshots in a restore, reserving 256 MiB plus room for the
+    /// largest value.
     pub(crate) fn for_loading(memory_limit: u64, streams: usize, largest_value: u64) -> Self {
         Self::fitting(memory_limit.saturating_sub(256 << 20).saturating_sub(largest_value), streams)
     }
 
-    /// Returns the largest window that fits. A part can use twice its size during compression or
-    /// download.
+    /// Returns the highest limit that fits into `spare_bytes`. A part can use twice its size during
+    /// compression or download.
     fn fitting(spare_bytes: u64, streams: usize) -> Self {
         Self((spare_bytes / (streams.max(1) * 2 * PART_BYTES) as u64).clamp(1, Self::MAX))
     }
@@ -123,7 +124,7 @@ impl<'a> Parts<'a> {
         std::thread::scope(|scope| {
             for plain in parts {
                 let number = stored.parts;
-                // Once the window is full, wait for one upload to finish before starting another.
+                // Once the limit is reached, wait for one upload to finish before starting another.
                 if number >= self.window.0 {
                     results.iter().next().transpose()?;
                 }

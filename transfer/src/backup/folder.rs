@@ -60,7 +60,7 @@ impl<'a> Folder<'a> {
         let warning = self.delete_expired().err().map(|error| error.to_string());
         let (cluster, catalog) = (&self.task.cluster, &self.catalog);
         let findings =
-            [self.missing_pin(), self.missing_key(), self.unreadable_manifest(), self.name_from_future()];
+            [self.missing_pin_warning(), self.missing_key(), self.unreadable_manifest_warning(), self.future_name_warning()];
         BackedUp {
             recent: catalog
                 .newest_first()
@@ -117,7 +117,7 @@ impl<'a> Folder<'a> {
         !self.catalog.unreadable().keys().any(is_own) && (has_start || self.task.journal.is_none())
     }
 
-    fn missing_pin(&self) -> Option<String> {
+    fn missing_pin_warning(&self) -> Option<String> {
         let name = self.retention.pinned.iter().find(|name| self.catalog.find(name).is_none())?;
         Some(format!(
             "the pinned backup {name} is not in {}; correct spec.backup.keep.pinned",
@@ -135,7 +135,7 @@ impl<'a> Folder<'a> {
         ))
     }
 
-    fn unreadable_manifest(&self) -> Option<String> {
+    fn unreadable_manifest_warning(&self) -> Option<String> {
         let (name, why) = self.catalog.unreadable().last_key_value()?;
         Some(format!(
             "backup {name} cannot be read and will not be deleted ({why}); repair it or delete its directory"
@@ -143,7 +143,7 @@ impl<'a> Folder<'a> {
     }
 
     /// Returns a warning if the last backup name's timestamp is too far in the future.
-    fn name_from_future(&self) -> Option<String> {
+    fn future_name_warning(&self) -> Option<String> {
         let names = self.archive.names().ok()?;
         let current_time = self.now.pod.min(self.now.storage);
         let is_ahead =

@@ -46,7 +46,7 @@ pub(super) struct GuardedNodes {
     /// allows it.
     has_memory_limit: bool,
     /// Whether this backup has asked the node to fork, so that a running fork is its own.
-    is_requested: bool,
+    has_requested_fork: bool,
     /// Whether the primary has a full sync or slot migration in progress or pending.
     has_competing_fork: bool,
     began: Instant,
@@ -89,7 +89,7 @@ impl GuardedNodes {
             access: access.clone(),
             guard: ForkGuard::new(Owner::Backup, request, false),
             has_memory_limit: memory.is_some(),
-            is_requested: false,
+            has_requested_fork: false,
             has_competing_fork: false,
             began: Instant::now(),
         };
@@ -101,7 +101,7 @@ impl GuardedNodes {
 
     /// Guards the fork until it exits, or until `snapshot_read` signals that the snapshot has been read.
     pub(super) fn watch(&mut self, snapshot_read: &Stop) -> Result<()> {
-        self.is_requested = true;
+        self.has_requested_fork = true;
         let needs_guard = self.has_memory_limit || self.replica.is_none();
         while needs_guard && !self.guard.has_ended() && !snapshot_read.is_requested() {
             if let Err(error) = self.step() {
@@ -151,7 +151,7 @@ impl GuardedNodes {
         }
         let syncs = &reading.syncs;
         let reads_from_primary = self.replica.is_none();
-        self.has_competing_fork = if reads_from_primary && self.is_requested {
+        self.has_competing_fork = if reads_from_primary && self.has_requested_fork {
             // This backup itself is one of the primary's full sync receivers, so only a second one
             // competes.
             syncs.receivers.len() > 1
@@ -167,7 +167,7 @@ impl GuardedNodes {
             reading.syncs = info.full_syncs();
             reading.sent = info.count(SENT_BYTES_FIELD);
         }
-        if reading.syncs.is_forked && !self.is_requested {
+        if reading.syncs.is_forked && !self.has_requested_fork {
             return Err(Error::Interrupted("it has already forked for another snapshot".to_owned()));
         }
         if self.guard.needs_queued_bytes() {
@@ -196,10 +196,10 @@ impl GuardedNodes {
                 send(&mut self.primary, &guard_commands::admit(admit_ms, pause_ms))?;
             }
             Action::AllowSync(allows) if allows || self.has_memory_limit => {
-                send(self.source(), &guard_commands::allow_sync(allows))?;
+                send(self.forking_node(), &guard_commands::allow_sync(allows))?;
             }
             Action::Arm => {
-                let address = self.source().address().to_owned();
+                let address = self.forking_node().address().to_owned();
                 let mut dead_man_switch = Connection::open(&address, &self.access)?;
                 dead_man_switch.send_all(self.switch_commands.iter().map(Vec::as_slice))?;
                 self.dead_man_switch = Some(dead_man_switch);
@@ -217,7 +217,7 @@ impl GuardedNodes {
     }
 
     /// Returns the node that forks.
-    fn source(&mut self) -> &mut Connection {
+    fn forking_node(&mut self) -> &mut Connection {
         self.replica.as_mut().unwrap_or(&mut self.primary)
     }
 

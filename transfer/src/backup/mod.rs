@@ -47,7 +47,7 @@ pub fn back_up(
     let (uid, started_at, names) = (&task.cluster.uid, Timestamp::now(), archive.names()?);
     let name = BackupName::next(&names, uid, started_at).to_string();
     log_failed_cleanup(archive.delete_leftovers(&names, uid, &archive.catalog()?));
-    let run = Run { task, access, archive, name: &name, progress };
+    let run = BackupRun { task, access, archive, name: &name, progress };
     let write = || {
         let journal = run.journal_start()?;
         let (shards, pause) = run.store_shards(consistency)?;
@@ -92,7 +92,7 @@ fn log_failed_cleanup(result: Result<()>) {
 }
 
 /// A backup in progress.
-struct Run<'a> {
+struct BackupRun<'a> {
     task: &'a Task,
     access: &'a Access,
     archive: &'a Archive,
@@ -100,7 +100,7 @@ struct Run<'a> {
     progress: &'a Progress,
 }
 
-impl Run<'_> {
+impl BackupRun<'_> {
     /// Returns the journal's last segment, where replay will start. Must be called before the first
     /// fork.
     fn journal_start(&self) -> Result<Option<Start>> {

@@ -19,7 +19,9 @@ pub struct Following<'a> {
     pub(super) follow: &'a dyn Fn() -> Follow,
     /// How long the source must go without writes before the cutover.
     pub(super) idle_time: Duration,
+    /// What the import has learned about the source: its replica count, and the writes that a cluster rejects.
     pub(super) findings: Mutex<Findings>,
+    /// Why the import last had to start again from new snapshots.
     last_restart: Mutex<Option<String>>,
     /// When the current attempt finished loading all snapshots.
     copied_at: Mutex<Option<Instant>>,
@@ -57,6 +59,7 @@ impl<'a> Following<'a> {
         locked(&self.copied_at).take().map_or(Duration::ZERO, |copied_at| copied_at.elapsed())
     }
 
+    /// Publishes the import's state to `progress`. `refusal` is why a requested cutover was rejected.
     pub(super) fn report(
         &self,
         progress: &Progress,

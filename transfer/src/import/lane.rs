@@ -18,7 +18,7 @@ pub(super) struct StreamState {
     last_write: Mutex<(u64, Instant)>,
     /// The offset at which the stream pauses, so that source and target can be compared. `u64::MAX` if it
     /// is not paused.
-    hold_offset: AtomicU64,
+    pause_offset: AtomicU64,
     /// Whether a cutover is waiting for the writers to stop.
     pub(super) is_cutting_over: AtomicBool,
     /// Whether to stay disconnected, because the source is shutting down and would wait for the import
@@ -35,7 +35,7 @@ impl StreamState {
         Self {
             applied: Mutex::new(None),
             last_write: Mutex::new((0, Instant::now())),
-            hold_offset: AtomicU64::new(u64::MAX),
+            pause_offset: AtomicU64::new(u64::MAX),
             is_cutting_over: AtomicBool::new(false),
             must_stay_disconnected: AtomicBool::new(false),
             is_connected: AtomicBool::new(true),
@@ -62,7 +62,7 @@ impl StreamState {
 
     /// Pauses the stream when it reaches this offset.
     pub(super) fn hold_at(&self, offset: u64) {
-        self.hold_offset.store(offset, SeqCst);
+        self.pause_offset.store(offset, SeqCst);
     }
 
     /// Resumes a stream that `hold_at` has paused.
@@ -72,7 +72,7 @@ impl StreamState {
 
     /// Whether a stream that has reached `offset` must pause.
     pub(super) fn is_held_at(&self, offset: u64) -> bool {
-        offset >= self.hold_offset.load(SeqCst)
+        offset >= self.pause_offset.load(SeqCst)
     }
 
     /// Remembers the connection to the source, so that the supervisor can close it.

@@ -47,7 +47,7 @@ const FORK_TIMEOUT: Duration = Duration::from_mins(10);
 const RETRY_RESET_AFTER: Duration = Duration::from_mins(1);
 
 /// A connection to a source that has forked, and the snapshot's replication position.
-type Link = (Connection, StreamPosition);
+type ForkedSource = (Connection, StreamPosition);
 
 /// Replaces the cluster's keys with a copy of the server's, without modifying the server. With
 /// `following`, also replays later writes until the cutover.
@@ -108,12 +108,12 @@ fn attempt(
     targets.flush_all(true)?;
     progress
         .begin(TransferPhase::Copying, sources.all.iter().map(|source| sources.keys_in(&source.info)).sum());
-    let (screen, stop) = (KeyValidator::new(sources.filter, &sources.modules), Stop::default());
+    let (validator, stop) = (KeyValidator::new(sources.filter, &sources.modules), Stop::default());
     let stream_states: Vec<StreamState> = links.iter().map(|_| StreamState::new()).collect();
     let supervisor = Supervisor {
         sources: &sources,
         targets: &targets,
-        screen: &screen,
+        screen: &validator,
         stream_states: &stream_states,
         progress,
     };
@@ -136,14 +136,14 @@ fn attempt(
         let stream_result = join_thread(streams);
         outcome.and_then(|outcome| stream_result.map(|_| outcome))
     })?;
-    screen.check()?;
+    validator.check()?;
     let (shards, failure) = targets.loaded_shards()?;
     if let Some(failure) = failure {
         return Err(failure);
     }
     let mut loaded = summarize_load(server.settings.address.clone(), &shards, sources.modules.warning());
     let outcome = outcome.unwrap_or_default();
-    (loaded.excluded_keys, loaded.comparison) = (screen.excluded_keys(), outcome.comparison);
+    (loaded.excluded_keys, loaded.comparison) = (validator.excluded_keys(), outcome.comparison);
     if let Some(failed_check) = outcome.failed_check {
         loaded.mark_incomplete(&format!("the cutover was forced despite a failed check: {failed_check}"));
     }
@@ -151,7 +151,7 @@ fn attempt(
 }
 
 /// Requests a full sync from every source.
-fn open_links(sources: &Sources<'_>, is_following: bool) -> Result<Vec<Link>> {
+fn open_links(sources: &Sources<'_>, is_following: bool) -> Result<Vec<ForkedSource>> {
     let links = map_parallel(&sources.all, sources.all.len(), |source, _| {
         let mut link = Connection::open(&source.address, sources.access)?;
         let position = replica_handshake(&mut link, !is_following)
@@ -172,8 +172,8 @@ fn open_links(sources: &Sources<'_>, is_following: bool) -> Result<Vec<Link>> {
 /// Loads one source's snapshot. In follow mode (`findings` is `Some`), it then replays the source's writes
 /// until the stream is stopped.
 fn run_stream(
-    Supervisor { sources, targets, screen, progress, .. }: Supervisor<'_>,
-    (source, stream_state, (mut link, position)): (&Source, &StreamState, Link),
+    Supervisor { sources, targets, screen: validator, progress, .. }: Supervisor<'_>,
+    (source, stream_state, (mut link, position)): (&Source, &StreamState, ForkedSource),
     findings: Option<&Mutex<Findings>>,
     stop: &Stop,
 ) -> Result<()> {
@@ -184,7 +184,7 @@ fn run_stream(
         libraries: source.slots.contains(0),
         modules: &sources.modules,
         protected_keys: None,
-        screen: Some(screen),
+        screen: Some(validator),
     };
     let mut writer = Writer::new(targets, sources.all.len(), findings.is_some());
     let version = source.info.get("valkey_version").and_then(|text| text.parse().ok());
@@ -195,7 +195,7 @@ fn run_stream(
     let Some(findings) = findings else { return writer.finish() };
     // If some keys cannot be loaded, do not follow the source, but do not fail here either. The supervisor
     // fails the import once it has collected such keys from all sources.
-    if screen.check().is_err() {
+    if validator.check().is_err() {
         stream_state.note_applied(position.offset);
         return Ok(());
     }

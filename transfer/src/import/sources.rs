@@ -14,6 +14,7 @@ use crate::parallel::map_parallel;
 /// Maximum number of servers to query concurrently.
 pub(super) const MAX_PARALLEL: usize = 16;
 
+/// All primaries that the import reads from, and which of their keys it imports.
 pub(super) struct Sources<'a> {
     pub(super) access: &'a Access,
     pub(super) filter: &'a KeyFilter,

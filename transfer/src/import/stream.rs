@@ -15,7 +15,7 @@ use crate::node::{Access, Connection, continue_stream, read_command, replica_han
 /// Interval between acknowledgements, which is also the read timeout.
 const ACK_INTERVAL: Duration = Duration::from_millis(100);
 /// Interval for checking whether a paused stream may resume.
-const HOLD_POLL_INTERVAL: Duration = Duration::from_millis(2);
+const PAUSE_POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// Idle timeout after which the stream reconnects. A source sends a `PING` every 10 s.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
 
@@ -66,7 +66,7 @@ impl Stream<'_> {
             // Check for a pause after the read, because the supervisor may have requested one while the
             // read was blocked.
             if self.state.is_held_at(self.position.offset) {
-                sleep(HOLD_POLL_INTERVAL);
+                sleep(PAUSE_POLL_INTERVAL);
             } else if let Some(command) = pending.take() {
                 self.apply(command, replayer, writer)?;
             }

@@ -1,4 +1,4 @@
-//! Drives the journal's [`LogicalClock`] from the system and monotonic clocks.
+//! Timestamps the journal's records, by feeding the system and monotonic clocks to a [`LogicalClock`].
 
 use std::time::Instant;
 

@@ -26,7 +26,7 @@ pub(super) enum Event {
     /// A replication stream reader has connected, has received `REPLCONF GETACK`, or has buffered enough
     /// data for a full journal segment.
     Wake,
-    /// A connection attempt has finished.
+    /// An attempt to connect to the node at this address has finished.
     Dialed(String, Result<Connection>),
     /// The reader for this replication ID has stopped.
     Disconnected(String),
@@ -36,7 +36,7 @@ pub(super) enum Event {
     UploadFailed(String),
     /// The backup catalog has been read.
     CatalogRead(Box<BackupSummary>),
-    /// The previous Pod has stopped. Contains its last segment's header.
+    /// This Pod has taken over from the previous journal Pod. Contains that Pod's last segment header.
     TookOver(Option<Box<Header>>),
     /// A newer Pod has started recording.
     Superseded,
@@ -45,6 +45,7 @@ pub(super) enum Event {
 /// A summary of the cluster's backups in the storage.
 pub(super) struct BackupSummary {
     pub(super) catalog: Catalog,
+    /// The journal segments that these backups need for their replays.
     pub(super) needed: NeededSegments,
     /// The recovery windows of earlier clusters with the same name.
     pub(super) earlier_windows: Vec<Span>,

@@ -87,6 +87,7 @@ struct WaitaofDetector {
 }
 
 impl WaitaofDetector {
+    /// Records a primary's latest statistics, and the time if `WAITAOF` or `CLIENT KILL` was called.
     fn note(&mut self, clients: Clients, now: Instant) {
         if clients.waitaof_calls != self.last.waitaof_calls {
             self.waitaof_at = Some(now);

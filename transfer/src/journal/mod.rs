@@ -126,7 +126,9 @@ struct JournalLoop {
 /// Timestamps used to schedule rounds and segments.
 struct Times {
     start: Instant,
+    /// When the last round started.
     round: Instant,
+    /// When the last segment was closed.
     segment: Instant,
     /// When the last write arrived. Initially the Pod's start time.
     write: Instant,

@@ -70,8 +70,8 @@ impl Nodes {
         };
     }
 
-    /// Polls the nodes and returns the responsive primaries. With `is_searching`, polls every replica
-    /// too, in case it was promoted.
+    /// Polls the nodes and returns the responsive primaries. With `is_searching` (a primary is still being
+    /// looked for), polls every replica too, in case it was promoted.
     pub(super) fn survey(&mut self, is_searching: bool) -> Vec<ObservedPrimary> {
         let now = Instant::now();
         let observations = self.poll_where(|_, poll_at| is_searching || poll_at <= now);
@@ -158,6 +158,7 @@ impl Nodes {
 }
 
 impl Node {
+    /// Creates the entry for a newly learned address, which is due to be connected immediately.
     fn listed(now: Instant) -> Self {
         Self { state: State::Closed { retry_at: now }, id: None, listed_at: now }
     }

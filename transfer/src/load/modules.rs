@@ -58,7 +58,7 @@ impl SourceModules {
         Ok(Some(format!(
             "the type {name}, which requires a module that the cluster does not have{}; add it to \
              spec.modules",
-            remark(self.names.difference(&node.modules()?), "only the source has")
+            parenthesised_modules(self.names.difference(&node.modules()?), "only the source has")
         )))
     }
 
@@ -72,7 +72,7 @@ impl SourceModules {
         // Never blame `vectorset`: every Redis 8 lists it as a module, and it cannot have provided this
         // command, because its commands have no dot.
         let missing = self.names.difference(&loaded).filter(|name| *name != "vectorset");
-        Ok(remark(missing, "spec.modules is missing"))
+        Ok(parenthesised_modules(missing, "spec.modules is missing"))
     }
 
     /// Records that a module type's auxiliary data was skipped.
@@ -88,14 +88,14 @@ impl SourceModules {
                 "module data not tied to a key, such as search indexes, was not loaded and must be \
                  recreated; affected types: {}{}",
                 types.join(", "),
-                remark(self.names.iter(), "the source has")
+                parenthesised_modules(self.names.iter(), "the source has")
             )
         })
     }
 }
 
 /// Formats a parenthetical remark that lists these modules, or an empty string if there are none.
-fn remark<'a>(modules: impl Iterator<Item = &'a String>, prefix: &str) -> String {
+fn parenthesised_modules<'a>(modules: impl Iterator<Item = &'a String>, prefix: &str) -> String {
     match &modules.map(String::as_str).collect::<Vec<_>>()[..] {
         [] => String::new(),
         [one] => format!(" ({prefix} the module {one})"),

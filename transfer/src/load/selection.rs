@@ -22,7 +22,8 @@ pub(crate) struct Selection<'a> {
     pub(crate) modules: &'a SourceModules,
     /// Existing keys that must not be overwritten.
     pub(crate) protected_keys: Option<&'a KeySet>,
-    /// Filters and validates each key. `None` if the source is a backup.
+    /// The validator that screens each key: it skips excluded keys and collects unloadable ones. `None` if
+    /// the source is a backup.
     pub(crate) screen: Option<&'a KeyValidator<'a>>,
 }
 
@@ -39,14 +40,14 @@ impl Selection<'_> {
 
     /// Maps a source database to its target database, or to `None` if it is excluded.
     pub(crate) fn target_of(&self, database: u64) -> Option<u64> {
-        self.screen.map_or(Some(database), |screen| screen.filter.target_of(database))
+        self.screen.map_or(Some(database), |validator| validator.filter.target_of(database))
     }
 
     /// Returns a key's target slot and database, or `None` if it is excluded.
     pub(crate) fn destination_of(&self, database: u64, key: &[u8]) -> Option<(u16, u64)> {
         let slot = self.slot_if_selected(database, key)?;
         match self.screen {
-            Some(screen) => Some((slot, screen.filter.target_of_key(database, key)?)),
+            Some(validator) => Some((slot, validator.filter.target_of_key(database, key)?)),
             None => Some((slot, database)),
         }
     }

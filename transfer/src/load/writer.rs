@@ -15,7 +15,7 @@ const TOTAL_BATCH_BYTES: usize = 4 << 20;
 const BATCH_BYTES: std::ops::RangeInclusive<usize> = (8 << 10)..=(128 << 10);
 /// Maximum number of bytes sent to a primary before waiting for its replicas to catch up. Nodes with a
 /// memory limit may get a lower bound.
-const MAX_UNCONFIRMED_BYTES: u64 = 64 << 20;
+const MAX_UNREPLICATED_BYTES: u64 = 64 << 20;
 /// Size in bytes at which a command may block a node long enough to miss pings.
 const LARGE_COMMAND_BYTES: usize = 16 << 20;
 /// Interval between keepalive commands.
@@ -38,8 +38,8 @@ pub(crate) struct Writer<'a> {
 #[derive(Clone, Copy)]
 struct Limits {
     batch: usize,
-    /// How much to send before waiting for the replicas, so that their output buffers never overflow.
-    unconfirmed: u64,
+    /// The most to send before waiting for the replicas, so that their output buffers never overflow.
+    unreplicated_bytes: u64,
 }
 
 impl<'a> Writer<'a> {
@@ -48,11 +48,11 @@ impl<'a> Writer<'a> {
     pub(crate) fn new(targets: &'a Targets<'a>, streams: usize, is_import_source: bool) -> Self {
         let max_lag = targets
             .memory
-            .map_or(MAX_UNCONFIRMED_BYTES, |memory| (memory.replica_buffer / 2).min(MAX_UNCONFIRMED_BYTES));
+            .map_or(MAX_UNREPLICATED_BYTES, |memory| (memory.replica_buffer / 2).min(MAX_UNREPLICATED_BYTES));
         let limits = Limits {
             batch: (TOTAL_BATCH_BYTES / targets.all.len().max(1))
                 .clamp(*BATCH_BYTES.start(), *BATCH_BYTES.end()),
-            unconfirmed: max_lag / streams.max(1) as u64,
+            unreplicated_bytes: max_lag / streams.max(1) as u64,
         };
         let pipes = targets.all.iter().map(|_| None).collect();
         Self { targets, pipes, limits, is_import_source, last_keepalive: Instant::now() }
@@ -104,7 +104,7 @@ impl<'a> Writer<'a> {
     /// Flushes, and waits until the replicas have all commands.
     pub(crate) fn finish(mut self) -> Result<()> {
         self.flush()?;
-        self.with_open_pipes(Pipeline::confirm)
+        self.with_open_pipes(Pipeline::sync_with_replicas)
     }
 
     fn with_open_pipes(&mut self, work: impl Fn(&mut Pipeline) -> Result<()>) -> Result<()> {
@@ -157,7 +157,7 @@ struct Pipeline {
     /// The batch that is awaiting replies. It is kept so that an error can name its key.
     sent: Batch,
     /// Bytes sent since the last wait for the replicas.
-    unconfirmed: u64,
+    unreplicated_bytes: u64,
     /// The last large command, reported as a possible cause if the primary fails over.
     last_large_command: Option<String>,
 }
@@ -176,7 +176,7 @@ impl Pipeline {
             database: 0,
             queued: Batch::default(),
             sent: Batch::default(),
-            unconfirmed: 0,
+            unreplicated_bytes: 0,
             last_large_command: None,
         })
     }
@@ -210,20 +210,20 @@ impl Pipeline {
                 self.send_batch()?;
             }
         }
-        self.confirm_if_due()
+        self.sync_with_replicas_if_due()
     }
 
-    fn confirm_if_due(&mut self) -> Result<()> {
-        if self.unconfirmed >= self.limits.unconfirmed { self.confirm() } else { Ok(()) }
+    fn sync_with_replicas_if_due(&mut self) -> Result<()> {
+        if self.unreplicated_bytes >= self.limits.unreplicated_bytes { self.sync_with_replicas() } else { Ok(()) }
     }
 
     /// Sends a command without copying it, and waits for its reply.
     fn call(&mut self, args: &[impl AsRef<[u8]>]) -> Result<Value> {
         self.send_batch()?;
         self.read_replies()?;
-        let reply = self.node.call(args).map_err(|error| self.explain(error, args))?;
-        self.unconfirmed += args.iter().map(|arg| arg.as_ref().len() as u64).sum::<u64>();
-        self.confirm_if_due()?;
+        let reply = self.node.call(args).map_err(|error| self.with_command_and_remedy(error, args))?;
+        self.unreplicated_bytes += args.iter().map(|arg| arg.as_ref().len() as u64).sum::<u64>();
+        self.sync_with_replicas_if_due()?;
         Ok(reply)
     }
 
@@ -231,7 +231,7 @@ impl Pipeline {
     fn send_batch(&mut self) -> Result<()> {
         if self.queued.commands > 0 {
             self.node.send_bytes(&self.queued.bytes)?;
-            self.unconfirmed += self.queued.bytes.len() as u64;
+            self.unreplicated_bytes += self.queued.bytes.len() as u64;
             self.read_replies()?;
             std::mem::swap(&mut self.queued, &mut self.sent);
         }
@@ -247,7 +247,7 @@ impl Pipeline {
                 let mut bytes = self.sent.bytes.as_slice();
                 let command =
                     std::iter::from_fn(|| read_command(&mut bytes).ok()).nth(index).unwrap_or_default().0;
-                return Err(self.explain(self.node.refusal(&message), &command));
+                return Err(self.with_command_and_remedy(self.node.refusal(&message), &command));
             }
         }
         self.sent.bytes.clear();
@@ -255,15 +255,15 @@ impl Pipeline {
     }
 
     /// Sends the queued commands, and waits until the replicas have acknowledged them.
-    fn confirm(&mut self) -> Result<()> {
+    fn sync_with_replicas(&mut self) -> Result<()> {
         self.send_batch()?;
         self.read_replies()?;
-        self.unconfirmed = 0;
-        wait_for_replicas(&mut self.node).map_err(|error| self.explain(error, &["WAIT"]))
+        self.unreplicated_bytes = 0;
+        wait_for_replicas(&mut self.node).map_err(|error| self.with_command_and_remedy(error, &["WAIT"]))
     }
 
     /// Adds the command and a remedy to an error.
-    fn explain(&self, error: Error, args: &[impl AsRef<[u8]>]) -> Error {
+    fn with_command_and_remedy(&self, error: Error, args: &[impl AsRef<[u8]>]) -> Error {
         match (error.with_context(describe_command(args)), &self.last_large_command) {
             (Error::Refused(why), _) if error_replies::is_out_of_memory(&why) => {
                 // Do not suggest more shards. Some slots need more memory than estimated, and a new layout,

@@ -11,12 +11,12 @@ pub(crate) struct ReusableConnection<'a> {
     access: &'a Access,
     /// Read timeout.
     timeout: Duration,
-    open: Option<Connection>,
+    cached: Option<Connection>,
 }
 
 impl<'a> ReusableConnection<'a> {
     pub(crate) fn new(address: &'a str, access: &'a Access, timeout: Duration) -> Self {
-        Self { address, access, timeout, open: None }
+        Self { address, access, timeout, cached: None }
     }
 
     /// Runs a query on the cached connection. Retries on a new connection if that fails, because the
@@ -25,16 +25,16 @@ impl<'a> ReusableConnection<'a> {
     /// # Errors
     /// Fails if the query fails on a new connection.
     pub(crate) fn query<T>(&mut self, query: impl Fn(&mut Connection) -> Result<T>) -> Result<T> {
-        if let Some(Ok(result)) = self.open.as_mut().map(&query) {
+        if let Some(Ok(result)) = self.cached.as_mut().map(&query) {
             return Ok(result);
         }
-        self.open = None;
+        self.cached = None;
         let mut connection = Connection::open_with_timeout(self.address, self.access, self.timeout)?;
         let result = query(&mut connection);
         // Keep the connection only after a success or an error reply (`Refused`). After a timeout, for
         // example, a late reply could be mistaken for the next query's reply.
         if matches!(result, Ok(_) | Err(Error::Refused(_))) {
-            self.open = Some(connection);
+            self.cached = Some(connection);
         }
         result
     }

@@ -60,7 +60,7 @@ pub(super) fn read_file<T>(
     read: impl FnOnce(&mut Reader<&mut dyn BufRead, Sink>) -> Result<T>,
 ) -> Result<T> {
     let read_all = || {
-        let mut stored = RangeReader { storage, file, next: 0, range: Cursor::default() };
+        let mut stored = RangeReader { storage, file, next_offset: 0, range: Cursor::default() };
         let mut bytes: Box<dyn BufRead> = if stored.fill_buf()?.starts_with(&GZIP_MAGIC) {
             Box::new(BufReader::with_capacity(BUFFER_BYTES, GzipReader(MultiGzDecoder::new(stored))))
         } else {
@@ -144,17 +144,17 @@ struct RangeReader<'a> {
     storage: &'a ObjectStorage,
     file: &'a LargeFile,
     /// The offset of the next range.
-    next: u64,
+    next_offset: u64,
     range: Cursor<Vec<u8>>,
 }
 
 impl BufRead for RangeReader<'_> {
     fn fill_buf(&mut self) -> io::Result<&[u8]> {
-        if self.range.fill_buf()?.is_empty() && self.next < self.file.size {
-            let end = self.file.size.min(self.next + RANGE_BYTES);
+        if self.range.fill_buf()?.is_empty() && self.next_offset < self.file.size {
+            let end = self.file.size.min(self.next_offset + RANGE_BYTES);
             self.range =
-                Cursor::new(self.storage.read_range(self.file, self.next..end).map_err(io::Error::other)?);
-            self.next = end;
+                Cursor::new(self.storage.read_range(self.file, self.next_offset..end).map_err(io::Error::other)?);
+            self.next_offset = end;
         }
         self.range.fill_buf()
     }

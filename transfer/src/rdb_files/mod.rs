@@ -34,13 +34,13 @@ pub fn load_rdb_files(
     let targets = with_retries(|| Targets::find(task, access, &task.slots))?;
 
     progress.begin(TransferPhase::Verifying, 0);
-    let screen = KeyValidator::new(&requested.filter, &modules);
+    let validator = KeyValidator::new(&requested.filter, &modules);
     // Scan one file at a time, because each reader buffers a whole value and the largest size is not
     // known yet.
     let surveys = map_parallel(&files, 1, |file, stop| {
-        read_file(&storage, file, |reader| Survey::read(reader, &screen, &targets, (progress, stop)))
+        read_file(&storage, file, |reader| Survey::read(reader, &validator, &targets, (progress, stop)))
     })?;
-    screen.check()?;
+    validator.check()?;
     let requirements = load_requirements(&surveys);
 
     let streams = count_streams(files.len(), requirements.data.largest_value);
@@ -49,13 +49,13 @@ pub fn load_rdb_files(
         targets.check(task, &requirements)?;
         targets.flush_all(true)?;
         progress.begin(TransferPhase::Copying, surveys.iter().map(|survey| survey.keys).sum());
-        let screen = KeyValidator::new(&requested.filter, &modules);
+        let validator = KeyValidator::new(&requested.filter, &modules);
         let selection = Selection {
             slots: &task.slots,
             libraries: true,
             modules: &modules,
             protected_keys: None,
-            screen: Some(&screen),
+            screen: Some(&validator),
         };
         let loaded = map_parallel(&files, streams, |file, stop| {
             read_file(&storage, file, |reader| {
@@ -65,10 +65,10 @@ pub fn load_rdb_files(
             })
         });
         loaded.map_err(KeyValidator::with_remedy)?;
-        screen.check()?;
+        validator.check()?;
         let (shards, failure) = targets.loaded_shards()?;
         let summary = summarize_load(describe(&files), &shards, modules.warning());
-        failure.map_or(Ok(Loaded { excluded_keys: screen.excluded_keys(), ..summary }), Err)
+        failure.map_or(Ok(Loaded { excluded_keys: validator.excluded_keys(), ..summary }), Err)
     })
 }
 

@@ -34,7 +34,7 @@ pub(super) struct Survey {
 impl Survey {
     pub(super) fn read<R: BufRead, W: Write>(
         reader: &mut Reader<R, W>,
-        screen: &KeyValidator<'_>,
+        validator: &KeyValidator<'_>,
         targets: &Targets<'_>,
         (progress, stop): (&Progress, &Stop),
     ) -> Result<Self> {
@@ -46,7 +46,7 @@ impl Survey {
             progress.add_keys(1);
             all_keys += 1;
             let start = reader.position();
-            let Some(database) = screen.admit(&key, reader, &mut payload, targets)? else { continue };
+            let Some(database) = validator.admit(&key, reader, &mut payload, targets)? else { continue };
             if let Some(size) = sizes.get_mut(usize::from(slot_of(&key.name))) {
                 *size += KEY_OVERHEAD + key.name.len() as u64 + (reader.position() - start);
             }

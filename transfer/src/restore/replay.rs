@@ -19,7 +19,7 @@ pub(super) struct LegReplayer<'a> {
     leg: &'a Leg,
     router: Router<'a>,
     /// The stream offset of the next byte to replay.
-    next: u64,
+    next_offset: u64,
     /// A partial command that continues in the next chunk.
     partial_command: Vec<u8>,
     /// The names of the keyless commands that were skipped.
@@ -62,11 +62,11 @@ pub(super) fn replay(
 
 impl<'a> LegReplayer<'a> {
     pub(super) fn new(leg: &'a Leg, router: Router<'a>) -> Self {
-        Self { leg, router, next: leg.route.start(), partial_command: Vec::new(), keyless: BTreeSet::new() }
+        Self { leg, router, next_offset: leg.route.start(), partial_command: Vec::new(), keyless: BTreeSet::new() }
     }
 
     fn has_ended(&self) -> bool {
-        self.next == self.leg.route.end() && self.partial_command.is_empty()
+        self.next_offset == self.leg.route.end() && self.partial_command.is_empty()
     }
 
     /// Replays the part of a chunk that comes next on this leg's route.
@@ -77,14 +77,14 @@ impl<'a> LegReplayer<'a> {
         targets: &Targets<'_>,
         writer: &mut Writer<'_>,
     ) -> Result<()> {
-        let is_next = |piece: &&Piece| piece.id == chunk.id && (piece.from..piece.until).contains(&self.next);
+        let is_next = |piece: &&Piece| piece.id == chunk.id && (piece.from..piece.until).contains(&self.next_offset);
         let Some(piece) = self.leg.route.pieces.iter().find(is_next) else { return Ok(()) };
-        if !(chunk.from..chunk.end()).contains(&self.next) {
+        if !(chunk.from..chunk.end()).contains(&self.next_offset) {
             return Ok(());
         }
         let until = piece.until.min(chunk.end());
         let index = |offset: u64| usize::try_from(offset - chunk.from).unwrap_or(usize::MAX);
-        let mut rest = bytes.get(index(self.next)..index(until)).unwrap_or_default();
+        let mut rest = bytes.get(index(self.next_offset)..index(until)).unwrap_or_default();
         // Complete the partial command from the previous chunk. Append in doubling steps to avoid
         // copying the whole chunk.
         while !self.partial_command.is_empty() && !rest.is_empty() {
@@ -101,7 +101,7 @@ impl<'a> LegReplayer<'a> {
         }
         let leftover = self.apply_all(rest, until, targets, writer)?;
         self.partial_command.extend_from_slice(rest.get(rest.len() - leftover..).unwrap_or_default());
-        self.next = until;
+        self.next_offset = until;
         Ok(())
     }
 

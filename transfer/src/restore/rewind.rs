@@ -24,19 +24,19 @@ pub fn check_rewind(
 ) -> Result<()> {
     let catalog = archive.catalog()?;
     let sources = Sources { task, archive, catalog: &catalog, progress };
-    let (verified, _) = sources.read_at(to, &BackupChoice::LatestOwn, &|source| {
+    let (verified_backup, _) = sources.read_at(to, &BackupChoice::LatestOwn, &|source| {
         with_retries(|| check_fit(task, access, source))?;
         sources.verify(source)?;
         Ok(source.backup.name.clone())
     })?;
-    check_undo(sources, access, &verified).map_err(|why| {
+    check_undo(sources, access, &verified_backup).map_err(|why| {
         Error::Refused(format!("the rewind could not be undone ({why}); take a new backup first"))
     })
 }
 
-/// Checks that the cluster's current state could be restored. `verified` names a backup that has
+/// Checks that the cluster's current state could be restored. `verified_backup` names a backup that has
 /// already been verified.
-fn check_undo(sources: Sources<'_>, access: &Access, verified: &str) -> Result<()> {
+fn check_undo(sources: Sources<'_>, access: &Access, verified_backup: &str) -> Result<()> {
     let newest =
         sources.catalog.made_by(&sources.task.cluster).next().filter(|backup| backup.journal.is_some());
     let newest = newest.ok_or_else(|| Error::Refused("the journal has no base backup".to_owned()))?;
@@ -48,9 +48,10 @@ fn check_undo(sources: Sources<'_>, access: &Access, verified: &str) -> Result<(
         return Err(Error::Damaged(why));
     }
     with_retries(|| check_fit(sources.task, access, &source))?;
-    if newest.name == verified { Ok(()) } else { sources.verify(&source) }
+    if newest.name == verified_backup { Ok(()) } else { sources.verify(&source) }
 }
 
+/// Checks that the nodes have the version, settings, memory and modules that the source's data needs.
 fn check_fit(task: &Task, access: &Access, source: &Source<'_>) -> Result<()> {
     let files = Vec::from_iter(&source.manifest.shards);
     let targets = Targets::find(task, access, &task.slots)?;

@@ -38,7 +38,7 @@ impl ClosedShards<'_> {
         tracing::info!(name, "restoring");
         let (manifest, scan) = (&source.manifest, source.scan.as_ref());
         let modules = SourceModules::named(manifest.shards.iter().flat_map(|file| file.modules.clone()));
-        let run = Run { task, access, archive, name, manifest, scan, modules, progress };
+        let run = RestoreRun { task, access, archive, name, manifest, scan, modules, progress };
         with_retries(|| run.check_fit())?;
         archive.verify(name, manifest, &run.files_with(&task.slots), progress)?;
         let (mut loaded, mut keyless) = (Vec::<LoadedShard>::new(), BTreeSet::new());
@@ -82,7 +82,7 @@ impl ClosedShards<'_> {
 }
 
 /// One backup that is being restored.
-struct Run<'a> {
+struct RestoreRun<'a> {
     task: &'a Task,
     access: &'a Access,
     archive: &'a Archive,
@@ -94,8 +94,9 @@ struct Run<'a> {
     progress: &'a Progress,
 }
 
-impl Run<'_> {
+impl RestoreRun<'_> {
     /// Returns the snapshot files that have keys in these slots, or at which a replay of these slots starts.
+    /// A leg is one set of slots with the stream ranges that hold its writes.
     fn files_with(&self, slots: &Slots) -> Vec<&ShardFile> {
         let legs = self.scan.iter().flat_map(|scan| scan.replay.owners.iter().chain(&scan.replay.importers));
         let replayed_shards: Vec<usize> =
@@ -217,10 +218,10 @@ impl Run<'_> {
     fn load_files(&self, targets: &Targets<'_>, files: &[(&ShardFile, Selection<'_>)]) -> Result<Vec<u64>> {
         let largest_value = files.iter().map(|(file, _)| file.largest_value).max().unwrap_or(0);
         let streams = count_streams(files.len(), largest_value);
-        let window = Window::for_loading(self.archive.memory_limit, streams, largest_value);
+        let parts_in_flight = Window::for_loading(self.archive.memory_limit, streams, largest_value);
         map_parallel(files, streams, |(file, selection), stop| {
             let (mut writer, mut database) = (Writer::new(targets, streams, self.scan.is_some()), 0);
-            self.archive.open_parts(self.name, self.manifest, file, window)?.load(|stream| {
+            self.archive.open_parts(self.name, self.manifest, file, parts_in_flight)?.load(|stream| {
                 let mut reader = Reader::new(stream, io::sink())?;
                 load_snapshot(&mut reader, selection, &mut writer, (self.progress, stop))?;
                 database = reader.properties().stream_database;

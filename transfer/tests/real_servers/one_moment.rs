@@ -25,15 +25,15 @@ fn preserves_write_order_across_shards() {
             }
         }
     };
-    let mut last = 1;
+    let mut last_restored_count = 1;
     let check = |_| {
-        wait_until("more writes arrive", || source.client().run("GET a").text().parse().unwrap_or(0) > last);
+        wait_until("more writes arrive", || source.client().run("GET a").text().parse().unwrap_or(0) > last_restored_count);
         source.wait_for_forks();
         let (_, pause) = back_up_pausing(&source.task(), &folder.plain(), Consistency::Cluster);
         restore(&target.task(), &folder.plain()).unwrap();
         let [a, b, c] = COUNTERS.map(|counter| reader.call(&["GET", counter]).text().parse::<u64>().unwrap());
-        assert!(a >= b && b >= c && c + 1 >= a && c > last, "{a}, {b}, {c} after {last}");
-        last = c;
+        assert!(a >= b && b >= c && c + 1 >= a && c > last_restored_count, "{a}, {b}, {c} after {last_restored_count}");
+        last_restored_count = c;
         pause.unwrap()
     };
     let ((), mut pauses) = with_background(write, || (0..50).map(check).collect::<Vec<_>>());

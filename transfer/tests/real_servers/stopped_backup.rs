@@ -14,9 +14,9 @@ use crate::support::{
 const TASK_VARIABLE: &str = "STOPPED_BACKUP_TASK";
 
 /// The backup child process, which is killed on drop.
-struct Process(Child);
+struct BackupProcess(Child);
 
-impl Drop for Process {
+impl Drop for BackupProcess {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -41,8 +41,8 @@ fn fork_exits_before_writes_resume() {
     });
 }
 
-/// Sends `signal` to a backup during its fork. Asserts that the fork ends, that writes stay paused while the fork is
-/// still sending its snapshot, and that they resume afterwards.
+/// Sends `signal` to a backup process while the node's fork is running. Asserts that the fork ends, that
+/// writes stay paused while the fork is still sending its snapshot, and that they resume afterwards.
 fn assert_survives(program: &str, replicas: u16, signal: &str) {
     let [source] = clusters([Cluster::start(program, (1, replicas), "")]);
     fill_large(&source);
@@ -65,7 +65,7 @@ fn assert_survives(program: &str, replicas: u16, signal: &str) {
         let (folder, mut command) =
             (tempfile::tempdir().unwrap(), Command::new(std::env::current_exe().unwrap()));
         command.args(["--ignored", "stopped_backup::"]).env(TASK_VARIABLE, task).env("TMPDIR", folder.path());
-        let process = Process(command.spawn().unwrap());
+        let process = BackupProcess(command.spawn().unwrap());
         wait_until("the node forks", is_forked);
         let (forks, writes_at_fork) = (count(node, "total_forks"), writes());
         // The backup arms a countdown on the node that aborts the fork unless it is renewed. 5 s is longer

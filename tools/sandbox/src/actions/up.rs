@@ -45,7 +45,7 @@ pub(crate) fn start_sandbox(instance: &Instance, options: UpOptions, progress: &
     packages::install_missing(progress)?;
     let _lock = instance.lock()?;
     let cache = Cache::open()?;
-    let mut shape = resolve_shape(instance, options)?;
+    let mut shape = resolve_configuration(instance, options)?;
     let Artifacts { kube, third_party, own_images } =
         prepare_artifacts(shape.kubernetes, options, &cache, progress)?;
     // Choose the port after the build, so that another process has little time to take it.
@@ -115,7 +115,7 @@ fn prepare_artifacts(
 
 /// Merges the options with the existing sandbox's configuration. For a new sandbox, the API server's host
 /// port is 0, which means that the caller must still choose one.
-fn resolve_shape(instance: &Instance, options: UpOptions) -> Result<Shape> {
+fn resolve_configuration(instance: &Instance, options: UpOptions) -> Result<Shape> {
     let saved = instance.shape()?;
     let workers = options.workers.or(saved.as_ref().map(|shape| shape.workers)).unwrap_or(3);
     let zones = options.zones.or(saved.as_ref().map(|shape| shape.zones)).unwrap_or(0);
@@ -157,7 +157,8 @@ fn resolve_immutable<T: Copy + Default + PartialEq + Display>(
 /// Each worker, with its start time if it was just started.
 type WorkerStartTimes = Vec<(Worker, Option<Timestamp>)>;
 
-/// Starts every machine that is not running, and the relay that forwards a host port to the API server.
+/// Starts every machine (the control plane and the workers) that is not running, and the relay that forwards
+/// a host port to the API server.
 fn start(instance: &Instance, shape: &Shape) -> Result<WorkerStartTimes> {
     if !machine::is_running(instance, Machine::Control) {
         match fs::remove_file(instance.api_ready()) {

@@ -11,13 +11,13 @@ use crate::components::kubectl;
 use crate::components::platform::Platform;
 use crate::instance::{Instance, write_atomically};
 
-/// The DNS server's name and manifest. It is always installed, with `DNS_SERVICE` replaced by the Service
-/// IP.
+/// The DNS server's name and manifest. It is always installed, with `DNS_SERVICE` replaced by the Service IP.
 const DNS: (&str, &str) = ("coredns", include_str!("../../addons/coredns/coredns.yaml"));
 /// The metrics server's name and manifest. It is installed on request only, because it queries each kubelet
 /// every ten seconds.
 const METRICS: (&str, &str) =
     ("metrics-server", include_str!("../../addons/metrics-server/metrics-server.yaml"));
+/// The name and manifest of an admission policy that rejects hand-written `EndpointSlices`.
 const RESTRICTED_SLICES: (&str, &str) =
     ("restricted-slices", include_str!("../../addons/restricted-slices/policy.yaml"));
 /// Timeout for `kubectl apply`, allowing for a host that is still busy starting up.

@@ -28,7 +28,8 @@ pub struct PolicyEnforcer {
 }
 
 impl PolicyEnforcer {
-    /// Starts the controller on each machine, for IPv4 only. Its rules take effect within seconds.
+    /// Starts kube-router's policy controller on each machine, for IPv4 only. Its rules take effect within
+    /// seconds.
     pub(crate) fn start(
         instance: &Instance,
         program: &Path,

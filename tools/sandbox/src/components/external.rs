@@ -14,7 +14,7 @@ use crate::instance::{Instance, Machine};
 
 /// Connection timeout. Connecting normally succeeds or fails immediately.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The DNS server address for processes in this network.
+/// The DNS server address for processes in this network. A test answers the queries itself.
 const RESOLVER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 53);
 
 /// The IPv4-only network for clients outside Kubernetes.

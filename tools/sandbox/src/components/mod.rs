@@ -1,4 +1,4 @@
-//! The Kubernetes components that run on the sandbox's machines.
+//! The Kubernetes components that run on the sandbox's control plane and workers.
 
 pub(crate) mod addons;
 pub(crate) mod certificates;

@@ -1,7 +1,8 @@
 //! Finds a sandbox's processes through /proc, and kills them.
 //!
-//! Processes are identified by their [`MARK`] environment variable, network namespace or container.
-//! PIDs are never stored, because the kernel reuses them.
+//! Processes are identified by their network namespace, their container or their mark: the value of the
+//! [`MARK`] environment variable, which names the sandbox and the machine. PIDs are never stored, because the
+//! kernel reuses them.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -12,9 +12,9 @@ use crate::programs::images::{cached, interpreter};
 use crate::progress::Progress;
 
 /// The image that the gateway sample uses.
-const NAME: &str = "docker.io/library/haproxy:3.0";
+const IMAGE_NAME: &str = "docker.io/library/haproxy:3.0";
 /// Debian 13, which ships version 3.0.
-const SUITE: &str = "trixie";
+const DEBIAN_RELEASE: &str = "trixie";
 /// Bump this to invalidate the cache whenever the image build changes.
 const CACHE_VERSION: &str = "1";
 
@@ -23,10 +23,10 @@ const CACHE_VERSION: &str = "1";
 /// # Errors
 /// If the packages cannot be downloaded, or the image cannot be written.
 pub(crate) fn haproxy_image(cache: &Cache, progress: &Progress) -> Result<Archive> {
-    let id = content_key(&[CACHE_VERSION.as_bytes(), NAME.as_bytes(), SUITE.as_bytes()]);
+    let id = content_key(&[CACHE_VERSION.as_bytes(), IMAGE_NAME.as_bytes(), DEBIAN_RELEASE.as_bytes()]);
     let unpacked = cache.entry("haproxy", &id, |dir| {
         let step = progress.step("HAProxy from Debian");
-        unpack_packages(&[SUITE], &["haproxy", "busybox-static"], Dependencies::All, dir, &step)?;
+        unpack_packages(&[DEBIAN_RELEASE], &["haproxy", "busybox-static"], Dependencies::All, dir, &step)?;
         step.done("");
         Ok(())
     });
@@ -45,7 +45,7 @@ fn build_image(files: FileTree<'_>) -> Result<Image> {
         tree.insert(format!("usr/lib/{name}"), Item::File(library, 0o755));
     }
     Ok(Image {
-        names: vec![NAME.to_owned()],
+        names: vec![IMAGE_NAME.to_owned()],
         command: vec!["haproxy".to_owned()],
         environment: vec!["PATH=/bin".to_owned()],
         directory: "/".to_owned(),

@@ -110,14 +110,14 @@ pub fn build_own_images(cache: &Cache, progress: &Progress) -> Result<Vec<Archiv
     Ok(vec![operator, ledger])
 }
 
-/// Builds the operator and returns its image. [`RELEASE_BUILD`] overrides the profile.
+/// Builds the operator and returns its image. [`RELEASE_BUILD_VARIABLE`] overrides the profile.
 pub(crate) fn build_operator_image(profile: Profile, cache: &Cache, progress: &Progress) -> Result<Archive> {
-    let profile = if std::env::var_os(RELEASE_BUILD).is_some() { Profile::Release } else { profile };
+    let profile = if std::env::var_os(RELEASE_BUILD_VARIABLE).is_some() { Profile::Release } else { profile };
     operator_image(&build_operator(profile, progress)?, cache)
 }
 
 /// Environment variable that makes the sandbox run the release build of the operator, for measurements.
-const RELEASE_BUILD: &str = "VALKEY_SANDBOX_RELEASE";
+const RELEASE_BUILD_VARIABLE: &str = "VALKEY_SANDBOX_RELEASE";
 
 /// A cargo build profile.
 #[derive(Clone, Copy, Debug)]

@@ -18,7 +18,7 @@ use crate::progress::Progress;
 /// Bump this to invalidate the cache whenever the unpacking logic changes.
 const CACHE_VERSION: &str = "1";
 /// Debian 12, whose binaries also work with the libraries of newer hosts.
-const SUITE: &str = "bookworm";
+const DEBIAN_RELEASE: &str = "bookworm";
 /// From conda-forge, because Debian 12's rclone lacks `serve s3`.
 const RCLONE: Packages = Packages { name: "rclone", specs: &["rclone==1.73.3"] };
 /// The newest Redis, whose formats and commands differ most from Valkey's.
@@ -37,7 +37,7 @@ pub(crate) fn etcd_and_pause_dir(cache: &Cache, progress: &Progress) -> Result<P
 /// # Errors
 /// If the package cannot be downloaded or unpacked.
 pub fn prometheus_dir(cache: &Cache, progress: &Progress) -> Result<PathBuf> {
-    Ok(unpack_debian(SUITE, "prometheus", &[], cache, progress)?.join("usr/bin"))
+    Ok(unpack_debian(DEBIAN_RELEASE, "prometheus", &[], cache, progress)?.join("usr/bin"))
 }
 
 /// Returns the root directory of Debian's unpacked `redis-server`, including the libraries that a base
@@ -47,7 +47,7 @@ pub fn prometheus_dir(cache: &Cache, progress: &Progress) -> Result<PathBuf> {
 /// If a package cannot be downloaded or unpacked.
 pub fn redis_root(cache: &Cache, progress: &Progress) -> Result<PathBuf> {
     unpack_debian(
-        SUITE,
+        DEBIAN_RELEASE,
         "redis-server",
         &["redis-tools", "libatomic1", "libjemalloc2", "liblzf1"],
         cache,

@@ -23,19 +23,19 @@ fn variants_per_command() -> u64 {
 }
 
 /// The servers and state for sending command variants through an import.
-struct Trial<'a> {
+struct VariantRunner<'a> {
     source: &'a Cluster,
     target: &'a Cluster,
     /// Receives the keys of `MIGRATE`.
-    other: &'a Cluster,
+    migrate_sink: &'a Cluster,
     client: Client,
     /// The random number generator for the current variant.
     rng: StdRng,
     /// The command that was sent last.
-    last: String,
+    last_command: String,
 }
 
-impl Trial<'_> {
+impl VariantRunner<'_> {
     /// Flushes the source and creates two keys of the type that the command needs. Returns their names
     /// and a third, unused name.
     fn prepare(&mut self, command: &Command) -> Vec<String> {
@@ -64,7 +64,7 @@ impl Trial<'_> {
             _ => "SET KEY 1",
         };
         self.client.run("FLUSHALL; FUNCTION FLUSH");
-        self.other.call_all("FLUSHALL");
+        self.migrate_sink.call_all("FLUSHALL");
         if command.group == "scripting" {
             self.client.call(&[
                 "FUNCTION",
@@ -91,7 +91,7 @@ impl Trial<'_> {
             format!("DUMP {}", keys[0])
         };
         let payload = if let Value::Text(payload) = self.client.run(&dump) { payload } else { Vec::new() };
-        let migrate_target = self.other.primaries[0].addr();
+        let migrate_target = self.migrate_sink.primaries[0].addr();
         let timeout = if command.name == "migrate" { "9000" } else { "0.001" };
         let fixed_values = [
             ("serialized-value", payload),
@@ -108,7 +108,7 @@ impl Trial<'_> {
         if args.iter().any(|arg| arg.eq_ignore_ascii_case(b"BLOCK")) {
             return false;
         }
-        self.last = args.join(&b' ').escape_ascii().to_string();
+        self.last_command = args.join(&b' ').escape_ascii().to_string();
         let before = self.offset();
         // The offset must grow by more than 14 bytes, because a periodic replication `PING` alone adds that
         // much.
@@ -121,7 +121,7 @@ impl Trial<'_> {
         let mut reader = self.target.client();
         for mark in [self.rng.random::<u64>(), self.rng.random()] {
             self.client.run(&format!("SET mark {mark}"));
-            wait_until(&self.last, || {
+            wait_until(&self.last_command, || {
                 import.has_ended() || reader.run("GET mark").text() == mark.to_string()
             });
         }
@@ -136,19 +136,19 @@ impl Trial<'_> {
         }
         self.wait_for(import);
         if !import.has_ended() && import.report().last_restart.is_none() {
-            self.assert_arrived();
+            self.assert_target_matches();
         }
         true
     }
 
     /// Asserts that the target matches either the source or the source's own replica. Some consumer group
     /// changes are not replicated, such as a new consumer that received no entries.
-    fn assert_arrived(&mut self) {
+    fn assert_target_matches(&mut self) {
         let actual = contents(self.target);
         if actual != contents(self.source) {
             self.client.run("WAIT 1 0");
             let replica = Client(vec![connect(self.source.replicas[0].addr())]);
-            assert_eq!(actual, contents_at(replica), "after {}", self.last);
+            assert_eq!(actual, contents_at(replica), "after {}", self.last_command);
         }
     }
 }
@@ -168,18 +168,18 @@ fn seeded_variants<'a>(commands: &'a [Command], rng: &mut StdRng) -> Vec<(&'a Co
 /// Returns the commands that had a rejected variant, and the commands that never had an effect on the
 /// source.
 fn try_all_commands(program: &str, target: Cluster) -> [String; 2] {
-    let (source, other) = (Cluster::standalone(program, 1), Cluster::standalone(program, 0));
-    let [source, other, target] = clusters([source, other, target]);
+    let (source, migrate_sink) = (Cluster::standalone(program, 1), Cluster::standalone(program, 0));
+    let [source, migrate_sink, target] = clusters([source, migrate_sink, target]);
     let seed = std::env::var("SEED").map_or(1, |text| text.parse().unwrap());
     let mut client = source.client();
     let commands = write_commands(&mut client.0[0]);
-    let mut trial = Trial {
+    let mut trial = VariantRunner {
         source: &source,
         target: &target,
-        other: &other,
+        migrate_sink: &migrate_sink,
         client,
         rng: StdRng::seed_from_u64(seed),
-        last: String::new(),
+        last_command: String::new(),
     };
     let mut remaining = seeded_variants(&commands, &mut trial.rng);
     let (mut refused, mut tried) = (BTreeSet::new(), BTreeSet::new());
@@ -200,12 +200,12 @@ fn try_all_commands(program: &str, target: Cluster) -> [String; 2] {
             }
         });
         match result {
-            Ok(_) => trial.assert_arrived(),
+            Ok(_) => trial.assert_target_matches(),
             Err(why) => {
                 assert!(
                     why.to_string().contains("spec."),
                     "{}: error should suggest a fix: {why}",
-                    trial.last
+                    trial.last_command
                 );
                 refused.insert(current);
             }

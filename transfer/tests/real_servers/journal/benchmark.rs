@@ -33,9 +33,9 @@ fn archive_in(folder: &str) -> Archive {
 }
 
 /// The journal Pod, running as a child process.
-struct Process(Child);
+struct JournalProcess(Child);
 
-impl Process {
+impl JournalProcess {
     /// Starts the Pod, waits until it requests a base backup, and takes that backup.
     fn recording(cluster: &Cluster, folder: &str) -> Self {
         let mut command = Command::new(std::env::current_exe().unwrap());
@@ -60,7 +60,7 @@ impl Process {
     }
 }
 
-impl Drop for Process {
+impl Drop for JournalProcess {
     fn drop(&mut self) {
         drop(self.0.kill().and_then(|()| self.0.wait()));
     }
@@ -111,7 +111,7 @@ fn by_hand_journal_vs_replica_and_pipe() {
         let pipe = |cluster: &Cluster| {
             run_clients(cluster, |shard, cli| cli.arg("--pipe").stdin(File::open(file(shard)).unwrap()))
         };
-        let pod = Process::recording(&journaled, location);
+        let pod = JournalProcess::recording(&journaled, location);
         wait_until_stored(&journaled);
         let (mut measured, mut baselines, mut peaks) = (Vec::new(), Vec::new(), Vec::new());
         for _ in 0..5 {

@@ -26,7 +26,7 @@ const TAGS: [&str; 3] = ["b", "c", "a"];
 /// A cluster with a journal, and a standalone server as the reference model.
 struct History {
     source: Cluster,
-    model: Cluster,
+    reference: Cluster,
     folder: Folder,
     pod: JournalPod,
     /// Whether the servers support multiple databases, hash field expiry and atomic slot migration.
@@ -34,7 +34,7 @@ struct History {
     /// The number of `write_every_type` calls so far.
     step: i64,
     /// The checkpoints: the start and end of a period without writes, and the expected data.
-    states: Vec<(Moment, Moment, BTreeMap<String, String>)>,
+    checkpoints: Vec<(Moment, Moment, BTreeMap<String, String>)>,
 }
 
 impl History {
@@ -46,7 +46,7 @@ impl History {
         };
         let mut nodes = [
             self.source.primaries.iter().find_map(connect_if_serving).unwrap(),
-            connect(self.model.primaries[0].addr()),
+            connect(self.reference.primaries[0].addr()),
         ];
         for command in commands.split(';') {
             let args: Vec<&str> = command.split_whitespace().collect();
@@ -104,7 +104,7 @@ impl History {
         let text = format!(
             "#!lua name=steps\nredis.register_function('bump', function(keys) return redis.call('INCRBY', keys[1], {step}) end)"
         );
-        for cluster in [&self.source, &self.model] {
+        for cluster in [&self.source, &self.reference] {
             for mut node in cluster.client().0 {
                 // A primary that has given away its last slot may be a replica by now.
                 let loaded = node.call(&["FUNCTION", "LOAD", "REPLACE", &text]);
@@ -120,9 +120,9 @@ impl History {
     /// last write.
     fn checkpoint(&mut self) {
         self.pod.wait_until_stored();
-        let (from, data) = (now(), contents(&self.model));
+        let (from, data) = (now(), contents(&self.reference));
         sleep(Duration::from_millis(20));
-        self.states.push((from, now(), data));
+        self.checkpoints.push((from, now(), data));
         // Let the journal poll the primaries once more. Otherwise, after an immediate failover, it would
         // have no record that there were no writes until the end of the period.
         self.pod.wait_until_stored();
@@ -149,7 +149,7 @@ impl History {
             let mut node = connect(self.source.primaries[if is_on_source { from } else { to }].addr());
             let command = command.replace('@', &key);
             node.call(&["ASKING"]).and_then(|_| node.call(&command.split(' ').collect::<Vec<_>>())).unwrap();
-            call(&self.model.primaries[0], &command);
+            call(&self.reference.primaries[0], &command);
         }
         self.checkpoint();
         self.migrate(slot, (from, to), |_| true, &[]);
@@ -229,11 +229,11 @@ fn record_and_restore(line: &str) {
     let (program, is_valkey_9) = (valkey(line), line != "8.1");
     let config = if is_valkey_9 { "cluster-databases 4" } else { "" };
     let [source, target] = clusters([(2, 1), (3, 0)].map(|shape| Cluster::start(&program, shape, config)));
-    let (model, folder) = (Cluster::standalone(&program, 0), Folder::new());
-    [&source, &model].into_iter().for_each(fill);
+    let (reference, folder) = (Cluster::standalone(&program, 0), Folder::new());
+    [&source, &reference].into_iter().for_each(fill);
     let pod = JournalPod::start(&source, folder.encrypted(KEY, &[]), Duration::from_millis(100));
     pod.back_up_on_request();
-    let mut history = History { source, model, folder, pod, is_valkey_9, step: 0, states: Vec::new() };
+    let mut history = History { source, reference, folder, pod, is_valkey_9, step: 0, checkpoints: Vec::new() };
     history.load_library(0);
     history.write_every_type();
 
@@ -268,13 +268,13 @@ fn record_and_restore(line: &str) {
     assert_eq!(history.folder.names().len(), 2, "expected one backup and the journal");
 
     let (archive, mut random) = (history.folder.encrypted(KEY, &[]), StdRng::seed_from_u64(48));
-    for (from, until, data) in &history.states {
+    for (from, until, data) in &history.checkpoints {
         let loaded = restore_at(&target, &archive, Moment(random.random_range(from.0..=until.0))).unwrap();
         assert_eq!(loaded.warning, None);
         assert_equal(&target, data);
     }
     restore(&target.task(), &archive).unwrap();
-    assert_equal(&target, &contents(&history.model));
+    assert_equal(&target, &contents(&history.reference));
 }
 
 #[test]

@@ -56,6 +56,7 @@ pub(crate) struct JournalPod {
 }
 
 impl JournalPod {
+    /// Starts a Pod that stores a segment every `interval` while clients write.
     pub(crate) fn start(cluster: &Cluster, archive: Archive, interval: Duration) -> Self {
         Self::from_task(cluster.task(), archive, interval)
     }
