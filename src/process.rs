@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::cli::{Command, Flags};
 use crate::controller::{self, cleanup, last_pass, own_pods, reconcile};
-use crate::installation::TOKEN_REFUSED;
+use crate::installation::TOKEN_REFUSED_EXIT_CODE;
 use crate::kubernetes::client::{self, Timeouts};
 use crate::kubernetes::leader_election::{Election, ElectionOutcome, Leadership, LeaseSettings};
 use crate::kubernetes::watch;
@@ -223,7 +223,7 @@ async fn supervise_controllers(
             if matches!(ended, Ok(ElectionOutcome::Unauthorized)) {
                 tracing::error!("the API server rejected this Pod's token; delete the Pod so that its \
                     replacement gets a valid one");
-                return Ok(ExitCode::from(TOKEN_REFUSED));
+                return Ok(ExitCode::from(TOKEN_REFUSED_EXIT_CODE));
             }
             tracing::error!(?ended, "lost leadership");
             return Ok(ExitCode::from(3));
@@ -270,13 +270,13 @@ async fn run_controllers(ctx: Arc<Ctx>, concurrency: std::num::NonZeroU16, stop:
     let leader_tasks = async {
         let mut leadership = ctx.leadership.clone();
         tokio::select! {
-            () = leadership.acquired() => {}
+            () = leadership.wait_until_leader() => {}
             () = stop.cancelled() => return,
         }
         ctx.reconcile_all();
         tokio::join!(
             cleanup::run(Arc::clone(&ctx), stop.clone()),
-            stop.run_until_cancelled(own_pods::keep_apart(&ctx))
+            stop.run_until_cancelled(own_pods::keep_on_separate_workers(&ctx))
         );
     };
     tokio::join!(passes, leader_tasks);

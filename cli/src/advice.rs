@@ -21,7 +21,7 @@ const ALLOW_WORKERS_REMEDY: &str = "add an ipBlock with the worker node addresse
 
 /// Warns about an update held back by `spec.canaryShards`, which is easy to forget while the cluster is
 /// Ready.
-pub(crate) fn held_update(cluster: &ValkeyCluster) -> Option<Advice> {
+pub(crate) fn canary_advice(cluster: &ValkeyCluster) -> Option<Advice> {
     let (new_image, shards) = (&cluster.spec.image, cluster.spec.shards);
     let limit = cluster.spec.canary_shards.filter(|limit| *limit < shards)?;
     let old_image = cluster.status.as_ref()?.image.as_ref().filter(|old_image| *old_image != new_image)?;
@@ -32,7 +32,7 @@ pub(crate) fn held_update(cluster: &ValkeyCluster) -> Option<Advice> {
 }
 
 /// Warns if `pointInTime` is still in the spec after the restore has finished.
-pub(crate) fn leftover_point_in_time(cluster: &ValkeyCluster) -> Option<Advice> {
+pub(crate) fn point_in_time_advice(cluster: &ValkeyCluster) -> Option<Advice> {
     let time = cluster.spec.restore.as_ref()?.backup.as_ref()?.point_in_time.as_ref()?;
     cluster.status.as_ref()?.last_restore.as_ref()?;
     Some(Advice::new(
@@ -45,7 +45,7 @@ pub(crate) fn leftover_point_in_time(cluster: &ValkeyCluster) -> Option<Advice> 
 
 /// Warns if the memory request is below the limit. `maxmemory` is derived from the limit, so the node
 /// would outgrow its request.
-pub(crate) fn unreserved_memory(desired: &Desired) -> Option<Advice> {
+pub(crate) fn memory_request_advice(desired: &Desired) -> Option<Advice> {
     let resources = &desired.template.resources;
     let request = &resources.requests.as_ref()?.get("memory")?.0;
     let limit = &resources.limits.as_ref()?.get("memory")?.0;
@@ -72,7 +72,7 @@ pub fn spec_advice(desired: &Desired, clients: Option<&[NetworkPolicyPeer]>) -> 
 
 /// Returns a note that the gateway could not be checked against `clients`, because the spec does not
 /// identify the gateway's Pods.
-pub fn unchecked_gateway(desired: &Desired, clients: Option<&[NetworkPolicyPeer]>) -> Option<String> {
+pub fn unchecked_gateway_note(desired: &Desired, clients: Option<&[NetworkPolicyPeer]>) -> Option<String> {
     let has_gateway = matches!(desired.access.external.as_ref()?.mode, ExternalMode::Sni(_));
     (has_gateway && clients.is_some()).then(|| {
         "whether allowedClients allows the gateway Pods, which external clients connect through".to_owned()

@@ -128,7 +128,7 @@ pub async fn try_write(
     let info = match nodes.reply(pod, &["info"]).await {
         Ok(text) if text.starts_with('#') => Info::parse(&text).ok(),
         // `INFO` output starts with `#`, so this is not a valid reply. Assume that a login was needed.
-        Ok(_) if nodes.is_restricted() => {
+        Ok(_) if nodes.is_default_user_restricted() => {
             return (
                 None,
                 WriteResult::Skipped(

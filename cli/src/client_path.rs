@@ -277,7 +277,7 @@ impl TestClient<'_> {
 /// and `valkey-cli` does not verify certificate hostnames. Only IP addresses and the default DNS names
 /// under the cluster's own Service are trusted.
 pub fn can_send_password(desired: &Desired, host: &str) -> bool {
-    let (name, namespace) = (labels::nodes_name(&desired.key.name), &desired.key.namespace);
+    let (name, namespace) = (labels::all_nodes_name(&desired.key.name), &desired.key.namespace);
     host.parse::<IpAddr>().is_ok() || host.ends_with(&format!(".{name}.{namespace}.svc.cluster.local"))
 }
 

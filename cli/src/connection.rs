@@ -89,7 +89,7 @@ impl Connection {
     /// Returns all workers, or why they cannot be listed.
     pub(crate) async fn workers(&self) -> Known<Vec<Node>> {
         let workers = Api::<Node>::all(self.client.clone()).list(&ListParams::default()).await;
-        Ok(known(workers, "list nodes")?.items)
+        Ok(value_or_reason(workers, "list nodes")?.items)
     }
 
     /// Counts a Service's ready endpoints, optionally only those that expose `port`.
@@ -101,7 +101,7 @@ impl Connection {
     ) -> Known<usize> {
         let slices: Api<EndpointSlice> = Api::namespaced(self.client.clone(), namespace);
         let by_service = ListParams::default().labels(&format!("kubernetes.io/service-name={service}"));
-        let mut slices = known(slices.list(&by_service).await, "list endpointslices")?.items;
+        let mut slices = value_or_reason(slices.list(&by_service).await, "list endpointslices")?.items;
         slices.retain(|slice| {
             port.is_none() || slice.ports.iter().flatten().any(|slice_port| slice_port.port == port)
         });
@@ -192,9 +192,9 @@ impl Connection {
     }
 
     /// Watches a cluster, starting from its current resource version.
-    pub fn changes(&self, cluster: &ValkeyCluster) -> Changes {
+    pub fn changes(&self, cluster: &ValkeyCluster) -> ClusterWatch {
         let version = cluster.resource_version().unwrap_or_default();
-        Changes {
+        ClusterWatch {
             connection: self.clone(),
             name: cluster.name_any(),
             version,
@@ -281,7 +281,7 @@ pub type Known<T> = Result<T, String>;
 ///
 /// # Errors
 /// If the request failed. The message names the missing permission or other cause.
-pub fn known<T>(result: kube::Result<T>, permission: &str) -> Known<T> {
+pub fn value_or_reason<T>(result: kube::Result<T>, permission: &str) -> Known<T> {
     result.map_err(|error| describe_error(&error, permission))
 }
 
@@ -322,7 +322,7 @@ fn foreign_manager(object: &DynamicObject) -> Option<String> {
 }
 
 /// A stream of updates to one cluster.
-pub struct Changes {
+pub struct ClusterWatch {
     connection: Connection,
     name: String,
     version: String,
@@ -331,7 +331,7 @@ pub struct Changes {
     is_watch_denied: bool,
 }
 
-impl Changes {
+impl ClusterWatch {
     /// Waits for the next change. Cancel-safe.
     ///
     /// # Errors

@@ -16,11 +16,15 @@ use valkey_cluster_core::resources::effective_spec::{LiveCluster, effective_spec
 /// # Errors
 /// If the spec is invalid.
 pub fn spec_to_check(cluster: &ValkeyCluster, services: &[Service]) -> Result<EffectiveSpec, String> {
-    Ok(adjusted_to(cluster, services, desired(cluster)?))
+    Ok(effective_spec_for(cluster, services, desired(cluster)?))
 }
 
 /// Like [`spec_to_check`], but adjusts `requested` instead of the cluster's current spec.
-pub fn adjusted_to(cluster: &ValkeyCluster, services: &[Service], requested: Desired) -> EffectiveSpec {
+pub fn effective_spec_for(
+    cluster: &ValkeyCluster,
+    services: &[Service],
+    requested: Desired,
+) -> EffectiveSpec {
     let live = LiveCluster {
         pods: &BTreeMap::new(),
         valkey: &ValkeyState::default(),

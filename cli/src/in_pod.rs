@@ -89,7 +89,7 @@ pub fn attach_params(tty: bool) -> AttachParams {
 pub struct Nodes {
     pods: Api<Pod>,
     /// Whether the spec defines the `default` user, which restricts its permissions.
-    is_restricted: bool,
+    is_default_user_restricted: bool,
     /// A system user's login if `default` is restricted and the password can be read; otherwise no credentials.
     login: Login,
     /// Timeout per command.
@@ -165,15 +165,15 @@ impl Nodes {
         cluster: &ValkeyCluster,
         select_login: fn(Credentials) -> Login,
     ) -> Self {
-        let is_restricted = spec_users(cluster).iter().any(|user| user.name == "default");
+        let is_default_user_restricted = spec_users(cluster).iter().any(|user| user.name == "default");
         let mut login = Login::default();
-        if is_restricted {
+        if is_default_user_restricted {
             let secrets: Api<Secret> = Api::namespaced(connection.client.clone(), &connection.namespace);
             if let Ok(secret) = secrets.get(&secret_name(&cluster.name_any())).await {
                 login = Credentials::from_secret(&secret).map(select_login).unwrap_or_default();
             }
         }
-        Self { pods: connection.pods(), is_restricted, login, command_timeout: DEFAULT_TIMEOUT }
+        Self { pods: connection.pods(), is_default_user_restricted, login, command_timeout: DEFAULT_TIMEOUT }
     }
 
     /// Returns a copy with a different command timeout.
@@ -183,8 +183,8 @@ impl Nodes {
     }
 
     /// Whether the spec restricts the `default` user. Commands then need a system user's login.
-    pub fn is_restricted(&self) -> bool {
-        self.is_restricted
+    pub fn is_default_user_restricted(&self) -> bool {
+        self.is_default_user_restricted
     }
 
     /// Runs a command on the node in `pod` and returns its reply, which may be an error reply.
@@ -230,7 +230,7 @@ impl Nodes {
         let reply = self.reply(pod, args).await.with_context(|| pod.to_owned())?;
         if ["NOAUTH", "NOPERM", "ERR", "WRONGPASS"].iter().any(|error| reply.starts_with(error)) {
             let error = reply.lines().next().unwrap_or_default();
-            let why = match (self.is_restricted, &self.login.user) {
+            let why = match (self.is_default_user_restricted, &self.login.user) {
                 (true, Some(_)) => {
                     "; the default user is restricted, and the exporter user can only read metrics"
                 }

@@ -93,7 +93,7 @@ pub fn spec_users(cluster: &ValkeyCluster) -> Cow<'_, [UserSpec]> {
 }
 
 /// Returns the error message for a missing `--user`, if the cluster requires authentication.
-pub fn missing_login(cluster: &ValkeyCluster) -> Option<String> {
+pub fn missing_login_message(cluster: &ValkeyCluster) -> Option<String> {
     let users = desired(&in_effect(cluster)).ok()?.users;
     let default = users.get("default")?;
     if default.enabled && default.is_open() {

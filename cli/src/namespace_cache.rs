@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::{Mutex, OnceCell};
 use valkey_cluster_core::resources::PodIds;
 
-use crate::connection::{Connection, Known, known};
+use crate::connection::{Connection, Known, value_or_reason};
 
 /// Objects in the selected namespace. Each is read on first use, and errors are cached too.
 pub struct NamespaceCache {
@@ -80,5 +80,5 @@ where
     K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + DeserializeOwned,
 {
     let api: Api<K> = Api::namespaced(connection.client.clone(), &connection.namespace);
-    Ok(known(api.list(&ListParams::default()).await, &format!("list {}", K::plural(&())))?.items)
+    Ok(value_or_reason(api.list(&ListParams::default()).await, &format!("list {}", K::plural(&())))?.items)
 }

@@ -20,7 +20,7 @@ use valkey_cluster_core::resources::needs::{Needs, Purpose};
 use valkey_cluster_core::resources::network_policy::is_own_peer;
 use valkey_cluster_core::resources::valkey_conf::CLIENT_PORT;
 
-use crate::connection::{Connection, Known, known};
+use crate::connection::{Connection, Known, value_or_reason};
 use crate::namespace_cache::NamespaceCache;
 
 /// How network policies affect the member Pods.
@@ -141,17 +141,17 @@ async fn matches_application_pod(connection: &Connection, peer: &NetworkPolicyPe
     let is_application = |pod: &kube::core::PartialObjectMeta<Pod>| !labels::is_managed(pod);
     let pod_filter = ListParams::default().labels_from(&parse_selector(peer.pod_selector.as_ref())?);
     let Some(namespace_selector) = &peer.namespace_selector else {
-        return Ok(known(connection.pods().list_metadata(&pod_filter).await, "list pods")?
+        return Ok(value_or_reason(connection.pods().list_metadata(&pod_filter).await, "list pods")?
             .iter()
             .any(is_application));
     };
     let namespace_filter = ListParams::default().labels_from(&parse_selector(Some(namespace_selector))?);
     let namespaces = Api::<Namespace>::all(connection.client.clone()).list_metadata(&namespace_filter).await;
     let namespaces: BTreeSet<String> =
-        known(namespaces, "list namespaces")?.iter().map(kube::ResourceExt::name_any).collect();
+        value_or_reason(namespaces, "list namespaces")?.iter().map(kube::ResourceExt::name_any).collect();
     let pods = Api::<Pod>::all(connection.client.clone()).list_metadata(&pod_filter).await;
     let is_selected = |namespace: Option<String>| namespace.is_some_and(|name| namespaces.contains(&name));
-    Ok(known(pods, "list pods in all namespaces")?
+    Ok(value_or_reason(pods, "list pods in all namespaces")?
         .iter()
         .any(|pod| is_application(pod) && is_selected(pod.namespace())))
 }

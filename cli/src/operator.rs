@@ -12,7 +12,7 @@ use kube::{Api, Client, ResourceExt as _};
 use valkey_cluster_core::installation::NAMESPACE;
 use valkey_cluster_core::resources::labels;
 
-use crate::connection::{Connection, Known, describe_error, known};
+use crate::connection::{Connection, Known, describe_error, value_or_reason};
 use crate::render::text::format_age;
 
 /// Environment variable with the operator's comma-separated watched namespaces. If unset, it watches
@@ -35,13 +35,15 @@ pub struct OperatorState {
 impl OperatorState {
     /// Reads the Deployments and the Lease for the selected namespace.
     pub async fn read(connection: &Connection) -> Self {
-        let deployments =
-            known(list_deployments(connection.client.clone()).await, "list deployments in all namespaces");
+        let deployments = value_or_reason(
+            list_deployments(connection.client.clone()).await,
+            "list deployments in all namespaces",
+        );
         let operator_ns =
             operator_namespace(deployments.as_deref().unwrap_or_default(), &connection.namespace);
         let lease =
             Api::<Lease>::namespaced(connection.client.clone(), &operator_ns).get_opt(labels::OPERATOR).await;
-        let lease = known(lease, &format!("get leases in {operator_ns}")).map(|lease| lease?.spec);
+        let lease = value_or_reason(lease, &format!("get leases in {operator_ns}")).map(|lease| lease?.spec);
         Self { namespace: connection.namespace.clone(), deployments, lease }
     }
 
@@ -58,7 +60,7 @@ impl OperatorState {
 
     /// Returns why no operator is active; `None` if one is active or the user lacks the permissions to
     /// tell.
-    pub fn inactivity(&self, now: Timestamp) -> Option<String> {
+    pub fn inactivity_reason(&self, now: Timestamp) -> Option<String> {
         let absence = self
             .deployments
             .as_ref()

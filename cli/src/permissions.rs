@@ -117,7 +117,12 @@ pub const COMMANDS: &[CommandPermissions] = &[
         ..required_permissions("top", &[READ_CLUSTER, LIST_PODS, EXEC])
     },
     CommandPermissions {
-        optional: &[(LIST_PODS, "Pods"), (READ_LOGS, "logs"), (LIST_EVENTS, "events"), (EXEC, "INFO and CLUSTER NODES")],
+        optional: &[
+            (LIST_PODS, "Pods"),
+            (READ_LOGS, "logs"),
+            (LIST_EVENTS, "events"),
+            (EXEC, "INFO and CLUSTER NODES"),
+        ],
         outside_namespace: "the permissions for check and logs",
         ..required_permissions("bundle", &[READ_CLUSTER])
     },

@@ -13,7 +13,7 @@ use crate::connection::Connection;
 use crate::in_pod::Nodes;
 
 /// Time between the two readings of the slot counters from which the load is computed.
-pub const INTERVAL: Duration = Duration::from_secs(3);
+pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The load of one slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +52,7 @@ async fn sample_primary(nodes: &Nodes, shard: Shard, pod: &str) -> Result<Vec<Sl
     let command = ["-2", "--json", "cluster", "slot-stats", "slotsrange", "0", "16383"];
     let began = Instant::now();
     let before = nodes.query(pod, &command).await?;
-    tokio::time::sleep(INTERVAL).await;
+    tokio::time::sleep(SAMPLE_INTERVAL).await;
     let elapsed = began.elapsed();
     let after = nodes.query(pod, &command).await?;
     load_between(shard, (&before, &after), elapsed).with_context(|| {

@@ -14,7 +14,7 @@ mod common;
 use std::time::Duration;
 
 use common::processes::{Processes, node_config};
-use common::shape::Shape;
+use common::shape::ClusterShape;
 use common::{REPLY_TIMEOUT, THREE_SHARDS, all_versions, call_node, formed_cluster, run_alone, wait_until};
 use ledger::cluster_check::{ClusterCheck, Expected, Sampler};
 use ledger::resp::{Access, Credentials};
@@ -61,7 +61,7 @@ async fn sampler_tracks_failover_and_crash() {
         Sampler::INTERVAL,
     );
     wait_until("the sampler tracks all nodes", async || {
-        sampler.latest().seen.len() == 6 && sampler.latest().formed()
+        sampler.latest().answer_by_node.len() == 6 && sampler.latest().formed()
     })
     .await;
 
@@ -90,7 +90,7 @@ async fn sampler_tracks_failover_and_crash() {
     tokio::time::sleep(Duration::from_secs(1)).await;
     let history = sampler.stop().await.unwrap();
 
-    let time_below_two_copies = history.below(2);
+    let time_below_two_copies = history.time_below_copies(2);
     let reported = time_below_two_copies[&affected_shard];
     let (max_dead_time, min_dead_time) =
         (history.end.saturating_sub(before_kill), history.end.saturating_sub(after_kill));
@@ -105,7 +105,7 @@ async fn sampler_tracks_failover_and_crash() {
     assert_eq!(shards_before_kill.len(), 3);
     // Nodes are not sampled at exactly the same time, so during the failover a sample may show the slots on
     // both nodes or on neither. Allow a short time without an owner.
-    assert!(history.uncovered() < Duration::from_millis(200), "{}", history.summary());
+    assert!(history.time_with_uncovered_slots() < Duration::from_millis(200), "{}", history.summary());
     assert_eq!(history.by_second().last().unwrap().copies[&affected_shard], 1, "{}", history.summary());
     assert!(history.first_formed().is_some());
 }
@@ -132,7 +132,7 @@ async fn authenticates_with_credentials() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn single_node_cluster_is_healthy() {
     let _alone = run_alone().await;
-    let shape = Shape { shards: 1, replicas: 0 };
+    let shape = ClusterShape { shards: 1, replicas: 0 };
     let mut processes = formed_cluster(shape).await;
     let expected = Expected { shards: Some(1), replicas: Some(0), node_timeout_ms: Some(2000) };
     let access = access_with_long_timeout();
@@ -140,17 +140,17 @@ async fn single_node_cluster_is_healthy() {
     assert_eq!(check.problems_against(&expected), Vec::<String>::new());
     processes.restart_empty(0);
     let check = ClusterCheck::run(&access, &processes.addrs()).await;
-    assert_eq!(check.covered(), 0);
+    assert_eq!(check.covered_slots(), 0);
 }
 
 #[test]
 fn shape_assigns_node_numbers_and_slots() {
-    let shape = Shape { shards: 3, replicas: 2 };
+    let shape = ClusterShape { shards: 3, replicas: 2 };
     assert_eq!(shape.nodes(), 9);
     assert_eq!(shape.replica(1, 1), 6);
     assert_eq!(
         (0..3).map(|n| shape.slots(n)).collect::<Vec<_>>(),
         [(0, 5460), (5461, 10921), (10922, 16383)]
     );
-    assert_eq!(Shape { shards: 1, replicas: 0 }.slots(0), (0, 16_383));
+    assert_eq!(ClusterShape { shards: 1, replicas: 0 }.slots(0), (0, 16_383));
 }

@@ -29,7 +29,7 @@ use valkey_cluster_operator::valkey::{
 };
 
 use common::processes::{Processes, node_config};
-use common::shape::Shape;
+use common::shape::ClusterShape;
 use common::{REPLY_TIMEOUT, all_versions, call_node, run_alone, wait_until};
 
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(1);
@@ -257,7 +257,7 @@ const SLOT: u16 = 0;
 impl MigrationPair {
     async fn new(root: &ValkeyRoot) -> Self {
         let lines = format!("primaryuser {REPLICATION_USER}\nprimaryauth {PASSWORD}\n");
-        let shape = Shape { shards: 2, replicas: 0 };
+        let shape = ClusterShape { shards: 2, replicas: 0 };
         Self { servers: Processes::cluster(root, shape, &lines).await, owner: 0 }
     }
 

@@ -196,7 +196,12 @@ async fn switches_to_tls_and_back() {
             })
             .await;
         }
-        assert_eq!(cluster.owners_and_full_syncs().await, before, "{}: unexpected failover or full sync", root.version);
+        assert_eq!(
+            cluster.owners_and_full_syncs().await,
+            before,
+            "{}: unexpected failover or full sync",
+            root.version
+        );
 
         cluster.switch(&all_nodes, TlsMode::Plain).await;
         wait_until("the cluster to be healthy in plaintext again", async || cluster.is_healthy().await).await;
@@ -205,7 +210,12 @@ async fn switches_to_tls_and_back() {
             "{}: plaintext should be accepted again",
             root.version
         );
-        assert_eq!(cluster.owners_and_full_syncs().await, before, "{}: unexpected failover or full sync", root.version);
+        assert_eq!(
+            cluster.owners_and_full_syncs().await,
+            before,
+            "{}: unexpected failover or full sync",
+            root.version
+        );
         drop(servers);
         std::fs::remove_dir_all(&dir).unwrap();
     }

@@ -19,7 +19,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use common::processes::Processes;
-use common::shape::Shape;
+use common::shape::ClusterShape;
 use common::{THREE_SHARDS, call_node, counter_sum, formed_cluster, run_alone, wait_until};
 use ledger::resp::{Access, direct_connector};
 use ledger::{
@@ -38,21 +38,21 @@ async fn start_write_checker(processes: &Processes) -> WriteCheckerHandle {
 
 async fn start(options: Options) -> WriteCheckerHandle {
     let handle = WriteChecker::start(options).await.unwrap();
-    handle.wait_flowing().await.unwrap();
+    handle.wait_for_acks().await.unwrap();
     handle
 }
 
-fn in_shard(slot: u16, shape: Shape, shard: usize) -> bool {
+fn in_shard(slot: u16, shape: ClusterShape, shard: usize) -> bool {
     let (first, last) = shape.slots(shard);
     (first..=last).contains(&slot)
 }
 
 /// Returns the reports of a shard's plain lanes.
-fn shard_reports(report: &WriteReport, shape: Shape, shard: usize) -> Vec<&LaneReport> {
+fn shard_reports(report: &WriteReport, shape: ClusterShape, shard: usize) -> Vec<&LaneReport> {
     report.plain().filter(|lane| in_shard(lane.slot, shape, shard)).collect()
 }
 
-fn lanes_of_shard(handle: &WriteCheckerHandle, shape: Shape, shard: usize) -> Vec<LaneCounters> {
+fn lanes_of_shard(handle: &WriteCheckerHandle, shape: ClusterShape, shard: usize) -> Vec<LaneCounters> {
     handle.lanes().into_iter().filter(|lane| in_shard(lane.slot, shape, shard)).collect()
 }
 
@@ -81,7 +81,7 @@ fn assert_gap(report: &WriteReport, lanes: &[&LaneReport], target: Duration) {
 }
 
 /// Checks that the lanes of the other shards are not affected.
-fn assert_others_untouched(report: &WriteReport, shape: Shape, affected: usize) {
+fn assert_others_untouched(report: &WriteReport, shape: ClusterShape, affected: usize) {
     let others: Vec<_> = report.plain().filter(|lane| !in_shard(lane.slot, shape, affected)).collect();
     assert!(!others.is_empty());
     assert_eq!(others.iter().map(|lane| lane.lost).sum::<u64>(), 0, "{}", report.summary());
@@ -102,7 +102,7 @@ async fn clean_run_loses_nothing_and_removes_keys() {
     let report = handle.stop().await.unwrap();
     let summary = report.summary();
     assert_eq!(
-        report.verdict(&Limits { max_lost: Some(0), max_errors: Some(0), max_gap: None }),
+        report.limit_violations(&Limits { max_lost: Some(0), max_errors: Some(0), max_gap: None }),
         Vec::<String>::new()
     );
     assert_eq!(
@@ -140,7 +140,7 @@ async fn flush_reports_exact_loss() {
                   server.call('FLUSHALL')\n\
                   return sum";
     let stored = call_node(processes.addr(1), &["EVAL", script, "0"]).await.number().unwrap();
-    handle.wait_flowing().await.unwrap();
+    handle.wait_for_acks().await.unwrap();
     sleep(Duration::from_millis(500)).await;
     let live_regressions = handle.counters(LaneKind::Plain).regressed;
     let report = handle.stop().await.unwrap();
@@ -157,7 +157,7 @@ async fn flush_reports_exact_loss() {
         flushed.iter().all(|lane| lane.regressions.len() == 1 && lane.regressions[0].at_ms >= flushed_at_ms)
     );
     assert_others_untouched(&report, THREE_SHARDS, 1);
-    assert!(!report.verdict(&Limits { max_lost: Some(0), ..Limits::default() }).is_empty());
+    assert!(!report.limit_violations(&Limits { max_lost: Some(0), ..Limits::default() }).is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -171,7 +171,7 @@ async fn pause_reports_gap_without_loss() {
     sleep(Duration::from_millis(700)).await;
     let pause_duration = began.elapsed();
     processes.server(0).signal("CONT");
-    handle.wait_flowing().await.unwrap();
+    handle.wait_for_acks().await.unwrap();
     let report = handle.stop().await.unwrap();
     let summary = report.summary();
     assert_eq!((report.lost(), report.judged.lost_at_most, report.judged.unread), (0, 0, 0), "{summary}");
@@ -211,7 +211,7 @@ async fn takeover_ends_gap_of_hung_primary() {
     sleep(Duration::from_millis(600)).await;
     call_node(replica, &["CLUSTER", "FAILOVER", "TAKEOVER"]).await;
     let outage = began.elapsed();
-    handle.wait_flowing().await.unwrap();
+    handle.wait_for_acks().await.unwrap();
     // The suspended primary must not resume while the counters are read back.
     processes.server(0).kill();
     let report = handle.stop().await.unwrap();
@@ -246,7 +246,7 @@ async fn planned_failover_loses_nothing() {
             .unwrap_or(false)
     })
     .await;
-    handle.wait_flowing().await.unwrap();
+    handle.wait_for_acks().await.unwrap();
     let report = handle.stop().await.unwrap();
     let summary = report.summary();
     assert_eq!((report.lost(), report.judged.lost_at_most, report.judged.uncertain), (0, 0, 0), "{summary}");
@@ -279,7 +279,7 @@ async fn stale_replica_takeover_loses_unreplicated_writes() {
     call_node(primary, &["CLIENT", "PAUSE", "3000", "WRITE"]).await;
     let stored = sum_counters(primary, &lanes).await;
     call_node(replica, &["CLUSTER", "FAILOVER", "TAKEOVER"]).await;
-    handle.wait_flowing().await.unwrap();
+    handle.wait_for_acks().await.unwrap();
     wait_until("the old primary is a replica", async || {
         let info = call_node(replica, &["INFO", "replication"]).await;
         info.text().unwrap().contains("state=online")
@@ -301,7 +301,7 @@ async fn stale_replica_takeover_loses_unreplicated_writes() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dead_shard_is_reported_as_unread() {
     let _alone = run_alone().await;
-    let shape = Shape { shards: 3, replicas: 0 };
+    let shape = ClusterShape { shards: 3, replicas: 0 };
     let mut processes = formed_cluster(shape).await;
     let mut options = Options::new(vec![processes.addr(2).to_string()]);
     options.read_back_timeout = Duration::from_secs(1);
@@ -319,7 +319,7 @@ async fn dead_shard_is_reported_as_unread() {
     );
     let unverifiable: u64 = affected.iter().map(|lane| lane.acked).sum();
     assert_eq!((report.lost(), report.judged.unread), (0, unverifiable), "{summary}");
-    let violations = report.verdict(&Limits { max_lost: Some(0), ..Limits::default() });
+    let violations = report.limit_violations(&Limits { max_lost: Some(0), ..Limits::default() });
     assert_eq!(violations.len(), 4, "{violations:?}");
     assert_others_untouched(&report, shape, 1);
 }
@@ -327,7 +327,7 @@ async fn dead_shard_is_reported_as_unread() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reassigned_slots_lose_all_writes() {
     let _alone = run_alone().await;
-    let shape = Shape { shards: 3, replicas: 0 };
+    let shape = ClusterShape { shards: 3, replicas: 0 };
     let mut processes = formed_cluster(shape).await;
     let handle = start_write_checker(&processes).await;
     sleep(Duration::from_millis(500)).await;
@@ -341,7 +341,7 @@ async fn reassigned_slots_lose_all_writes() {
     call_node(new_owner, &["CLUSTER", "DELSLOTSRANGE", &first, &last]).await;
     call_node(new_owner, &["CLUSTER", "ADDSLOTSRANGE", &first, &last]).await;
     call_node(new_owner, &["CLUSTER", "BUMPEPOCH"]).await;
-    handle.wait_flowing().await.unwrap();
+    handle.wait_for_acks().await.unwrap();
     let report = handle.stop().await.unwrap();
     let summary = report.summary();
     assert!(acked > 100);
@@ -359,7 +359,7 @@ async fn empty_restart_loses_all_writes() {
     sleep(Duration::from_millis(100)).await;
     let acked: u64 = lanes_of_shard(&handle, THREE_SHARDS, 0).iter().map(|lane| lane.acked).sum();
     processes.server(0).restart_keeping_id();
-    handle.wait_flowing().await.unwrap();
+    handle.wait_for_acks().await.unwrap();
     let report = handle.stop().await.unwrap();
     let summary = report.summary();
     assert!(acked > 100);

@@ -105,7 +105,7 @@ impl Cli {
         self.wait_for_end(&handle).await?;
         let report = handle.stop().await?;
         self.print(&report)?;
-        let violations = report.verdict(&self.limits());
+        let violations = report.limit_violations(&self.limits());
         for message in &violations {
             eprintln!("limit exceeded: {message}");
         }
@@ -120,7 +120,7 @@ impl Cli {
         options.copies = self.copies;
         options.rate = self.rate;
         options.timeout = Duration::from_millis(self.timeout_ms);
-        options.floor = Duration::from_millis(self.gap_floor_ms);
+        options.min_gap = Duration::from_millis(self.gap_floor_ms);
         options.keep_keys = self.keep_keys;
         options
     }
@@ -142,15 +142,14 @@ impl Cli {
         let mut status_tick = interval(Duration::from_secs(1));
         let mut has_started = false;
         // Pending `flowing NAME` commands. Each waits for a new acknowledged write on every plain lane.
-        let mut ack_waits: FuturesUnordered<BoxFuture<'_, (String, Result<()>)>> =
-            FuturesUnordered::new();
+        let mut ack_waits: FuturesUnordered<BoxFuture<'_, (String, Result<()>)>> = FuturesUnordered::new();
         eprintln!("writing on {} plain and {} client lanes", self.lanes, self.client_lanes);
         loop {
             tokio::select! {
                 () = sleep_until(deadline) => break,
                 () = any_signal(&mut signals) => break,
                 _ = status_tick.tick() => print_status(handle),
-                flowing = handle.wait_flowing_within(ENDLESS), if !has_started => {
+                flowing = handle.wait_for_acks_within(ENDLESS), if !has_started => {
                     flowing?;
                     has_started = true;
                     eprintln!("flowing: every plain lane has writes acknowledged");
@@ -162,7 +161,7 @@ impl Cli {
                     Some(line) => match line.split_once(' ') {
                         Some(("flowing", name)) => {
                             let name = name.trim().to_owned();
-                            ack_waits.push(Box::pin(async move { (name, handle.wait_flowing().await) }));
+                            ack_waits.push(Box::pin(async move { (name, handle.wait_for_acks().await) }));
                         }
                         _ => run_command(handle, line),
                     },

@@ -25,7 +25,7 @@ use crate::writers::router::{Router, RoutingContext};
 
 /// How long to wait for the first slot map from a seed.
 const SLOT_MAP_TIMEOUT: Duration = Duration::from_secs(10);
-/// Timeout for [`WriteCheckerHandle::wait_flowing`].
+/// Timeout for [`WriteCheckerHandle::wait_for_acks`].
 const ACK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval at which the progress counters are polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -100,8 +100,12 @@ impl WriteChecker {
 impl WriteCheckerHandle {
     fn start_lanes(&mut self) -> Result<()> {
         let interval = self.options.interval();
-        let delay_task =
-            scheduling_delay::measure_delay(self.start_time, interval, self.options.floor, self.stop.clone());
+        let delay_task = scheduling_delay::measure_delay(
+            self.start_time,
+            interval,
+            self.options.min_gap,
+            self.stop.clone(),
+        );
         self.delay_task = Some(tokio::spawn(delay_task));
         for lane in Lane::spread(LaneKind::Plain, self.options.lanes, &self.options.key_prefix, &self.run) {
             let (recorder, due) = self.start_recorder(&lane, self.options.lanes)?;
@@ -132,7 +136,7 @@ impl WriteCheckerHandle {
     fn start_recorder(&mut self, lane: &Lane, count: u16) -> Result<(Recorder, Instant)> {
         let interval = self.options.interval();
         let phase = interval * u32::from(lane.index) / u32::from(count.max(1));
-        let mut record = LaneRecord::new(phase, interval, self.options.floor)?;
+        let mut record = LaneRecord::new(phase, interval, self.options.min_gap)?;
         record.counts_startup_gap = self.options.counts_startup_gap;
         let live = LiveLane::new(lane.clone());
         let recorder = Recorder::new(record, live.counters.clone(), self.start_time);
@@ -168,11 +172,11 @@ impl WriteCheckerHandle {
     /// # Errors
     /// If any lanes are still stalled after 30 s plus the tunnel setup time. The error lists their
     /// slots.
-    pub async fn wait_flowing(&self) -> Result<()> {
-        self.wait_flowing_within(ACK_TIMEOUT + self.options.access.tunnel_setup).await
+    pub async fn wait_for_acks(&self) -> Result<()> {
+        self.wait_for_acks_within(ACK_TIMEOUT + self.options.access.tunnel_setup).await
     }
 
-    /// Like [`WriteCheckerHandle::wait_flowing`], but fails fast if the initial writes are rejected.
+    /// Like [`WriteCheckerHandle::wait_for_acks`], but fails fast if the initial writes are rejected.
     ///
     /// # Errors
     /// On timeout, or as soon as a server rejects a write on a lane that has not yet had a write
@@ -187,16 +191,16 @@ impl WriteCheckerHandle {
             }
         };
         tokio::select! {
-            flowing = self.wait_flowing() => flowing,
+            flowing = self.wait_for_acks() => flowing,
             refused = refused => refused,
         }
     }
 
-    /// Like [`WriteCheckerHandle::wait_flowing`], with a custom timeout.
+    /// Like [`WriteCheckerHandle::wait_for_acks`], with a custom timeout.
     ///
     /// # Errors
     /// If any lanes are still stalled after `limit`. The error lists their slots.
-    pub async fn wait_flowing_within(&self, limit: Duration) -> Result<()> {
+    pub async fn wait_for_acks_within(&self, limit: Duration) -> Result<()> {
         let plain = || self.lanes.iter().filter(|live| live.lane.kind == LaneKind::Plain);
         // Wait for two more writes: the first may have been sent before this call.
         let target_acks: Vec<_> = plain().map(|live| live.acked() + 2).collect();

@@ -13,10 +13,10 @@
 //! # async fn scenario() -> anyhow::Result<()> {
 //! use ledger::{WriteChecker, Options};
 //! let handle = WriteChecker::start(Options::new(vec!["127.0.0.1:7000".into()])).await?;
-//! handle.wait_flowing().await?;
+//! handle.wait_for_acks().await?;
 //! handle.mark("fail over");
 //! // … the scenario …
-//! handle.wait_flowing().await?;
+//! handle.wait_for_acks().await?;
 //! let report = handle.stop().await?;
 //! assert_eq!(report.lost(), 0, "{}", report.summary());
 //! # Ok(()) }

@@ -40,7 +40,7 @@ pub struct Options {
     /// The connection and command timeout for plain lanes.
     pub timeout: Duration,
     /// The minimum length of a gap between acknowledged writes for the report to list it.
-    pub floor: Duration,
+    pub min_gap: Duration,
     /// The timeout for reading the counters back at the end.
     pub read_back_timeout: Duration,
     /// Whether to leave the counters in the cluster.
@@ -75,7 +75,7 @@ impl Options {
             rate: 250.0,
             copies: 0,
             timeout: Duration::from_millis(250),
-            floor: Duration::from_millis(10),
+            min_gap: Duration::from_millis(10),
             read_back_timeout: Duration::from_secs(10),
             keep_keys: false,
             key_prefix: String::new(),

@@ -114,7 +114,7 @@ pub struct LaneReport {
     pub unread: Option<String>,
     /// The longest gap.
     pub longest_gap_ms: f64,
-    /// The number of gaps that reached the minimum length, `Options::floor`.
+    /// The number of gaps that reached the minimum length, `Options::min_gap`.
     pub gap_count: u64,
     /// The first 10,000 of those gaps.
     pub gaps: Vec<GapReport>,
@@ -184,7 +184,7 @@ impl WriteReport {
         self.marks.iter().find(|mark| mark.name == name).map(|mark| mark.at_ms)
     }
 
-    /// Summarises the plain lanes between two offsets in milliseconds. Gaps shorter than `Options::floor` are
+    /// Summarises the plain lanes between two offsets in milliseconds. Gaps shorter than `Options::min_gap` are
     /// not included.
     pub fn window(&self, from_ms: f64, to_ms: f64) -> Window {
         let overlaps = |gap: &&GapReport| gap.start_ms <= to_ms && gap.start_ms + gap.length_ms >= from_ms;
@@ -195,7 +195,7 @@ impl WriteReport {
 
     /// Returns a message for each exceeded limit. A plain lane that could not be read back counts as
     /// exceeding the limit on lost writes.
-    pub fn verdict(&self, limits: &Limits) -> Vec<String> {
+    pub fn limit_violations(&self, limits: &Limits) -> Vec<String> {
         let mut violations = Vec::new();
         let judged = &self.judged;
         if let Some(max) = limits.max_lost {
@@ -350,14 +350,14 @@ pub(crate) mod tests {
     #[test]
     fn reports_only_exceeded_limits() {
         let report = sample();
-        assert_eq!(report.verdict(&Limits::default()), Vec::<String>::new());
+        assert_eq!(report.limit_violations(&Limits::default()), Vec::<String>::new());
         let limits = |gap, lost, errors| Limits {
             max_gap: Some(Duration::from_millis(gap)),
             max_lost: Some(lost),
             max_errors: Some(errors),
         };
-        assert_eq!(report.verdict(&limits(500, 1, 1)), Vec::<String>::new());
-        let violations = report.verdict(&limits(499, 0, 0));
+        assert_eq!(report.limit_violations(&limits(500, 1, 1)), Vec::<String>::new());
+        let violations = report.limit_violations(&limits(499, 0, 0));
         assert!(violations[0].starts_with("1 acknowledged writes were lost"), "{violations:?}");
         assert!(violations[1].contains("500.0 ms; the limit is 499 ms"), "{violations:?}");
         assert!(violations[2].contains("timeout 1"), "{violations:?}");
@@ -368,7 +368,7 @@ pub(crate) mod tests {
         let mut report = sample();
         report.lanes[0].unread = Some("CLUSTERDOWN".into());
         let limits = Limits { max_lost: Some(u64::MAX), ..Limits::default() };
-        assert!(report.verdict(&limits)[0].contains("could not be read back: CLUSTERDOWN"));
+        assert!(report.limit_violations(&limits)[0].contains("could not be read back: CLUSTERDOWN"));
     }
 
     #[test]

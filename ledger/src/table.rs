@@ -96,8 +96,9 @@ impl WriteReport {
     }
 
     fn longest_gaps(&self) -> Vec<String> {
-        let lane_gaps =
-            |lane: &'_ LaneReport| lane.gaps.iter().map(|gap| (lane_label(lane), gap.clone())).collect::<Vec<_>>();
+        let lane_gaps = |lane: &'_ LaneReport| {
+            lane.gaps.iter().map(|gap| (lane_label(lane), gap.clone())).collect::<Vec<_>>()
+        };
         let mut gaps: Vec<(String, GapReport)> = self.lanes.iter().flat_map(lane_gaps).collect();
         gaps.sort_by(|(_, a), (_, b)| b.length_ms.total_cmp(&a.length_ms));
         gaps.truncate(MAX_LISTED_GAPS);

@@ -52,12 +52,12 @@ impl Resolver {
 
 /// The slot owners, as one node reports them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Hint {
+pub(crate) struct SlotOwners {
     /// Maps each range's first slot to its last slot and its owner.
     owners: BTreeMap<u16, (u16, SocketAddr)>,
 }
 
-impl Hint {
+impl SlotOwners {
     /// Returns the address of the slot's owner.
     pub(crate) fn owner(&self, slot: u16) -> Option<SocketAddr> {
         let (_, (last, addr)) = self.owners.range(..=slot).next_back()?;
@@ -99,8 +99,8 @@ impl Drop for StallGuard {
 
 /// The channels between the lanes and the topology task.
 #[derive(Clone, Debug)]
-pub(crate) struct Hints {
-    pub current: watch::Receiver<Hint>,
+pub(crate) struct TopologyChannels {
+    pub current: watch::Receiver<SlotOwners>,
     pub stalled: Arc<StalledLanes>,
     /// Reports redirect targets to the topology task, since all previously known nodes may be about to
     /// disappear.
@@ -115,7 +115,7 @@ struct Node {
 }
 
 enum TaskResult {
-    Queried(Node, Result<(Hint, BTreeSet<SocketAddr>), String>),
+    Queried(Node, Result<(SlotOwners, BTreeSet<SocketAddr>), String>),
     Resolved(BTreeSet<SocketAddr>),
 }
 
@@ -125,7 +125,7 @@ pub(crate) struct Topology {
     access: Access,
     resolver: Resolver,
     request_timeout: Duration,
-    hints: watch::Sender<Hint>,
+    hints: watch::Sender<SlotOwners>,
     stalled: Arc<StalledLanes>,
     redirects: (mpsc::UnboundedSender<SocketAddr>, mpsc::UnboundedReceiver<SocketAddr>),
     /// Nodes without a pending request, in the order in which they will be queried.
@@ -166,9 +166,9 @@ impl Topology {
     }
 
     /// Returns the lanes' end of the channels.
-    pub(crate) fn hints(&self) -> Hints {
+    pub(crate) fn hints(&self) -> TopologyChannels {
         let (stalled, redirects) = (Arc::clone(&self.stalled), self.redirects.0.clone());
-        Hints { current: self.hints.subscribe(), stalled, redirects }
+        TopologyChannels { current: self.hints.subscribe(), stalled, redirects }
     }
 
     /// Subscribes to the latest request error, which is reported if no seed ever replies.
@@ -302,7 +302,7 @@ async fn fetch_slot_map(
     access: &Access,
     resolver: &Resolver,
     request_timeout: Duration,
-) -> Result<(Hint, BTreeSet<SocketAddr>), String> {
+) -> Result<(SlotOwners, BTreeSet<SocketAddr>), String> {
     let mut connection = match node.connection.take() {
         Some(connection) => connection,
         None => {
@@ -316,7 +316,7 @@ async fn fetch_slot_map(
     }
     let map = SlotMap::read(&reply, &node.addr.ip().to_string())?;
     node.connection = Some(connection);
-    let (mut hint, mut addrs) = (Hint::default(), BTreeSet::new());
+    let (mut hint, mut addrs) = (SlotOwners::default(), BTreeSet::new());
     for range in map.ranges() {
         if let Some(addr) = resolver.locate(&range.primary).await {
             hint.owners.insert(range.first, (range.last, addr));
@@ -336,7 +336,7 @@ mod tests {
     #[test]
     fn hint_respects_range_bounds() {
         let addr: SocketAddr = "127.0.0.1:7000".parse().unwrap();
-        let hint = Hint { owners: BTreeMap::from([(10, (20, addr))]) };
+        let hint = SlotOwners { owners: BTreeMap::from([(10, (20, addr))]) };
         assert_eq!([9, 10, 20, 21].map(|slot| hint.owner(slot)), [None, Some(addr), Some(addr), None]);
     }
 

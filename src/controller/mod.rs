@@ -123,7 +123,7 @@ impl PassLimiter {
         let _permit = tokio::select! {
             biased;
             () = self.stop.cancelled() => return Ok(Action::await_change()),
-            permit = urgency_signal.raised().then(|()| self.urgent_permits.acquire()) => permit.ok(),
+            permit = urgency_signal.wait_until_urgent().then(|()| self.urgent_permits.acquire()) => permit.ok(),
             permit = self.regular_permits.acquire() => permit.ok(),
         };
         ctx.urgency.begin_pass(&key.uid);
@@ -155,7 +155,7 @@ fn run_instrumented_pass(
             .catch_unwind()
             .await
             .unwrap_or_else(|payload| Err(error_from_panic(payload.as_ref())));
-        ctx.metrics.reconciled(began.elapsed(), result.as_ref().err().map(Error::reason));
+        ctx.metrics.record_pass(began.elapsed(), result.as_ref().err().map(Error::reason));
         if result.is_ok() {
             ctx.backoff.clear(&key);
         }

@@ -20,7 +20,7 @@ const MAX_BACKOFF: Duration = Duration::from_hours(1);
 
 /// Deletes the standby if it shares the leader's worker and its replacement could run elsewhere. Never
 /// returns.
-pub async fn keep_apart(ctx: &Ctx) {
+pub async fn keep_on_separate_workers(ctx: &Ctx) {
     let mut attempts = 0;
     loop {
         tokio::time::sleep(doubled_delay(CHECK_INTERVAL, attempts, MAX_BACKOFF)).await;

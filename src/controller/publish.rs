@@ -154,6 +154,6 @@ fn queue_event(ctx: &Ctx, cr: &ValkeyCluster, note: &EventNote) {
 pub(super) fn count_slot_moves(ctx: &Ctx, snapshot: &Snapshot, memory: &mut ClusterMemory) {
     let progress = memory.traffic.record_snapshot(snapshot);
     if publishes_metrics(ctx) {
-        ctx.metrics.moved(&snapshot.desired.key.namespace, &snapshot.desired.key.name, &progress);
+        ctx.metrics.count_migrations(&snapshot.desired.key.namespace, &snapshot.desired.key.name, &progress);
     }
 }

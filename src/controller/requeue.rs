@@ -72,7 +72,7 @@ pub(super) fn requeue_delay(
         return WHILE_LEADER_MAY_FAIL_OVER;
     }
     let mut delay = delay_for_plan(snapshot, plan, results, memory.published.repeats, cluster_count);
-    if memory.history.observations.losses.found != snapshot.history.losses.found {
+    if memory.history.observations.losses.recent_losses != snapshot.history.losses.recent_losses {
         // This pass detected data loss, which the next pass reports.
         delay = AFTER_STEP;
     }
@@ -118,7 +118,7 @@ pub(super) fn requeue_delay(
         delay = delay.min(MAX_POLL_INTERVAL);
     }
     // With safe failover, a primary may be cut off from a majority of the slot owners.
-    if !memory.history.observations.contested_since.is_empty() {
+    if !memory.history.observations.maybe_outnumbered_since.is_empty() {
         delay = delay.min(SHORT_RETRY_DELAY);
     }
     // An address probe has no verdict yet, or a Service was just rerouted and clients may be stuck.
@@ -219,8 +219,8 @@ fn is_forming_and_responsive(snapshot: &Snapshot) -> bool {
 /// Returns the periodic resync delay for a settled cluster. It is jittered per cluster and per pass to
 /// spread the load.
 fn settled_delay(snapshot: &Snapshot, cluster_count: usize) -> Duration {
-    let base_ms =
-        (cluster_count as u64 * SETTLED_MS_PER_CLUSTER).clamp(*SETTLED_DELAY_MS.start(), *SETTLED_DELAY_MS.end());
+    let base_ms = (cluster_count as u64 * SETTLED_MS_PER_CLUSTER)
+        .clamp(*SETTLED_DELAY_MS.start(), *SETTLED_DELAY_MS.end());
     let mut hasher = DefaultHasher::new();
     (&snapshot.desired.key.uid, snapshot.now.0).hash(&mut hasher);
     Duration::from_millis(base_ms + hasher.finish() % base_ms)

@@ -14,7 +14,7 @@ use crate::model::{Plan, Snapshot};
 use crate::plan::analysis::fences::may_renew_fences;
 use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
-use crate::valkey::fence::{Permit, Renewal};
+use crate::valkey::fence::{Renewal, RenewalPermit};
 
 /// Arms, disarms or stops renewing each of the cluster's fences, according to the plan.
 pub(super) fn update_fences(ctx: &Ctx, snapshot: &Snapshot, plan: &Plan, memory: &mut ClusterMemory) {
@@ -44,7 +44,7 @@ pub(super) fn update_fences(ctx: &Ctx, snapshot: &Snapshot, plan: &Plan, memory:
 ///
 /// Without the Lease, a plan only arms the fences of primaries whose replicas were seen replicating. The
 /// check then fails as soon as that observation is stale.
-fn permit(ctx: &Ctx, snapshot: &Snapshot) -> Permit {
+fn permit(ctx: &Ctx, snapshot: &Snapshot) -> RenewalPermit {
     let leadership = ctx.leadership.clone();
     let has_lost_host =
         ctx.monitors.interrupt_on_new_host_loss(&snapshot.desired.key, &snapshot.history.unacknowledged);

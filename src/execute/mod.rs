@@ -66,7 +66,7 @@ fn valkey_executor(ctx: &Ctx, snapshot: &Snapshot, memory: &ClusterMemory) -> Op
         large_key_limit: Duration::from_millis(snapshot.desired.large_key_ms().into()),
     };
     let executor = ValkeyExecutor::new(options)
-        .with_guards(memory.connections.guards.clone())
+        .with_fork_guards(memory.connections.guards.clone())
         .with_shared_connector(Arc::new(ctx.member_connector(&snapshot.desired.key)));
     Some(executor.with_pod_addresses(snapshot.pod_addresses()))
 }

@@ -124,7 +124,7 @@ impl Leadership {
 
     /// Waits until the Lease is first acquired. Blocks for as long as another process holds it, so the
     /// caller must be able to cancel the wait.
-    pub async fn acquired(&mut self) {
+    pub async fn wait_until_leader(&mut self) {
         if self.validity.wait_for(|v| !matches!(v, LeaseValidity::Standby)).await.is_err() {
             // The election ended without acquiring the Lease. Another branch of the caller's `select!`
             // reports why.

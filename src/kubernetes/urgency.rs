@@ -10,16 +10,16 @@ use crate::util::mutex::lock;
 
 tokio::task_local! {
     /// The urgency signal of the pass running in the current task.
-    static CURRENT_SIGNAL: Signal;
+    static CURRENT_SIGNAL: UrgencySignal;
 }
 
 /// Marks a pass as urgent, either before it starts or while it runs.
 #[derive(Clone, Debug, Default)]
-pub struct Signal(CancellationToken);
+pub struct UrgencySignal(CancellationToken);
 
-impl Signal {
+impl UrgencySignal {
     /// Waits until the pass is urgent.
-    pub async fn raised(&self) {
+    pub async fn wait_until_urgent(&self) {
         self.0.cancelled().await;
     }
 
@@ -31,12 +31,12 @@ impl Signal {
 
 /// Waits until the current task's pass is urgent. Never returns outside a pass.
 pub(super) async fn current_pass_is_urgent() {
-    CURRENT_SIGNAL.try_with(Signal::clone).unwrap_or_default().raised().await;
+    CURRENT_SIGNAL.try_with(UrgencySignal::clone).unwrap_or_default().wait_until_urgent().await;
 }
 
 /// The signals of all clusters, by UID.
 #[derive(Debug, Default)]
-pub struct Urgency(Mutex<BTreeMap<String, Signal>>);
+pub struct Urgency(Mutex<BTreeMap<String, UrgencySignal>>);
 
 impl Urgency {
     /// Marks this cluster's current and next pass as urgent.
@@ -47,7 +47,7 @@ impl Urgency {
     }
 
     /// Returns the signal for the next pass over this cluster.
-    pub fn signal(&self, uid: &str) -> Signal {
+    pub fn signal(&self, uid: &str) -> UrgencySignal {
         lock(&self.0).entry(uid.to_owned()).or_default().clone()
     }
 
@@ -55,7 +55,7 @@ impl Urgency {
     /// need not be urgent.
     pub fn begin_pass(&self, uid: &str) {
         if let Some(signal) = lock(&self.0).get_mut(uid).filter(|signal| signal.0.is_cancelled()) {
-            *signal = Signal::default();
+            *signal = UrgencySignal::default();
         }
     }
 

@@ -18,7 +18,7 @@ use crate::valkey::Connector;
 use crate::valkey::protocol::node_metrics::NodeLabels;
 
 /// Namespace and name of a cluster.
-pub type Name = (String, String);
+pub type NamespacedName = (String, String);
 
 /// The source of cluster data for the metrics endpoints.
 pub trait Inventory: Send + Sync {
@@ -27,11 +27,11 @@ pub trait Inventory: Send + Sync {
     /// Whether this process is the leader, even if its Lease has expired without a takeover.
     fn is_leader(&self) -> bool;
     /// Returns the names of all clusters, sorted.
-    fn names(&self) -> Vec<Name>;
+    fn names(&self) -> Vec<NamespacedName>;
     /// Returns a cluster's nodes, or `None` until its credentials are known.
-    fn cluster(&self, name: &Name) -> Option<Cluster>;
+    fn cluster(&self, name: &NamespacedName) -> Option<Cluster>;
     /// Returns a cluster's load, or `None` if this process has not measured it.
-    fn load(&self, name: &Name) -> Option<Arc<LoadFacts>>;
+    fn load(&self, name: &NamespacedName) -> Option<Arc<LoadFacts>>;
     /// Returns the connector for node connections.
     fn connector(&self) -> &dyn Connector;
 }
@@ -53,15 +53,15 @@ impl Inventory for OperatorInventory {
         self.ctx.leadership.state() != LeadershipState::Standby
     }
 
-    fn names(&self) -> Vec<Name> {
+    fn names(&self) -> Vec<NamespacedName> {
         let all = self.ctx.stores.clusters.state();
-        let mut names: Vec<Name> =
+        let mut names: Vec<NamespacedName> =
             all.iter().map(|c| (c.namespace().unwrap_or_default(), c.name_any())).collect();
         names.sort();
         names
     }
 
-    fn cluster(&self, (namespace, name): &Name) -> Option<Cluster> {
+    fn cluster(&self, (namespace, name): &NamespacedName) -> Option<Cluster> {
         let cluster = self.ctx.stores.clusters.get(&ObjectRef::new(name).within(namespace))?;
         let key = key_of(&cluster)?;
         let shared = self.ctx.memory.shared_access(&key.uid)?;
@@ -69,7 +69,7 @@ impl Inventory for OperatorInventory {
         Some(Cluster { nodes, access: shared.options, pool: shared.connections })
     }
 
-    fn load(&self, (namespace, name): &Name) -> Option<Arc<LoadFacts>> {
+    fn load(&self, (namespace, name): &NamespacedName) -> Option<Arc<LoadFacts>> {
         let cluster = self.ctx.stores.clusters.get(&ObjectRef::new(name).within(namespace))?;
         self.ctx.memory.shared_load(&cluster.uid()?)
     }

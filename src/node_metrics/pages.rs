@@ -14,7 +14,7 @@ use serde_json::json;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-use super::inventory::{Inventory, Name};
+use super::inventory::{Inventory, NamespacedName};
 use super::scrape::{Cluster, scrape_nodes};
 use crate::telemetry::http::{Page, Pages};
 use crate::valkey::protocol::node_metrics::Detail;
@@ -78,14 +78,14 @@ impl<I: Inventory> NodePages<I> {
     }
 
     /// Returns the load of a cluster as JSON, for `kubectl valkey`.
-    fn load_page(&self, name: &Name) -> Page {
+    fn load_page(&self, name: &NamespacedName) -> Page {
         match self.inventory.load(name).and_then(|facts| serde_json::to_vec(&*facts).ok()) {
             Some(body) => Page { status: StatusCode::OK, media_type: "application/json", body: body.into() },
             None => error_page(StatusCode::NOT_FOUND, NO_LOAD_MESSAGE),
         }
     }
 
-    async fn cluster_page(&self, requested: Name, detail: Detail) -> Page {
+    async fn cluster_page(&self, requested: NamespacedName, detail: Detail) -> Page {
         let names = self.inventory.names();
         let qualified_name = format!("{}/{}", requested.0, requested.1);
         if !names.contains(&requested) {
@@ -151,7 +151,7 @@ fn error_page(status: StatusCode, message: &str) -> Page {
 }
 
 /// Returns the error message for an unknown cluster, suggesting similar names.
-fn unknown_cluster_message(requested: &str, names: &[Name]) -> String {
+fn unknown_cluster_message(requested: &str, names: &[NamespacedName]) -> String {
     let mut similar: Vec<(usize, String)> = names
         .iter()
         .map(|(namespace, name)| format!("{namespace}/{name}"))
@@ -168,14 +168,14 @@ fn unknown_cluster_message(requested: &str, names: &[Name]) -> String {
 /// Returns one target per cluster (<https://prometheus.io/docs/prometheus/latest/http_sd/>). Targets
 /// use the request's `Host` header, an address that Prometheus can reach and that survives leader
 /// changes.
-fn discovery_targets(names: &[Name], host: &str) -> Page {
+fn discovery_targets(names: &[NamespacedName], host: &str) -> Page {
     if host.is_empty() {
         return error_page(
             StatusCode::BAD_REQUEST,
             "the Host header is missing; it is used as the target address",
         );
     }
-    let target = |(namespace, cluster): &Name| {
+    let target = |(namespace, cluster): &NamespacedName| {
         let path = format!("/metrics/nodes/{namespace}/{cluster}");
         json!({
             "targets": [host],

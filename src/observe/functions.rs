@@ -38,18 +38,18 @@ pub struct OwnerAccess<'a> {
     pub port: u16,
 }
 
-/// Reads the slot owners' libraries if a read is due and any owner has or had libraries. `agreed` is
+/// Reads the slot owners' libraries if a read is due and any owner has or had libraries. `last_common` is
 /// the last set that all owners had in common.
 pub async fn observe_libraries(
     owners: &[(IpAddr, &NodeReport)],
-    agreed: Libraries,
+    last_common: Libraries,
     now: Moment,
     options: &OwnerAccess<'_>,
     cache: &mut LibraryCache,
 ) -> Functions {
-    let unchanged = Functions { agreed, ..Functions::default() };
+    let unchanged = Functions { last_common, ..Functions::default() };
     let has_libraries = |n: &NodeReport| n.memory.is_some_and(|m| m.libraries > 0);
-    if unchanged.agreed.is_empty() && !owners.iter().any(|(_, n)| has_libraries(n)) {
+    if unchanged.last_common.is_empty() && !owners.iter().any(|(_, n)| has_libraries(n)) {
         *cache = LibraryCache::default();
         return unchanged;
     }
@@ -68,7 +68,7 @@ pub async fn observe_libraries(
         Vec::with_capacity(owners.len());
     for (ip, node) in owners {
         let addr = SocketAddr::new(*ip, options.port);
-        let (cached_entry, access) = (cache.read.get(&node.id), &access);
+        let (cached_entry, access) = (cache.last_read.get(&node.id), &access);
         reads.push(
             async move {
                 read_libraries(options.connector.connect(addr, access).await?.as_ref(), cached_entry).await
@@ -80,22 +80,22 @@ pub async fn observe_libraries(
     let is_complete = replies.iter().all(Result::is_ok);
     let by_node: BTreeMap<NodeId, (LibraryCounters, NodeLibraries)> =
         owners.iter().zip(replies).filter_map(|((_, n), reply)| Some((n.id.clone(), reply.ok()?))).collect();
-    if by_node.iter().any(|(id, entry)| cache.read.get(id) != Some(entry)) {
+    if by_node.iter().any(|(id, entry)| cache.last_read.get(id) != Some(entry)) {
         cache.since = now;
     }
     if !is_complete {
         // Cache the partial results to avoid fetching them again.
-        cache.read.extend(by_node);
+        cache.last_read.extend(by_node);
         return unchanged;
     }
-    if by_node.len() != cache.read.len() {
+    if by_node.len() != cache.last_read.len() {
         cache.since = now;
     }
-    cache.read = by_node;
-    let per_node = cache.read.iter().map(|(id, (_, cached))| (id.clone(), cached.clone())).collect();
+    cache.last_read = by_node;
+    let per_node = cache.last_read.iter().map(|(id, (_, cached))| (id.clone(), cached.clone())).collect();
     let settled = now.since(cache.since) >= PERMANENT_MISMATCH_MS;
     let functions = Functions { by_node: per_node, settled, ..unchanged };
-    cache.is_repairable = functions.differing().any(|(_, newest)| newest != NewestLibrary::Unclear);
+    cache.is_repairable = functions.differing_libraries().any(|(_, newest)| newest != NewestLibrary::Unclear);
     functions
 }
 

@@ -20,7 +20,9 @@ pub(super) async fn add_generated_secrets(
 ) {
     for (user, spec) in &desired.users {
         let Some(name) = spec.generated_secret() else { continue };
-        if !is_urgent && let Err(error) = refresh_cached_secret(ctx, &desired.key.namespace, name, credentials).await {
+        if !is_urgent
+            && let Err(error) = refresh_cached_secret(ctx, &desired.key.namespace, name, credentials).await
+        {
             secrets
                 .user_passwords
                 .insert(user.clone(), Err(format!("spec.users: the Secret {name} cannot be read: {error}")));

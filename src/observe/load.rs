@@ -35,7 +35,7 @@ pub(super) fn add_load(ctx: &Ctx, snapshot: &mut Snapshot, memory: &mut ClusterM
         LoadSamplerConfig { settings, has_io_threads: snapshot.desired.has_io_threads(), primaries, access };
     memory.load.take_if(|sampler| !sampler.matches_settings(&settings));
     let start = || LoadSampler::start(config.clone(), Arc::clone(&ctx.connector), snapshot.now);
-    snapshot.valkey.load = memory.load.get_or_insert_with(start).renew(config);
+    snapshot.valkey.load = memory.load.get_or_insert_with(start).update_and_observe(config);
 }
 
 /// Adds the measured slot sizes, regardless of `spec.balance`. Only the leader measures them.
@@ -45,6 +45,10 @@ pub(super) fn add_sizes(ctx: &Ctx, snapshot: &mut Snapshot, memory: &mut Cluster
         memory.sizes = None;
         return;
     };
-    snapshot.valkey.sizes =
-        memory.sizes.get_or_insert_default().renew(snapshot, &ctx.connector, ctx.ports.client, &access);
+    snapshot.valkey.sizes = memory.sizes.get_or_insert_default().update_and_observe(
+        snapshot,
+        &ctx.connector,
+        ctx.ports.client,
+        &access,
+    );
 }

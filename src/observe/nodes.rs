@@ -112,10 +112,15 @@ pub(super) async fn add_functions(ctx: &Ctx, snapshot: &mut Snapshot, memory: &m
     let connector = memory.connections.observation.connector(ctx.connector.as_ref());
     let owner_access =
         functions::OwnerAccess { access: &access, connector: &connector, port: ctx.ports.client };
-    let agreed = snapshot.valkey.functions.agreed.clone();
-    snapshot.valkey.functions =
-        functions::observe_libraries(&owners, agreed, snapshot.now, &owner_access, &mut memory.functions)
-            .await;
+    let last_common = snapshot.valkey.functions.last_common.clone();
+    snapshot.valkey.functions = functions::observe_libraries(
+        &owners,
+        last_common,
+        snapshot.now,
+        &owner_access,
+        &mut memory.functions,
+    )
+    .await;
 }
 
 /// Monitors every running node, so that a lost connection triggers a pass immediately. Also shares the

@@ -39,7 +39,7 @@ async fn probe_podless_nodes(
     let (mut addresses, mut known_unreachable) = (BTreeMap::new(), BTreeMap::new());
     let listed =
         view.listed_ids_without_reply().iter().filter_map(|id| Some((*id, view.peer_lists().address(id)?)));
-    for (id, ip) in history::returned_nodes(&view).chain(listed) {
+    for (id, ip) in history::nodes_on_returned_workers(&view).chain(listed) {
         // If a member at this address was just unreachable, reuse that result rather than wait for
         // another timeout.
         let unreachable_member =
@@ -52,7 +52,7 @@ async fn probe_podless_nodes(
     let mut observation =
         valkey::observe_podless_nodes(&addresses, access, ctx.connector.as_ref(), &ProbeLimits::default())
             .await;
-    snapshot.pod_addresses().locate_in_reports(&mut observation);
+    snapshot.pod_addresses().restore_pod_ips_in_reports(&mut observation);
     observation.extend(known_unreachable);
     observation
 }
@@ -79,7 +79,7 @@ async fn add_unwatched_members(ctx: &Ctx, snapshot: &mut Snapshot, access: &Conn
     let connector = ctx.connector.as_ref();
     let mut observation =
         valkey::observe_nodes(&probes, &setting_names, access, connector, &ProbeLimits::default()).await;
-    snapshot.pod_addresses().locate_in_reports(&mut observation);
+    snapshot.pod_addresses().restore_pod_ips_in_reports(&mut observation);
     let api: Api<KubePod> = Api::namespaced(ctx.clients.api.clone(), &snapshot.desired.key.namespace);
     for (id, observation) in observation {
         let name = observation

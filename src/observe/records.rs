@@ -48,8 +48,8 @@ pub(super) fn is_marked_as_formed(ctx: &Ctx, key: &ClusterKey) -> bool {
 
 /// Returns the function libraries that all slot owners last had in common.
 pub(super) fn agreed_functions(cluster: &ValkeyCluster, published: &LastPublished) -> Functions {
-    let agreed = published.last_status(cluster).map(|status| status.functions.clone());
-    Functions { agreed: agreed.unwrap_or_default(), ..Functions::default() }
+    let last_common = published.last_status(cluster).map(|status| status.functions.clone());
+    Functions { last_common: last_common.unwrap_or_default(), ..Functions::default() }
 }
 
 /// Returns the requests that users made through annotations.

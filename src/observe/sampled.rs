@@ -67,7 +67,7 @@ pub async fn observe_sampled(
         options.connection_pool.retain(&BTreeSet::new());
         let ProbeOptions { settings, access, connector, probe_limits, pod_addresses, .. } = options;
         let mut reports = observe_nodes(probes, settings, access, *connector, probe_limits).await;
-        pod_addresses.locate_in_reports(&mut reports);
+        pod_addresses.restore_pod_ips_in_reports(&mut reports);
         return reports;
     };
     options.connection_pool.retain(&probes.iter().map(|p| p.addr).collect());
@@ -113,7 +113,12 @@ impl ProbeOptions<'_> {
         targets.iter().map(|(probe, _)| probe.uid.clone()).zip(replies).collect()
     }
 
-    async fn probe_with_retry(&self, addr: SocketAddr, access: &ConnectOptions, depth: QueryDepth) -> ProbeResult {
+    async fn probe_with_retry(
+        &self,
+        addr: SocketAddr,
+        access: &ConnectOptions,
+        depth: QueryDepth,
+    ) -> ProbeResult {
         let result = match self.query(addr, access, depth).await {
             // The pooled connection's server has exited. Reconnect in case another process is listening
             // at this address.
@@ -142,7 +147,7 @@ impl ProbeOptions<'_> {
             }
         }
         let (mut report, cluster_counters) = read_report_and_counters(node.as_ref(), self.settings).await?;
-        self.pod_addresses.locate_peers(&mut report.peers);
+        self.pod_addresses.restore_pod_ips(&mut report.peers);
         Ok(ProbeResult::Full(Box::new(report), cluster_counters))
     }
 }

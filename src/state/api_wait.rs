@@ -26,7 +26,8 @@ pub(crate) struct ApiWait<'a> {
 impl<'a> ApiWait<'a> {
     pub(crate) fn new(ctx: &'a Ctx, key: &ClusterKey, node_timeout_ms: u32, memory: &ClusterMemory) -> Self {
         let history = &memory.history.observations;
-        let latest_loss = history.unreachable_since.values().chain(history.contested_since.values()).max();
+        let latest_loss =
+            history.unreachable_since.values().chain(history.maybe_outnumbered_since.values()).max();
         // The time after which a primary that is cut off from the majority stops accepting writes.
         let stops_after_ms = minority_stops_after_ms(node_timeout_ms);
         Self {

@@ -270,7 +270,7 @@ async fn forward_monitor_events(
             Change::Up | Change::Unsettled => {}
             Change::Lost(why) => {
                 urgency.raise(&event.cluster.uid);
-                metrics.link_lost();
+                metrics.count_lost_connection();
                 tracing::info!(cluster, %member, %why, "lost connection to Valkey node");
             }
             Change::Slow(slow) => {

@@ -85,9 +85,9 @@ mod tests {
         let create = plan(&snapshot, &history.failures).steps.remove(0).step;
         history.failures.record_failure(&create, snapshot.now, "exceeded quota: pods=4");
         history.record_observation(&snapshot);
-        assert!(history.failures.held_back(&create, snapshot.now).is_some());
+        assert!(history.failures.pending_retry(&create, snapshot.now).is_some());
         snapshot.kubernetes.pods.pop_last();
         history.record_observation(&snapshot);
-        assert_eq!(history.failures.held_back(&create, snapshot.now), None);
+        assert_eq!(history.failures.pending_retry(&create, snapshot.now), None);
     }
 }

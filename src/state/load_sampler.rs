@@ -47,7 +47,12 @@ impl LoadSampler {
     /// Starts measuring, taking the first sample immediately.
     pub fn start(config: LoadSamplerConfig, connector: Arc<dyn Connector>, since: Moment) -> Self {
         let ((config, config_updates), (results, latest)) = (watch::channel(config), watch::channel(None));
-        Self { since, config, latest, task: tokio::spawn(run_sampling_loop(config_updates, results, connector)) }
+        Self {
+            since,
+            config,
+            latest,
+            task: tokio::spawn(run_sampling_loop(config_updates, results, connector)),
+        }
     }
 
     /// Whether this sampler uses the metric and window that `settings` specifies.
@@ -57,7 +62,7 @@ impl LoadSampler {
     }
 
     /// Updates the configuration for future samples and returns the latest result.
-    pub fn renew(&self, config: LoadSamplerConfig) -> LoadObservation {
+    pub fn update_and_observe(&self, config: LoadSamplerConfig) -> LoadObservation {
         self.config.send_replace(config);
         LoadObservation { since: self.since, latest: self.latest.borrow().clone() }
     }

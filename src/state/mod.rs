@@ -317,7 +317,7 @@ pub struct LibraryCache {
     /// When any node's libraries last changed.
     pub(crate) since: Moment,
     /// Each slot owner's command counters and libraries, as last read.
-    pub(crate) read: BTreeMap<NodeId, (LibraryCounters, NodeLibraries)>,
+    pub(crate) last_read: BTreeMap<NodeId, (LibraryCounters, NodeLibraries)>,
     /// Whether the libraries have a repairable mismatch, which shortens the requeue delay.
     pub is_repairable: bool,
 }

@@ -183,13 +183,13 @@ impl CertificateState {
             certificates::check_names(&cert_store, &trust.leaf, host_domain).err()
         });
         let is_outdated = self.node_secret.as_ref().is_some_and(|r| r.has_old_metadata);
-        let missing = published_certs.is_some() && (self.version().is_none() || is_outdated);
+        let needs_rewrite = published_certs.is_some() && (self.version().is_none() || is_outdated);
         Certificates {
             wanted,
             uncovered_names,
             uncovered_external_names: None,
             published: published_certs,
-            missing,
+            needs_rewrite,
             expires,
         }
     }

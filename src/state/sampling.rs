@@ -21,7 +21,7 @@ use std::sync::Arc;
 use crate::model::ids::{Moment, NodeId, PodUid, Shard};
 use crate::model::node::{ClusterCounters, NodeReport, Observed, ProbeFailure};
 use crate::model::node_summary::{
-    PeerEntries, ProbeResult, common_entries, is_settled, without_failure_flags,
+    PeerEntries, ProbeResult, common_entries, is_summary_sufficient, without_failure_flags,
 };
 use crate::model::peers::Peers;
 use crate::model::plan::Waiting;
@@ -158,7 +158,7 @@ impl ReportSampler {
         let (mut inferred, mut unconfirmed) = (BTreeMap::new(), BTreeSet::new());
         for (uid, reply) in replies {
             let report = match reply {
-                ProbeResult::Full(n, _) if is_settled(n) => continue,
+                ProbeResult::Full(n, _) if is_summary_sufficient(n) => continue,
                 ProbeResult::Summary(summary) => self.last_reports.get(uid).and_then(|cached| {
                     let age_ms = self.now.since(cached.at);
                     summary.infer_report(&cached.report, age_ms, peer_lists.get(&summary.counters)?)
@@ -251,7 +251,7 @@ impl ReportSampler {
     /// Stores a full report.
     fn store_report(&mut self, uid: &PodUid, report: &NodeReport) {
         let report = NodeReport { peers: Peers::default(), ..report.clone() };
-        let is_due = !is_settled(&report);
+        let is_due = !is_summary_sufficient(&report);
         self.last_reports.insert(uid.clone(), CachedReport { report, at: self.now, is_due });
     }
 

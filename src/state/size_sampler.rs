@@ -30,7 +30,7 @@ pub struct SizeSampler {
 impl SizeSampler {
     /// Returns the latest sizes and starts measuring the primaries that are due. `port` is their client
     /// port.
-    pub fn renew(
+    pub fn update_and_observe(
         &mut self,
         snapshot: &Snapshot,
         connector: &Arc<dyn Connector>,

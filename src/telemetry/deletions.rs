@@ -20,13 +20,13 @@ const HELP: &str = "1 for 15 minutes after a cluster is deleted; its other serie
 
 /// The deletion markers. Clones share them.
 #[derive(Clone)]
-pub(super) struct Deletions {
+pub(super) struct DeletionMarkers {
     gauge: IntGaugeVec,
     /// When each cluster was deleted, by namespace and name.
     deleted_at: Arc<Mutex<BTreeMap<(String, String), Instant>>>,
 }
 
-impl Deletions {
+impl DeletionMarkers {
     pub(super) fn new() -> prometheus::Result<Self> {
         let gauge = IntGaugeVec::new(metric_opts("cluster_deleted", HELP), &cluster_label_names(&[]))?;
         Ok(Self { gauge, deleted_at: Arc::default() })

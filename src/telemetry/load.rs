@@ -51,13 +51,20 @@ impl LoadMetrics {
                 metric_opts("shard_load_ratio", SHARD_HELP),
                 &cluster_label_names(&["shard"]),
             )?,
-            hottest_ratio: GaugeVec::new(metric_opts("hottest_slot_ratio", HOTTEST_RATIO_HELP), &label_names)?,
+            hottest_ratio: GaugeVec::new(
+                metric_opts("hottest_slot_ratio", HOTTEST_RATIO_HELP),
+                &label_names,
+            )?,
             hottest_slot: IntGaugeVec::new(metric_opts("hottest_slot", HOTTEST_HELP), &label_names)?,
         })
     }
 
     pub(super) fn collectors(&self) -> [Box<dyn Collector>; 3] {
-        [Box::new(self.shards.clone()), Box::new(self.hottest_ratio.clone()), Box::new(self.hottest_slot.clone())]
+        [
+            Box::new(self.shards.clone()),
+            Box::new(self.hottest_ratio.clone()),
+            Box::new(self.hottest_slot.clone()),
+        ]
     }
 
     /// Replaces a cluster's series. `exported` tracks the shards that are currently exported.

@@ -13,10 +13,10 @@ use prometheus::{
 };
 
 use super::cluster_gauges::{ClusterGauges, GaugeFamilies};
-use super::deletions::Deletions;
+use super::deletions::DeletionMarkers;
 use super::naming::{cluster_label_names, cluster_labels, metric_opts, seconds_histogram};
-use super::process::Process;
-use super::slot_migrations::Migrations;
+use super::process::ProcessCollector;
+use super::slot_migrations::MigrationMetrics;
 use super::slot_traffic::MigrationActivity;
 
 // These help texts also appear in docs/reference/metrics.md. Shorter texts are inline in
@@ -76,10 +76,10 @@ pub struct Metrics {
     forced_failovers: IntCounterVec,
     shards_lost: IntCounterVec,
     purges: IntCounterVec,
-    migrations: Migrations,
+    migrations: MigrationMetrics,
     leader: IntGauge,
     gauges: GaugeFamilies,
-    deletions: Deletions,
+    deletions: DeletionMarkers,
 }
 
 impl Metrics {
@@ -129,13 +129,13 @@ impl Metrics {
                 "purges_total",
                 "Number of times `spec.purgeKeysOnRebalance` deleted all keys.",
             )?,
-            migrations: Migrations::new()?,
+            migrations: MigrationMetrics::new()?,
             leader: IntGauge::with_opts(metric_opts(
                 "leader",
                 "1 while this process holds the Lease and may modify clusters, otherwise 0.",
             ))?,
             gauges: GaugeFamilies::new()?,
-            deletions: Deletions::new()?,
+            deletions: DeletionMarkers::new()?,
             registry,
         };
         for collector in metrics.collectors()? {
@@ -168,13 +168,13 @@ impl Metrics {
             Box::new(self.leader.clone()),
             self.deletions.collector(),
             Box::new(version),
-            Box::new(Process::new()),
+            Box::new(ProcessCollector::new()),
         ];
         Ok(all.into_iter().chain(self.migrations.collectors()).chain(self.gauges.collectors()).collect())
     }
 
     /// Records a completed pass. `reason` labels its error, if any (see `Error::reason`).
-    pub fn reconciled(&self, elapsed: Duration, reason: Option<&'static str>) {
+    pub fn record_pass(&self, elapsed: Duration, reason: Option<&'static str>) {
         self.reconciles.inc();
         self.reconcile_seconds.observe(elapsed.as_secs_f64());
         if let Some(reason) = reason {
@@ -198,7 +198,7 @@ impl Metrics {
     }
 
     /// Counts a lost connection to a Valkey node.
-    pub fn link_lost(&self) {
+    pub fn count_lost_connection(&self) {
         self.link_losses.inc();
     }
 
@@ -223,7 +223,7 @@ impl Metrics {
     }
 
     /// Records the slots migrated since the last observation.
-    pub fn moved(&self, namespace: &str, cluster: &str, activity: &MigrationActivity) {
+    pub fn count_migrations(&self, namespace: &str, cluster: &str, activity: &MigrationActivity) {
         self.migrations.count(namespace, cluster, activity);
     }
 

@@ -29,13 +29,13 @@ const AT_PAGESZ: u64 = 6;
 const AT_CLKTCK: u64 = 17;
 
 /// Collector of the process metrics.
-pub(super) struct Process {
+pub(super) struct ProcessCollector {
     descriptions: Vec<Desc>,
     ticks_per_second: u64,
     page_size: u64,
 }
 
-impl Process {
+impl ProcessCollector {
     pub(super) fn new() -> Self {
         let auxv = fs::read("/proc/self/auxv").unwrap_or_default();
         let families = [CPU, OPEN_FILES, MAX_FILES, VIRTUAL_MEMORY, RESIDENT_MEMORY, START_TIME, THREADS];
@@ -70,7 +70,7 @@ impl Process {
     }
 }
 
-impl Collector for Process {
+impl Collector for ProcessCollector {
     fn desc(&self) -> Vec<&Desc> {
         self.descriptions.iter().collect()
     }
@@ -184,7 +184,7 @@ mod tests {
 
     #[test]
     fn metrics_match_kernel_values() {
-        let process = Process::new();
+        let process = ProcessCollector::new();
         assert_eq!(process.desc().len(), 7);
         let families = process.collect();
         let value = |name: &str| {

@@ -8,14 +8,14 @@ use super::slot_traffic::MigrationActivity;
 
 /// Metrics for migrated slots and bytes, and for atomic migration jobs (Valkey 9.0 and later).
 #[derive(Clone)]
-pub(super) struct Migrations {
+pub(super) struct MigrationMetrics {
     slots: IntCounterVec,
     bytes: IntCounterVec,
     seconds: Histogram,
     failures: IntCounterVec,
 }
 
-impl Migrations {
+impl MigrationMetrics {
     /// Creates the metrics.
     ///
     /// # Errors

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::connection::{ConnectOptions, Connection, Connector};
 use super::protocol::client_list::client_field;
-use super::protocol::client_list::{Application, parse_applications};
+use super::protocol::client_list::{ApplicationClient, parse_applications};
 use super::protocol::error::ValkeyError;
 use super::protocol::reply::Reply;
 use super::protocol::{
@@ -15,7 +15,7 @@ use super::protocol::{
     parse_slot_migrations,
 };
 use crate::model::acl::AclList;
-use crate::model::node::{NODENAME, RELEASED};
+use crate::model::node::{NODENAME, RELEASED_PREFIX};
 use crate::model::{MigrationState, NodeId, PodUid, Slots, TlsMode};
 
 /// How a replica takes over from its primary.
@@ -42,7 +42,7 @@ pub enum Reset {
 /// Returns the setting that allows a terminating Pod to stop. The Pod's `preStop` hook waits for it to appear in
 /// `nodes.conf`.
 pub fn release_setting(uid: &PodUid) -> BTreeMap<String, String> {
-    BTreeMap::from([(NODENAME.to_owned(), format!("{RELEASED}{uid}"))])
+    BTreeMap::from([(NODENAME.to_owned(), format!("{RELEASED_PREFIX}{uid}"))])
 }
 
 /// `PING`.
@@ -272,7 +272,7 @@ pub async fn disconnect_users<'a>(
 }
 
 /// `CLIENT LIST`, filtered to application connections.
-pub async fn applications(node: &dyn Connection) -> Result<Vec<Application>, ValkeyError> {
+pub async fn applications(node: &dyn Connection) -> Result<Vec<ApplicationClient>, ValkeyError> {
     Ok(parse_applications(&node.call(&["CLIENT", "LIST"]).await?.lossy_text()?).collect())
 }
 

@@ -18,7 +18,7 @@ use super::protocol::error::ValkeyError;
 use super::protocol::reply::Reply;
 
 /// Blocks a connection until `CLIENT UNBLOCK`, because no node has a million replicas.
-pub const HOLD: [&str; 3] = ["WAIT", "1000000", "0"];
+pub const BLOCKING_WAIT: [&str; 3] = ["WAIT", "1000000", "0"];
 
 /// How often to check whether the node has received all commands.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -58,7 +58,7 @@ impl BurstConnection {
 
     /// Prepares the next burst, which must be sent exactly once.
     pub fn hold<'a>(&'a mut self, commands: Vec<Vec<&'a [u8]>>) -> HeldBurst<'a> {
-        let commands: Vec<_> = [byte_args(&HOLD)].into_iter().chain(commands).collect();
+        let commands: Vec<_> = [byte_args(&BLOCKING_WAIT)].into_iter().chain(commands).collect();
         self.expected_bytes += commands.iter().map(|args| encoded_bytes(args)).sum::<usize>();
         HeldBurst { burst_connection: self, commands }
     }

@@ -19,7 +19,7 @@ pub async fn pause_writes(node: &dyn Connection, ms: u64) -> Result<(), ValkeyEr
 
 /// Lifts the pause. Pauses caused by a planned failover or a slot migration are unaffected.
 pub async fn lift_pause(node: &dyn Connection) -> Result<(), ValkeyError> {
-    send(node, &guard_commands::lift()).await
+    send(node, &guard_commands::unpause()).await
 }
 
 /// Returns the size in bytes of the commands that blocked clients have queued.

@@ -65,11 +65,15 @@ async fn requeues_with_backoff_on_failure() {
         }
     });
     sleep(Duration::from_secs(125)).await;
-    assert_eq!(controller.passes.seconds("good"), [0, 60, 120]);
+    assert_eq!(controller.passes.start_seconds("good"), [0, 60, 120]);
     // The backoff doubles from 250 ms to 16 s, and is then capped at 30 s.
     let backoff_times = [0, 0, 1, 2, 4, 8, 16, 32, 62, 92, 122];
-    assert_eq!(controller.passes.seconds("bad"), backoff_times);
-    assert_eq!(controller.passes.seconds("buggy"), backoff_times, "a panic should back off like an error");
+    assert_eq!(controller.passes.start_seconds("bad"), backoff_times);
+    assert_eq!(
+        controller.passes.start_seconds("buggy"),
+        backoff_times,
+        "a panic should back off like an error"
+    );
     let text = ctx.metrics.encode().unwrap();
     assert!(text.contains(r#"valkey_operator_reconcile_errors_total{reason="valkey"} 11"#), "{text}");
     assert!(text.contains(r#"valkey_operator_reconcile_errors_total{reason="panic"} 11"#), "{text}");

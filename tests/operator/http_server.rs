@@ -44,7 +44,7 @@ async fn health_readiness_and_metrics() {
     server.ready.set_ready();
     assert!(get(server.address, "/readyz").await.starts_with("HTTP/1.1 200"));
 
-    server.metrics.link_lost();
+    server.metrics.count_lost_connection();
     let response = get(server.address, "/metrics").await;
     assert!(response.contains("content-type: text/plain; version=0.0.4"), "{response}");
     assert!(response.contains("\nvalkey_operator_link_losses_total 1\n"), "{response}");

@@ -169,7 +169,7 @@ async fn shutdown_releases_lease() {
     assert_eq!(first.task.await.unwrap(), ElectionOutcome::Stopped);
     assert!(!first.leadership.holds_lease());
     assert_eq!(holder(&server), "");
-    timeout(Duration::from_millis(2100), second.leadership.acquired())
+    timeout(Duration::from_millis(2100), second.leadership.wait_until_leader())
         .await
         .expect("the standby should take over within one 2 s retry");
     assert_eq!(holder(&server), "second");

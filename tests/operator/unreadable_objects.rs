@@ -89,7 +89,11 @@ async fn healthy_clusters_are_unaffected() {
     let pod_names = pod_names(&server);
     for index in 0..20 {
         let prefix = format!("valkey-c{index:02}-");
-        assert_eq!(pod_names.iter().filter(|name| name.starts_with(&prefix)).count(), 3, "{prefix}: {pod_names:?}");
+        assert_eq!(
+            pod_names.iter().filter(|name| name.starts_with(&prefix)).count(),
+            3,
+            "{prefix}: {pod_names:?}"
+        );
     }
     assert_eq!(status(&server, "odd")["reason"], "InvalidSpec");
     assert!(!pod_names.iter().any(|name| name.starts_with("valkey-odd")), "{pod_names:?}");

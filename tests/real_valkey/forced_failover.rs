@@ -66,7 +66,10 @@ async fn promotes_replica_without_votes() {
     for version in binaries_by_version().into_keys() {
         let mut world = World::three_shards(version);
         // Raise the timeout so that the replica is not marked as failing while it is suspended.
-        world.user.edit(&Action::Config("cluster-node-timeout".into(), Some("10000".into()))).await;
+        world
+            .user
+            .apply_spec_change(&Action::Config("cluster-node-timeout".into(), Some("10000".into())))
+            .await;
         let [Shard { primary, replica }, voters @ ..] = shards_with_keys(&mut world).await;
         world.machines.signal_server(&replica.uid, "STOP");
         // Wait for an unanswered ping. The primary then sends the replica no further pings, which would

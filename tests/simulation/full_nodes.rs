@@ -4,7 +4,9 @@
 //! Only short runs that could trigger the failure are tried, so each search needs just a few runs.
 
 use simulation::sim::operator::mutant::Mutant::{self, Protection};
-use simulation::sim::operator::mutant::{DEPOSED, EVICTIONS, FAIL_SAFE, MEASURED_SIZES, PACING, ROLLBACK};
+use simulation::sim::operator::mutant::{
+    EVICTION_BUDGETS, FORK_FAIL_SAFE, MEASURED_SIZES, REPLACE_DEPOSED, ROLLBACK, WRITE_THROTTLING,
+};
 use simulation::sim::run::random::random_script;
 use simulation::sim::run::random_recoveries::{self, script_with_recovery};
 use simulation::sim::run::random_rounds::{FIRST_SEED, LARGE_SKEW_PERCENT, script_with_rounds};
@@ -51,14 +53,14 @@ fn compressing_fork_causes_oom() {
 
 #[test]
 fn unthrottled_fork_causes_oom() {
-    assert_mutant_fails(Protection(PACING), "OOMKilled: copy-on-write", |load, script| {
+    assert_mutant_fails(Protection(WRITE_THROTTLING), "OOMKilled: copy-on-write", |load, script| {
         load.is_cache && load.value_bytes < 1000 && load.writes > 0 && changes_image(script)
     });
 }
 
 #[test]
 fn frozen_guard_without_fail_safe_causes_oom() {
-    assert_mutant_fails(Protection(FAIL_SAFE), "OOMKilled: copy-on-write", |load, script| {
+    assert_mutant_fails(Protection(FORK_FAIL_SAFE), "OOMKilled: copy-on-write", |load, script| {
         let is_slow = load.copy_mib < load.limit_mib / 8;
         is_slow
             && load.is_cache
@@ -97,7 +99,7 @@ fn unreplaced_stale_replica_causes_silent_loss() {
 
 #[test]
 fn evictions_without_budgets_lose_shard() {
-    assert_mutant_fails(Protection(EVICTIONS), "was acknowledged", |load, script| {
+    assert_mutant_fails(Protection(EVICTION_BUDGETS), "was acknowledged", |load, script| {
         load.grace_seconds < 30 && load.is_cache && has_fault(script, |a| matches!(a, Action::Evict(_)))
     });
 }
@@ -112,7 +114,7 @@ fn drain_without_budgets_loses_only_copy() {
             && has_fault(script, |a| matches!(a, Action::Drain(_)))
     };
     let loses_keys = |script: &Script| {
-        let failure = run_script_with(script, Trace::default(), Protection(EVICTIONS)).failure;
+        let failure = run_script_with(script, Trace::default(), Protection(EVICTION_BUDGETS)).failure;
         failure.is_some_and(|why| why.contains("was acknowledged"))
     };
     let script = (0..10_000).map(random_script).filter(is_suited).take(MAX_RUNS).find(loses_keys).unwrap();
@@ -121,7 +123,7 @@ fn drain_without_budgets_loses_only_copy() {
 
 #[test]
 fn unreplaced_former_primary_diverges() {
-    assert_mutant_fails(Protection(DEPOSED), "the copies differ", |load, script| {
+    assert_mutant_fails(Protection(REPLACE_DEPOSED), "the copies differ", |load, script| {
         let blocks = has_fault(script, |a| matches!(a, Action::BlockWithScript(TargetPod::Primary(_), 9..)));
         load.writes == 0 && script.start.shards > 2 && blocks
     });

@@ -50,7 +50,7 @@ impl Mounts {
     }
 
     /// Whether an import should keep following its source.
-    pub(crate) fn follow(&self) -> Follow {
+    pub(crate) fn follow_setting(&self) -> Follow {
         let text = fs::read_to_string(self.directory.join(folders::TASK).join(folders::FOLLOW_FILE));
         Follow::from_annotation(&text.unwrap_or_default())
     }
@@ -133,10 +133,10 @@ impl Mounts {
     fn server_tls(&self, server: &Server) -> Result<Tls> {
         let refused = |why: &dyn std::fmt::Display| Error::Refused(format!("spec.restore.server.tls: {why}"));
         let secret = server.ca_secret.as_ref().map(|name| self.secret(folders::AUTHORITY, name));
-        let authorities = secret.as_ref().map(Secret::authorities).transpose()?;
+        let ca_certificates = secret.as_ref().map(Secret::ca_certificates).transpose()?;
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(
-            authorities.unwrap_or_else(|| webpki_root_certs::TLS_SERVER_ROOT_CERTS.to_vec()),
+            ca_certificates.unwrap_or_else(|| webpki_root_certs::TLS_SERVER_ROOT_CERTS.to_vec()),
         );
         let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
         let builder = builder

@@ -32,12 +32,12 @@ pub(crate) fn map_parallel<I: Send, T: Send>(
     threads: usize,
     work: impl Fn(I, &Stop) -> Result<T> + Sync,
 ) -> Result<Vec<T>> {
-    map_until(items, threads, &Stop::default(), work)
+    map_parallel_cancellable(items, threads, &Stop::default(), work)
 }
 
 /// Like [`map_parallel`], but the caller can cancel it through `stop`. The results may then be
 /// incomplete.
-pub(crate) fn map_until<I: Send, T: Send>(
+pub(crate) fn map_parallel_cancellable<I: Send, T: Send>(
     items: impl IntoIterator<Item = I, IntoIter: ExactSizeIterator + Send>,
     threads: usize,
     stop: &Stop,

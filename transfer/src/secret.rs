@@ -64,7 +64,7 @@ impl Secret<'_> {
         self.entries.keys().filter_map(|key| self.text(key).ok()).collect()
     }
 
-    pub(crate) fn authorities(&self) -> Result<Vec<CertificateDer<'static>>> {
+    pub(crate) fn ca_certificates(&self) -> Result<Vec<CertificateDer<'static>>> {
         let certificates: Vec<_> = CertificateDer::pem_slice_iter(self.bytes(CA)?).flatten().collect();
         if certificates.is_empty() {
             return Err(Error::Refused(format!(

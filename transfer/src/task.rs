@@ -69,8 +69,8 @@ pub fn run_task(
             to_transfer_result(load_rdb_files(task, &access(RESTORE_USER)?, (mounts, files), progress))
         }
         Work::Import(server) => {
-            let (server, follow) = (mounts.imported_server(server)?, || mounts.follow());
-            let following = task.following.clone().map(|findings| Following::new(&follow, findings));
+            let (server, follow_setting) = (mounts.imported_server(server)?, || mounts.follow_setting());
+            let following = task.following.clone().map(|findings| Following::new(&follow_setting, findings));
             to_transfer_result(import(task, &access(RESTORE_USER)?, &server, following.as_ref(), progress))
         }
         Work::Journal { storage, interval_ms, .. } => {

@@ -45,12 +45,14 @@ fn verify_backup(archive: &Archive, name: &str, progress: &Progress) -> Result<V
         let Some(last) = &scan.last else { return Err(Error::Damaged(scan.damage.unwrap_or_default())) };
         let window = last.timeline.window_of(start, snapshot_time, None);
         verified.journal = Some((scan.segments(), window.map_or(snapshot_time, |window| window.until)));
-        // `behind` holds the slots whose latest writes cannot be replayed. That only counts as damage if the
+        // `unrecoverable_slots` holds the slots whose latest writes cannot be replayed. That only counts as damage if the
         // journal did not record a gap itself. A recorded gap just limits how far the backup can be replayed.
         let has_gap = last.timeline.has_gap_after(start);
-        let behind = Some(&scan.replay.behind).filter(|behind| !behind.is_empty() && !has_gap);
-        verified.damage =
-            scan.damage.or(behind.map(|slots| format!("its journal is missing writes to slots {slots}")));
+        let unrecoverable_slots = Some(&scan.replay.unrecoverable_slots)
+            .filter(|unrecoverable_slots| !unrecoverable_slots.is_empty() && !has_gap);
+        verified.damage = scan
+            .damage
+            .or(unrecoverable_slots.map(|slots| format!("its journal is missing writes to slots {slots}")));
     }
     Ok(verified)
 }

@@ -66,12 +66,12 @@ const METADATA_KEYS: &[&str] = &[
 ];
 
 /// Public names, grouped by their section in the file, such as `alerts` or `metrics`.
-pub type Names = BTreeMap<String, BTreeSet<String>>;
+pub type NamesBySection = BTreeMap<String, BTreeSet<String>>;
 
 /// Returns the names in [`FILE`].
-pub fn recorded_names() -> Result<Names> {
+pub fn recorded_names() -> Result<NamesBySection> {
     let text = read_text(&crate::root().join(FILE))?;
-    let (mut names, mut section) = (Names::new(), "");
+    let (mut names, mut section) = (NamesBySection::new(), "");
     for line in text.lines().filter(|line| !line.is_empty()) {
         if line.starts_with('[') {
             section = line.trim_matches(['[', ']']);
@@ -83,7 +83,7 @@ pub fn recorded_names() -> Result<Names> {
 }
 
 /// Returns the names that the code and the charts define.
-pub fn current_names() -> Result<Names> {
+pub fn current_names() -> Result<NamesBySection> {
     // A reason with `Notice` severity also serves as a condition type.
     let notices = StatusReason::ALL.iter().filter(|reason| reason.severity() == Severity::Notice);
     let mut conditions = string_set(notices.map(StatusReason::as_str));

@@ -13,7 +13,7 @@ use valkey_cluster_core::resources::labels::OPERATOR;
 /// The operator image that the sandbox builds. Releases replace it with `--image`.
 pub const IMAGE: &str = "localhost/valkey-cluster-operator:dev";
 /// The namespace in `namespaced.yaml`, which users replace with their own.
-pub const PLACEHOLDER: &str = "my-namespace";
+pub const PLACEHOLDER_NAMESPACE: &str = "my-namespace";
 
 /// The admission policy that enforces `spec.deletionProtection`.
 pub const DELETION_PROTECTION: &str = include_str!("../../manifests/deletion-protection.yaml");
@@ -29,7 +29,11 @@ pub fn crd_yaml() -> Result<String> {
 
 /// Returns the manifests of an operator that manages these namespaces, or all if there are none.
 pub fn install_yaml(namespaces: &[String], image: &str) -> Result<String> {
-    let objects = if namespaces.is_empty() { from_multiple(INSTALL_YAML)? } else { objects_for_namespaces(namespaces)? };
+    let objects = if namespaces.is_empty() {
+        from_multiple(INSTALL_YAML)?
+    } else {
+        objects_for_namespaces(namespaces)?
+    };
     yaml_with_image(objects, image)
 }
 
@@ -48,8 +52,8 @@ pub(crate) fn survives_uninstall(object: &Value) -> bool {
 /// operator to [`NAMESPACE`], and copies its Role and `RoleBinding` into each managed namespace.
 fn objects_for_namespaces(namespaces: &[String]) -> Result<Vec<Value>> {
     let moved = NAMESPACED
-        .replace(&format!(".{PLACEHOLDER}"), "")
-        .replace(PLACEHOLDER, NAMESPACE)
+        .replace(&format!(".{PLACEHOLDER_NAMESPACE}"), "")
+        .replace(PLACEHOLDER_NAMESPACE, NAMESPACE)
         .replace(&format!("value: {NAMESPACE}"), &format!("value: {}", json!(namespaces.join(","))));
     let mut objects: Vec<Value> = from_multiple(INSTALL_YAML)?;
     objects.retain(survives_uninstall);

@@ -8,12 +8,12 @@ use valkey_cluster_core::api::{StatusReason, ValkeyCluster, ValkeyClusterStatus}
 use valkey_cluster_core::model::Desired;
 
 use super::facts::ClusterFacts;
-use super::needs::check_reference;
+use super::needs::prerequisite_finding;
 use super::{Finding, Level};
 use crate::check_result::CheckResult;
 use crate::problems::{problem_conditions, remedy_for};
 use crate::render::backups::{describe_last_backup, describe_next_backup, describe_restore};
-use crate::render::journal::Journal;
+use crate::render::journal::JournalView;
 use crate::render::status::cluster_arguments;
 use crate::render::text::format_time;
 
@@ -47,7 +47,7 @@ pub(super) fn check_backups(
             findings.push(Finding::new(&name, Level::Warning, text).with_next_step(next));
         }
     }
-    if let Some(journal) = Journal::of(status) {
+    if let Some(journal) = JournalView::of(status) {
         let level = if journal.is_recording { Level::Ok } else { Level::Warning };
         findings.push(Finding::new(&name, level, journal.describe()));
         if facts
@@ -78,9 +78,9 @@ fn check_next_backup(facts: &ClusterFacts) -> Vec<Finding> {
     for outcome in &facts.backup_needs {
         match outcome {
             CheckResult::Refused(_) => {
-                findings.extend(check_reference(&name, "the next backup will fail", outcome));
+                findings.extend(prerequisite_finding(&name, "the next backup will fail", outcome));
             }
-            _ => findings.extend(check_reference(&name, "needed for backups", outcome)),
+            _ => findings.extend(prerequisite_finding(&name, "needed for backups", outcome)),
         }
     }
     if findings.is_empty() && !facts.backup_needs.is_empty() {

@@ -8,13 +8,13 @@ use valkey_cluster_core::model::addresses::external::ExternalMode;
 use valkey_cluster_core::resources::labels;
 
 use super::{Finding, Level};
-use crate::advice::{blocked_workers_advice, spec_advice, unchecked_gateway};
+use crate::advice::{blocked_workers_advice, spec_advice, unchecked_gateway_note};
 use crate::client_path::{ClientPath, LoginResult, Reachability, is_external_name};
 use crate::network_policies::{AllowedPeer, PolicyFacts, describe_peer};
 use crate::render::text::format_count;
 
 /// Checks whether the spec and the network policies allow clients to connect.
-pub(super) fn check_admission(
+pub(super) fn check_client_access(
     desired: &Desired,
     policies: &PolicyFacts,
     workers: &[Node],
@@ -29,7 +29,8 @@ pub(super) fn check_admission(
         findings.push(Finding::new(name, Level::Warning, advice.problem).with_next_step(advice.next));
     }
     findings.extend(
-        unchecked_gateway(desired, peers.as_deref()).map(|what| Finding::new(name, Level::Unchecked, what)),
+        unchecked_gateway_note(desired, peers.as_deref())
+            .map(|what| Finding::new(name, Level::Unchecked, what)),
     );
     findings.extend(policies.clients.iter().flat_map(|clients| check_peers(desired, clients)));
     if !is_ready && desired.egress.is_none() && !policies.egress_policies.is_empty() {
@@ -91,7 +92,7 @@ pub fn check_peers(desired: &Desired, clients: &[AllowedPeer]) -> Vec<Finding> {
 }
 
 /// Returns the findings from the login and connection tests.
-pub(super) fn check_path(desired: &Desired, path: &ClientPath) -> Vec<Finding> {
+pub(super) fn check_client_path(desired: &Desired, path: &ClientPath) -> Vec<Finding> {
     let mut findings = check_logins(desired, path);
     // Each group is a result, whether its endpoints are external, and the endpoints.
     let mut failure_groups: Vec<(&Reachability, bool, Vec<&str>)> = Vec::new();

@@ -14,14 +14,14 @@ use valkey_cluster_core::resources::valkey_conf;
 
 use super::backups::{check_backups, check_missing_backup};
 use super::certificate::check_certificate;
-use super::clients::{check_admission, check_path};
+use super::clients::{check_client_access, check_client_path};
 use super::facts::{ClusterFacts, Known};
 use super::failover::check_failover;
-use super::loading::{are_all_closed, check_loading, is_closed};
-use super::needs::check_needs;
+use super::loading::{are_all_shards_closed, check_loading, is_shard_closed};
+use super::needs::check_prerequisites;
 use super::services::check_services;
 use super::{Finding, Level};
-use crate::advice::{held_update, leftover_point_in_time, unreserved_memory};
+use crate::advice::{canary_advice, memory_request_advice, point_in_time_advice};
 use crate::check_result::{EvictionResult, WriteResult};
 use crate::problems::{Problem, cluster_problems, remedy_for};
 use crate::render::status::{cluster_arguments, describe_loss, pause_condition};
@@ -67,14 +67,14 @@ pub fn check_cluster(facts: &ClusterFacts, workers: &Known<Vec<Node>>, now: Time
             ));
         }
     }
-    let memory_advice = desired(&in_effect(&facts.cluster)).ok().as_ref().and_then(unreserved_memory);
-    for advice in [held_update(&facts.cluster), leftover_point_in_time(&facts.cluster), memory_advice]
+    let memory_advice = desired(&in_effect(&facts.cluster)).ok().as_ref().and_then(memory_request_advice);
+    for advice in [canary_advice(&facts.cluster), point_in_time_advice(&facts.cluster), memory_advice]
         .into_iter()
         .flatten()
     {
         findings.push(Finding::new(&name, Level::Warning, advice.problem).with_next_step(advice.next));
     }
-    findings.extend(check_needs(facts));
+    findings.extend(check_prerequisites(facts));
     findings.extend(facts.foreign_selectors.iter().cloned());
     findings.extend(facts.eviction.as_ref().map(|outcome| check_eviction(&facts.cluster, outcome)));
     match workers {
@@ -93,13 +93,13 @@ pub fn check_cluster(facts: &ClusterFacts, workers: &Known<Vec<Node>>, now: Time
         findings.extend(check_memory(facts, &desired));
         findings.extend(check_passwordless_access(&name, &desired));
         let workers = workers.as_deref().unwrap_or_default();
-        findings.extend(check_admission(
+        findings.extend(check_client_access(
             &desired,
             &facts.policies,
             workers,
             status.state == Some(State::Ready),
         ));
-        findings.extend(facts.client_path.iter().flat_map(|path| check_path(&desired, path)));
+        findings.extend(facts.client_path.iter().flat_map(|path| check_client_path(&desired, path)));
         findings.extend(check_copies_while_paused(&facts.cluster, &desired, status));
         findings.extend(
             facts.certificate.iter().flat_map(|certificate| check_certificate(&desired, certificate, now)),
@@ -224,7 +224,7 @@ fn check_writes(facts: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findi
         let cli = format!("kubectl valkey cli {cluster_args} --pod {}", primary.pod);
         match &primary.write {
             WriteResult::Accepted => None,
-            WriteResult::Refused(reply) if reply.contains("NOPERM") && is_closed(status, primary.shard) => {
+            WriteResult::Refused(reply) if reply.contains("NOPERM") && is_shard_closed(status, primary.shard) => {
                 None
             }
             WriteResult::Refused(reply) => {
@@ -256,7 +256,7 @@ fn check_writes(facts: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findi
     // work if a primary is full.
     let is_full =
         facts.primaries.iter().any(|primary| primary.memory.is_some_and(|memory| memory.is_full(true)));
-    if findings.is_empty() && !facts.primaries.is_empty() && !are_all_closed(status) && !is_full {
+    if findings.is_empty() && !facts.primaries.is_empty() && !are_all_shards_closed(status) && !is_full {
         let scope =
             if status.restore.is_some() { "the primaries of the open shards" } else { "all primaries" };
         findings.push(Finding::new(&name, Level::Ok, format!("{scope} accept writes")));
@@ -336,7 +336,8 @@ fn check_memory(facts: &ClusterFacts, desired: &Desired) -> Vec<Finding> {
     let full_pods = facts.primaries.iter().filter(|p| p.memory.is_some_and(|m| is_full(m.used, m.limit)));
     let full_pods: Vec<&str> = full_pods.map(|primary| primary.pod.as_str()).collect();
     let used = if !full_pods.is_empty() {
-        let text = format!("at least {MEMORY_WARNING_PERCENT}% of maxmemory is in use on {}", full_pods.join(", "));
+        let text =
+            format!("at least {MEMORY_WARNING_PERCENT}% of maxmemory is in use on {}", full_pods.join(", "));
         Some(Finding::new(&name, Level::Warning, text).with_next_step("add memory or shards"))
     } else if facts.primaries.iter().any(|primary| primary.memory.is_none()) {
         Some(Finding::new(

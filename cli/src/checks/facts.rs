@@ -25,7 +25,7 @@ use super::foreign_selectors::find_foreign_selectors;
 use crate::check_result::{self, CheckResult, EvictionResult, WriteResult};
 use crate::client_path::{ClientPath, test_client_path};
 pub use crate::connection::Known;
-use crate::connection::{Connection, describe_error, known, lacks_permission};
+use crate::connection::{Connection, describe_error, lacks_permission, value_or_reason};
 use crate::effective_spec::spec_to_check;
 use crate::in_pod::Nodes;
 use crate::logins::{AppUser, app_users};
@@ -136,8 +136,8 @@ pub async fn read_installation(connection: &Connection) -> Installation {
     let pods =
         Api::<Pod>::namespaced(client(), &operator_ns).list(&params.labels(&operator::pod_selector())).await;
     Installation {
-        definition: known(definition, "get customresourcedefinitions"),
-        pods: known(pods.map(|list| list.items), &format!("list pods in {operator_ns}")),
+        definition: value_or_reason(definition, "get customresourcedefinitions"),
+        pods: value_or_reason(pods.map(|list| list.items), &format!("list pods in {operator_ns}")),
         missing_permissions: match &operator.deployments {
             Ok(_) => missing_permissions(connection, &operator_ns).await,
             // Without the Deployments, it is unknown which service account to check.
@@ -179,7 +179,7 @@ async fn missing_permissions(connection: &Connection, operator_ns: &str) -> Know
         let (reviews, name) = (reviews.clone(), format!("{verb} {resource}"));
         async move {
             let response = reviews.create(&PostParams::default(), &review).await;
-            let response = known(response, "create subjectaccessreviews")?;
+            let response = value_or_reason(response, "create subjectaccessreviews")?;
             Ok::<_, String>((!response.status.is_some_and(|status| status.allowed)).then_some(name))
         }
     };

@@ -10,7 +10,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use valkey_cluster_core::api::crd;
-use valkey_cluster_core::installation::TOKEN_REFUSED;
+use valkey_cluster_core::installation::TOKEN_REFUSED_EXIT_CODE;
 use valkey_cluster_core::resources::labels::MANAGED_BY;
 
 use super::facts::Installation;
@@ -254,7 +254,7 @@ fn container_obstacle(container: &ContainerStatus, pod: &str, operator_ns: &str)
     };
     Some(if termination.reason.as_deref() == Some("OOMKilled") {
         ("it ran out of memory (OOMKilled)".to_owned(), "raise the operator's memory limit".to_owned())
-    } else if termination.exit_code == i32::from(TOKEN_REFUSED) {
+    } else if termination.exit_code == i32::from(TOKEN_REFUSED_EXIT_CODE) {
         let next =
             format!("replace the Pods: kubectl delete pods -n {operator_ns} -l {}", operator::pod_selector());
         ("the API server rejects its token".to_owned(), next)

@@ -6,10 +6,10 @@ use valkey_cluster_core::api::transfer_status::{RestoreCause, RestoreStatus};
 use valkey_cluster_core::api::{ValkeyCluster, ValkeyClusterStatus};
 
 use super::{Finding, Level};
-use crate::render::import::{READINESS_REMEDY, describe_readiness};
+use crate::render::import::{INCOMPATIBLE_WRITES_REMEDY, describe_incompatible_writes};
 
 /// Whether a shard deliberately rejects clients during a restore.
-pub(super) fn is_closed(status: &ValkeyClusterStatus, shard: i32) -> bool {
+pub(super) fn is_shard_closed(status: &ValkeyClusterStatus, shard: i32) -> bool {
     status
         .restore
         .as_ref()
@@ -17,8 +17,8 @@ pub(super) fn is_closed(status: &ValkeyClusterStatus, shard: i32) -> bool {
 }
 
 /// Whether all shards are closed, which leaves the Service without endpoints.
-pub(super) fn are_all_closed(status: &ValkeyClusterStatus) -> bool {
-    status.restore.is_some() && status.topology.iter().all(|shard| is_closed(status, shard.shard))
+pub(super) fn are_all_shards_closed(status: &ValkeyClusterStatus) -> bool {
+    status.restore.is_some() && status.topology.iter().all(|shard| is_shard_closed(status, shard.shard))
 }
 
 /// Returns a finding that explains why shards are closed, plus any import findings.
@@ -53,10 +53,10 @@ fn check_import(name: &str, import: &ImportStatus) -> Vec<Finding> {
     } else if let Some(problem) = &import.source_problem {
         findings.push(Finding::new(name, Level::Failure, format!("import: {problem}")).with_next_step(next));
     }
-    if let Some(summary) = describe_readiness(&import.readiness) {
+    if let Some(summary) = describe_incompatible_writes(&import.readiness) {
         let example = import.readiness.examples.first().map(|example| format!(", such as {example}"));
         let text = format!("{summary}{}", example.unwrap_or_default());
-        findings.push(Finding::new(name, Level::Warning, text).with_next_step(READINESS_REMEDY));
+        findings.push(Finding::new(name, Level::Warning, text).with_next_step(INCOMPATIBLE_WRITES_REMEDY));
     }
     findings
 }

@@ -9,20 +9,20 @@ use super::{Finding, Level};
 use crate::check_result::CheckResult;
 
 /// Reports whether a replacement Pod can be created, and any unmet prerequisite of the Pods or of `spec.restore`.
-pub(super) fn check_needs(facts: &ClusterFacts) -> Vec<Finding> {
+pub(super) fn check_prerequisites(facts: &ClusterFacts) -> Vec<Finding> {
     let name = &facts.cluster.name_any();
     let mut findings = vec![check_new_pod(name, &facts.new_pod)];
     findings.extend(
         facts
             .member_needs
             .iter()
-            .filter_map(|outcome| check_reference(name, "needed for the Valkey Pods", outcome)),
+            .filter_map(|outcome| prerequisite_finding(name, "needed for the Valkey Pods", outcome)),
     );
     findings.extend(
         facts
             .restore_needs
             .iter()
-            .filter_map(|outcome| check_reference(name, "needed for spec.restore", outcome)),
+            .filter_map(|outcome| prerequisite_finding(name, "needed for spec.restore", outcome)),
     );
     findings
 }
@@ -44,7 +44,11 @@ fn check_new_pod(name: &str, outcome: &CheckResult) -> Finding {
 }
 
 /// Returns the finding for one prerequisite of `subject`; `None` if it is met.
-pub(super) fn check_reference(name: &str, subject: &str, outcome: &CheckResult<Advice>) -> Option<Finding> {
+pub(super) fn prerequisite_finding(
+    name: &str,
+    subject: &str,
+    outcome: &CheckResult<Advice>,
+) -> Option<Finding> {
     let (level, Advice { problem, next }) = match outcome {
         CheckResult::Allowed => return None,
         CheckResult::Skipped(why) => return Some(Finding::new(name, Level::Unchecked, why.as_str())),

@@ -8,7 +8,7 @@ use valkey_cluster_core::api::{StatusReason, ValkeyCluster, ValkeyClusterStatus}
 use valkey_cluster_core::resources::labels;
 
 use super::facts::ClusterFacts;
-use super::loading::are_all_closed;
+use super::loading::are_all_shards_closed;
 use super::{Finding, Level};
 use crate::check_result::CheckResult;
 use crate::problems::{problem_conditions, remedy_for};
@@ -27,7 +27,7 @@ pub(super) fn check_services(
 ) -> Vec<Finding> {
     let name = &facts.cluster.name_any();
     let mut findings = Vec::new();
-    if status.formed && !are_all_closed(status) {
+    if status.formed && !are_all_shards_closed(status) {
         findings.push(check_endpoints(facts));
     }
     let lacks_address =

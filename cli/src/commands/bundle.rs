@@ -50,7 +50,7 @@ pub async fn run(connection: &Connection, name: &str, output: Option<PathBuf>) -
     let file = file.map_err(|error| Failure::Usage(format!("{}: {error}", path.display())))?;
     let mut archive = Archive { files: tar::Builder::new(file), missing: String::new(), size: 0 };
     let style = Style::plain(Timestamp::now());
-    let inactive = operator::OperatorState::read(connection).await.inactivity(style.now);
+    let inactive = operator::OperatorState::read(connection).await.inactivity_reason(style.now);
     archive.add("status.txt", Ok(render_status(&cluster, inactive.as_deref(), &style).join("\n")))?;
     let findings = check::check_namespace(connection, Some(name)).await?;
     archive.add("check.txt", Ok(render_findings(&findings, true, &style).join("\n")))?;

@@ -80,7 +80,7 @@ pub async fn check_namespace(connection: &Connection, name: Option<&str>) -> Res
     };
     let cache = NamespaceCache::new(connection);
     for object in clusters {
-        let inactive = installed.operator.inactivity(now);
+        let inactive = installed.operator.inactivity_reason(now);
         let cluster_facts =
             Box::pin(facts::read_cluster_facts(&cache, &installed.operator, object, inactive)).await;
         findings.extend(cluster::check_cluster(&cluster_facts, &installed.workers, now));

@@ -38,7 +38,8 @@ pub async fn follow_until(
     loop {
         let result = check_done(&cluster);
         if result.is_some() || checked_at.is_none_or(|at: Instant| at.elapsed() >= 2 * TICK) {
-            inactive_reason = Box::pin(OperatorState::read(connection)).await.inactivity(Timestamp::now());
+            inactive_reason =
+                Box::pin(OperatorState::read(connection)).await.inactivity_reason(Timestamp::now());
             checked_at = Some(Instant::now());
         }
         let result = if inactive_reason.is_some() {
@@ -99,10 +100,10 @@ pub fn has_condition(cluster: &ValkeyCluster, condition: &str) -> bool {
     let Some(status) = &cluster.status else { return false };
     let state = || status.state.is_some_and(|state| state.to_string().eq_ignore_ascii_case(condition));
     let matching = status.conditions.iter().find(|c| c.type_.eq_ignore_ascii_case(condition));
-    is_current(cluster) && matching.map_or_else(state, |c| c.status == "True")
+    is_status_current(cluster) && matching.map_or_else(state, |c| c.status == "True")
 }
 
 /// Whether the status reflects the latest spec.
-pub fn is_current(cluster: &ValkeyCluster) -> bool {
+pub fn is_status_current(cluster: &ValkeyCluster) -> bool {
     cluster.status.as_ref().is_some_and(|status| status.observed_generation == cluster.metadata.generation)
 }

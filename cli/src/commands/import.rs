@@ -9,12 +9,12 @@ use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::api::import_status::{ImportStatus, ReadinessReport};
 use valkey_cluster_core::api::transfer_status::{LastRestore, RestoreCause};
 
-use super::follow::{follow_until, has_condition, is_current};
+use super::follow::{follow_until, has_condition, is_status_current};
 use super::request::{patch_cluster, refuse_if_paused};
 use crate::args::RequestArguments;
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::render::import::{READINESS_REMEDY, describe_readiness};
+use crate::render::import::{INCOMPATIBLE_WRITES_REMEDY, describe_incompatible_writes};
 use crate::terminal::{print_line, print_note, print_sentence};
 
 const CUTOVER_PENDING_NOTE: &str =
@@ -95,7 +95,7 @@ async fn wait_for_cutover(
     let mut outcome = None;
     let check_done = |cluster: &ValkeyCluster| {
         let status = cluster.status.as_ref()?;
-        outcome = Some(match refused_import(cluster).filter(|_| !force && is_current(cluster)) {
+        outcome = Some(match refused_import(cluster).filter(|_| !force && is_status_current(cluster)) {
             Some(import) => CutoverOutcome::Refused(import.clone()),
             None if status.restore.is_none() && has_condition(cluster, "Ready") => {
                 CutoverOutcome::Opened(Box::new(status.last_restore.clone()?))
@@ -111,8 +111,9 @@ async fn wait_for_cutover(
         return Ok(outcome);
     }
     patch_cluster(connection, name, follow_patch(true, false)).await?;
-    let is_cancelled =
-        |cluster: &ValkeyCluster| (is_current(cluster) && refused_import(cluster).is_none()).then_some(true);
+    let is_cancelled = |cluster: &ValkeyCluster| {
+        (is_status_current(cluster) && refused_import(cluster).is_none()).then_some(true)
+    };
     follow_until(connection, name, "the import to resume", timeout, is_cancelled).await?;
     // Read the cluster again: it may have cut over after all, just before `follow` was turned back on.
     match connection.cluster(name).await?.status.filter(|status| status.restore.is_none()) {
@@ -146,8 +147,8 @@ fn blocked_error(why: &str, readiness: &ReadinessReport) -> anyhow::Error {
 
 /// Warns about the source's writes that would fail on a cluster, if there were any.
 fn print_incompatible_writes(readiness: &ReadinessReport) {
-    if let Some(summary) = describe_readiness(readiness) {
-        print_sentence(&format!("warning: {summary}; {READINESS_REMEDY}"));
+    if let Some(summary) = describe_incompatible_writes(readiness) {
+        print_sentence(&format!("warning: {summary}; {INCOMPATIBLE_WRITES_REMEDY}"));
         for example in &readiness.examples {
             print_line(&format!("  {example}"));
         }

@@ -24,7 +24,7 @@ const OPERATOR_LOG_LINES: i64 = 10_000;
 
 /// Which log lines to show.
 #[derive(Clone, Copy, Debug)]
-pub struct Selection {
+pub struct LogSelection {
     /// Keep streaming, including from new Pods.
     pub follow: bool,
     /// Only the members of this shard.
@@ -45,7 +45,7 @@ struct LogOpenError {
 ///
 /// # Errors
 /// If the cluster or its Pods cannot be read.
-pub async fn run(connection: &Connection, name: &str, selection: Selection) -> Result<bool> {
+pub async fn run(connection: &Connection, name: &str, selection: LogSelection) -> Result<bool> {
     connection.cluster(name).await?;
     let (mut seen_pods, mut reported_errors, mut readers) =
         (BTreeSet::new(), BTreeSet::new(), JoinSet::new());
@@ -59,7 +59,7 @@ pub async fn run(connection: &Connection, name: &str, selection: Selection) -> R
                         pods.clone(),
                         pod,
                         None,
-                        Selection { tail: 0, ..selection },
+                        LogSelection { tail: 0, ..selection },
                         Some(cluster_filter.clone()),
                     ));
                 }
@@ -120,7 +120,7 @@ async fn print_pod_log(
     pods: Api<Pod>,
     pod: String,
     uid: Option<String>,
-    selection: Selection,
+    selection: LogSelection,
     cluster_filter: Option<(String, String)>,
 ) -> Option<LogOpenError> {
     let params =

@@ -70,7 +70,7 @@ pub async fn run(arguments: Arguments) -> Result<bool> {
         Command::Import(ImportCommand::Cut { to, force }) => import::cut_over(&connection, &to, force).await,
         Command::Cli(arguments) => shell::run(&connection, &arguments).await,
         Command::Logs { name, follow, shard, tail, operator } => {
-            logs::run(&connection, &name, logs::Selection { follow, shard, tail, operator }).await
+            logs::run(&connection, &name, logs::LogSelection { follow, shard, tail, operator }).await
         }
         Command::Top { name, slots: false } => top::run(&connection, &name).await,
         Command::Top { name, slots: true } => top::show_slots(&connection, &name).await,

@@ -19,7 +19,7 @@ use valkey_cluster_core::resources::valkey_conf::CLIENT_PORT;
 use crate::args::ProbeArguments;
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::logins::{missing_login, user_password};
+use crate::logins::{missing_login_message, user_password};
 use crate::member_addresses::{member_addresses, pod_address};
 use crate::port_forward::pod_connector;
 use crate::terminal::{print_line, print_note};
@@ -73,7 +73,7 @@ async fn run_while_writing(checker: &WriteCheckerHandle, arguments: &ProbeArgume
         succeeded = status.with_context(|| (*program).to_owned())?.success();
     }
     tokio::time::sleep(arguments.duration).await;
-    checker.wait_flowing().await?;
+    checker.wait_for_acks().await?;
     ensure!(succeeded, "the --while command failed");
     Ok(())
 }
@@ -128,7 +128,7 @@ async fn node_access(
         access.connector = tls_connector(access.connector, Arc::new(config), name);
     }
     let Some(user) = &arguments.user else {
-        return missing_login(cluster).map_or(Ok(access), |why| Err(Failure::Usage(why).into()));
+        return missing_login_message(cluster).map_or(Ok(access), |why| Err(Failure::Usage(why).into()));
     };
     let password = user_password(connection, cluster, user).await?;
     Ok(access.with_login(Credentials { user: Some(user.clone()), password: Some(password) }))

@@ -14,7 +14,7 @@ use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::api::annotations::{GONE, HAND_OVER, PAUSE, ROTATE, ROTATE_GENERATED};
 use valkey_cluster_core::api::status::{GoneState, HandOver, HandOverState};
 
-use super::follow::{follow_until, has_condition, is_current, print_timeout};
+use super::follow::{follow_until, has_condition, is_status_current, print_timeout};
 use crate::args::{RequestArguments, Wait};
 use crate::connection::{Connection, lacks_permission};
 use crate::failure::Failure;
@@ -65,7 +65,7 @@ pub fn pause_patch(paused: bool) -> Value {
 pub async fn set_paused(connection: &Connection, args: &RequestArguments, paused: bool) -> Result<bool> {
     patch_cluster(connection, &args.name, pause_patch(paused)).await?;
     let check_done = |cluster: &ValkeyCluster| {
-        (is_current(cluster) && has_condition(cluster, "Paused") == paused).then_some(true)
+        (is_status_current(cluster) && has_condition(cluster, "Paused") == paused).then_some(true)
     };
     let waiting_for = if paused { "the operator to pause" } else { "the operator to resume" };
     follow_request(connection, &args.name, waiting_for, args.wait, check_done).await

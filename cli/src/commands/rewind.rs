@@ -19,7 +19,7 @@ use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::forecast::rewind::describe_discarded;
 use crate::operator::OperatorState;
-use crate::render::rewind::own_rewind;
+use crate::render::rewind::last_rewind_status;
 use crate::terminal::{print_note, print_sentence};
 
 /// Runs the command.
@@ -31,7 +31,7 @@ pub async fn run(connection: &Connection, arguments: &RewindArguments) -> Result
     let cluster = connection.cluster(name).await?;
     refuse_if_paused(&cluster)?;
     // Refuse if no operator is active: the request would stay pending, and could rewind the cluster much later.
-    if let Some(why) = OperatorState::read(connection).await.inactivity(Timestamp::now()) {
+    if let Some(why) = OperatorState::read(connection).await.inactivity_reason(Timestamp::now()) {
         return Err(Failure::Refused(format!("no operator is active: {why}")).into());
     }
     for sentence in describe_discarded(&cluster, arguments.to, Timestamp::now()).map_err(Failure::Refused)? {
@@ -42,7 +42,7 @@ pub async fn run(connection: &Connection, arguments: &RewindArguments) -> Result
     }
     let request = RewindRequest {
         uid: cluster.uid().unwrap_or_default(),
-        number: own_rewind(&cluster).map_or(1, |last| last.number + 1),
+        number: last_rewind_status(&cluster).map_or(1, |last| last.number + 1),
         to: Moment(arguments.to.as_millisecond()),
     };
     patch_cluster(connection, name, annotation_patch(REWIND, Some(&request.to_string()))).await?;
@@ -71,7 +71,7 @@ pub async fn run(connection: &Connection, arguments: &RewindArguments) -> Result
 /// Returns the rewind status once the request is rejected or superseded, or the rewound cluster is
 /// serving again.
 fn finished_rewind<'a>(cluster: &'a ValkeyCluster, request: &RewindRequest) -> Option<&'a RewindStatus> {
-    let rewind = own_rewind(cluster).filter(|rewind| rewind.number >= request.number)?;
+    let rewind = last_rewind_status(cluster).filter(|rewind| rewind.number >= request.number)?;
     // An unrelated problem may keep the cluster from becoming Ready. So also accept a backup taken after the rewind
     // as proof that it is serving. The operator clears `refill_to` once that backup exists.
     let is_serving = has_condition(cluster, "Ready") || rewind.refill_to.is_none();

@@ -16,7 +16,7 @@ use crate::access::layers::with_middleware;
 use crate::args::CliArguments;
 use crate::connection::Connection;
 use crate::in_pod;
-use crate::logins::{missing_login, user_password};
+use crate::logins::{missing_login_message, user_password};
 use crate::terminal::print_note;
 
 /// Version 4 of the exec protocol, which cannot close individual streams. Version 5 is enabled by
@@ -39,7 +39,7 @@ pub async fn run(connection: &Connection, arguments: &CliArguments) -> Result<bo
         |arg: &String| !arg.starts_with('-') && !["auth", "hello"].contains(&arg.to_lowercase().as_str());
     if arguments.user.is_none()
         && arguments.arguments.first().is_some_and(is_command)
-        && let Some(why) = missing_login(&cluster)
+        && let Some(why) = missing_login_message(&cluster)
     {
         print_note(why);
         // Without this option, `valkey-cli` prints NOAUTH and succeeds.

@@ -36,7 +36,7 @@ pub async fn run(connection: &Connection, arguments: &StatusArguments) -> Result
     }
     let cluster = connection.cluster(name).await?;
     let style = Screen::default().style();
-    let inactive = OperatorState::read(connection).await.inactivity(style.now);
+    let inactive = OperatorState::read(connection).await.inactivity_reason(style.now);
     if arguments.output != Output::Text {
         return print_document(&status_document(&cluster, inactive.as_deref()), arguments.output);
     }
@@ -53,7 +53,7 @@ async fn inactive_namespaces(
     let lookups = namespaces.into_iter().map(|namespace| async move {
         let operator_state =
             OperatorState::read(&Connection { namespace: namespace.clone(), ..connection.clone() }).await;
-        Some((namespace, operator_state.inactivity(Timestamp::now())?))
+        Some((namespace, operator_state.inactivity_reason(Timestamp::now())?))
     });
     join_all(lookups).await.into_iter().flatten().collect()
 }

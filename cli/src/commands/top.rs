@@ -110,8 +110,11 @@ fn member_row(Sample { pod, ip, before, now }: &Sample, lags: &BTreeMap<IpAddr, 
     let text = |name: &str| now.get(name).unwrap_or("-").to_owned();
     let number = |name: &str| now.number::<u64>(name).unwrap_or(0);
     let (used, maxmemory) = (number("used_memory"), number("maxmemory"));
-    let memory_tone =
-        if maxmemory > 0 && used * 100 >= maxmemory * MEMORY_WARNING_PERCENT { Tone::Bad } else { Tone::Plain };
+    let memory_tone = if maxmemory > 0 && used * 100 >= maxmemory * MEMORY_WARNING_PERCENT {
+        Tone::Bad
+    } else {
+        Tone::Plain
+    };
     let is_primary = now.get("role") == Some("master");
     let lag = ip
         .and_then(|ip| lags.get(&ip))

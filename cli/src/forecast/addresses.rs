@@ -4,7 +4,7 @@ use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::model::Desired;
 use valkey_cluster_core::model::addresses::Addresses;
 
-use crate::effective_spec::adjusted_to;
+use crate::effective_spec::effective_spec_for;
 
 /// Returns a note on how many Services a new cluster needs.
 pub(super) fn for_creation(new: &Desired) -> Option<String> {
@@ -13,7 +13,7 @@ pub(super) fn for_creation(new: &Desired) -> Option<String> {
 
 /// Returns notes on changes to the addresses or the number of Services.
 pub(super) fn for_change(old: &ValkeyCluster, before: &Desired, after: &Desired) -> Vec<String> {
-    let mode_of = |spec: &Desired| adjusted_to(old, &[], spec.clone()).access.addresses;
+    let mode_of = |spec: &Desired| effective_spec_for(old, &[], spec.clone()).access.addresses;
     let (old_mode, new_mode) = (mode_of(before), mode_of(after));
     let has_services = new_mode == Some(Addresses::Service);
     let grows = count_services(after) > count_services(before);

@@ -23,12 +23,12 @@ use valkey_cluster_core::model::{Desired, Version, known_faults};
 use valkey_cluster_core::plan::algorithms::headroom::Shortage;
 use valkey_cluster_core::resources::valkey_conf::memory_limit;
 
-use crate::advice::{spec_advice, unchecked_gateway, unreserved_memory};
+use crate::advice::{memory_request_advice, spec_advice, unchecked_gateway_note};
 use crate::layouts::is_rebalancing;
 use crate::network_policies::spec_allowed_clients;
 use crate::render::text::format_bytes;
 use pods::pod_changes;
-use slots::{Measured, forecast_slots};
+use slots::{Measurements, forecast_slots};
 
 /// Warning for a cluster without replicas.
 const NO_REPLICAS_WARNING: &str = "without replicas, losing a Pod loses its keys";
@@ -99,7 +99,7 @@ pub fn forecast_creation(new: &ValkeyCluster) -> Forecast {
             .chain(failover::notes(None, &after))
             .chain(journal::notes(None, &after))
             .chain(restore.note)
-            .chain(restore::unprotected_data(&after))
+            .chain(restore::passwordless_restore_note(&after))
             .chain(advice_notes(&after))
             .collect(),
         unchecked: unchecked_aspects(None, &after, true).into_iter().chain(restore.unchecked).collect(),
@@ -112,7 +112,7 @@ pub fn forecast_creation(new: &ValkeyCluster) -> Forecast {
 pub fn forecast_change(
     old: &ValkeyCluster,
     new: &ValkeyCluster,
-    measured: &Measured,
+    measured: &Measurements,
     running_version: Option<Version>,
 ) -> Forecast {
     let old = &*in_effect(old);
@@ -165,7 +165,7 @@ pub fn forecast_change(
             .collect(),
         unchecked: slots.unchecked.into_iter().chain(restore.unchecked).chain(unchecked).collect(),
         creates: false,
-        bytes: slots.bytes.filter(|_| !restore.hides_sizes),
+        bytes: slots.bytes.filter(|_| !restore.has_empty_shards),
         drops_keys,
     }
 }
@@ -189,7 +189,7 @@ fn unchecked_aspects(before: Option<&Desired>, after: &Desired, creates_pods: bo
         ),
         (creates_pods, "whether the workers have capacity for all new Pods"),
     ];
-    let gateway = unchecked_gateway(after, spec_allowed_clients(after))
+    let gateway = unchecked_gateway_note(after, spec_allowed_clients(after))
         .filter(|_| differs(|a, b| a.access == b.access && a.allowed_clients == b.allowed_clients));
     aspects
         .into_iter()
@@ -206,7 +206,7 @@ fn lowers_memory_limit(before: &Desired, after: &Desired) -> bool {
 fn advice_notes(desired: &Desired) -> impl Iterator<Item = String> {
     spec_advice(desired, spec_allowed_clients(desired))
         .into_iter()
-        .chain(unreserved_memory(desired))
+        .chain(memory_request_advice(desired))
         .map(|advice| advice.to_string())
 }
 

@@ -29,7 +29,10 @@ pub fn spec_obstacles(desired: &Desired) -> Vec<String> {
         .into_iter()
         .chain(maxmemory_obstacle(desired))
         .chain(
-            desired.config.iter().filter_map(|(key, value)| harmful_settings::refusal(desired, key, value)),
+            desired
+                .config
+                .iter()
+                .filter_map(|(key, value)| harmful_settings::harm_message(desired, key, value)),
         )
         .chain(external_obstacle(desired))
         .chain(journal::obstacle(desired))

@@ -8,7 +8,7 @@ use valkey_cluster_core::resources::pod_revision;
 use valkey_cluster_core::resources::rollout::amounts::resize_obstacle;
 use valkey_cluster_core::resources::rollout::canary::{ShardImages, held_images};
 
-use super::slots::Measured;
+use super::slots::Measurements;
 
 /// The effect of a change on the Pods that exist both before and after it.
 #[derive(Default)]
@@ -23,7 +23,7 @@ pub(super) fn pod_changes(
     old: &ValkeyCluster,
     before: &Desired,
     after: &Desired,
-    measured: &Measured,
+    measured: &Measurements,
     running_version: Option<Version>,
 ) -> PodChanges {
     let stable_image = old.status.as_ref().and_then(|status| status.image.as_deref());

@@ -14,7 +14,8 @@ const CUTOVER_NOTE: &str =
 const FORCED_CUTOVER_NOTE: &str =
     "the import finishes even if the cutover checks fail, so writes may be left behind";
 const CANCEL_NOTE: &str = "loading stops, and the cluster opens with only the keys loaded so far";
-const UNCHECKED_SOURCE_NOTE: &str = "whether the data from spec.restore is readable and fits in any slot layout";
+const UNCHECKED_SOURCE_NOTE: &str =
+    "whether the data from spec.restore is readable and fits in any slot layout";
 const NEW_LAYOUT_NOTE: &str = "shards are waiting for their data: the slot layout depends on its size, so \
                           different slots may move, possibly only after the shards open";
 const UNCHECKED_FIT_NOTE: &str = "whether the data still to be loaded fits";
@@ -28,7 +29,7 @@ pub(super) struct RestoreForecast {
     /// A precondition that only the restore Pod can check.
     pub(super) unchecked: Option<String>,
     /// Whether shards are still empty, which makes their measured sizes meaningless.
-    pub(super) hides_sizes: bool,
+    pub(super) has_empty_shards: bool,
 }
 
 /// Forecasts the effect of `spec.restore` on a new cluster.
@@ -38,12 +39,12 @@ pub(super) fn for_creation(after: &Desired) -> RestoreForecast {
     RestoreForecast {
         note: Some(note.to_owned()),
         unchecked: Some(UNCHECKED_SOURCE_NOTE.to_owned()),
-        hides_sizes: false,
+        has_empty_shards: false,
     }
 }
 
 /// Warns about restoring into a cluster that has no authentication. Backups do not contain users.
-pub(super) fn unprotected_data(after: &Desired) -> Option<String> {
+pub(super) fn passwordless_restore_note(after: &Desired) -> Option<String> {
     let needs_certificate =
         after.template.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Required);
     let is_open = after.users.get("default").is_none_or(|user| user.enabled && user.is_open());
@@ -58,7 +59,7 @@ pub(super) fn for_change(old: &ValkeyCluster, (before, after): (&Desired, &Desir
     let Some(status) = &old.status else { return RestoreForecast::default() };
     if status.restore.is_some() && before.shards != after.shards {
         let (note, unchecked) = (Some(NEW_LAYOUT_NOTE.to_owned()), Some(UNCHECKED_FIT_NOTE.to_owned()));
-        return RestoreForecast { note, unchecked, hides_sizes: true };
+        return RestoreForecast { note, unchecked, has_empty_shards: true };
     }
     if status.restore.as_ref().is_some_and(|restore| restore.reason == RestoreCause::Create) {
         return RestoreForecast {

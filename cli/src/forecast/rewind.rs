@@ -7,7 +7,7 @@ use valkey_cluster_core::api::annotations::REWIND;
 use valkey_cluster_core::plan::analysis::rewind::new_request;
 use valkey_cluster_core::report::recorded_state;
 
-use crate::render::journal::Journal;
+use crate::render::journal::JournalView;
 use crate::render::status::cluster_arguments;
 use crate::render::text::format_age;
 
@@ -21,7 +21,7 @@ pub fn describe_discarded(
     now: Timestamp,
 ) -> Result<Vec<String>, String> {
     let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
-    let Some(journal) = cluster.status.as_ref().and_then(Journal::of) else {
+    let Some(journal) = cluster.status.as_ref().and_then(JournalView::of) else {
         return Err(format!(
             "{name} has no continuous backup, so it cannot be rewound; restore a backup into a new cluster instead"
         ));
@@ -29,7 +29,7 @@ pub fn describe_discarded(
     if to > now {
         return Err(format!("{to} is in the future; check its time zone"));
     }
-    if journal.excludes(to) {
+    if journal.is_outside_windows(to) {
         return Err(format!(
             "{to} is outside the recovery windows; list them with: kubectl valkey backup list {}",
             cluster_arguments(cluster)

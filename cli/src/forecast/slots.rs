@@ -19,13 +19,13 @@ const UNEVEN_SLOTS_CAVEAT: &str =
     "whether slots of very different sizes fit; the operator measures them before it moves any";
 
 /// Memory usage of each shard's primary, where known.
-pub type Sizes = BTreeMap<Shard, Memory>;
+pub type MemoryByShard = BTreeMap<Shard, Memory>;
 
 /// Measurements from the nodes and the operator.
 #[derive(Clone, Debug, Default)]
-pub struct Measured {
+pub struct Measurements {
     /// The primaries' memory usage.
-    pub sizes: Sizes,
+    pub sizes: MemoryByShard,
     /// The load, or why it is unknown; `None` if it was not queried.
     pub load: Option<Result<LoadFacts, String>>,
     /// The image that each shard runs; empty unless `spec.canaryShards` is set.
@@ -61,7 +61,7 @@ pub fn needs_load(old: &ValkeyCluster, new: &ValkeyCluster) -> bool {
 pub(super) fn forecast_slots(
     old: &ValkeyCluster,
     (before, after): (&Desired, &Desired),
-    measured: &Measured,
+    measured: &Measurements,
     drops_keys: bool,
 ) -> SlotForecast {
     let is_disabling_balance = before.balance.is_some() && after.balance.is_none();
@@ -127,7 +127,11 @@ pub(super) fn forecast_slots(
 
 /// Returns the cluster's memory capacity after the change. New shards are assumed to be empty and as
 /// large as the smallest existing shard.
-fn capacity_after(old: &ValkeyCluster, (before, after): (&Desired, &Desired), sizes: &Sizes) -> Headroom {
+fn capacity_after(
+    old: &ValkeyCluster,
+    (before, after): (&Desired, &Desired),
+    sizes: &MemoryByShard,
+) -> Headroom {
     let mut memory = sizes.clone();
     if let Some(smallest) = sizes.values().min_by_key(|memory| memory.limit) {
         memory.extend(
@@ -141,7 +145,7 @@ fn capacity_after(old: &ValkeyCluster, (before, after): (&Desired, &Desired), si
 }
 
 /// Returns the load if it was measured with the new spec's metric, or else why it is unavailable.
-fn usable_load<'a>(after: &Desired, measured: &'a Measured) -> Result<&'a LoadFacts, &'a str> {
+fn usable_load<'a>(after: &Desired, measured: &'a Measurements) -> Result<&'a LoadFacts, &'a str> {
     match &measured.load {
         Some(Ok(facts)) if after.balance.is_some_and(|settings| settings.by == facts.load.by) => Ok(facts),
         Some(Err(why)) => Err(why),
@@ -160,7 +164,7 @@ fn measured_bytes(bytes: Option<&PerSlot>, m: &SlotMove, owners: &Layout, source
 fn moved_and_total_bytes(
     owners: &Layout,
     moves: &[SlotMove],
-    sizes: &Sizes,
+    sizes: &MemoryByShard,
     bytes: Option<&PerSlot>,
 ) -> Option<(u64, u64)> {
     if owners.is_empty() || !owners.keys().all(|shard| sizes.contains_key(shard)) {

@@ -26,7 +26,7 @@ use valkey_cluster_core::resources::needs::{NeededPod, Needs, Purpose, Reference
 use self::references::{secret_written_at, try_reference};
 use self::source_service::try_source_service;
 use crate::check_result::{CheckResult, dry_run};
-use crate::connection::{Connection, Known, known};
+use crate::connection::{Connection, Known, value_or_reason};
 use crate::egress::egress_obstacle;
 use crate::namespace_cache::NamespaceCache;
 use crate::operator::OperatorState;
@@ -44,7 +44,7 @@ pub async fn read_needs(cache: &NamespaceCache, operator: &OperatorState, desire
 /// If they cannot be listed.
 pub async fn read_quotas(connection: &Connection) -> Known<Vec<ResourceQuota>> {
     let quotas: Api<ResourceQuota> = Api::namespaced(connection.client.clone(), &connection.namespace);
-    Ok(known(quotas.list(&ListParams::default()).await, "list resourcequotas")?.items)
+    Ok(value_or_reason(quotas.list(&ListParams::default()).await, "list resourcequotas")?.items)
 }
 
 fn pods_for<'a>(needs: &'a Needs, purposes: &'a [Purpose]) -> impl Iterator<Item = &'a NeededPod> {

@@ -6,7 +6,7 @@ use valkey_cluster_core::model::advice::Advice;
 use valkey_cluster_core::resources::needs::NeededPod;
 
 use crate::check_result::CheckResult;
-use crate::connection::{Connection, known};
+use crate::connection::{Connection, value_or_reason};
 use crate::destination::{Destination, ServiceName};
 
 /// Checks that the Service that this Pod connects to exists, exposes the port and has a ready endpoint. Passes if the
@@ -21,7 +21,7 @@ pub(super) async fn try_source_service(connection: &Connection, needed: &NeededP
     let namespace = namespace.unwrap_or(&connection.namespace);
     let subject = format!("the Service {name} in the namespace {namespace}");
     let services: Api<Service> = Api::namespaced(connection.client.clone(), namespace);
-    let spec = match known(services.get_opt(name).await, "get services") {
+    let spec = match value_or_reason(services.get_opt(name).await, "get services") {
         Ok(Some(service)) => service.spec.unwrap_or_default(),
         _ if may_be_public => return CheckResult::Allowed,
         Ok(None) => {

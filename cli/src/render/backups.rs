@@ -5,7 +5,7 @@ use kube::ResourceExt as _;
 use valkey_cluster_core::api::transfer_status::{BackupStatus, HeldBackup, LastRestore, RecentBackup};
 use valkey_cluster_core::api::{StatusReason, ValkeyCluster, ValkeyClusterStatus};
 
-use super::journal::Journal;
+use super::journal::JournalView;
 use super::table::{Cell, render_table};
 use super::text::{Entry, format_age, format_bytes, format_count, format_duration, format_time};
 use super::{Style, Tone};
@@ -134,7 +134,7 @@ pub(super) fn backup_entries(status: &ValkeyClusterStatus, now: Timestamp) -> Ve
         entries.push(Entry::new(tone, "Backup", describe_last_backup(backups, now)));
         entries.push(Entry::new(tone, "Backup", format!("next: {}", describe_next_backup(backups, now))));
     }
-    if let Some(journal) = Journal::of(status) {
+    if let Some(journal) = JournalView::of(status) {
         entries.push(Entry::new(
             if journal.is_recording { Tone::Good } else { Tone::Busy },
             "Backup",

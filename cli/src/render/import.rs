@@ -9,11 +9,11 @@ use super::Tone;
 use super::text::{Entry, format_bytes, format_count};
 
 /// The fix for the cluster-incompatible writes in a [`ReadinessReport`].
-pub const READINESS_REMEDY: &str = "use the same hash tag for all keys in a command or transaction, and \
+pub const INCOMPATIBLE_WRITES_REMEDY: &str = "use the same hash tag for all keys in a command or transaction, and \
                                     replace commands that Valkey does not support";
 
 /// Summarizes the source's writes that would fail in cluster mode; `None` if there were none.
-pub fn describe_readiness(report: &ReadinessReport) -> Option<String> {
+pub fn describe_incompatible_writes(report: &ReadinessReport) -> Option<String> {
     let kinds = [
         (report.cross_slot_commands, "cross-slot command"),
         (report.cross_slot_transactions, "cross-slot transaction"),
@@ -49,7 +49,7 @@ pub(super) fn import_entries(restore: &RestoreStatus) -> Vec<Entry> {
     if let Some(why) = import.last_restart.as_ref().or(last_error) {
         entries.push(Entry::new(Tone::Busy, "Import", format!("a previous attempt stopped: {why}")));
     }
-    match describe_readiness(&import.readiness) {
+    match describe_incompatible_writes(&import.readiness) {
         Some(summary) => entries.push(Entry::new(Tone::Bad, "Writes", summary)),
         None => entries.push(Entry::new(Tone::Good, "Writes", "none so far would fail on a cluster")),
     }

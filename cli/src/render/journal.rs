@@ -10,13 +10,13 @@ use super::table::{Cell, render_table};
 use super::text::format_count;
 
 /// A view of the continuous backup status.
-pub struct Journal<'a> {
+pub struct JournalView<'a> {
     status: &'a ContinuousStatus,
     /// Whether all writes are being stored.
     pub is_recording: bool,
 }
 
-impl<'a> Journal<'a> {
+impl<'a> JournalView<'a> {
     /// Returns `None` without `spec.backup.continuous`.
     pub fn of(cluster: &'a ValkeyClusterStatus) -> Option<Self> {
         let is_recording =
@@ -38,7 +38,7 @@ impl<'a> Journal<'a> {
 
     /// Whether `time` is definitely outside the recovery windows. Tolerates up to a second at each edge, because the
     /// status rounds a window's start up and its end down to whole seconds.
-    pub fn excludes(&self, time: Timestamp) -> bool {
+    pub fn is_outside_windows(&self, time: Timestamp) -> bool {
         let is_before = |start: &Time| time.as_second() < start.0.as_second() - 1;
         self.status.first_restorable_time.as_ref().is_some_and(is_before)
             || self

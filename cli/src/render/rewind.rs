@@ -5,10 +5,10 @@ use kube::ResourceExt as _;
 use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::api::rewind_status::RewindStatus;
 
-use super::journal::Journal;
+use super::journal::JournalView;
 
 /// Returns `status.rewind`, unless its UID shows that the status was copied from another cluster.
-pub(crate) fn own_rewind(cluster: &ValkeyCluster) -> Option<&RewindStatus> {
+pub(crate) fn last_rewind_status(cluster: &ValkeyCluster) -> Option<&RewindStatus> {
     cluster
         .status
         .as_ref()?
@@ -19,8 +19,8 @@ pub(crate) fn own_rewind(cluster: &ValkeyCluster) -> Option<&RewindStatus> {
 
 /// Returns the command that undoes the last rewind, while the discarded writes can still be restored.
 pub(super) fn describe_undo(cluster: &ValkeyCluster) -> Option<String> {
-    let time = own_rewind(cluster)?.undo_to.as_ref()?;
-    if Journal::of(cluster.status.as_ref()?)?.excludes(time.parse::<Timestamp>().ok()?) {
+    let time = last_rewind_status(cluster)?.undo_to.as_ref()?;
+    if JournalView::of(cluster.status.as_ref()?)?.is_outside_windows(time.parse::<Timestamp>().ok()?) {
         return None;
     }
     let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());

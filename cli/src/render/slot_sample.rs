@@ -13,7 +13,7 @@ use super::load::{format_measure, list_keys_command};
 use super::table::{Cell, render_table};
 use super::text::{Entry, render_entries};
 use super::{Style, Tone};
-use crate::slot_sample::{INTERVAL, SlotLoad};
+use crate::slot_sample::{SAMPLE_INTERVAL, SlotLoad};
 
 /// Maximum number of slots to list.
 const MAX_LISTED: usize = 10;
@@ -50,7 +50,7 @@ pub fn render_sample(cluster: &ValkeyCluster, slots: &[SlotLoad], style: &Style)
 
     let source = format!(
         "a {} s sample from the primaries; the operator measures over its full window",
-        INTERVAL.as_secs()
+        SAMPLE_INTERVAL.as_secs()
     );
     let mut entries = vec![Entry::new(Tone::Faint, "Source", source), verdict_entry(cluster)];
     if let Some(first) = hottest.first() {

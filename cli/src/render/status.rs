@@ -27,7 +27,7 @@ use super::text::{
     Entry, format_age, format_count, format_duration, format_time, render_entries, wrap_sentence,
 };
 use super::{Style, Tone};
-use crate::advice::{held_update, leftover_point_in_time, spec_advice};
+use crate::advice::{canary_advice, point_in_time_advice, spec_advice};
 use crate::layouts::is_rebalancing;
 use crate::network_policies::spec_allowed_clients;
 use crate::problems::{cluster_problems, problem_conditions, remedy_for};
@@ -130,7 +130,7 @@ pub fn render_summary(cluster: &ValkeyCluster, inactive_reason: Option<&str>, st
     let advice = desired(&in_effect(cluster))
         .map(|spec| spec_advice(&spec, spec_allowed_clients(&spec)))
         .unwrap_or_default();
-    problems.extend(advice.into_iter().chain(leftover_point_in_time(cluster)).map(|advice| (false, advice)));
+    problems.extend(advice.into_iter().chain(point_in_time_advice(cluster)).map(|advice| (false, advice)));
     let (failures, warnings): (Vec<_>, Vec<_>) = problems.iter().partition(|(is_failure, _)| *is_failure);
     let mut entries: Vec<Entry> =
         failures.iter().flat_map(|(_, advice)| problem_entries(true, advice)).chain(loss).collect();
@@ -151,7 +151,7 @@ pub fn render_summary(cluster: &ValkeyCluster, inactive_reason: Option<&str>, st
             .into_iter()
             .map(|step| busy_entry(refusal_label(step), message_with_shard(step))),
     );
-    entries.extend(held_update(cluster).map(|advice| busy_entry("Canary", advice.to_string())));
+    entries.extend(canary_advice(cluster).map(|advice| busy_entry("Canary", advice.to_string())));
     entries.extend(request_entries(status));
     entries.extend(describe_undo(cluster).map(|undo| Entry::new(Tone::Good, "Rewind", undo)));
     entries.extend(backup_entries(status, style.now));

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use serde_json::{Value, json};
 
 use super::test_env::{
-    TestEnv, certificate, default_reply, header, http_proxy, outcome, read_head, reply, socks_proxy,
+    TestEnv, certificate, code_and_output, default_reply, header, http_proxy, read_head, reply, socks_proxy,
 };
 
 /// A command that makes several API requests.
@@ -20,13 +20,13 @@ const VALID_ID_TOKEN: &str = "e30.eyJleHAiOjQxMDI0NDQ4MDB9.";
 
 /// Asserts that a command fails with the `expected` message before reaching the API server.
 fn assert_fails_early(env: &TestEnv, args: &str, expected: &str) {
-    let (code, text) = outcome(&env.command(args).output().unwrap());
+    let (code, text) = code_and_output(&env.command(args).output().unwrap());
     assert!(code == Some(3) && text.contains(expected), "{args}: {code:?} {text}");
     assert_eq!(env.requests.take(), [""; 0], "{args}");
 }
 
 fn set_user(env: &TestEnv, user: Value) {
-    env.configure(|config| config["users"][0]["user"] = user);
+    env.write_kubeconfig(|config| config["users"][0]["user"] = user);
 }
 
 #[test]
@@ -49,11 +49,13 @@ fn honours_https_proxy_and_no_proxy() {
 fn kubeconfig_proxy_overrides_no_proxy() {
     let env = TestEnv::new();
     for (scheme, (proxy, proxied)) in [("http", http_proxy(env.port)), ("socks5", socks_proxy(env.port))] {
-        env.configure(|c| c["clusters"][0]["cluster"]["proxy-url"] = json!(format!("{scheme}://{proxy}")));
+        env.write_kubeconfig(|c| {
+            c["clusters"][0]["cluster"]["proxy-url"] = json!(format!("{scheme}://{proxy}"))
+        });
         env.first_request(env.command(STATUS_COMMAND).env("NO_PROXY", "*"));
         assert!(proxied.take()[0].contains(&format!("0.0.0.0:{}", env.port)), "{scheme}");
     }
-    env.configure(|config| config["clusters"][0]["cluster"]["proxy-url"] = json!("ftp://127.0.0.1"));
+    env.write_kubeconfig(|config| config["clusters"][0]["cluster"]["proxy-url"] = json!("ftp://127.0.0.1"));
     assert_fails_early(&env, STATUS_COMMAND, "proxy-url in the kubeconfig is not a usable proxy URL");
 }
 
@@ -71,10 +73,12 @@ fn merges_kubeconfigs_like_kubectl() {
 #[test]
 fn empty_kubeconfig_variable_uses_home_directory() {
     let env = TestEnv::new();
-    env.configure(|c| c["clusters"][0]["cluster"]["certificate-authority"] = json!("../ca.pem"));
+    env.write_kubeconfig(|c| c["clusters"][0]["cluster"]["certificate-authority"] = json!("../ca.pem"));
     std::fs::create_dir(env.folder.join(".kube")).unwrap();
     std::fs::rename(env.folder.join("config"), env.folder.join(".kube/config")).unwrap();
-    assert!(env.first_request(env.command(STATUS_COMMAND).env("KUBECONFIG", "")).contains("/namespaces/shop/"));
+    assert!(
+        env.first_request(env.command(STATUS_COMMAND).env("KUBECONFIG", "")).contains("/namespaces/shop/")
+    );
 }
 
 /// Only the last case, an empty kubeconfig, may fall back to the in-cluster config.
@@ -86,9 +90,9 @@ fn invalid_selection_fails_without_fallback() {
     assert_fails_early(&env, "status --cluster d", "has no cluster d");
     assert_fails_early(&env, "status --user w", "has no user w");
     assert_fails_early(&env, "status --server localhost", "use https://HOST:PORT");
-    env.configure(|config| config["current-context"] = json!("deleted"));
+    env.write_kubeconfig(|config| config["current-context"] = json!("deleted"));
     assert_fails_early(&env, STATUS_COMMAND, "has no context deleted");
-    env.configure(|config| config["clusters"][0]["cluster"]["server"] = json!(""));
+    env.write_kubeconfig(|config| config["clusters"][0]["cluster"]["server"] = json!(""));
     assert_fails_early(&env, STATUS_COMMAND, "has no server");
     env.write("config", "clusters: 5");
     assert_fails_early(&env, STATUS_COMMAND, "config: failed to parse");
@@ -104,7 +108,7 @@ fn options_override_kubeconfig() {
     assert_eq!(names.map(|name| header(&head, name)), ["Bearer theirs", "jane", "7", "a"].map(Some));
     let head = env.first_request(&mut env.command("status demo --token given"));
     assert_eq!(header(&head, "authorization"), Some("Bearer given"));
-    env.configure(|config| config["current-context"] = json!(""));
+    env.write_kubeconfig(|config| config["current-context"] = json!(""));
     let head = env.first_request(&mut env.command("status demo --cluster c --user v"));
     assert!(head.contains("/namespaces/default/") && head.contains("Bearer theirs"), "{head}");
 }
@@ -138,7 +142,7 @@ fn no_credentials_are_sent_without_tls() {
 #[test]
 fn probe_user_option_selects_valkey_user() {
     let env = TestEnv::new();
-    let (_, text) = outcome(&env.command("probe demo --user v").output().unwrap());
+    let (_, text) = code_and_output(&env.command("probe demo --user v").output().unwrap());
     assert!(text.contains("the spec has no user v"), "{text}");
     assert!(env.requests.take().iter().all(|head| head.contains("Bearer mine")));
 }
@@ -147,22 +151,22 @@ fn probe_user_option_selects_valkey_user() {
 fn completes_cluster_names() {
     let env = TestEnv::new();
     let mut command = env.command("cli --user app -n other d");
-    let (_, text) = outcome(&command.arg0("kubectl_complete-valkey").output().unwrap());
+    let (_, text) = code_and_output(&command.arg0("kubectl_complete-valkey").output().unwrap());
     assert_eq!(text, "demo\n:4\n");
     assert!(env.requests.take()[0].contains("/namespaces/other/"));
 }
 
 #[test]
 fn unresponsive_server_times_out() {
-    let env = TestEnv::with(|_, mut stream| drop(stream.read(&mut [0])));
-    let (code, text) = outcome(&env.command("status demo --request-timeout 300ms").output().unwrap());
+    let env = TestEnv::with_handler(|_, mut stream| drop(stream.read(&mut [0])));
+    let (code, text) = code_and_output(&env.command("status demo --request-timeout 300ms").output().unwrap());
     assert!(code == Some(3) && text.contains("no reply within the --request-timeout of 300ms"), "{text}");
 }
 
 #[test]
 fn retries_overloaded_server() {
     let was_busy = AtomicBool::new(false);
-    let env = TestEnv::with(move |head, mut stream| {
+    let env = TestEnv::with_handler(move |head, mut stream| {
         if was_busy.swap(true, Ordering::Relaxed) {
             default_reply(head, &mut stream);
         } else {
@@ -177,7 +181,7 @@ fn retries_overloaded_server() {
 fn use_credential_plugin(env: &TestEnv, status: &Value) {
     env.write("runs", "");
     env.write("credential", &json!({ "kind": "ExecCredential", "status": status }).to_string());
-    env.install("login", r#"echo "$1 $REGION $KUBERNETES_EXEC_INFO" >> runs; sed "s/\"RUN\"/\"$(grep -c . runs)\"/" credential"#);
+    env.install_script("login", r#"echo "$1 $REGION $KUBERNETES_EXEC_INFO" >> runs; sed "s/\"RUN\"/\"$(grep -c . runs)\"/" credential"#);
     let exec = json!({ "apiVersion": "client.authentication.k8s.io/v1", "command": "login", "args": ["token"],
         "env": [{ "name": "REGION", "value": "north" }], "provideClusterInfo": true });
     set_user(env, json!({ "exec": exec }));
@@ -221,15 +225,19 @@ fn reports_credential_plugin_errors() {
     let env = TestEnv::new();
     set_user(&env, json!({ "exec": { "command": "login", "installHint": "ask your administrator" } }));
     assert_fails_early(&env, STATUS_COMMAND, "login cannot be started (ask your administrator)");
-    env.install("login", "echo the session has ended >&2; exit 1");
-    assert_fails_early(&env, STATUS_COMMAND, "the session has ended\nerror: the credential plugin login failed");
-    env.install("login", "echo hello");
+    env.install_script("login", "echo the session has ended >&2; exit 1");
+    assert_fails_early(
+        &env,
+        STATUS_COMMAND,
+        "the session has ended\nerror: the credential plugin login failed",
+    );
+    env.install_script("login", "echo hello");
     assert_fails_early(&env, STATUS_COMMAND, "did not return an ExecCredential");
 }
 
 #[test]
 fn renews_expired_oidc_token() {
-    let env = TestEnv::with(|head, mut stream| {
+    let env = TestEnv::with_handler(|head, mut stream| {
         let endpoint = format!("https://{}/token", header(head, "host").unwrap());
         match head.split(' ').nth(1).unwrap() {
             "/.well-known/openid-configuration" => {
@@ -243,7 +251,8 @@ fn renews_expired_oidc_token() {
         "idp-issuer-url": format!("https://localhost:{}", env.port) });
     set_user(&env, json!({ "auth-provider": { "name": "oidc", "config": config } }));
     let requests = || {
-        let (code, text) = outcome(&env.command(STATUS_COMMAND).env("SSL_CERT_FILE", "ca.pem").output().unwrap());
+        let (code, text) =
+            code_and_output(&env.command(STATUS_COMMAND).env("SSL_CERT_FILE", "ca.pem").output().unwrap());
         assert_eq!(code, Some(0), "{text}");
         env.requests.take()
     };
@@ -252,7 +261,7 @@ fn renews_expired_oidc_token() {
         without_kubectl[1].starts_with("POST /token ") && without_kubectl[2].contains(VALID_ID_TOKEN),
         "{without_kubectl:?}"
     );
-    env.install("kubectl", &format!("sed -i.old s/{EXPIRED_ID_TOKEN}/{VALID_ID_TOKEN}/ config"));
+    env.install_script("kubectl", &format!("sed -i.old s/{EXPIRED_ID_TOKEN}/{VALID_ID_TOKEN}/ config"));
     let with_kubectl = requests();
     assert!(with_kubectl.iter().all(|head| head.contains(VALID_ID_TOKEN)), "{with_kubectl:?}");
 }

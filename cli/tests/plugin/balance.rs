@@ -2,7 +2,7 @@
 //! endpoint.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use kubectl_valkey::forecast::slots::{Measured, may_move_slots, needs_load};
+use kubectl_valkey::forecast::slots::{Measurements, may_move_slots, needs_load};
 use kubectl_valkey::layouts::slots_by_shard;
 use kubectl_valkey::load::{LoadError, best_response, fetch_load, unmeasured_reason};
 use kubectl_valkey::render::load::render_load;
@@ -13,7 +13,7 @@ use valkey_cluster_core::api::{ValkeyCluster, desired};
 use valkey_cluster_core::model::SLOTS;
 use valkey_cluster_core::model::balance::{Load, LoadFacts, PerSlot, SAMPLES_PER_WINDOW};
 
-use super::{expect, healthy, plan_output, sizes, style, titled};
+use super::{assert_golden, healthy_cluster, plan_output, sizes, style, with_title};
 
 /// One millicore, in CPU nanoseconds per second.
 const MILLICORE: u64 = 1_000_000;
@@ -24,7 +24,7 @@ const HOT_SLOTS: [(u16, u64); 4] = [(685, 110), (1200, 150), (3300, 90), (4100, 
 const MOVED_LAYOUT: [&str; 3] = ["0-684 686-1199 1201-5460", "1200 5461-10921", "685 10922-16383"];
 
 fn cluster_balanced_by(by: &str, mode: &str) -> ValkeyCluster {
-    let mut cluster = healthy();
+    let mut cluster = healthy_cluster();
     cluster.spec.balance = serde_json::from_value(json!({ "by": by, "mode": mode })).unwrap();
     cluster.status.as_mut().unwrap().conditions.retain(|c| c.type_ != "Degraded");
     cluster
@@ -91,7 +91,7 @@ fn facts(cluster: &ValkeyCluster, hot: &[(u16, u64)]) -> LoadFacts {
 #[test]
 fn load_verdicts_match_golden_files() {
     let (automatic, report) = (cluster_balanced_by("CPU", "Automatic"), cluster_balanced_by("CPU", "Report"));
-    expect("load", &render_load(&report, &facts(&report, &HOT_SLOTS), &style()));
+    assert_golden("load", &render_load(&report, &facts(&report, &HOT_SLOTS), &style()));
     let changed = |change: fn(&mut LoadFacts)| {
         let mut facts = facts(&automatic, &HOT_SLOTS);
         change(&mut facts);
@@ -115,9 +115,9 @@ fn load_verdicts_match_golden_files() {
     ];
     let verdicts = cases.iter().flat_map(|(title, cluster, facts)| {
         let lines = render_load(cluster, facts, &style());
-        titled(title, lines.rsplit(String::is_empty).next().unwrap().to_vec())
+        with_title(title, lines.rsplit(String::is_empty).next().unwrap().to_vec())
     });
-    expect("load-verdicts", &verdicts.collect::<Vec<_>>());
+    assert_golden("load-verdicts", &verdicts.collect::<Vec<_>>());
 }
 
 #[test]
@@ -154,17 +154,20 @@ fn forecast_uses_operator_layout() {
         ("in a round", &moving, &["config.timeout=5"], None),
         ("switched off", &recorded, &["balance=null"], None),
         ("switched off with large slots", &recorded, &["balance=null"], Some(Ok(large))),
-        ("switched on", &healthy(), &["shards=4", "balance.by=CPU"], None),
+        ("switched on", &healthy_cluster(), &["shards=4", "balance.by=CPU"], None),
     ];
     let forecasts = cases.into_iter().flat_map(|(title, cluster, change, load)| {
-        titled(title, plan_output(cluster, change, &Measured { sizes: sizes(), load, ..Measured::default() }))
+        with_title(
+            title,
+            plan_output(cluster, change, &Measurements { sizes: sizes(), load, ..Measurements::default() }),
+        )
     });
-    expect("plan-balance", &forecasts.collect::<Vec<_>>());
+    assert_golden("plan-balance", &forecasts.collect::<Vec<_>>());
 }
 
 #[test]
 fn queries_load_only_for_balanced_moves() {
-    let (with, without) = (cluster_balanced_by("CPU", "Report"), healthy());
+    let (with, without) = (cluster_balanced_by("CPU", "Report"), healthy_cluster());
     let larger = |cluster: &ValkeyCluster| {
         let mut larger = cluster.clone();
         larger.spec.shards += 1;
@@ -178,7 +181,7 @@ fn queries_load_only_for_balanced_moves() {
 #[test]
 fn status_shows_imbalance_and_rebalancing() {
     let cluster = || cluster_balanced_by("CPU", "Automatic");
-    let summary = |title, cluster| titled(title, render_summary(&cluster, None, &style()));
+    let summary = |title, cluster| with_title(title, render_summary(&cluster, None, &style()));
     let cases = [
         summary("hot slot", with_unbalanced_condition(cluster(), "HotSlot", "Slot 7000 is too hot")),
         summary("waiting", with_unbalanced_condition(cluster(), "Waiting", "A round starts later")),
@@ -186,29 +189,36 @@ fn status_shows_imbalance_and_rebalancing() {
         summary("after the round", with_target_layout(cluster(), true)),
     ];
     let summaries = cases.into_iter().flatten();
-    expect("status-balance", &summaries.collect::<Vec<_>>());
+    assert_golden("status-balance", &summaries.collect::<Vec<_>>());
 }
 
 #[test]
 fn explains_unknown_load() {
     let measured = cluster_balanced_by("CPU", "Report");
     assert_eq!(unmeasured_reason(&with_unbalanced_condition(measured.clone(), "HotSlot", "")), None);
-    let crashing =
-        with_unbalanced_condition(measured.clone(), "NoStatistics", "Slot statistics would crash Valkey 8.0.1");
+    let crashing = with_unbalanced_condition(
+        measured.clone(),
+        "NoStatistics",
+        "Slot statistics would crash Valkey 8.0.1",
+    );
     let mut lines: Vec<String> =
-        [healthy(), crashing].iter().map(|c| unmeasured_reason(c).unwrap()).collect();
+        [healthy_cluster(), crashing].iter().map(|c| unmeasured_reason(c).unwrap()).collect();
     let unresponsive = LoadError::Failed("cannot query the operator Pod a: it is not responding".to_owned());
     for error in [LoadError::Denied, LoadError::OlderOperator, unresponsive, LoadError::NotMeasured] {
         let facts = facts(&measured, &[]);
         assert_eq!(best_response(vec![Err(error.clone()), Ok(facts.clone())]), Ok(facts));
         lines.push(best_response(vec![Err(LoadError::NotMeasured), Err(error)]).unwrap_err());
     }
-    expect("load-unknown", &lines);
+    assert_golden("load-unknown", &lines);
 }
 
 /// Fetches the load from a mock server that sends its response in small chunks. The server keeps the
 /// stream open, unless it truncates the body by `missing_bytes`.
-async fn fetch_from_mock_server(code: &str, body: &str, missing_bytes: usize) -> Result<LoadFacts, LoadError> {
+async fn fetch_from_mock_server(
+    code: &str,
+    body: &str,
+    missing_bytes: usize,
+) -> Result<LoadFacts, LoadError> {
     let reply = format!("HTTP/1.0 {code}\r\ncontent-length: {}\r\n\r\n{body}", body.len() + missing_bytes);
     let (client, mut server) = tokio::io::duplex(1000);
     let serve = async {
@@ -233,6 +243,9 @@ async fn classifies_operator_responses() {
     let standby = "the load of this cluster is not known\n";
     assert_eq!(fetch_from_mock_server("404 Not Found", standby, 0).await, Err(LoadError::NotMeasured));
     for (code, missing) in [("200 OK", 0), ("200 OK", 5), ("503 Service Unavailable", 0)] {
-        assert!(matches!(fetch_from_mock_server(code, "{}", missing).await, Err(LoadError::Failed(_))), "{code}");
+        assert!(
+            matches!(fetch_from_mock_server(code, "{}", missing).await, Err(LoadError::Failed(_))),
+            "{code}"
+        );
     }
 }

@@ -130,20 +130,21 @@ fn explains_why_operator_is_down() {
 
 #[test]
 fn operator_inactivity_requires_evidence() {
-    let inactivity = |deployments, lease| {
-        OperatorState { namespace: "shop".to_owned(), deployments, lease }.inactivity(now())
+    let inactivity_reason = |deployments, lease| {
+        OperatorState { namespace: "shop".to_owned(), deployments, lease }.inactivity_reason(now())
     };
     let (running, denied) = (|| Ok(vec![deployment("a", 1, "")]), || "requires a permission".to_owned());
-    assert_eq!(inactivity(running(), Ok(Some(lease(2)))), None);
-    assert_eq!(inactivity(Err(denied()), Err(denied())), None);
-    assert!(inactivity(Err(denied()), Ok(Some(lease(60)))).is_some());
-    assert!(inactivity(Ok(Vec::new()), Ok(Some(lease(2)))).is_some());
+    assert_eq!(inactivity_reason(running(), Ok(Some(lease(2)))), None);
+    assert_eq!(inactivity_reason(Err(denied()), Err(denied())), None);
+    assert!(inactivity_reason(Err(denied()), Ok(Some(lease(60)))).is_some());
+    assert!(inactivity_reason(Ok(Vec::new()), Ok(Some(lease(2)))).is_some());
 }
 
 #[test]
 fn update_advice_matches_install_method() {
     let next_steps = |deployments: Vec<Deployment>| {
-        let mut installation = Installation { missing_permissions: Ok(vec!["x".into()]), ..healthy_installation() };
+        let mut installation =
+            Installation { missing_permissions: Ok(vec!["x".into()]), ..healthy_installation() };
         installation.operator.deployments = Ok(deployments);
         let findings = check_installation(&installation, now()).into_iter();
         findings.filter(|f| f.level == Level::Failure).map(|f| f.next).collect::<String>()
@@ -268,7 +269,7 @@ fn reports_failed_backup_once() {
 
 /// Returns the facts about a cluster whose only shard rejects clients while its data is restored. The arguments become
 /// `status.restore.reason` and `status.restore.import`.
-pub(crate) fn closed(reason: &str, import: &Value) -> ClusterFacts {
+pub(crate) fn restoring_facts(reason: &str, import: &Value) -> ClusterFacts {
     let mut cluster_facts = ClusterFacts { endpoints: Ok(0), ..facts(&json!([])) };
     cluster_facts.primaries[0].write =
         WriteResult::Refused("NOPERM No permissions to access a key".to_owned());
@@ -287,13 +288,13 @@ fn loading_shards_are_not_failures() {
     for (reason, line) in
         [("Create", "to cut over: kubectl valkey import cut demo"), ("ShardLost", "until it is refilled")]
     {
-        let cluster_facts = closed(reason, &Value::Null);
+        let cluster_facts = restoring_facts(reason, &Value::Null);
         assert_eq!(problem_text(&cluster_facts), "");
         let findings = check_cluster(&cluster_facts, &Ok(Vec::new()), now());
         assert_eq!(findings.iter().filter(|finding| finding.text.contains(line)).count(), 1);
     }
     let readiness = json!({ "crossSlotCommands": 2, "crossSlotTransactions": 0, "unsupportedCommands": 0, "examples": ["MSET"] });
-    let text = problem_text(&closed(
+    let text = problem_text(&restoring_facts(
         "Create",
         &json!({ "readiness": readiness, "sourceProblem": "the source is not responding" }),
     ));
@@ -311,11 +312,11 @@ fn budget_protecting_only_copy_is_ok() {
 }
 
 /// A modification of a healthy cluster's facts, usually to inject a fault.
-pub(crate) type Change = fn(&mut ClusterFacts);
+pub(crate) type FactsChange = fn(&mut ClusterFacts);
 
 #[test]
 fn finds_missing_prerequisites_despite_healthy_status() {
-    let cases: [(Change, &str); 5] = [
+    let cases: [(FactsChange, &str); 5] = [
         (
             |f| {
                 f.member_needs =
@@ -359,7 +360,7 @@ fn finds_missing_prerequisites_despite_healthy_status() {
 
 #[test]
 fn finds_faults_despite_healthy_status() {
-    let cases: [(Change, &str); 20] = [
+    let cases: [(FactsChange, &str); 20] = [
         (
             |f| {
                 let restore =
@@ -425,7 +426,7 @@ fn finds_faults_despite_healthy_status() {
 
 /// Asserts that each change to a healthy cluster yields exactly one finding, with the expected text and
 /// a next step.
-pub(crate) fn assert_each_is_reported(cases: &[(Change, &str)]) {
+pub(crate) fn assert_each_is_reported(cases: &[(FactsChange, &str)]) {
     for (change, expected) in cases {
         let mut cluster_facts = facts(&json!([]));
         change(&mut cluster_facts);

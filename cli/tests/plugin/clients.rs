@@ -61,7 +61,10 @@ fn all_commands_report_spec_mistakes() {
             json!({ "users": [{ "name": "app", "commands": { "allow": ["@write"] } }] }),
             "cannot access any keys",
         ),
-        (external_access_patch("NodePort", &json!([{ "podSelector": {} }])), "allowedClients only allows Pods"),
+        (
+            external_access_patch("NodePort", &json!([{ "podSelector": {} }])),
+            "allowedClients only allows Pods",
+        ),
         (json!({ "backup": { "storage": s3, "schedule": "*/90 * * * *" } }), "matches once every hour"),
     ] {
         let cluster_facts = facts_with_spec(&patch);
@@ -72,7 +75,10 @@ fn all_commands_report_spec_mistakes() {
         }
     }
     assert_eq!(
-        problem_text(&facts_with_spec(&external_access_patch("NodePort", &json!([{ "ipBlock": { "cidr": "10.0.0.0/8" } }])))),
+        problem_text(&facts_with_spec(&external_access_patch(
+            "NodePort",
+            &json!([{ "ipBlock": { "cidr": "10.0.0.0/8" } }])
+        ))),
         ""
     );
 }
@@ -87,7 +93,8 @@ fn node_ports_require_worker_ip_blocks() {
         (json!({ "cidr": "192.0.2.0/24" }), true),
         (json!({ "cidr": "0.0.0.0/0", "except": ["10.0.0.0/8"] }), true),
     ] {
-        let cluster_facts = facts_with_spec(&external_access_patch("NodePort", &json!([{ "ipBlock": block }])));
+        let cluster_facts =
+            facts_with_spec(&external_access_patch("NodePort", &json!([{ "ipBlock": block }])));
         let findings = check_cluster(&cluster_facts, &workers, now());
         assert_eq!(
             findings.iter().any(|finding| finding.text.contains("10.0.0.7 (worker w1)")),

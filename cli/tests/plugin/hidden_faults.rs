@@ -9,7 +9,7 @@ use kubectl_valkey::render::checks::render_findings;
 use kubectl_valkey::render::status::render_summary;
 use serde_json::{Value, from_value, json};
 
-use super::checks::{Change, assert_each_is_reported, closed, facts, now, problem_text};
+use super::checks::{FactsChange, assert_each_is_reported, facts, now, problem_text, restoring_facts};
 
 fn check_output(cluster_facts: &ClusterFacts) -> String {
     render_findings(&check_cluster(cluster_facts, &Ok(Vec::new()), now()), true, &Style::plain(now()))
@@ -27,7 +27,7 @@ fn add_service(cluster_facts: &mut ClusterFacts, service: Value) {
 
 #[test]
 fn reports_external_changes() {
-    let cases: [(Change, &str); 5] = [
+    let cases: [(FactsChange, &str); 5] = [
         (
             |f| add_service(f, json!({ "spec": { "internalTrafficPolicy": "Local" } })),
             "internalTrafficPolicy is Local",
@@ -93,7 +93,7 @@ fn harmless_changes_give_no_warning() {
 
 #[test]
 fn faults_suppress_contradicting_ok_findings() {
-    let cases: [(Change, &str); 3] = [
+    let cases: [(FactsChange, &str); 3] = [
         (|f| f.primaries[0].memory.as_mut().unwrap().used = 100, "accept writes"),
         (|f| f.cluster.status.as_mut().unwrap().topology[0].replicas.clear(), "on different workers"),
         (|f| *f = facts(&condition("Degraded", "AddressUnusable")), "given stable addresses"),
@@ -125,7 +125,7 @@ fn reports_missing_service_once_even_when_paused() {
 
 #[test]
 fn refill_suppresses_backup_advice() {
-    let mut cluster_facts = closed("ShardLost", &Value::Null);
+    let mut cluster_facts = restoring_facts("ShardLost", &Value::Null);
     let status = cluster_facts.cluster.status.as_mut().unwrap();
     status.conditions = from_value(condition("BackupReady", "BackupFailed")).unwrap();
     let loss = json!({ "time": now(), "reason": "ShardLost", "slots": "0-99", "message": "" });

@@ -25,7 +25,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use k8s_openapi::jiff::Timestamp;
-use kubectl_valkey::forecast::slots::{Measured, Sizes};
+use kubectl_valkey::forecast::slots::{Measurements, MemoryByShard};
 use kubectl_valkey::forecast::{change, forecast_change, forecast_creation, with_spec};
 use kubectl_valkey::render::overview::render_overview;
 use kubectl_valkey::render::status::render_status;
@@ -47,7 +47,7 @@ fn folder(path: &str) -> PathBuf {
 }
 
 /// Compares the lines with a golden file.
-fn expect(name: &str, lines: &[String]) {
+fn assert_golden(name: &str, lines: &[String]) {
     let path = folder("tests/golden").join(format!("{name}.txt"));
     let text = lines.join("\n") + "\n";
     if std::env::var_os("UPDATE_EXPECTED").is_some() {
@@ -87,41 +87,44 @@ fn all_clusters() -> Vec<(String, ValkeyCluster)> {
 fn status_output_matches_golden_files() {
     let all = all_clusters();
     for (name, cluster) in &all {
-        expect(&format!("status-{name}"), &render_status(cluster, None, &style()));
+        assert_golden(&format!("status-{name}"), &render_status(cluster, None, &style()));
     }
     let clusters: Vec<ValkeyCluster> = all.into_iter().map(|(_, cluster)| cluster).collect();
-    expect("overview", &render_overview(&clusters, true, &BTreeMap::new(), &style()));
+    assert_golden("overview", &render_overview(&clusters, true, &BTreeMap::new(), &style()));
     let narrow = Style { width: Some(60), ..style() };
     let failed = clusters.iter().find(|c| c.status.as_ref().unwrap().reason == "PrimaryLost").unwrap();
-    expect("narrow", &render_status(failed, None, &narrow));
+    assert_golden("narrow", &render_status(failed, None, &narrow));
 }
 
 #[test]
 fn missing_status_shows_waiting() {
-    let cluster = ValkeyCluster { status: None, ..healthy() };
-    expect("no-status", &render_status(&cluster, None, &style()));
+    let cluster = ValkeyCluster { status: None, ..healthy_cluster() };
+    assert_golden("no-status", &render_status(&cluster, None, &style()));
 }
 
 #[test]
 fn status_is_stale_without_operator() {
-    expect("no-operator", &render_status(&healthy(), Some("no operator is installed"), &style()));
+    assert_golden(
+        "no-operator",
+        &render_status(&healthy_cluster(), Some("no operator is installed"), &style()),
+    );
 }
 
 /// Returns a cluster of three shards with one replica each, all in sync, from the golden status `22-slow.yaml`.
-fn healthy() -> ValkeyCluster {
+fn healthy_cluster() -> ValkeyCluster {
     let (_, mut cluster) = all_clusters().into_iter().find(|(name, _)| name.starts_with("22")).unwrap();
     cluster.spec.resources = serde_json::from_value(json!({ "limits": { "memory": "1Gi" } })).unwrap();
     cluster
 }
 
 /// Returns memory measurements for three shards with 400 MiB of data each.
-fn sizes() -> Sizes {
+fn sizes() -> MemoryByShard {
     let memory = Memory { data: 400 << 20, used: 420 << 20, limit: 650 << 20, ..Memory::default() };
     (0..3).map(|shard| (Shard(shard), memory)).collect()
 }
 
 /// Returns the `plan` output for the `field=value` assignments in `change`, titled with the matching `--set` options.
-fn plan_output(old: &ValkeyCluster, change: &[&str], measured: &Measured) -> Vec<String> {
+fn plan_output(old: &ValkeyCluster, change: &[&str], measured: &Measurements) -> Vec<String> {
     let mut patch = json!({});
     change::add_assignments(&mut patch, &change.iter().map(|text| text.parse().unwrap()).collect::<Vec<_>>());
     let mut spec = serde_json::to_value(&old.spec).unwrap();
@@ -130,18 +133,21 @@ fn plan_output(old: &ValkeyCluster, change: &[&str], measured: &Measured) -> Vec
         Ok(new) => forecast_change(old, &new, measured, Some(Version::new(9, 1, 4))),
         Err(why) => kubectl_valkey::forecast::Forecast { refused: vec![why], ..Default::default() },
     };
-    titled(&format!("--set {}", change.join(" --set ")), render::forecast::render_forecast(&impact, &style()))
+    with_title(
+        &format!("--set {}", change.join(" --set ")),
+        render::forecast::render_forecast(&impact, &style()),
+    )
 }
 
 /// Returns a title with these lines indented below it.
-fn titled(title: &str, lines: Vec<String>) -> Vec<String> {
+fn with_title(title: &str, lines: Vec<String>) -> Vec<String> {
     let indented = lines.into_iter().map(|line| format!("  {line}").trim_end().to_owned());
     [title.to_owned()].into_iter().chain(indented).collect()
 }
 
 #[test]
 fn change_forecasts_match_golden_file() {
-    let (old, mut lines) = (healthy(), Vec::new());
+    let (old, mut lines) = (healthy_cluster(), Vec::new());
     for change in [
         &["config.maxmemory-policy=allkeys-lru"][..],
         &["image=docker.io/valkey/valkey:8.1.1"],
@@ -177,26 +183,28 @@ fn change_forecasts_match_golden_file() {
         &["config.maxclients=5"],
         &["image=valkey/valkey:7.2"],
     ] {
-        lines.extend(plan_output(&old, change, &Measured { sizes: sizes(), ..Measured::default() }));
+        lines.extend(plan_output(&old, change, &Measurements { sizes: sizes(), ..Measurements::default() }));
     }
-    expect("plan", &lines);
+    assert_golden("plan", &lines);
 }
 
 #[test]
 fn forecast_compares_against_last_working_spec() {
-    let (fixed, mut invalid) = (healthy(), healthy());
+    let (fixed, mut invalid) = (healthy_cluster(), healthy_cluster());
     invalid.spec.shards = 0;
     invalid.status.as_mut().unwrap().last_working_spec = serde_json::to_string(&fixed.spec).ok();
-    let impact = forecast_change(&invalid, &fixed, &Measured { sizes: sizes(), ..Measured::default() }, None);
+    let impact =
+        forecast_change(&invalid, &fixed, &Measurements { sizes: sizes(), ..Measurements::default() }, None);
     assert_eq!((impact.refused, impact.kept, impact.added), (vec![], 6, 0));
 }
 
 #[test]
 fn lowered_canary_counts_updated_shards() {
-    let (stable, mut held) = (healthy(), healthy());
+    let (stable, mut held) = (healthy_cluster(), healthy_cluster());
     held.status.as_mut().unwrap().image = Some(stable.spec.image.clone());
     (held.spec.image, held.spec.canary_shards) = ("valkey:next".to_owned(), Some(0));
-    let measured = Measured { images: [(Shard(0), held.spec.image.clone())].into(), ..Measured::default() };
+    let measured =
+        Measurements { images: [(Shard(0), held.spec.image.clone())].into(), ..Measurements::default() };
     let mut continued = held.clone();
     continued.spec.canary_shards = None;
     assert_eq!(forecast_change(&held, &continued, &measured, None).replaced, 4);
@@ -205,6 +213,6 @@ fn lowered_canary_counts_updated_shards() {
 
 #[test]
 fn creation_forecast_matches_golden_file() {
-    let new = ValkeyCluster { status: None, ..healthy() };
-    expect("creation", &render::forecast::render_forecast(&forecast_creation(&new), &style()));
+    let new = ValkeyCluster { status: None, ..healthy_cluster() };
+    assert_golden("creation", &render::forecast::render_forecast(&forecast_creation(&new), &style()));
 }

@@ -3,7 +3,7 @@
 use kubectl_valkey::forecast::manifest::{kubectl_errors, parse_documents, select_cluster};
 use serde_json::json;
 
-use super::program::{Server, refusal};
+use super::program::{MockApiServer, refusal};
 
 const PREAMBLE: &str = "apiVersion: valkey.io/v1alpha1\nkind: ValkeyCluster\nmetadata: {name: a}\n";
 
@@ -64,7 +64,7 @@ fn ignores_empty_namespace_and_requires_kind() {
 
 #[test]
 fn dry_run_includes_manifest_labels() {
-    let server = Server::with_bodies(|method, _, body| match method {
+    let server = MockApiServer::with_bodies(|method, _, body| match method {
         "POST" => refusal(422, body),
         _ => (404, json!({ "status": "Failure", "reason": "NotFound", "code": 404 }).to_string()),
     });
@@ -85,14 +85,16 @@ fn accepts_all_valid_specs() {
         assert_eq!(kubectl_error_text(&format!("{PREAMBLE}spec: {spec}")), "");
     }
     assert_eq!(
-        kubectl_error_text(&format!("{PREAMBLE}spec: {{config: {{timeout: 5}}, podDisruptionBudget: Disabled}}")),
+        kubectl_error_text(&format!(
+            "{PREAMBLE}spec: {{config: {{timeout: 5}}, podDisruptionBudget: Disabled}}"
+        )),
         ""
     );
 }
 
 #[test]
 fn invalid_name_is_usage_error() {
-    let server = Server::with_bodies(|_, _, _| refusal(400, "unexpected request"));
+    let server = MockApiServer::with_bodies(|_, _, _| refusal(400, "unexpected request"));
     for args in
         [&["plan", "my cache", "--set", "shards=2"][..], &["status", "a?b"], &["check", "-n", "my shop"]]
     {

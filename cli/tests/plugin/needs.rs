@@ -12,7 +12,7 @@ use valkey_cluster_core::model::Desired;
 use valkey_cluster_core::resources::needs::Needs;
 use valkey_cluster_core::resources::{PodIds, labels};
 
-use super::program::{Server, demo, refusal};
+use super::program::{MockApiServer, demo_cluster, refusal};
 
 fn desired_of(spec: &Value) -> Desired {
     let object = json!({ "metadata": { "name": "demo", "namespace": "shop", "uid": "u" }, "spec": spec });
@@ -66,8 +66,8 @@ fn quota_counts_replacement_pod() {
 
 #[test]
 fn plan_reports_missing_references() {
-    let server = Server::with_bodies(|method, path, body| {
-        let mut object = demo();
+    let server = MockApiServer::with_bodies(|method, path, body| {
+        let mut object = demo_cluster();
         object["metadata"]["uid"] = json!("u");
         match (method, path.rsplit('/').next().unwrap()) {
             ("GET", "demo") => (200, object.to_string()),

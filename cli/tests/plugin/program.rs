@@ -13,11 +13,11 @@ use serde_json::{Value, json};
 type Handler = dyn Fn(&str, &str, &str) -> (u16, String) + Send + Sync;
 
 /// A mock API server, with a kubeconfig that selects the namespace `shop`.
-pub(crate) struct Server {
+pub(crate) struct MockApiServer {
     kubeconfig: PathBuf,
 }
 
-impl Server {
+impl MockApiServer {
     fn new(handler: impl Fn(&str, &str) -> (u16, String) + Send + Sync + 'static) -> Self {
         Self::with_bodies(move |method, path, _| handler(method, path))
     }
@@ -60,7 +60,7 @@ impl Server {
     }
 }
 
-impl Drop for Server {
+impl Drop for MockApiServer {
     fn drop(&mut self) {
         std::fs::remove_file(&self.kubeconfig).unwrap();
     }
@@ -98,7 +98,7 @@ pub(crate) fn refusal(code: u16, message: &str) -> (u16, String) {
 }
 
 /// Returns a minimal `ValkeyCluster` named "demo" in the namespace `shop`.
-pub(crate) fn demo() -> Value {
+pub(crate) fn demo_cluster() -> Value {
     let metadata = json!({ "name": "demo", "namespace": "shop", "resourceVersion": "1" });
     json!({ "apiVersion": "valkey.io/v1alpha1", "kind": "ValkeyCluster", "metadata": metadata,
         "spec": { "shards": 1 } })
@@ -106,8 +106,9 @@ pub(crate) fn demo() -> Value {
 
 #[test]
 fn exit_codes_distinguish_usage_and_access_errors() {
-    let server =
-        Server::new(|_, _| refusal(403, r#"forbidden: User "u" cannot list resource "valkeyclusters""#));
+    let server = MockApiServer::new(|_, _| {
+        refusal(403, r#"forbidden: User "u" cannot list resource "valkeyclusters""#)
+    });
     for (args, code, expected) in [
         (&["rights", "foo"][..], 2, "rotate-passwords"),
         (&["gone", "demo", "abc"], 2, "40 hexadecimal digits"),
@@ -124,10 +125,10 @@ fn exit_codes_distinguish_usage_and_access_errors() {
 
 #[test]
 fn missing_login_suggests_users() {
-    let mut object = demo();
+    let mut object = demo_cluster();
     object["metadata"]["uid"] = json!("u");
     object["spec"]["users"] = json!([{ "name": "app" }, { "name": "default", "enabled": false }]);
-    let server = Server::new(move |_, path| match path.rsplit('/').next() {
+    let server = MockApiServer::new(move |_, path| match path.rsplit('/').next() {
         Some("demo") => (200, object.to_string()),
         _ => (200, json!({ "metadata": {}, "items": [] }).to_string()),
     });
@@ -143,8 +144,8 @@ fn missing_login_suggests_users() {
 #[test]
 fn rejected_change_exits_1_with_reason() {
     let message = "admission webhook \"freeze\" denied the request: no changes today";
-    let server = Server::new(move |method, _| match method {
-        "GET" => (200, demo().to_string()),
+    let server = MockApiServer::new(move |method, _| match method {
+        "GET" => (200, demo_cluster().to_string()),
         _ => refusal(403, message),
     });
     assert_eq!(server.run(&["pause", "demo"]), (Some(1), format!("error: {message}\n")));
@@ -155,8 +156,8 @@ fn rejected_change_exits_1_with_reason() {
 #[test]
 fn logs_retry_until_container_starts() {
     let log_requests = AtomicUsize::new(0);
-    let server = Server::new(move |_, path| match path.rsplit('/').next() {
-        Some("demo") => (200, demo().to_string()),
+    let server = MockApiServer::new(move |_, path| match path.rsplit('/').next() {
+        Some("demo") => (200, demo_cluster().to_string()),
         Some("log") if log_requests.fetch_add(1, Ordering::Relaxed) == 0 => refusal(400, "ContainerCreating"),
         Some("log") => (200, "ready\n".to_owned()),
         _ => {

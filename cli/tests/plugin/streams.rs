@@ -18,15 +18,15 @@ use tungstenite::protocol::Role;
 use tungstenite::{Message, WebSocket};
 use valkey_cluster_core::api::{ValkeyCluster, ValkeyClusterSpec};
 
-use super::program::demo;
-use super::test_env::{TestEnv, Tls, default_reply, header, http_proxy, outcome, reply};
+use super::program::demo_cluster;
+use super::test_env::{TestEnv, TlsStream, code_and_output, default_reply, header, http_proxy, reply};
 
 /// A fake `valkey-cli` that handles two fixed commands, and otherwise echoes its stdin in angle brackets.
 const VALKEY_CLI: &str = r#"shift
 case $1 in ping) echo PONG;; wrong) echo unknown >&2; exit 1;; *) echo "<$(cat)>";; esac"#;
 
 /// Accepts a WebSocket with the given version of the `channel.k8s.io` protocol.
-fn accept_websocket(head: &str, mut stream: Tls, version: u8) -> WebSocket<Tls> {
+fn accept_websocket(head: &str, mut stream: TlsStream, version: u8) -> WebSocket<TlsStream> {
     let key =
         tungstenite::handshake::derive_accept_key(header(head, "sec-websocket-key").unwrap().as_bytes());
     let protocol = format!("sec-websocket-protocol: v{version}.channel.k8s.io");
@@ -58,7 +58,7 @@ fn start_command(head: &str, folder: &Path) -> Child {
 }
 
 /// Acts as the kubelet: forwards input to the process, then sends its output and status when it exits.
-fn serve_exec(mut socket: WebSocket<Tls>, mut process: Child) {
+fn serve_exec(mut socket: WebSocket<TlsStream>, mut process: Child) {
     let mut stdin = process.stdin.take();
     let (output_sender, output_receiver) = mpsc::channel();
     std::thread::spawn(move || output_sender.send(process.wait_with_output().unwrap()));
@@ -85,14 +85,14 @@ fn serve_exec(mut socket: WebSocket<Tls>, mut process: Child) {
 }
 
 /// Waits for the client to disconnect. Closing with unread input would reset the connection.
-fn read_to_close(mut socket: WebSocket<Tls>) {
+fn read_to_close(mut socket: WebSocket<TlsStream>) {
     socket.get_ref().sock.set_read_timeout(None).unwrap();
     while socket.read().is_ok() {}
 }
 
 /// Returns a test environment whose API server hands each exec request to `serve`.
-fn with_exec(version: u8, serve: impl Fn(&str, WebSocket<Tls>) + Send + Sync + 'static) -> TestEnv {
-    TestEnv::with(move |head, mut stream| {
+fn with_exec(version: u8, serve: impl Fn(&str, WebSocket<TlsStream>) + Send + Sync + 'static) -> TestEnv {
+    TestEnv::with_handler(move |head, mut stream| {
         if head.contains("/exec?") {
             serve(head, accept_websocket(head, stream, version));
         } else {
@@ -109,7 +109,7 @@ fn cli_relays_streams_and_exit_code() {
         let env =
             with_exec(version, move |head, socket| serve_exec(socket, start_command(head, programs.wait())));
         folder.set(env.folder.clone()).unwrap();
-        env.install("valkey-cli", VALKEY_CLI);
+        env.install_script("valkey-cli", VALKEY_CLI);
         let (proxy, tunnels) = http_proxy(env.port);
         let long = "x".repeat(20_000);
         for (args, input, code, expected) in [
@@ -122,23 +122,27 @@ fn cli_relays_streams_and_exit_code() {
             env.write("input", input);
             let mut command = env.command(&format!("cli demo --pod p {args}"));
             command.env("HTTPS_PROXY", &proxy).stdin(std::fs::File::open(env.folder.join("input")).unwrap());
-            assert_eq!(outcome(&command.output().unwrap()), (Some(code), expected), "v{version} {args}");
+            assert_eq!(
+                code_and_output(&command.output().unwrap()),
+                (Some(code), expected),
+                "v{version} {args}"
+            );
             assert_eq!(tunnels.take().len(), env.requests.take().len());
         }
         // A command given as arguments must not wait for stdin to close.
         let (input, _open) = std::io::pipe().unwrap();
         let output = env.command("cli demo --pod p ping").stdin(input).output().unwrap();
-        assert_eq!(outcome(&output), (Some(0), "PONG\n".to_owned()));
+        assert_eq!(code_and_output(&output), (Some(0), "PONG\n".to_owned()));
     }
 }
 
 #[test]
 fn exec_without_exit_status_fails() {
-    let closed: fn(WebSocket<Tls>) = |mut socket| {
+    let closed: fn(WebSocket<TlsStream>) = |mut socket| {
         socket.close(None).unwrap();
         while socket.read().is_ok() {}
     };
-    let refused: fn(WebSocket<Tls>) = |mut socket| {
+    let refused: fn(WebSocket<TlsStream>) = |mut socket| {
         let status = json!({ "status": "Failure", "message": "container not found" });
         socket.send(channel_message(3, status.to_string().as_bytes())).unwrap();
         read_to_close(socket);
@@ -147,7 +151,7 @@ fn exec_without_exit_status_fails() {
         [(closed, "without a result"), (drop, "without a result"), (refused, "container not found")]
     {
         let env = with_exec(4, move |_, socket| end_session(socket));
-        let (code, text) = outcome(&env.command("cli demo --pod p ping").output().unwrap());
+        let (code, text) = code_and_output(&env.command("cli demo --pod p ping").output().unwrap());
         assert!(code == Some(3) && text.contains(expected), "{code:?} {text}");
     }
 }
@@ -158,7 +162,7 @@ fn pod_list(name: &str, ip: &str) -> Value {
 }
 
 /// Serves a port-forward to a fake operator that has not measured the load yet.
-fn serve_port_forward(mut socket: WebSocket<Tls>) {
+fn serve_port_forward(mut socket: WebSocket<TlsStream>) {
     let port = u16::try_from(valkey_cluster_core::installation::HTTP_PORT).unwrap().to_le_bytes();
     // The data channel (0) and the error channel (1) each start with the port number.
     for channel in [0, 1] {
@@ -173,8 +177,8 @@ fn serve_port_forward(mut socket: WebSocket<Tls>) {
 #[test]
 fn port_forward_uses_proxy_and_reports_denial() {
     for (is_allowed, expected) in [(true, "has not measured it yet"), (false, "kubectl valkey rights top")] {
-        let env = TestEnv::with(move |head, mut stream| {
-            let mut cluster = demo();
+        let env = TestEnv::with_handler(move |head, mut stream| {
+            let mut cluster = demo_cluster();
             cluster["spec"]["balance"] = json!({ "by": "CPU" });
             match head.split([' ', '?']).nth(1).unwrap().rsplit('/').next().unwrap() {
                 "demo" => reply(head, &mut stream, 200, &cluster),
@@ -187,7 +191,8 @@ fn port_forward_uses_proxy_and_reports_denial() {
             }
         });
         let (proxy, tunnels) = http_proxy(env.port);
-        let (_, text) = outcome(&env.command("top demo --slots").env("HTTPS_PROXY", proxy).output().unwrap());
+        let (_, text) =
+            code_and_output(&env.command("top demo --slots").env("HTTPS_PROXY", proxy).output().unwrap());
         assert!(text.contains(expected), "{text}");
         assert_eq!(tunnels.take().len(), env.requests.take().len());
     }
@@ -196,7 +201,7 @@ fn port_forward_uses_proxy_and_reports_denial() {
 #[tokio::test]
 async fn resolves_hostnames_of_new_pods() {
     let list_requests = AtomicUsize::new(0);
-    let env = TestEnv::with(move |head, mut stream| {
+    let env = TestEnv::with_handler(move |head, mut stream| {
         if head.contains("/services") {
             return reply(head, &mut stream, 403, &json!({}));
         }
@@ -209,7 +214,7 @@ async fn resolves_hostnames_of_new_pods() {
     let direct = |c: &mut Value| {
         c["clusters"][0]["cluster"]["server"] = json!(format!("https://127.0.0.1:{}", env.port));
     };
-    env.configure(direct);
+    env.write_kubeconfig(direct);
     let kubeconfig = env.folder.join("config");
     let args = ["kubectl valkey", "status", "--kubeconfig", kubeconfig.to_str().unwrap()];
     let connection = Connection::open(&Arguments::parse_from(args).selection).await.unwrap();

@@ -15,10 +15,10 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig, ServerConnection, StreamOwned};
 use serde_json::{Value, json};
 
-use super::program::demo;
+use super::program::demo_cluster;
 
 /// A connection to the API server.
-pub(crate) type Tls = StreamOwned<ServerConnection, TcpStream>;
+pub(crate) type TlsStream = StreamOwned<ServerConnection, TcpStream>;
 
 /// The request heads (request line and headers) that a server has received.
 #[derive(Clone, Default)]
@@ -47,11 +47,11 @@ pub(crate) struct TestEnv {
 impl TestEnv {
     /// Starts an API server that serves the cluster "demo", and empty lists for everything else.
     pub(crate) fn new() -> Self {
-        Self::with(|head, mut stream| default_reply(head, &mut stream))
+        Self::with_handler(|head, mut stream| default_reply(head, &mut stream))
     }
 
     /// Starts an API server that passes each request head and its connection to `handler`.
-    pub(crate) fn with(handler: impl Fn(&str, Tls) + Send + Sync + 'static) -> Self {
+    pub(crate) fn with_handler(handler: impl Fn(&str, TlsStream) + Send + Sync + 'static) -> Self {
         let (ca, requests) = (Ca::new("kubernetes").unwrap(), RequestLog::default());
         let (tls, request_log) = (server_config(&ca), requests.clone());
         let port = listen(move |socket| {
@@ -64,13 +64,13 @@ impl TestEnv {
         std::fs::create_dir_all(&folder).unwrap();
         let env = Self { folder, port, ca, requests };
         env.write("ca.pem", &env.ca.pem);
-        env.configure(|_| {});
+        env.write_kubeconfig(|_| {});
         env
     }
 
     /// Writes the default kubeconfig with `change` applied. The server address is 0.0.0.0, which
     /// reaches this machine but, unlike 127.0.0.1, does not bypass proxies.
-    pub(crate) fn configure(&self, change: impl FnOnce(&mut Value)) {
+    pub(crate) fn write_kubeconfig(&self, change: impl FnOnce(&mut Value)) {
         let cluster = json!({ "server": format!("https://0.0.0.0:{}", self.port),
             "tls-server-name": "localhost", "certificate-authority": "ca.pem" });
         let mut config = json!({
@@ -90,7 +90,7 @@ impl TestEnv {
     /// Puts a shell script on the `PATH`. `cp` creates the executable, so this process never opens it for writing.
     /// Otherwise another test's child process could inherit the open handle, and running the script would fail with
     /// `ETXTBSY`.
-    pub(crate) fn install(&self, name: &str, script: &str) {
+    pub(crate) fn install_script(&self, name: &str, script: &str) {
         self.write("script", &format!("#!/bin/sh\nPATH=/usr/bin:/bin\n{script}\n"));
         assert!(
             Command::new("cp").args(["script", name]).current_dir(&self.folder).status().unwrap().success()
@@ -108,7 +108,7 @@ impl TestEnv {
 
     /// Runs a command that must succeed, and returns the head of its first request.
     pub(crate) fn first_request(&self, command: &mut Command) -> String {
-        let (code, text) = outcome(&command.output().unwrap());
+        let (code, text) = code_and_output(&command.output().unwrap());
         assert_eq!(code, Some(0), "{command:?}: {text}");
         self.requests.take().remove(0)
     }
@@ -121,7 +121,7 @@ impl Drop for TestEnv {
 }
 
 /// Returns the exit code and the combined stdout and stderr.
-pub(crate) fn outcome(Output { status, stdout, stderr }: &Output) -> (Option<i32>, String) {
+pub(crate) fn code_and_output(Output { status, stdout, stderr }: &Output) -> (Option<i32>, String) {
     (status.code(), String::from_utf8([&stdout[..], stderr].concat()).unwrap())
 }
 
@@ -176,7 +176,7 @@ pub(crate) fn header<'a>(head: &'a str, name: &str) -> Option<&'a str> {
 }
 
 /// Reads the body of a request, and replies.
-pub(crate) fn reply(head: &str, stream: &mut Tls, code: u16, body: &Value) {
+pub(crate) fn reply(head: &str, stream: &mut TlsStream, code: u16, body: &Value) {
     let length = header(head, "content-length").map_or(0, |text| text.parse().unwrap());
     stream.read_exact(&mut vec![0; length]).unwrap();
     let body = body.to_string();
@@ -186,10 +186,10 @@ pub(crate) fn reply(head: &str, stream: &mut Tls, code: u16, body: &Value) {
 }
 
 /// Replies with the cluster "demo", a list containing it, or an empty list, depending on the path.
-pub(crate) fn default_reply(head: &str, stream: &mut Tls) {
+pub(crate) fn default_reply(head: &str, stream: &mut TlsStream) {
     let body = match head.split([' ', '?']).nth(1).unwrap().rsplit('/').next() {
-        Some("demo") => demo(),
-        Some("valkeyclusters") => json!({ "metadata": {}, "items": [demo()] }),
+        Some("demo") => demo_cluster(),
+        Some("valkeyclusters") => json!({ "metadata": {}, "items": [demo_cluster()] }),
         _ => json!({ "metadata": {}, "items": [] }),
     };
     reply(head, stream, 200, &body);

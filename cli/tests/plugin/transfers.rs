@@ -6,7 +6,7 @@ use std::sync::Mutex;
 
 use kubectl_valkey::commands::backup::status_for_request;
 use kubectl_valkey::connection::parse_cluster;
-use kubectl_valkey::forecast::slots::Measured;
+use kubectl_valkey::forecast::slots::Measurements;
 use kubectl_valkey::forecast::{Forecast, forecast_change, forecast_creation};
 use kubectl_valkey::render::backups::render_backups;
 use kubectl_valkey::render::overview::render_overview;
@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::model::{Memory, Shard};
 
-use crate::program::{Server, demo, refusal};
+use crate::program::{MockApiServer, demo_cluster, refusal};
 use crate::style;
 
 const TIME: &str = "2026-01-02T03:00:00Z";
@@ -32,9 +32,9 @@ fn parse_object(object: Value) -> ValkeyCluster {
 
 /// Starts a mock API server for `object`. After each patch, `operator` returns the status patch to
 /// apply.
-fn mock_server(object: Value, operator: impl Fn(&Value) -> Value + Send + Sync + 'static) -> Server {
+fn mock_server(object: Value, operator: impl Fn(&Value) -> Value + Send + Sync + 'static) -> MockApiServer {
     let object = Mutex::new(object);
-    Server::with_bodies(move |method, path, body| {
+    MockApiServer::with_bodies(move |method, path, body| {
         if !path.ends_with("/demo") {
             return refusal(403, r#"forbidden: User "u" cannot list resource "others""#);
         }
@@ -50,7 +50,7 @@ fn mock_server(object: Value, operator: impl Fn(&Value) -> Value + Send + Sync +
 
 /// Runs the plugin with the arguments in `line`. Asserts that it exits with `code` and prints `expected`.
 #[track_caller]
-fn assert_command(server: &Server, line: &str, code: i32, expected: &str) {
+fn assert_command(server: &MockApiServer, line: &str, code: i32, expected: &str) {
     let (exit_code, text) = server.run(&line.split(' ').collect::<Vec<_>>());
     assert!(exit_code == Some(code) && text.contains(expected), "{line}: {exit_code:?} {text}");
 }
@@ -80,15 +80,17 @@ fn cluster_with_backup() -> Value {
         ready_status(),
         &json!({ "backup": { "recent": recent_backups("old"), "request": "earlier", "lastRun": run() } }),
     );
-    merged(demo(), &json!({ "spec": { "backup": backup }, "status": status }))
+    merged(demo_cluster(), &json!({ "spec": { "backup": backup }, "status": status }))
 }
 
 const HELD_BACKUP: &str = "20260101T030000Z-u";
 
 fn after_data_loss() -> Value {
     let message = format!("Backup {HELD_BACKUP} with 1200 keys is the last one before the loss of a shard");
-    let held = merged(recent_backups(HELD_BACKUP)[0].clone(), &json!({ "reason": "ShardLost", "message": message }));
-    let foreign = merged(recent_backups("20260102T020000Z-v")[0].clone(), &json!({ "cluster": "shop/staging" }));
+    let held =
+        merged(recent_backups(HELD_BACKUP)[0].clone(), &json!({ "reason": "ShardLost", "message": message }));
+    let foreign =
+        merged(recent_backups("20260102T020000Z-v")[0].clone(), &json!({ "cluster": "shop/staging" }));
     let backup = json!({ "recent": [recent_backups("20260102T030000Z-u")[0], foreign], "held": [held], "nextAt": "2026-01-02T06:00:00Z" });
     let loss = json!({ "time": TIME, "reason": "ShardLost", "slots": "0-99", "message": "Data was lost", "backup": HELD_BACKUP });
     let conditions = [condition("BackupHeld", "True", "BackupHeld", &message)];
@@ -102,7 +104,7 @@ fn after_data_loss() -> Value {
 /// Returns a cluster whose restore found no backup and loaded no keys.
 fn cluster_restored_empty() -> Value {
     let restore = json!({ "finishedAt": TIME, "keys": 0, "warning": "s3://backups/taem has no backup for this cluster" });
-    merged(demo(), &json!({ "status": merged(ready_status(), &json!({ "lastRestore": restore })) }))
+    merged(demo_cluster(), &json!({ "status": merged(ready_status(), &json!({ "lastRestore": restore })) }))
 }
 
 /// Returns an import's report of the source's commands that would fail in cluster mode.
@@ -114,17 +116,22 @@ fn readiness_report() -> Value {
 fn with_unresponsive_source() -> Value {
     let import =
         json!({ "sourceProblem": "the source is not responding (old:6379: timed out waiting for a reply)" });
-    merged(importing_cluster(true), &json!({ "status": { "restore": { "lagBytes": null, "import": import } } }))
+    merged(
+        importing_cluster(true),
+        &json!({ "status": { "restore": { "lagBytes": null, "import": import } } }),
+    )
 }
 
 /// Returns a cluster with a running import. `follow` is the value of `spec.restore.server.follow`.
 fn importing_cluster(follow: bool) -> Value {
-    let import =
-        json!({ "readiness": readiness_report(), "lastRestart": "the source ran SWAPDB, which cannot be replayed" });
+    let import = json!({ "readiness": readiness_report(), "lastRestart": "the source ran SWAPDB, which cannot be replayed" });
     let restore =
         json!({ "reason": "Create", "shards": [0], "since": TIME, "lagBytes": 2048, "import": import });
     let spec = json!({ "restore": { "server": { "address": "old:6379", "follow": follow } } });
-    merged(demo(), &json!({ "spec": spec, "status": { "state": "Initializing", "restore": restore } }))
+    merged(
+        demo_cluster(),
+        &json!({ "spec": spec, "status": { "state": "Initializing", "restore": restore } }),
+    )
 }
 
 #[test]
@@ -142,7 +149,12 @@ fn backup_prints_name_or_error() {
     let server = server_with_result(json!({ "lastError": "no such bucket" }));
     assert_command(&server, "backup now demo", 1, "error: the backup failed: no such bucket");
     assert_command(&server, "backup list demo", 0, "the last backup failed: no such bucket");
-    assert_command(&mock_server(cluster_with_backup(), |_| json!({})), "backup now demo --timeout 1", 1, "timed out waiting");
+    assert_command(
+        &mock_server(cluster_with_backup(), |_| json!({})),
+        "backup now demo --timeout 1",
+        1,
+        "timed out waiting",
+    );
 }
 
 #[test]
@@ -175,18 +187,21 @@ fn pins_unpins_and_releases_backups() {
 
 #[test]
 fn plan_rejects_broken_backup_config() {
-    let server = Server::with_bodies(|method, path, body| match (method, path.rsplit('/').next().unwrap()) {
-        ("GET", "demo") => (200, merged(demo(), &json!({ "metadata": { "uid": "u" } })).to_string()),
-        ("PATCH", _) => (200, merged(demo(), &serde_json::from_str(body).unwrap()).to_string()),
-        ("GET", "half") => {
-            (200, json!({ "metadata": {}, "data": { "AWS_ACCESS_KEY_ID": "aWQ=" } }).to_string())
-        }
-        ("GET", "missing" | "valkey-demo-backup") => {
-            (404, json!({ "status": "Failure", "reason": "NotFound", "code": 404 }).to_string())
-        }
-        ("POST", _) => refusal(403, "serviceaccount \"absent\" not found"),
-        _ => refusal(403, r#"forbidden: User "u" cannot list resource "others""#),
-    });
+    let server =
+        MockApiServer::with_bodies(|method, path, body| match (method, path.rsplit('/').next().unwrap()) {
+            ("GET", "demo") => {
+                (200, merged(demo_cluster(), &json!({ "metadata": { "uid": "u" } })).to_string())
+            }
+            ("PATCH", _) => (200, merged(demo_cluster(), &serde_json::from_str(body).unwrap()).to_string()),
+            ("GET", "half") => {
+                (200, json!({ "metadata": {}, "data": { "AWS_ACCESS_KEY_ID": "aWQ=" } }).to_string())
+            }
+            ("GET", "missing" | "valkey-demo-backup") => {
+                (404, json!({ "status": "Failure", "reason": "NotFound", "code": 404 }).to_string())
+            }
+            ("POST", _) => refusal(403, "serviceaccount \"absent\" not found"),
+            _ => refusal(403, r#"forbidden: User "u" cannot list resource "others""#),
+        });
     let fields = [
         "storage.s3.bucket=b",
         "storage.s3.secretName=half",
@@ -209,11 +224,16 @@ fn plan_rejects_broken_backup_config() {
 
 #[test]
 fn backup_requires_storage_and_unpaused_cluster() {
-    let server = mock_server(demo(), |_| panic!("no patch expected"));
+    let server = mock_server(demo_cluster(), |_| panic!("no patch expected"));
     assert_command(&server, "backup now demo", 1, "set spec.backup.storage");
     assert_command(&server, "backup list demo", 1, "set spec.backup.storage");
     let paused = merged(cluster_with_backup(), &json!({ "spec": { "paused": true } }));
-    assert_command(&mock_server(paused, |_| panic!("no patch expected")), "backup now demo", 1, "resume demo -n shop");
+    assert_command(
+        &mock_server(paused, |_| panic!("no patch expected")),
+        "backup now demo",
+        1,
+        "resume demo -n shop",
+    );
 }
 
 #[test]
@@ -222,7 +242,12 @@ fn backup_request_accepts_only_newer_results() {
     let is_answered = |annotation: &str, request: &str| {
         let metadata = json!({ "annotations": { "valkey.io/backup": annotation } });
         let change = json!({ "metadata": metadata, "status": { "backup": { "request": request } } });
-        status_for_request("mine", &parse_object(cluster_with_backup()), &parse_object(merged(cluster_with_backup(), &change))).is_some()
+        status_for_request(
+            "mine",
+            &parse_object(cluster_with_backup()),
+            &parse_object(merged(cluster_with_backup(), &change)),
+        )
+        .is_some()
     };
     assert!(is_answered("later", "mine") && is_answered("later", "later"));
     assert!(!is_answered("mine", "other") && !is_answered("earlier", "earlier"));
@@ -252,14 +277,24 @@ fn cutover_prints_duration_and_requires_active_import() {
     };
     let server = cutover_server(None);
     assert_command(&server, "import cut demo", 0, "the cutover from old:6379 took ");
-    assert_command(&server, "import cut demo", 1, "demo has no import to cut over: it is already open to clients");
+    assert_command(
+        &server,
+        "import cut demo",
+        1,
+        "demo has no import to cut over: it is already open to clients",
+    );
     assert_command(
         &cutover_server(Some("3 were evicted")),
         "import cut demo",
         1,
         "keys may be missing: 3 were evicted",
     );
-    assert_command(&mock_server(demo(), |_| panic!("no patch expected")), "import cut demo", 1, "no spec.restore.server");
+    assert_command(
+        &mock_server(demo_cluster(), |_| panic!("no patch expected")),
+        "import cut demo",
+        1,
+        "no spec.restore.server",
+    );
     assert_command(
         &mock_server(importing_cluster(false), |_| panic!("no patch expected")),
         "import cut demo",
@@ -297,7 +332,12 @@ fn blocked_cutover_is_cancelled_unless_forced() {
         "3 cross-slot commands, 1 cross-slot transaction; use the same hash tag",
     );
     assert_command(&server, "import cut demo --force", 0, "compared with the source: 5 keys at the source");
-    assert_command(&mock_server(importing_cluster(false), operator), "import cut demo --force", 0, "  LMOVE \"queue:default\"");
+    assert_command(
+        &mock_server(importing_cluster(false), operator),
+        "import cut demo --force",
+        0,
+        "  LMOVE \"queue:default\"",
+    );
     let unresponsive = mock_server(with_unresponsive_source(), |_| panic!("no patch expected"));
     assert_command(
         &unresponsive,
@@ -305,9 +345,16 @@ fn blocked_cutover_is_cancelled_unless_forced() {
         1,
         "the import keeps following the source: the source is not responding",
     );
-    let early =
-        merged(importing_cluster(true), &json!({ "status": { "restore": { "lagBytes": null, "import": null } } }));
-    assert_command(&mock_server(early, |_| panic!("no patch expected")), "import cut demo", 1, "has not started copying");
+    let early = merged(
+        importing_cluster(true),
+        &json!({ "status": { "restore": { "lagBytes": null, "import": null } } }),
+    );
+    assert_command(
+        &mock_server(early, |_| panic!("no patch expected")),
+        "import cut demo",
+        1,
+        "has not started copying",
+    );
     let old = merged(importing_cluster(true), &json!({ "status": { "restore": { "import": null } } }));
     assert_command(
         &mock_server(old, |_| panic!("no patch expected")),
@@ -319,7 +366,9 @@ fn blocked_cutover_is_cancelled_unless_forced() {
 
 #[test]
 fn plan_describes_changes_to_running_import() {
-    let remarks_for = |restore: Value| notes_and_unchecked(&forecast(importing_cluster(true), &json!({ "restore": restore })));
+    let remarks_for = |restore: Value| {
+        notes_and_unchecked(&forecast(importing_cluster(true), &json!({ "restore": restore })))
+    };
     assert!(remarks_for(json!({ "server": { "follow": false } })).contains("once the source is idle"));
     assert!(
         remarks_for(json!({ "server": { "follow": false, "forceCutOver": true } }))
@@ -355,7 +404,7 @@ fn status_shows_backups_and_imports() {
         cluster.status.as_ref().unwrap().backup.as_ref().unwrap(),
         &style(),
     ));
-    crate::expect("transfers", &lines);
+    crate::assert_golden("transfers", &lines);
 }
 
 /// Joins a forecast's notes and the items that it could not check.
@@ -369,7 +418,7 @@ fn forecast(object: Value, spec: &Value) -> Forecast {
     let old = merged(object, &json!({ "spec": { "shards": 1 }, "status": { "topology": topology } }));
     let new = merged(old.clone(), &json!({ "spec": spec }));
     let memory = Memory { used: 1 << 20, data: 1 << 20, limit: 1 << 30, ..Memory::default() };
-    let measured = Measured { sizes: [(Shard(0), memory)].into(), ..Measured::default() };
+    let measured = Measurements { sizes: [(Shard(0), memory)].into(), ..Measurements::default() };
     forecast_change(&parse_object(old), &parse_object(new), &measured, None)
 }
 
@@ -381,7 +430,7 @@ fn plan_leaves_restore_size_unchecked() {
             && with_restore.contains("fits in any slot layout"),
         "{with_restore}"
     );
-    assert!(!notes_and_unchecked(&forecast_creation(&parse_object(demo()))).contains("restore"));
+    assert!(!notes_and_unchecked(&forecast_creation(&parse_object(demo_cluster()))).contains("restore"));
 }
 
 #[test]

@@ -89,7 +89,7 @@ pub fn desired(cr: &ValkeyCluster) -> Result<Desired, String> {
             has_dataplane_mode: pod_metadata.labels.contains_key(DATAPLANE_MODE),
             metadata: tool_defaults::with_defaults(pod_metadata, replicas),
             service: pod_template::desired_metadata(spec.service_metadata.as_ref()),
-            at_start: None,
+            startup_config: None,
         },
         max_disrupted_shards: max_disrupted(&spec.max_disrupted_shards, spec.shards)?,
         canary_shards: canary_shards(spec)?,

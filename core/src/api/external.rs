@@ -100,25 +100,25 @@ pub(super) const TLS_IMMUTABLE: (&str, &str) = (
      update, and add it back afterwards",
 );
 /// CEL rule and message for `spec.networking.external`: `port` requires SNI mode.
-pub(super) const PORT: (&str, &str) = (
+pub(super) const PORT_REQUIRES_SNI: (&str, &str) = (
     "!has(self.port) || self.mode == 'SNI'",
     "networking.external: port applies only to mode SNI, because Kubernetes assigns node ports and load \
      balancers listen on 6379; remove it",
 );
 /// CEL rule and message for `spec.networking.external`: SNI mode has no Services to annotate.
-pub(super) const ANNOTATIONS: (&str, &str) = (
+pub(super) const ANNOTATIONS_EXCLUDE_SNI: (&str, &str) = (
     "!has(self.serviceAnnotations) || self.serviceAnnotations.size() == 0 || self.mode != 'SNI'",
     "networking.external: serviceAnnotations apply only to modes NodePort and LoadBalancer; annotate your \
      gateway's Service instead",
 );
 /// CEL rule and message for `spec.networking.external`: source ranges require `LoadBalancer` mode.
-pub(super) const SOURCE_RANGES: (&str, &str) = (
+pub(super) const RANGES_REQUIRE_LOAD_BALANCER: (&str, &str) = (
     "!has(self.loadBalancerSourceRanges) || self.loadBalancerSourceRanges.size() == 0 || self.mode == 'LoadBalancer'",
     "networking.external: loadBalancerSourceRanges apply only to mode LoadBalancer and would not restrict \
      access in this mode; remove them",
 );
 /// CEL rule and message for `spec.networking.external`: `loadBalancerClass` requires `LoadBalancer` mode.
-pub(super) const CLASS: (&str, &str) = (
+pub(super) const CLASS_REQUIRES_LOAD_BALANCER: (&str, &str) = (
     "!has(self.loadBalancerClass) || self.mode == 'LoadBalancer'",
     "networking.external: loadBalancerClass applies only to mode LoadBalancer; remove it",
 );
@@ -129,7 +129,7 @@ pub(super) const CLASS_IMMUTABLE: (&str, &str) = (
     "networking.external: Kubernetes cannot change the loadBalancerClass of a load balancer; remove external, wait until the cluster is Ready, and add it again",
 );
 /// Error for an invalid domain.
-pub(super) const DOMAIN: &str = "networking.external.domain must be a lowercase DNS domain (not an IP \
+pub(super) const INVALID_DOMAIN: &str = "networking.external.domain must be a lowercase DNS domain (not an IP \
     address) without * or a trailing dot, such as valkey.example.com";
 
 /// CEL rule and message for `spec`: an exposed cluster without TLS must require passwords. With TLS,
@@ -172,11 +172,17 @@ pub(super) fn desired_external(
     let violations = [
         (!uses_hostnames, REQUIRES_HOSTNAMES.1),
         (is_sni && !has_tls, SNI_NEEDS_TLS.1),
-        (!is_domain(&spec.domain), DOMAIN),
-        (!is_sni && spec.port.is_some(), PORT.1),
-        (is_sni && !spec.service_annotations.is_empty(), ANNOTATIONS.1),
-        (mode != ExternalMode::LoadBalancer && !spec.load_balancer_source_ranges.is_empty(), SOURCE_RANGES.1),
-        (mode != ExternalMode::LoadBalancer && spec.load_balancer_class.is_some(), CLASS.1),
+        (!is_domain(&spec.domain), INVALID_DOMAIN),
+        (!is_sni && spec.port.is_some(), PORT_REQUIRES_SNI.1),
+        (is_sni && !spec.service_annotations.is_empty(), ANNOTATIONS_EXCLUDE_SNI.1),
+        (
+            mode != ExternalMode::LoadBalancer && !spec.load_balancer_source_ranges.is_empty(),
+            RANGES_REQUIRE_LOAD_BALANCER.1,
+        ),
+        (
+            mode != ExternalMode::LoadBalancer && spec.load_balancer_class.is_some(),
+            CLASS_REQUIRES_LOAD_BALANCER.1,
+        ),
     ];
     if let Some((_, message)) = violations.into_iter().find(|(is_violated, _)| *is_violated) {
         return Err(format!("spec.{message}"));

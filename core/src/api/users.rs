@@ -278,19 +278,19 @@ pub(super) fn password_secret_schema() -> Value {
 }
 
 /// CEL rule and message: usernames must be valid and not reserved for the operator.
-pub(super) const NAMES: (&str, &str) = (
+pub(super) const VALID_NAMES: (&str, &str) = (
     "self.all(u, u.name.matches('^[A-Za-z0-9.@+:/-][A-Za-z0-9_.@+:/-]*$'))",
     "users: a name must consist of letters, digits and . _ @ + : / - and must not start with '_', which is \
      reserved for the operator",
 );
 /// CEL rule and message: `permissions` must not contain passwords.
-pub(super) const PERMISSIONS: (&str, &str) = (
+pub(super) const NO_INLINE_PASSWORDS: (&str, &str) = (
     r"self.all(u, !has(u.permissions) || !u.permissions.matches('(^|\\s)[><#!]|[\\x00-\\x1f\\x7f]'))",
     "users: permissions must be one line of rules without passwords (>…, <…, #…, !…); store passwords in a \
      Secret and reference it in passwordSecret",
 );
 /// CEL rule and message: the `databases` fields are mutually exclusive.
-pub(super) const DATABASES: (&str, &str) = (
+pub(super) const ONE_DATABASE_FIELD: (&str, &str) = (
     "self.all(u, !has(u.databases) || (has(u.databases.ids) ? 1 : 0) + (has(u.databases.allDbs) && u.databases.allDbs ? 1 : 0) \
      + (has(u.databases.resetDbs) && u.databases.resetDbs ? 1 : 0) <= 1)",
     "users: databases.ids, allDbs and resetDbs are mutually exclusive; keep one of them",
@@ -306,7 +306,7 @@ pub(super) const NO_ACL_USER_FIELDS: (&str, &str) = (
 
 /// CEL rule and message: a generated Secret must be named in the spec, because admission policies need to see
 /// which Secret the operator will create.
-pub(super) const GENERATED: (&str, &str) = (
+pub(super) const GENERATED_SECRET_NAME: (&str, &str) = (
     "self.all(u, !has(u.passwordSecret) || !has(u.passwordSecret.generate) || !u.passwordSecret.generate || \
      (has(u.passwordSecret.name) && u.passwordSecret.name.matches('^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$') && \
      !u.passwordSecret.name.startsWith('internal-') && !has(u.passwordSecret.keys)))",
@@ -330,7 +330,7 @@ pub(super) fn desired_users(cluster: &str, specs: &[UserSpec]) -> Result<BTreeMa
     for user in specs.iter().filter(|user| user.password_secret.generate) {
         let PasswordSecretSpec { name, keys, .. } = &user.password_secret;
         if name.is_empty() || name.starts_with("internal-") || !keys.is_empty() {
-            return Err(format!("spec.{}", GENERATED.1));
+            return Err(format!("spec.{}", GENERATED_SECRET_NAME.1));
         }
         if specs
             .iter()
@@ -349,7 +349,7 @@ pub(super) fn desired_users(cluster: &str, specs: &[UserSpec]) -> Result<BTreeMa
 fn desired_user(cluster: &str, u: &UserSpec) -> Result<User, String> {
     let is_valid_char = |c: char| c.is_ascii_alphanumeric() || ".@+:/-_".contains(c);
     if u.name.is_empty() || u.name.starts_with('_') || !u.name.chars().all(is_valid_char) {
-        return Err(format!("spec.users: {:?} is not a valid user name: {}", u.name, NAMES.1));
+        return Err(format!("spec.users: {:?} is not a valid user name: {}", u.name, VALID_NAMES.1));
     }
     let mut rules = vec!["resetchannels".to_owned()];
     let mut add_rules =
@@ -370,7 +370,7 @@ fn desired_user(cluster: &str, u: &UserSpec) -> Result<User, String> {
     if u.permissions.split_whitespace().any(|w| is_password_rule(&w))
         || u.permissions.chars().any(char::is_control)
     {
-        return Err(format!("spec.users: user {}: {}", u.name, PERMISSIONS.1));
+        return Err(format!("spec.users: user {}: {}", u.name, NO_INLINE_PASSWORDS.1));
     }
     rules.extend(u.permissions.split_whitespace().map(str::to_owned));
     let passwords = match (u.enabled && !u.resetpass, u.nopass) {
@@ -388,7 +388,7 @@ fn allowed_databases(u: &UserSpec) -> Result<Option<BTreeSet<u32>>, String> {
         (None, _, false) => Ok(None),
         (None, false, true) => Ok(Some(BTreeSet::new())),
         (Some(ids), false, false) => Ok(Some(ids)),
-        _ => Err(format!("spec.users: user {}: {}", u.name, DATABASES.1)),
+        _ => Err(format!("spec.users: user {}: {}", u.name, ONE_DATABASE_FIELD.1)),
     }
 }
 

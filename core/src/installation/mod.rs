@@ -16,4 +16,4 @@ pub const CONTAINER: &str = "operator";
 /// Port of `/metrics`, `/livez` and `/readyz`.
 pub const HTTP_PORT: i32 = 8080;
 /// The operator's exit code when the API server rejects its service account token.
-pub const TOKEN_REFUSED: u8 = 4;
+pub const TOKEN_REFUSED_EXIT_CODE: u8 = 4;

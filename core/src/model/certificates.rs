@@ -86,7 +86,7 @@ pub struct Certificates {
     pub published: Option<PublishedCertificates>,
     /// Whether the Secret that the Pods mount was deleted or has a label from an earlier release. Either way, it
     /// must be written again with the same certificates.
-    pub missing: bool,
+    pub needs_rewrite: bool,
     /// The earliest expiry time in the published certificate's chain of trust.
     pub expires: Option<Moment>,
 }

@@ -138,7 +138,7 @@ pub struct Template {
     pub service_account: Option<String>,
     /// The startup settings to write to `valkey.conf`, derived from `spec.config` and the running nodes. `None`
     /// means the settings in `spec.config` that are known to require a restart.
-    pub at_start: Option<BTreeMap<String, String>>,
+    pub startup_config: Option<BTreeMap<String, String>>,
 }
 
 /// TLS settings. They apply to clients, replication and the cluster bus.

@@ -15,15 +15,15 @@ pub struct EffectiveSpec {
     /// Memory size of the largest node in bytes, or 0 if no node has a memory limit or has reported its usage.
     pub node_size: u64,
     /// Why users without a password stay disabled in an exposed cluster.
-    pub hold: Option<OpenUserHold>,
+    pub open_user_hold: Option<OpenUserHold>,
     /// Why the requested memory limit was rejected. `spec` then has the members' current limit.
-    pub limit_refused: Option<String>,
+    pub memory_limit_refusal: Option<String>,
 }
 
 impl EffectiveSpec {
     /// Wraps a spec without adjusting it, for test fixtures.
     pub fn unadjusted(spec: Desired) -> Self {
-        Self { spec, node_size: 0, hold: None, limit_refused: None }
+        Self { spec, node_size: 0, open_user_hold: None, memory_limit_refusal: None }
     }
 
     /// Returns the `cluster-node-timeout` in milliseconds. Formation may use a shorter one.

@@ -101,7 +101,7 @@ pub struct CopyHistory {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LastSeenPrimary {
     /// The replication ID.
-    pub stream: String,
+    pub replication_id: String,
     /// The number of planned failover requests that the node has received.
     pub hand_overs: u64,
     /// When `hand_overs` last changed, if that planned failover may still be in progress.
@@ -130,7 +130,7 @@ pub struct SyncAttempts {
 
 impl SyncAttempts {
     /// The number of failures at which backoff and reporting start.
-    pub const REPEATED: u32 = 2;
+    pub const BACKOFF_THRESHOLD: u32 = 2;
     /// The initial backoff, in seconds. It doubles with each failure.
     const FIRST_DELAY_S: u32 = 2;
     /// The maximum backoff, in seconds.
@@ -138,10 +138,10 @@ impl SyncAttempts {
 
     /// Returns how many seconds the next sync waits after the last failure: 2, 4 … 60.
     pub fn delay_s(&self) -> u32 {
-        if self.failures < Self::REPEATED {
+        if self.failures < Self::BACKOFF_THRESHOLD {
             return 0;
         }
-        doubled_delay(Self::FIRST_DELAY_S, self.failures - Self::REPEATED, Self::LONGEST_DELAY_S)
+        doubled_delay(Self::FIRST_DELAY_S, self.failures - Self::BACKOFF_THRESHOLD, Self::LONGEST_DELAY_S)
     }
 }
 

@@ -39,7 +39,7 @@ pub struct NodeLibraries {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Functions {
     /// The last state that all slot owners had in common.
-    pub agreed: Libraries,
+    pub last_common: Libraries,
     /// Each slot owner's current libraries. Empty if the nodes were not queried in this pass, in which
     /// case no conclusions are drawn.
     pub by_node: BTreeMap<NodeId, NodeLibraries>,
@@ -62,7 +62,7 @@ pub enum NewestLibrary<'a> {
 impl Functions {
     /// Returns the libraries whose state differs between slot owners, with the state that each
     /// should have.
-    pub fn differing(&self) -> impl Iterator<Item = (&str, NewestLibrary<'_>)> {
+    pub fn differing_libraries(&self) -> impl Iterator<Item = (&str, NewestLibrary<'_>)> {
         self.names().into_iter().filter(|name| !self.is_common(name)).map(|n| (n, self.newest(n)))
     }
 
@@ -70,18 +70,18 @@ impl Functions {
     /// common state is kept.
     pub fn common_state(&self) -> Libraries {
         if self.by_node.is_empty() {
-            return self.agreed.clone();
+            return self.last_common.clone();
         }
         let common_digest = |name: &str| {
             let common = self.by_node.values().next().filter(|_| self.is_common(name));
-            common.map_or(&self.agreed, |node| &node.libraries).get(name).cloned()
+            common.map_or(&self.last_common, |node| &node.libraries).get(name).cloned()
         };
         self.names().into_iter().filter_map(|name| Some((name.to_owned(), common_digest(name)?))).collect()
     }
 
     fn names(&self) -> BTreeSet<&str> {
         let per_node = self.by_node.values().map(|per_node| &per_node.libraries);
-        per_node.chain([&self.agreed]).flat_map(|l| l.keys().map(String::as_str)).collect()
+        per_node.chain([&self.last_common]).flat_map(|l| l.keys().map(String::as_str)).collect()
     }
 
     /// Whether all slot owners have the same version of the library, or none has it.
@@ -91,10 +91,10 @@ impl Functions {
         states.all(|state| Some(state) == first)
     }
 
-    /// Returns the one change that nodes made to the library since `agreed`, or the agreed version if there is
+    /// Returns the one change that nodes made to the library since `last_common`, or the agreed version if there is
     /// none. Conflicting changes give `Unclear`.
     fn newest(&self, name: &str) -> NewestLibrary<'_> {
-        let before = self.agreed.get(name);
+        let before = self.last_common.get(name);
         let states = self.by_node.values().map(|node| (node.libraries.get(name), node.deleted));
         let changed: BTreeSet<Option<&LibraryDigest>> = states
             .filter(|(state, deleted)| *state != before && (state.is_some() || *deleted))
@@ -115,7 +115,7 @@ mod tests {
 
     /// Builds the common state and each slot owner's libraries from `name=digest` pairs. A `-` marks a node on
     /// which a deletion was observed.
-    fn functions(agreed: &str, nodes: &[&str]) -> Functions {
+    fn functions(last_common: &str, nodes: &[&str]) -> Functions {
         let parse = |text: &str| -> Libraries {
             let pairs = text.split_whitespace().filter_map(|pair| pair.split_once('='));
             pairs.map(|(name, state)| (name.to_owned(), state.to_owned())).collect()
@@ -123,7 +123,7 @@ mod tests {
         let node = |text: &str| NodeLibraries { libraries: parse(text), deleted: text.contains('-') };
         let nodes =
             nodes.iter().enumerate().map(|(i, text)| (NodeId::new(i.to_string()), node(text))).collect();
-        Functions { agreed: parse(agreed), by_node: nodes, settled: true }
+        Functions { last_common: parse(last_common), by_node: nodes, settled: true }
     }
 
     fn summary(f: &Functions) -> String {
@@ -132,12 +132,12 @@ mod tests {
             NewestLibrary::Deleted => format!("{name}="),
             NewestLibrary::Unclear => format!("{name}?"),
         };
-        f.differing().map(describe).collect::<Vec<_>>().join(" ")
+        f.differing_libraries().map(describe).collect::<Vec<_>>().join(" ")
     }
 
     #[test]
     fn changed_library_counts_as_newest() {
-        for (agreed, nodes, newest) in [
+        for (last_common, nodes, newest) in [
             ("", ["", "", ""], ""),
             ("a=1", ["a=1", "a=1", "a=1"], ""),
             ("", ["a=1", "", ""], "a=1"),
@@ -153,14 +153,15 @@ mod tests {
             ("", ["a=1", "a=2", ""], "a?"),
             ("a=1 b=1", ["a=2 b=1", "a=1 -", "a=1 b=1"], "a=2 b="),
         ] {
-            assert_eq!(summary(&functions(agreed, &nodes)), newest, "{agreed:?} {nodes:?}");
+            assert_eq!(summary(&functions(last_common, &nodes)), newest, "{last_common:?} {nodes:?}");
         }
     }
 
     #[test]
     fn keeps_common_state_until_nodes_converge() {
-        let common_state_after = |agreed, nodes: &[&str]| {
-            let pairs = functions(agreed, nodes).common_state().into_iter().map(|(n, d)| format!("{n}={d}"));
+        let common_state_after = |last_common, nodes: &[&str]| {
+            let pairs =
+                functions(last_common, nodes).common_state().into_iter().map(|(n, d)| format!("{n}={d}"));
             pairs.collect::<Vec<_>>().join(" ")
         };
         assert_eq!(common_state_after("a=1", &["a=2 b=1", "a=1 b=1"]), "a=1 b=1");

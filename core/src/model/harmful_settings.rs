@@ -15,7 +15,7 @@ const OWN_CONNECTIONS: usize = 12;
 const SHORTEST_REPLICATION_TIMEOUT_S: u64 = 3;
 
 /// Returns an error message with a suggested fix if this `spec.config` entry must not be applied.
-pub fn refusal(desired: &Desired, key: &str, value: &str) -> Option<String> {
+pub fn harm_message(desired: &Desired, key: &str, value: &str) -> Option<String> {
     if let Some(name) = canonical_name(key) {
         return Some(format!(
             "{key} is another name for {name}, which has a different value; remove one of them"

@@ -67,7 +67,7 @@ pub struct ObservationHistory {
     pub lost_primaries: LostPrimaries,
     /// In `Safe` failover mode: since when each primary may have been cut off from a majority of the slot owners.
     /// Unresponsive owners are assumed to have lost contact with it.
-    pub contested_since: BTreeMap<NodeId, Moment>,
+    pub maybe_outnumbered_since: BTreeMap<NodeId, Moment>,
     /// In `Safe` failover mode: when each primary was confirmed to have lost contact with at least half of the slot
     /// owners.
     pub outnumbered_since: BTreeMap<NodeId, Moment>,
@@ -91,7 +91,7 @@ pub struct ObservationHistory {
     /// returned.
     pub losses: LossHistory,
     /// Pods whose nodes reject writes because their memory is full.
-    pub full: BTreeSet<PodUid>,
+    pub out_of_memory: BTreeSet<PodUid>,
     /// When slots were first seen assigned to an unresponsive node.
     pub primary_missing_since: Option<Moment>,
     /// When slots were first seen without an owner even though all nodes respond.
@@ -104,7 +104,7 @@ pub struct ObservationHistory {
     pub refused_workers: BTreeMap<WorkerName, RefusedWorker>,
     /// When a prestarted Pod (a replacement created before its member's turn to be replaced) was last rejected,
     /// unschedulable, or terminated before entering service.
-    pub prestart_given_up: Option<Moment>,
+    pub prestart_failed_at: Option<Moment>,
     /// The latest series of quota rejections for member Pods.
     pub quota_refusals: Option<QuotaRefusals>,
     /// Whether repairs use the previous Pod template.
@@ -226,10 +226,10 @@ impl ObservationHistory {
     /// been lost. A concurrent failover in another shard would compete for votes, and both could fail.
     pub fn record_outcome(&mut self, step: &Step, outcome: &Outcome, now: Moment) {
         if step.is_prestart() && matches!(outcome, Outcome::Failed(_)) {
-            self.prestart_given_up = Some(now);
+            self.prestart_failed_at = Some(now);
         }
         if let (Some(worker), Outcome::Failed(_)) = (step.move_target(), outcome) {
-            self.record_refusal(worker, now);
+            self.record_failed_move(worker, now);
         }
         if step.kind() == StepKind::CreatePod && !step.creates_optional_pod() {
             self.record_creation(outcome, now);
@@ -306,7 +306,7 @@ impl ObservationHistory {
     }
 
     /// Records that a Pod intended for `worker` and created at `created` was not scheduled there.
-    pub fn record_refusal(&mut self, worker: &WorkerName, created: Moment) {
+    pub fn record_failed_move(&mut self, worker: &WorkerName, created: Moment) {
         let first = RefusedWorker { since: created, times: 1 };
         let record = self.refused_workers.entry(worker.clone()).or_insert(first);
         if created > record.since {
@@ -315,7 +315,7 @@ impl ObservationHistory {
     }
 
     /// Whether moves to this worker are in backoff after a scheduling failure.
-    pub fn is_refused(&self, worker: &WorkerName, now: Moment) -> bool {
+    pub fn is_worker_in_backoff(&self, worker: &WorkerName, now: Moment) -> bool {
         self.refused_workers.get(worker).is_some_and(|r| now < r.since.plus_ms(r.backoff_ms()))
     }
 
@@ -345,7 +345,7 @@ impl ObservationHistory {
 
     /// Returns the planned failovers that may still be in progress. Node reports lag behind, and a
     /// second failover in the same election would compete for votes, so both could fail.
-    pub fn handing_over(&self, now: Moment) -> impl Iterator<Item = &RoleChange> {
+    pub fn recent_planned_failovers(&self, now: Moment) -> impl Iterator<Item = &RoleChange> {
         self.role_changes.iter().filter(move |c| c.dead.is_none() && now < c.at.plus_ms(HAND_OVER_MS))
     }
 
@@ -386,7 +386,7 @@ mod tests {
         let failovers_after = |outcome: Outcome| {
             let mut observations = ObservationHistory::default();
             observations.record_outcome(&step, &outcome, Moment(0));
-            observations.handing_over(Moment(100)).count()
+            observations.recent_planned_failovers(Moment(100)).count()
         };
         assert_eq!(failovers_after(Outcome::Done), 1);
         assert_eq!(failovers_after(Outcome::Failed("no answer in time".to_owned())), 1);
@@ -401,11 +401,11 @@ mod tests {
         for minute in 0..3 * 24 * 60 {
             let now = Moment(minute * MINUTE);
             observations.refused_workers.retain(|_, refused| refused.is_remembered(now));
-            if !observations.is_refused(&worker, now) {
+            if !observations.is_worker_in_backoff(&worker, now) {
                 attempt_minutes.push(minute);
-                observations.record_refusal(&worker, now);
+                observations.record_failed_move(&worker, now);
             }
-            observations.record_refusal(&worker, Moment(attempt_minutes.last().unwrap() * MINUTE));
+            observations.record_failed_move(&worker, Moment(attempt_minutes.last().unwrap() * MINUTE));
         }
         assert_eq!(attempt_minutes, [0, 10, 30, 70, 150, 310, 630, 1270, 1910, 2550, 3190, 3830]);
     }

@@ -141,7 +141,7 @@ pub struct Version {
 
 impl Version {
     /// The first Valkey release with hash field expiration.
-    pub const EXPIRING_FIELDS: Self = Self::new(9, 0, 0);
+    pub const FIRST_WITH_FIELD_EXPIRY: Self = Self::new(9, 0, 0);
 
     /// Creates a version from its three numbers.
     pub const fn new(major: u16, minor: u16, patch: u16) -> Self {

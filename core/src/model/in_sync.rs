@@ -85,13 +85,13 @@ impl InSyncSet {
     }
 
     /// Whether the shard's current data may still be replaced from the journal.
-    pub fn is_in_doubt(&self) -> bool {
+    pub fn may_be_reloaded(&self) -> bool {
         matches!(self.recovery(), Some(Recovery::Undecided | Recovery::Closing))
     }
 
     /// Returns the replication ID of the backup journal branch with the missing writes, once the shard is being
     /// reloaded or the loss is accepted. From then on, the primary is no longer expected to have those writes.
     pub fn resolved_loss_branch(&self) -> Option<&String> {
-        if self.is_in_doubt() { None } else { self.loss.as_ref()?.branch.as_ref() }
+        if self.may_be_reloaded() { None } else { self.loss.as_ref()?.branch.as_ref() }
     }
 }

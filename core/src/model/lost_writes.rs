@@ -88,7 +88,7 @@ pub struct LossHistory {
     /// Members that became unresponsive, kept until they rejoin their shards.
     pub absent: BTreeMap<NodeId, Absence>,
     /// Losses detected in the last few minutes.
-    pub found: Vec<LostWrites>,
+    pub recent_losses: Vec<LostWrites>,
 }
 
 /// A member that became unresponsive.

@@ -88,7 +88,7 @@ impl MemoryBudget {
 
     /// Returns the node's maximum memory usage without a fork. Only `spec.config` overrides can push
     /// this above the limit.
-    pub fn committed(&self) -> u64 {
+    pub fn peak_without_fork(&self) -> u64 {
         [self.server, self.replica_buffer, self.client_buffers]
             .into_iter()
             .fold(self.data, u64::saturating_add)
@@ -97,12 +97,12 @@ impl MemoryBudget {
     /// Returns the memory left for a fork's copy-on-write pages when all buffers are full. A fork can
     /// also use any memory that data and buffers leave free.
     pub fn fork_reserve(&self) -> u64 {
-        self.limit.saturating_sub(self.committed())
+        self.limit.saturating_sub(self.peak_without_fork())
     }
 
     /// Whether a node that uses this many bytes has room for a fork that copies every page, while
     /// all its buffers are full.
-    pub fn fits_twice(&self, used: u64) -> bool {
+    pub fn has_room_for_fork(&self, used: u64) -> bool {
         used.saturating_mul(2) <= self.data.saturating_add(self.fork_reserve())
     }
 
@@ -215,7 +215,7 @@ mod tests {
             &[("maxmemory-clients", "0")],
             &[("client-output-buffer-limit", "normal 0 0 0 slave 512mb 256mb 60")],
         ] {
-            assert!(budget_with(too_much).committed() > 1024 * MIB, "{too_much:?}");
+            assert!(budget_with(too_much).peak_without_fork() > 1024 * MIB, "{too_much:?}");
         }
     }
 

@@ -137,10 +137,10 @@ pub const NODENAME: &str = "cluster-announce-human-nodename";
 
 /// The [`NODENAME`] prefix that releases a node for termination, followed by the Pod UID. The preStop
 /// hook reads it from `nodes.conf`, which Valkey 8.0 to 9.1 update immediately (measured).
-pub const RELEASED: &str = "released:";
+pub const RELEASED_PREFIX: &str = "released:";
 
 /// Setting for the working directory. It cannot be changed at runtime.
-pub const DIRECTORY: &str = "dir";
+pub const WORKING_DIRECTORY: &str = "dir";
 
 /// Setting for the username that a replica uses to authenticate to its primary.
 pub const PRIMARY_USER: &str = "primaryuser";
@@ -197,12 +197,13 @@ impl NodeReport {
     /// Whether the node has been released to exit as soon as this Pod is terminating. A release meant
     /// for an earlier Pod with the same address has no effect, because the preStop hook compares UIDs.
     pub fn is_released(&self, pod: &PodUid) -> bool {
-        self.config.get(NODENAME).and_then(|v| v.strip_prefix(RELEASED)) == Some(pod.as_str())
+        self.config.get(NODENAME).and_then(|v| v.strip_prefix(RELEASED_PREFIX)) == Some(pod.as_str())
     }
 
     /// Returns the name of the node's Pod, or `None` once the node is released for termination.
     pub fn pod(&self) -> Option<PodName> {
-        let name = self.config.get(NODENAME).filter(|name| !name.is_empty() && !name.starts_with(RELEASED));
+        let name =
+            self.config.get(NODENAME).filter(|name| !name.is_empty() && !name.starts_with(RELEASED_PREFIX));
         name.map(PodName::new)
     }
 
@@ -247,7 +248,7 @@ impl NodeReport {
     /// Whether commands such as `SAVE` can write files that count against the container's memory. This
     /// is true for nodes started by an earlier release; newer nodes have a read-only working directory.
     pub fn can_write_files(&self) -> bool {
-        self.config.get(DIRECTORY).is_some_and(|dir| dir == "/dev/shm")
+        self.config.get(WORKING_DIRECTORY).is_some_and(|dir| dir == "/dev/shm")
     }
 
     /// Returns why the node would reject writes as a primary, other than for lack of memory.

@@ -102,7 +102,7 @@ impl NodeSummary {
             config: self.config.clone(),
             ..last.clone()
         };
-        is_settled(&report).then_some(report)
+        is_summary_sufficient(&report).then_some(report)
     }
 
     /// Returns the node's role, or `None` if the summary disagrees with `listed`, the node's own entry in
@@ -121,7 +121,7 @@ impl NodeSummary {
 
 /// Whether a summary of this node is enough: it owns slots or is a replica in sync, and nothing
 /// about it is changing.
-pub fn is_settled(node: &NodeReport) -> bool {
+pub fn is_summary_sufficient(node: &NodeReport) -> bool {
     let is_in_service = match &node.role {
         Role::Primary { slots } => !slots.is_empty(),
         Role::Replica { link, .. } => link.in_sync(),

@@ -74,7 +74,7 @@ pub struct ForkLimits {
     pub copy: u64,
     /// Whether a primary in this shard previously stopped responding while forking. If so, the estimated memory
     /// cost of writes is quadrupled.
-    pub cautious: bool,
+    pub after_fork_failure: bool,
 }
 
 /// The state of a primary at one moment. Sizes are in bytes.
@@ -87,7 +87,7 @@ pub struct ForkSample {
     /// Allocated memory (`used_memory`).
     pub allocated: u64,
     /// Bytes buffered for replicas; 0 while they still fit in the replication backlog.
-    pub unread: u64,
+    pub replica_lag_bytes: u64,
     /// Total bytes written (`master_repl_offset`).
     pub written: u64,
     /// Total number of keys changed, evicted or expired.
@@ -234,7 +234,7 @@ impl Cost {
             let bytes_per_us = FASTEST_GROWTH / 1000 * slowdown;
             memory = memory.min(later_us.saturating_sub(earlier_us).saturating_mul(bytes_per_us));
         }
-        if limits.cautious {
+        if limits.after_fork_failure {
             memory = memory.saturating_mul(4);
         }
         Self { memory, buffer }
@@ -364,7 +364,7 @@ impl Pacer {
         self.free_memory = None;
         if sample.is_replication_only {
             let headroom = Headroom { memory: u64::MAX, buffer: limits.replica_buffer };
-            return if self.buffer_has_headroom(sample.unread, limits) {
+            return if self.buffer_has_headroom(sample.replica_lag_bytes, limits) {
                 Pace::Free
             } else {
                 self.pace_without_child(sample, limits, headroom)
@@ -384,8 +384,8 @@ impl Pacer {
         let unreported = self.fork.as_ref().map_or(0, Fork::unreported_memory).min(server_bytes);
         let buffered = self.fork.as_ref().map_or(0, |fork| sample.written.saturating_sub(fork.start.written));
         if can_copy_all_pages
-            && !limits.cautious
-            && self.buffer_has_headroom(buffered.max(sample.unread), limits)
+            && !limits.after_fork_failure
+            && self.buffer_has_headroom(buffered.max(sample.replica_lag_bytes), limits)
         {
             return Pace::Free;
         }
@@ -411,7 +411,7 @@ impl Pacer {
 
     /// Returns the pace while no child runs. A fork may begin during the admission.
     fn pace_without_child(&self, sample: &ForkSample, limits: &ForkLimits, headroom: Headroom) -> Pace {
-        if sample.unread > limits.replica_buffer / FAR_BEHIND_DIVISOR {
+        if sample.replica_lag_bytes > limits.replica_buffer / FAR_BEHIND_DIVISOR {
             return Pace::Slowed { wait_ms: CATCH_UP_MS, admit_ms: 1 };
         }
         let admit_ms = (headroom.affordable_ms(self.rate) / ADMISSION_DIVISOR)

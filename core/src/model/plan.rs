@@ -329,7 +329,9 @@ impl Plan {
 
     /// Like [`Self::quiet`], except that former primaries may still be redirecting clients.
     pub fn is_complete(&self) -> bool {
-        self.steps.iter().all(|p| p.step.is_for_backup() || p.step.is_for_address() || p.step.keeps_serving())
+        self.steps
+            .iter()
+            .all(|p| p.step.is_for_backup() || p.step.is_for_address() || p.step.only_controls_writes())
             && self.unfinished_waits().next().is_none()
             && self.balance_record.is_none()
     }
@@ -428,7 +430,7 @@ impl FailureBackoff {
     }
 
     /// If the step is in backoff, returns its retry time and last error.
-    pub fn held_back(&self, step: &Step, now: Moment) -> Option<(Moment, &str)> {
+    pub fn pending_retry(&self, step: &Step, now: Moment) -> Option<(Moment, &str)> {
         // Computing the key of a step is expensive, and usually no step has failed.
         let attempts = if self.failed.is_empty() { None } else { self.failed.get(&step.backoff_key()) }?;
         let delay =

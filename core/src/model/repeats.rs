@@ -45,13 +45,14 @@ impl Repeats {
     /// Records a step that has succeeded.
     pub fn record(&mut self, proposal: &Proposal, now: Moment) {
         if corrects_drift(proposal) {
-            let series = self.series.entry(proposal.step.clone()).or_insert(RepeatCount { count: 0, last: now });
+            let series =
+                self.series.entry(proposal.step.clone()).or_insert(RepeatCount { count: 0, last: now });
             *series = RepeatCount { count: series.count.saturating_add(1), last: now };
         }
     }
 
     /// Whether the step must wait before it is repeated.
-    pub fn delays(&self, proposal: &Proposal, context_hash: u64, now: Moment) -> bool {
+    pub fn is_in_backoff(&self, proposal: &Proposal, context_hash: u64, now: Moment) -> bool {
         let Some(series) = self.series.get(&proposal.step) else { return false };
         let Some(doublings) = series.count.checked_sub(BACKOFF_THRESHOLD) else { return false };
         corrects_drift(proposal)
@@ -60,7 +61,7 @@ impl Repeats {
     }
 
     /// Returns a step that keeps being undone.
-    pub fn undone(&self) -> Option<&Step> {
+    pub fn reverted_step(&self) -> Option<&Step> {
         self.series.iter().find(|(_, series)| series.count >= REPORT_THRESHOLD).map(|(step, _)| step)
     }
 }

@@ -69,7 +69,7 @@ pub struct Memory {
     /// Whether the `maxmemory-policy` can evict keys to free memory.
     pub evicts: bool,
     /// Whether the policy evicts only keys with a TTL (`volatile-*`).
-    pub is_volatile: bool,
+    pub evicts_only_expiring: bool,
     /// The percentage of keys that have a TTL, rounded down.
     pub expiring_percent: u8,
     /// Number of writes rejected with an OOM error since startup.

@@ -44,7 +44,7 @@ impl Stalls {
     }
 
     /// Returns the last failure of the migration between these shards, if it has stalled.
-    pub fn between(&self, source: Shard, target: Shard) -> Option<&StepFailure> {
+    pub fn stalled_failure(&self, source: Shard, target: Shard) -> Option<&StepFailure> {
         let failures = self.0.get(&(source, target))?;
         (failures.last_at.since(failures.first_at) >= STALLED_MS).then_some(&failures.last)
     }
@@ -52,6 +52,6 @@ impl Stalls {
     /// Whether a migration from or to this shard has stalled.
     pub fn involve_shard(&self, shard: Shard) -> bool {
         let mut migrations = self.0.keys().filter(|(source, target)| *source == shard || *target == shard);
-        migrations.any(|(source, target)| self.between(*source, *target).is_some())
+        migrations.any(|(source, target)| self.stalled_failure(*source, *target).is_some())
     }
 }

@@ -9,7 +9,7 @@ use super::acl::{self, AppliedValues};
 use super::desired::Desired;
 use super::ids::Version;
 use super::modules::ON_WRITE_ERROR;
-use super::node::{DIRECTORY, NODENAME, NodeReport, PRIMARY_USER};
+use super::node::{NODENAME, NodeReport, PRIMARY_USER, WORKING_DIRECTORY};
 use super::pod::Pod;
 use super::setting_values;
 use super::transfer::journal::CONFIRMATION_POLICY;
@@ -118,17 +118,17 @@ pub const SYNC_DELAY: &str = "repl-diskless-sync-delay";
 pub const POSTPONE_SYNCS: &str = "2147483647";
 
 /// Setting for the number of waiting replicas that starts a full sync regardless of [`SYNC_DELAY`]. Under a memory
-/// limit, the operator uses it only to mark its own write pauses: it is either 0 (disabled) or [`GUARDED`].
-pub const GUARD_MARK: &str = "repl-diskless-sync-max-replicas";
+/// limit, the operator uses it only to mark its own write pauses: it is either 0 (disabled) or [`GUARD_MARKER_VALUE`].
+pub const GUARD_MARKER_SETTING: &str = "repl-diskless-sync-max-replicas";
 
-/// The [`GUARD_MARK`] value while a fork guard, which protects a forking node from running out of memory, has
+/// The [`GUARD_MARKER_SETTING`] value while a fork guard, which protects a forking node from running out of memory, has
 /// paused the node's writes. It is too high to be reached, so it behaves like 0. It tells the next operator process
 /// that it may lift the pause.
-pub const GUARDED: &str = "2147483647";
+pub const GUARD_MARKER_VALUE: &str = "2147483647";
 
 /// Whether a node's settings contain the fork guard's mark.
 pub fn is_marked_by_guard(settings: &BTreeMap<String, String>) -> bool {
-    settings.get(GUARD_MARK).is_some_and(|value| value == GUARDED)
+    settings.get(GUARD_MARKER_SETTING).is_some_and(|value| value == GUARD_MARKER_VALUE)
 }
 
 /// Setting that controls how a non-empty replica loads a full sync.
@@ -141,7 +141,7 @@ pub const DUAL_CHANNEL: &str = "dual-channel-replication-enabled";
 /// a file. A non-empty node needs a file, and blocks for 5 s each time it fails to open it. With
 /// dual-channel replication, it would retry immediately and never respond (measured on Valkey 8.0.1 to
 /// 9.1.2).
-pub const WITHOUT_SWAP: [(&str, &str); 2] = [(SYNC_LOAD, "on-empty-db"), (DUAL_CHANNEL, "no")];
+pub const SETTINGS_WITHOUT_SWAPDB: [(&str, &str); 2] = [(SYNC_LOAD, "on-empty-db"), (DUAL_CHANNEL, "no")];
 
 /// Setting that suspends key expiration, because an import replicates the source's deletions (Valkey
 /// 8.1 and later).
@@ -175,7 +175,7 @@ pub fn is_live_on(key: &str, version: Version) -> bool {
 
 /// Returns the `spec.config` settings that go into the configuration file.
 pub fn start_settings(desired: &Desired) -> impl Iterator<Item = (&str, &str)> {
-    let resolved = desired.template.at_start.as_ref();
+    let resolved = desired.template.startup_config.as_ref();
     let all = resolved.unwrap_or(&desired.config).iter();
     all.filter(move |(key, _)| resolved.is_some() || !is_live(key)).map(|(k, v)| (k.as_str(), v.as_str()))
 }
@@ -221,8 +221,8 @@ pub fn settings_to_read<'a>(desired: &'a Desired, pods: impl IntoIterator<Item =
         CLIENT_MEMORY,
         COMPRESSION,
         SYNC_DELAY,
-        GUARD_MARK,
-        DIRECTORY,
+        GUARD_MARKER_SETTING,
+        WORKING_DIRECTORY,
         PRIMARY_USER,
         MIN_REPLICAS,
         MAX_LAG,

@@ -10,7 +10,7 @@ const UNRELATED_TO_DATA: [&str; 14] = [
 
 /// A data connection from an application in another Pod.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Application {
+pub struct ApplicationClient {
     /// The client ID, which increases with each new connection.
     pub id: u64,
     /// The client's IP address.
@@ -22,7 +22,7 @@ pub struct Application {
 }
 
 /// Extracts the application connections from a `CLIENT LIST` reply.
-pub fn parse_applications(list: &str) -> impl Iterator<Item = Application> {
+pub fn parse_applications(list: &str) -> impl Iterator<Item = ApplicationClient> {
     list.lines().filter_map(|line| {
         let (command, flags) =
             (client_field(line, "cmd=")?.split('|').next()?, client_field(line, "flags=")?);
@@ -33,7 +33,12 @@ pub fn parse_applications(list: &str) -> impl Iterator<Item = Application> {
             return None;
         }
         let id = client_field(line, "id=")?.parse().ok()?;
-        Some(Application { id, source, is_subscriber: flags.contains('P'), is_reader: flags.contains('r') })
+        Some(ApplicationClient {
+            id,
+            source,
+            is_subscriber: flags.contains('P'),
+            is_reader: flags.contains('r'),
+        })
     })
 }
 
@@ -67,7 +72,7 @@ id=3 addr=10.0.0.3:1 flags=N cmd=cluster|nodes user=app
 id=4 addr=/dev/shm/valkey.sock:0 flags=U cmd=ping user=default
 id=5 addr=[fd00::5]:1 flags=r cmd=get user=app";
         let source = "fd00::5".parse().unwrap();
-        let reader = Application { id: 5, source, is_subscriber: false, is_reader: true };
+        let reader = ApplicationClient { id: 5, source, is_subscriber: false, is_reader: true };
         assert_eq!(parse_applications(list).collect::<Vec<_>>(), [reader]);
     }
 }

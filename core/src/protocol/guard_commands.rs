@@ -4,7 +4,9 @@
 use super::Info;
 use crate::model::fork_guard::{CHILD_EXIT_MS, Owner, Reading};
 use crate::model::slots::{Slots, slot_of};
-use crate::model::valkey_config::{COMPRESSION, GUARD_MARK, GUARDED, POSTPONE_SYNCS, SYNC_DELAY};
+use crate::model::valkey_config::{
+    COMPRESSION, GUARD_MARKER_SETTING, GUARD_MARKER_VALUE, POSTPONE_SYNCS, SYNC_DELAY,
+};
 
 /// A pipeline of commands, each given as a list of arguments.
 pub type Pipeline = Vec<Vec<String>>;
@@ -42,7 +44,7 @@ pub fn pause(ms: u64) -> Pipeline {
 }
 
 /// Lifts the pause. This does not affect the pauses for planned failovers and slot migrations.
-pub fn lift() -> Pipeline {
+pub fn unpause() -> Pipeline {
     pipeline("CLIENT UNPAUSE")
 }
 
@@ -50,7 +52,7 @@ pub fn lift() -> Pipeline {
 /// guard or network cannot leave writes unpaused for longer. The `WAIT` used for this fails on a node that has
 /// become a replica.
 pub fn admit(admit_ms: u64, pause_ms: u64) -> Pipeline {
-    [lift(), pipeline(&format!("{SLEEP_COMMAND} {}", admit_ms.max(1))), pause(pause_ms)].concat()
+    [unpause(), pipeline(&format!("{SLEEP_COMMAND} {}", admit_ms.max(1))), pause(pause_ms)].concat()
 }
 
 /// Allows or postpones the fork for a full sync. Also disables RDB compression, which can make the child
@@ -64,17 +66,21 @@ pub fn allow_sync(allows: bool) -> Pipeline {
 
 /// Sets or clears the marker in the node's config that attributes its write pause to a guard, so that the next
 /// operator process may lift it.
-pub fn mark(is_guarded: bool) -> Pipeline {
-    pipeline(&format!("CONFIG SET {GUARD_MARK} {}", if is_guarded { GUARDED } else { "0" }))
+pub fn set_pause_marker(is_guarded: bool) -> Pipeline {
+    pipeline(&format!(
+        "CONFIG SET {GUARD_MARKER_SETTING} {}",
+        if is_guarded { GUARD_MARKER_VALUE } else { "0" }
+    ))
 }
 
 /// Returns the operator's dead man's switch: it aborts the fork and unpauses writes, unless its connection is
 /// closed in time. Aborting disconnects all replicas, so writes stay paused briefly while the in-sync ones
 /// reconnect.
 pub fn operator_switch() -> Pipeline {
-    let abort_fork =
-        pipeline(&format!("CLIENT KILL TYPE replica; CLUSTER CANCELSLOTMIGRATIONS; {SLEEP_COMMAND} {CHILD_EXIT_MS}"));
-    [countdown(Owner::Operator, None), pause(2 * CHILD_EXIT_MS), allow_sync(false), abort_fork, lift()]
+    let abort_fork = pipeline(&format!(
+        "CLIENT KILL TYPE replica; CLUSTER CANCELSLOTMIGRATIONS; {SLEEP_COMMAND} {CHILD_EXIT_MS}"
+    ));
+    [countdown(Owner::Operator, None), pause(2 * CHILD_EXIT_MS), allow_sync(false), abort_fork, unpause()]
         .concat()
 }
 

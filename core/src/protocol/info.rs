@@ -138,13 +138,13 @@ impl Info {
         let expiring_keys = |(_, name, line)| parse_field::<u64>(name, line, "expires").unwrap_or(0);
         let expiring = self.databases().map(expiring_keys).fold(0, u64::saturating_add);
         let policy = self.get("maxmemory_policy").unwrap_or_default();
-        let is_volatile = policy.starts_with("volatile-");
+        let evicts_only_expiring = policy.starts_with("volatile-");
         Some(Memory {
             used: bytes("used_memory")?.saturating_sub(not_counted),
             data: bytes("used_memory_dataset")?,
             limit: bytes("maxmemory")?,
-            evicts: policy.starts_with("allkeys-") || (is_volatile && expiring > 0),
-            is_volatile,
+            evicts: policy.starts_with("allkeys-") || (evicts_only_expiring && expiring > 0),
+            evicts_only_expiring,
             expiring_percent: u8::try_from(expiring.saturating_mul(100) / self.keys().unwrap_or(0).max(1))
                 .unwrap_or(100),
             refused: self.errors("OOM"),

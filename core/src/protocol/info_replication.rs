@@ -160,7 +160,7 @@ impl Info {
             at_ms,
             resident: self.count("used_memory_rss"),
             allocated: self.count("used_memory"),
-            unread: beyond_backlog.saturating_add(backlog),
+            replica_lag_bytes: beyond_backlog.saturating_add(backlog),
             written: self.count("master_repl_offset"),
             changes: changes.into_iter().fold(0, u64::saturating_add),
             cpu_us: cpu_us("used_cpu_sys")

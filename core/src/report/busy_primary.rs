@@ -13,7 +13,7 @@ const BUSY_GRACE_MS: i64 = 5_000;
 
 /// Returns a message about the shards with busy primaries, if there are any.
 pub(super) fn busy_primaries_message(v: &ClusterView<'_>, without_primary: &[Shard]) -> Option<String> {
-    let busy = without_primary.iter().filter(|shard| is_busy(v, **shard));
+    let busy = without_primary.iter().filter(|shard| has_busy_primary(v, **shard));
     let names: Vec<String> = busy.map(ToString::to_string).collect();
     (!names.is_empty())
         .then(|| format!("Waiting for a response from the primary of shard {}", short_list(names)))
@@ -21,7 +21,7 @@ pub(super) fn busy_primaries_message(v: &ClusterView<'_>, without_primary: &[Sha
 
 /// Whether the shard's presumed primary is unresponsive, but is either known to be alive or still
 /// within the grace period.
-pub(super) fn is_busy(v: &ClusterView<'_>, shard: Shard) -> bool {
+pub(super) fn has_busy_primary(v: &ClusterView<'_>, shard: Shard) -> bool {
     v.snapshot.recorded.formation_complete
         && unresponsive_primaries(v, shard)
             .any(|m| v.is_alive(m) || is_locked_out(v, m) || is_briefly_unresponsive(v, m))

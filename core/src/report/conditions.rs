@@ -10,7 +10,7 @@ use super::health::Health;
 use super::journal::journal_readiness;
 use super::names::{condition_reason, condition_type};
 use super::notices::current_notices;
-use super::rollout::held_update;
+use super::rollout::canary_hold_message;
 use super::types::{Problem, api_time};
 use crate::api::journal_status::CONTINUOUS_BACKUP_READY;
 use crate::api::transfer_status::{BackupStatus, LastVerification};
@@ -82,7 +82,9 @@ pub(super) fn all_conditions(
         all.retain(|draft| !is_about_spec(&draft.type_));
         all.extend(stalled_conditions(error));
     }
-    all.into_iter().map(|condition| finish_condition(condition, s.desired.generation, s.now, previous)).collect()
+    all.into_iter()
+        .map(|condition| finish_condition(condition, s.desired.generation, s.now, previous))
+        .collect()
 }
 
 /// Returns the conditions for an invalid spec. Unrelated conditions are carried over.
@@ -198,10 +200,10 @@ fn ready_condition(health: &Health<'_, '_>) -> ConditionDraft {
 }
 
 fn healthy_message(health: &Health<'_, '_>) -> String {
-    if let Some(held) = held_update(health.view.snapshot) {
+    if let Some(held) = canary_hold_message(health.view.snapshot) {
         return format!("Cluster is healthy; {held}");
     }
-    match health.outdated {
+    match health.outdated_pods {
         0 => "Cluster is healthy".to_owned(),
         1 => "Cluster is healthy; 1 pod runs an outdated spec".to_owned(),
         n => format!("Cluster is healthy; {n} pods run an outdated spec"),
@@ -286,7 +288,7 @@ fn formed_condition(health: &Health<'_, '_>) -> ConditionDraft {
         health.view.staying(*shard).filter(|m| m.node().is_some()).count()
             < health.view.snapshot.desired.copies()
     });
-    match (health.without_primary.is_empty(), health.complete, lacks_replicas) {
+    match (health.without_primary.is_empty(), health.is_topology_agreed, lacks_replicas) {
         (false, _, _) => draft(false, condition_reason::MISSING_SHARDS, "Waiting for shards"),
         (true, _, true) => draft(false, condition_reason::MISSING_REPLICAS, "Waiting for replicas"),
         (true, false, false) => {
@@ -326,7 +328,7 @@ fn users_condition(health: &Health<'_, '_>) -> Option<ConditionDraft> {
         let message = state.refused.into_iter().collect::<Vec<_>>().join("; ");
         return draft(false, StatusReason::UsersACLError.as_str(), message);
     }
-    match (state.lacking, desired_count) {
+    match (state.outdated_nodes, desired_count) {
         (0, 1) => {
             draft(true, condition_reason::USERS_APPLIED, "1 user is configured on every node".to_owned())
         }
@@ -358,11 +360,11 @@ fn paused_conditions(health: &Health<'_, '_>) -> impl Iterator<Item = ConditionD
 /// valkey-io operator's; `Progressing` shows the current stage.
 fn upgrade_condition(health: &Health<'_, '_>) -> Option<ConditionDraft> {
     let desired = &health.view.snapshot.desired;
-    let (outdated, total) = (health.outdated, desired.members());
+    let (outdated_pods, total) = (health.outdated_pods, desired.members());
     let is_in_place = health.plan.waiting.iter().any(|wait| wait.stage == Stage::ResizingPods);
     let verb = if is_in_place { "resized" } else { "replaced" };
-    let message = format!("{outdated} of {total} Pods run an outdated spec and are being {verb}");
-    (outdated > 0 && !desired.paused && !desired.deleting).then(|| {
+    let message = format!("{outdated_pods} of {total} Pods run an outdated spec and are being {verb}");
+    (outdated_pods > 0 && !desired.paused && !desired.deleting).then(|| {
         draft_condition(condition_type::RECONCILING, true, condition_reason::UPDATING_NODES, message)
     })
 }

@@ -3,7 +3,7 @@
 //! Messages omit durations and slot counts, which change on every pass and would cause constant status
 //! updates.
 
-use super::failed_steps::just_failed;
+use super::failed_steps::failures_in_this_pass;
 use super::health::Health;
 use super::problems::persistent_problem;
 use crate::api::StatusReason;
@@ -39,7 +39,7 @@ pub(super) fn waiting_steps(plan: &Plan) -> Vec<DelayedStep> {
 /// Also returns the fixes that these entries suggest.
 pub(super) fn refused_steps(health: &Health<'_, '_>) -> (Vec<DelayedStep>, Vec<Remedy>) {
     let scheduling = &health.view.snapshot.desired.template.scheduling;
-    let failed = just_failed(health.step_results).map(backoff_entry);
+    let failed = failures_in_this_pass(health.step_results).map(backoff_entry);
     // The flag means "only a temporary delay", so entries that need user action (`false`) sort first.
     let all = health.plan.blocked.iter().cloned().chain(failed).map(|b| {
         if let Some(problem) = persistent_problem(scheduling, &b) {

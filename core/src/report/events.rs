@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use super::conditions::listed_problems;
-use super::event_notes::{Note, event_note, normal_event, warning_event};
+use super::event_notes::{EventWithPod, event_note, normal_event, warning_event};
 use super::health::Health;
 use super::losses::Loss;
 use super::names::{condition_reason, condition_type, event_reason};
@@ -53,7 +53,10 @@ pub(super) fn pass_events(
 }
 
 /// Returns an event for each shard whose primary has changed.
-fn failover_events(status: &ValkeyClusterStatus, previous: Option<&ValkeyClusterStatus>) -> Vec<Note> {
+fn failover_events(
+    status: &ValkeyClusterStatus,
+    previous: Option<&ValkeyClusterStatus>,
+) -> Vec<EventWithPod> {
     let previous_topology = previous.map(|p| p.topology.as_slice()).unwrap_or_default();
     let changed = status.topology.iter().filter_map(|current| {
         let last = previous_topology.iter().find(|t| t.shard == current.shard)?;
@@ -70,7 +73,7 @@ fn failover_events(status: &ValkeyClusterStatus, previous: Option<&ValkeyCluster
 fn hand_over_request_event(
     status: &ValkeyClusterStatus,
     previous: Option<&ValkeyClusterStatus>,
-) -> Option<Note> {
+) -> Option<EventWithPod> {
     let current = status.hand_over.as_ref()?;
     let before = previous.and_then(|p| p.hand_over.as_ref()).filter(|b| b.request == current.request);
     if before.is_some_and(|b| b.state == current.state) {
@@ -90,7 +93,7 @@ fn hand_over_request_event(
 fn declared_dead_events(
     status: &ValkeyClusterStatus,
     previous: Option<&ValkeyClusterStatus>,
-) -> impl Iterator<Item = Note> {
+) -> impl Iterator<Item = EventWithPod> {
     let previously_declared = previous.map(|p| p.gone.as_slice()).unwrap_or_default();
     status.gone.iter().filter(move |current| !previously_declared.contains(current)).filter_map(|current| {
         match current.state {
@@ -117,7 +120,7 @@ fn transition_events(
     health: &Health<'_, '_>,
     status: &ValkeyClusterStatus,
     previous: Option<&ValkeyClusterStatus>,
-) -> Vec<Note> {
+) -> Vec<EventWithPod> {
     let previous_conditions = previous.map(|p| p.conditions.as_slice()).unwrap_or_default();
 
     let mut all = Vec::new();
@@ -177,7 +180,7 @@ fn have_lost_primaries_changed(
 
 /// Returns a warning for each new notice (an informational condition). `KnownFault` warns again whenever it
 /// lists another Valkey bug.
-fn notice_events(status: &ValkeyClusterStatus, previous: Option<&ValkeyClusterStatus>) -> Vec<Note> {
+fn notice_events(status: &ValkeyClusterStatus, previous: Option<&ValkeyClusterStatus>) -> Vec<EventWithPod> {
     let mut events = Vec::new();
     for reason in StatusReason::ALL.iter().filter(|reason| reason.severity() == Severity::Notice) {
         let Some(current) = find_condition(&status.conditions, reason.as_str()) else { continue };
@@ -215,8 +218,9 @@ fn password_events(
     s: &Snapshot,
     status: &ValkeyClusterStatus,
     previous: Option<&ValkeyClusterStatus>,
-) -> Vec<Note> {
-    if previous.is_some_and(|previous| is_condition_unchanged(condition_type::USERS_READY, status, previous)) {
+) -> Vec<EventWithPod> {
+    if previous.is_some_and(|previous| is_condition_unchanged(condition_type::USERS_READY, status, previous))
+    {
         return Vec::new();
     }
     let reported = previous.map(|p| p.reported.user_warnings.as_slice()).unwrap_or_default();

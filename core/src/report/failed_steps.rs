@@ -5,7 +5,7 @@ use crate::api::StatusReason;
 use crate::model::{Outcome, Step, StepFailure, StepKind, StepResult};
 
 /// Returns the steps that have failed in this pass, except backups and optional Pods.
-pub(super) fn just_failed(step_results: &[StepResult]) -> impl Iterator<Item = StepFailure> {
+pub(super) fn failures_in_this_pass(step_results: &[StepResult]) -> impl Iterator<Item = StepFailure> {
     let is_needed = |step: &Step| !step.is_for_backup() && !step.creates_optional_pod();
     step_results.iter().filter(move |result| is_needed(&result.proposal.step)).filter_map(|result| {
         match &result.outcome {
@@ -19,13 +19,13 @@ pub(super) fn just_failed(step_results: &[StepResult]) -> impl Iterator<Item = S
 /// off.
 pub(super) fn failing_steps(health: &Health<'_, '_>) -> impl Iterator<Item = StepFailure> {
     let delayed = health.plan.blocked.iter().filter_map(|blocked| blocked.failure.clone());
-    delayed.chain(just_failed(health.step_results))
+    delayed.chain(failures_in_this_pass(health.step_results))
 }
 
 /// Returns the status reason for a failure that needs immediate user action, such as a rejection by a
 /// quota, policy or webhook, or a key that is too large to move. Returns `None` for most Valkey
 /// commands, whose failures are usually transient.
-pub(super) fn reason_of(failure: &StepFailure) -> Option<StatusReason> {
+pub(super) fn actionable_reason(failure: &StepFailure) -> Option<StatusReason> {
     Some(match failure.kind {
         _ if failure.is_for_address => StatusReason::AddressUnusable,
         StepKind::CreatePod => StatusReason::PodCreateFailed,

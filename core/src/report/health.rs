@@ -34,9 +34,9 @@ pub(super) struct Health<'v, 'a> {
     /// Whether every slot is claimed by exactly one responsive node.
     pub(super) has_unique_slot_owners: bool,
     /// Whether all responsive nodes know each other and report `cluster_state:ok`.
-    pub(super) complete: bool,
+    pub(super) is_topology_agreed: bool,
     /// Number of Pods that run an outdated revision or are being resized.
-    pub(super) outdated: usize,
+    pub(super) outdated_pods: usize,
     /// The cluster's measured load; `None` while it is unknown.
     pub(super) load: Option<LoadFacts>,
     /// Problems that users should know about, most severe first.
@@ -64,8 +64,8 @@ impl<'v, 'a> Health<'v, 'a> {
             serving_shards: view.shards().filter(|(shard, _)| view.primary(*shard).is_some()).count(),
             known_slots: known_slots(view),
             has_unique_slot_owners: claimed_count == u32::from(SLOTS) && view.owned_slots().is_all(),
-            complete: formation::is_complete(view),
-            outdated: view
+            is_topology_agreed: formation::is_complete(view),
+            outdated_pods: view
                 .all_members()
                 .filter(|m| m.is_staying())
                 .filter(|m| view.snapshot.is_outdated(m.pod) || view.snapshot.is_resizing(m.pod))
@@ -82,7 +82,7 @@ impl<'v, 'a> Health<'v, 'a> {
     /// Whether formation has ever completed. If so, anything missing was lost rather than not yet
     /// created.
     pub(super) fn was_formed(&self) -> bool {
-        self.view.snapshot.recorded.formation_complete || self.complete
+        self.view.snapshot.recorded.formation_complete || self.is_topology_agreed
     }
 
     /// Whether a rebalancing round starts, continues or ends in this pass.

@@ -194,7 +194,7 @@ fn interruption_reason(v: &ClusterView<'_>, status: &ContinuousStatus) -> Option
     let has_recorded_before = status.last_restorable_time.is_some();
     match &report.wants_backup {
         _ if report.problem.is_some() => report.problem.clone(),
-        _ if s.recorded.in_sync.values().any(InSyncSet::is_in_doubt) => {
+        _ if s.recorded.in_sync.values().any(InSyncSet::may_be_reloaded) => {
             Some("a primary is missing confirmed writes".to_owned())
         }
         _ if report.is_whole => is_late.then(|| "the storage cannot keep up".to_owned()),

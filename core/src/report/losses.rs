@@ -34,7 +34,8 @@ pub(super) fn new_losses(
     step_results: &[StepResult],
     last: Option<&DataLoss>,
 ) -> Vec<Loss> {
-    let detected = v.snapshot.history.losses.found.iter().filter(|lost| !is_already_reported(lost, last));
+    let detected =
+        v.snapshot.history.losses.recent_losses.iter().filter(|lost| !is_already_reported(lost, last));
     let succeeded = step_results.iter().filter(|result| result.outcome == Outcome::Done);
     let recorded =
         v.snapshot.recorded.in_sync.iter().filter_map(|(shard, set)| recorded_loss(v, *shard, set, last));

@@ -127,7 +127,7 @@ pub fn report(
         hand_over: hand_over_status(&view),
         gone: declared_dead_nodes(&view),
         functions: snapshot.valkey.functions.common_state(),
-        generated_secrets: generated_secrets::to_record(snapshot),
+        generated_secrets: generated_secrets::rotations_to_record(snapshot),
         last_working_spec: previous.and_then(|previous| previous.last_working_spec.clone()),
         reported,
         topology: topology::cluster_topology(&health, previous),

@@ -18,7 +18,7 @@ pub(super) fn modules_not_loaded(desired: &Desired) -> Option<String> {
 }
 
 /// Returns a message if a module may prevent full syncs, or searches only one of several shards.
-pub(super) fn module_limits(v: &ClusterView<'_>) -> Option<String> {
+pub(super) fn module_limitations(v: &ClusterView<'_>) -> Option<String> {
     let loaded = || v.responding().flat_map(|(_, node)| &node.modules.options);
     let needs_file: BTreeSet<&String> =
         loaded().filter(|(_, options)| !options.handles_io_errors).map(|(name, _)| name).collect();

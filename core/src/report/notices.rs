@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::blocked_drain::blocked_drain;
 use super::fences::tripped_fences;
 use super::health::Health;
-use super::modules::{module_limits, modules_not_loaded};
+use super::modules::{module_limitations, modules_not_loaded};
 use super::restore::ignored_restore;
 use super::rewind::ignored_rewind;
 use super::rollout::failed_resize;
@@ -33,7 +33,7 @@ pub(super) fn current_notices(health: &Health<'_, '_>) -> impl Iterator<Item = P
         (StatusReason::FenceTripped, tripped_fences(health)),
         (StatusReason::WritesSlowed, throttled_writes_message(v)),
         (StatusReason::ModulesNotLoaded, modules_not_loaded(&v.snapshot.desired)),
-        (StatusReason::ModuleLimited, module_limits(v)),
+        (StatusReason::ModuleLimited, module_limitations(v)),
         (StatusReason::RestoreIgnored, ignored_rewind(v.snapshot).or_else(|| ignored_restore(v.snapshot))),
     ];
     all.into_iter().filter_map(|(reason, message)| Some(Problem::new(reason, message?)))
@@ -52,8 +52,9 @@ pub(super) fn known_faults(health: &Health<'_, '_>) -> Vec<Warning> {
 /// which is newest.
 fn conflicting_functions_message(v: &ClusterView<'_>) -> Option<String> {
     let functions = &v.snapshot.valkey.functions;
-    let unclear =
-        functions.differing().filter(|(_, newest)| functions.settled && *newest == NewestLibrary::Unclear);
+    let unclear = functions
+        .differing_libraries()
+        .filter(|(_, newest)| functions.settled && *newest == NewestLibrary::Unclear);
     let names: Vec<String> = unclear.map(|(name, _)| name.to_owned()).collect();
     (!names.is_empty()).then(|| {
         format!(
@@ -88,8 +89,9 @@ fn replica_too_small(v: &ClusterView<'_>) -> Option<String> {
 /// Returns a message if `spec.config` allows a node to exceed its memory limit.
 fn memory_overcommitted(v: &ClusterView<'_>) -> Option<String> {
     let budgets = v.all_members().filter_map(|m| forks::member_budget(m, &v.snapshot.desired));
-    let budget =
-        budgets.min_by_key(|budget| budget.limit).filter(|budget| budget.committed() > budget.limit)?;
+    let budget = budgets
+        .min_by_key(|budget| budget.limit)
+        .filter(|budget| budget.peak_without_fork() > budget.limit)?;
     let [limit, data, replicas, clients, server] =
         [budget.limit, budget.data, budget.replica_buffer, budget.client_buffers, budget.server]
             .map(|bytes| bytes >> 20);

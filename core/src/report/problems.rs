@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::busy_primary::is_busy;
-use super::failed_steps::{failing_steps, reason_of};
+use super::busy_primary::has_busy_primary;
+use super::failed_steps::{actionable_reason, failing_steps};
 use super::health::Health;
 use super::lockout::expired_certificate;
 use super::refused_writes::refused_writes;
@@ -35,7 +35,7 @@ const UNOWNED_GRACE_MS: i64 = 1_000;
 impl Problem {
     /// Whether all clients are still served despite this problem. A rejected certificate is harmless
     /// while the nodes' previous certificate is still valid.
-    pub(crate) fn is_mild(&self, view: &ClusterView<'_>) -> bool {
+    pub(crate) fn keeps_clients_served(&self, view: &ClusterView<'_>) -> bool {
         let has_certificate =
             || view.snapshot.secrets.certificates.as_ref().is_some_and(|c| c.published.is_some());
         self.reason.severity() == Severity::Mistake
@@ -46,21 +46,21 @@ impl Problem {
 }
 
 /// Whether a cluster can be Ready despite this blocked step.
-pub(crate) fn is_harmless(view: &ClusterView<'_>, blocked: &Blocked) -> bool {
+pub(crate) fn allows_ready(view: &ClusterView<'_>, blocked: &Blocked) -> bool {
     is_user_requested(blocked.code)
         || persistent_problem(&view.snapshot.desired.template.scheduling, blocked)
-            .is_some_and(|t| t.is_mild(view))
+            .is_some_and(|t| t.keeps_clients_served(view))
 }
 
 /// Whether the cluster matches its spec, with no work left except possibly a rebalancing round.
 pub(super) fn is_healthy(health: &Health<'_, '_>) -> bool {
     let is_settled = health.has_unique_slot_owners
-        && health.complete
+        && health.is_topology_agreed
         && health.plan.is_complete()
-        && health.plan.blocked.iter().all(|b| is_harmless(health.view, b));
+        && health.plan.blocked.iter().all(|b| allows_ready(health.view, b));
     health.ready.len() == usize::from(health.view.snapshot.desired.shards)
         && health.view.snapshot.recorded.restore.is_none()
-        && health.problems.iter().all(|t| t.is_mild(health.view))
+        && health.problems.iter().all(|t| t.keeps_clients_served(health.view))
         && !health.step_results.iter().any(failed_to_keep_serving)
         && (is_settled || is_only_rebalancing(health))
 }
@@ -68,7 +68,7 @@ pub(super) fn is_healthy(health: &Health<'_, '_>) -> bool {
 /// Whether a step that controls when a node accepts writes, such as resetting a fence or changing the node
 /// timeout, failed or was skipped. Such steps are routine, and otherwise do not affect health.
 fn failed_to_keep_serving(result: &StepResult) -> bool {
-    result.proposal.step.keeps_serving() && result.outcome != Outcome::Done
+    result.proposal.step.only_controls_writes() && result.outcome != Outcome::Done
 }
 
 /// Whether all remaining work belongs to a rebalancing round. Nodes briefly disagree while slots change
@@ -78,13 +78,13 @@ fn is_only_rebalancing(health: &Health<'_, '_>) -> bool {
     let is_rebalancing_step = |p: &Proposal| {
         p.step.is_for_backup()
             || p.step.is_for_address()
-            || p.step.keeps_serving()
+            || p.step.only_controls_writes()
             || matches!(
                 p.step.kind(),
                 MigrateSlots | MigrateSlotsByKey | ClearMigrationState | GuardFork | Configure
             )
     };
-    let is_tolerated = |b: &Blocked| b.code == BlockReason::MigrationFailed || is_harmless(health.view, b);
+    let is_tolerated = |b: &Blocked| b.code == BlockReason::MigrationFailed || allows_ready(health.view, b);
     let s = health.view.snapshot;
     // The source may report a slot as gone before the target reports it as its own.
     let is_within_grace =
@@ -122,11 +122,11 @@ pub(super) fn all_problems(health: &Health<'_, '_>) -> Vec<Problem> {
     all.extend(failing_step(health));
     all.extend(undone_step(health.view));
     // Only report a lack of progress if no other failure explains it.
-    if all.iter().all(|problem| problem.is_mild(health.view)) {
+    if all.iter().all(|problem| problem.keeps_clients_served(health.view)) {
         all.extend(no_progress(health));
     }
     all.extend(slow_nodes(health.view));
-    all.sort_by_key(|problem| problem.is_mild(health.view));
+    all.sort_by_key(|problem| problem.keeps_clients_served(health.view));
     all
 }
 
@@ -242,7 +242,7 @@ pub(super) fn shards_with_lost_primary(health: &Health<'_, '_>) -> Vec<Shard> {
     if !s.recorded.formation_complete || s.desired.deleting {
         return Vec::new();
     }
-    health.without_primary.iter().copied().filter(|shard| !is_busy(health.view, *shard)).collect()
+    health.without_primary.iter().copied().filter(|shard| !has_busy_primary(health.view, *shard)).collect()
 }
 
 fn primary_lost(health: &Health<'_, '_>) -> Option<Problem> {
@@ -287,7 +287,7 @@ fn address_failure(v: &ClusterView<'_>, failure: &StepFailure) -> Option<Problem
 
 /// Reports a failed step if it needs user action.
 fn persistent_failure(scheduling: &Scheduling, failure: &StepFailure) -> Option<Problem> {
-    Some(Problem::new(reason_of(failure)?, with_related_fields(&failure.to_string(), scheduling)))
+    Some(Problem::new(actionable_reason(failure)?, with_related_fields(&failure.to_string(), scheduling)))
 }
 
 impl From<BlockReason> for StatusReason {

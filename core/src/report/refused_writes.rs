@@ -98,7 +98,7 @@ fn is_caused_by_operator(
         WriteRefusal::TooFewReplicas { .. } if is_tripped(v, node) => true,
         WriteRefusal::TooFewReplicas { wanted } => {
             let is_failing_over =
-                s.history.handing_over(s.now).any(|change| change.shard == member.pod.shard);
+                s.history.recent_planned_failovers(s.now).any(|change| change.shard == member.pod.shard);
             wanted <= u64::from(s.desired.replicas) && (is_failing_over || !s.recorded.formation_complete)
         }
         WriteRefusal::FailingAof | WriteRefusal::FailedSnapshot => false,
@@ -147,7 +147,7 @@ fn refusal_problem(v: &ClusterView<'_>, refusal: WriteRefusal, members: &[&Membe
 fn memory_full(v: &ClusterView<'_>) -> Option<Problem> {
     let describe_if_full = |shard: Shard| {
         let (member, node) = v.primary(shard)?;
-        let was_full = v.snapshot.history.full.contains(&member.pod.uid);
+        let was_full = v.snapshot.history.out_of_memory.contains(&member.pod.uid);
         let memory = node.memory.filter(|memory| memory.is_full(was_full))?;
         Some(format!("shard {shard} ({})", format_bytes(memory.limit)))
     };

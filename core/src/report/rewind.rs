@@ -11,7 +11,9 @@ use crate::api::annotations::REWIND;
 use crate::api::rewind_status::{RewindState, RewindStatus};
 use crate::model::transfer::{RewindPhase, RewindRecord, RewindRequest, TransferResult, TransferState, Work};
 use crate::model::{Moment, Snapshot, StepKind};
-use crate::plan::analysis::rewind::{closed_offsets, new_request, obstacle, required_check, time_covering};
+use crate::plan::analysis::rewind::{
+    feasibility_check, new_request, obstacle, offsets_after_lockout, restore_time_covering,
+};
 
 /// How long a blocked request waits before it is rejected, in milliseconds. A rewind must not take
 /// effect hours later.
@@ -135,7 +137,7 @@ fn phase_after_checking(health: &Health<'_, '_>, record: &RewindRecord) -> Rewin
     }
     let mut delay_reason = current_obstacle(health, record).map(str::to_owned);
     let is_overdue = s.now.since(record.since) > CHECK_TIMEOUT_MS;
-    let inputs = required_check(s).map(|(_, inputs)| inputs);
+    let inputs = feasibility_check(s).map(|(_, inputs)| inputs);
     let ended = ended_run(s, health.step_results, |work| matches!(work, Work::CheckRewind { .. }), None);
     if let Some(ended) = ended.filter(|ended| Some(&ended.task.order.settings) == inputs.as_ref()) {
         match ended.result {
@@ -174,7 +176,7 @@ fn advance_closing(health: &Health<'_, '_>, record: &mut RewindRecord, recorded:
         return;
     }
     let obstacle = current_obstacle(health, record);
-    let offsets = closed_offsets(health.view).filter(|_| obstacle.is_none()).unwrap_or_default();
+    let offsets = offsets_after_lockout(health.view).filter(|_| obstacle.is_none()).unwrap_or_default();
     if s.now.since(record.since) > CLOSE_TIMEOUT_MS {
         record.phase =
             RewindPhase::Refused(obstacle.unwrap_or("the last writes were not stored in time").to_owned());
@@ -182,7 +184,7 @@ fn advance_closing(health: &Health<'_, '_>, record: &mut RewindRecord, recorded:
         // Record the primaries' replication offsets, which the journal must reach before loading starts. They
         // are new if the nodes have just been closed, or if a write may have slipped through since.
         record.phase = RewindPhase::Closing(offsets);
-    } else if let Some(time) = time_covering(s, recorded).filter(|_| !recorded.is_empty()) {
+    } else if let Some(time) = restore_time_covering(s, recorded).filter(|_| !recorded.is_empty()) {
         record.phase = RewindPhase::Loading;
         record.undo_to = Some(time);
         record.refill_to = Some(record.request.to);

@@ -8,7 +8,7 @@ use crate::model::rollout::Resize;
 use crate::view::ClusterView;
 
 /// Returns a message while `spec.canaryShards` is holding back an update.
-pub(super) fn held_update(s: &Snapshot) -> Option<String> {
+pub(super) fn canary_hold_message(s: &Snapshot) -> Option<String> {
     let held: Vec<_> = s.desired.shards().filter_map(|shard| s.rollout.held.get(&shard)).collect();
     if held.is_empty() {
         return None;

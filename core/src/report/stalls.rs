@@ -1,6 +1,6 @@
 //! Detects stalled reconciliation: steps that keep failing, and stages that take too long.
 
-use super::failed_steps::{failing_steps, reason_of};
+use super::failed_steps::{actionable_reason, failing_steps};
 use super::health::Health;
 use super::types::{Problem, short_list};
 use crate::api::StatusReason;
@@ -25,14 +25,14 @@ const MIN_BYTES_PER_SECOND: u64 = 2_000_000;
 /// Reports a step that keeps failing and has no more specific status reason.
 pub(super) fn failing_step(health: &Health<'_, '_>) -> Option<Problem> {
     stalled_for_s(health)?;
-    let failure = failing_steps(health).filter(|failure| reason_of(failure).is_none()).min()?;
+    let failure = failing_steps(health).filter(|failure| actionable_reason(failure).is_none()).min()?;
     let message = format!("{} keeps failing: {}", failure.activity, failure.error);
     Some(Problem::new(StatusReason::StepFails, message))
 }
 
 /// Reports a change that something else keeps reverting.
 pub(super) fn undone_step(v: &ClusterView<'_>) -> Option<Problem> {
-    let step = v.snapshot.history.repeats.undone()?;
+    let step = v.snapshot.history.repeats.reverted_step()?;
     let subject = match step {
         Step::Node(NodeStep::Configure { settings, .. } | NodeStep::KeepServing { settings, .. }) => {
             format!("{} ({})", step.activity(), short_list(settings.keys().cloned().collect()))

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::event_notes::{Note, event_note, normal_event, warning_event};
-use super::failed_steps::reason_of;
+use super::event_notes::{EventWithPod, event_note, normal_event, warning_event};
+use super::failed_steps::actionable_reason;
 use super::names::event_reason;
 use crate::api::{StatusReason, ValkeyClusterStatus};
 use crate::model::step::DeletionPrecondition;
@@ -22,7 +22,10 @@ type StepsOfKind = (&'static str, Vec<String>, Option<PodName>);
 
 /// Returns one event per kind of step, listing all affected objects. Batching matters because a large
 /// cluster changes many objects at once.
-pub(super) fn step_events(step_results: &[StepResult], previous: Option<&ValkeyClusterStatus>) -> Vec<Note> {
+pub(super) fn step_events(
+    step_results: &[StepResult],
+    previous: Option<&ValkeyClusterStatus>,
+) -> Vec<EventWithPod> {
     let is_new_cluster = previous.is_none_or(|p| !p.formed);
     let mut kinds: BTreeMap<(usize, &str), StepsOfKind> = BTreeMap::new();
     for result in step_results.iter().filter(|result| result.outcome == Outcome::Done) {
@@ -45,7 +48,7 @@ pub(super) fn step_events(step_results: &[StepResult], previous: Option<&ValkeyC
 pub(super) fn formation_events(
     step_results: &[StepResult],
     previous: Option<&ValkeyClusterStatus>,
-) -> impl Iterator<Item = Note> {
+) -> impl Iterator<Item = EventWithPod> {
     let steps = || {
         step_results
             .iter()
@@ -104,7 +107,9 @@ fn event_for_step(proposal: &Proposal, is_new_cluster: bool) -> Option<StepEvent
 fn event_for_api_step(step: &ApiStep, proposal: &Proposal, is_new_cluster: bool) -> Option<StepEvent> {
     let prefix = if is_new_cluster { "Created the" } else { "Updated the" };
     Some(match step {
-        ApiStep::Apply(object) => (0, event_reason_for_object(*object, is_new_cluster)?, prefix, format!("{object:?}")),
+        ApiStep::Apply(object) => {
+            (0, event_reason_for_object(*object, is_new_cluster)?, prefix, format!("{object:?}"))
+        }
         ApiStep::ApplyService { name, .. } => {
             (0, event_reason::SERVICE_WRITTEN, "Applied Services", name.clone())
         }
@@ -307,7 +312,7 @@ fn setting_names(settings: &BTreeMap<String, String>) -> String {
 
 /// Returns a warning for steps that Kubernetes rejects, and for settings and users that a node rejects.
 /// Other failures are normal during changes and are only logged.
-pub(super) fn failure_event(result: &StepResult) -> Option<Note> {
+pub(super) fn failure_event(result: &StepResult) -> Option<EventWithPod> {
     let Outcome::Failed(error) = &result.outcome else { return None };
     let step = &result.proposal.step;
     let is_setting =
@@ -316,6 +321,6 @@ pub(super) fn failure_event(result: &StepResult) -> Option<Note> {
     let node_rejection =
         is_setting.then_some(StatusReason::SettingFailed).or(is_user.then_some(StatusReason::UserFailed));
     let failure = StepFailure::new(step, error);
-    let reason = reason_of(&failure).filter(|_| !step.creates_optional_pod()).or(node_rejection)?;
+    let reason = actionable_reason(&failure).filter(|_| !step.creates_optional_pod()).or(node_rejection)?;
     Some((warning_event(&reason, failure.to_string()).0, pod_of(step).cloned()))
 }

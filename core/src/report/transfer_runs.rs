@@ -9,7 +9,7 @@ use crate::model::transfer::{
     LastRun, Task, TransferKind, TransferPhase, TransferProgress, TransferResult, TransferState, Work,
 };
 use crate::model::{ApiStep, Moment, Outcome, Snapshot, Step, StepResult};
-use crate::plan::analysis::transfers::is_recorded;
+use crate::plan::analysis::transfers::is_result_recorded;
 
 /// A finished run that is not recorded in the status yet.
 pub(super) struct EndedRun<'a> {
@@ -37,7 +37,7 @@ pub(super) fn ended_run<'a>(
             _ => None,
         });
     let (task, uid, result) = creation_failure.or_else(|| {
-        s.kubernetes.transfers.all().filter(|pod| !is_recorded(pod, last)).find_map(|pod| {
+        s.kubernetes.transfers.all().filter(|pod| !is_result_recorded(pod, last)).find_map(|pod| {
             let task = pod.task.as_ref().filter(|task| is_relevant(&task.work))?;
             let result = pod.result().filter(|result| !pod.terminating || !has_failed(result))?;
             Some((task, pod.uid.as_str(), result.clone()))

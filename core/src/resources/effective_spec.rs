@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::core::v1::Secret;
 
-use super::addresses::external::keep_protection;
+use super::addresses::external::keep_auth_while_exposed;
 use super::addresses::{ServiceSummary, with_default_addresses};
 use super::pod::memory_limit::{node_size, with_sufficient_limit};
 use super::start_settings::{Running, with_start_settings};
@@ -46,10 +46,11 @@ pub fn effective_spec(requested: Desired, live: &LiveCluster<'_>) -> EffectiveSp
     let spec = without_unusable_tls(requested, pods, live.has_usable_certificate);
     let spec = with_current_mesh(spec, pods);
     let spec = with_start_settings(spec, live.config_file, running);
-    let (mut spec, limit_refused) = with_sufficient_limit(spec, pods, memory_of);
-    let hold = keep_protection(&mut spec, running, services.has_external, recorded, live.system_secret);
+    let (mut spec, memory_limit_refusal) = with_sufficient_limit(spec, pods, memory_of);
+    let open_user_hold =
+        keep_auth_while_exposed(&mut spec, running, services.has_external, recorded, live.system_secret);
     let spec = with_default_addresses(spec, services, recorded);
-    EffectiveSpec { node_size: node_size(&spec, pods, memory_of), spec, hold, limit_refused }
+    EffectiveSpec { node_size: node_size(&spec, pods, memory_of), spec, open_user_hold, memory_limit_refusal }
 }
 
 /// Keeps a plaintext cluster in plaintext until its certificate is usable. Otherwise, Pods created in the

@@ -142,7 +142,7 @@ pub fn budget_name(cluster: &str, shard: Shard) -> String {
 
 /// Name of the Service that lists all nodes, ready or not. It cannot collide with another cluster's
 /// Services.
-pub fn nodes_name(cluster: &str) -> String {
+pub fn all_nodes_name(cluster: &str) -> String {
     format!("internal-{cluster}-nodes")
 }
 
@@ -152,7 +152,7 @@ pub fn nodes_name(cluster: &str) -> String {
 /// member, such as a terminating primary that is still serving.
 pub fn host_domain(desired: &Desired) -> Option<String> {
     let (key, domain) = (&desired.key, desired.host_names.as_ref()?);
-    Some(format!("{}.{}.svc.{domain}", nodes_name(&key.name), key.namespace))
+    Some(format!("{}.{}.svc.{domain}", all_nodes_name(&key.name), key.namespace))
 }
 
 /// Name of the `NetworkPolicy` for backup and restore Pods.
@@ -195,7 +195,7 @@ pub fn shard_and_index(pod: &str) -> Option<(Shard, u16)> {
 }
 
 /// Returns the annotation key that stores a setting's original value.
-pub fn former_value_annotation(key: &str) -> String {
+pub fn original_value_annotation(key: &str) -> String {
     format!("{ORIGINAL_VALUE_PREFIX}{key}")
 }
 
@@ -307,7 +307,7 @@ pub(super) fn image_version_label(image: &str) -> String {
 }
 
 /// Returns the labels of the objects that belong to the operator itself.
-pub fn own_labels() -> BTreeMap<String, String> {
+pub fn operator_labels() -> BTreeMap<String, String> {
     let mut labels = recommended_labels(OPERATOR, OPERATOR, env!("CARGO_PKG_VERSION"), "operator");
     // The operator does not manage its own objects; kubectl applies them.
     labels.insert(crate::resources::labels::MANAGED_BY.to_owned(), "kubectl".to_owned());
@@ -360,7 +360,7 @@ mod tests {
         let cluster = "a".repeat(crate::api::MAX_NAME);
         assert!(pod_name(&cluster, Shard(999), u16::MAX).as_str().len() <= 63);
         assert!(common_name(&cluster).len() <= 63);
-        assert!(nodes_name(&cluster).len() <= 63);
+        assert!(all_nodes_name(&cluster).len() <= 63);
         assert!(secret_name(&cluster).len() <= 253, "the Secret name should fit in 253 characters");
     }
 }

@@ -7,7 +7,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::labels::{
-    self, ADDED_METADATA, CLUSTER, CLUSTER_UID, common_name, nodes_name, owned_by, secret_name,
+    self, ADDED_METADATA, CLUSTER, CLUSTER_UID, all_nodes_name, common_name, owned_by, secret_name,
 };
 use super::metadata;
 use super::system_users::Credentials;
@@ -34,7 +34,7 @@ pub fn build_services(desired: &Desired, publish_all: bool) -> [Service; 2] {
     let nodes = Service {
         metadata: ObjectMeta {
             owner_references: Some(owned_by(&desired.key)),
-            ..labels::object_metadata(desired, nodes_name(&desired.key.name))
+            ..labels::object_metadata(desired, all_nodes_name(&desired.key.name))
         },
         spec: Some(all_nodes),
         status: None,
@@ -103,7 +103,7 @@ pub fn build_password_secret(desired: &EffectiveSpec, credentials: &Credentials)
 /// and is configured along with the other users. It also stays disabled while `desired.hold` is set, that is, while
 /// passwordless access would expose the cluster to clients outside Kubernetes.
 pub fn is_default_user_open(desired: &EffectiveSpec) -> bool {
-    !desired.users.contains_key("default") && desired.hold.is_none()
+    !desired.users.contains_key("default") && desired.open_user_hold.is_none()
 }
 
 fn owned_metadata(desired: &Desired) -> ObjectMeta {

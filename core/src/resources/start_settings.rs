@@ -43,7 +43,7 @@ pub fn with_start_settings(mut desired: Desired, file: Option<&str>, running: Ru
         return desired;
     }
     let in_file = file.map(valkey_conf::parse_spec_settings).unwrap_or_default();
-    let mut at_start: BTreeMap<String, String> = desired
+    let mut startup_config: BTreeMap<String, String> = desired
         .config
         .iter()
         .filter(|(key, _)| !is_module_setting(key))
@@ -51,13 +51,14 @@ pub fn with_start_settings(mut desired: Desired, file: Option<&str>, running: Ru
         .collect();
     // `databases` has no effect in cluster mode, so changing it must not replace Pods.
     if running.pods().next().is_some() && file.is_some() {
-        at_start.remove(DATABASES);
-        at_start.extend(in_file.get(DATABASES).map(|file_value| (DATABASES.to_owned(), file_value.clone())));
+        startup_config.remove(DATABASES);
+        startup_config
+            .extend(in_file.get(DATABASES).map(|file_value| (DATABASES.to_owned(), file_value.clone())));
     }
     if let Some(databases_needed) = running.database_count_to_keep(&desired) {
-        at_start.insert(CLUSTER_DATABASES.to_owned(), databases_needed);
+        startup_config.insert(CLUSTER_DATABASES.to_owned(), databases_needed);
     }
-    desired.template.at_start = Some(at_start);
+    desired.template.startup_config = Some(startup_config);
     desired
 }
 

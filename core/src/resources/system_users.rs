@@ -51,7 +51,7 @@ const UNBLOCK_PERMISSIONS: &str = "+client|unblock";
 /// replica is an `XREAD` on a nonexistent key.
 const FENCE_PERMISSIONS: &str = "+readonly +xread";
 /// Fencing permissions that the operator's user may lack on nodes created by an earlier release.
-pub const NEEDED_FOR_FENCE: [&str; 4] = ["+client|kill", "+wait", "+readonly", "+xread"];
+pub const NEWER_FENCE_PERMISSIONS: [&str; 4] = ["+client|kill", "+wait", "+readonly", "+xread"];
 
 /// Permissions to copy function libraries between primaries, which each store their own. Excludes
 /// `fcall`, because the operator never runs functions.
@@ -114,9 +114,12 @@ pub fn user_permissions(user: &str) -> impl Iterator<Item = &'static str> + use<
             FENCE_PERMISSIONS,
         ],
         REPLICATION_USER => &[REPLICATION_PERMISSIONS, ROLE_PERMISSION, HAND_OVER_PERMISSION],
-        BACKUP_USER => {
-            &[BACKUP_PERMISSIONS, WRITE_PAUSE_PERMISSIONS, DEAD_MANS_SWITCH_PERMISSIONS, REWIND_CHECK_PERMISSIONS]
-        }
+        BACKUP_USER => &[
+            BACKUP_PERMISSIONS,
+            WRITE_PAUSE_PERMISSIONS,
+            DEAD_MANS_SWITCH_PERMISSIONS,
+            REWIND_CHECK_PERMISSIONS,
+        ],
         RESTORE_USER => &[RESTORE_PERMISSIONS, REPLAY_PERMISSIONS, READ_PERMISSIONS],
         JOURNAL_USER => &[JOURNAL_PERMISSIONS],
         _ => &[EXPORTER_PERMISSIONS],

@@ -170,8 +170,9 @@ mod tests {
         let with = |config: &BTreeMap<String, String>| {
             EffectiveSpec::unadjusted(Desired { config: config.clone(), ..Desired::default() })
         };
-        let at_start = config.iter().filter(|(k, _)| *k != "maxmemory").map(|(k, v)| (k.clone(), v.clone()));
-        assert_eq!(parse_spec_settings(&valkey_conf(&with(&config))), at_start.collect());
+        let startup_config =
+            config.iter().filter(|(k, _)| *k != "maxmemory").map(|(k, v)| (k.clone(), v.clone()));
+        assert_eq!(parse_spec_settings(&valkey_conf(&with(&config))), startup_config.collect());
         assert_eq!(parse_spec_settings(&valkey_conf(&with(&BTreeMap::new()))), BTreeMap::new());
     }
 }

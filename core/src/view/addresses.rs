@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::model::addresses::external::{ServiceState, ServiceTarget};
 use crate::model::addresses::history::{
-    Announced, ClientHistory, PrimaryRecord, RouteUse, SERVICE_TIMEOUT_MS,
+    Announcement, ClientHistory, PrimaryRecord, RouteUse, SERVICE_TIMEOUT_MS,
 };
 use crate::model::addresses::probes::{Probe, Verdict};
 use crate::model::ids::{Moment, NodeId, Shard};
@@ -109,7 +109,7 @@ fn record_announcements(history: &mut ClientHistory, s: &Snapshot) {
         // new.
         let is_unchanged = known.is_none() && pod.gate == Some(true);
         let since = (s.recorded.formation_complete && !is_unchanged).then_some(s.now);
-        history.announced.insert(node.id.clone(), Announced { ip, endpoint, since });
+        history.announced.insert(node.id.clone(), Announcement { ip, endpoint, since });
         if let Some(pod_ip) = pod.ip.filter(|_| ip.is_some()) {
             history.pod_addresses.0.insert(node.id.clone(), pod_ip);
             history.progress_at = Some(s.now);

@@ -123,7 +123,7 @@ fn record_unseen_failovers(history: &mut CopyHistory, nodes: &Nodes<'_>) {
         };
         let has_handed_over = before.hand_overs != node.hand_overs || before.requested_at.is_some();
         let branch = successor.write_history.branch.as_ref();
-        let was_replaced = branch.is_some_and(|branch| branch.id == before.stream);
+        let was_replaced = branch.is_some_and(|branch| branch.id == before.replication_id);
         if was_replaced && !has_handed_over && !pod.terminating {
             history.unresponsive_owners.insert((*id).clone());
         }
@@ -143,15 +143,16 @@ fn record_current_primaries(history: &mut CopyHistory, nodes: &Nodes<'_>, now: M
             }
             Some(_) | None => (node.hand_overs > 0).then_some(now),
         };
-        let stream = node.write_history.end.id.clone();
-        history
-            .last_seen_primaries
-            .insert((*id).clone(), LastSeenPrimary { stream, hand_overs: node.hand_overs, requested_at });
+        let replication_id = node.write_history.end.id.clone();
+        history.last_seen_primaries.insert(
+            (*id).clone(),
+            LastSeenPrimary { replication_id, hand_overs: node.hand_overs, requested_at },
+        );
     }
 }
 
 /// Tracks slot owners that stopped responding, because they may return with diverged data. A node is tracked until it
-/// is the undisputed primary again, is marked as stale, or is a replica for which `may_differ` is false. The
+/// is the undisputed primary again, is marked as stale, or is a replica for which `may_have_diverged` is false. The
 /// `Deposed` role label preserves this state across operator restarts.
 fn record_unresponsive_owners(history: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot) {
     let labelled = nodes.values().filter(|(pod, _)| pod.role_label == Some(RoleLabel::Deposed));
@@ -162,7 +163,7 @@ fn record_unresponsive_owners(history: &mut CopyHistory, nodes: &Nodes<'_>, s: &
         let is_rival = |other: &NodeReport| other.id != *id && other.slots().overlaps(node.slots());
         match primary_of(node, nodes) {
             _ if node.is_marked_stale() => false,
-            Some(primary) => may_differ(pod, node, primary),
+            Some(primary) => may_have_diverged(pod, node, primary),
             None => node.slots().is_empty() || nodes.values().any(|(_, other)| is_rival(other)),
         }
     });
@@ -189,7 +190,7 @@ fn record_unresponsive_owners(history: &mut CopyHistory, nodes: &Nodes<'_>, s: &
 
 /// Whether a deposed primary's data may have diverged from its successor's, with no full sync in
 /// progress to fix that.
-pub(super) fn may_differ(pod: &Pod, deposed: &NodeReport, successor: &NodeReport) -> bool {
+pub(super) fn may_have_diverged(pod: &Pod, deposed: &NodeReport, successor: &NodeReport) -> bool {
     let is_copying = deposed.loading || successor.syncs.receivers.contains(&pod.ip);
     !is_copying && (deposed.keys > 0 || successor.keys > 0)
 }

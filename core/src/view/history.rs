@@ -198,12 +198,12 @@ fn record_loading(history: &mut ObservationHistory, s: &Snapshot) {
 /// previous state.
 fn record_full_memory(history: &mut ObservationHistory, s: &Snapshot) {
     let is_full = |uid: &PodUid, observed: &Observed<NodeReport>| {
-        let was_full = history.full.contains(uid);
+        let was_full = history.out_of_memory.contains(uid);
         observed.reported().and_then(|n| n.memory).map_or(was_full, |memory| memory.is_full(was_full))
     };
-    let full =
+    let out_of_memory =
         s.valkey.nodes.iter().filter(|(uid, observed)| is_full(uid, observed)).map(|(uid, _)| uid.clone());
-    history.full = full.collect();
+    history.out_of_memory = out_of_memory.collect();
 }
 
 /// Records how long any listed slot owner has been unresponsive.
@@ -229,7 +229,7 @@ fn record_unowned_slots(history: &mut ObservationHistory, s: &Snapshot, reports:
 fn record_refused_workers(history: &mut ObservationHistory, s: &Snapshot) {
     for pod in s.kubernetes.pods.values().filter(|p| p.missed_its_worker() || p.is_failed_move(s.now)) {
         if let Some(worker) = &pod.placement.requested_worker {
-            history.record_refusal(worker, pod.created);
+            history.record_failed_move(worker, pod.created);
         }
     }
     history.refused_workers.retain(|_, refused| refused.is_remembered(s.now));
@@ -240,7 +240,7 @@ fn record_refused_workers(history: &mut ObservationHistory, s: &Snapshot) {
 fn record_given_up_prestarts(history: &mut ObservationHistory, s: &Snapshot) {
     let mut unused = s.kubernetes.pods.values().filter(|pod| pod.placement.prestarted && pod.gate.is_none());
     if unused.any(|pod| pod.terminating || pod.is_unschedulable()) {
-        history.prestart_given_up = Some(s.now);
+        history.prestart_failed_at = Some(s.now);
     }
 }
 
@@ -261,7 +261,7 @@ fn vote_cooldown_ms(s: &Snapshot) -> i64 {
 
 /// Returns the IDs and addresses of podless nodes whose lost worker has returned, and which may
 /// therefore be running.
-pub fn returned_nodes<'a>(v: &ClusterView<'a>) -> impl Iterator<Item = (&'a NodeId, IpAddr)> {
+pub fn nodes_on_returned_workers<'a>(v: &ClusterView<'a>) -> impl Iterator<Item = (&'a NodeId, IpAddr)> {
     let s = v.snapshot;
     let is_back = |node: &DepartedNode| {
         s.kubernetes.workers.get(&node.worker).is_some_and(|worker| !worker.is_given_up())

@@ -61,7 +61,7 @@ fn record_lost_primaries(history: &mut ObservationHistory, s: &Snapshot, reports
 /// With the `Safe` failover policy, records since when each primary has been contested (a majority of the
 /// slot owners may have lost contact with it) or outnumbered (at least half are known to have).
 fn record_outnumbered_primaries(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
-    let contested = std::mem::take(&mut history.contested_since);
+    let contested = std::mem::take(&mut history.maybe_outnumbered_since);
     let outnumbered = std::mem::take(&mut history.outnumbered_since);
     if !s.desired.failover.is_safe {
         return;
@@ -80,7 +80,7 @@ fn record_outnumbered_primaries(history: &mut ObservationHistory, s: &Snapshot, 
         let responding = reports.iter().filter(|node| !node.slots().is_empty() && node.id != *id).count();
         let unknown = (voters - 1).saturating_sub(responding);
         if 2 * (witnesses.len() + unknown) > voters {
-            history.contested_since.insert(id.clone(), contested.get(id).copied().unwrap_or(s.now));
+            history.maybe_outnumbered_since.insert(id.clone(), contested.get(id).copied().unwrap_or(s.now));
         }
         if 2 * witnesses.len() >= voters {
             history.outnumbered_since.insert(id.clone(), outnumbered.get(id).copied().unwrap_or(s.now));
@@ -94,7 +94,7 @@ fn record_unserved_shards(history: &mut ObservationHistory, s: &Snapshot, report
         return;
     }
     let lists = || one_per_peer_list(reports.iter().copied());
-    for (shard, set) in s.recorded.in_sync.iter().filter(|(_, set)| !set.is_in_doubt()) {
+    for (shard, set) in s.recorded.in_sync.iter().filter(|(_, set)| !set.may_be_reloaded()) {
         // A node that joined after the loss lists the primary without slots.
         let mut listings = lists().filter_map(|node| node.peers.get(&set.primary));
         let Some(listed) = listings.find(|peer| !peer.slots.is_empty()) else { continue };

@@ -18,7 +18,7 @@ pub(super) fn record_losses(history: &mut ObservationHistory, s: &Snapshot, repo
     }
     record_absences(history, s, reports);
     record_untracked_podless_primaries(&mut history.losses, s);
-    if history.losses.absent.is_empty() && history.losses.found.is_empty() {
+    if history.losses.absent.is_empty() && history.losses.recent_losses.is_empty() {
         return;
     }
     for node in reports {
@@ -27,7 +27,7 @@ pub(super) fn record_losses(history: &mut ObservationHistory, s: &Snapshot, repo
     run_deferred_comparisons(&mut history.losses, s);
     let lists: Vec<_> = one_per_peer_list(reports.iter().copied()).collect();
     record_locked_out_primaries(&mut history.losses, s, &lists);
-    history.losses.found.retain(|loss| s.now.since(loss.at) < LOSS_RETENTION_MS);
+    history.losses.recent_losses.retain(|loss| s.now.since(loss.at) < LOSS_RETENTION_MS);
     history.losses.absent.retain(|id, absence| {
         let is_listed = lists.is_empty() || lists.iter().any(|node| node.peers.lines().contains_key(id));
         let has_shard = || s.kubernetes.pods.values().any(|pod| pod.shard == absence.shard);
@@ -105,7 +105,7 @@ fn record_locked_out_primaries(losses: &mut LossHistory, s: &Snapshot, lists: &[
         let refuses = s.valkey.podless_nodes.get(id) == Some(&Observed::Unreachable(ProbeFailure::Auth));
         let is_back = lists.iter().any(|node| node.peers.get(id).is_some_and(Peer::is_reached));
         if refuses && is_back {
-            losses.found.extend(absence.record_loss(LossExtent::Unknown, &Slots::none(), s.now));
+            losses.recent_losses.extend(absence.record_loss(LossExtent::Unknown, &Slots::none(), s.now));
         }
     }
 }
@@ -129,7 +129,7 @@ fn compare_returning_node(losses: &mut LossHistory, s: &Snapshot, node: &NodeRep
         if !absence.is_compared {
             let lost = writes_lost_to_returning_node(s, absence.shard, node);
             absence.is_compared = lost.is_some() || !absence.was_primary;
-            losses.found.extend(lost);
+            losses.recent_losses.extend(lost);
         }
         // Keep tracking the node while any member is unresponsive, since that member may have replaced
         // it.
@@ -141,7 +141,7 @@ fn compare_returning_node(losses: &mut LossHistory, s: &Snapshot, node: &NodeRep
     let (node_writes, primary_writes) = (&node.write_history, &primary.write_history);
     let was_primary = absence.was_primary || node_writes.has_branched_from(primary_writes);
     if was_primary {
-        losses.found.extend(absence.compare(
+        losses.recent_losses.extend(absence.compare(
             node_writes,
             primary_writes,
             &primary.slots().or(node.slots()),
@@ -164,7 +164,7 @@ fn run_deferred_comparisons(losses: &mut LossHistory, s: &Snapshot) {
         if let Some((primary, _)) = primary_and_all_respond(s, absence.shard) {
             absence.was_replaced = primary.id != *id;
             if let Some(node_writes) = absence.uncompared.take() {
-                losses.found.extend(absence.compare(
+                losses.recent_losses.extend(absence.compare(
                     &node_writes,
                     &primary.write_history,
                     primary.slots(),
@@ -176,7 +176,7 @@ fn run_deferred_comparisons(losses: &mut LossHistory, s: &Snapshot) {
             && let Some(node_writes) = absence.uncompared.take()
         {
             // The shard was removed meanwhile, so compare with an empty history: no node continues its writes.
-            losses.found.extend(absence.compare(
+            losses.recent_losses.extend(absence.compare(
                 &node_writes,
                 &WriteHistory::default(),
                 &Slots::none(),

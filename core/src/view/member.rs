@@ -15,7 +15,7 @@ pub struct Member<'a> {
     /// Report of the node at the Pod's address.
     pub observed: &'a Observed<NodeReport>,
     /// Why the member needs a replacement, regardless of where the other members run.
-    pub(super) outdated: Option<Reason>,
+    pub(super) own_replacement_reason: Option<Reason>,
 }
 
 impl<'a> Member<'a> {
@@ -68,7 +68,7 @@ impl<'a> Member<'a> {
 
     /// Whether the node is a replica that can no longer converge with its primary.
     pub fn is_stale(&self) -> bool {
-        self.outdated == Some(Reason::Repair)
+        self.own_replacement_reason == Some(Reason::Repair)
     }
 
     /// Whether the Pod is terminating, evicted, or on a worker that is shutting down.
@@ -120,7 +120,7 @@ impl<'a> Member<'a> {
 
 /// A working member that would be better placed on another worker.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Misplaced {
+pub struct MisplacedMember {
     /// UID of the member's Pod.
     pub uid: PodUid,
     /// The better worker.

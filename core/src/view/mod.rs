@@ -21,7 +21,7 @@ use crate::model::plan::Reason;
 use crate::model::pod::Pod;
 use crate::model::slots::Slots;
 use crate::model::snapshot::Snapshot;
-use member::{Misplaced, is_in_sync_with, may_skip_writes};
+use member::{MisplacedMember, is_in_sync_with, may_skip_writes};
 use peer_lists::{PeerList, PeerLists, missing_from};
 
 pub use member::Member;
@@ -37,7 +37,7 @@ pub struct ClusterView<'a> {
     /// The responsive members, by node ID.
     ids: BTreeMap<&'a NodeId, Member<'a>>,
     /// The member that should move to a better worker, if there is one. Computed once per pass.
-    pub misplaced: Option<Misplaced>,
+    pub misplaced: Option<MisplacedMember>,
     addresses: BTreeMap<IpAddr, Vec<Member<'a>>>,
     /// The responsive replicas, by their primary's node ID.
     replicas: BTreeMap<&'a NodeId, Vec<Member<'a>>>,
@@ -67,7 +67,9 @@ impl<'a> ClusterView<'a> {
             let member = Member {
                 pod,
                 observed,
-                outdated: is_stale.then_some(Reason::Repair).or_else(|| outdated_reason(s, pod)),
+                own_replacement_reason: is_stale
+                    .then_some(Reason::Repair)
+                    .or_else(|| outdated_reason(s, pod)),
             };
             shards.entry(pod.shard).or_default().push(member);
         }
@@ -181,7 +183,7 @@ impl<'a> ClusterView<'a> {
     /// outdated, or it would be better placed elsewhere.
     pub fn replacement_reason(&self, member: &Member<'_>) -> Option<Reason> {
         let is_misplaced = || self.misplaced.as_ref().is_some_and(|m| m.uid == member.pod.uid);
-        member.outdated.or_else(|| is_misplaced().then_some(Reason::Placement))
+        member.own_replacement_reason.or_else(|| is_misplaced().then_some(Reason::Placement))
     }
 
     /// Returns the members that count towards a shard's copies, excluding stopping, exited and
@@ -284,9 +286,10 @@ pub(crate) fn outdated_reason(s: &Snapshot, pod: &Pod) -> Option<Reason> {
 fn is_stale(s: &Snapshot, pod: &Pod, node: &NodeReport, modules: &BTreeSet<&str>) -> bool {
     let Role::Replica { of, .. } = &node.role else { return false };
     let primary = || s.valkey.nodes.values().filter_map(Observed::reported).find(|other| other.id == *of);
-    let may_differ = || primary().is_none_or(|successor| copy_history::may_differ(pod, node, successor));
+    let may_have_diverged =
+        || primary().is_none_or(|successor| copy_history::may_have_diverged(pod, node, successor));
     node.is_marked_stale()
-        || (s.history.copies.unresponsive_owners.contains(&node.id) && may_differ())
+        || (s.history.copies.unresponsive_owners.contains(&node.id) && may_have_diverged())
         || (lacks_any(node, modules) && primary().is_some_and(|primary| may_skip_writes(node, primary)))
 }
 

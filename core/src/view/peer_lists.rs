@@ -18,7 +18,7 @@ use crate::model::slots::Slots;
 pub struct PeerList<'a> {
     lines: &'a BTreeMap<NodeId, Peer>,
     /// The nodes that share this list.
-    pub holders: Vec<(Member<'a>, &'a NodeReport)>,
+    pub reported_by: Vec<(Member<'a>, &'a NodeReport)>,
     /// How many of those nodes own slots.
     owners: usize,
     /// How many of those slot owners had their list read in this pass rather than inferred.
@@ -39,7 +39,7 @@ impl<'a> PeerList<'a> {
 
     /// Returns the peers' entries. If only one node has this list, its own entry is omitted.
     pub fn lines(&self) -> impl Iterator<Item = (&'a NodeId, &'a Peer)> {
-        let own = match self.holders.as_slice() {
+        let own = match self.reported_by.as_slice() {
             [(_, only)] => Some(&only.id),
             _ => None,
         };
@@ -67,7 +67,7 @@ impl<'a> PeerList<'a> {
 
     /// Whether any node other than `id` has this list.
     fn is_reported_by_other(&self, id: &NodeId) -> bool {
-        !matches!(self.holders.as_slice(), [(_, only)] if only.id == *id)
+        !matches!(self.reported_by.as_slice(), [(_, only)] if only.id == *id)
     }
 }
 
@@ -95,14 +95,14 @@ impl<'a> PeerLists<'a> {
                 owners.insert(&node.id, i);
             }
             if let Some(list) = all.get_mut(i) {
-                list.holders.push((member, node));
+                list.reported_by.push((member, node));
             } else {
-                let (lines, holders) = (node.peers.lines(), vec![(member, node)]);
+                let (lines, reported_by) = (node.peers.lines(), vec![(member, node)]);
                 let listed_owners = lines.values().filter(|p| is_owner(p)).count();
                 let reached_owners = lines.values().filter(|p| is_reached_owner(p)).count();
                 all.push(PeerList {
                     lines,
-                    holders,
+                    reported_by,
                     owners: 0,
                     witnesses: 0,
                     voters: 0,

@@ -61,7 +61,8 @@ fn crash_fails_over_with_any_spec() {
                 spec[field] = value.clone();
             }
         }
-        let desired = working_spec::choose(&cluster(&spec), stored_working_spec(&before).as_deref(), false).unwrap();
+        let desired =
+            working_spec::choose(&cluster(&spec), stored_working_spec(&before).as_deref(), false).unwrap();
         let is_invalid = desired.source.error().is_some();
         let steps = steps_with(cluster_with_crashed_primary(shards), desired);
         assert_eq!(promoted_pod(&steps), Some("valkey-c-0-1"), "{spec}");
@@ -73,8 +74,11 @@ fn crash_fails_over_with_any_spec() {
                 "{spec}"
             );
         } else {
-            let restored =
-                working_spec::choose(&cluster(&json!({"shards": 0})), stored_working_spec(&spec).as_deref(), false);
+            let restored = working_spec::choose(
+                &cluster(&json!({"shards": 0})),
+                stored_working_spec(&spec).as_deref(),
+                false,
+            );
             let restored = Desired { source: SpecSource::Current, ..restored.unwrap() };
             assert_eq!(
                 Ok(restored),

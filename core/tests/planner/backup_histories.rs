@@ -10,7 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom as _;
 use rand::{Rng, SeedableRng};
-use valkey_cluster_core::model::transfer::catalog::{Backup, Catalog, Clocks, Contents, Ledger, Lineage};
+use valkey_cluster_core::model::transfer::catalog::{
+    Backup, Catalog, ClockReadings, ContentSummary, Ledger, Lineage,
+};
 use valkey_cluster_core::model::transfer::{HoldReason, LineageCause, Origin, Retention};
 use valkey_cluster_core::model::{ClusterKey, Fingerprint, Moment, Slots};
 
@@ -89,9 +91,9 @@ impl World {
         Catalog::new(backups, ledger, BTreeMap::new())
     }
 
-    fn clocks(&self) -> Clocks {
+    fn clocks(&self) -> ClockReadings {
         let [pod, operator, storage] = self.clock_skews_ms.map(|skew| self.now.plus_ms(skew));
-        Clocks { pod, operator, storage }
+        ClockReadings { pod, operator, storage }
     }
 
     /// Advances the time and returns a new backup whose lineage is not filled in yet. Records its true parent.
@@ -333,7 +335,7 @@ fn loss_detection_uses_keys_and_bytes() {
         let sizes = |(index, (_, bytes)): (usize, &(u64, u64))| {
             slots(index).iter().map(|slot| (slot, *bytes)).collect::<Vec<_>>()
         };
-        Contents {
+        ContentSummary {
             shards: shards.iter().enumerate().map(|(index, (keys, _))| (slots(index), *keys)).collect(),
             bytes: shards.iter().enumerate().flat_map(sizes).collect(),
         }

@@ -117,7 +117,8 @@ fn converges_with_fewest_failovers() {
         let candidates = random_candidates(&mut rng);
         let mut current: Assignment =
             candidates.iter().map(|(s, o)| (*s, rng.random_range(0..o.len()))).collect();
-        let best = all_assignments(&candidates).map(|c| assignment_cost(&candidates, &c, &current)).min().unwrap();
+        let best =
+            all_assignments(&candidates).map(|c| assignment_cost(&candidates, &c, &current)).min().unwrap();
         let desired = even_out(&candidates, &current, WORKERS_AND_ZONES);
         assert_eq!(
             assignment_cost(&candidates, &desired, &current),

@@ -10,7 +10,7 @@ use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use valkey_cluster_core::model::lost_writes::StreamPosition;
 use valkey_cluster_core::model::transfer::journal::{
-    Base, Bookmark, Chunk, Header, Leg, Primary, Recorder, Routes, SegmentId, Snapshot, Start,
+    BaseSnapshot, Bookmark, Chunk, Header, Primary, Recorder, Routes, SegmentId, SlotRoute, Snapshot, Start,
 };
 use valkey_cluster_core::model::{Moment, NodeId, Slots, Version};
 
@@ -57,7 +57,7 @@ struct History {
     pod: Pod,
     segments: Vec<(Header, Vec<Vec<Command>>)>,
     /// The newest backup: its journal position, its snapshots, and each shard's counters.
-    backup: Option<(Base, Vec<Snapshot>, Vec<Counters>)>,
+    backup: Option<(BaseSnapshot, Vec<Snapshot>, Vec<Counters>)>,
     /// The highest confirmed value of each counter.
     confirmed: Counters,
     /// The number of confirmed writes.
@@ -277,8 +277,10 @@ impl History {
             .collect();
         // Snapshots are taken from replicas that have caught up.
         self.shards.iter_mut().for_each(|shard| shard.replica_offset = shard.stream.len());
-        let base =
-            Base { start, shards: snapshots.iter().map(|snapshot| snapshot.position.clone()).collect() };
+        let base = BaseSnapshot {
+            start,
+            shards: snapshots.iter().map(|snapshot| snapshot.position.clone()).collect(),
+        };
         self.backup =
             Some((base, snapshots, self.shards.iter().map(|shard| counters_after(&shard.stream)).collect()));
     }
@@ -289,9 +291,9 @@ impl History {
         self.pod.recorder.end_takeover(last);
     }
 
-    /// Replays a [`Leg`] (the part of one shard's replication history that a restore needs for some slots) using only
+    /// Replays a [`SlotRoute`] (the part of one shard's replication history that a restore needs for some slots) using only
     /// the backup and the segments.
-    fn replay_leg(&self, leg: &Leg, snapshots: &[Counters], first_segment: usize) -> Counters {
+    fn replay_leg(&self, leg: &SlotRoute, snapshots: &[Counters], first_segment: usize) -> Counters {
         let snapshot = leg.route.shard.filter(|_| leg.since <= leg.route.start());
         let (mut counters, mut next) =
             (snapshot.map(|at| snapshots[at].clone()).unwrap_or_default(), leg.route.start());
@@ -321,11 +323,15 @@ impl History {
     /// reported as complete.
     fn restored_counters(&self) -> Option<(Counters, bool)> {
         let (base, snapshots, states) = self.backup.as_ref()?;
-        let (mut routes, first) = (Routes::new(snapshots, None), offset_to_index(base.start.bookmark.segment.sequence));
+        let (mut routes, first) =
+            (Routes::new(snapshots, None), offset_to_index(base.start.bookmark.segment.sequence));
         self.segments[first..].iter().for_each(|(header, _)| routes.add(header));
         let replay = routes.replay(&Slots::all());
         let legs = replay.importers.iter().chain(&replay.owners);
-        Some((legs.flat_map(|leg| self.replay_leg(leg, states, first)).collect(), replay.behind.is_empty()))
+        Some((
+            legs.flat_map(|leg| self.replay_leg(leg, states, first)).collect(),
+            replay.unrecoverable_slots.is_empty(),
+        ))
     }
 
     /// Describes a slot's recent segments for a failure message.
@@ -413,7 +419,8 @@ fn confirmed_writes_survive_power_failure() {
         }
         confirmations += history.confirmations;
         history.settle();
-        let current: Counters = history.shards.iter().flat_map(|shard| counters_after(&shard.stream)).collect();
+        let current: Counters =
+            history.shards.iter().flat_map(|shard| counters_after(&shard.stream)).collect();
         assert!(
             history.pod.recorder.is_whole(),
             "seed {seed}: the journal did not recover: {:?}",

@@ -36,7 +36,11 @@ fn even_layout(shards: u16) -> Vec<Slots> {
 
 /// Returns the layout that a restore loads into, starting from the `current` slots. Asserts that the data fits, and
 /// that a second restore Pod would not change the layout again.
-fn loaded_layout(target: TargetCluster, current: &[Slots], data: &SourceData) -> Result<Vec<Slots>, TooLarge> {
+fn loaded_layout(
+    target: TargetCluster,
+    current: &[Slots],
+    data: &SourceData,
+) -> Result<Vec<Slots>, TooLarge> {
     let config = target.maxmemory.iter().map(|size| ("maxmemory".to_owned(), size.to_string()));
     let budget = MemoryBudget::new(target.limit, &config.collect::<BTreeMap<_, _>>());
     let maxmemory = target.maxmemory.unwrap_or(budget.data + budget.client_buffers);
@@ -121,7 +125,9 @@ fn suggests_only_viable_remedies() {
     assert!(advice(configured, &uniform).contains("; raise maxmemory in spec.config to 128mb, or"));
     assert!(advice(target(2, 128), &data([(7, 90 * MIB)])).ends_with("since a slot cannot be split)"));
     let one_value = SourceData { largest_value: 50 * MIB, ..data([(7, 50 * MIB)]) };
-    assert!(advice(target(2, 128), &one_value).contains("loading a value of 50 MiB exceeds the memory limit"));
+    assert!(
+        advice(target(2, 128), &one_value).contains("loading a value of 50 MiB exceeds the memory limit")
+    );
 }
 
 #[test]
@@ -144,7 +150,8 @@ fn either_remedy_makes_data_fit() {
         // Sometimes use only a subset of the shards, as when lost shards are reloaded from a backup.
         let current: Vec<Slots> = even_layout(4).into_iter().step_by(1 + case % 3).collect();
         let shards = u16::try_from(current.len()).unwrap();
-        let before = TargetCluster { maxmemory: (random_below(3) == 0).then_some(50 * MIB), ..target(shards, 128) };
+        let before =
+            TargetCluster { maxmemory: (random_below(3) == 0).then_some(50 * MIB), ..target(shards, 128) };
         let Err(too_large) = loaded_layout(before, &current, &source) else { continue };
         refusals += 1;
         let (limit, maxmemory) =

@@ -42,7 +42,7 @@ fn early_failover_requires_shortage_and_same_version() {
     .unwrap();
     assert!(!plans_failover(&snapshot));
     // The shortage: there was no capacity to create a replacement Pod ahead of time.
-    snapshot.history.prestart_given_up = Some(snapshot.now);
+    snapshot.history.prestart_failed_at = Some(snapshot.now);
     assert!(plans_failover(&snapshot));
     change_world(&mut snapshot, &["node 0-2 version=9.9.0"]).unwrap();
     assert!(!plans_failover(&snapshot));

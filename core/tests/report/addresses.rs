@@ -4,7 +4,7 @@ use testkit::plan_world::parse_world;
 use valkey_cluster_core::model::{Outcome, StepKind, StepResult};
 use valkey_cluster_core::report::report;
 
-use super::clusters::planned;
+use super::clusters::plan_for;
 
 #[test]
 fn reports_rejected_service_once_and_first() {
@@ -17,7 +17,7 @@ fn reports_rejected_service_once_and_first() {
         "clients 0-1 unsettled=30000",
     ])
     .unwrap();
-    let plan = planned(&s);
+    let plan = plan_for(&s);
     let mut failed = Vec::new();
     for proposal in plan.steps.iter().filter(|p| p.step.kind() == StepKind::ApplyService) {
         let outcome = Outcome::Failed(format!("Service {} exceeded quota", failed.len()));

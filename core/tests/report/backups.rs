@@ -1,6 +1,6 @@
 //! Tests backup scheduling and status over several reconciliation passes.
 //!
-//! `Passes::after` applies changes in the `testkit::plan_world` notation, runs six passes of one second
+//! `SimulatedCluster::after` applies changes in the `testkit::plan_world` notation, runs six passes of one second
 //! each, and returns the steps that start or stop a backup Pod.
 
 use valkey_cluster_core::api::transfer_status::VerificationResult;
@@ -11,8 +11,8 @@ use valkey_cluster_core::model::transfer::{
 };
 use valkey_cluster_core::report::in_sync_status;
 
-use super::passes::Passes;
-use super::restores::lose;
+use super::passes::SimulatedCluster;
+use super::restores::lose_shard;
 
 const START_BACKUP: &str = "start backup of 0-16383";
 const STOP_BACKUP: &str = "stop backup";
@@ -21,11 +21,11 @@ const SUCCEEDED: &str = "transfer backup succeeded";
 const FAILED: &str = "transfer backup failed";
 
 /// Returns a cluster whose first backup is in progress.
-fn running() -> Passes {
-    Passes::new(&["cluster 3x1 healthy", "backup"])
+fn running() -> SimulatedCluster {
+    SimulatedCluster::new(&["cluster 3x1 healthy", "backup"])
 }
 
-fn cluster_with_backup() -> Passes {
+fn cluster_with_backup() -> SimulatedCluster {
     let mut c = running();
     assert_eq!(c.after(&[SUCCEEDED]), [STOP_BACKUP]);
     c
@@ -51,7 +51,11 @@ fn each_request_triggers_one_backup() {
     let mut c = cluster_with_backup();
     assert_eq!(c.after(&["backup request=a"]), [START_BACKUP]);
     assert_eq!(c.after(&["backup request=b"]), NO_STEPS, "only one backup should run at a time");
-    assert_eq!(c.after(&[SUCCEEDED]), [STOP_BACKUP, START_BACKUP], "the second request should get its own backup");
+    assert_eq!(
+        c.after(&[SUCCEEDED]),
+        [STOP_BACKUP, START_BACKUP],
+        "the second request should get its own backup"
+    );
     assert_eq!(c.status.backup.as_ref().unwrap().request.as_deref(), Some("a"));
     assert_eq!(c.after(&[SUCCEEDED]), [STOP_BACKUP]);
     c.wait(1_000_000);
@@ -107,7 +111,7 @@ fn storage_change_replaces_stuck_pod() {
 #[test]
 fn rejected_pod_fails_backup_not_cluster() {
     let mut c = cluster_with_backup();
-    c.refusal = Some("exceeded quota");
+    c.transfer_pod_error = Some("exceeded quota");
     assert_eq!(c.after(&["backup request=a"]), [START_BACKUP]);
     assert_eq!(
         c.condition("BackupReady"),
@@ -141,7 +145,10 @@ fn backup_survives_operator_restart() {
 fn backup_yields_to_slot_migration() {
     let mut c = running();
     let before = c.snapshot.valkey.nodes.clone();
-    assert_eq!(c.after(&["node 2-0 job=0-0:10922-11000", "node 0-0 incoming=2-0:10922-11000"]), [STOP_BACKUP]);
+    assert_eq!(
+        c.after(&["node 2-0 job=0-0:10922-11000", "node 0-0 incoming=2-0:10922-11000"]),
+        [STOP_BACKUP]
+    );
     c.snapshot.valkey.nodes = before;
     assert_eq!((c.after(&[]), c.count_events("BackupFailed")), (vec![START_BACKUP.to_owned()], 0));
 }
@@ -171,12 +178,12 @@ fn backup_briefly_yields_quota_to_member() {
     assert_eq!(c.after(&[]), [START_BACKUP], "backups should resume if yielding the quota did not help");
 }
 
-fn task_of(c: &Passes) -> &Task {
+fn task_of(c: &SimulatedCluster) -> &Task {
     c.snapshot.kubernetes.transfers.backup.as_ref().unwrap().task.as_ref().unwrap()
 }
 
 /// Finishes the backup Pod with this result, and returns the resulting transfer steps.
-fn finish_backup_pod(c: &mut Passes, result: TransferResult) -> Vec<String> {
+fn finish_backup_pod(c: &mut SimulatedCluster, result: TransferResult) -> Vec<String> {
     c.snapshot.kubernetes.transfers.backup.as_mut().unwrap().state = TransferState::Ended(result);
     c.after(&[])
 }
@@ -184,7 +191,8 @@ fn finish_backup_pod(c: &mut Passes, result: TransferResult) -> Vec<String> {
 #[test]
 fn status_shows_next_backup_time() {
     let mut c = cluster_with_backup();
-    let next = |c: &Passes| c.status.backup.as_ref().unwrap().next_at.as_ref().map(|at| at.0.as_second());
+    let next =
+        |c: &SimulatedCluster| c.status.backup.as_ref().unwrap().next_at.as_ref().map(|at| at.0.as_second());
     assert_eq!(next(&c), None);
     c.after(&["backup schedule=@hourly"]);
     assert_eq!(next(&c), Some(3600));
@@ -192,11 +200,11 @@ fn status_shows_next_backup_time() {
 
 #[test]
 fn loss_records_last_backup_and_restarts_current() {
-    let mut c = Passes::new(&["cluster 3x0 healthy", "backup"]);
+    let mut c = SimulatedCluster::new(&["cluster 3x0 healthy", "backup"]);
     c.after(&[SUCCEEDED]);
     c.after(&["backup request=a"]);
     let before = task_of(&c).origin.clone();
-    lose(&mut c, 1, 0);
+    lose_shard(&mut c, 1, 0);
     assert_eq!([c.after(&[]), c.after(&[])].concat(), [STOP_BACKUP, START_BACKUP]);
     let (loss, origin) = (c.status.last_loss.as_ref().unwrap(), &task_of(&c).origin);
     assert_eq!((loss.backup.as_deref(), origin.last_good.as_deref()), (Some("t1000000"), Some("t1000000")));
@@ -300,7 +308,7 @@ fn reason_shows_failing_backup_or_journal() {
     c.after(&[FAILED]);
     assert_eq!((c.is_ready(), c.status.reason.as_str()), (true, "BackupFailed"));
 
-    let mut c = Passes::new(&["cluster 2x0 healthy", "backup continuous"]);
+    let mut c = SimulatedCluster::new(&["cluster 2x0 healthy", "backup continuous"]);
     c.change(&["in-sync recorded"]);
     c.status.in_sync = in_sync_status(&c.snapshot.recorded.in_sync);
     for lines in [&[][..], &["journal works"], &[SUCCEEDED], &["journal refused"]] {
@@ -336,7 +344,7 @@ fn warns_about_unsupported_valkey_version() {
 #[test]
 fn cpu_quota_error_suggests_backup_resources() {
     let mut c = cluster_with_backup();
-    c.refusal = Some("must specify limits.cpu for: transfer");
+    c.transfer_pod_error = Some("must specify limits.cpu for: transfer");
     c.after(&["backup request=a"]);
     assert!(c.condition("BackupReady").ends_with("spec.backup.resources"));
 }
@@ -345,7 +353,10 @@ fn cpu_quota_error_suggests_backup_resources() {
 fn schedule_recovers_from_clock_jump() {
     let mut c = cluster_with_backup();
     c.wait(365 * 86_400);
-    assert_eq!([c.after(&["backup schedule=@hourly"]), c.after(&[SUCCEEDED])].concat(), [START_BACKUP, STOP_BACKUP]);
+    assert_eq!(
+        [c.after(&["backup schedule=@hourly"]), c.after(&[SUCCEEDED])].concat(),
+        [START_BACKUP, STOP_BACKUP]
+    );
     c.wait(-365 * 86_400);
     assert_eq!([c.after(&[]), c.after(&[SUCCEEDED]), c.after(&[])].concat(), [START_BACKUP, STOP_BACKUP]);
 }

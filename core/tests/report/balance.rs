@@ -6,8 +6,8 @@ use valkey_cluster_core::api::status::OperationKind;
 use valkey_cluster_core::model::LeadershipState;
 use valkey_cluster_core::report::recorded_state;
 
-use super::clusters::{planned, report_for};
-use super::passes::Passes;
+use super::clusters::{plan_for, report_for};
+use super::passes::SimulatedCluster;
 
 /// Three hot slots in shard 0, which rebalancing spreads across the shards.
 const HOT_SLOTS: &str = "load weights 0-16383=1000 100,200,300=3000000";
@@ -24,25 +24,27 @@ const REBALANCED_NODES: [&str; 3] = [
 const NEARLY_FULL_NODES: &str = "all nodes data=6000 used=6000 limit=8000";
 const LARGE_SLOTS: &str = "load bytes 0-16383=3000";
 
-fn cluster(lines: &[&str]) -> Passes {
-    Passes::new(&[&["cluster 3x1 healthy", "balance by=Traffic", "all nodes data=10000"], lines].concat())
+fn cluster(lines: &[&str]) -> SimulatedCluster {
+    SimulatedCluster::new(
+        &[&["cluster 3x1 healthy", "balance by=Traffic", "all nodes data=10000"], lines].concat(),
+    )
 }
 
 /// Applies these changes, and returns whether the next pass updates the status or emits an event.
-fn causes_update(c: &mut Passes, lines: &[&str]) -> bool {
+fn causes_update(c: &mut SimulatedCluster, lines: &[&str]) -> bool {
     let before = (c.status.clone(), c.events.len());
     c.change(lines);
     c.pass();
     before != (c.status.clone(), c.events.len())
 }
 
-fn assert_unbalanced(c: &Passes, reason: &str, expected: &str) {
+fn assert_unbalanced(c: &SimulatedCluster, reason: &str, expected: &str) {
     let text = c.condition("Unbalanced");
     assert!(text.starts_with(&format!("True {reason}: ")) && text.contains(expected), "{text}");
 }
 
 /// Returns the `Balancing…` events that a report on the current snapshot would emit, as `<reason>: <note>`.
-fn balancing_notes(c: &Passes) -> Vec<String> {
+fn balancing_notes(c: &SimulatedCluster) -> Vec<String> {
     let events = report_for(&c.snapshot, Some(&c.status)).events;
     let balancing_events = events.iter().filter(|event| event.reason.starts_with("Balancing"));
     balancing_events.map(|event| format!("{}: {}", event.reason, event.note)).collect()
@@ -50,7 +52,7 @@ fn balancing_notes(c: &Passes) -> Vec<String> {
 
 #[test]
 fn even_or_unknown_load_is_not_reported() {
-    let without_balance = Passes::new(&["cluster 3x1 healthy"]);
+    let without_balance = SimulatedCluster::new(&["cluster 3x1 healthy"]);
     for lines in [&[EVEN_LOAD][..], &[], &[HOT_SLOTS, "load looks 4"]] {
         assert_eq!(cluster(lines).status, without_balance.status, "{lines:?}");
     }
@@ -251,7 +253,7 @@ fn balance_record_round_trips() {
     let mut c = cluster(&[]);
     for lines in [&[HOT_SLOTS][..], &REBALANCED_NODES, &["spec shards=2"]] {
         c.change(lines);
-        let record = planned(&c.snapshot).balance_record;
+        let record = plan_for(&c.snapshot).balance_record;
         c.pass();
         assert!(record.is_some() && c.snapshot.recorded.balance == record, "{lines:?}");
     }
@@ -303,7 +305,7 @@ fn disabling_balance_clears_status() {
 }
 
 /// Returns a cluster that has completed a rebalancing round.
-fn rebalanced_cluster() -> Passes {
+fn rebalanced_cluster() -> SimulatedCluster {
     let layout = "layout Load 0-199,201-299,301-5460 300,5461-10921 200,10922-16383 reached=1000";
     let mut c = cluster(&[&[EVEN_LOAD, layout][..], &REBALANCED_NODES].concat());
     c.pass();

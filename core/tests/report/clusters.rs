@@ -83,7 +83,7 @@ pub(crate) fn pod(shard: u16, index: u16, phase: Phase) -> Pod {
 }
 
 /// Returns a cluster whose Pods are all Pending.
-pub(crate) fn pending(replicas: u16) -> Snapshot {
+pub(crate) fn pending_cluster(replicas: u16) -> Snapshot {
     let mut s = empty(replicas);
     for (shard, index) in member_positions(replicas) {
         s.kubernetes.pods.insert(pod_name(shard, index), pod(shard, index, Phase::Pending));
@@ -160,20 +160,20 @@ pub(crate) fn formed(replicas: u16) -> Snapshot {
 }
 
 /// Removes a member's Pod and node report. Its peers still list it.
-pub(crate) fn lose(s: &mut Snapshot, shard: u16, index: u16) {
+pub(crate) fn lose_member(s: &mut Snapshot, shard: u16, index: u16) {
     s.kubernetes.pods.remove(&pod_name(shard, index));
     s.valkey.nodes.remove(&pod_uid(shard, index));
 }
 
 /// Modifies a member's node report.
-pub(crate) fn change(s: &mut Snapshot, shard: u16, index: u16, modify: impl Fn(&mut NodeReport)) {
+pub(crate) fn change_node(s: &mut Snapshot, shard: u16, index: u16, modify: impl Fn(&mut NodeReport)) {
     let Some(Observed::Reported(node)) = s.valkey.nodes.get_mut(&pod_uid(shard, index)) else {
         panic!("no such node")
     };
     modify(node);
 }
 
-pub(crate) fn planned(s: &Snapshot) -> Plan {
+pub(crate) fn plan_for(s: &Snapshot) -> Plan {
     plan(s, &FailureBackoff::default())
 }
 
@@ -183,11 +183,11 @@ pub(crate) fn successful_results(plan: &Plan) -> Vec<StepResult> {
 
 /// Plans a pass and returns its report, assuming that every step succeeds.
 pub(crate) fn report_for(s: &Snapshot, previous: Option<&ValkeyClusterStatus>) -> Report {
-    let plan = planned(s);
+    let plan = plan_for(s);
     report(s, &plan, &successful_results(&plan), previous)
 }
 
 /// Returns the status of a healthy cluster with one replica per shard.
-pub(crate) fn healthy() -> ValkeyClusterStatus {
+pub(crate) fn healthy_status() -> ValkeyClusterStatus {
     report_for(&formed(1), None).status
 }

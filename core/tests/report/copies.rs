@@ -8,9 +8,9 @@ use valkey_cluster_core::model::{
     Memory, NodeStep, Observed, ProbeFailure, ReplicationLink, Role, Slots, Snapshot, Step, WorkerName,
 };
 use valkey_cluster_core::view::ClusterView;
-use valkey_cluster_core::view::history::{record_snapshot, returned_nodes};
+use valkey_cluster_core::view::history::{nodes_on_returned_workers, record_snapshot};
 
-use super::clusters::{change, formed, healthy, id, ip, planned, pod_name, pod_uid, report_for};
+use super::clusters::{change_node, formed, healthy_status, id, ip, plan_for, pod_name, pod_uid, report_for};
 
 /// Records the snapshot in the history, as a reconciliation does, then advances the clock by `ms`.
 fn record_and_advance(s: &mut Snapshot, ms: i64) {
@@ -22,19 +22,19 @@ fn record_and_advance(s: &mut Snapshot, ms: i64) {
 /// Sets whether the replica of shard 0 is in sync.
 fn link(s: &mut Snapshot, up: bool) {
     let link = ReplicationLink { up, ..ReplicationLink::default() };
-    change(s, 0, 1, |n| n.role = Role::Replica { of: id(0, 0), link });
-    change(s, 0, 0, |n| n.online_replicas = up.then(|| ip(0, 1)).into_iter().collect());
+    change_node(s, 0, 1, |n| n.role = Role::Replica { of: id(0, 0), link });
+    change_node(s, 0, 0, |n| n.online_replicas = up.then(|| ip(0, 1)).into_iter().collect());
 }
 
 /// Returns the message of a condition, if the status has it.
 fn condition(s: &Snapshot, type_: &str) -> Option<String> {
-    let conditions = report_for(s, Some(&healthy())).status.conditions;
+    let conditions = report_for(s, Some(&healthy_status())).status.conditions;
     conditions.into_iter().find(|c| c.type_ == type_).map(|c| c.message)
 }
 
 /// Whether the plan marks the replica of shard 0 as stale.
 fn marks_as_stale(s: &Snapshot) -> bool {
-    planned(s)
+    plan_for(s)
         .steps
         .iter()
         .any(|p| matches!(&p.step, Step::Node(NodeStep::MarkStale { on, .. }) if on.pod == pod_name(0, 1)))
@@ -46,9 +46,9 @@ fn only_consecutive_sync_failures_degrade() {
     record_and_advance(&mut s, 1000);
     link(&mut s, false);
     let reason_after = |s: &mut Snapshot, requested: u64, forks: u64| {
-        change(s, 0, 0, |n| (n.syncs.requested, n.syncs.forks) = (requested, forks));
+        change_node(s, 0, 0, |n| (n.syncs.requested, n.syncs.forks) = (requested, forks));
         record_and_advance(s, 1000);
-        report_for(s, Some(&healthy())).status.reason
+        report_for(s, Some(&healthy_status())).status.reason
     };
     assert_ne!(reason_after(&mut s, 1, 0), "SyncFails");
     assert_ne!(reason_after(&mut s, 2, 0), "SyncFails", "a request without a new fork should not count");
@@ -66,13 +66,13 @@ fn warns_if_sync_exceeds_grace_period() {
         let mut s = formed(1);
         s.desired.template.termination_grace_period_seconds = 60;
         link(&mut s, false);
-        change(&mut s, 0, 0, |n| {
+        change_node(&mut s, 0, 0, |n| {
             n.memory = Some(Memory { data: 1 << 30, ..Memory::default() });
             (n.syncs.is_forked, n.syncs.receivers) = (true, [Some(ip(0, 1))].into());
         });
         record_and_advance(&mut s, ms);
         link(&mut s, true);
-        change(&mut s, 0, 0, |n| (n.syncs.is_forked, n.syncs.receivers) = (false, [].into()));
+        change_node(&mut s, 0, 0, |n| (n.syncs.is_forked, n.syncs.receivers) = (false, [].into()));
         record_and_advance(&mut s, 1000);
         condition(&s, "GracePeriodTooShort")
     };
@@ -96,7 +96,7 @@ fn warns_about_overcommitted_memory() {
 fn former_primary_is_stale_after_unplanned_failover() {
     // The cluster after a failover: member 0-1 is the former primary. Each case reaches it with a different history.
     let mut after = formed(1);
-    change(&mut after, 0, 0, |n| n.keys = 1);
+    change_node(&mut after, 0, 0, |n| n.keys = 1);
     let mut handed_over = after.clone();
     record_and_advance(&mut handed_over, 1000);
     handed_over.kubernetes.pods.get_mut(&pod_name(0, 1)).unwrap().role_label = Some(RoleLabel::Primary);
@@ -105,7 +105,7 @@ fn former_primary_is_stale_after_unplanned_failover() {
 
     let mut while_unresponsive = after.clone();
     while_unresponsive.valkey.nodes.insert(pod_uid(0, 1), Observed::Unreachable(ProbeFailure::Busy));
-    change(&mut while_unresponsive, 1, 0, |n| {
+    change_node(&mut while_unresponsive, 1, 0, |n| {
         n.peers.entries_mut().get_mut(&id(0, 1)).unwrap().slots = Slots::share(0, 3);
     });
     record_and_advance(&mut while_unresponsive, 1000);
@@ -136,8 +136,8 @@ fn promoting_lagging_replica_reports_loss() {
         record_and_advance(&mut s, behind_ms);
         record_and_advance(&mut s, 1000);
         s.valkey.nodes.insert(pod_uid(0, 0), Observed::Unreachable(ProbeFailure::Refused));
-        change(&mut s, 0, 1, |n| n.role = Role::Primary { slots: Slots::share(0, 3) });
-        report_for(&s, Some(&healthy()))
+        change_node(&mut s, 0, 1, |n| n.role = Role::Primary { slots: Slots::share(0, 3) });
+        report_for(&s, Some(&healthy_status()))
             .events
             .iter()
             .filter(|e| e.warning && e.reason == "WritesLost")
@@ -166,7 +166,7 @@ fn probes_forgotten_node_when_worker_returns() {
     }
     record_and_advance(&mut s, 86_400_000);
     let probed_addresses =
-        |s: &Snapshot| returned_nodes(&ClusterView::new(s)).map(|(_, ip)| ip).collect::<Vec<_>>();
+        |s: &Snapshot| nodes_on_returned_workers(&ClusterView::new(s)).map(|(_, ip)| ip).collect::<Vec<_>>();
     assert!(probed_addresses(&s).is_empty(), "a node on an unreachable worker should not be probed");
     Arc::make_mut(&mut s.kubernetes.workers).get_mut(&worker).unwrap().unreachable_since = None;
     assert_eq!(probed_addresses(&s), [ip(0, 1)]);

@@ -5,7 +5,7 @@ use valkey_cluster_core::model::{Object, Outcome, Snapshot, StepKind, StepResult
 use valkey_cluster_core::report::report;
 use valkey_cluster_core::resources::disruption_budgets::{min_available, protected_shards};
 
-use super::clusters::{planned, successful_results};
+use super::clusters::{plan_for, successful_results};
 
 const QUOTA_ERROR: &str = "pods \"valkey-c-0-1\" is forbidden: exceeded quota: pods";
 
@@ -15,7 +15,7 @@ fn world(lines: &[&str]) -> Snapshot {
 
 /// Returns the `DrainBlocked` message, if any, after a pass in which creating a Pod has the outcome `creation`.
 fn drain_notice(s: &Snapshot, creation: &Outcome) -> Option<String> {
-    let plan = planned(s);
+    let plan = plan_for(s);
     let outcome = |kind| if kind == StepKind::CreatePod { creation.clone() } else { Outcome::Done };
     let mut results: Vec<StepResult> = successful_results(&plan);
     for result in &mut results {
@@ -73,14 +73,14 @@ fn evictable_member_does_not_block_drain() {
 fn applies_budgets_while_paused() {
     let mut s = world(&["cluster 2x1 healthy", "spec paused=true"]);
     s.kubernetes.outdated_objects = [Object::Budget].into();
-    let steps = planned(&s).steps;
+    let steps = plan_for(&s).steps;
     assert_eq!(steps.iter().map(|p| p.step.kind()).collect::<Vec<_>>(), [StepKind::Apply]);
 }
 
 #[test]
 fn tracks_consecutive_quota_rejections() {
     let mut s = world(&["cluster 1x1 healthy", "pod 0-1 absent"]);
-    let steps = planned(&s).steps;
+    let steps = plan_for(&s).steps;
     let create = &steps.iter().find(|p| p.step.kind() == StepKind::CreatePod).unwrap().step;
     let (start, refused) = (s.now, Outcome::Failed(QUOTA_ERROR.to_owned()));
     // Records an outcome at `ms`, and returns when the current run of quota rejections began. Both are in milliseconds

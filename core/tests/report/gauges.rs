@@ -2,14 +2,14 @@
 
 use valkey_cluster_core::model::{Observed, ProbeFailure, Snapshot};
 
-use super::clusters::{formed, lose, pod_uid, report_for};
+use super::clusters::{formed, lose_member, pod_uid, report_for};
 
 #[test]
 fn deleted_cluster_reports_no_unhealthy_shards() {
     let counts = |s: &Snapshot| ["lost", "short"].map(|state| report_for(s, None).gauges.shards[state]);
     let mut s = formed(1);
-    lose(&mut s, 1, 0);
-    lose(&mut s, 2, 1);
+    lose_member(&mut s, 1, 0);
+    lose_member(&mut s, 2, 1);
     assert_eq!(counts(&s), [1, 1]);
     s.desired.deleting = true;
     assert_eq!(counts(&s), [0, 0]);

@@ -7,19 +7,19 @@ use valkey_cluster_core::model::{ApiStep, Observed, Step};
 use valkey_cluster_core::resources::generated_secret::{Binding, valid_passwords};
 use valkey_cluster_core::resources::system_users::password_digest;
 
-use super::passes::Passes;
+use super::passes::SimulatedCluster;
 
 const USER: &str = "app@shop";
 
 /// A cluster and the generated Secret of its user `USER`, if that exists.
 struct Namespace {
-    cluster: Passes,
+    cluster: SimulatedCluster,
     secret: Option<Secret>,
 }
 
 impl Namespace {
     fn with_secret(secret: Option<Secret>) -> Self {
-        let mut cluster = Passes::new(&["cluster 2x1 healthy"]);
+        let mut cluster = SimulatedCluster::new(&["cluster 2x1 healthy"]);
         let passwords = Passwords::Generated { secret: "valkey-c-app".to_owned() };
         let user = User { enabled: true, passwords, rules: Vec::new(), databases: None };
         cluster.snapshot.desired.users.insert(USER.to_owned(), user);
@@ -74,7 +74,10 @@ impl Namespace {
 #[test]
 fn rotation_keeps_previous_password() {
     let mut namespace = Namespace::with_secret(None);
-    assert_eq!(namespace.secret_value("uri"), format!("redis://app%40shop:first@{}:6379", namespace.secret_value("host")));
+    assert_eq!(
+        namespace.secret_value("uri"),
+        format!("redis://app%40shop:first@{}:6379", namespace.secret_value("host"))
+    );
     namespace.rotate("second");
     assert!(
         namespace.secret_value("uri").contains(":second@")

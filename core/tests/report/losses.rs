@@ -5,7 +5,7 @@ use valkey_cluster_core::model::{NodeStep, Plan, Proposal, Reason};
 use valkey_cluster_core::report::report;
 use valkey_cluster_core::view::ClusterView;
 
-use super::clusters::{formed, healthy, id, report_for, successful_results};
+use super::clusters::{formed, healthy_status, id, report_for, successful_results};
 
 /// Returns the status after `slots` are lost, `seconds` into the test.
 fn after_loss(slots: &str, seconds: i64, previous: &ValkeyClusterStatus) -> ValkeyClusterStatus {
@@ -20,7 +20,7 @@ fn after_loss(slots: &str, seconds: i64, previous: &ValkeyClusterStatus) -> Valk
 #[test]
 fn healthy_status_retains_last_loss() {
     let slots = |status: &ValkeyClusterStatus| status.last_loss.clone().unwrap().slots;
-    let first = after_loss("0-99", 0, &healthy());
+    let first = after_loss("0-99", 0, &healthy_status());
     let later = report_for(&formed(1), Some(&first)).status;
     assert_eq!((later.reason.as_str(), &later.last_loss), ("ClusterHealthy", &first.last_loss));
     assert_eq!(later.last_loss.as_ref().unwrap().reason, "ShardLost");

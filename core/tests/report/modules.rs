@@ -4,12 +4,12 @@ use valkey_cluster_core::api::State;
 use valkey_cluster_core::model::Snapshot;
 use valkey_cluster_core::model::modules::{Module, ModuleOptions};
 
-use super::clusters::{change, formed, healthy, member_positions, report_for};
+use super::clusters::{change_node, formed, healthy_status, member_positions, report_for};
 
 /// Returns a notice's message, if present. Asserts that the cluster is Ready and that the notice comes
 /// with an event.
 fn condition_message(s: &Snapshot, type_: &str) -> Option<String> {
-    let report = report_for(s, Some(&healthy()));
+    let report = report_for(s, Some(&healthy_status()));
     assert_eq!(report.status.state, Some(State::Ready));
     let condition = report.status.conditions.into_iter().find(|c| c.type_ == type_);
     assert_eq!(report.events.iter().any(|event| event.reason == type_), condition.is_some());
@@ -22,7 +22,7 @@ fn with_module(name: &str, handles_io_errors: bool, args: &[&str]) -> Snapshot {
     s.desired.template.modules = vec![Module { path: "/a.so".to_owned(), args }];
     for (shard, index) in member_positions(1) {
         let options = ModuleOptions { handles_io_errors, handles_async_load: true };
-        change(&mut s, shard, index, |n| n.modules.options = [(name.to_owned(), options)].into());
+        change_node(&mut s, shard, index, |n| n.modules.options = [(name.to_owned(), options)].into());
     }
     s
 }
@@ -53,8 +53,8 @@ fn reports_module_limitations() {
 fn reports_search_module_deadlock_bug() {
     let warns = |version: u32| {
         let mut s = with_module("search", true, &["--use-coordinator"]);
-        change(&mut s, 0, 0, |n| n.modules.search_version = version);
-        let conditions = report_for(&s, Some(&healthy())).status.conditions;
+        change_node(&mut s, 0, 0, |n| n.modules.search_version = version);
+        let conditions = report_for(&s, Some(&healthy_status())).status.conditions;
         conditions
             .iter()
             .any(|c| c.type_ == "KnownFault" && c.message.contains("valkey-search 1.2.1 can hang"))

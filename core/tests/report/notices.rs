@@ -13,7 +13,9 @@ use valkey_cluster_core::report::recorded_state;
 use valkey_cluster_core::report::types::Report;
 use valkey_cluster_core::view::history::record_snapshot;
 
-use super::clusters::{change, formed, golden, healthy, id, member_positions, pod_name, pod_uid, report_for};
+use super::clusters::{
+    change_node, formed, golden, healthy_status, id, member_positions, pod_name, pod_uid, report_for,
+};
 
 #[test]
 fn briefly_busy_primary_is_not_lost() {
@@ -24,7 +26,7 @@ fn briefly_busy_primary_is_not_lost() {
         s.history.unreachable_since.insert(pod_uid(1, 0), s.now.plus_ms(-ms));
         s
     };
-    let report = |s: &Snapshot| report_for(s, Some(&healthy()));
+    let report = |s: &Snapshot| report_for(s, Some(&healthy_status()));
     for failure in [ProbeFailure::Timeout, ProbeFailure::Busy] {
         let early = report(&unresponsive(failure, 4_999));
         let condition = early.status.conditions.iter().find(|c| c.type_ == "Ready").unwrap();
@@ -32,7 +34,9 @@ fn briefly_busy_primary_is_not_lost() {
         assert!(early.status.conditions.iter().all(|c| c.type_ != "Degraded"), "{failure:?}");
     }
     let mut lost_by_peer = unresponsive(ProbeFailure::Timeout, 5_000);
-    change(&mut lost_by_peer, 0, 0, |n| n.peers.entries_mut().get_mut(&id(1, 0)).unwrap().answers = false);
+    change_node(&mut lost_by_peer, 0, 0, |n| {
+        n.peers.entries_mut().get_mut(&id(1, 0)).unwrap().answers = false
+    });
     assert_eq!(report(&lost_by_peer).status.reason, "PrimaryLost");
     for (failure, reason) in [
         (ProbeFailure::Timeout, "NodeSilent"),
@@ -50,7 +54,7 @@ fn briefly_busy_primary_is_not_lost() {
     );
     let mut suspected = unresponsive(ProbeFailure::Timeout, 2_000);
     for shard in [0, 2] {
-        change(&mut suspected, shard, 0, |n| {
+        change_node(&mut suspected, shard, 0, |n| {
             n.peers.entries_mut().get_mut(&id(1, 0)).unwrap().suspected = true;
         });
     }
@@ -66,7 +70,7 @@ fn reports_slow_loading_replicas() {
     let status_after_loading = |ms: i64| {
         let mut s = formed(1);
         s.now = Moment(START + 60_000);
-        change(&mut s, 0, 1, |n| n.loading = true);
+        change_node(&mut s, 0, 1, |n| n.loading = true);
         let mut before = Snapshot { now: s.now.plus_ms(-ms), ..s.clone() };
         for observed in
             [before.valkey.nodes[&pod_uid(0, 1)].clone(), Observed::Unreachable(ProbeFailure::Timeout)]
@@ -75,7 +79,7 @@ fn reports_slow_loading_replicas() {
             before.valkey.nodes.insert(pod_uid(0, 1), observed);
             record_snapshot(&mut s.history, &before);
         }
-        report_for(&s, Some(&healthy())).status
+        report_for(&s, Some(&healthy_status())).status
     };
     assert_ne!(status_after_loading(9_000).reason, "NodeBusy");
     let status = status_after_loading(11_000);
@@ -109,7 +113,7 @@ fn each_lost_primary_emits_event() {
         s
     };
     let events = |r: &Report| r.events.iter().filter(|e| e.reason == "PrimaryLost").count();
-    let first = report_for(&lost(&[0]), Some(&healthy()));
+    let first = report_for(&lost(&[0]), Some(&healthy_status()));
     let second = report_for(&lost(&[0, 1]), Some(&first.status));
     let same = report_for(&lost(&[0, 1]), Some(&second.status));
     assert_eq!([&first, &second, &same].map(events), [1, 1, 0]);
@@ -120,11 +124,11 @@ fn reports_known_bugs_around_upgrade() {
     let mut s = formed(1);
     s.desired.template.image = "valkey:9.1.2".into();
     for (shard, index) in member_positions(1) {
-        change(&mut s, shard, index, |n| (n.version, n.keys) = (Version::new(8, 1, 1), 10));
+        change_node(&mut s, shard, index, |n| (n.version, n.keys) = (Version::new(8, 1, 1), 10));
     }
     let fault = |r: &Report| r.status.conditions.iter().find(|c| c.type_ == "KnownFault").cloned();
-    assert!(recorded_state(&healthy()).known_faults.is_empty());
-    let first = report_for(&s, Some(&healthy()));
+    assert!(recorded_state(&healthy_status()).known_faults.is_empty());
+    let first = report_for(&s, Some(&healthy_status()));
     let condition = fault(&first).unwrap();
     assert!(
         condition.message.contains("valkey:9.1.2: Valkey 9.1.0 to 9.1.2 crashes"),
@@ -139,7 +143,7 @@ fn reports_known_bugs_around_upgrade() {
     );
 
     for (shard, index) in member_positions(1) {
-        change(&mut s, shard, index, |n| n.version = Version::new(9, 1, 2));
+        change_node(&mut s, shard, index, |n| n.version = Version::new(9, 1, 2));
     }
     let running = fault(&report_for(&s, Some(&first.status))).unwrap().message;
     assert!(
@@ -148,7 +152,7 @@ fn reports_known_bugs_around_upgrade() {
     );
     // If the tag is not a version, the version comes from the first Pod that runs the image.
     s.desired.template.image = "valkey:latest".into();
-    change(&mut s, 0, 0, |n| n.version = Version::new(8, 1, 1));
+    change_node(&mut s, 0, 0, |n| n.version = Version::new(8, 1, 1));
     s.kubernetes.pods.get_mut(&pod_name(0, 0)).unwrap().revision = Revision::new("before");
     assert!(fault(&report_for(&s, None)).unwrap().message.contains("crashes"));
     assert_eq!(fault(&report_for(&formed(1), Some(&first.status))), None, "9.1.4 should have no known bugs");
@@ -162,10 +166,10 @@ fn reports_conflicting_function_library() {
         let libraries = [("lib".to_owned(), shard.to_string())].into();
         s.valkey.functions.by_node.insert(id(shard, 0), NodeLibraries { libraries, deleted: false });
     }
-    let report = report_for(&s, Some(&healthy()));
+    let report = report_for(&s, Some(&healthy_status()));
     let condition = report.status.conditions.iter().find(|c| c.type_ == "FunctionsDiffer").unwrap();
     assert!(condition.message.contains("Function library lib"), "{}", condition.message);
-    assert_eq!(report.status.state, healthy().state, "the conflict should not affect the state");
+    assert_eq!(report.status.state, healthy_status().state, "the conflict should not affect the state");
 }
 
 /// A replica that cannot sync because it runs an older version than its primary is reported after a grace period.
@@ -173,14 +177,14 @@ fn reports_conflicting_function_library() {
 #[test]
 fn reports_blocked_downgrade() {
     let mut s = formed(1);
-    change(&mut s, 2, 1, |n| {
+    change_node(&mut s, 2, 1, |n| {
         n.version = Version::new(8, 1, 1);
         n.role = Role::Replica {
             of: id(2, 0),
             link: ReplicationLink { up: false, syncing: false, offset: 0, idle_seconds: 0 },
         };
     });
-    change(&mut s, 2, 0, |n| n.online_replicas.clear());
+    change_node(&mut s, 2, 0, |n| n.online_replicas.clear());
     let observe_at = |s: &mut Snapshot, ms: i64| {
         s.now = Moment(START + ms);
         let mut history = s.history.clone();
@@ -192,7 +196,7 @@ fn reports_blocked_downgrade() {
     observe_at(&mut s, 20_000);
     assert!(!reports_downgrade(&s), "a full sync should get a grace period");
     // Starting another full sync does not restart the grace period.
-    change(&mut s, 2, 1, |n| {
+    change_node(&mut s, 2, 1, |n| {
         n.role = Role::Replica {
             of: id(2, 0),
             link: ReplicationLink { up: false, syncing: true, offset: 0, idle_seconds: 0 },
@@ -200,7 +204,7 @@ fn reports_blocked_downgrade() {
     });
     observe_at(&mut s, 20_001);
     golden("20-no-way-back", &report_for(&s, None));
-    change(&mut s, 2, 1, |n| n.version = Version::new(9, 1, 1));
+    change_node(&mut s, 2, 1, |n| n.version = Version::new(9, 1, 1));
     observe_at(&mut s, 20_002);
     assert!(!reports_downgrade(&s), "an older patch version should not be reported");
 }
@@ -210,14 +214,14 @@ fn reports_blocked_downgrade() {
 fn slow_node_keeps_cluster_ready() {
     let mut s = formed(1);
     s.history.slow = [pod_uid(2, 0)].into();
-    let report = report_for(&s, Some(&healthy()));
+    let report = report_for(&s, Some(&healthy_status()));
     golden("22-slow", &report);
     let ready = report.status.conditions.iter().find(|c| c.type_ == "Ready").unwrap();
     assert_eq!(ready.status, "True");
     s.history.slow = [pod_uid(7, 0)].into();
     assert_eq!(
-        report_for(&s, Some(&healthy())).status,
-        healthy(),
+        report_for(&s, Some(&healthy_status())).status,
+        healthy_status(),
         "a deleted Pod should not be reported as slow"
     );
 }

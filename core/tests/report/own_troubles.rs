@@ -6,7 +6,7 @@ use valkey_cluster_core::api::{State, ValkeyClusterStatus};
 use valkey_cluster_core::model::{NodeStep, Observed, Snapshot, SpecSource, Step};
 use valkey_cluster_core::view::history::record_snapshot;
 
-use super::clusters::{planned, report_for};
+use super::clusters::{plan_for, report_for};
 
 fn condition<'s>(status: &'s ValkeyClusterStatus, type_: &str) -> Option<&'s str> {
     status.conditions.iter().find(|c| c.type_ == type_ && c.status == "True").map(|c| c.message.as_str())
@@ -68,7 +68,7 @@ fn reverted_change_backs_off_and_warns() {
     for _ in 0..600 {
         s.now = s.now.plus_ms(100);
         record_in_history(&mut s);
-        for proposal in planned(&s).steps {
+        for proposal in plan_for(&s).steps {
             s.history.repeats.record(&proposal, s.now);
             attempts += 1;
         }
@@ -111,7 +111,7 @@ fn resized_cluster(extra_lines: &[&str]) -> Snapshot {
 }
 
 fn planned_primary_maxmemory(s: &Snapshot) -> Option<String> {
-    planned(s).steps.into_iter().find_map(|proposal| match proposal.step {
+    plan_for(s).steps.into_iter().find_map(|proposal| match proposal.step {
         Step::Node(NodeStep::Configure { on, mut settings, .. }) if on.pod.as_str() == "valkey-c-0-0" => {
             settings.remove("maxmemory")
         }
@@ -153,7 +153,7 @@ fn exports_do_not_delay_each_other() {
         node.syncs.forks += 1;
         record_in_history(&mut s);
         assert!(
-            planned(&s)
+            plan_for(&s)
                 .steps
                 .iter()
                 .any(|proposal| matches!(proposal.step, Step::Node(NodeStep::GuardFork { .. })))

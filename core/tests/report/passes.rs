@@ -8,26 +8,26 @@ use valkey_cluster_core::model::{
 use valkey_cluster_core::report::{recorded_state, report};
 use valkey_cluster_core::view::history::record_snapshot;
 
-use super::clusters::planned;
+use super::clusters::plan_for;
 
 /// Number of passes for a change to take full effect. Each pass advances the clock by one second.
 const PASSES_TO_SETTLE: usize = 6;
 
 /// A simulated cluster, with the status and the events that its reconciliation passes have produced.
-pub(crate) struct Passes {
+pub(crate) struct SimulatedCluster {
     pub(crate) snapshot: Snapshot,
     pub(crate) status: ValkeyClusterStatus,
     /// The reasons of all events so far.
     pub(crate) events: Vec<String>,
     /// If set, creating a backup, restore or other transfer Pod fails with this error.
-    pub(crate) refusal: Option<&'static str>,
+    pub(crate) transfer_pod_error: Option<&'static str>,
 }
 
-impl Passes {
+impl SimulatedCluster {
     /// Returns a cluster after its first pass.
     pub(crate) fn new(lines: &[&str]) -> Self {
         let (snapshot, status) = (parse_world(lines).unwrap(), ValkeyClusterStatus::default());
-        let mut this = Self { snapshot, status, events: Vec::new(), refusal: None };
+        let mut this = Self { snapshot, status, events: Vec::new(), transfer_pod_error: None };
         this.pass();
         this
     }
@@ -42,10 +42,10 @@ impl Passes {
         let mut history = self.snapshot.history.clone();
         record_snapshot(&mut history, &self.snapshot);
         self.snapshot.history = history;
-        let (observed, refusal) = (self.snapshot.clone(), self.refusal);
-        let plan = planned(&observed);
+        let (observed, transfer_pod_error) = (self.snapshot.clone(), self.transfer_pod_error);
+        let plan = plan_for(&observed);
         let result = |proposal: &Proposal| {
-            let outcome = match (&proposal.step, refusal) {
+            let outcome = match (&proposal.step, transfer_pod_error) {
                 (Step::Api(ApiStep::StartTransfer(_)), Some(why)) => Outcome::Failed(why.to_owned()),
                 (step, _) if execute(&mut self.snapshot, step) => Outcome::Done,
                 _ => Outcome::Stale("it is not simulated".to_owned()),

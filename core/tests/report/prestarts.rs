@@ -7,7 +7,7 @@ use valkey_cluster_core::plan::plan;
 use valkey_cluster_core::report::report;
 use valkey_cluster_core::view::history::record_snapshot;
 
-use super::clusters::{planned, report_for};
+use super::clusters::{plan_for, report_for};
 
 /// Returns a cluster in a rolling update, whose first replacement is syncing.
 fn upgrading_cluster() -> Snapshot {
@@ -22,7 +22,7 @@ fn plans_prestart(s: &Snapshot, attempts: &FailureBackoff) -> bool {
 
 fn assert_no_problem(s: &Snapshot, step_results: &[StepResult]) {
     let before = report_for(&upgrading_cluster(), None).status;
-    let report = report(s, &planned(s), step_results, Some(&before));
+    let report = report(s, &plan_for(s), step_results, Some(&before));
     let degraded = report.status.conditions.iter().find(|c| c.type_ == "Degraded" && c.status == "True");
     assert_eq!(degraded, None);
     assert_eq!(report.events.iter().find(|event| event.warning).map(|event| &event.note), None);
@@ -40,7 +40,7 @@ fn assert_prestarts_pause(mut s: Snapshot) {
 #[test]
 fn quota_rejection_silently_suspends_prestarts() {
     let mut s = upgrading_cluster();
-    let proposal = planned(&s).steps.into_iter().find(|p| p.step.is_prestart()).unwrap();
+    let proposal = plan_for(&s).steps.into_iter().find(|p| p.step.is_prestart()).unwrap();
     let refused = StepResult { proposal, outcome: Outcome::Failed("exceeded quota".to_owned()) };
     assert_no_problem(&s, std::slice::from_ref(&refused));
     s.history.record_outcome(&refused.proposal.step, &refused.outcome, s.now);
@@ -63,7 +63,7 @@ fn unschedulable_pod_silently_suspends_prestarts() {
 #[test]
 fn no_prestart_while_replacement_awaits_quota() {
     let s = parse_world(&["cluster 1x1 healthy", "pod 0-0 revision=old"]).unwrap();
-    let needed = planned(&s).steps.into_iter().find(|p| p.step.kind() == StepKind::CreatePod).unwrap();
+    let needed = plan_for(&s).steps.into_iter().find(|p| p.step.kind() == StepKind::CreatePod).unwrap();
     let mut attempts = FailureBackoff::default();
     attempts.record_failure(&needed.step, s.now, "exceeded quota");
     assert!(!needed.step.is_prestart() && !plans_prestart(&s, &attempts));

@@ -3,7 +3,7 @@
 use valkey_cluster_core::api::State;
 use valkey_cluster_core::model::NodeReport;
 
-use super::clusters::{change, formed, healthy, report_for};
+use super::clusters::{change_node, formed, healthy_status, report_for};
 
 #[test]
 fn rejected_writes_quote_server_error() {
@@ -34,8 +34,8 @@ fn rejected_writes_quote_server_error() {
     ];
     for (refuse, reason, expected) in cases {
         let mut s = formed(1);
-        change(&mut s, 1, 0, refuse);
-        let status = report_for(&s, Some(&healthy())).status;
+        change_node(&mut s, 1, 0, refuse);
+        let status = report_for(&s, Some(&healthy_status())).status;
         assert_eq!(status.reason, reason);
         assert_ne!(status.state, Some(State::Ready), "{reason}");
         assert!(
@@ -49,8 +49,8 @@ fn rejected_writes_quote_server_error() {
 #[test]
 fn harmless_write_states_stay_healthy() {
     let mut s = formed(1);
-    change(&mut s, 0, 0, |n| n.writes.has_failed_snapshot = true);
-    change(&mut s, 1, 0, |n| n.writes.paused_ms = 500);
-    change(&mut s, 2, 1, |n| n.writes.paused_ms = 45_000);
-    assert_eq!(report_for(&s, Some(&healthy())).status.reason, "ClusterHealthy");
+    change_node(&mut s, 0, 0, |n| n.writes.has_failed_snapshot = true);
+    change_node(&mut s, 1, 0, |n| n.writes.paused_ms = 500);
+    change_node(&mut s, 2, 1, |n| n.writes.paused_ms = 45_000);
+    assert_eq!(report_for(&s, Some(&healthy_status())).status.reason, "ClusterHealthy");
 }

@@ -1,14 +1,14 @@
 //! Tests restores, imports and refills (reloading a lost shard from a backup) over several reconciliation passes.
 //! Shards stay closed to clients until they are fully loaded, and shards with live data are never closed.
 //!
-//! `Passes::after` applies changes in the `testkit::plan_world` notation, runs several passes, and returns
+//! `SimulatedCluster::after` applies changes in the `testkit::plan_world` notation, runs several passes, and returns
 //! the steps that start, stop or cut over a restore or backup.
 
 use testkit::plan_world::parse_world;
 use valkey_cluster_core::api::ValkeyClusterStatus;
 use valkey_cluster_core::model::{Observed, RecordedState};
 
-use super::passes::Passes;
+use super::passes::SimulatedCluster;
 
 const START: &str = "start restore of 0-16383";
 const START_REFILL: &str = "start restore of 5461-10921";
@@ -20,8 +20,8 @@ const ALL_NODES: &str = "n0-0 n0-1 n1-0 n1-1 n2-0 n2-1";
 const FAILOVER: [&str; 3] = ["pod 1-0 absent", "node 1-1 primary=5461-10921 epoch=9", "known"];
 
 /// Returns a new cluster whose restore Pod has just started. `restore` is the line that sets `spec.restore`.
-fn restoring_cluster(restore: &str) -> Passes {
-    let mut c = Passes::new(&["cluster 3x1 fresh", restore, "backup"]);
+fn restoring_cluster(restore: &str) -> SimulatedCluster {
+    let mut c = SimulatedCluster::new(&["cluster 3x1 fresh", restore, "backup"]);
     assert!(
         c.status.restore.is_some() && !c.status.formed,
         "the restore should be recorded before formation"
@@ -43,19 +43,19 @@ fn restoring_cluster(restore: &str) -> Passes {
 }
 
 #[track_caller]
-fn assert_closed(c: &Passes) {
+fn assert_closed(c: &SimulatedCluster) {
     assert!(!c.is_ready() && c.status.restore.is_some(), "{:?}", c.status);
     assert_eq!(c.nodes_open_to("default"), "");
     assert!(c.snapshot.kubernetes.pods.values().all(|pod| pod.gate != Some(true)));
 }
 
 #[track_caller]
-fn assert_open(c: &Passes, nodes: &str) {
+fn assert_open(c: &SimulatedCluster, nodes: &str) {
     assert!(c.is_ready() && c.status.restore.is_none(), "{:?}", c.status);
     assert_eq!((c.nodes_open_to("default").as_str(), c.nodes_open_to("_restore").as_str()), (nodes, ""));
 }
 
-fn restored_cluster() -> Passes {
+fn restored_cluster() -> SimulatedCluster {
     let mut c = restoring_cluster("restore backup");
     assert_eq!(c.after(&["backup off", SUCCEEDED]), [STOP]);
     c
@@ -159,7 +159,8 @@ fn removing_restore_opens_cluster_with_warning() {
 #[test]
 fn running_cluster_ignores_restore() {
     for should_warn in [true, false] {
-        let mut c = if should_warn { Passes::new(&["cluster 3x1 healthy"]) } else { restored_cluster() };
+        let mut c =
+            if should_warn { SimulatedCluster::new(&["cluster 3x1 healthy"]) } else { restored_cluster() };
         for line in ["restore backup", "restore follow"] {
             c.change(&[line]);
             assert_eq!((c.pass(), c.pass()), (vec![], vec![]));
@@ -213,8 +214,9 @@ fn paused_cluster_opens_on_resume() {
 
 #[test]
 fn cancelled_import_resets_mode_on_returning_node() {
-    let mut c = Passes::new(&["cluster 1x0 fresh", "restore import", "node 0-0 config.import-mode=no"]);
-    let import_mode = |c: &Passes| {
+    let mut c =
+        SimulatedCluster::new(&["cluster 1x0 fresh", "restore import", "node 0-0 config.import-mode=no"]);
+    let import_mode = |c: &SimulatedCluster| {
         c.snapshot.valkey.nodes.values().find_map(Observed::reported).unwrap().config["import-mode"].clone()
     };
     c.pass();
@@ -228,7 +230,7 @@ fn cancelled_import_resets_mode_on_returning_node() {
 
 #[test]
 fn import_follows_until_cutover() {
-    let import_mode = |c: &Passes| -> Vec<String> {
+    let import_mode = |c: &SimulatedCluster| -> Vec<String> {
         let nodes = c.snapshot.valkey.nodes.values().filter_map(Observed::reported);
         nodes.map(|node| node.config["import-mode"].clone()).collect()
     };
@@ -315,14 +317,14 @@ fn applies_requested_layout_before_retrying() {
 }
 
 /// Returns a cluster without replicas that has a backup, and refills lost shards.
-fn with_refill() -> Passes {
-    let mut c = Passes::new(&["cluster 3x0 healthy", "backup refill"]);
+fn with_refill() -> SimulatedCluster {
+    let mut c = SimulatedCluster::new(&["cluster 3x0 healthy", "backup refill"]);
     c.after(&["transfer backup succeeded"]);
     c
 }
 
 /// Replaces the only member of a shard with an empty one at the next index.
-pub(crate) fn lose(c: &mut Passes, shard: u16, index: u16) {
+pub(crate) fn lose_shard(c: &mut SimulatedCluster, shard: u16, index: u16) {
     let (old, new) = (format!("{shard}-{index}"), format!("{shard}-{}", index + 1));
     c.change(&[&format!("dead {old} Refused"), &format!("pod {old} absent"), &format!("pod {new} fresh")]);
     c.change(&[&format!("node {new} admitted=true"), &format!("pod {new} leads=true"), "known"]);
@@ -332,7 +334,7 @@ pub(crate) fn lose(c: &mut Passes, shard: u16, index: u16) {
 fn refills_only_lost_shard_before_next_backup() {
     let mut c = with_refill();
     for index in 0..2 {
-        lose(&mut c, 1, index);
+        lose_shard(&mut c, 1, index);
         assert_eq!(c.after(&[&format!("backup request={index}")]), [START_REFILL]);
         assert_eq!(c.nodes_open_to("default"), "n0-0 n2-0");
         assert_eq!(c.nodes_open_to("_restore"), format!("n1-{}", index + 1));
@@ -347,7 +349,7 @@ fn refills_only_lost_shard_before_next_backup() {
 #[test]
 fn refill_includes_newly_added_shard() {
     let mut c = with_refill();
-    lose(&mut c, 1, 0);
+    lose_shard(&mut c, 1, 0);
     c.after(&[]);
     assert_eq!(c.after(&["transfer restore failed"]), [STOP]);
     c.wait(10);
@@ -366,24 +368,24 @@ fn refill_includes_newly_added_shard() {
 fn refill_stops_running_backup() {
     let mut c = with_refill();
     c.after(&["backup request=a"]);
-    lose(&mut c, 1, 0);
+    lose_shard(&mut c, 1, 0);
     assert_eq!(c.after(&[]), ["stop backup", START_REFILL]);
 }
 
 #[test]
 fn second_lost_shard_joins_finishing_refill() {
     let mut c = with_refill();
-    lose(&mut c, 1, 0);
+    lose_shard(&mut c, 1, 0);
     c.after(&[]);
     c.change(&["node 1-1 keys=5", SUCCEEDED]);
-    lose(&mut c, 2, 0);
+    lose_shard(&mut c, 2, 0);
     assert_eq!(c.after(&[]), [STOP, "start restore of 5461-16383"]);
     assert_eq!(c.nodes_open_to("default"), "n0-0");
 }
 
 #[test]
 fn returning_primary_cancels_refill() {
-    let mut c = Passes::new(&["cluster 3x1 healthy", "backup refill"]);
+    let mut c = SimulatedCluster::new(&["cluster 3x1 healthy", "backup refill"]);
     c.after(&["transfer backup succeeded"]);
     let before = c.snapshot.valkey.clone();
     c.change(&["past lost", "dead 1-0 Refused", "node 1-1 keys=0"]);

@@ -6,14 +6,14 @@ use valkey_cluster_core::model::transfer::journal::{JournalReport, Span};
 use valkey_cluster_core::model::transfer::{RewindRequest, TransferResult, TransferState};
 use valkey_cluster_core::model::{Moment, RecordedState};
 
-use super::passes::Passes;
+use super::passes::SimulatedCluster;
 
 const TARGET_TIME: Moment = Moment(900_000);
 const NO_STEPS: [&str; 0] = [];
 
 /// Returns a cluster whose journal covers [`TARGET_TIME`].
-fn cluster_with_journal() -> Passes {
-    let mut c = Passes::new(&["cluster 2x1 healthy", "backup continuous", "user app ~* +@all"]);
+fn cluster_with_journal() -> SimulatedCluster {
+    let mut c = SimulatedCluster::new(&["cluster 2x1 healthy", "backup continuous", "user app ~* +@all"]);
     c.snapshot.recorded.image = Some(c.snapshot.desired.template.image.clone());
     c.after(&[]);
     c.after(&["journal works"]);
@@ -27,19 +27,19 @@ fn span(from_s: i64, until_s: i64) -> Span {
 }
 
 /// Returns the journal Pod's latest report, so that a test can modify it.
-fn journal(c: &mut Passes) -> &mut JournalReport {
+fn journal(c: &mut SimulatedCluster) -> &mut JournalReport {
     c.snapshot.kubernetes.transfers.contact.as_mut().unwrap().report.as_mut().unwrap()
 }
 
 /// Requests a rewind to `to`, and returns the resulting transfer steps. Each request needs a new `number`.
-fn request(c: &mut Passes, number: i64, to: Moment) -> Vec<String> {
+fn request(c: &mut SimulatedCluster, number: i64, to: Moment) -> Vec<String> {
     let request = RewindRequest { uid: c.snapshot.desired.key.uid.clone(), number, to };
     c.snapshot.requests.rewind = Some(request.to_string());
     c.after(&[])
 }
 
 /// Returns a cluster in which the check for rewind request 2 has finished with `result`.
-fn after_rewind_check(result: Result<(), String>) -> Passes {
+fn after_rewind_check(result: Result<(), String>) -> SimulatedCluster {
     let mut c = cluster_with_journal();
     assert_eq!(request(&mut c, 2, TARGET_TIME), ["check the rewind"]);
     assert_ne!(c.nodes_open_to("default"), "");
@@ -50,7 +50,7 @@ fn after_rewind_check(result: Result<(), String>) -> Passes {
 }
 
 /// Returns a cluster whose rewind has passed its check and started loading the data.
-fn loading() -> Passes {
+fn loading() -> SimulatedCluster {
     let mut c = after_rewind_check(Ok(()));
     // Loading only starts once the journal has stored the final writes, up to the offsets recorded in the status.
     let offsets = c.status.rewind.clone().unwrap().offsets;
@@ -60,7 +60,7 @@ fn loading() -> Passes {
     c
 }
 
-fn phase(c: &Passes) -> RewindState {
+fn phase(c: &SimulatedCluster) -> RewindState {
     c.status.rewind.as_ref().unwrap().phase
 }
 
@@ -191,7 +191,7 @@ fn stale_record_never_supersedes_newer() {
 
 #[test]
 fn windows_reflect_storage_contents() {
-    let reported_windows = |c: &mut Passes| -> Vec<Span> {
+    let reported_windows = |c: &mut SimulatedCluster| -> Vec<Span> {
         c.pass();
         let windows = c.status.backup.as_ref().unwrap().continuous.as_ref().unwrap().windows();
         windows.into_iter().map(|(from, until)| span(from.0.as_second(), until.0.as_second())).collect()

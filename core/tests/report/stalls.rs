@@ -4,13 +4,13 @@ use valkey_cluster_core::api::ValkeyClusterStatus;
 use valkey_cluster_core::model::{Outcome, Snapshot, StepResult};
 use valkey_cluster_core::report::report;
 
-use super::clusters::{change, formed, healthy, planned};
+use super::clusters::{change_node, formed, healthy_status, plan_for};
 
 /// Runs one pass per second, giving every step this outcome, and returns the final status.
 fn status_after(mut s: Snapshot, seconds: i64, outcome: &Outcome) -> ValkeyClusterStatus {
-    let mut status = healthy();
+    let mut status = healthy_status();
     for _ in 0..seconds {
-        let plan = planned(&s);
+        let plan = plan_for(&s);
         let results = plan.steps.iter().map(|p| StepResult { proposal: p.clone(), outcome: outcome.clone() });
         status = report(&s, &plan, &results.collect::<Vec<_>>(), Some(&status)).status;
         s.history.progress.record(&plan, s.desired.generation, s.now);
@@ -21,7 +21,7 @@ fn status_after(mut s: Snapshot, seconds: i64, outcome: &Outcome) -> ValkeyClust
 
 fn with_changed_setting() -> Snapshot {
     let mut s = formed(1);
-    change(&mut s, 1, 1, |n| drop(n.config.insert("cluster-node-timeout".to_owned(), "9".to_owned())));
+    change_node(&mut s, 1, 1, |n| drop(n.config.insert("cluster-node-timeout".to_owned(), "9".to_owned())));
     s
 }
 

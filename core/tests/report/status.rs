@@ -14,8 +14,8 @@ use valkey_cluster_core::report::{invalid_spec_status, report};
 use valkey_cluster_core::view::history::record_snapshot;
 
 use super::clusters::{
-    change, empty, formed, golden, healthy, id, lose, member_positions, pending, planned, pod_name, pod_uid,
-    report_for,
+    change_node, empty, formed, golden, healthy_status, id, lose_member, member_positions, pending_cluster,
+    plan_for, pod_name, pod_uid, report_for,
 };
 
 #[test]
@@ -27,7 +27,7 @@ fn reports_new_cluster() {
 
 #[test]
 fn reports_image_pull_failure() {
-    let mut s = pending(1);
+    let mut s = pending_cluster(1);
     for pod in s.kubernetes.pods.values_mut() {
         let (reason, message) =
             ("ErrImagePull".to_owned(), "docker.io/valkey/valkey:nope: not found".to_owned());
@@ -48,7 +48,7 @@ fn reports_image_pull_failure() {
 
 #[test]
 fn reports_unschedulable_pod() {
-    let mut s = pending(1);
+    let mut s = pending_cluster(1);
     let (reason, message) =
         ("Unschedulable".to_owned(), "0/3 nodes are available: 3 Insufficient memory.".to_owned());
     s.kubernetes.pods.get_mut(&pod_name(2, 1)).unwrap().problem = Some(PodProblem { reason, message });
@@ -57,7 +57,7 @@ fn reports_unschedulable_pod() {
 
 #[test]
 fn reports_pending_pods_after_ten_seconds() {
-    let mut s = pending(0);
+    let mut s = pending_cluster(0);
     s.now = Moment(START + 10_000);
     assert!(report_for(&s, None).status.conditions.iter().all(|c| c.type_ != "Degraded"));
     s.now = Moment(START + 10_001);
@@ -76,7 +76,7 @@ fn reports_joining_nodes() {
     let mut s = formed(1);
     s.recorded.formation_complete = false;
     for (shard, index) in member_positions(1) {
-        change(&mut s, shard, index, |n| {
+        change_node(&mut s, shard, index, |n| {
             n.state_ok = false;
             n.peers.entries_mut().retain(|id, _| index == 0 && !id.as_str().ends_with('1'));
             n.online_replicas.clear();
@@ -97,7 +97,7 @@ fn reports_completed_formation() {
 
 #[test]
 fn stable_cluster_keeps_same_status() {
-    let first = healthy();
+    let first = healthy_status();
     let mut later = formed(1);
     later.now = Moment(START + 3_600_000);
     let next = report_for(&later, Some(&first));
@@ -111,21 +111,21 @@ fn stable_cluster_keeps_same_status() {
 #[test]
 fn reports_lost_primary() {
     let mut s = formed(1);
-    lose(&mut s, 1, 0);
+    lose_member(&mut s, 1, 0);
     s.now = Moment(START + 1000);
-    golden("07-primary-lost", &report_for(&s, Some(&healthy())));
+    golden("07-primary-lost", &report_for(&s, Some(&healthy_status())));
 }
 
 #[test]
 fn reports_completed_failover() {
     let before = {
         let mut s = formed(1);
-        lose(&mut s, 1, 0);
-        report_for(&s, Some(&healthy())).status
+        lose_member(&mut s, 1, 0);
+        report_for(&s, Some(&healthy_status())).status
     };
     let mut s = formed(1);
-    lose(&mut s, 1, 0);
-    change(&mut s, 1, 1, |n| n.role = Role::Primary { slots: Slots::share(1, 3) });
+    lose_member(&mut s, 1, 0);
+    change_node(&mut s, 1, 1, |n| n.role = Role::Primary { slots: Slots::share(1, 3) });
     s.now = Moment(START + 2000);
     golden("08-took-over", &report_for(&s, Some(&before)));
 }
@@ -133,9 +133,9 @@ fn reports_completed_failover() {
 #[test]
 fn reports_lost_replica() {
     let mut s = formed(1);
-    lose(&mut s, 2, 1);
-    change(&mut s, 2, 0, |n| n.online_replicas.clear());
-    golden("09-replica-lost", &report_for(&s, Some(&healthy())));
+    lose_member(&mut s, 2, 1);
+    change_node(&mut s, 2, 0, |n| n.online_replicas.clear());
+    golden("09-replica-lost", &report_for(&s, Some(&healthy_status())));
 }
 
 #[test]
@@ -143,7 +143,7 @@ fn reports_adding_replicas() {
     let mut s = formed(1);
     s.desired.replicas = 2;
     s.desired.generation = 2;
-    let first = report_for(&s, Some(&healthy()));
+    let first = report_for(&s, Some(&healthy_status()));
     golden("10-more-replicas", &first);
     assert!(report_for(&s, Some(&first.status)).status.operation.unwrap().kind.to_string() == "ScalingOut");
 }
@@ -153,7 +153,7 @@ fn reports_removing_replicas() {
     let mut s = formed(1);
     s.desired.replicas = 0;
     s.desired.generation = 2;
-    golden("11-fewer-replicas", &report_for(&s, Some(&healthy())));
+    golden("11-fewer-replicas", &report_for(&s, Some(&healthy_status())));
 }
 
 #[test]
@@ -162,18 +162,18 @@ fn reports_paused_cluster() {
     s.desired.replicas = 2;
     s.desired.generation = 2;
     s.desired.paused = true;
-    golden("12-paused", &report_for(&s, Some(&healthy())));
+    golden("12-paused", &report_for(&s, Some(&healthy_status())));
     let mut idle = formed(1);
     idle.desired.paused = true;
-    let status = report_for(&idle, Some(&healthy())).status;
+    let status = report_for(&idle, Some(&healthy_status())).status;
     assert_eq!(
         status.state.unwrap().to_string(),
         "Ready",
         "a healthy cluster should stay Ready while paused"
     );
     assert_eq!((status.reason.as_str(), status.operation), ("Paused", None));
-    lose(&mut idle, 1, 0);
-    let status = report_for(&idle, Some(&healthy())).status;
+    lose_member(&mut idle, 1, 0);
+    let status = report_for(&idle, Some(&healthy_status())).status;
     assert_eq!(status.reason, "PrimaryLost");
     assert!(status.message.ends_with("; Reconciliation is paused (spec.paused is true)"));
     assert_eq!(status.operation.unwrap().progress, "Paused", "the pending repair should show as paused");
@@ -184,10 +184,10 @@ fn reports_paused_cluster() {
 #[test]
 fn events_reference_affected_pods() {
     let mut s = formed(1);
-    change(&mut s, 1, 0, |n| n.online_replicas.clear());
-    lose(&mut s, 1, 0);
-    change(&mut s, 1, 1, |n| n.role = Role::Primary { slots: Slots::share(1, 3) });
-    let report = report_for(&s, Some(&healthy()));
+    change_node(&mut s, 1, 0, |n| n.online_replicas.clear());
+    lose_member(&mut s, 1, 0);
+    change_node(&mut s, 1, 1, |n| n.role = Role::Primary { slots: Slots::share(1, 3) });
+    let report = report_for(&s, Some(&healthy_status()));
     let failover = report.events.iter().find(|e| e.reason == "FailoverCompleted").unwrap();
     assert_eq!(failover.pod, Some((pod_name(1, 1), pod_uid(1, 1))));
     let created = report.events.iter().find(|e| e.reason == "PodCreated").unwrap();
@@ -203,7 +203,7 @@ fn reports_unknown_setting() {
     let mut s = formed(1);
     s.desired.config.insert("maxmemry".into(), "1gb".into());
     s.desired.generation = 2;
-    golden("13-setting", &report_for(&s, Some(&healthy())));
+    golden("13-setting", &report_for(&s, Some(&healthy_status())));
 }
 
 /// All rejected settings are reported together, and the cluster stays Ready.
@@ -220,7 +220,7 @@ fn reports_all_rejected_settings() {
     s.desired.config = config.map(|(k, v)| (k.to_owned(), v.to_owned())).into();
     for (shard, index) in member_positions(1) {
         for (key, value) in &config[..4] {
-            change(&mut s, shard, index, |n| drop(n.config.insert((*key).to_owned(), "0".to_owned())));
+            change_node(&mut s, shard, index, |n| drop(n.config.insert((*key).to_owned(), "0".to_owned())));
             let rejection = (
                 (*value).to_owned(),
                 acl::encode_refusal(&format!("ERR {key} - argument must be a memory value")),
@@ -228,7 +228,7 @@ fn reports_all_rejected_settings() {
             s.valkey.applied.insert((id(shard, index), (*key).to_owned()), rejection);
         }
     }
-    let first = report_for(&s, Some(&healthy()));
+    let first = report_for(&s, Some(&healthy_status()));
     for (key, value) in config {
         assert!(first.status.message.contains(key) && first.status.message.contains(value), "{key}");
     }
@@ -247,10 +247,12 @@ fn reports_all_rejected_settings() {
 fn reports_full_memory() {
     let mut s = formed(1);
     let fill = |s: &mut Snapshot, used: u64, evicts: bool| {
-        change(s, 1, 0, |n| n.memory = Some(Memory { used, limit: 43_620_761, evicts, ..Memory::default() }));
+        change_node(s, 1, 0, |n| {
+            n.memory = Some(Memory { used, limit: 43_620_761, evicts, ..Memory::default() })
+        });
     };
     fill(&mut s, 43_700_000, false);
-    let first = report_for(&s, Some(&healthy()));
+    let first = report_for(&s, Some(&healthy_status()));
     golden("23-memory-full", &first);
     let before = s.clone();
     record_snapshot(&mut s.history, &before);
@@ -261,11 +263,11 @@ fn reports_full_memory() {
         "a small drop in usage should not change the status"
     );
     fill(&mut s, 30_000_000, false);
-    assert_eq!(report_for(&s, Some(&first.status)).status, healthy());
+    assert_eq!(report_for(&s, Some(&first.status)).status, healthy_status());
     fill(&mut s, 43_700_000, true);
     assert_eq!(
         report_for(&s, Some(&first.status)).status,
-        healthy(),
+        healthy_status(),
         "a node that evicts keys should not count as full"
     );
 }
@@ -275,7 +277,7 @@ fn reports_quota_rejection() {
     let s = empty(0);
     let error = "pods \"valkey-c-0-0\" is forbidden: exceeded quota: pods, requested: pods=1";
     let mut backoff = FailureBackoff::default();
-    let failing = planned(&s)
+    let failing = plan_for(&s)
         .steps
         .into_iter()
         .find(|p| matches!(p.step, Step::Api(ApiStep::CreatePod { .. })))
@@ -300,7 +302,7 @@ fn no_node_responds() {
         *observed = Observed::Unreachable(ProbeFailure::Timeout);
         s.history.unreachable_since.insert(uid.clone(), s.now.plus_ms(-5_000));
     }
-    let report = report_for(&s, Some(&healthy()));
+    let report = report_for(&s, Some(&healthy_status()));
     golden("15-silent", &report);
     assert_eq!(report.status.topology.len(), 3, "the topology should be retained");
 }
@@ -322,7 +324,7 @@ fn each_probe_failure_has_distinct_reason() {
         s.valkey.nodes.insert(pod_uid(1, 1), Observed::Unreachable(kind));
         s.history.unreachable_since.insert(pod_uid(1, 1), s.now);
         let degraded_condition = |s: &Snapshot| {
-            let status = report_for(s, Some(&healthy())).status;
+            let status = report_for(s, Some(&healthy_status())).status;
             let degraded = status.conditions.into_iter().find(|c| c.type_ == "Degraded");
             degraded.filter(|c| c.reason == reason && c.message.contains("valkey-c-1-1"))
         };
@@ -344,25 +346,26 @@ fn each_probe_failure_has_distinct_reason() {
 #[test]
 fn reports_clusterdown_node() {
     let mut s = formed(1);
-    change(&mut s, 1, 1, |n| n.state_ok = false);
+    change_node(&mut s, 1, 1, |n| n.state_ok = false);
     let observe_at = |s: &mut Snapshot, ms: i64| {
         s.now = Moment(START + ms);
         let mut history = s.history.clone();
         record_snapshot(&mut history, s);
         s.history = history;
     };
-    let reported = |s: &Snapshot| report_for(s, Some(&healthy())).status.message.contains("CLUSTERDOWN");
+    let reported =
+        |s: &Snapshot| report_for(s, Some(&healthy_status())).status.message.contains("CLUSTERDOWN");
     observe_at(&mut s, 0);
     observe_at(&mut s, 10_000);
     assert!(!reported(&s), "CLUSTERDOWN should not be reported during the grace period");
     observe_at(&mut s, 10_001);
-    golden("21-clusterdown", &report_for(&s, Some(&healthy())));
+    golden("21-clusterdown", &report_for(&s, Some(&healthy_status())));
     let mut leaderless = s.clone();
-    lose(&mut leaderless, 0, 0);
+    lose_member(&mut leaderless, 0, 0);
     assert!(!reported(&leaderless), "a lost primary should suppress the CLUSTERDOWN report");
-    change(&mut s, 1, 1, |n| n.state_ok = true);
+    change_node(&mut s, 1, 1, |n| n.state_ok = true);
     observe_at(&mut s, 10_002);
-    change(&mut s, 1, 1, |n| n.state_ok = false);
+    change_node(&mut s, 1, 1, |n| n.state_ok = false);
     observe_at(&mut s, 20_000);
     assert!(!reported(&s), "a recovery should restart the grace period");
 }
@@ -371,12 +374,12 @@ fn reports_clusterdown_node() {
 fn reports_outdated_pods() {
     let mut s = formed(1);
     s.revision = Revision::new("r2");
-    let status = report_for(&s, Some(&healthy())).status;
+    let status = report_for(&s, Some(&healthy_status())).status;
     let operation = status.operation.unwrap();
     assert_eq!((operation.kind.to_string(), operation.done, operation.total), ("Upgrading".to_owned(), 0, 6));
     assert_eq!(status.state.unwrap().to_string(), "Reconciling");
     s.desired.paused = true;
-    let status = report_for(&s, Some(&healthy())).status;
+    let status = report_for(&s, Some(&healthy_status())).status;
     assert_eq!(status.state.unwrap().to_string(), "Ready");
     assert!(status.message.starts_with("Cluster is healthy; 6 pods run an outdated spec; Reconciliation"));
 }
@@ -395,12 +398,12 @@ fn formed_flag_never_resets() {
 
 #[test]
 fn counters_only_grow() {
-    let (mut s, mut previous, mut last) = (formed(1), healthy(), (0, 0));
+    let (mut s, mut previous, mut last) = (formed(1), healthy_status(), (0, 0));
     s.desired.replicas = 0;
     s.desired.generation = 2;
     for shard in [0, 2, 1] {
-        lose(&mut s, shard, 1);
-        change(&mut s, shard, 0, |n| n.online_replicas.clear());
+        lose_member(&mut s, shard, 1);
+        change_node(&mut s, shard, 0, |n| n.online_replicas.clear());
         previous = report_for(&s, Some(&previous)).status;
         let Some(operation) = &previous.operation else { continue };
         let progress = (operation.done, operation.total);
@@ -416,7 +419,7 @@ fn counters_only_grow() {
 fn reports_invalid_spec() {
     let mut cr = ValkeyCluster::new("c", ValkeyClusterSpec::default());
     cr.metadata.generation = Some(7);
-    cr.status = Some(healthy());
+    cr.status = Some(healthy_status());
     let message = "spec.shards is 0: set it to a number from 1 to 1000";
     let status = invalid_spec_status(&cr, message, Moment(START + 5000));
     assert_eq!(status.formed, cr.status.as_ref().unwrap().formed);
@@ -436,7 +439,7 @@ fn reports_invalid_spec() {
 fn conditions_follow_api_conventions() {
     let mut silent = formed(1);
     silent.valkey.nodes.values_mut().for_each(|observed| *observed = Observed::NotProbed);
-    for s in [&empty(0), &pending(1), &formed(2), &silent] {
+    for s in [&empty(0), &pending_cluster(1), &formed(2), &silent] {
         let status = report_for(s, None).status;
         assert!(status.conditions.len() >= 4);
         for c in &status.conditions {
@@ -457,7 +460,9 @@ fn reports_verdict_per_declared_dead_node() {
     s.valkey.nodes.remove(&pod.uid);
     s.valkey.podless_nodes.insert(id(1, 0), Observed::Unreachable(ProbeFailure::Timeout));
     for (shard, index) in member_positions(1).filter(|at| *at != (1, 0)) {
-        change(&mut s, shard, index, |n| n.peers.entries_mut().get_mut(&id(1, 0)).unwrap().suspected = true);
+        change_node(&mut s, shard, index, |n| {
+            n.peers.entries_mut().get_mut(&id(1, 0)).unwrap().suspected = true
+        });
     }
     let first = report_for(&s, None);
     golden("17-declared-dead", &first);

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use valkey_cluster_core::model::Desired;
-use valkey_cluster_core::resources::pod::sidecars::wants_own_exporter;
+use valkey_cluster_core::resources::pod::sidecars::wants_built_in_exporter;
 use valkey_cluster_core::{api, resources};
 
 fn desired(exporter: &Value, containers: &Value) -> Desired {
@@ -15,14 +15,14 @@ fn desired(exporter: &Value, containers: &Value) -> Desired {
 #[test]
 fn custom_settings_select_redis_exporter() {
     let (enabled, none) = (json!({ "enabled": true }), json!([]));
-    assert!(wants_own_exporter(&desired(&enabled, &none)));
+    assert!(wants_built_in_exporter(&desired(&enabled, &none)));
     let variables = json!([{ "name": "metrics-exporter", "env": [{ "name": "A", "value": "b" }] }]);
     for customized in [
         desired(&enabled, &variables),
         desired(&json!({ "enabled": true, "args": ["--is-cluster"] }), &none),
         desired(&json!({ "enabled": true, "image": api::DEFAULT_EXPORTER_IMAGE }), &none),
     ] {
-        assert!(!wants_own_exporter(&customized));
+        assert!(!wants_built_in_exporter(&customized));
         assert_eq!(customized.template.exporter.unwrap().image, api::DEFAULT_EXPORTER_IMAGE);
     }
 }

@@ -93,7 +93,10 @@ fn allows_ingress(policy: &NetworkPolicy, from: &Peer<'_>, port: i32) -> bool {
     spec.ingress.iter().flatten().any(|rule| {
         let has_port = rule.ports.iter().flatten().any(|p| p.port == Some(IntOrString::Int(port)));
         has_port
-            && rule.from.as_ref().is_none_or(|peers| peers.iter().any(|p| peer_selects(p, own_namespace, from)))
+            && rule
+                .from
+                .as_ref()
+                .is_none_or(|peers| peers.iter().any(|p| peer_selects(p, own_namespace, from)))
     })
 }
 
@@ -252,7 +255,8 @@ fn operator_exposes_only_health_and_metrics() {
         serde_json::from_value(objects_of_kind(&objects, "NetworkPolicy")[0].clone()).unwrap();
     assert!(allows_ingress(&policy, &APPLICATION, 8080));
     assert!(!allows_ingress(&policy, &APPLICATION, 443) && !allows_ingress(&policy, &MEMBER, 6379));
-    let template = objects_of_kind(&objects, "Deployment")[0]["spec"]["template"]["metadata"]["labels"].clone();
+    let template =
+        objects_of_kind(&objects, "Deployment")[0]["spec"]["template"]["metadata"]["labels"].clone();
     let labels: BTreeMap<String, String> = serde_json::from_value(template).unwrap();
     assert!(matches(&policy.spec.unwrap().pod_selector.unwrap(), &labels));
 }

@@ -132,7 +132,7 @@ async fn time_change_under_load(
     let mut application = cluster.application();
     application.rate = Some(WRITES_PER_SECOND);
     let checker = context.kubernetes().start_write_checker(application, &nodes, 0).await?;
-    checker.flowing().await?;
+    checker.wait_for_writes().await?;
 
     let mut began = Instant::now();
     match change {

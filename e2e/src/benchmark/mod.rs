@@ -27,7 +27,7 @@ use crate::benchmark::measurement::{Measurement, Run};
 use crate::benchmark::operator_image::switch_operator;
 pub use crate::benchmark::table::Table;
 use crate::harness::context::TestContext;
-use crate::harness::results::Count;
+use crate::harness::results::TestTally;
 use crate::harness::setup::prepare_sandbox;
 
 /// All measurements, in the order of the table.
@@ -36,7 +36,7 @@ const MEASUREMENTS: &[Measurement] = &[
     failures::lost_worker::WITH_OPERATOR,
     failures::lost_majority::WITHOUT_LEADER,
     failures::lost_majority::WITH_LEADER,
-    failures::lost_majority::OTHER_WORKER,
+    failures::lost_majority::LOST_MINORITY,
     failures::short_absence::MEASUREMENT,
     failures::busy_primary::MEASUREMENT,
     failures::lost_worker::NODE_TIMEOUT,
@@ -50,7 +50,7 @@ const MEASUREMENTS: &[Measurement] = &[
     upgrades::WITH_DATA,
     slots::EMPTY,
     slots::BY_KEY,
-    slots::WHOLE,
+    slots::WHOLE_SLOTS,
     // The operator itself
     fleet::slow_events::MEASUREMENT,
     fleet::many_clusters::MEASUREMENT,
@@ -108,10 +108,10 @@ pub async fn run_benchmark(
     options: &BenchmarkOptions,
     table: &Table,
     progress: &Progress,
-) -> Result<Count> {
+) -> Result<TestTally> {
     let selected = options.selected_measurements()?;
     let program = tokio::task::block_in_place(|| options.operator_program(progress))?;
-    let (mut count, mut sandbox_context) = (Count::default(), None);
+    let (mut count, mut sandbox_context) = (TestTally::default(), None);
     for Measurement { name: measurement, run } in selected {
         progress.line(format_args!("measurement {measurement}"));
         let began = Instant::now();
@@ -136,9 +136,10 @@ pub async fn run_benchmark(
         }
         let outcome = if result.is_ok() { "ok" } else { "FAILED" };
         progress.line(format_args!("measurement {measurement} {outcome} ({} s)", began.elapsed().as_secs()));
-        count.add(
-            result.map_or_else(|why| Count::failed(format!("{measurement}: {why:#}")), |()| Count::passed()),
-        );
+        count.add(result.map_or_else(
+            |why| TestTally::failed(format!("{measurement}: {why:#}")),
+            |()| TestTally::passed(),
+        ));
     }
     Ok(count)
 }

@@ -41,7 +41,7 @@ pub(super) const BY_KEY: Measurement = Measurement {
     run: Run::OnSandbox(|context, table| slots_by_key(context, table).boxed_local()),
 };
 /// Whole-slot migration of a large data set.
-pub(super) const WHOLE: Measurement = Measurement {
+pub(super) const WHOLE_SLOTS: Measurement = Measurement {
     name: "whole_slots",
     run: Run::OnSandbox(|context, table| whole_slots(context, table).boxed_local()),
 };

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::benchmark::measurement::{Measurement, Run};
 use crate::benchmark::table::{Goal, Row, Table};
 use crate::harness::context::TestContext;
-use crate::harness::load::bulk_data::{BulkData, Level, Values, random_text};
+use crate::harness::load::bulk_data::{BulkData, FillLevel, Values, random_text};
 use crate::harness::load::outage_report::{LIMIT, median};
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
@@ -63,7 +63,8 @@ async fn upgrade_with_data(context: &TestContext, table: &Table) -> Result<()> {
     let spec = json!({ "shards": 1, "replicas": 1, "image": OLD_IMAGE, "resources": { "limits": { "memory": "2Gi" } } });
     let cluster = context.cluster(spec.clone()).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    let data = BulkData::of(Values::Strings(VALUE_BYTES)).fill(&cluster, Level::Bytes(DATA_BYTES)).await?;
+    let data =
+        BulkData::of(Values::Strings(VALUE_BYTES)).fill(&cluster, FillLevel::Bytes(DATA_BYTES)).await?;
     let time = upgrade(&cluster, spec).await?;
     let keys = Server::primary(&cluster, 0).await?.number(&["DBSIZE"]).await?;
     ensure!(usize::try_from(keys)? == data.count, "{keys} of {} keys are left", data.count);

@@ -19,9 +19,9 @@ pub(super) async fn gap_during(
 ) -> Result<Duration> {
     let checker =
         WriteChecker::start(Options { rate: WRITES_PER_SECOND, ..light_options(cluster, 0).await? }).await?;
-    checker.wait_flowing().await?;
+    checker.wait_for_acks().await?;
     change.await?;
-    checker.wait_flowing().await?;
+    checker.wait_for_acks().await?;
     let gap = checker.stop().await?.longest_gap();
     wait_until_settled(cluster).await?;
     Ok(gap)

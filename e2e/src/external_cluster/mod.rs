@@ -100,7 +100,7 @@ impl ExternalCluster {
 
     /// Returns the image of the write checker, a test client whose binary is called `ledger`.
     pub fn ledger_image(&self) -> &str {
-        self.options.ledger_image.as_deref().unwrap_or(images::LEDGER)
+        self.options.ledger_image.as_deref().unwrap_or(images::WRITE_CHECKER)
     }
 
     /// Returns a kubectl command with this kubeconfig and context; the caller adds the arguments.

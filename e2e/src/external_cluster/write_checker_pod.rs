@@ -151,7 +151,7 @@ impl WriteCheckerPod {
     ///
     /// # Errors
     /// If any lanes are stalled (the error lists them), or the write checker is unresponsive.
-    pub async fn wait_flowing(&self) -> Result<()> {
+    pub async fn wait_for_acks(&self) -> Result<()> {
         let request_id = self.next_request_id.fetch_add(1, Ordering::Relaxed);
         let mut stderr_lines = self.stderr_lines.lock().await;
         self.send(format!("flowing {request_id}"));

@@ -122,7 +122,7 @@ impl BackupStorage {
     }
 
     /// Returns the path of the last data file of a backup's last shard, both in name order.
-    pub(crate) fn last_part(&self, backup: &str) -> Result<PathBuf> {
+    pub(crate) fn last_data_file(&self, backup: &str) -> Result<PathBuf> {
         let last_entry = |folder: PathBuf| -> Result<PathBuf> {
             let paths =
                 std::fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;

@@ -12,7 +12,7 @@ pub struct Capture {
     /// Name of the rendered image.
     pub name: &'static str,
     /// The command as a user types it.
-    pub typed: String,
+    pub command_text: String,
     /// The frames, in chronological order.
     pub frames: Vec<Frame>,
 }

@@ -65,7 +65,7 @@ impl Pki {
     /// If a key cannot be generated.
     pub(crate) fn new(namespace: &str, cluster: &str) -> Result<Self> {
         let service = format!("valkey-{cluster}.{namespace}.svc");
-        let nodes = format!("{}.{namespace}.svc.cluster.local", labels::nodes_name(cluster));
+        let nodes = format!("{}.{namespace}.svc.cluster.local", labels::all_nodes_name(cluster));
         let (first, second) = (Ca::new("first")?, Ca::new("second")?);
         let mut roots = RootCertStore::empty();
         for ca in [&first, &second] {
@@ -120,7 +120,7 @@ impl Pki {
     ///
     /// # Errors
     /// If the API server rejects the request.
-    pub(crate) async fn issue_also_for(&self, client: &Client, name: &str) -> Result<()> {
+    pub(crate) async fn issue_with_extra_name(&self, client: &Client, name: &str) -> Result<()> {
         let names = [self.dns_names.as_slice(), &[name.to_owned()]].concat();
         self.sign(client, &self.first, &request("valkey", &names)?).await
     }
@@ -129,7 +129,7 @@ impl Pki {
     ///
     /// # Errors
     /// If the API server rejects the request.
-    pub(crate) async fn issue_until(&self, client: &Client, ca: &Ca, days: i64) -> Result<()> {
+    pub(crate) async fn issue_expiring_in(&self, client: &Client, ca: &Ca, days: i64) -> Result<()> {
         let expiry = Timestamp::now().to_zoned(TimeZone::UTC).date().checked_add(days.days())?;
         let mut request = request("valkey", &self.dns_names)?;
         request.not_after =
@@ -223,7 +223,7 @@ impl Pki {
     ///
     /// # Errors
     /// If it presents another certificate, or none.
-    pub(crate) async fn ensure_presented(
+    pub(crate) async fn ensure_latest_presented(
         &self,
         transport: &Connector,
         addr: std::net::SocketAddr,

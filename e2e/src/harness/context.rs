@@ -219,7 +219,9 @@ impl TestContext {
     /// If `SEED` is not a number.
     pub fn seed(&self) -> Result<u64> {
         let seed = match (std::env::var(SEED_ENV_VAR), self.suite) {
-            (Ok(text), _) => text.parse().with_context(|| format!("{SEED_ENV_VAR}={text} is not a number"))?,
+            (Ok(text), _) => {
+                text.parse().with_context(|| format!("{SEED_ENV_VAR}={text} is not a number"))?
+            }
             (Err(_), Suite::Ci) => 1,
             (Err(_), Suite::Full) => rand::random(),
         };
@@ -304,7 +306,7 @@ impl TestContext {
     async fn check_denied_commands(&self) -> Result<()> {
         let clusters = self.clusters.lock().map(|mut all| std::mem::take(&mut *all)).unwrap_or_default();
         for cluster in &clusters {
-            denied_commands::check_none(cluster)
+            denied_commands::ensure_no_denials(cluster)
                 .await
                 .with_context(|| format!("cluster {}", cluster.name))?;
         }

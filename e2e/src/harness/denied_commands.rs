@@ -21,7 +21,7 @@ const ALL_ENTRIES: &str = "1000";
 ///
 /// # Errors
 /// If a node denied a command. The error names the user and the command.
-pub(crate) async fn check_none(cluster: &Cluster) -> Result<usize> {
+pub(crate) async fn ensure_no_denials(cluster: &Cluster) -> Result<usize> {
     let Ok(nodes) = cluster.addresses().await else { return Ok(0) };
     let mut checked = 0;
     for (pod, node) in nodes {

@@ -71,7 +71,7 @@ pub trait RunningChecker {
     fn mark(&self, name: &str);
     /// Waits until each of the checker's own writers (those that use no client library) gets its writes
     /// acknowledged again.
-    fn flowing(&self) -> LocalBoxFuture<'_, Result<()>>;
+    fn wait_for_writes(&self) -> LocalBoxFuture<'_, Result<()>>;
     /// Stops the write checker and returns its report.
     fn stop(self: Box<Self>) -> LocalBoxFuture<'static, Result<WriteReport>>;
 }
@@ -154,8 +154,8 @@ impl RunningChecker for WriteCheckerHandle {
         Self::mark(self, name);
     }
 
-    fn flowing(&self) -> LocalBoxFuture<'_, Result<()>> {
-        self.wait_flowing().boxed_local()
+    fn wait_for_writes(&self) -> LocalBoxFuture<'_, Result<()>> {
+        self.wait_for_acks().boxed_local()
     }
 
     fn stop(self: Box<Self>) -> LocalBoxFuture<'static, Result<WriteReport>> {
@@ -168,8 +168,8 @@ impl RunningChecker for WriteCheckerPod {
         Self::mark(self, name);
     }
 
-    fn flowing(&self) -> LocalBoxFuture<'_, Result<()>> {
-        self.wait_flowing().boxed_local()
+    fn wait_for_writes(&self) -> LocalBoxFuture<'_, Result<()>> {
+        self.wait_for_acks().boxed_local()
     }
 
     fn stop(self: Box<Self>) -> LocalBoxFuture<'static, Result<WriteReport>> {

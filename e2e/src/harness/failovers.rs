@@ -47,12 +47,12 @@ struct Node {
 }
 
 /// The roles and failover counters of a cluster's nodes before a fault or change, keyed by Pod name.
-pub(crate) struct Failovers<'a> {
+pub(crate) struct FailoverBaseline<'a> {
     cluster: &'a Cluster,
     nodes: BTreeMap<String, Node>,
 }
 
-impl<'a> Failovers<'a> {
+impl<'a> FailoverBaseline<'a> {
     /// Reads the roles and counters of all nodes that have joined the cluster.
     pub(crate) async fn snapshot(cluster: &'a Cluster) -> Result<Self> {
         let (check, pods) = (cluster.check_with_primaries().await?, cluster.pods().await?);
@@ -95,7 +95,8 @@ impl<'a> Failovers<'a> {
         let mut promotions = 0;
         for (name, node) in Self::snapshot(self.cluster).await?.nodes {
             let earlier = self.nodes.get(&name).filter(|earlier| earlier.uid == node.uid);
-            let (before, now) = (earlier.map(|earlier| earlier.failover_counts).unwrap_or_default(), node.failover_counts);
+            let (before, now) =
+                (earlier.map(|earlier| earlier.failover_counts).unwrap_or_default(), node.failover_counts);
             ensure!(now.forced <= before.forced, "a failover to {name} was forced: {now:?}");
             if node.is_primary && !earlier.is_some_and(|earlier| earlier.is_primary) {
                 ensure!(now.planned > before.planned, "{name} was promoted without a planned failover");

@@ -9,7 +9,7 @@ use crate::harness::operator::operator_install;
 use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
 use sandbox::address::Worker;
 use sandbox::progress::Progress;
-use sandbox::{Container, Platform, Running, Sandbox};
+use sandbox::{Container, Platform, RunningContainer, Sandbox};
 
 /// The cluster bus port.
 pub(crate) const BUS_PORT: u16 = 16379;
@@ -73,8 +73,10 @@ pub(crate) fn partition_worker(sandbox: &Sandbox, name: &str) -> Result<FaultGua
 pub(crate) fn reject_valkey_ports(sandbox: &Sandbox, name: &str) -> Result<FaultGuard> {
     const PORTS: &[u16] = &[CLIENT_PORT, BUS_PORT];
     let (target, sandbox) = (parse_worker(name)?, sandbox.clone());
-    sandbox.reject(target, PORTS, true)?;
-    Ok(FaultGuard::new(format!("the firewall of {name}"), move || sandbox.reject(target, PORTS, false)))
+    sandbox.set_rejecting_ports(target, PORTS, true)?;
+    Ok(FaultGuard::new(format!("the firewall of {name}"), move || {
+        sandbox.set_rejecting_ports(target, PORTS, false)
+    }))
 }
 
 /// Makes the sandbox's network behave like that of `platform`. Repairing the fault restores the previous platform.
@@ -177,7 +179,7 @@ pub(crate) async fn cordon_worker(context: &TestContext, worker: &str) -> Result
 /// # Errors
 /// If the component is not running.
 pub(crate) fn suspend_component(sandbox: &Sandbox, component: &'static str) -> Result<FaultGuard> {
-    sandbox.hang(component)?;
+    sandbox.freeze_component(component)?;
     let sandbox = sandbox.clone();
     Ok(FaultGuard::new(component.to_owned(), move || sandbox.resume_component(component)))
 }
@@ -186,7 +188,7 @@ pub(crate) fn suspend_component(sandbox: &Sandbox, component: &'static str) -> R
 ///
 /// # Errors
 /// If the server is not running.
-pub(crate) fn suspend_server(sandbox: &Sandbox, server: Running) -> Result<FaultGuard> {
+pub(crate) fn suspend_server(sandbox: &Sandbox, server: RunningContainer) -> Result<FaultGuard> {
     sandbox.signal_running(&server, Signal::SIGSTOP)?;
     let sandbox = sandbox.clone();
     Ok(FaultGuard::new("a suspended server".to_owned(), move || {
@@ -218,15 +220,21 @@ pub(crate) fn block_port(
     port: u16,
 ) -> Result<FaultGuard> {
     let (target, sandbox) = (parse_worker(worker_name)?, sandbox.clone());
-    sandbox.filter(target, pod, port, true)?;
-    Ok(FaultGuard::new(format!("port {port} of {pod}"), move || sandbox.filter(target, pod, port, false)))
+    sandbox.set_dropping_port(target, pod, port, true)?;
+    Ok(FaultGuard::new(format!("port {port} of {pod}"), move || {
+        sandbox.set_dropping_port(target, pod, port, false)
+    }))
 }
 
 /// Looks up a member's server process so that it can be signalled later.
 ///
 /// # Errors
 /// If the server is not running, or [`crate::harness::results::Skipped`] outside the sandbox.
-pub(crate) async fn running_server(context: &TestContext, cluster: &Cluster, pod: &str) -> Result<Running> {
+pub(crate) async fn running_server(
+    context: &TestContext,
+    cluster: &Cluster,
+    pod: &str,
+) -> Result<RunningContainer> {
     let container = Container { namespace: &cluster.namespace, pod, name: "server" };
     context.require_sandbox("kills processes on the workers")?.find(&container).await
 }

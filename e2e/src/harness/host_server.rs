@@ -32,7 +32,7 @@ impl HostServer {
         port: u16,
         configure: impl FnOnce(&mut Command, SocketAddr, &Path) -> Result<()>,
     ) -> Result<Self> {
-        let address = SocketAddr::new(sandbox.shape().ip_family.primary().api().ip(), port);
+        let address = SocketAddr::new(sandbox.configuration().ip_family.primary().api().ip(), port);
         let folder = empty_folder(sandbox, &format!("server-{port}"))?;
         let log = std::fs::File::create(folder.join("log"))?;
         let mut command = sandbox.command_in_control(program);

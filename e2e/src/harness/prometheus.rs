@@ -52,7 +52,7 @@ pub(crate) struct Prometheus {
 }
 
 /// A firing alert's name and cluster. The cluster is empty for operator alerts.
-pub(crate) type Firing = (String, String);
+pub(crate) type Alert = (String, String);
 
 impl Prometheus {
     /// Runs the alert unit tests in `tests/alerts`, then starts Prometheus with all alert durations
@@ -107,7 +107,7 @@ impl Prometheus {
     ///
     /// # Errors
     /// If Prometheus does not answer.
-    pub(crate) async fn firing(&self) -> Result<BTreeSet<Firing>> {
+    pub(crate) async fn firing(&self) -> Result<BTreeSet<Alert>> {
         Ok(labels(&self.get("query", &[("query", FIRING_QUERY)]).await?).collect())
     }
 
@@ -115,7 +115,7 @@ impl Prometheus {
     ///
     /// # Errors
     /// If Prometheus does not answer.
-    pub(crate) async fn active_during(&self, time: Duration) -> Result<BTreeSet<Firing>> {
+    pub(crate) async fn active_during(&self, time: Duration) -> Result<BTreeSet<Alert>> {
         let query = format!("last_over_time(ALERTS[{}s])", time.as_secs());
         Ok(labels(&self.get("query", &[("query", &query)]).await?).collect())
     }
@@ -124,7 +124,7 @@ impl Prometheus {
     ///
     /// # Errors
     /// If Prometheus does not answer.
-    pub(crate) async fn fired(&self) -> Result<BTreeSet<Firing>> {
+    pub(crate) async fn fired(&self) -> Result<BTreeSet<Alert>> {
         Ok(labels(&self.range(FIRING_QUERY).await?).collect())
     }
 
@@ -314,7 +314,7 @@ fn configuration() -> Result<Value> {
 }
 
 /// Returns the alert name and cluster of each `ALERTS` series.
-fn labels(result: &Value) -> impl Iterator<Item = Firing> {
+fn labels(result: &Value) -> impl Iterator<Item = Alert> {
     let series = result.as_array().into_iter().flatten().filter_map(|series| series.get("metric"));
     series.map(|labels| {
         let label = |name| labels.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();

@@ -4,7 +4,7 @@ use std::fmt;
 
 /// The results of a suite.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub struct Count {
+pub struct TestTally {
     /// The number of passed tests.
     pub passed: usize,
     /// The number of failed tests.
@@ -17,7 +17,7 @@ pub struct Count {
     pub failures: Vec<String>,
 }
 
-impl Count {
+impl TestTally {
     /// Returns the result for a single passed test.
     pub fn passed() -> Self {
         Self { passed: 1, ..Self::default() }
@@ -43,12 +43,12 @@ impl Count {
     }
 
     /// Whether nothing failed.
-    pub fn is_good(&self) -> bool {
+    pub fn has_no_failures(&self) -> bool {
         self.failed == 0
     }
 }
 
-impl fmt::Display for Count {
+impl fmt::Display for TestTally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // List all failures before any details, so that truncated output still names them all.
         for headline in self.failures.iter().filter_map(|failure| failure.lines().next()) {
@@ -76,14 +76,14 @@ mod tests {
 
     #[test]
     fn summary_includes_skip_reason() {
-        let skipped = Count::skipped("heal: needs the sandbox".to_owned());
+        let skipped = TestTally::skipped("heal: needs the sandbox".to_owned());
         assert_eq!(skipped.to_string(), "0 passed, 0 failed, 1 skipped (heal: needs the sandbox)");
     }
 
     #[test]
     fn lists_failures_before_details() {
-        let mut count = Count::failed("drain: a gap\n  of 3 s".to_owned());
-        count.add(Count::failed("lints".to_owned()));
+        let mut count = TestTally::failed("drain: a gap\n  of 3 s".to_owned());
+        count.add(TestTally::failed("lints".to_owned()));
         assert_eq!(
             count.to_string(),
             "FAILED drain: a gap\nFAILED lints\n\ndrain: a gap\n  of 3 s\n0 passed, 2 failed, 0 skipped"

@@ -18,7 +18,7 @@ pub(crate) struct Server {
 impl Server {
     /// Connects to the server at this address.
     pub(crate) async fn at(cluster: &Cluster, address: SocketAddr) -> Result<Self> {
-        let connection = Connection::open(&cluster.open_access(), address, DEFAULT_TIMEOUT).await;
+        let connection = Connection::open(&cluster.client_access(), address, DEFAULT_TIMEOUT).await;
         Ok(Self { address, connection: connection.with_context(|| format!("connect to {address}"))? })
     }
 

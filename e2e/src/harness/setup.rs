@@ -76,7 +76,7 @@ pub(crate) async fn prepare_sandbox(name: &str, progress: &Progress) -> Result<T
 /// plane's kube-proxy spends looking for its Node object.
 async fn wait_for_services(context: &TestContext) -> Result<()> {
     let Some(sandbox) = context.kubernetes().sandbox() else { return Ok(()) };
-    let api_server = SocketAddr::new(sandbox.shape().ip_family.primary().api_service, 443);
+    let api_server = SocketAddr::new(sandbox.configuration().ip_family.primary().api_service, 443);
     eventually("kube-proxy on the control plane", Duration::from_mins(2), async || {
         tokio::time::timeout(Duration::from_secs(1), sandbox.connect(api_server)).await?.map(drop)
     })

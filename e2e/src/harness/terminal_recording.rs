@@ -25,7 +25,7 @@ pub(crate) struct RecordedCommand<'a> {
     /// Name of the rendered image.
     pub(crate) name: &'static str,
     /// The command as a user types it.
-    pub(crate) typed: String,
+    pub(crate) command_text: String,
     pub(crate) command: Command,
     /// The scenario's generated namespace, which is replaced with `default` in the recording.
     pub(crate) namespace: &'a str,
@@ -46,13 +46,13 @@ impl RecordedCommand<'_> {
         }
         let (mut program, recording) = start_on_terminal(self.command)?;
         let result = work.await?;
-        ensure!(program.try_wait()?.is_none(), "{} exited early", self.typed);
+        ensure!(program.try_wait()?.is_none(), "{} exited early", self.command_text);
         program.kill().await?;
         let mut frames = recording.await?;
         for frame in &mut frames {
             frame.text = frame.text.replace(self.namespace, "default");
         }
-        context.capture(Capture { name: self.name, typed: self.typed, frames });
+        context.capture(Capture { name: self.name, command_text: self.command_text, frames });
         Ok(result)
     }
 }

@@ -224,7 +224,7 @@ impl Cluster {
     /// Returns connection settings with the given credentials.
     pub fn access_as(&self, user: &str, password: &str) -> Access {
         let login = Credentials { user: Some(user.to_owned()), password: Some(password.to_owned()) };
-        self.open_access().with_login(login)
+        self.client_access().with_login(login)
     }
 
     /// Returns connection settings without TLS or credentials.
@@ -234,7 +234,7 @@ impl Cluster {
 
     /// Returns an application's connection settings, which have no credentials unless the scenario set
     /// some.
-    pub fn open_access(&self) -> Access {
+    pub fn client_access(&self) -> Access {
         self.encrypted(self.plain_access()).with_login(self.login.clone())
     }
 
@@ -242,7 +242,7 @@ impl Cluster {
     pub(crate) fn application(&self) -> Application {
         Application {
             namespace: self.namespace.clone(),
-            access: self.open_access(),
+            access: self.client_access(),
             address_map: self.address_map.clone(),
             uses_tls: self.pki.is_some(),
             rate: None,

@@ -34,8 +34,8 @@ use futures::FutureExt;
 pub use crate::harness::context::TestContext;
 pub use crate::harness::environment::{ClusterAccess, Environment, RunningChecker};
 pub use crate::harness::operator::previous_release::build_earlier_operators;
-pub use crate::harness::results::Count;
 pub use crate::harness::results::Skipped;
+pub use crate::harness::results::TestTally;
 pub use crate::harness::setup::{Target, prepare_contexts};
 pub use crate::scenarios::failures::chaos::{ChaosOptions, Size, run_chaos};
 pub use crate::scenarios::lifecycle::demo::run_external_demo;
@@ -260,7 +260,7 @@ pub struct TestResult {
     /// How long the scenario ran, excluding the cleanup.
     pub took: Duration,
     /// How long the cleanup took.
-    pub cleaned: Duration,
+    pub cleanup_time: Duration,
 }
 
 /// Returns the timeout for a single scenario, which is far above the expected duration.
@@ -347,7 +347,12 @@ async fn run_scenario(scenario: &Scenario, context: &TestContext, limit: Duratio
         (Outcome::Passed, Err(error)) => Outcome::Failed(error),
         (outcome, _) => outcome,
     };
-    TestResult { scenario: scenario.name(), outcome, took, cleaned: began.elapsed().saturating_sub(took) }
+    TestResult {
+        scenario: scenario.name(),
+        outcome,
+        took,
+        cleanup_time: began.elapsed().saturating_sub(took),
+    }
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use anyhow::Result;
 use testkit::valkey::start_formation;
 
 use super::call_node;
-use super::shape::Shape;
+use super::shape::ClusterShape;
 use ledger::cluster_check::{ClusterCheck, Expected};
 use ledger::resp::Access;
 
@@ -23,7 +23,7 @@ const INITIAL_NODE_TIMEOUT_MS: &str = "500";
 const NO_FAILOVER_SETTING: &str = "cluster-replica-no-failover";
 
 /// Forms the nodes into a cluster with the given topology, and restores `cluster-node-timeout`.
-pub(crate) async fn form_cluster(nodes: &[SocketAddr], shape: Shape) -> Result<()> {
+pub(crate) async fn form_cluster(nodes: &[SocketAddr], shape: ClusterShape) -> Result<()> {
     let mut timeouts = Vec::new();
     for &node in nodes {
         let reply = call_node(node, &["CONFIG", "GET", "cluster-node-timeout"]).await;

@@ -25,10 +25,10 @@ use sandbox::valkey_releases::{ValkeyRoot, valkey_roots};
 use tokio::sync::{Mutex, MutexGuard};
 
 use self::processes::Processes;
-use self::shape::Shape;
+use self::shape::ClusterShape;
 
 /// Three shards with a replica each.
-pub(crate) const THREE_SHARDS: Shape = Shape { shards: 3, replicas: 1 };
+pub(crate) const THREE_SHARDS: ClusterShape = ClusterShape { shards: 3, replicas: 1 };
 
 /// Timeout for replies whose latency is not under test.
 pub(crate) const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -54,7 +54,7 @@ pub(crate) fn newest_version() -> &'static ValkeyRoot {
 }
 
 /// Starts a formed cluster of the newest version.
-pub(crate) async fn formed_cluster(shape: Shape) -> Processes {
+pub(crate) async fn formed_cluster(shape: ClusterShape) -> Processes {
     Processes::cluster(newest_version(), shape, "").await
 }
 

@@ -6,7 +6,7 @@ use sandbox::valkey_releases::ValkeyRoot;
 use testkit::valkey::{Config, PORT, Server, Subnet};
 
 use super::formation::form_cluster;
-use super::shape::Shape;
+use super::shape::ClusterShape;
 
 /// Returns the base configuration for tests. Replicas use diskless loading, as they do in Pods.
 pub(crate) fn node_config() -> Config {
@@ -33,7 +33,7 @@ impl Processes {
     }
 
     /// Starts and forms a cluster with the given topology, adding `config_lines` to `valkey.conf`.
-    pub(crate) async fn cluster(root: &ValkeyRoot, shape: Shape, config_lines: &str) -> Self {
+    pub(crate) async fn cluster(root: &ValkeyRoot, shape: ClusterShape, config_lines: &str) -> Self {
         let this = Self::start(root, shape.nodes(), node_config().with_lines(config_lines));
         form_cluster(&this.addrs(), shape).await.unwrap();
         this

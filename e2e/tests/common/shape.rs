@@ -2,14 +2,14 @@
 
 /// A cluster's shard and replica counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Shape {
+pub(crate) struct ClusterShape {
     /// Number of primaries, which are the first nodes.
     pub(crate) shards: usize,
     /// Replicas per primary. They are numbered after all the primaries, shard by shard.
     pub(crate) replicas: usize,
 }
 
-impl Shape {
+impl ClusterShape {
     /// Returns the number of nodes.
     pub(crate) fn nodes(self) -> usize {
         self.shards * (1 + self.replicas)

@@ -27,12 +27,12 @@ pub struct ViewLine {
     /// The node's config epoch. For a replica, this is its primary's epoch.
     pub epoch: u64,
     /// Whether the viewer's cluster bus link to the node is up.
-    pub linked: bool,
+    pub bus_link_up: bool,
     /// The node's slots, as inclusive ranges.
     pub slots: Vec<(u16, u16)>,
     /// Migrating or importing slots, verbatim, such as `[7->-id]`. Only the viewer's own entry has
     /// them.
-    pub open: Vec<String>,
+    pub migrating_slots: Vec<String>,
 }
 
 impl View {
@@ -66,10 +66,10 @@ impl ViewLine {
         let (_, _, epoch, link_state) = (fields.next()?, fields.next()?, fields.next()?, fields.next()?);
         let flags: Vec<_> = flags.split(',').collect();
         let known_problem_flags = ["fail?", "fail", "handshake", "noaddr"];
-        let (mut slots, mut open) = (Vec::new(), Vec::new());
+        let (mut slots, mut migrating_slots) = (Vec::new(), Vec::new());
         for field in fields {
             if field.starts_with('[') {
-                open.push(field.to_owned());
+                migrating_slots.push(field.to_owned());
             } else {
                 let (first, last) = field.split_once('-').unwrap_or((field, field));
                 slots.push((first.parse().ok()?, last.parse().ok()?));
@@ -90,9 +90,9 @@ impl ViewLine {
                 .map(ToString::to_string)
                 .collect(),
             epoch: epoch.parse().ok()?,
-            linked: link_state == "connected",
+            bus_link_up: link_state == "connected",
             slots,
-            open,
+            migrating_slots,
         })
     }
 
@@ -120,11 +120,11 @@ e5 :0@0 slave,noaddr,fail 77a1 0 0 2 disconnected
     fn parses_flags_slots_and_migrations() {
         let view = View::read(NODES_REPLY).unwrap();
         let me = view.myself().unwrap();
-        assert_eq!((me.slot_count(), me.open.len(), me.primary), (5461, 1, true));
+        assert_eq!((me.slot_count(), me.migrating_slots.len(), me.primary), (5461, 1, true));
         assert_eq!(view.of("77a1").unwrap().endpoint.as_ref().unwrap().to_string(), "127.0.1.2:7000");
         let c3 = view.of("c3").unwrap();
         assert_eq!(
-            (c3.problem_flags.as_slice(), c3.linked, c3.epoch),
+            (c3.problem_flags.as_slice(), c3.bus_link_up, c3.epoch),
             (["fail?".to_owned()].as_slice(), false, 3)
         );
         let d4 = view.of("d4").unwrap();

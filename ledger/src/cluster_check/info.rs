@@ -60,7 +60,7 @@ impl Replication {
     }
 
     /// Returns why this replica considers itself out of sync, or `None` if it is in sync.
-    pub fn behind(&self) -> Option<&'static str> {
+    pub fn out_of_sync_reason(&self) -> Option<&'static str> {
         match self {
             Self { primary: true, .. } => Some("reports that it is a primary"),
             Self { loading: true, .. } => Some("is loading its data set"),
@@ -107,7 +107,7 @@ mod tests {
             let (name, _) = change.split_once(':').unwrap();
             let edited: Vec<_> =
                 text.lines().filter(|line| !line.starts_with(name)).chain([change]).collect();
-            Replication::read(&edited.join("\n")).behind()
+            Replication::read(&edited.join("\n")).out_of_sync_reason()
         };
         assert_eq!(reason_with("x:0"), None);
         assert_eq!(reason_with("master_link_status:down"), Some("has no link to its primary"));

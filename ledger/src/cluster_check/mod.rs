@@ -35,7 +35,7 @@ const MAX_LISTED_PROBLEMS: usize = 12;
 impl ClusterCheck {
     /// Queries all nodes once, with a timeout of 500 ms plus [`Access::extra_latency`].
     pub async fn run(access: &Access, nodes: &[SocketAddr]) -> Self {
-        Self { seen: Prober::with_default_timeout(access.clone()).query_all(nodes).await }
+        Self { answer_by_node: Prober::with_default_timeout(access.clone()).query_all(nodes).await }
     }
 
     /// Repeats the check until the cluster is healthy and matches `expected`. Also returns how long
@@ -52,7 +52,7 @@ impl ClusterCheck {
         let started_at = Instant::now();
         let mut prober = Prober::with_default_timeout(access.clone());
         loop {
-            let check = Self { seen: prober.query_all(nodes).await };
+            let check = Self { answer_by_node: prober.query_all(nodes).await };
             let problems = check.problems_against(expected);
             if problems.is_empty() {
                 return Ok((check, started_at.elapsed()));

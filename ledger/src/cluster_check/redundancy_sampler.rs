@@ -32,7 +32,7 @@ pub struct Sample {
     /// Whether all nodes responded, saw each other as healthy, and agreed on roles and slots.
     pub formed: bool,
     /// The number of slots with exactly one responsive owner.
-    pub covered: usize,
+    pub covered_slots: usize,
     /// The number of in-sync copies, including the primary, keyed by shard ID. Shards without slots are
     /// omitted.
     pub copies: BTreeMap<String, usize>,
@@ -57,7 +57,7 @@ pub struct SecondSummary {
     /// The lowest number of in-sync nodes in each shard in this second, including the primary.
     pub copies: BTreeMap<String, usize>,
     /// The lowest number of slots with exactly one responsive owner in this second.
-    pub covered: usize,
+    pub covered_slots: usize,
     /// Whether all nodes responded, saw each other as healthy, and agreed on roles and slots in every sample.
     pub formed: bool,
 }
@@ -148,7 +148,7 @@ impl SamplerTask {
         let nodes: Vec<_> = self.nodes().into_iter().collect();
         let pooled = self.idle_probers.lock().unwrap_or_else(PoisonError::into_inner).pop();
         let mut prober = pooled.unwrap_or_else(|| Prober::new(self.access.clone(), self.limit));
-        let check = ClusterCheck { seen: prober.query_all(&nodes).await };
+        let check = ClusterCheck { answer_by_node: prober.query_all(&nodes).await };
         self.idle_probers.lock().unwrap_or_else(PoisonError::into_inner).push(prober);
         if self.insert_sample(Sample::of(&check, at)) {
             self.latest_check.send_replace(check);
@@ -218,7 +218,7 @@ impl Sample {
         Self {
             at,
             formed: check.formed(),
-            covered: check.covered(),
+            covered_slots: check.covered_slots(),
             copies: check.shards().iter().map(|shard| (shard.id.clone(), shard.copies())).collect(),
             problems: (usize::from(first.is_some()) + problems.count(), first),
         }
@@ -233,24 +233,27 @@ impl Sample {
 impl History {
     /// Returns when all nodes first agreed on roles and slots, with exactly one owner for every slot.
     pub fn first_formed(&self) -> Option<Duration> {
-        self.samples.iter().find(|sample| sample.formed && sample.covered == usize::from(SLOTS)).map(|s| s.at)
+        self.samples
+            .iter()
+            .find(|sample| sample.formed && sample.covered_slots == usize::from(SLOTS))
+            .map(|s| s.at)
     }
 
     /// Returns the total time that each shard had fewer than `desired` copies in sync, omitting shards
     /// that always had enough. Each sample is assumed to hold until the next.
-    pub fn below(&self, desired: usize) -> BTreeMap<String, Duration> {
-        let mut below = BTreeMap::new();
+    pub fn time_below_copies(&self, desired: usize) -> BTreeMap<String, Duration> {
+        let mut time_below_copies = BTreeMap::new();
         for (sample, duration) in self.with_durations() {
             for (shard, _) in sample.copies.iter().filter(|(_, copies)| **copies < desired) {
-                *below.entry(shard.clone()).or_default() += duration;
+                *time_below_copies.entry(shard.clone()).or_default() += duration;
             }
         }
-        below
+        time_below_copies
     }
 
     /// Returns the longest uninterrupted time during which each shard had fewer than `desired`
     /// copies in sync. Shards that always had enough are left out.
-    pub fn longest_below(&self, desired: usize) -> BTreeMap<String, Duration> {
+    pub fn longest_below_copies(&self, desired: usize) -> BTreeMap<String, Duration> {
         let mut streaks: BTreeMap<&String, Duration> = BTreeMap::new();
         let mut longest: BTreeMap<String, Duration> = BTreeMap::new();
         for (sample, duration) in self.with_durations() {
@@ -267,11 +270,11 @@ impl History {
 
     /// Returns the total time after formation during which some slot did not have exactly one
     /// responsive owner.
-    pub fn uncovered(&self) -> Duration {
+    pub fn time_with_uncovered_slots(&self) -> Duration {
         let since = self.first_formed().unwrap_or(self.end);
         let uncovered_samples = self
             .with_durations()
-            .filter(|(sample, _)| sample.at >= since && sample.covered < usize::from(SLOTS));
+            .filter(|(sample, _)| sample.at >= since && sample.covered_slots < usize::from(SLOTS));
         uncovered_samples.map(|(_, duration)| duration).sum()
     }
 
@@ -283,7 +286,7 @@ impl History {
             let empty = || SecondSummary {
                 second,
                 copies: BTreeMap::new(),
-                covered: usize::from(SLOTS),
+                covered_slots: usize::from(SLOTS),
                 formed: true,
             };
             let entry = seconds.entry(second).or_insert_with(empty);
@@ -291,7 +294,7 @@ impl History {
                 let fewest = entry.copies.entry(shard.clone()).or_insert(*copies);
                 *fewest = (*fewest).min(*copies);
             }
-            entry.covered = entry.covered.min(sample.covered);
+            entry.covered_slots = entry.covered_slots.min(sample.covered_slots);
             entry.formed &= sample.formed;
         }
         seconds.into_values().collect()
@@ -303,7 +306,7 @@ impl History {
         builder.push_record(["SECONDS", "FORMED", "SLOTS", "COPIES IN SYNC (fewest)"]);
         let seconds = self.by_second();
         let same_values = |a: &SecondSummary, b: &SecondSummary| {
-            (&a.copies, a.covered, a.formed) == (&b.copies, b.covered, b.formed)
+            (&a.copies, a.covered_slots, a.formed) == (&b.copies, b.covered_slots, b.formed)
         };
         for run in seconds.chunk_by(same_values) {
             if let (Some(first), Some(last)) = (run.first(), run.last()) {
@@ -311,7 +314,12 @@ impl History {
                     first.copies.iter().map(|(id, n)| format!("{}={n}", short_id(id))).collect();
                 let formed = if first.formed { "yes" } else { "no" };
                 let span = format!("{}-{}", first.second, last.second);
-                builder.push_record([span, formed.to_owned(), first.covered.to_string(), copies.join(" ")]);
+                builder.push_record([
+                    span,
+                    formed.to_owned(),
+                    first.covered_slots.to_string(),
+                    copies.join(" "),
+                ]);
             }
         }
         builder.build().with(Style::blank()).to_string()
@@ -328,9 +336,15 @@ impl History {
 mod tests {
     use super::*;
 
-    fn sample(at_ms: u64, copies: usize, covered: usize) -> Sample {
+    fn sample(at_ms: u64, copies: usize, covered_slots: usize) -> Sample {
         let copies = BTreeMap::from([("s1".to_owned(), copies), ("s2".to_owned(), 2)]);
-        Sample { at: Duration::from_millis(at_ms), formed: covered > 0, covered, copies, problems: (0, None) }
+        Sample {
+            at: Duration::from_millis(at_ms),
+            formed: covered_slots > 0,
+            covered_slots,
+            copies,
+            problems: (0, None),
+        }
     }
 
     #[test]
@@ -345,14 +359,14 @@ mod tests {
         ];
         let history = History { samples, end: Duration::from_millis(1200) };
         assert_eq!(history.first_formed(), Some(Duration::from_millis(300)));
-        assert_eq!(history.below(2), BTreeMap::from([("s1".to_owned(), Duration::from_secs(1))]));
+        assert_eq!(history.time_below_copies(2), BTreeMap::from([("s1".to_owned(), Duration::from_secs(1))]));
         let streak = Duration::from_millis(700);
         assert_eq!(
-            history.longest_below(2),
+            history.longest_below_copies(2),
             BTreeMap::from([("s1".to_owned(), streak)]),
             "separate periods should not be added up"
         );
-        assert_eq!(history.uncovered(), Duration::from_millis(450));
+        assert_eq!(history.time_with_uncovered_slots(), Duration::from_millis(450));
         let seconds = history.by_second();
         assert_eq!((seconds.len(), seconds[0].copies["s1"], seconds[1].copies["s1"]), (2, 0, 2));
         assert!(history.summary().contains("s1=0 s2=2"), "{}", history.summary());

@@ -46,11 +46,11 @@ fn healthy_nodes() -> BTreeMap<usize, NodeFacts> {
 }
 
 fn check(nodes: &BTreeMap<usize, NodeFacts>) -> ClusterCheck {
-    let seen = (1..=4).map(|n| match nodes.get(&n) {
+    let answer_by_node = (1..=4).map(|n| match nodes.get(&n) {
         Some(facts) => (addr(n), Answer::Answered(Box::new(facts.clone()))),
         None => (addr(n), Answer::Unresponsive("connection refused".to_owned())),
     });
-    ClusterCheck { seen: seen.collect() }
+    ClusterCheck { answer_by_node: answer_by_node.collect() }
 }
 
 /// Returns the problems reported after `change` is applied to a healthy cluster's replies.
@@ -72,7 +72,7 @@ fn healthy_cluster_reports_topology_without_problems() {
     let check = check(&healthy_nodes());
     assert_eq!(check.problems(), Vec::<String>::new());
     assert!(check.formed());
-    assert_eq!(check.covered(), 16_384);
+    assert_eq!(check.covered_slots(), 16_384);
     let shards = check.shards();
     let topology: Vec<_> =
         shards.iter().map(|s| (s.id.as_str(), s.primary_addr, s.slots, s.copies())).collect();
@@ -152,6 +152,6 @@ fn unresponsive_primary_leaves_zero_copies() {
         check.shards().iter().map(|s| (s.id.clone(), s.primary_addr, s.copies())).collect();
     assert_eq!(topology, [("shard1".to_owned(), None, 0), ("shard2".to_owned(), Some(addr(2)), 2)]);
     assert!(!check.formed());
-    assert_eq!(check.covered(), 8192);
+    assert_eq!(check.covered_slots(), 8192);
     assert!(check.problems()[0].contains("is not responding: connection refused"));
 }

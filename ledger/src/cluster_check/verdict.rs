@@ -12,7 +12,7 @@ use crate::resp::{Endpoint, SLOTS};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterCheck {
     /// The result of querying each node.
-    pub seen: BTreeMap<SocketAddr, Answer>,
+    pub answer_by_node: BTreeMap<SocketAddr, Answer>,
 }
 
 /// A slot owner and its replicas.
@@ -39,7 +39,7 @@ pub struct Replica {
     /// The address at which the replica was queried.
     pub addr: SocketAddr,
     /// Why the replica is out of sync, or `None` if it is in sync.
-    pub behind: Option<String>,
+    pub out_of_sync_reason: Option<String>,
 }
 
 /// Expectations to check in addition to the cluster's health.
@@ -60,14 +60,14 @@ impl Shard {
         if self.primary_addr.is_none() {
             return 0;
         }
-        1 + self.replicas.iter().filter(|replica| replica.behind.is_none()).count()
+        1 + self.replicas.iter().filter(|replica| replica.out_of_sync_reason.is_none()).count()
     }
 }
 
 impl ClusterCheck {
     /// Returns each node that answered: its address, its replies, and its own line in `CLUSTER NODES`.
     pub fn answered(&self) -> impl Iterator<Item = (SocketAddr, &NodeFacts, &ViewLine)> {
-        self.seen.iter().filter_map(|(addr, answer)| match answer {
+        self.answer_by_node.iter().filter_map(|(addr, answer)| match answer {
             Answer::Answered(facts) => facts.view.myself().map(|me| (*addr, facts.as_ref(), me)),
             Answer::Unresponsive(_) => None,
         })
@@ -95,7 +95,7 @@ impl ClusterCheck {
     }
 
     fn shard(&self, owner: &ViewLine, id: String, primary_addr: Option<SocketAddr>) -> Shard {
-        let primary_replication = primary_addr.and_then(|addr| match self.seen.get(&addr) {
+        let primary_replication = primary_addr.and_then(|addr| match self.answer_by_node.get(&addr) {
             Some(Answer::Answered(facts)) => Some(&facts.replication),
             Some(Answer::Unresponsive(_)) | None => None,
         });
@@ -109,16 +109,17 @@ impl ClusterCheck {
             let online = primary_replication.is_some_and(|primary| {
                 endpoints.iter().any(|endpoint| is_online(*endpoint, &primary.replicas))
             });
-            let self_reported = facts.replication.behind();
-            let behind = self_reported.or((!online).then_some("is not listed online by its primary"));
-            Replica { id: me.id.clone(), addr, behind: behind.map(str::to_owned) }
+            let self_reported = facts.replication.out_of_sync_reason();
+            let out_of_sync_reason =
+                self_reported.or((!online).then_some("is not listed online by its primary"));
+            Replica { id: me.id.clone(), addr, out_of_sync_reason: out_of_sync_reason.map(str::to_owned) }
         });
         let replicas = replicas.collect();
         Shard { id, primary: owner.id.clone(), primary_addr, slots: owner.slot_count(), replicas }
     }
 
     /// Returns the number of slots that exactly one node reports as its own.
-    pub fn covered(&self) -> usize {
+    pub fn covered_slots(&self) -> usize {
         self.owner_counts().into_iter().filter(|count| *count == 1).count()
     }
 
@@ -141,7 +142,9 @@ impl ClusterCheck {
     /// Returns whether all nodes are responsive, see each other as healthy, and agree on roles and
     /// slots.
     pub fn formed(&self) -> bool {
-        !self.seen.is_empty() && self.unresponsive_nodes().is_empty() && self.disagreements().is_empty()
+        !self.answer_by_node.is_empty()
+            && self.unresponsive_nodes().is_empty()
+            && self.disagreements().is_empty()
     }
 
     /// Returns a description of each problem. The list is empty for a healthy cluster.
@@ -183,7 +186,7 @@ impl ClusterCheck {
     }
 
     fn unresponsive_nodes(&self) -> Vec<String> {
-        let unresponsive_nodes = self.seen.iter().filter_map(|(addr, answer)| match answer {
+        let unresponsive_nodes = self.answer_by_node.iter().filter_map(|(addr, answer)| match answer {
             Answer::Unresponsive(why) => Some(format!("{addr} is not responding: {why}")),
             Answer::Answered(_) => None,
         });
@@ -230,8 +233,8 @@ impl ClusterCheck {
                 self.responsive_primaries().filter(|(_, me)| is_owner(me)).map(|(addr, _)| addr).collect();
             problems.push(format!("{count} slots have several owners, e.g. {slot}: {claimants:?}"));
         }
-        for (addr, _, me) in self.answered().filter(|(_, _, me)| !me.open.is_empty()) {
-            problems.push(format!("{addr} has migrating slots: {}", me.open.join(" ")));
+        for (addr, _, me) in self.answered().filter(|(_, _, me)| !me.migrating_slots.is_empty()) {
+            problems.push(format!("{addr} has migrating slots: {}", me.migrating_slots.join(" ")));
         }
         problems
     }
@@ -240,8 +243,8 @@ impl ClusterCheck {
         let shards = self.shards();
         let mut problems = Vec::new();
         for shard in &shards {
-            for Replica { addr, behind, .. } in &shard.replicas {
-                problems.extend(behind.iter().map(|why| format!("replica {addr} {why}")));
+            for Replica { addr, out_of_sync_reason, .. } in &shard.replicas {
+                problems.extend(out_of_sync_reason.iter().map(|why| format!("replica {addr} {why}")));
             }
         }
         let owners: BTreeSet<_> = shards.iter().map(|shard| shard.primary.as_str()).collect();
@@ -277,7 +280,7 @@ fn differences(viewer: SocketAddr, addr: SocketAddr, line: &ViewLine, own_line: 
     if !line.problem_flags.is_empty() {
         differences.push(format!("{viewer} sees {addr} as {}", line.problem_flags.join(",")));
     }
-    if !line.myself && !line.linked {
+    if !line.myself && !line.bus_link_up {
         differences.push(format!("{viewer} has no bus link to {addr}"));
     }
     if line.primary != own_line.primary || line.replica_of != own_line.replica_of {

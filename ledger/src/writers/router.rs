@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::errors::{ErrorKind, UNCONFIRMED};
 use crate::resp::{Access, Connection, Fault, Redirect, Reply};
-use crate::topology::{Hints, Resolver, StallGuard};
+use crate::topology::{Resolver, StallGuard, TopologyChannels};
 
 /// How long an attempt runs before a hint about a new owner can abort it.
 const HINT_DELAY: Duration = Duration::from_millis(3);
@@ -27,7 +27,7 @@ type Command<'a> = &'a (dyn Fn(u32) -> Vec<String> + Sync);
 pub(crate) struct RoutingContext {
     pub access: Access,
     pub resolver: Resolver,
-    pub hints: Hints,
+    pub hints: TopologyChannels,
     /// Connect and command timeout.
     pub limit: Duration,
 }

@@ -16,7 +16,7 @@ use crate::resources::labels;
 
 impl Executor<'_> {
     /// Applies a Service, reusing its previous address if possible. If that address is taken or outside the
-    /// API server's range, the step is retried later as long as `known_address.is_awaited` is set. Otherwise
+    /// API server's range, the step is retried later as long as `known_address.waits_for_release` is set. Otherwise
     /// Kubernetes assigns a new address.
     pub(super) async fn apply_node_service(
         &self,
@@ -39,7 +39,7 @@ impl Executor<'_> {
         }
         if !known_address.is_empty() {
             match self.apply(&services::with_known_address(service.clone(), known_address), &[]).await {
-                Err(kube::Error::Api(status)) if status.is_invalid() && known_address.is_awaited => {
+                Err(kube::Error::Api(status)) if status.is_invalid() && known_address.waits_for_release => {
                     return Ok(Outcome::Stale(format!(
                         "its previous address is not available: {}",
                         status.message
@@ -78,7 +78,7 @@ impl Executor<'_> {
     /// Keeps a Pod in its Services' endpoints before it is marked unready. Leaving this to the next
     /// pass would cause an outage, which lasts seconds with a slow kube-proxy. Errors are ignored
     /// because the next pass retries and reports them.
-    pub(super) async fn keep_published(&self, name: &PodName) {
+    pub(super) async fn keep_in_service_endpoints(&self, name: &PodName) {
         let kubernetes = &self.snapshot.kubernetes;
         let Some(pod) = kubernetes.pods.get(name) else { return };
         for (target, route) in kubernetes.routes() {

@@ -58,7 +58,7 @@ impl Executor<'_> {
         // Now that the new sets are recorded, the nodes no longer need to satisfy the old ones.
         let mut relax_futures = Vec::new();
         for (_, change) in prepared {
-            relax_futures.push(nodes.relax_for(change).boxed());
+            relax_futures.push(nodes.finish_set_change(change).boxed());
         }
         outcomes.extend(join_limited(relax_futures, PARALLEL).await);
         Ok(outcomes.into_iter().find(|outcome| *outcome != Outcome::Done).unwrap_or(Outcome::Done))
@@ -66,7 +66,10 @@ impl Executor<'_> {
 
     /// Reads `status.inSync`, bypassing the cache. Returns `None` if an affected set has changed since
     /// planning.
-    async fn read_if_unchanged(&self, changes: &[(&Shard, &SetChange)]) -> kube::Result<Option<StoredInSyncSets>> {
+    async fn read_if_unchanged(
+        &self,
+        changes: &[(&Shard, &SetChange)],
+    ) -> kube::Result<Option<StoredInSyncSets>> {
         let key = &self.snapshot.desired.key;
         let cluster = self.api::<ValkeyCluster>().get_opt(&key.name).await?;
         let Some(cluster) = cluster.filter(|live| live.uid().as_ref() == Some(&key.uid)) else {
@@ -130,7 +133,7 @@ impl Executor<'_> {
 async fn prepare_all(nodes: &ValkeyExecutor, changes: &SetChanges) -> Vec<Outcome> {
     let mut prepare_futures = Vec::new();
     for change in changes.values() {
-        prepare_futures.push(nodes.prepare_for(change).boxed());
+        prepare_futures.push(nodes.prepare_set_change(change).boxed());
     }
     join_limited(prepare_futures, PARALLEL).await
 }

@@ -19,7 +19,7 @@ impl Executor<'_> {
     /// conditions.
     pub(super) async fn set_gate(&self, name: &PodName, uid: &PodUid, ready: bool) -> kube::Result<Outcome> {
         if !ready {
-            self.keep_published(name).await;
+            self.keep_in_service_endpoints(name).await;
         }
         let now = k8s_openapi::jiff::Timestamp::from_millisecond(self.snapshot.now.0).unwrap_or_default();
         let status = if ready { "True" } else { "False" };
@@ -129,7 +129,7 @@ impl Executor<'_> {
         };
         let mut changes = BTreeMap::new();
         for (key, value) in previous_values {
-            let annotation = labels::former_value_annotation(key);
+            let annotation = labels::original_value_annotation(key);
             let is_saved = live.annotations().contains_key(&annotation);
             let should_be_saved = value.is_some();
             if is_saved != should_be_saved {

@@ -24,10 +24,10 @@ impl Executor<'_> {
             return Ok(Outcome::Stale(format!("{} already exists", plan.name)));
         }
         let mut desired = self.snapshot.spec_of(plan.shard);
-        if sidecars::wants_own_exporter(&desired)
+        if sidecars::wants_built_in_exporter(&desired)
             && let Some(image) = self.ctx.own_image().await?
         {
-            desired = sidecars::with_own_exporter(desired, image);
+            desired = sidecars::with_built_in_exporter(desired, image);
         }
         let pod = resources::build_pod(&desired, self.snapshot.revision_of(plan.shard), &plan);
         match self.api::<Pod>().create(&PostParams::default(), &pod).await {

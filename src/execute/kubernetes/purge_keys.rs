@@ -24,7 +24,7 @@ const MAX_ATTEMPTS: usize = 5;
 ///
 /// # Errors
 /// Returns a message that describes what has changed since planning.
-pub(crate) fn is_purge_requested(
+pub(crate) fn check_purge_request(
     live: &ValkeyCluster,
     planned_spec: &Desired,
     layout: &DataLayout,
@@ -58,7 +58,7 @@ impl Executor<'_> {
         let Some(live) = api.get_opt(&key.name).await? else {
             return Ok(Outcome::Stale("the ValkeyCluster has since been deleted".to_owned()));
         };
-        match is_purge_requested(&live, &self.snapshot.desired, layout) {
+        match check_purge_request(&live, &self.snapshot.desired, layout) {
             Ok(Some(())) => {}
             Ok(None) => return Ok(Outcome::Stale("the keys are already deleted".to_owned())),
             Err(why) => return Ok(Outcome::Stale(why)),
@@ -120,7 +120,7 @@ mod tests {
     fn purges_once_and_only_while_requested() {
         let planned_spec = api::desired(&live(|_| ())).unwrap();
         let layout = DataLayout { shards: 4, revision: resources::pod_revision(&planned_spec) };
-        let check = |cr: &ValkeyCluster| is_purge_requested(cr, &planned_spec, &layout);
+        let check = |cr: &ValkeyCluster| check_purge_request(cr, &planned_spec, &layout);
         assert_eq!(check(&live(|_| ())), Ok(Some(())));
         let purged = live(|cr| {
             cr.status = Some(ValkeyClusterStatus { shape: Some(layout.to_string()), ..Default::default() });
@@ -132,7 +132,7 @@ mod tests {
         assert!(check(&live(|cr| cr.metadata.generation = Some(2))).is_err());
         assert!(check(&live(|cr| cr.metadata.uid = Some("another".into()))).is_err());
         let other = DataLayout { shards: 4, revision: Revision::new("x") };
-        assert!(super::is_purge_requested(&live(|_| ()), &planned_spec, &other).is_err());
+        assert!(super::check_purge_request(&live(|_| ()), &planned_spec, &other).is_err());
     }
 
     #[test]
@@ -140,7 +140,7 @@ mod tests {
         let cluster = live(|_| ());
         let fallback = Desired { source: SpecSource::PreviousTemplate, ..api::desired(&cluster).unwrap() };
         let layout = DataLayout { shards: 4, revision: resources::pod_revision(&fallback) };
-        assert!(is_purge_requested(&cluster, &fallback, &layout).is_err());
+        assert!(check_purge_request(&cluster, &fallback, &layout).is_err());
     }
 
     #[test]
@@ -158,8 +158,8 @@ mod tests {
         planned_spec.template.tls = None;
         let layout_of =
             |desired: &Desired| DataLayout { shards: 4, revision: resources::pod_revision(desired) };
-        assert_eq!(is_purge_requested(&tls_cluster, &planned_spec, &layout_of(&planned_spec)), Ok(Some(())));
-        assert_eq!(is_purge_requested(&tls_cluster, &requested, &layout_of(&requested)), Ok(Some(())));
-        assert!(is_purge_requested(&tls_cluster, &requested, &layout_of(&planned_spec)).is_err());
+        assert_eq!(check_purge_request(&tls_cluster, &planned_spec, &layout_of(&planned_spec)), Ok(Some(())));
+        assert_eq!(check_purge_request(&tls_cluster, &requested, &layout_of(&requested)), Ok(Some(())));
+        assert!(check_purge_request(&tls_cluster, &requested, &layout_of(&planned_spec)).is_err());
     }
 }

@@ -13,7 +13,7 @@ use crate::model::{Outcome, PodRef};
 use crate::observe::pod_resources::pod_resources;
 use crate::resources::labels;
 use crate::resources::pod::plan::SERVER;
-use crate::resources::rollout::resize::progress;
+use crate::resources::rollout::resize::resize_state;
 
 /// HTTP status codes that mean a resize has failed permanently: a webhook, a quota or RBAC denies it,
 /// the subresource does not exist, or the change is invalid.
@@ -88,7 +88,8 @@ impl Executor<'_> {
         if live.uid().as_deref() != Some(pod.uid.as_str()) || revision != observed {
             return Ok(None);
         }
-        let resize = progress(&pod_resources(&live), previous, &self.desired_resources(), self.snapshot.now);
+        let resize =
+            resize_state(&pod_resources(&live), previous, &self.desired_resources(), self.snapshot.now);
         Ok(Some((live, resize)))
     }
 

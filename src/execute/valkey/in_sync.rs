@@ -12,17 +12,17 @@ use crate::valkey::{commands, pause};
 impl ValkeyExecutor {
     /// Applies settings that satisfy both the old and the new in-sync set, and waits for joining replicas to
     /// catch up. Must run before the new set is recorded.
-    pub(crate) async fn prepare_for(&self, change: &SetChange) -> Outcome {
+    pub(crate) async fn prepare_set_change(&self, change: &SetChange) -> Outcome {
         self.tighten_and_await_replicas(change).await.map_or_else(Outcome::from, |()| Outcome::Done)
     }
 
     /// Applies the settings for the new set alone. Must run after that set is recorded.
-    pub(crate) async fn relax_for(&self, change: &SetChange) -> Outcome {
-        self.apply_settings(&change.relax).await.map_or_else(Outcome::from, |()| Outcome::Done)
+    pub(crate) async fn finish_set_change(&self, change: &SetChange) -> Outcome {
+        self.apply_settings(&change.settings_after_write).await.map_or_else(Outcome::from, |()| Outcome::Done)
     }
 
     async fn tighten_and_await_replicas(&self, change: &SetChange) -> NodeResult {
-        self.apply_settings(&change.tighten).await?;
+        self.apply_settings(&change.settings_before_write).await?;
         let Some(target) = &change.primary else { return Ok(()) };
         let (primary, facts) = self.facts(target).await?;
         if facts.own.slots.is_empty() {

@@ -120,8 +120,11 @@ impl ValkeyExecutor {
     /// crash.
     pub(super) async fn migrate_by_key(&self, on: &Target, to: &Target, slots: &Slots) -> NodeResult {
         let interrupt = Arc::clone(&self.interrupt);
-        let budget =
-            TimeBudget { start_time: Instant::now(), interrupt, large_key_lock: tokio::sync::Mutex::default() };
+        let budget = TimeBudget {
+            start_time: Instant::now(),
+            interrupt,
+            large_key_lock: tokio::sync::Mutex::default(),
+        };
         tokio::select! {
             biased;
             done = Box::pin(self.migrate_groups(on, to, slots, &budget)) => done,

@@ -125,7 +125,7 @@ impl ValkeyExecutor {
 
     /// Sets the fork guards (tasks that throttle writes while a node forks) that earlier passes started.
     #[must_use]
-    pub fn with_guards(self, guards: ForkGuards) -> Self {
+    pub fn with_fork_guards(self, guards: ForkGuards) -> Self {
         Self { guards, ..self }
     }
 
@@ -289,7 +289,7 @@ impl ValkeyExecutor {
     async fn read_facts(&self, node: &dyn Connection) -> Result<NodeFacts, ValkeyError> {
         let mut facts = NodeFacts::read(node).await?;
         for line in facts.others.iter_mut().chain([&mut facts.own]) {
-            line.ip = line.ip.map(|listed| self.pod_addresses.locate(&line.id, listed));
+            line.ip = line.ip.map(|listed| self.pod_addresses.pod_ip_or(&line.id, listed));
         }
         Ok(facts)
     }

@@ -15,7 +15,7 @@ use crate::model::{NodeId, Target, Version};
 use crate::resources::system_users::{IMPORT_PERMISSION, IMPORT_PERMISSIONS, REPLICATION_USER};
 use crate::valkey::commands;
 use crate::valkey::connection::{CommandTimeouts, ConnectOptions, Connection};
-use crate::valkey::fork_guard::{GuardRequest, Primary, Refusal};
+use crate::valkey::fork_guard::{GuardRefusal, GuardRequest, Primary};
 use crate::valkey::protocol::error::ValkeyError;
 
 /// Reply timeout for a fork guard's commands. A node is unresponsive while it forks, which takes
@@ -61,9 +61,9 @@ impl ValkeyExecutor {
 
     /// Sends the request to this primary's fork guard, starting the guard if necessary.
     pub(super) async fn guard_fork(&self, target: &Target, request: GuardRequest) -> NodeResult {
-        let mut result = self.guards.renew(&target.uid, request.clone()).await;
+        let mut result = self.guards.send_request(&target.uid, request.clone()).await;
         // `Ended` means that no guard is running.
-        if result == Err(Refusal::Ended) {
+        if result == Err(GuardRefusal::Ended) {
             let limits = CommandTimeouts {
                 reply: FORK_GUARD_TIMEOUT,
                 long_reply: FORK_GUARD_TIMEOUT,
@@ -81,10 +81,10 @@ impl ValkeyExecutor {
             result = self.guards.start(target, primary, request).await;
         }
         result.map_err(|refusal| match refusal {
-            Refusal::Failed(why) => {
+            GuardRefusal::Failed(why) => {
                 StepError::Failed(format!("cannot start a fork on {}: {why}", target.pod))
             }
-            Refusal::Ended => {
+            GuardRefusal::Ended => {
                 stale_error(target, "it is no longer a primary, or did not accept the fork guard")
             }
         })

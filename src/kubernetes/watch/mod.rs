@@ -33,7 +33,7 @@ use crate::api::{Salvage, ValkeyCluster};
 use crate::resources::addresses::name_slices;
 use crate::resources::labels;
 use crate::telemetry::Metrics;
-use unreadable_items::{Item, Reader};
+use unreadable_items::{Item, ParseErrorReporter};
 
 pub use cache::{Cache, ObjectChange, Scope, Watch};
 pub use object_index::{ClusterIndex, WorkerIndex};
@@ -225,7 +225,7 @@ impl WatchFactory {
         config: watcher::Config,
         strip: fn(&mut K),
     ) -> Watch<K> {
-        let mut reader = Reader::new(self.metrics.clone());
+        let mut reader = ParseErrorReporter::new(self.metrics.clone());
         let items = watch_objects(api, config).backoff(CappedBackoff::default());
         (scope, items.map_ok(move |event| reader.unwrap_event(event)).modify(strip).boxed())
     }

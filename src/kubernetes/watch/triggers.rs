@@ -14,7 +14,7 @@ use kube::runtime::reflector::{ObjectRef, Store};
 use kube::{Resource, ResourceExt};
 
 use super::object_index::WorkerIndex;
-use super::worker_changes::{Affected, affected_clusters, matters_to};
+use super::worker_changes::{Affected, affected_clusters, is_relevant_to_cluster};
 use super::{NamespaceMeta, ObjectChange, SecretMeta};
 use crate::api::ValkeyCluster;
 use crate::model::ClusterKey;
@@ -147,7 +147,7 @@ impl ReconcileTriggers {
                     Some(ObjectRef::new(&owning_cluster(&**pod)?.name).within(&pod.namespace()?))
                 };
                 for key in pods.iter().filter_map(owner).collect::<HashSet<_>>() {
-                    if clusters.get(&key).is_some_and(|cluster| matters_to(change, &cluster)) {
+                    if clusters.get(&key).is_some_and(|cluster| is_relevant_to_cluster(change, &cluster)) {
                         self.cluster(key);
                     }
                 }

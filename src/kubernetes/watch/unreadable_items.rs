@@ -85,13 +85,13 @@ impl<K: Resource> Resource for Item<K> {
 }
 
 /// Unwraps the items in a watch's events, and reports each unreadable object once.
-pub struct Reader {
+pub struct ParseErrorReporter {
     /// The last logged parse error of each object, by UID.
     reported_errors: BTreeMap<String, String>,
     metrics: Metrics,
 }
 
-impl Reader {
+impl ParseErrorReporter {
     /// Creates an instance that has not reported anything yet.
     pub fn new(metrics: Metrics) -> Self {
         Self { reported_errors: BTreeMap::new(), metrics }

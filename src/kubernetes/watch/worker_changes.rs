@@ -58,7 +58,7 @@ pub(super) fn affected_clusters(
 }
 
 /// Whether the change is relevant to this cluster. Most label changes are not.
-pub(super) fn matters_to(change: &ObjectChange<Node>, cluster: &ValkeyCluster) -> bool {
+pub(super) fn is_relevant_to_cluster(change: &ObjectChange<Node>, cluster: &ValkeyCluster) -> bool {
     let ObjectChange::Set { old: Some(old), new } = change else { return true };
     let differs_for_planner = |desired: Desired| {
         let planner_view = |node: &Node| (runs_linux(node), worker_from_node(node, &desired.template));

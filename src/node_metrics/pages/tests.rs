@@ -13,8 +13,8 @@ use crate::valkey::{Connector, FredConnector};
 
 struct FakeInventory {
     /// Every cluster; `None` if its credentials are not known yet.
-    all: BTreeMap<Name, Option<Cluster>>,
-    loads: BTreeMap<Name, Arc<LoadFacts>>,
+    all: BTreeMap<NamespacedName, Option<Cluster>>,
+    loads: BTreeMap<NamespacedName, Arc<LoadFacts>>,
     ready: bool,
     is_leader: bool,
 }
@@ -28,15 +28,15 @@ impl Inventory for FakeInventory {
         self.is_leader
     }
 
-    fn names(&self) -> Vec<Name> {
+    fn names(&self) -> Vec<NamespacedName> {
         self.all.keys().cloned().collect()
     }
 
-    fn cluster(&self, name: &Name) -> Option<Cluster> {
+    fn cluster(&self, name: &NamespacedName) -> Option<Cluster> {
         self.all.get(name)?.clone()
     }
 
-    fn load(&self, name: &Name) -> Option<Arc<LoadFacts>> {
+    fn load(&self, name: &NamespacedName) -> Option<Arc<LoadFacts>> {
         self.loads.get(name).cloned()
     }
 

@@ -146,8 +146,8 @@ impl Prober<'_> {
         let errors: u64 = ["MOVED", "NOAUTH", "WRONGPASS"].into_iter().map(|code| info.errors(code)).sum();
         let mut newest_client = None;
         // Whether this sample includes the node's list of connections.
-        let is_listed = is_departing(self.view.by_id(id)?);
-        if is_listed {
+        let has_client_list = is_departing(self.view.by_id(id)?);
+        if has_client_list {
             let clients = commands::applications(node.as_ref()).await.ok()?;
             newest_client = clients.iter().map(|client| (client.id, client.source)).max();
         }
@@ -156,8 +156,8 @@ impl Prober<'_> {
             rejections: errors.saturating_sub(info.command_count("ping", "rejected_calls")),
             readers: info.command_count("readonly", "calls"),
             kills: info.command_count("client|kill", "calls"),
-            newest: newest_client,
-            is_listed,
+            newest_connection: newest_client,
+            has_client_list,
         })
     }
 

@@ -21,7 +21,7 @@ struct TwoPrimaries {
     _subnet: Subnet,
     access: ConnectOptions,
     cache: LibraryCache,
-    agreed: Libraries,
+    last_common: Libraries,
 }
 
 impl TwoPrimaries {
@@ -36,7 +36,7 @@ impl TwoPrimaries {
             _subnet: subnet,
             access,
             cache: LibraryCache::default(),
-            agreed: Libraries::new(),
+            last_common: Libraries::new(),
         };
         let start_time = Instant::now();
         while pair.reports().await.len() < 2 {
@@ -75,8 +75,8 @@ impl TwoPrimaries {
         let options =
             OwnerAccess { access: &self.access, connector: &FredConnector, port: REAL_PORTS.client };
         let functions =
-            observe_libraries(&owners, self.agreed.clone(), Moment(ms), &options, &mut self.cache).await;
-        self.agreed = functions.common_state();
+            observe_libraries(&owners, self.last_common.clone(), Moment(ms), &options, &mut self.cache).await;
+        self.last_common = functions.common_state();
         functions
     }
 
@@ -97,7 +97,7 @@ fn library(reply: &str) -> String {
 }
 
 fn mismatches(f: &Functions) -> Vec<(&str, NewestLibrary<'_>)> {
-    f.differing().collect()
+    f.differing_libraries().collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -112,7 +112,7 @@ async fn detects_library_changes_on_real_servers() {
         pair.load(0, "one").await;
         pair.load(1, "one").await;
         pair.observe_at(10_000).await;
-        assert_eq!(pair.agreed, Libraries::from([("lib".to_owned(), one.clone())]));
+        assert_eq!(pair.last_common, Libraries::from([("lib".to_owned(), one.clone())]));
         let list_calls = pair.list_calls().await;
         for ms in [11_000, 12_000, 40_000] {
             assert!(mismatches(&pair.observe_at(ms).await).is_empty());
@@ -140,11 +140,11 @@ async fn detects_library_changes_on_real_servers() {
         // The client updates the second node, then deletes the library from it.
         pair.load(1, "two").await;
         pair.observe_at(70_000).await;
-        assert_eq!(pair.agreed["lib"], two);
+        assert_eq!(pair.last_common["lib"], two);
         pair.call(1, &["FUNCTION", "DELETE", "lib"]).await;
         assert_eq!(mismatches(&pair.observe_at(80_000).await), [("lib", NewestLibrary::Deleted)]);
         pair.call(0, &["FUNCTION", "FLUSH"]).await;
         pair.observe_at(90_000).await;
-        assert!(pair.agreed.is_empty());
+        assert!(pair.last_common.is_empty());
     }
 }

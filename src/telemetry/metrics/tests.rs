@@ -66,13 +66,17 @@ fn replaces_and_removes_cluster_gauges() {
 #[test]
 fn counts_migrations_per_cluster() {
     let metrics = Metrics::new().unwrap();
-    metrics.moved("ns", "still", &MigrationActivity::default());
-    metrics.moved(
+    metrics.count_migrations("ns", "still", &MigrationActivity::default());
+    metrics.count_migrations(
         "ns",
         "a",
         &MigrationActivity { slots: 100, bytes: 4096, jobs_ms: vec![250, 1500], failed: 0 },
     );
-    metrics.moved("ns", "a", &MigrationActivity { slots: 28, bytes: 0, jobs_ms: vec![-1], failed: 2 });
+    metrics.count_migrations(
+        "ns",
+        "a",
+        &MigrationActivity { slots: 28, bytes: 0, jobs_ms: vec![-1], failed: 2 },
+    );
     let text = page(&metrics);
     for line in [
         r#"valkey_operator_migrated_slots_total{cluster="a",namespace="ns"} 128"#,
@@ -105,11 +109,11 @@ fn initializes_and_removes_cluster_counters() {
 #[test]
 fn follows_prometheus_conventions() {
     let metrics = Metrics::new().unwrap();
-    metrics.reconciled(Duration::from_millis(3), None);
-    metrics.reconciled(Duration::from_millis(3), Some("api_conflict"));
+    metrics.record_pass(Duration::from_millis(3), None);
+    metrics.record_pass(Duration::from_millis(3), Some("api_conflict"));
     metrics.phase_timer().finish(PassPhase::Plan);
     metrics.step("Meet", "join", "done");
-    metrics.link_lost();
+    metrics.count_lost_connection();
     metrics.set_leader(true);
     let text = page(&metrics);
     for line in [

@@ -27,7 +27,7 @@ use crate::valkey::socket::Socket;
 use crate::valkey::{Tls, ValkeyError};
 
 /// Returns whether a fence may be renewed. Checked immediately before each renewal.
-pub type Permit = Arc<dyn Fn() -> bool + Send + Sync>;
+pub type RenewalPermit = Arc<dyn Fn() -> bool + Send + Sync>;
 
 /// Everything needed to renew a fence.
 #[derive(Clone)]
@@ -39,7 +39,7 @@ pub struct Renewal {
     /// The fence to arm.
     pub fence: Fence,
     /// Returns whether this process may still renew the fence.
-    pub permit: Permit,
+    pub permit: RenewalPermit,
 }
 
 /// Timeout for connecting and authenticating.
@@ -97,7 +97,8 @@ impl FenceConnection {
         let disarm_commands = fence_commands::disarm(self.armed_session.as_ref().map(|old| old.client));
         // The old fence may have tripped since the last pass. Reset it now, because the next pass may
         // be seconds away and clients would be blocked until then.
-        let is_late = self.armed_session.as_ref().is_some_and(|old| old.opened_at.elapsed() >= LATE_RENEWAL_AGE);
+        let is_late =
+            self.armed_session.as_ref().is_some_and(|old| old.opened_at.elapsed() >= LATE_RENEWAL_AGE);
         let reset_commands = if is_late { fence_commands::open(&renewal.fence) } else { Pipeline::new() };
         let mut packet = encode(disarm_commands.iter().chain(&reset_commands));
         packet.extend(&arm_commands);

@@ -20,7 +20,7 @@ use crate::model::PodUid;
 use crate::model::fence::RENEWAL_MS;
 use crate::util::ticks::last_tick;
 use connection::FenceConnection;
-pub use connection::{Permit, Renewal};
+pub use connection::{Renewal, RenewalPermit};
 
 /// Retry delay after a renewal failed or was not permitted.
 const RETRY_DELAY: Duration = Duration::from_millis(250);

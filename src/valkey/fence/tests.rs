@@ -58,7 +58,7 @@ impl Node {
     }
 
     /// Arms a fence and waits until the node has received it.
-    async fn arm(&self, fence: Fence, permit: Permit) -> Fences {
+    async fn arm(&self, fence: Fence, permit: RenewalPermit) -> Fences {
         // Simulate a rotation in which the node only accepts the previous password.
         let access = ConnectOptions {
             username: Some(OPERATOR_USER.to_owned()),
@@ -84,7 +84,7 @@ fn fence() -> Fence {
     Fence { open: UNFENCED, tripped: UNFENCED.tripped(1), expires_after_ms: None, replicated_slot: None }
 }
 
-fn always_permitted() -> Permit {
+fn always_permitted() -> RenewalPermit {
     Arc::new(|| true)
 }
 

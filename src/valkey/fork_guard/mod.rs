@@ -18,7 +18,7 @@ use crate::model::full_sync::GuardState;
 use crate::model::pacing::GuardFailure;
 use crate::model::{PodUid, Target};
 use crate::util::mutex::lock;
-use task::{Request, Shared};
+use task::{Request, SharedGuardState};
 
 pub use crate::model::fork_guard::GuardRequest;
 pub use task::Primary;
@@ -29,7 +29,7 @@ const FAILURE_RETENTION: Duration = Duration::from_mins(10);
 
 /// Why a guard rejected a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Refusal {
+pub enum GuardRefusal {
     /// There is not enough memory for the fork.
     Failed(GuardFailure),
     /// No guard is running.
@@ -43,7 +43,7 @@ pub struct ForkGuards(Arc<Mutex<BTreeMap<PodUid, Guard>>>);
 #[derive(Clone, Debug)]
 struct Guard {
     requests: mpsc::UnboundedSender<Request>,
-    shared: Arc<Shared>,
+    shared: Arc<SharedGuardState>,
 }
 
 impl ForkGuards {
@@ -61,11 +61,12 @@ impl ForkGuards {
     ///
     /// # Errors
     /// If no guard is running, or there is not enough memory for the fork.
-    pub async fn renew(&self, target: &PodUid, request: GuardRequest) -> Result<(), Refusal> {
+    pub async fn send_request(&self, target: &PodUid, request: GuardRequest) -> Result<(), GuardRefusal> {
         let (reply, response) = oneshot::channel();
-        let requests = lock(&self.0).get(target).map(|guard| guard.requests.clone()).ok_or(Refusal::Ended)?;
-        requests.send((request, reply)).map_err(|_| Refusal::Ended)?;
-        response.await.map_err(|_| Refusal::Ended)?.map_err(Refusal::Failed)
+        let requests =
+            lock(&self.0).get(target).map(|guard| guard.requests.clone()).ok_or(GuardRefusal::Ended)?;
+        requests.send((request, reply)).map_err(|_| GuardRefusal::Ended)?;
+        response.await.map_err(|_| GuardRefusal::Ended)?.map_err(GuardRefusal::Failed)
     }
 
     /// Starts a guard on a dedicated connection and waits for the request to take effect.
@@ -77,7 +78,7 @@ impl ForkGuards {
         target: &Target,
         primary: Primary,
         request: GuardRequest,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), GuardRefusal> {
         let (requests, inbox) = mpsc::unbounded_channel();
         let (reply, response) = oneshot::channel();
         // Keep reporting the last failure until a fork completes successfully.
@@ -90,11 +91,14 @@ impl ForkGuards {
             failure,
         };
         let state = Mutex::new((state, Instant::now()));
-        let shared =
-            Arc::new(Shared { state, unpause_lock: Arc::default(), is_stopping: AtomicBool::new(false) });
+        let shared = Arc::new(SharedGuardState {
+            state,
+            unpause_lock: Arc::default(),
+            is_stopping: AtomicBool::new(false),
+        });
         lock(&self.0).insert(target.uid.clone(), Guard { requests, shared: Arc::clone(&shared) });
         tokio::spawn(task::run_fork_guard(target.pod.clone(), primary, shared, (request, reply), inbox));
-        response.await.map_err(|_| Refusal::Ended)?.map_err(Refusal::Failed)
+        response.await.map_err(|_| GuardRefusal::Ended)?.map_err(GuardRefusal::Failed)
     }
 
     /// Stops all guards at shutdown, and waits for their tasks to exit.

@@ -14,7 +14,7 @@ use crate::model::PodName;
 use crate::model::fork_guard::{Action, ForkGuard, GuardRequest, Owner, Reading};
 use crate::model::full_sync::GuardState;
 use crate::model::pacing::GuardFailure;
-use crate::model::valkey_config::{GUARD_MARK, is_marked_by_guard};
+use crate::model::valkey_config::{GUARD_MARKER_SETTING, is_marked_by_guard};
 use crate::util::mutex::lock;
 use crate::valkey::connection::{ConnectOptions, Connection, Connector};
 use crate::valkey::protocol::error::ValkeyError;
@@ -43,7 +43,7 @@ pub(super) type Request = (GuardRequest, oneshot::Sender<Result<(), GuardFailure
 
 /// State shared between a guard task and the reconcile passes.
 #[derive(Debug)]
-pub(super) struct Shared {
+pub(super) struct SharedGuardState {
     /// The state, and when it last changed.
     pub(super) state: Mutex<(GuardState, Instant)>,
     /// Must be held to unpause the node.
@@ -52,7 +52,7 @@ pub(super) struct Shared {
     pub(super) is_stopping: AtomicBool,
 }
 
-impl Shared {
+impl SharedGuardState {
     pub(super) fn current_state(&self) -> GuardState {
         lock(&self.state).0
     }
@@ -73,7 +73,7 @@ struct GuardTask {
     switch: Option<AbortOnDropHandle<()>>,
     /// Whether the last attempt to arm a switch succeeded.
     is_switch_renewed: bool,
-    shared: Arc<Shared>,
+    shared: Arc<SharedGuardState>,
     guard: ForkGuard,
     /// Notifies the waiting pass once the request has taken effect.
     reply: Option<oneshot::Sender<Result<(), GuardFailure>>>,
@@ -86,11 +86,11 @@ struct GuardTask {
 pub(super) async fn run_fork_guard(
     pod: PodName,
     primary: Primary,
-    shared: Arc<Shared>,
+    shared: Arc<SharedGuardState>,
     (request, reply): Request,
     mut inbox: mpsc::UnboundedReceiver<Request>,
 ) {
-    let settings = commands::config_get(primary.node.as_ref(), &[GUARD_MARK]).await;
+    let settings = commands::config_get(primary.node.as_ref(), &[GUARD_MARKER_SETTING]).await;
     // A guard marks the node while it pauses writes, so a mark here was left by an earlier guard.
     let is_marked = settings.as_ref().is_ok_and(is_marked_by_guard);
     let mut task = GuardTask {
@@ -115,7 +115,7 @@ pub(super) async fn run_fork_guard(
     // Clean up after an error, unless the forked child may still be running. In that case, the next
     // guard inherits the pause.
     if error.is_some() && !task.guard.has_fork() {
-        let actions = task.guard.leave();
+        let actions = task.guard.end_now();
         if let Err(error) = task.execute_all(actions).await {
             tracing::debug!(%pod, %error, "fork guard could not restore the node");
         }
@@ -126,7 +126,7 @@ pub(super) async fn run_fork_guard(
         state.slows_writers = false;
         state.failure = failure.or(state.failure);
     });
-    // Answer a request that was never confirmed. Dropping `reply` reports `Refusal::Ended`, and sending
+    // Answer a request that was never confirmed. Dropping `reply` reports `GuardRefusal::Ended`, and sending
     // only fails if the reconcile pass is no longer waiting.
     let Some(reply) = task.reply else { return };
     if let Some(failure) = failure {
@@ -144,7 +144,7 @@ impl GuardTask {
             if self.guard.accepts_requests()
                 && let Ok((request, reply)) = inbox.try_recv()
             {
-                self.guard.renew(request);
+                self.guard.replace_request(request);
                 self.reply = Some(reply);
             }
             self.reading = self.read().await?;
@@ -198,7 +198,9 @@ impl GuardTask {
                 pause::send(node, &guard_commands::admit(admit_ms, pause_ms)).await?;
             }
             Action::AdmitBatch(pause_ms) => self.admit_batch(pause_ms).await?,
-            Action::Mark(is_guarded) => pause::send(node, &guard_commands::mark(is_guarded)).await?,
+            Action::Mark(is_guarded) => {
+                pause::send(node, &guard_commands::set_pause_marker(is_guarded)).await?
+            }
             Action::AllowSync(allows) => {
                 pause::send(node, &guard_commands::allow_sync(allows && self.is_switch_renewed)).await?;
                 self.shared.update(|state| state.allows_sync = allows);

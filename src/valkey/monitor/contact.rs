@@ -15,9 +15,9 @@ use crate::model::fence::{LastContact, TRIPS_AFTER_MS};
 /// State derived from one node's `INFO` replies.
 #[derive(Default)]
 pub(super) struct ContactLog {
-    /// The last [`HealthInfo::renewals`]. A change means that an operator renewed the node's fence (its
+    /// The last [`HealthInfo::client_kill_stats`]. A change means that an operator renewed the node's fence (its
     /// split-brain protection).
-    renewals: Option<String>,
+    client_kill_stats: Option<String>,
     renewed_at: Option<Instant>,
     pub(super) last: Option<LastContact>,
 }
@@ -27,7 +27,11 @@ impl ContactLog {
     /// client that may be the fence's connection.
     pub(super) fn record_reply(&mut self, info: &HealthInfo, now: Instant) {
         let Some(changes) = info.changes else { return };
-        if self.renewals.replace(info.renewals.clone()).is_some_and(|previous| previous != info.renewals) {
+        if self
+            .client_kill_stats
+            .replace(info.client_kill_stats.clone())
+            .is_some_and(|previous| previous != info.client_kill_stats)
+        {
             self.renewed_at = Some(now);
         }
         let is_renewed = self.renewed_at.is_some_and(|at| now - at < Duration::from_millis(TRIPS_AFTER_MS));

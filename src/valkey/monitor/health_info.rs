@@ -33,7 +33,7 @@ pub(super) struct HealthInfo {
     /// The `CLIENT KILL` statistics, which change whenever an operator renews the node's fence. A fence
     /// protects against split brain: it is a blocked connection whose queued commands restrict writes, unless a
     /// renewal kills and replaces that connection first.
-    pub(super) renewals: String,
+    pub(super) client_kill_stats: String,
 }
 
 impl HealthInfo {
@@ -60,7 +60,7 @@ impl HealthInfo {
             "aof_enabled" if value == "1" => self.alarms.push(Alarm::AofEnabled),
             "blocked_clients" => self.has_blocked_clients = value != "0",
             "rdb_changes_since_last_save" => self.changes = value.parse().ok(),
-            "cmdstat_client|kill" => value.clone_into(&mut self.renewals),
+            "cmdstat_client|kill" => value.clone_into(&mut self.client_kill_stats),
             "paused_actions"
             | "min_slaves_good_slaves"
             | "aof_last_write_status"

@@ -18,7 +18,7 @@ use std::net::SocketAddr;
 
 use super::commands;
 use super::connection::{ConnectOptions, Connection, Connector, byte_args};
-use super::held_burst::{BurstConnection, HOLD, HeldBurst};
+use super::held_burst::{BLOCKING_WAIT, BurstConnection, HeldBurst};
 use super::protocol::error::ValkeyError;
 
 /// The two connections that release the writers of one node.
@@ -60,7 +60,7 @@ impl Releaser {
         let pause_ms = pause_ms.to_string();
         let pauser = self.pauser.hold(vec![
             byte_args(&["CLIENT", "UNBLOCK", &unpauser_id]),
-            byte_args(&HOLD),
+            byte_args(&BLOCKING_WAIT),
             byte_args(&["CLIENT", "PAUSE", &pause_ms, "WRITE"]),
         ]);
         let unpauser = self

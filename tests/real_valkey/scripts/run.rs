@@ -87,7 +87,7 @@ async fn wait_for_final_state(
 async fn check_keys(world: World, simulated: &RunResult) -> Result<(), String> {
     let clients = &simulated.world.clients;
     let writes = lock(&world.clients.state).writes;
-    let regressed = world.clients.end().await?;
+    let regressed = world.clients.stop_and_find_losses().await?;
     let allowed: BTreeSet<u16> = clients.slots_with_losses.union(&clients.purged_slots).copied().collect();
     if !regressed.is_subset(&allowed) {
         return Err(format!("writes were lost in slots {regressed:?}, but only {allowed:?} may lose any"));

@@ -66,7 +66,7 @@ impl Clients {
 
     /// Stops the writes and reads every counter once more. Returns the slots that lost writes at
     /// any time.
-    pub(crate) async fn end(mut self) -> Result<BTreeSet<u16>, String> {
+    pub(crate) async fn stop_and_find_losses(mut self) -> Result<BTreeSet<u16>, String> {
         self.tasks.shutdown().await;
         let slots: Vec<u16> = lock(&self.state).confirmed_values.keys().copied().collect();
         for slot in slots {

@@ -13,8 +13,8 @@ use crate::world::World;
 impl World {
     /// Applies one event.
     pub(crate) async fn apply_event(&mut self, action: &Action) -> Result<(), String> {
-        self.note(action);
-        self.user.edit(action).await;
+        self.log_event(action);
+        self.user.apply_spec_change(action).await;
         match action {
             Action::Kill(target_pod) => {
                 let pod = self.find(target_pod).await?;
@@ -50,10 +50,10 @@ impl World {
             Action::RejectSteps(n) => lock(&self.faults).steps_to_reject += n,
             Action::LoseResponses(n) => lock(&self.faults).responses_to_lose += n,
             Action::SlowPasses(n) => lock(&self.faults).slow_passes += n,
-            Action::Rotate => self.user.rotate().await,
+            Action::Rotate => self.user.rotate_passwords().await,
             Action::Certificate(leaf, authorities) => self.user.set_certificate(leaf, authorities).await,
-            Action::Drift => self.user.drift().await,
-            // Nothing more to do: `edit` has applied the spec changes, and there is never a quota to remove.
+            Action::Drift => self.user.introduce_drift().await,
+            // Nothing more to do: `apply_spec_change` has applied the spec changes, and there is never a quota to remove.
             Action::Shards(_)
             | Action::Replicas(_)
             | Action::Image(_)

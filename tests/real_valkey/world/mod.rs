@@ -28,7 +28,7 @@ use valkey_cluster_operator::valkey::{ConnectOptions, FredConnector};
 
 use crate::world::clients::Clients;
 pub(crate) use crate::world::operator::FAILED_STEPS_PREFIX;
-use crate::world::operator::{Log, MIN_IDLE_TIME, Operator};
+use crate::world::operator::{MIN_IDLE_TIME, Operator, PlanLog};
 use crate::world::operator_faults::PendingFaults;
 use crate::world::user::User;
 use crate::world::workers::Machines;
@@ -56,7 +56,7 @@ pub(crate) struct World {
     pub api: ApiServer,
     /// Whether the operators read only a few nodes' peer lists in each pass, as they do for large clusters.
     sampled_observations: bool,
-    log: Log,
+    log: PlanLog,
     /// The settings that [`World::nodes`] reads.
     setting_names: Vec<String>,
 }
@@ -251,7 +251,7 @@ impl World {
     }
 
     /// Records an event in the plan log.
-    pub(crate) fn note(&self, action: &Action) {
+    pub(crate) fn log_event(&self, action: &Action) {
         lock(&self.log).push((Instant::now(), format!("** {action}\n")));
     }
 }

@@ -19,7 +19,7 @@ use valkey_cluster_operator::state::sampling::Sampling;
 use valkey_cluster_operator::telemetry::Metrics;
 use valkey_cluster_operator::util::mutex::lock;
 
-use crate::world::operator_faults::{FaultyConnector, PendingFaults, Process};
+use crate::world::operator_faults::{FaultyConnector, PendingFaults, ProcessFaults};
 
 /// A record of the latest reconciliation.
 #[derive(Clone, Debug, Default)]
@@ -33,12 +33,12 @@ pub(crate) struct LastPass {
 }
 
 /// All operators' plans, in chronological order.
-pub(crate) type Log = Arc<Mutex<Vec<(Instant, String)>>>;
+pub(crate) type PlanLog = Arc<Mutex<Vec<(Instant, String)>>>;
 
 /// A running operator.
 pub(crate) struct Operator {
     runtime: Option<Runtime>,
-    process: Arc<Process>,
+    process: Arc<ProcessFaults>,
     pass: Arc<Mutex<LastPass>>,
 }
 
@@ -49,11 +49,11 @@ impl Operator {
         server: &ApiServer,
         faults: &Arc<Mutex<PendingFaults>>,
         sampled: bool,
-        log: &Log,
+        log: &PlanLog,
     ) -> Self {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-        let process = Process::new(Arc::clone(faults));
+        let process = ProcessFaults::new(Arc::clone(faults));
         let (pass, endpoint) = (Arc::default(), server.separate_handle());
         let fault_state = Arc::clone(&process);
         endpoint.fault(move |call| fault_state.request_fault(call));
@@ -100,10 +100,10 @@ impl Drop for Operator {
 
 async fn run_operator(
     endpoint: ApiServer,
-    process: Arc<Process>,
+    process: Arc<ProcessFaults>,
     sampled: bool,
     last_pass: Arc<Mutex<LastPass>>,
-    log: Log,
+    log: PlanLog,
 ) {
     let client = endpoint.client(super::NAMESPACE);
     let metrics = Metrics::new().unwrap();
@@ -127,9 +127,9 @@ async fn run_operator(
 async fn reconcile_and_log(
     cluster: Arc<valkey_cluster_operator::api::ValkeyCluster>,
     ctx: Arc<Ctx>,
-    process: Arc<Process>,
+    process: Arc<ProcessFaults>,
     last_pass: Arc<Mutex<LastPass>>,
-    log: Log,
+    log: PlanLog,
 ) -> valkey_cluster_operator::error::Result<kube::runtime::controller::Action> {
     let began = Instant::now();
     let uid = cluster.uid().unwrap_or_default();

@@ -56,7 +56,7 @@ enum EffectResult {
 }
 
 /// One operator's fault state, shared by its API server and node connections.
-pub(crate) struct Process {
+pub(crate) struct ProcessFaults {
     /// The queued faults, which all operators share.
     pending_faults: Arc<Mutex<PendingFaults>>,
     dead: AtomicBool,
@@ -64,7 +64,7 @@ pub(crate) struct Process {
     effects: AtomicUsize,
 }
 
-impl Process {
+impl ProcessFaults {
     pub(crate) fn new(pending_faults: Arc<Mutex<PendingFaults>>) -> Arc<Self> {
         Arc::new(Self { pending_faults, dead: AtomicBool::new(false), effects: AtomicUsize::new(0) })
     }
@@ -209,7 +209,7 @@ fn is_effect(argv: &[&str]) -> bool {
 }
 
 /// Connects the operator to the nodes, with faults.
-pub(crate) struct FaultyConnector(pub Arc<Process>);
+pub(crate) struct FaultyConnector(pub Arc<ProcessFaults>);
 
 impl Connector for FaultyConnector {
     fn connect<'a>(
@@ -232,7 +232,7 @@ impl Connector for FaultyConnector {
 
 struct FaultyConnection {
     node: Box<dyn Connection>,
-    process: Arc<Process>,
+    process: Arc<ProcessFaults>,
     node_ip: IpAddr,
     /// The host directory that acts as the container's root.
     dir: PathBuf,

@@ -62,7 +62,7 @@ impl User {
     }
 
     /// Applies the event if it is a spec change.
-    pub(crate) async fn edit(&mut self, action: &Action) {
+    pub(crate) async fn apply_spec_change(&mut self, action: &Action) {
         let spec = match action {
             Action::Shards(n) => json!({ "shards": n }),
             Action::Replicas(n) => {
@@ -101,7 +101,7 @@ impl User {
     }
 
     /// Requests new passwords for the system users.
-    pub(crate) async fn rotate(&mut self) {
+    pub(crate) async fn rotate_passwords(&mut self) {
         self.rotations += 1;
         self.annotate(annotations::ROTATE, &self.rotations.to_string()).await;
     }
@@ -131,7 +131,7 @@ impl User {
 
     /// Introduces drift: edits the ConfigMap, strips one Pod's labels, and gives a second Pod the wrong
     /// shard label.
-    pub(crate) async fn drift(&self) {
+    pub(crate) async fn introduce_drift(&self) {
         let pods: Api<Pod> = Api::namespaced(self.client.clone(), NAMESPACE);
         let mut names: Vec<String> =
             pods.list(&ListParams::default()).await.unwrap().iter().map(ResourceExt::name_any).collect();

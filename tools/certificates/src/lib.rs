@@ -49,7 +49,7 @@ impl Ca {
     ///
     /// # Errors
     /// If a key cannot be generated.
-    pub fn until(name: &str, year: i32) -> Result<Self, Error> {
+    pub fn expiring_in_year(name: &str, year: i32) -> Result<Self, Error> {
         let mut params = Self::params(name);
         params.not_after = date_time_ymd(year, 1, 1);
         Self::root(params)
@@ -59,7 +59,7 @@ impl Ca {
     ///
     /// # Errors
     /// If a key cannot be generated.
-    pub fn below(&self, name: &str) -> Result<Self, Error> {
+    pub fn intermediate_ca(&self, name: &str) -> Result<Self, Error> {
         let (params, key) = (Self::params(name), KeyPair::generate()?);
         let pem = params.signed_by(&key, &self.issuer)?.pem();
         Ok(Self { issuer: Issuer::new(params, key), pem })

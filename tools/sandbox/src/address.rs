@@ -79,7 +79,7 @@ pub struct Addresses {
     /// The DNS Service IP.
     pub dns_service: IpAddr,
     /// The destination of a default route.
-    pub any: &'static str,
+    pub default_route: &'static str,
     /// Sysctls for each machine, relative to `/proc/sys/net`.
     pub(crate) settings: &'static [(&'static str, &'static str)],
 }
@@ -91,7 +91,7 @@ const IPV4: Addresses = Addresses {
     services: "10.202.0.0/16",
     api_service: IpAddr::V4(Ipv4Addr::new(10, 202, 0, 1)),
     dns_service: IpAddr::V4(Ipv4Addr::new(10, 202, 0, 10)),
-    any: "0.0.0.0/0",
+    default_route: "0.0.0.0/0",
     settings: &[("ipv4/ip_forward", "1")],
 };
 
@@ -102,7 +102,7 @@ const IPV6: Addresses = Addresses {
     services: "fd00:202::/112",
     api_service: IpAddr::V6(Ipv6Addr::new(0xfd00, 0x202, 0, 0, 0, 0, 0, 1)),
     dns_service: IpAddr::V6(Ipv6Addr::new(0xfd00, 0x202, 0, 0, 0, 0, 0, 10)),
-    any: "::/0",
+    default_route: "::/0",
     // Disable duplicate address detection, which makes a new address unusable for a second.
     settings: &[("ipv6/conf/all/forwarding", "1"), ("ipv6/conf/default/accept_dad", "0")],
 };

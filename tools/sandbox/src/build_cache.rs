@@ -76,7 +76,7 @@ impl Cache {
     ///
     /// # Errors
     /// If the entries cannot be removed.
-    pub fn forget(&self, kind: &str) -> Result<()> {
+    pub fn remove_kind(&self, kind: &str) -> Result<()> {
         remove_if_exists(&self.dir.join(kind))
     }
 }

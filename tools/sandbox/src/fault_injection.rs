@@ -9,7 +9,7 @@ use crate::actions::{fault, imitate};
 use crate::host::network;
 use crate::instance::Machine;
 use crate::progress::Progress;
-use crate::{Container, Running, Sandbox, Worker};
+use crate::{Container, RunningContainer, Sandbox, Worker};
 
 impl Sandbox {
     /// Disconnects a worker from the network. Its Pods keep running but are unreachable.
@@ -43,7 +43,7 @@ impl Sandbox {
     pub fn start(&self, worker: Worker, progress: &Progress) -> Result<()> {
         let worker = self.check_worker(worker)?;
         let step = progress.step(&format!("worker {worker}"));
-        fault::power_on(&self.instance, worker, self.shape.ip_family, &step)?;
+        fault::power_on(&self.instance, worker, self.configuration.ip_family, &step)?;
         step.done("Ready");
         Ok(())
     }
@@ -61,7 +61,7 @@ impl Sandbox {
     ///
     /// # Errors
     /// If the container is not running.
-    pub async fn find(&self, container: &Container<'_>) -> Result<Running> {
+    pub async fn find(&self, container: &Container<'_>) -> Result<RunningContainer> {
         fault::find_container(self.client().await?, container).await
     }
 
@@ -69,7 +69,7 @@ impl Sandbox {
     ///
     /// # Errors
     /// If the container is no longer running.
-    pub fn signal_running(&self, container: &Running, signal: Signal) -> Result<()> {
+    pub fn signal_running(&self, container: &RunningContainer, signal: Signal) -> Result<()> {
         fault::signal_container(container, signal)
     }
 
@@ -78,7 +78,7 @@ impl Sandbox {
     ///
     /// # Errors
     /// If the component is not running.
-    pub fn hang(&self, component: &str) -> Result<()> {
+    pub fn freeze_component(&self, component: &str) -> Result<()> {
         fault::set_suspended(&self.instance, component, true)
     }
 
@@ -112,7 +112,7 @@ impl Sandbox {
     ///
     /// # Errors
     /// If there is no such worker, or no rule to remove.
-    pub fn filter(&self, worker: Worker, pod: IpAddr, port: u16, drops: bool) -> Result<()> {
+    pub fn set_dropping_port(&self, worker: Worker, pod: IpAddr, port: u16, drops: bool) -> Result<()> {
         fault::set_isolated(&self.instance, self.check_worker(worker)?, (pod, Some(port)), drops)
     }
 
@@ -121,7 +121,7 @@ impl Sandbox {
     ///
     /// # Errors
     /// If there is no such worker, or no rule to remove.
-    pub fn reject(&self, worker: Worker, ports: &[u16], rejects: bool) -> Result<()> {
+    pub fn set_rejecting_ports(&self, worker: Worker, ports: &[u16], rejects: bool) -> Result<()> {
         fault::set_rejecting(&self.instance, self.check_worker(worker)?, ports, rejects)
     }
 

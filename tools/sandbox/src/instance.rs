@@ -11,9 +11,9 @@ use crate::programs::kubernetes::Kubernetes;
 
 /// The marker environment variable, set to `<instance>/<machine>` on every process that the sandbox
 /// starts. It identifies those processes even if the sandbox's files are gone.
-pub const MARK: &str = "VALKEY_SANDBOX_MACHINE";
+pub const MARKER_VARIABLE: &str = "VALKEY_SANDBOX_MACHINE";
 /// The parent cgroup of all instances.
-pub const CGROUP: &str = "valkey-sandbox";
+pub const PARENT_CGROUP: &str = "valkey-sandbox";
 /// Maximum sandbox name length. The name appears in network namespace names and in socket paths, which
 /// are limited to 108 bytes.
 const MAX_NAME_LENGTH: usize = 20;
@@ -48,7 +48,7 @@ impl std::fmt::Display for Machine {
 
 /// The configuration chosen by `up`, saved for later commands.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Shape {
+pub struct SandboxConfig {
     /// The number of workers.
     pub workers: u8,
     /// The number of zones. 0 means that the workers have no zone label.
@@ -133,25 +133,25 @@ impl Instance {
         netns_dir().join(self.netns(machine))
     }
 
-    /// Returns the value of [`MARK`] for a part of the sandbox, such as a machine: `<instance>/<part>`. An
+    /// Returns the value of [`MARKER_VARIABLE`] for a part of the sandbox, such as a machine: `<instance>/<part>`. An
     /// empty `part` gives the prefix that all the sandbox's values share.
-    pub fn mark(&self, part: &str) -> String {
+    pub fn marker_value(&self, part: &str) -> String {
         format!("{}/{part}", self.name)
     }
 
     /// Returns the sandbox's cgroup path, relative to each hierarchy's root.
     pub fn cgroup(&self) -> PathBuf {
-        Path::new(CGROUP).join(&self.name)
+        Path::new(PARENT_CGROUP).join(&self.name)
     }
 
     /// Returns the marker file that is created once the API server is ready. Dependent services wait
     /// for it.
-    pub fn api_ready(&self) -> PathBuf {
+    pub fn api_ready_file(&self) -> PathBuf {
         self.dir.join("api-ready")
     }
 
     /// Returns the marker file that is created once a worker's images are imported.
-    pub fn images_ready(&self, worker: Worker) -> PathBuf {
+    pub fn images_ready_file(&self, worker: Worker) -> PathBuf {
         self.worker(worker).join("images-ready")
     }
 
@@ -159,7 +159,7 @@ impl Instance {
     ///
     /// # Errors
     /// If the file exists but cannot be read.
-    pub fn shape(&self) -> Result<Option<Shape>> {
+    pub fn configuration(&self) -> Result<Option<SandboxConfig>> {
         let path = self.dir.join("shape.json");
         match fs::read(&path) {
             Ok(text) => {
@@ -174,8 +174,8 @@ impl Instance {
     ///
     /// # Errors
     /// If the file cannot be written.
-    pub fn set_shape(&self, shape: &Shape) -> Result<()> {
-        write_atomically(&self.dir.join("shape.json"), &serde_json::to_vec_pretty(shape)?)
+    pub fn save_configuration(&self, configuration: &SandboxConfig) -> Result<()> {
+        write_atomically(&self.dir.join("shape.json"), &serde_json::to_vec_pretty(configuration)?)
     }
 
     /// Locks this sandbox against changes by other commands, as long as the returned file is open.

@@ -34,7 +34,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 
-pub use crate::actions::fault::{Container, Running};
+pub use crate::actions::fault::{Container, RunningContainer};
 pub use crate::actions::status::Status;
 pub use crate::actions::up::UpOptions;
 use crate::actions::{down, fault, imitate, up};
@@ -49,7 +49,7 @@ use crate::components::{addons, cluster, kubectl, load_images, relay};
 pub use crate::host::cgroup::PodMemory;
 pub use crate::host::{background, init, suite};
 use crate::host::{cgroup, machine, network};
-use crate::instance::{Instance, Machine, Shape};
+use crate::instance::{Instance, Machine, SandboxConfig};
 pub use crate::programs::helm::HelmVersion;
 pub use crate::programs::kubernetes::Kubernetes;
 pub use crate::programs::{crd, image_archive, images, servers, valkey_releases};
@@ -70,7 +70,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone)]
 pub struct Sandbox {
     instance: Instance,
-    shape: Shape,
+    configuration: SandboxConfig,
 }
 
 impl Sandbox {
@@ -80,8 +80,8 @@ impl Sandbox {
     /// If a step fails. The error contains the step and where to find more information.
     pub fn up(name: &str, options: UpOptions, progress: &Progress) -> Result<Self> {
         let instance = Instance::named(name)?;
-        let shape = up::start_sandbox(&instance, options, progress)?;
-        Ok(Self { instance, shape })
+        let configuration = up::start_sandbox(&instance, options, progress)?;
+        Ok(Self { instance, configuration })
     }
 
     /// Opens the existing sandbox with this name, without changing it.
@@ -91,10 +91,10 @@ impl Sandbox {
     pub fn open(name: &str) -> Result<Self> {
         packages::require_root()?;
         let instance = Instance::named(name)?;
-        let shape = instance
-            .shape()?
+        let configuration = instance
+            .configuration()?
             .with_context(|| format!("there is no sandbox `{name}`: run `cargo sandbox up`"))?;
-        Ok(Self { instance, shape })
+        Ok(Self { instance, configuration })
     }
 
     /// Removes the sandbox with this name completely. Returns whether there was anything to remove.
@@ -120,13 +120,13 @@ impl Sandbox {
     }
 
     /// Returns the sandbox's configuration: worker and zone counts, port and Kubernetes version.
-    pub fn shape(&self) -> &Shape {
-        &self.shape
+    pub fn configuration(&self) -> &SandboxConfig {
+        &self.configuration
     }
 
     /// Returns the sandbox's workers.
     pub fn workers(&self) -> impl Iterator<Item = Worker> + Clone + use<> {
-        Worker::first(self.shape.workers)
+        Worker::first(self.configuration.workers)
     }
 
     /// Creates an admin client that connects through a forwarded port on 127.0.0.1, with no retries or
@@ -299,7 +299,7 @@ impl Sandbox {
     /// # Errors
     /// If the host or the Kubernetes version does not support it.
     pub fn imitate(&self, platform: Platform, progress: &Progress) -> Result<()> {
-        imitate::imitate(&self.instance, &self.shape, platform, progress)
+        imitate::imitate(&self.instance, &self.configuration, platform, progress)
     }
 
     /// Returns the network for clients outside Kubernetes, creating it if necessary.
@@ -332,7 +332,7 @@ impl Sandbox {
     pub fn kill_deleted_pods(&self) -> Result<()> {
         // Read the cgroups before listing the Pods, so that a Pod created in between is not mistaken
         // for deleted.
-        let running: Vec<_> = Worker::first(self.shape.workers)
+        let running: Vec<_> = Worker::first(self.configuration.workers)
             .flat_map(|worker| cgroup::pod_cgroups(&self.instance, worker))
             .collect();
         let existing =
@@ -345,7 +345,7 @@ impl Sandbox {
 
     /// Returns the state of all parts of the sandbox.
     pub fn status(&self) -> Status {
-        status::check_status(&self.instance, &self.shape)
+        status::check_status(&self.instance, &self.configuration)
     }
 
     /// Returns the log file of a component: `etcd`, `kube-apiserver`, `w1-kubelet`, …
@@ -354,8 +354,8 @@ impl Sandbox {
     }
 
     fn check_worker(&self, worker: Worker) -> Result<Worker> {
-        if worker.number() > self.shape.workers {
-            bail!("there is no worker {worker}: the sandbox has w1 to w{}", self.shape.workers);
+        if worker.number() > self.configuration.workers {
+            bail!("there is no worker {worker}: the sandbox has w1 to w{}", self.configuration.workers);
         }
         Ok(worker)
     }

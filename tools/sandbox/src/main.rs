@@ -168,7 +168,7 @@ fn run_action(arguments: Arguments) -> Result<ExitCode> {
 
 /// Formats the slowest steps for display.
 fn longest_steps(progress: &Progress) -> String {
-    let mut steps = progress.finished();
+    let mut steps = progress.finished_steps();
     steps.sort_by_key(|(_, took)| std::cmp::Reverse(*took));
     let slowest = steps.iter().take(4).map(|(name, took)| format!("{name} {:.1} s", took.as_secs_f64()));
     slowest.collect::<Vec<_>>().join(", ")

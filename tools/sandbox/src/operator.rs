@@ -33,7 +33,7 @@ const CPU_REQUEST: (&str, &str) = ("cpu: 100m", "cpu: 10m");
 pub fn install(sandbox: &Sandbox) -> Result<()> {
     let manifest = fs::read_to_string(root().join(MANIFEST))?;
     apply_manifest(sandbox, &manifest.replace(CPU_REQUEST.0, CPU_REQUEST.1))?;
-    if sandbox.shape().kubernetes != Kubernetes::V1_29 {
+    if sandbox.configuration().kubernetes != Kubernetes::V1_29 {
         apply_manifest(sandbox, &fs::read_to_string(root().join(PROTECTION_MANIFEST))?)?;
     }
     Ok(())

@@ -102,7 +102,7 @@ impl Progress {
     }
 
     /// Returns the successful steps and their durations, in order of completion.
-    pub fn finished(&self) -> Vec<(String, Duration)> {
+    pub fn finished_steps(&self) -> Vec<(String, Duration)> {
         self.inner.done.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
@@ -188,7 +188,7 @@ mod tests {
         second.done("");
         drop(progress.step("broken"));
         first.done("with detail");
-        let names: Vec<_> = progress.finished().into_iter().map(|(name, _)| name).collect();
+        let names: Vec<_> = progress.finished_steps().into_iter().map(|(name, _)| name).collect();
         assert_eq!(names, ["second", "first"]);
     }
 }

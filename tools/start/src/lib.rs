@@ -30,7 +30,7 @@ pub fn root() -> PathBuf {
 
 /// Environment variable that makes [`cargo`] optimise this repository's packages. It is set for
 /// `cargo ci` and the full suite, which run long enough to repay the extra compile time.
-pub const OPTIMISED: &str = "VALKEY_SANDBOX_OPTIMISED";
+pub const OPTIMISE_VARIABLE: &str = "VALKEY_SANDBOX_OPTIMISED";
 /// The CPU-intensive packages and their `opt-level`. `Cargo.toml` explains why they are not optimised
 /// by default. Simulated runs take 1.7 times as long at level 1 as at level 3.
 const CPU_INTENSIVE: [(&str, u8); 4] =
@@ -44,7 +44,7 @@ const CPU_INTENSIVE_SETTINGS: [&str; 3] =
 /// process. The package variables set by `cargo run` are removed, because build scripts read them and
 /// would trigger rebuilds.
 pub fn cargo() -> Command {
-    cargo_for(std::env::var_os(OPTIMISED).is_some())
+    cargo_for(std::env::var_os(OPTIMISE_VARIABLE).is_some())
 }
 
 /// Like [`cargo`], but `optimised` overrides the environment variable.
@@ -77,9 +77,11 @@ fn optimise(cargo: &mut Command) {
 }
 
 /// Environment variable in which the launcher reports the compile time, in milliseconds.
-pub const COMPILE_MS: &str = "VALKEY_SANDBOX_COMPILE_MS";
+pub const COMPILE_MS_VARIABLE: &str = "VALKEY_SANDBOX_COMPILE_MS";
 
 /// Returns how long the launcher spent compiling before this process started, or zero if unknown.
 pub fn compile_time() -> Duration {
-    Duration::from_millis(std::env::var(COMPILE_MS).ok().and_then(|text| text.parse().ok()).unwrap_or(0))
+    Duration::from_millis(
+        std::env::var(COMPILE_MS_VARIABLE).ok().and_then(|text| text.parse().ok()).unwrap_or(0),
+    )
 }

@@ -11,14 +11,14 @@ fn main() -> ExitCode {
     let began = Instant::now();
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let args: Vec<&str> = arguments.iter().flat_map(|argument| argument.split('=')).collect();
-    let optimised = is_long_run(&args) || std::env::var_os(start::OPTIMISED).is_some();
+    let optimised = is_long_run(&args) || std::env::var_os(start::OPTIMISE_VARIABLE).is_some();
     let binary = if needs_scenarios(&args) { "sandbox-tests" } else { "sandbox" };
     let error = match build(binary, optimised).and_then(|()| std::env::current_exe()) {
         Ok(own_path) => {
             let mut command = Command::new(own_path.with_file_name(binary));
-            command.env(start::COMPILE_MS, began.elapsed().as_millis().to_string());
+            command.env(start::COMPILE_MS_VARIABLE, began.elapsed().as_millis().to_string());
             if optimised {
-                command.env(start::OPTIMISED, "1");
+                command.env(start::OPTIMISE_VARIABLE, "1");
             }
             command.args(&arguments).exec()
         }

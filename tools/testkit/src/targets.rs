@@ -190,7 +190,9 @@ fn acl(text: &str) {
     let map: BTreeMap<String, Reply> = text.lines().map(field).collect();
     check_parsed(AclUser::parse(&Reply::Map(map)));
     let lists = |line: &str| match line.split_once(' ') {
-        Some((name, values)) => [word_to_reply(name), Reply::List(values.split(' ').map(word_to_reply).collect())],
+        Some((name, values)) => {
+            [word_to_reply(name), Reply::List(values.split(' ').map(word_to_reply).collect())]
+        }
         None => [word_to_reply(line), Reply::Nil],
     };
     check_parsed(AclUser::parse(&Reply::List(text.lines().flat_map(lists).collect())));

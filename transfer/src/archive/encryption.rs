@@ -121,7 +121,7 @@ fn part_nonce(number: u64) -> Nonce {
 }
 
 /// Explains why a file cannot be decrypted with these keys.
-pub(super) fn missing_key(file: &str, keys: Option<&Keys>) -> String {
+pub(super) fn missing_key_message(file: &str, keys: Option<&Keys>) -> String {
     match keys {
         None => format!("{file} is encrypted; set storage.encryption.secretName to the Secret with its key"),
         Some(_) => format!(

@@ -22,7 +22,7 @@ use valkey_cluster_core::protocol::segment::{
 use zstd::zstd_safe::get_frame_content_size;
 
 use super::Archive;
-use super::encryption::missing_key;
+use super::encryption::missing_key_message;
 use super::manifest::Encryption;
 use super::names::UID_PREFIX_LEN;
 use crate::error::{Error, Result};
@@ -208,7 +208,7 @@ impl Journal<'_> {
                 let (keys, salt) = (self.archive.keys.as_ref(), envelope.salt.unwrap_or_default());
                 let cipher = keys
                     .and_then(|keys| keys.cipher_for(&Encryption { key_id }, &salt))
-                    .ok_or_else(|| Error::UnknownKey(missing_key(&path, keys)))?;
+                    .ok_or_else(|| Error::UnknownKey(missing_key_message(&path, keys)))?;
                 cipher.open(0, &segment_name(id), stored).ok_or_else(|| damaged(&"it cannot be decrypted"))?
             }
         };
@@ -292,7 +292,7 @@ impl Journal<'_> {
         for run in self.runs()? {
             let (path, id) =
                 (format!("{}/{run}", self.root), |sequence| SegmentId { run: run.clone(), sequence });
-            if !needed.has_any(&id(0), &id(u64::MAX)) {
+            if !needed.needs_any_between(&id(0), &id(u64::MAX)) {
                 storage.delete_folder(&path)?;
                 continue;
             }
@@ -301,7 +301,7 @@ impl Journal<'_> {
                 else {
                     continue;
                 };
-                if !needed.has_any(&id(first), &id(first.saturating_add(SEGMENTS_PER_FOLDER - 1))) {
+                if !needed.needs_any_between(&id(first), &id(first.saturating_add(SEGMENTS_PER_FOLDER - 1))) {
                     storage.delete_folder(&format!("{path}/{folder}"))?;
                 }
             }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use valkey_cluster_core::model::balance::{PerSlot, mul_div};
 use valkey_cluster_core::model::lost_writes::StreamPosition;
 use valkey_cluster_core::model::transfer::Consistency;
-use valkey_cluster_core::model::transfer::catalog::{Backup, Contents, Ledger, Lineage};
+use valkey_cluster_core::model::transfer::catalog::{Backup, ContentSummary, Ledger, Lineage};
 use valkey_cluster_core::model::transfer::journal::{Snapshot, Start};
 use valkey_cluster_core::model::{ClusterKey, Moment, Slots};
 
@@ -175,11 +175,11 @@ impl Manifest {
     }
 
     /// Returns each shard's slots and key count, and each slot's size, for detecting data loss between backups.
-    pub(crate) fn contents(&self) -> Contents {
+    pub(crate) fn contents(&self) -> ContentSummary {
         let sizes = self.shards.iter().flat_map(|file| {
             file.slots_with_keys().iter().zip(file.slot_bytes.iter().copied()).collect::<Vec<_>>()
         });
-        Contents {
+        ContentSummary {
             shards: self.shards.iter().map(|file| (file.slots.clone(), file.keys)).collect(),
             bytes: sum_by_slot(sizes),
         }

@@ -23,8 +23,8 @@ pub use manifest::{Encryption, Manifest, ShardFile, StoredParts};
 pub(crate) use journal::{Journal, MAX_SEGMENT_BYTES};
 pub(crate) use manifest::sum_by_slot;
 pub(crate) use names::BackupName;
-pub(crate) use parts::{Parts, Window};
-pub(crate) use scan::Scan;
+pub(crate) use parts::{Parts, PartsInFlight};
+pub(crate) use scan::JournalScan;
 
 use crate::error::{Error, Result};
 use crate::parallel::{locked, map_parallel};
@@ -103,15 +103,15 @@ impl Archive {
     }
 
     /// Prepares to write a shard's snapshot as a series of files (parts), deleting any from an earlier attempt.
-    /// `window` limits how many are uploaded at once.
+    /// `max_in_flight` limits how many are uploaded at once.
     pub(crate) fn create_parts<'a>(
         &'a self,
         name: &'a str,
         shard: usize,
-        window: Window,
+        max_in_flight: PartsInFlight,
     ) -> Result<Parts<'a>> {
         self.storage.delete_folder(&format!("{name}/{shard}"))?;
-        Parts::create(&*self.storage, self.keys.as_ref(), name, shard, window)
+        Parts::create(&*self.storage, self.keys.as_ref(), name, shard, max_in_flight)
     }
 
     /// Prepares to read a snapshot that was stored completely.
@@ -120,9 +120,9 @@ impl Archive {
         name: &'a str,
         manifest: &Manifest,
         file: &ShardFile,
-        window: Window,
+        max_in_flight: PartsInFlight,
     ) -> Result<Parts<'a>> {
-        Parts::open(&*self.storage, self.keys.as_ref(), name, manifest, file, window)
+        Parts::open(&*self.storage, self.keys.as_ref(), name, manifest, file, max_in_flight)
     }
 
     /// Reads these snapshots and verifies their integrity.
@@ -135,10 +135,11 @@ impl Archive {
     ) -> Result<()> {
         progress.begin(TransferPhase::Verifying, ShardFile::count_keys(files));
         let streams = VERIFY_CONCURRENCY.min(files.len());
-        let window = Window::for_copying(self.memory_limit, streams);
+        let max_in_flight = PartsInFlight::for_copying(self.memory_limit, streams);
         let verified = map_parallel(files, streams, |file, stop| {
             let keys_per_part = file.keys / file.stored.parts.max(1);
-            self.open_parts(name, manifest, file, window)?.verify(stop, || progress.add_keys(keys_per_part))
+            self.open_parts(name, manifest, file, max_in_flight)?
+                .verify(stop, || progress.add_keys(keys_per_part))
         });
         verified.map(drop)
     }

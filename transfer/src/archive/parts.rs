@@ -11,7 +11,7 @@ use std::sync::mpsc::{Receiver, Sender, SyncSender, channel, sync_channel};
 use ring::digest::{Context, SHA256};
 use zstd::bulk::{Compressor, Decompressor};
 
-use super::encryption::{Cipher, Keys, missing_key};
+use super::encryption::{Cipher, Keys, missing_key_message};
 use super::manifest::{Manifest, ShardFile, StoredParts};
 use crate::error::{Error, Result};
 use crate::parallel::{Stop, join_thread};
@@ -24,9 +24,9 @@ const ZSTD_LEVEL: i32 = 1;
 
 /// The number of concurrent part uploads or downloads per snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Window(u64);
+pub(crate) struct PartsInFlight(u64);
 
-impl Window {
+impl PartsInFlight {
     /// The maximum. Four parts in flight sustain 300 MB/s per shard at a storage latency of 100 ms.
     const MAX: u64 = 4;
 
@@ -54,7 +54,7 @@ pub(crate) struct Parts<'a> {
     storage: &'a dyn Storage,
     backup: &'a str,
     shard: usize,
-    window: Window,
+    max_in_flight: PartsInFlight,
     cipher: Option<Cipher>,
     stored: StoredParts,
 }
@@ -66,11 +66,11 @@ impl<'a> Parts<'a> {
         keys: Option<&Keys>,
         backup: &'a str,
         shard: usize,
-        window: Window,
+        max_in_flight: PartsInFlight,
     ) -> Result<Self> {
         let (cipher, salt) = keys.map(Keys::new_cipher).transpose()?.unzip();
         let stored = StoredParts { salt, ..StoredParts::default() };
-        Ok(Self { storage, backup, shard, window, cipher, stored })
+        Ok(Self { storage, backup, shard, max_in_flight, cipher, stored })
     }
 
     /// Prepares to read a snapshot that was stored completely.
@@ -80,15 +80,15 @@ impl<'a> Parts<'a> {
         backup: &'a str,
         manifest: &Manifest,
         file: &ShardFile,
-        window: Window,
+        max_in_flight: PartsInFlight,
     ) -> Result<Self> {
         let cipher = manifest.encryption.as_ref().map(|encryption| {
             let salt = file.stored.salt.as_deref().unwrap_or_default();
             keys.and_then(|keys| keys.cipher_for(encryption, salt))
-                .ok_or_else(|| Error::Refused(missing_key(&format!("backup {backup}"), keys)))
+                .ok_or_else(|| Error::Refused(missing_key_message(&format!("backup {backup}"), keys)))
         });
         let stored = file.stored.clone();
-        Ok(Self { storage, backup, shard: file.shard, window, cipher: cipher.transpose()?, stored })
+        Ok(Self { storage, backup, shard: file.shard, max_in_flight, cipher: cipher.transpose()?, stored })
     }
 
     /// Returns a part's path within the backup directory.
@@ -125,7 +125,7 @@ impl<'a> Parts<'a> {
             for plain in parts {
                 let number = stored.parts;
                 // Once the limit is reached, wait for one upload to finish before starting another.
-                if number >= self.window.0 {
+                if number >= self.max_in_flight.0 {
                     results.iter().next().transpose()?;
                 }
                 let mut bytes = compressor.compress(&plain)?;
@@ -165,7 +165,7 @@ impl<'a> Parts<'a> {
         std::thread::scope(|scope| {
             let (mut downloads, mut next_part) = (VecDeque::new(), 0);
             for number in 0..self.stored.parts {
-                while next_part < self.stored.parts.min(number + self.window.0) {
+                while next_part < self.stored.parts.min(number + self.max_in_flight.0) {
                     downloads.push_back(scope.spawn(move || self.download(next_part)));
                     next_part += 1;
                 }

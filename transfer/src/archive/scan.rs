@@ -15,7 +15,7 @@ use crate::progress::Progress;
 
 /// The result of a journal scan.
 #[derive(Default)]
-pub(crate) struct Scan {
+pub(crate) struct JournalScan {
     pub(crate) replay: Replay,
     /// The intact segments that the replay reads.
     pub(crate) segment_ranges: Vec<SegmentRange>,
@@ -32,7 +32,7 @@ pub(crate) struct Scan {
     highest_count: u64,
 }
 
-impl Scan {
+impl JournalScan {
     pub(crate) fn segments(&self) -> u64 {
         self.segment_ranges.iter().map(|(_, range)| range.end() - range.start() + 1).sum()
     }
@@ -77,7 +77,7 @@ impl Archive {
         (manifest, start): (&Manifest, &Start),
         (slots, until): (&Slots, Option<Moment>),
         progress: &Progress,
-    ) -> Result<Scan> {
+    ) -> Result<JournalScan> {
         progress.begin(TransferPhase::Verifying, 0);
         let (journal, first) = (self.cluster_journal(&manifest.cluster), &start.bookmark.segment);
         // Stop at the next trim marker: the start of a deleted backup, after which segments may be gone.
@@ -85,7 +85,7 @@ impl Archive {
         let segment_ranges =
             journal.segment_ranges(first, needed.end_after(first).map(|trim| &trim.segment))?;
         let mut routes = Routes::new(&manifest.snapshots(), until);
-        let mut scan = Scan::default();
+        let mut scan = JournalScan::default();
         let result = journal.read_all(&segment_ranges, Journal::read_header, |header| {
             scan.check_follows(header)?;
             routes.add(header);
@@ -97,6 +97,6 @@ impl Archive {
             Err(Error::Damaged(why)) => scan.damage = Some(why),
             result => result?,
         }
-        Ok(Scan { replay: routes.replay(slots), ..scan })
+        Ok(JournalScan { replay: routes.replay(slots), ..scan })
     }
 }

@@ -3,7 +3,7 @@
 
 use jiff::Timestamp;
 use valkey_cluster_core::model::Moment;
-use valkey_cluster_core::model::transfer::catalog::{Catalog, Clocks};
+use valkey_cluster_core::model::transfer::catalog::{Catalog, ClockReadings};
 use valkey_cluster_core::model::transfer::{BackedUp, Retention, Task};
 
 use crate::archive::{Archive, BackupName, Manifest};
@@ -20,7 +20,7 @@ pub(super) struct Folder<'a> {
     task: &'a Task,
     retention: &'a Retention,
     catalog: Catalog,
-    now: Clocks,
+    now: ClockReadings,
 }
 
 impl<'a> Folder<'a> {
@@ -51,7 +51,7 @@ impl<'a> Folder<'a> {
             task,
             retention,
             catalog,
-            now: Clocks { pod: pod_time, operator: task.order.at, storage: storage_time },
+            now: ClockReadings { pod: pod_time, operator: task.order.at, storage: storage_time },
         })
     }
 
@@ -59,8 +59,12 @@ impl<'a> Folder<'a> {
     pub(super) fn clean_up(mut self) -> BackedUp {
         let warning = self.delete_expired().err().map(|error| error.to_string());
         let (cluster, catalog) = (&self.task.cluster, &self.catalog);
-        let findings =
-            [self.missing_pin_warning(), self.missing_key(), self.unreadable_manifest_warning(), self.future_name_warning()];
+        let findings = [
+            self.missing_pin_warning(),
+            self.missing_key_warning(),
+            self.unreadable_manifest_warning(),
+            self.future_name_warning(),
+        ];
         BackedUp {
             recent: catalog
                 .newest_first()
@@ -125,7 +129,7 @@ impl<'a> Folder<'a> {
         ))
     }
 
-    fn missing_key(&self) -> Option<String> {
+    fn missing_key_warning(&self) -> Option<String> {
         let mut own_backups =
             self.catalog.newest_first().filter(|backup| backup.cluster == self.task.cluster);
         let name = &own_backups.find(|backup| !self.archive.has_key_for(backup))?.name;

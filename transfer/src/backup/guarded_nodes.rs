@@ -74,7 +74,7 @@ impl GuardedNodes {
             memory: memory.map_or(UNLIMITED, |memory| memory.limit),
             replica_buffer: memory.map_or(UNLIMITED, |memory| memory.replica_buffer),
             copy: size,
-            cautious: false,
+            after_fork_failure: false,
         };
         let request = GuardRequest { limits, sync: SyncPermission::AllowOne { excluded: BTreeSet::new() } };
         let user = access.login.as_ref().map_or("default", |login| &login.user);
@@ -191,7 +191,7 @@ impl GuardedNodes {
                 send(&mut self.primary, &guard_commands::pause(ms))?;
             }
             Action::Lift | Action::Admit { .. } if operator_owns_pause => {}
-            Action::Lift => send(&mut self.primary, &guard_commands::lift())?,
+            Action::Lift => send(&mut self.primary, &guard_commands::unpause())?,
             Action::Admit { admit_ms, pause_ms } => {
                 send(&mut self.primary, &guard_commands::admit(admit_ms, pause_ms))?;
             }
@@ -230,7 +230,7 @@ impl Drop for GuardedNodes {
     /// Restores the nodes' original state. If a node is unresponsive, its pause expires and the
     /// operator restores its settings.
     fn drop(&mut self) {
-        for action in self.guard.leave() {
+        for action in self.guard.end_now() {
             let _ = self.apply_action(action);
         }
     }

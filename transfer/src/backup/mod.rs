@@ -22,7 +22,7 @@ use valkey_cluster_core::protocol::rdb::Entry;
 use self::folder::Folder;
 use self::source::{Snapshot, Source, take_cluster_wide_snapshots};
 use self::survey::{SurveyedShard, survey_shards};
-use crate::archive::{Archive, BackupName, Keys, Manifest, ShardFile, Window};
+use crate::archive::{Archive, BackupName, Keys, Manifest, PartsInFlight, ShardFile};
 use crate::error::{Error, Result, with_retries};
 use crate::node::{Access, Connection, find_shards, read_snapshot};
 use crate::parallel::{Stop, join_thread, map_parallel};
@@ -127,9 +127,12 @@ impl BackupRun<'_> {
             return with_retries(|| self.store_cluster_wide()).map(|(files, pause)| (files, Some(pause)));
         }
         self.begin_copying(&shards);
-        let window = Window::for_copying(self.archive.memory_limit, MAX_STREAMS.min(shards.len()));
+        let max_in_flight =
+            PartsInFlight::for_copying(self.archive.memory_limit, MAX_STREAMS.min(shards.len()));
         let files = map_parallel(shards.iter().enumerate(), MAX_STREAMS, |(index, shard), stop| {
-            with_retries(|| self.store(index, self.open_current_nodes(shard)?.snapshot()?, window, stop))
+            with_retries(|| {
+                self.store(index, self.open_current_nodes(shard)?.snapshot()?, max_in_flight, stop)
+            })
         });
         Ok((files?, None))
     }
@@ -144,10 +147,10 @@ impl BackupRun<'_> {
             map_parallel(shards, count, |shard, _| Source::open(shard, self.access, self.task.memory))?;
         let (snapshots, pause) = take_cluster_wide_snapshots(sources)?;
         tracing::info!(pause_ms = pause.as_millis(), "paused writes for a cluster-wide snapshot");
-        let (numbered, window) =
-            (snapshots.into_iter().enumerate(), Window::for_copying(self.archive.memory_limit, count));
+        let (numbered, max_in_flight) =
+            (snapshots.into_iter().enumerate(), PartsInFlight::for_copying(self.archive.memory_limit, count));
         let files = map_parallel(numbered, count, |(index, snapshot), stop| {
-            self.store(index, snapshot, window, stop)
+            self.store(index, snapshot, max_in_flight, stop)
         })?;
         Ok((files, pause))
     }
@@ -171,7 +174,13 @@ impl BackupRun<'_> {
 
     /// Stores a snapshot, while a second thread throttles writers to keep the node's fork within its memory
     /// limit.
-    fn store(&self, shard: usize, snapshot: Snapshot, window: Window, stop: &Stop) -> Result<ShardFile> {
+    fn store(
+        &self,
+        shard: usize,
+        snapshot: Snapshot,
+        max_in_flight: PartsInFlight,
+        stop: &Stop,
+    ) -> Result<ShardFile> {
         let Snapshot { mut stream, mut guard, mut file } = snapshot;
         let (socket, snapshot_read, address) =
             (stream.handle()?, Stop::default(), stream.address().to_owned());
@@ -181,7 +190,7 @@ impl BackupRun<'_> {
                 let watch_result = guard.watch(snapshot_read);
                 (watch_result, guard.has_throttled_excessively())
             });
-            let stored = self.archive.create_parts(self.name, shard, window).and_then(|parts| {
+            let stored = self.archive.create_parts(self.name, shard, max_in_flight).and_then(|parts| {
                 parts.store(|copy| self.copy_and_measure(&mut stream, copy, &mut file, stop))
             });
             // The node kills its fork when the last reader disconnects.

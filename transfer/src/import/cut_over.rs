@@ -25,18 +25,18 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// The decision on a cutover request.
-pub(super) enum Verdict {
+pub(super) enum CutOverDecision {
     /// No cutover is requested, or the sources have not been idle for long enough yet.
     Undecided,
     /// The cutover is rejected for this reason, and the import keeps following.
     Refused(String),
     /// The cutover may proceed. The streams are paused and can be stopped.
-    Done(Outcome),
+    Done(CheckResults),
 }
 
 /// The results of the cutover checks.
 #[derive(Default)]
-pub(super) struct Outcome {
+pub(super) struct CheckResults {
     /// A summary of the comparison, or `None` if the source could not be queried.
     pub(super) comparison: Option<String>,
     /// The check that failed, if any. A forced cutover proceeds regardless.
@@ -86,7 +86,7 @@ impl<'a> CutOver<'a> {
         observations: &[ObservedSource],
         is_forced: bool,
         monitor: &mut SourceMonitor<'_>,
-    ) -> Result<Verdict> {
+    ) -> Result<CutOverDecision> {
         for (offset_at_request, observed) in self.offset_at_request.iter_mut().zip(observations) {
             *offset_at_request = offset_at_request.or(observed.state.map(|state| state.offset));
         }
@@ -104,43 +104,43 @@ impl<'a> CutOver<'a> {
                     format!("the source received a write within the last {} s", self.idle_time.as_secs());
                 outcome.failed_check = outcome.failed_check.or(Some(recent_write));
             }
-            return Ok(Verdict::Done(outcome));
+            return Ok(CutOverDecision::Done(outcome));
         }
         if let Some(problem) = observations.iter().find_map(|observed| observed.problem.clone()) {
-            return Ok(Verdict::Refused(problem));
+            return Ok(CutOverDecision::Refused(problem));
         }
         if let Some(verdict) = self.wait_for_writers() {
             return Ok(verdict);
         }
         if let Some((why, _)) = self.failure.as_ref().filter(|(_, at)| at.elapsed() < RETRY_DELAY) {
-            return Ok(Verdict::Refused(why.clone()));
+            return Ok(CutOverDecision::Refused(why.clone()));
         }
         let outcome = self.compare(monitor)?;
         // Check again, because the streams may have delivered a write while catching up.
         let verdict = match (self.wait_for_writers(), outcome.failed_check.clone()) {
-            (None, None) => return Ok(Verdict::Done(outcome)),
+            (None, None) => return Ok(CutOverDecision::Done(outcome)),
             (Some(verdict), _) => verdict,
             (None, Some(why)) => {
                 self.failure = Some((why.clone(), Instant::now()));
-                Verdict::Refused(why)
+                CutOverDecision::Refused(why)
             }
         };
-        self.stream_states.iter().for_each(StreamState::release);
+        self.stream_states.iter().for_each(StreamState::resume);
         Ok(verdict)
     }
 
     /// Returns `None` once all sources have been idle for long enough, and otherwise the verdict to
     /// report.
-    fn wait_for_writers(&self) -> Option<Verdict> {
+    fn wait_for_writers(&self) -> Option<CutOverDecision> {
         if self.has_write_since_request() {
-            return Some(Verdict::Refused(
+            return Some(CutOverDecision::Refused(
                 "the source is still being written to; stop its writers".to_owned(),
             ));
         }
         self.stream_states
             .iter()
             .any(|stream_state| stream_state.last_write().1.elapsed() < self.idle_time)
-            .then_some(Verdict::Undecided)
+            .then_some(CutOverDecision::Undecided)
     }
 
     /// Whether a write seen within `idle_time` was made after the cutover request. This compares offsets, so
@@ -154,7 +154,7 @@ impl<'a> CutOver<'a> {
     }
 
     /// Compares the source and target, and leaves the streams paused at the offsets where the keys were counted.
-    fn compare(&mut self, monitor: &mut SourceMonitor<'_>) -> Result<Outcome> {
+    fn compare(&mut self, monitor: &mut SourceMonitor<'_>) -> Result<CheckResults> {
         let mut sampler = Sampler::new(self.sources, self.targets);
         let all_sources_reply = monitor.poll()?.iter().all(|observed| observed.state.is_some());
         let sample = if all_sources_reply { sampler.compare_sample() } else { Ok(Sample::default()) };
@@ -164,7 +164,7 @@ impl<'a> CutOver<'a> {
         let Some(states) = self.states_if_reached(&observations) else {
             let failed_check =
                 problem.unwrap_or_else(|| "the latest writes from the source have not arrived".to_owned());
-            return Ok(Outcome { comparison: None, failed_check: Some(failed_check) });
+            return Ok(CheckResults { comparison: None, failed_check: Some(failed_check) });
         };
         let sample = sample.and_then(|sample| {
             self.mismatches = sampler.compare_again(&(&self.mismatches | &sample.mismatches))?;
@@ -173,7 +173,7 @@ impl<'a> CutOver<'a> {
         let sample = match sample {
             Ok(sample) => sample,
             Err(Error::Interrupted(why) | Error::Refused(why)) => {
-                return Ok(Outcome {
+                return Ok(CheckResults {
                     comparison: None,
                     failed_check: problem.or(Some(format!("values cannot be compared ({why})"))),
                 });
@@ -188,19 +188,19 @@ impl<'a> CutOver<'a> {
         let comparison = format!("{}; {}", counts.describe(), describe_sample(&sample));
         let difference = (!counts.are_consistent() || !sample.mismatches.is_empty())
             .then(|| format!("the data differs ({comparison}); to copy it again, delete the import Pod"));
-        Ok(Outcome { comparison: Some(comparison), failed_check: problem.or(difference) })
+        Ok(CheckResults { comparison: Some(comparison), failed_check: problem.or(difference) })
     }
 
     /// Advances each stream exactly to its source's current offset.
     fn catch_up(&self, monitor: &mut SourceMonitor<'_>) -> Result<Vec<ObservedSource>> {
         // Pause the streams before reading the offsets, so that no stream overshoots.
         for stream_state in self.stream_states {
-            stream_state.hold_at(0);
+            stream_state.pause_at(0);
         }
         let observations = monitor.poll()?;
         for (stream_state, observed) in self.stream_states.iter().zip(&observations) {
             // If a source is unresponsive, apply everything received so far.
-            stream_state.hold_at(observed.state.map_or(u64::MAX, |state| state.offset));
+            stream_state.pause_at(observed.state.map_or(u64::MAX, |state| state.offset));
         }
         for (stream_state, observed) in self.stream_states.iter().zip(&observations) {
             let (end, timeout) =

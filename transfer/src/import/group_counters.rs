@@ -19,7 +19,7 @@ pub(super) struct GroupCounters(BTreeSet<(u64, Vec<u8>, Vec<u8>)>);
 impl GroupCounters {
     /// Remembers a group when an `XCLAIM` stands for a read, and forgets it when its counter is set or it
     /// is deleted. `name` is the uppercase command name.
-    pub(super) fn note(&mut self, name: &[u8], args: &[&[u8]], database: u64) {
+    pub(super) fn record_command(&mut self, name: &[u8], args: &[&[u8]], database: u64) {
         match (name, args) {
             (b"XCLAIM", [_, key, group, _, _, id, .., option, last])
                 if is_one_of(option, &["LASTID"]) && id == last =>
@@ -41,7 +41,7 @@ impl GroupCounters {
     }
 
     /// Sets each counter to the stream's `entries-added` minus the group's unread entries.
-    pub(super) fn correct(self, writer: &mut Writer<'_>) -> Result<()> {
+    pub(super) fn repair_counters(self, writer: &mut Writer<'_>) -> Result<()> {
         for (database, key, group) in self.0 {
             let slot = slot_of(&key);
             if writer.call(slot, database, &[&b"TYPE"[..], &key])?.text() != "stream" {

@@ -61,17 +61,17 @@ impl StreamState {
     }
 
     /// Pauses the stream when it reaches this offset.
-    pub(super) fn hold_at(&self, offset: u64) {
+    pub(super) fn pause_at(&self, offset: u64) {
         self.pause_offset.store(offset, SeqCst);
     }
 
-    /// Resumes a stream that `hold_at` has paused.
-    pub(super) fn release(&self) {
-        self.hold_at(u64::MAX);
+    /// Resumes a stream that `pause_at` has paused.
+    pub(super) fn resume(&self) {
+        self.pause_at(u64::MAX);
     }
 
     /// Whether a stream that has reached `offset` must pause.
-    pub(super) fn is_held_at(&self, offset: u64) -> bool {
+    pub(super) fn must_pause_at(&self, offset: u64) -> bool {
         offset >= self.pause_offset.load(SeqCst)
     }
 

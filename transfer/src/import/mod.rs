@@ -37,7 +37,7 @@ use crate::load::{
     CommandKeys, KeyValidator, Router, Selection, Targets, Writer, load_snapshot, summarize_load,
 };
 use crate::node::{Access, Connection, read_full_resync, read_snapshot, replica_handshake, request_snapshot};
-use crate::parallel::{Stop, join_thread, map_parallel, map_until};
+use crate::parallel::{Stop, join_thread, map_parallel, map_parallel_cancellable};
 use crate::progress::Progress;
 
 /// Timeout for a source to fork. It may have to wait for another child process first.
@@ -121,9 +121,14 @@ fn attempt(
     let outcome = std::thread::scope(|scope| {
         let streams = scope.spawn(|| {
             let inputs = links.into_iter().zip(&sources.all).zip(&stream_states);
-            map_until(inputs, stream_states.len(), &stop, |((link, source), stream_state), stop| {
-                run_stream(supervisor, (source, stream_state, link), findings, stop)
-            })
+            map_parallel_cancellable(
+                inputs,
+                stream_states.len(),
+                &stop,
+                |((link, source), stream_state), stop| {
+                    run_stream(supervisor, (source, stream_state, link), findings, stop)
+                },
+            )
         });
         let outcome = match following {
             Some(following) => supervisor.follow(following, || streams.is_finished() || stop.is_requested()),
@@ -210,6 +215,6 @@ fn run_stream(
     Stream { source, access: sources.access, link, position, state: stream_state }
         .follow(&mut replayer, &mut writer)?;
     stop.check()?;
-    replayer.groups.correct(&mut writer)?;
+    replayer.groups.repair_counters(&mut writer)?;
     writer.finish()
 }

@@ -49,7 +49,7 @@ impl<'a> ReadinessCounter<'a> {
 
     /// Records a command and its keys. `unsupported` names the command or option that Valkey does not
     /// support, if any.
-    pub(super) fn note(&mut self, name: &[u8], keys: &[&[u8]], unsupported: Option<&str>) {
+    pub(super) fn record_command(&mut self, name: &[u8], keys: &[&[u8]], unsupported: Option<&str>) {
         let [key, others @ ..] = keys else { return };
         let (slot, describe) = (slot_of(key), || format!("{} {}", name.escape_ascii(), quoted_key(key)));
         if let Some(unsupported) = unsupported {

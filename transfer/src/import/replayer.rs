@@ -84,8 +84,8 @@ impl Replayer<'_> {
             }
             _ => {}
         }
-        self.readiness.note(name, &included, write.unsupported);
-        self.groups.note(name, args, database);
+        self.readiness.record_command(name, &included, write.unsupported);
+        self.groups.record_command(name, args, database);
         let is_application_write = match write.effect {
             Effect::Nothing | Effect::Begin | Effect::Commit => false,
             // This is a read that only updated a HyperLogLog's cached count.

@@ -45,7 +45,8 @@ impl Stream<'_> {
                 // the lost connection.
                 drop(self.link.send(&["REPLCONF", "ACK", "0"]));
             }
-            if is_ack_due || !self.link.has_buffered_input() || self.state.is_held_at(self.position.offset) {
+            if is_ack_due || !self.link.has_buffered_input() || self.state.must_pause_at(self.position.offset)
+            {
                 writer.keep_alive()?;
                 writer.flush()?;
                 self.state.note_applied(self.position.offset);
@@ -65,7 +66,7 @@ impl Stream<'_> {
             }
             // Check for a pause after the read, because the supervisor may have requested one while the
             // read was blocked.
-            if self.state.is_held_at(self.position.offset) {
+            if self.state.must_pause_at(self.position.offset) {
                 sleep(PAUSE_POLL_INTERVAL);
             } else if let Some(command) = pending.take() {
                 self.apply(command, replayer, writer)?;

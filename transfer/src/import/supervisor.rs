@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use valkey_cluster_core::model::transfer::Follow;
 
-use super::cut_over::{CutOver, Outcome, Verdict};
+use super::cut_over::{CheckResults, CutOver, CutOverDecision};
 use super::following::Following;
 use super::lane::StreamState;
 use super::sources::Sources;
@@ -69,7 +69,7 @@ impl Supervisor<'_> {
         self,
         following: &Following<'_>,
         have_ended: impl Fn() -> bool,
-    ) -> Result<Option<Outcome>> {
+    ) -> Result<Option<CheckResults>> {
         let (mut monitor, mut last_check, mut cut_over) =
             (SourceMonitor::new(self.sources), PrimaryCheck::now(), None);
         while !have_ended() {
@@ -93,12 +93,12 @@ impl Supervisor<'_> {
                 Some(cut_over) => {
                     cut_over.decide(&observations, follow == Follow::ForcedOff, &mut monitor)?
                 }
-                None => Verdict::Undecided,
+                None => CutOverDecision::Undecided,
             };
             let refusal = match verdict {
-                Verdict::Done(outcome) => return Ok(Some(outcome)),
-                Verdict::Refused(why) => Some(why),
-                Verdict::Undecided => None,
+                CutOverDecision::Done(outcome) => return Ok(Some(outcome)),
+                CutOverDecision::Refused(why) => Some(why),
+                CutOverDecision::Undecided => None,
             };
             let problem = observations.into_iter().find_map(|observed| observed.problem);
             following.report(self.progress, problem.or_else(|| last_check.warning.clone()), refusal);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use valkey_cluster_core::model::transfer::catalog::Catalog;
-use valkey_cluster_core::model::transfer::journal::{Base, Header, NeededSegments, Span};
+use valkey_cluster_core::model::transfer::journal::{BaseSnapshot, Header, NeededSegments, Span};
 
 use crate::archive::Archive;
 use crate::error::Result;
@@ -50,7 +50,7 @@ pub(super) struct BackupSummary {
     /// The recovery windows of earlier clusters with the same name.
     pub(super) earlier_windows: Vec<Span>,
     /// The newest backup, if it records the journal position at which its replay starts.
-    pub(super) base: Option<Base>,
+    pub(super) base: Option<BaseSnapshot>,
     /// The size of the keys in that backup, in bytes.
     pub(super) base_bytes: u64,
 }

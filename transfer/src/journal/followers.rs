@@ -15,7 +15,7 @@ use valkey_cluster_core::model::transfer::journal::{Confirmations, Header, REPLA
 use valkey_cluster_core::model::{Moment, NodeId};
 
 use super::link::{Link, Piece, ReaderContext, create_backlog};
-use super::observed_primary::{Clients, ObservedPrimary};
+use super::observed_primary::{ObservedPrimary, WaitaofStats};
 
 /// How long to ignore a new primary without slots, because every new member briefly starts as an empty
 /// primary.
@@ -78,7 +78,7 @@ struct AwaitedWrites {
 /// `REPLCONF GETACK`, but only `WAITAOF` justifies the cost of storing an extra segment.
 #[derive(Default)]
 struct WaitaofDetector {
-    last: Clients,
+    last: WaitaofStats,
     waitaof_at: Option<Instant>,
     /// When the operator last renewed the fence, as shown by the `CLIENT KILL` that each renewal sends.
     renewal_at: Option<Instant>,
@@ -88,7 +88,7 @@ struct WaitaofDetector {
 
 impl WaitaofDetector {
     /// Records a primary's latest statistics, and the time if `WAITAOF` or `CLIENT KILL` was called.
-    fn note(&mut self, clients: Clients, now: Instant) {
+    fn note(&mut self, clients: WaitaofStats, now: Instant) {
         if clients.waitaof_calls != self.last.waitaof_calls {
             self.waitaof_at = Some(now);
         }
@@ -201,7 +201,7 @@ impl Followers {
     }
 
     /// Whether a client waits for a write that the next segment would confirm.
-    pub(super) fn is_awaited(&self) -> bool {
+    pub(super) fn has_waiter_for_next_segment(&self) -> bool {
         self.all
             .values()
             .any(|f| f.is_connected && f.awaited.is_some_and(|awaited| awaited.first <= f.confirmable))
@@ -325,7 +325,7 @@ mod tests {
     fn distinguishes_waitaof_from_wait() {
         let (mut detector, now) = (WaitaofDetector::default(), Instant::now());
         let mut request = |blocked, waitaof_calls| {
-            detector.note(Clients { blocked, waitaof_calls, kill_calls: 1 }, now);
+            detector.note(WaitaofStats { blocked, waitaof_calls, kill_calls: 1 }, now);
             detector.is_waitaof_request(now)
         };
         assert!(!request(1, 0), "the fence's WAIT should be ignored");

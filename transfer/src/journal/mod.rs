@@ -239,7 +239,7 @@ impl JournalLoop {
             Event::Wake => {}
             Event::Dialed(address, connection) => {
                 self.wants_round |= connection.is_ok();
-                self.nodes.dialed(&address, connection);
+                self.nodes.note_connection_attempt(&address, connection);
             }
             Event::Disconnected(id) => {
                 self.followers.note_disconnected(&id);
@@ -341,7 +341,7 @@ impl JournalLoop {
 
     /// Whether some slots have no followed primary, or a stream reader is still connecting.
     fn is_searching(&self) -> bool {
-        self.followers.is_connecting() || !self.recorder.followed_slots().is_all()
+        self.followers.is_connecting() || !self.recorder.recorded_slots().is_all()
     }
 
     fn round_interval(&self) -> Duration {
@@ -365,11 +365,11 @@ impl JournalLoop {
         }
         let (waited, has_writes) = (self.times.segment.elapsed(), self.recorder.has_unclaimed_writes());
         let has_state_change =
-            self.wants_segment || (self.recorder.has_unsettled_stream() && waited >= ROUND_INTERVAL);
+            self.wants_segment || (self.recorder.has_unrecorded_stream_start() && waited >= ROUND_INTERVAL);
         has_state_change
             || (self.shutdown.is_some() && waited >= SEARCH_ROUND_INTERVAL)
             || self.outbox.is_full()
-            || self.followers.is_awaited()
+            || self.followers.has_waiter_for_next_segment()
             || ((has_writes || self.outbox.first_queued_write().is_some()) && waited >= self.interval)
             || waited
                 >= self

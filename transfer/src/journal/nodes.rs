@@ -59,7 +59,7 @@ impl Nodes {
     }
 
     /// Records the result of a connection attempt.
-    pub(super) fn dialed(&mut self, address: &str, connection: Result<Connection>) {
+    pub(super) fn note_connection_attempt(&mut self, address: &str, connection: Result<Connection>) {
         let (Some(node), now) = (self.all.get_mut(address), Instant::now()) else { return };
         node.state = match connection {
             Ok(connection) => State::Open { connection, poll_at: now },

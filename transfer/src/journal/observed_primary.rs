@@ -22,12 +22,12 @@ pub(super) struct ObservedPrimary {
     pub(super) readers: u64,
     /// Whether the primary is shutting down and waiting for its replicas.
     pub(super) is_shutting_down: bool,
-    pub(super) clients: Clients,
+    pub(super) clients: WaitaofStats,
 }
 
 /// Statistics that indicate whether a client is blocked in `WAITAOF`.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Clients {
+pub(super) struct WaitaofStats {
     /// The number of clients in any blocking command.
     pub(super) blocked: u64,
     /// The number of completed `WAITAOF` calls.
@@ -38,7 +38,7 @@ pub(super) struct Clients {
 }
 
 /// The parsed reply from a primary or replica.
-pub(super) struct Reply {
+pub(super) struct NodeReply {
     pub(super) id: NodeId,
     /// The IDs and addresses of the nodes in the `CLUSTER NODES` reply.
     pub(super) listed: Vec<(NodeId, String)>,
@@ -57,7 +57,7 @@ pub(super) fn send_queries(node: &mut Connection) -> Result<()> {
 }
 
 /// Reads the replies to [`send_queries`]. `storage` is the fingerprint of this Pod's storage location.
-pub(super) fn read_reply(node: &mut Connection, storage: &Fingerprint) -> Result<Reply> {
+pub(super) fn read_reply(node: &mut Connection, storage: &Fingerprint) -> Result<NodeReply> {
     let info = Info::parse(&node.expect_reply()?.text())?;
     let lines = parse_cluster_nodes(&node.expect_reply()?.text())?;
     let config_items: Vec<String> = node.expect_reply()?.items().iter().map(Value::text).collect();
@@ -67,7 +67,7 @@ pub(super) fn read_reply(node: &mut Connection, storage: &Fingerprint) -> Result
     let known_nodes = lines.iter().filter(|line| !line.has_flag(Flag::Handshake));
     let listed = known_nodes.filter_map(|line| Some((line.id.clone(), node_address(line, node)?))).collect();
     let Replication::Primary { replicas, .. } = info.replication()? else {
-        return Ok(Reply { id: myself.id.clone(), listed, observed: None });
+        return Ok(NodeReply { id: myself.id.clone(), listed, observed: None });
     };
     let readers = info.count("connected_slaves").saturating_sub(replicas.len() as u64);
     let online = replicas.iter().filter(|replica| replica.online);
@@ -85,13 +85,13 @@ pub(super) fn read_reply(node: &mut Connection, storage: &Fingerprint) -> Result
         replicas,
         readers,
         is_shutting_down: info.get("shutdown_in_milliseconds").is_some(),
-        clients: Clients {
+        clients: WaitaofStats {
             blocked: info.count("blocked_clients"),
             waitaof_calls: info.calls("waitaof"),
             kill_calls: info.calls("client|kill"),
         },
     };
-    Ok(Reply { id: myself.id.clone(), listed, observed: Some(observed) })
+    Ok(NodeReply { id: myself.id.clone(), listed, observed: Some(observed) })
 }
 
 fn parse_primary(

@@ -49,7 +49,7 @@ impl StatusTracker {
             return Some(why);
         }
         let (first, last) = (&backup_summary.base.as_ref()?.start.bookmark, &stored.header.bookmark);
-        if recorder.has_shrunk() {
+        if recorder.has_scaled_in() {
             return Some("the newest backup has more shards than the cluster");
         }
         let max_bytes = backup_summary.base_bytes.saturating_mul(REPLAY_FACTOR).max(SHORT_REPLAY_BYTES);

@@ -8,7 +8,7 @@ use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
 use valkey_cluster_core::model::ClusterKey;
-use valkey_cluster_core::model::transfer::journal::Base;
+use valkey_cluster_core::model::transfer::journal::BaseSnapshot;
 
 use super::environment::{BackupSummary, Environment, Event};
 use crate::archive::{Archive, BackupName};
@@ -134,7 +134,7 @@ impl StorageWatcher {
         let base_bytes = sizes.copied().fold(0, u64::saturating_add);
         let base = manifest.and_then(|manifest| {
             let shards = manifest.snapshots().into_iter().map(|snapshot| snapshot.position).collect();
-            Some(Base { start: manifest.journal?, shards })
+            Some(BaseSnapshot { start: manifest.journal?, shards })
         });
         // These windows are informational, so an error must not block this cluster's journal.
         let earlier_windows = archive

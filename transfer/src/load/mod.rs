@@ -64,7 +64,10 @@ pub(crate) fn load_snapshot<R: BufRead, W: Write>(
         };
         let Some(slot) = selection.slot_if_selected(key.database, &key.name) else { continue };
         let database = if let Some(validator) = selection.screen {
-            let Some(database) = validator.admit(&key, reader, &mut payload, writer.targets)? else { continue };
+            let Some(database) = validator.read_if_loadable(&key, reader, &mut payload, writer.targets)?
+            else {
+                continue;
+            };
             database
         } else {
             reader.read_value(&mut payload)?;

@@ -52,7 +52,7 @@ impl<'a> Router<'a> {
 
     /// Whether the targets support hash field expiry.
     pub(crate) fn has_expiring_fields(&self) -> bool {
-        self.version >= Version::EXPIRING_FIELDS
+        self.version >= Version::FIRST_WITH_FIELD_EXPIRY
     }
 
     /// Returns the keys of a write; `None` if the targets do not have its command.

@@ -39,7 +39,7 @@ impl<'a> KeyValidator<'a> {
 
     /// Reads a key's value into `payload` and returns its target database. Returns `None` if the key is
     /// skipped or rejected; [`KeyValidator::check`] reports the rejections.
-    pub(crate) fn admit<R: BufRead, W: Write>(
+    pub(crate) fn read_if_loadable<R: BufRead, W: Write>(
         &self,
         key: &Key,
         reader: &mut Reader<R, W>,

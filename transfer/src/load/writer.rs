@@ -214,7 +214,11 @@ impl Pipeline {
     }
 
     fn sync_with_replicas_if_due(&mut self) -> Result<()> {
-        if self.unreplicated_bytes >= self.limits.unreplicated_bytes { self.sync_with_replicas() } else { Ok(()) }
+        if self.unreplicated_bytes >= self.limits.unreplicated_bytes {
+            self.sync_with_replicas()
+        } else {
+            Ok(())
+        }
     }
 
     /// Sends a command without copying it, and waits for its reply.

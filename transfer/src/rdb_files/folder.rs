@@ -152,8 +152,9 @@ impl BufRead for RangeReader<'_> {
     fn fill_buf(&mut self) -> io::Result<&[u8]> {
         if self.range.fill_buf()?.is_empty() && self.next_offset < self.file.size {
             let end = self.file.size.min(self.next_offset + RANGE_BYTES);
-            self.range =
-                Cursor::new(self.storage.read_range(self.file, self.next_offset..end).map_err(io::Error::other)?);
+            self.range = Cursor::new(
+                self.storage.read_range(self.file, self.next_offset..end).map_err(io::Error::other)?,
+            );
             self.next_offset = end;
         }
         self.range.fill_buf()

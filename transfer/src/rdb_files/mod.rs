@@ -6,7 +6,7 @@ mod survey;
 use valkey_cluster_core::model::transfer::{Loaded, RdbFiles, Task, TransferPhase};
 
 use self::folder::{find_files, read_file};
-use self::survey::{Survey, load_requirements};
+use self::survey::{RdbFileStats, load_requirements};
 use crate::error::{Result, with_retries};
 use crate::load::{
     KeyValidator, Selection, SourceModules, Targets, Writer, count_streams, load_snapshot, summarize_load,
@@ -38,7 +38,7 @@ pub fn load_rdb_files(
     // Scan one file at a time, because each reader buffers a whole value and the largest size is not
     // known yet.
     let surveys = map_parallel(&files, 1, |file, stop| {
-        read_file(&storage, file, |reader| Survey::read(reader, &validator, &targets, (progress, stop)))
+        read_file(&storage, file, |reader| RdbFileStats::read(reader, &validator, &targets, (progress, stop)))
     })?;
     validator.check()?;
     let requirements = load_requirements(&surveys);

@@ -22,7 +22,7 @@ const KEY_OVERHEAD: u64 = 32;
 const MAX_EXPANSION: u64 = 10;
 
 /// Statistics about the keys to load from one file.
-pub(super) struct Survey {
+pub(super) struct RdbFileStats {
     pub(super) keys: u64,
     largest_value: u64,
     databases: u64,
@@ -31,7 +31,7 @@ pub(super) struct Survey {
     memory: Vec<(u16, u64)>,
 }
 
-impl Survey {
+impl RdbFileStats {
     pub(super) fn read<R: BufRead, W: Write>(
         reader: &mut Reader<R, W>,
         validator: &KeyValidator<'_>,
@@ -46,7 +46,9 @@ impl Survey {
             progress.add_keys(1);
             all_keys += 1;
             let start = reader.position();
-            let Some(database) = validator.admit(&key, reader, &mut payload, targets)? else { continue };
+            let Some(database) = validator.read_if_loadable(&key, reader, &mut payload, targets)? else {
+                continue;
+            };
             if let Some(size) = sizes.get_mut(usize::from(slot_of(&key.name))) {
                 *size += KEY_OVERHEAD + key.name.len() as u64 + (reader.position() - start);
             }
@@ -65,7 +67,7 @@ impl Survey {
 }
 
 /// Returns the combined requirements of these files.
-pub(super) fn load_requirements(surveys: &[Survey]) -> Requirements {
+pub(super) fn load_requirements(surveys: &[RdbFileStats]) -> Requirements {
     Requirements {
         version: surveys.iter().filter_map(|survey| survey.version).max(),
         databases: surveys.iter().map(|survey| survey.databases).max().unwrap_or(0),

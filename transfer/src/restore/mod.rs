@@ -14,7 +14,7 @@ use valkey_cluster_core::model::transfer::{BackupChoice, Loaded, Task};
 use self::point_in_time::broken_journal;
 pub use self::rewind::check_rewind;
 use self::run::ClosedShards;
-use self::source::{Extent, Sources};
+use self::source::{ReplayExtent, Sources};
 use crate::archive::{Archive, BackupName};
 use crate::error::{Error, Result};
 use crate::node::Access;
@@ -83,7 +83,7 @@ fn load_named(shards: ClosedShards<'_>, sources: Sources<'_>, name: &str) -> Res
             suggestions.join(", ")
         )));
     };
-    let mut loaded = shards.load(&sources.best_from(backup, Extent::Snapshot)?)?;
+    let mut loaded = shards.load(&sources.open_or_fall_back(backup, ReplayExtent::Snapshot)?)?;
     if let Some(warning) = catalog.newer_backups_warning(backup) {
         loaded.warn(&warning);
     }
@@ -99,14 +99,14 @@ fn load_latest(
 ) -> Result<Option<Loaded>> {
     let backup = sources.catalog.latest(&shards.task.cluster, may_be_foreign).map_err(Error::Refused)?;
     let Some(backup) = backup else { return Ok(None) };
-    let source = sources.best_from(backup, Extent::LastWrite)?;
+    let source = sources.open_or_fall_back(backup, ReplayExtent::LastWrite)?;
     let loaded = match source.damage(None) {
         Some(why) => Err(broken_journal(&why)),
         None => shards.load(&source),
     };
     match loaded {
-        Ok(loaded) => Ok(Some(incomplete_if(loaded, source.gap()))),
-        Err(Error::Damaged(why)) => Err(sources.refusal(backup, &BackupChoice::Latest, &why)),
+        Ok(loaded) => Ok(Some(incomplete_if(loaded, source.gap_warning()))),
+        Err(Error::Damaged(why)) => Err(sources.damage_error(backup, &BackupChoice::Latest, &why)),
         Err(error) => Err(error),
     }
 }
@@ -136,20 +136,20 @@ fn refill_from<'a>(shards: ClosedShards<'_>, sources: Sources<'a>, backup: &'a B
     // A backup made by another cluster is the one that this cluster was restored from. Replay its journal
     // only as far as that restore did, because this cluster never had the later writes.
     let extent = match task.origin.replayed_until {
-        _ if is_own => Extent::LastWrite,
-        Some(time) => Extent::Until(time),
-        None => Extent::Snapshot,
+        _ if is_own => ReplayExtent::LastWrite,
+        Some(time) => ReplayExtent::Until(time),
+        None => ReplayExtent::Snapshot,
     };
-    let source = sources.best_from(backup, extent)?;
+    let source = sources.open_or_fall_back(backup, extent)?;
     let journal_state = task.journal.clone().unwrap_or_default();
     let damage = source
         .damage(journal_state.stored_until)
-        .or_else(|| source.missing(journal_state.last_segment.as_ref()?));
+        .or_else(|| source.missing_segment_error(journal_state.last_segment.as_ref()?));
     let damage = damage.map(|why| format!("the last writes were not replayed ({why})"));
     let unjournaled = (task.journal.is_some() && (!is_own || source.scan.is_none())).then(|| {
         format!("the writes after backup {} are lost because the journal had no base backup", backup.name)
     });
-    Ok(incomplete_if(shards.load(&source)?, unjournaled.or(damage).or_else(|| source.gap())))
+    Ok(incomplete_if(shards.load(&source)?, unjournaled.or(damage).or_else(|| source.gap_warning())))
 }
 
 /// Loads the cluster's newest intact backup. Only falls back to an older backup on damage, because a

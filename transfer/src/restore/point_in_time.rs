@@ -6,7 +6,7 @@ use valkey_cluster_core::model::Moment;
 use valkey_cluster_core::model::transfer::BackupChoice;
 use valkey_cluster_core::model::transfer::catalog::Backup;
 
-use super::source::{Extent, Source, Sources, how_to_choose_time};
+use super::source::{ReplayExtent, Source, Sources, how_to_choose_time};
 use crate::error::{Error, Result};
 
 /// Maximum number of backups to try.
@@ -29,7 +29,7 @@ impl<'a> Sources<'a> {
             }
         }
         Err(match first_damage {
-            Some((backup, why)) => self.refusal(backup, choice, &why),
+            Some((backup, why)) => self.damage_error(backup, choice, &why),
             None => Error::Refused(format!("no backup leads to {}", time.rfc_3339())),
         })
     }
@@ -43,8 +43,8 @@ impl<'a> Sources<'a> {
         choice: &BackupChoice,
         read: &impl Fn(&Source<'a>) -> Result<T>,
     ) -> Result<(T, Option<String>)> {
-        let source = self.best_from(backup, Extent::Until(time))?;
-        if let Some(why) = source.damage(None).or_else(|| source.gap()) {
+        let source = self.open_or_fall_back(backup, ReplayExtent::Until(time))?;
+        if let Some(why) = source.damage(None).or_else(|| source.gap_warning()) {
             return Err(broken_journal(&why));
         }
         let Some(period) = source.untimed_around(time) else { return Ok((read(&source)?, None)) };
@@ -69,7 +69,7 @@ impl<'a> Sources<'a> {
 
     /// Builds the error for a damaged backup or journal, suggesting the newest data that can still be
     /// loaded. There is no automatic fallback, because the user may prefer to wait for a repair.
-    pub(super) fn refusal(self, backup: &Backup, choice: &BackupChoice, why: &str) -> Error {
+    pub(super) fn damage_error(self, backup: &Backup, choice: &BackupChoice, why: &str) -> Error {
         let mut remedies = vec!["repair it, or wait until the storage is fully copied".to_owned()];
         let (name, time) = self.newest_intact(backup);
         remedies.extend(
@@ -88,12 +88,12 @@ impl<'a> Sources<'a> {
         let candidates = self.catalog.made_by(&newest.cluster).skip_while(|other| other.name != newest.name);
         let mut name = None;
         for backup in candidates.take(MAX_CANDIDATES) {
-            let Ok(source) = self.best_from(backup, Extent::LastWrite) else { break };
+            let Ok(source) = self.open_or_fall_back(backup, ReplayExtent::LastWrite) else { break };
             if self.verify(&source).is_err() {
                 continue;
             }
             name = name.or(Some(source.backup.name.as_str()));
-            let time = source.last_restorable_time().filter(|_| source.gap().is_none());
+            let time = source.last_restorable_time().filter(|_| source.gap_warning().is_none());
             if time.is_some() || source.scan.is_none() {
                 return (name, time);
             }

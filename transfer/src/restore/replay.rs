@@ -5,18 +5,18 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use valkey_cluster_core::model::transfer::TransferPhase;
-use valkey_cluster_core::model::transfer::journal::{Chunk, Leg, Piece};
+use valkey_cluster_core::model::transfer::journal::{Chunk, Piece, SlotRoute};
 use valkey_cluster_core::protocol::replication_stream::split_command;
 
-use crate::archive::{Journal, Scan};
+use crate::archive::{Journal, JournalScan};
 use crate::error::{Error, Result};
 use crate::load::{Routed, Router, Targets, Writer};
 use crate::progress::Progress;
 
-/// Replays one [`Leg`]: the writes to a set of slots. The leg's route lists the consecutive ranges of
+/// Replays one [`SlotRoute`]: the writes to a set of slots. The leg's route lists the consecutive ranges of
 /// replication streams that contain these writes.
 pub(super) struct LegReplayer<'a> {
-    leg: &'a Leg,
+    leg: &'a SlotRoute,
     router: Router<'a>,
     /// The stream offset of the next byte to replay.
     next_offset: u64,
@@ -29,7 +29,7 @@ pub(super) struct LegReplayer<'a> {
 /// Replays all legs in a single pass over the journal. Returns the names of commands that were skipped
 /// because they have no key.
 pub(super) fn replay(
-    (journal, scan): (&Journal<'_>, &Scan),
+    (journal, scan): (&Journal<'_>, &JournalScan),
     mut replayers: Vec<LegReplayer<'_>>,
     targets: &Targets<'_>,
     progress: &Progress,
@@ -61,8 +61,14 @@ pub(super) fn replay(
 }
 
 impl<'a> LegReplayer<'a> {
-    pub(super) fn new(leg: &'a Leg, router: Router<'a>) -> Self {
-        Self { leg, router, next_offset: leg.route.start(), partial_command: Vec::new(), keyless: BTreeSet::new() }
+    pub(super) fn new(leg: &'a SlotRoute, router: Router<'a>) -> Self {
+        Self {
+            leg,
+            router,
+            next_offset: leg.route.start(),
+            partial_command: Vec::new(),
+            keyless: BTreeSet::new(),
+        }
     }
 
     fn has_ended(&self) -> bool {
@@ -77,7 +83,8 @@ impl<'a> LegReplayer<'a> {
         targets: &Targets<'_>,
         writer: &mut Writer<'_>,
     ) -> Result<()> {
-        let is_next = |piece: &&Piece| piece.id == chunk.id && (piece.from..piece.until).contains(&self.next_offset);
+        let is_next =
+            |piece: &&Piece| piece.id == chunk.id && (piece.from..piece.until).contains(&self.next_offset);
         let Some(piece) = self.leg.route.pieces.iter().find(is_next) else { return Ok(()) };
         if !(chunk.from..chunk.end()).contains(&self.next_offset) {
             return Ok(());

@@ -4,7 +4,7 @@ use valkey_cluster_core::model::Moment;
 use valkey_cluster_core::model::transfer::{BackupChoice, Task};
 
 use super::run::{check_modules, load_requirements};
-use super::source::{Extent, Source, Sources};
+use super::source::{ReplayExtent, Source, Sources};
 use crate::archive::Archive;
 use crate::error::{Error, Result, with_retries};
 use crate::load::Targets;
@@ -42,9 +42,9 @@ fn check_undo(sources: Sources<'_>, access: &Access, verified_backup: &str) -> R
     let newest = newest.ok_or_else(|| Error::Refused("the journal has no base backup".to_owned()))?;
     // Check only the newest backup, with no fallback to an older one: retention may delete older backups
     // before the undo needs them.
-    let source = sources.open(newest, Extent::LastWrite)?;
+    let source = sources.open(newest, ReplayExtent::LastWrite)?;
     let stored_until = sources.task.journal.as_ref().and_then(|journal| journal.stored_until);
-    if let Some(why) = source.damage(stored_until).or_else(|| source.gap()) {
+    if let Some(why) = source.damage(stored_until).or_else(|| source.gap_warning()) {
         return Err(Error::Damaged(why));
     }
     with_retries(|| check_fit(sources.task, access, &source))?;

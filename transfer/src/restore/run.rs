@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::io;
 
-use valkey_cluster_core::model::transfer::journal::{Leg, REPLAY_SINCE};
+use valkey_cluster_core::model::transfer::journal::{REPLAY_SINCE, SlotRoute};
 use valkey_cluster_core::model::transfer::{Loaded, Task, TransferPhase};
 use valkey_cluster_core::model::{Slots, Version};
 use valkey_cluster_core::plan::algorithms::restore_layout::SourceData;
@@ -12,7 +12,7 @@ use valkey_cluster_core::protocol::rdb::{self, Reader};
 
 use super::replay::{LegReplayer, replay};
 use super::source::Source;
-use crate::archive::{Archive, Manifest, Scan, ShardFile, Window, sum_by_slot};
+use crate::archive::{Archive, JournalScan, Manifest, PartsInFlight, ShardFile, sum_by_slot};
 use crate::error::{Error, Result, with_retries};
 use crate::load::{
     LoadedShard, Requirements, Router, Selection, SourceModules, Targets, Writer, count_streams,
@@ -89,7 +89,7 @@ struct RestoreRun<'a> {
     name: &'a str,
     manifest: &'a Manifest,
     /// The scanned journal, if it is to be replayed.
-    scan: Option<&'a Scan>,
+    scan: Option<&'a JournalScan>,
     modules: SourceModules,
     progress: &'a Progress,
 }
@@ -174,12 +174,12 @@ impl RestoreRun<'_> {
     fn load_legs(
         &self,
         targets: &Targets<'_>,
-        (scan, legs): (&Scan, &[Leg]),
+        (scan, legs): (&JournalScan, &[SlotRoute]),
         overall: Selection<'_>,
     ) -> Result<BTreeSet<String>> {
         // All shards have the same function libraries, so load them from one leg only. Use the one with the
         // most slots, because its shard still exists at the end of the replay.
-        let rank = |leg: &&Leg| (leg.route.shard.is_some(), leg.slots.len());
+        let rank = |leg: &&SlotRoute| (leg.route.shard.is_some(), leg.slots.len());
         let library_leg = legs.iter().max_by_key(rank).filter(|_| overall.libraries);
         let slots_by_leg: Vec<Slots> = legs.iter().map(|leg| leg.slots.and(overall.slots)).collect();
         let mut chosen = Vec::new();
@@ -218,7 +218,7 @@ impl RestoreRun<'_> {
     fn load_files(&self, targets: &Targets<'_>, files: &[(&ShardFile, Selection<'_>)]) -> Result<Vec<u64>> {
         let largest_value = files.iter().map(|(file, _)| file.largest_value).max().unwrap_or(0);
         let streams = count_streams(files.len(), largest_value);
-        let parts_in_flight = Window::for_loading(self.archive.memory_limit, streams, largest_value);
+        let parts_in_flight = PartsInFlight::for_loading(self.archive.memory_limit, streams, largest_value);
         map_parallel(files, streams, |(file, selection), stop| {
             let (mut writer, mut database) = (Writer::new(targets, streams, self.scan.is_some()), 0);
             self.archive.open_parts(self.name, self.manifest, file, parts_in_flight)?.load(|stream| {
@@ -258,7 +258,7 @@ impl RestoreRun<'_> {
 /// Returns what the nodes need in order to load these slots from the files and the journal.
 pub(super) fn load_requirements(
     files: &[&ShardFile],
-    scan: Option<&Scan>,
+    scan: Option<&JournalScan>,
     slots: &Slots,
 ) -> Result<Requirements> {
     files.iter().try_for_each(|file| rdb::check_version(file.rdb_version))?;

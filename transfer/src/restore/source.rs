@@ -5,7 +5,7 @@ use valkey_cluster_core::model::transfer::journal::{SegmentId, Span};
 use valkey_cluster_core::model::transfer::{BackupChoice, Task};
 use valkey_cluster_core::model::{ClusterKey, Moment};
 
-use crate::archive::{Archive, Manifest, Scan};
+use crate::archive::{Archive, JournalScan, Manifest};
 use crate::error::{Error, Result};
 use crate::progress::Progress;
 
@@ -14,7 +14,7 @@ const MAX_LISTED_WINDOWS: usize = 8;
 
 /// How much of the journal a restore replays.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Extent {
+pub(super) enum ReplayExtent {
     /// Load only the backup.
     Snapshot,
     /// Replay the journal up to this time.
@@ -27,8 +27,8 @@ pub(super) enum Extent {
 pub(super) struct Source<'a> {
     pub(super) backup: &'a Backup,
     pub(super) manifest: Manifest,
-    pub(super) scan: Option<Scan>,
-    pub(super) extent: Extent,
+    pub(super) scan: Option<JournalScan>,
+    pub(super) extent: ReplayExtent,
 }
 
 /// The backups that a task can restore from.
@@ -44,10 +44,14 @@ impl<'a> Sources<'a> {
     /// Opens this backup, or the previous one if only that can be replayed completely. This happens if a
     /// snapshot came from a replica with writes that a later failover discarded: the journal then does not
     /// continue from that snapshot.
-    pub(super) fn best_from(self, backup: &'a Backup, extent: Extent) -> Result<Source<'a>> {
+    pub(super) fn open_or_fall_back(self, backup: &'a Backup, extent: ReplayExtent) -> Result<Source<'a>> {
         let source = self.open(backup, extent)?;
-        // `behind` holds the slots whose latest writes cannot be replayed from this backup.
-        if !source.scan.as_ref().is_some_and(|scan| scan.damage.is_none() && !scan.replay.behind.is_empty()) {
+        // `unrecoverable_slots` holds the slots whose latest writes cannot be replayed from this backup.
+        if !source
+            .scan
+            .as_ref()
+            .is_some_and(|scan| scan.damage.is_none() && !scan.replay.unrecoverable_slots.is_empty())
+        {
             return Ok(source);
         }
         let mut earlier =
@@ -57,13 +61,15 @@ impl<'a> Sources<'a> {
             return Ok(source);
         };
         let other = self.open(previous, extent)?;
-        let is_intact =
-            other.scan.as_ref().is_some_and(|scan| scan.damage.is_none() && scan.replay.behind.is_empty());
-        let end_of = |source: &Source<'_>| source.scan.as_ref().and_then(Scan::complete_until);
+        let is_intact = other
+            .scan
+            .as_ref()
+            .is_some_and(|scan| scan.damage.is_none() && scan.replay.unrecoverable_slots.is_empty());
+        let end_of = |source: &Source<'_>| source.scan.as_ref().and_then(JournalScan::complete_until);
         Ok(if is_intact && end_of(&other) >= end_of(&source) { other } else { source })
     }
 
-    pub(super) fn open(self, backup: &'a Backup, extent: Extent) -> Result<Source<'a>> {
+    pub(super) fn open(self, backup: &'a Backup, extent: ReplayExtent) -> Result<Source<'a>> {
         let name = &backup.name;
         let manifest = self.archive.manifest(name)?;
         let manifest = manifest.ok_or_else(|| Error::Damaged(format!("backup {name} was deleted")))?;
@@ -72,9 +78,9 @@ impl<'a> Sources<'a> {
             Some(self.archive.scan((&manifest, start), (&self.task.slots, until), self.progress))
         };
         let scan = match extent {
-            Extent::Snapshot => None,
-            Extent::Until(time) => scan(Some(time)),
-            Extent::LastWrite => scan(None),
+            ReplayExtent::Snapshot => None,
+            ReplayExtent::Until(time) => scan(Some(time)),
+            ReplayExtent::LastWrite => scan(None),
         };
         Ok(Source { backup, scan: scan.transpose()?, manifest, extent })
     }
@@ -176,7 +182,7 @@ impl Source<'_> {
     /// time that the journal is known to have reached.
     pub(super) fn damage(&self, stored_until: Option<Moment>) -> Option<String> {
         let scan = self.scan.as_ref()?;
-        let required = if let Extent::Until(time) = self.extent { Some(time) } else { stored_until };
+        let required = if let ReplayExtent::Until(time) = self.extent { Some(time) } else { stored_until };
         let reached = scan.complete_until().max(Some(self.backup.finished_at));
         let unreached_time = required.filter(|required| reached < Some(*required));
         scan.damage
@@ -187,9 +193,9 @@ impl Source<'_> {
 
     /// Returns an error message if the replay needs the segment `stored` but did not find it. That segment is
     /// known to have been uploaded.
-    pub(super) fn missing(&self, stored: &SegmentId) -> Option<String> {
+    pub(super) fn missing_segment_error(&self, stored: &SegmentId) -> Option<String> {
         let (scan, start) = (self.scan.as_ref()?, self.manifest.journal.as_ref()?);
-        let is_needed = self.extent == Extent::LastWrite && *stored > start.bookmark.segment;
+        let is_needed = self.extent == ReplayExtent::LastWrite && *stored > start.bookmark.segment;
         let exists = scan
             .segment_ranges
             .iter()
@@ -204,11 +210,11 @@ impl Source<'_> {
     }
 
     /// Returns a warning if the journal has a gap after the backup.
-    pub(super) fn gap(&self) -> Option<String> {
-        let scan = self.scan.as_ref().filter(|scan| !scan.replay.behind.is_empty())?;
+    pub(super) fn gap_warning(&self) -> Option<String> {
+        let scan = self.scan.as_ref().filter(|scan| !scan.replay.unrecoverable_slots.is_empty())?;
         Some(format!(
             "the journal has a gap after backup {}, so slots {} are missing their latest writes",
-            self.backup.name, scan.replay.behind
+            self.backup.name, scan.replay.unrecoverable_slots
         ))
     }
 
@@ -216,7 +222,7 @@ impl Source<'_> {
     pub(super) fn replayed_until(&self) -> Option<Moment> {
         let scan = self.scan.as_ref()?;
         match self.extent {
-            Extent::Until(time) if scan.damage.is_none() => Some(time),
+            ReplayExtent::Until(time) if scan.damage.is_none() => Some(time),
             _ => scan.replay.last_write.max(scan.complete_until()).max(Some(self.backup.finished_at)),
         }
     }

@@ -13,7 +13,7 @@ use reqwest::StatusCode;
 use reqwest::header::CONTENT_RANGE;
 use serde::Deserialize;
 
-use super::failure::{NoResponse, Refusal};
+use super::failure::{ErrorResponse, NoResponse};
 use super::retry::RetryPolicy;
 
 /// An error response body: XML from S3, Google, Azure or AWS STS, or JSON from OAuth.
@@ -91,7 +91,7 @@ impl HttpService for Client {
         }
         Err(HttpError::new(
             HttpErrorKind::Unknown,
-            Refusal { host, is_from_storage, status, code, message, region },
+            ErrorResponse { host, is_from_storage, status, code, message, region },
         ))
     }
 }

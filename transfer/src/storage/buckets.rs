@@ -116,7 +116,7 @@ fn no_retries() -> RetryConfig {
 /// bundle.
 fn client_options(proxy: Option<&Proxy>, credentials: &Credentials<'_>) -> Result<ClientOptions> {
     let custom_roots =
-        credentials.authority.as_ref().map(Secret::authorities).transpose()?.unwrap_or_default();
+        credentials.authority.as_ref().map(Secret::ca_certificates).transpose()?.unwrap_or_default();
     let mut options = ClientOptions::new().with_no_system_certificates(true).with_timeout(REQUEST_TIMEOUT);
     for root in webpki_root_certs::TLS_SERVER_ROOT_CERTS.iter().chain(&custom_roots) {
         let root = Certificate::from_der(root)

@@ -16,7 +16,7 @@ const API_ADVICE: &str = "check that the endpoint uses the scheme and port of th
 /// An HTTP error response.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{status}")]
-pub(super) struct Refusal {
+pub(super) struct ErrorResponse {
     /// The host that responded.
     pub(super) host: String,
     /// Whether the host is the storage rather than a token service.
@@ -42,7 +42,7 @@ pub(super) struct NoResponse {
 #[derive(Debug)]
 pub(super) enum Failure {
     /// The storage or its token service returned an error.
-    Refused(Box<Refusal>),
+    Refused(Box<ErrorResponse>),
     /// The host did not send a complete response.
     NoResponse { host: String, cause: String, is_tls_error: bool },
     /// The host does not speak TLS.
@@ -67,7 +67,7 @@ fn find_cause<T: StdError + 'static>(error: &object_store::Error) -> Option<&T> 
 
 impl Failure {
     pub(super) fn classify(error: &object_store::Error) -> Self {
-        if let Some(refusal) = find_cause::<Refusal>(error) {
+        if let Some(refusal) = find_cause::<ErrorResponse>(error) {
             return Self::Refused(Box::new(refusal.clone()));
         }
         if matches!(error, object_store::Error::NotFound { .. }) {
@@ -238,11 +238,11 @@ fn tls_error(error: &io::Error) -> Option<&rustls::Error> {
     inner.downcast_ref().or_else(|| tls_error(inner.downcast_ref()?))
 }
 
-fn is_missing_bucket(refusal: &Refusal) -> bool {
+fn is_missing_bucket(refusal: &ErrorResponse) -> bool {
     matches!(refusal.code.as_str(), "NoSuchBucket" | "ContainerNotFound")
 }
 
-fn advice_for(refusal: &Refusal, verb: &str) -> String {
+fn advice_for(refusal: &ErrorResponse, verb: &str) -> String {
     let advice = match (refusal.status.as_u16(), refusal.code.as_str(), &refusal.region) {
         (407, ..) => "check the credentials in storage.proxy.secretName",
         _ if !refusal.is_from_storage => "check the ServiceAccount and the identity that it is bound to",

@@ -8,8 +8,8 @@ use valkey_cluster_core::model::valkey_config::{POSTPONE_SYNCS, SYNC_DELAY};
 use valkey_cluster_transfer::Error;
 
 use crate::support::{
-    Cluster, Folder, assert_equal, assert_refused, back_up, call, clusters, contents, count, fill,
-    fill_large, restore, valkey, wait_until, with_background,
+    BackupFolder, Cluster, assert_equal, assert_refused, back_up, call, contents, count, fill, fill_large,
+    restore, valkey, wait_until, when_ready, with_background,
 };
 
 /// Where to inject a fault: request number 1 for the first part of shard 0. That shard's snapshot has
@@ -19,11 +19,11 @@ const FIRST_PART: (usize, &str) = (1, "/0/000000.zst");
 /// Backs up two shards with replicas, runs `fault` in the middle, and restores the backup.
 fn assert_survives(consistency: Consistency, fault: impl FnOnce(&mut Cluster)) {
     let [mut source, target] =
-        clusters([(2, 1), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
+        when_ready([(2, 1), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
     fill(&source);
     fill_large(&source);
     source.wait_until_ready();
-    let (task, folder) = (source.task(), Folder::new());
+    let (task, folder) = (source.task(), BackupFolder::new());
     let interrupt = || {
         // This write only reaches the backup if the snapshot is retaken.
         source.client().run("INCR {b}later");
@@ -65,9 +65,9 @@ fn retries_shard_after_storage_hang() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn failed_backup_leaves_storage_unchanged() {
-    let [source] = clusters([Cluster::start(&valkey("9."), (2, 0), "")]);
+    let [source] = when_ready([Cluster::start(&valkey("9."), (2, 0), "")]);
     fill_large(&source);
-    let (task, folder) = (source.task(), Folder::new());
+    let (task, folder) = (source.task(), BackupFolder::new());
     let intact_backup = back_up(&task, &folder.plain(), Consistency::Shard).unwrap().recent.remove(0).name;
     let assert_clean = || {
         assert_eq!(folder.names(), [&*intact_backup]);
@@ -113,9 +113,9 @@ fn failed_backup_leaves_storage_unchanged() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn fails_when_shard_has_no_primary() {
-    let [mut source] = clusters([Cluster::start(&valkey("9."), (2, 0), "")]);
+    let [mut source] = when_ready([Cluster::start(&valkey("9."), (2, 0), "")]);
     source.primaries[1].kill();
-    let folder = Folder::new();
+    let folder = BackupFolder::new();
     let refused = back_up(&source.task(), &folder.plain(), Consistency::Shard);
     assert_refused(refused, &source.primaries[1].addr().to_string());
     assert!(folder.names().is_empty());
@@ -124,13 +124,13 @@ fn fails_when_shard_has_no_primary() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn blocks_other_forks_under_memory_limit() {
-    let [source] = clusters([Cluster::start(&valkey("9."), (1, 1), "")]);
+    let [source] = when_ready([Cluster::start(&valkey("9."), (1, 1), "")]);
     fill_large(&source);
     source.wait_until_ready();
     let replica = &source.replicas[0];
     call(replica, &format!("CONFIG SET {SYNC_DELAY} {POSTPONE_SYNCS}"));
     let memory = Some(NodeMemory { limit: 1 << 30, data: 512 << 20, replica_buffer: 128 << 20 });
-    let (task, folder) = (Task { memory, ..source.task() }, Folder::new());
+    let (task, folder) = (Task { memory, ..source.task() }, BackupFolder::new());
     let check = || {
         let delay = || call(replica, &format!("CONFIG GET {SYNC_DELAY}")).items()[1].text();
         wait_until("full syncs are blocked", || delay() == POSTPONE_SYNCS);
@@ -143,9 +143,9 @@ fn blocks_other_forks_under_memory_limit() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn primary_backup_yields_to_full_sync() {
-    let [source] = clusters([Cluster::start(&valkey("9."), (1, 0), "")]);
+    let [source] = when_ready([Cluster::start(&valkey("9."), (1, 0), "")]);
     fill_large(&source);
-    let (task, folder) = (source.task(), Folder::new());
+    let (task, folder) = (source.task(), BackupFolder::new());
     let sync = || {
         // Announce a different IP, because replicas are identified by address and the backup also
         // connects from this host.
@@ -165,10 +165,10 @@ fn primary_backup_yields_to_full_sync() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn low_memory_throttles_writers_or_prevents_fork() {
-    let [source] = clusters([Cluster::start(&valkey("9."), (1, 1), "")]);
+    let [source] = when_ready([Cluster::start(&valkey("9."), (1, 1), "")]);
     fill_large(&source);
     source.wait_until_ready();
-    let (primary, replica, folder) = (&source.primaries[0], &source.replicas[0], Folder::new());
+    let (primary, replica, folder) = (&source.primaries[0], &source.replicas[0], BackupFolder::new());
     // Fake a memory limit of half the replica's current usage plus `headroom` bytes.
     let task = |headroom: u64| {
         let used = count(replica, "used_memory_rss").max(count(replica, "used_memory"));

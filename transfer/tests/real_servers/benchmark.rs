@@ -16,12 +16,12 @@ use valkey_cluster_core::model::Slots;
 use valkey_cluster_core::model::slots::slot_of;
 use valkey_cluster_core::model::transfer::{Consistency, Task};
 use valkey_cluster_core::protocol::rdb::{Entry, Reader};
-use valkey_cluster_core::resources::pod::transfer::RETURN_BUFFERS;
+use valkey_cluster_core::resources::pod::transfer::MMAP_THRESHOLD_ENV;
 use valkey_cluster_transfer::Value;
 use valkey_cluster_transfer::archive::Archive;
 
-use crate::support::bucket::{Bucket, Fault, s3_bucket, s3_login, s3_storage};
-use crate::support::{Cluster, back_up, clusters, on_volume, restore, valkey};
+use crate::support::bucket::{Bucket, Fault, pod_with_s3_key, s3_bucket, s3_storage};
+use crate::support::{Cluster, back_up, on_volume, restore, valkey, when_ready};
 
 /// The name of the test, which re-executes itself for each transfer to measure memory usage.
 const TEST_NAME: &str = "benchmark::by_hand_transfers_vs_valkey_cli";
@@ -34,7 +34,7 @@ fn by_hand_transfers_vs_valkey_cli() {
     if let Ok(request_json) = std::env::var("TRANSFER") {
         return transfer_and_report(&request_json);
     }
-    let [cluster] = clusters([Cluster::start(&valkey("9."), (3, 0), "rdbcompression no\nhz 10")]);
+    let [cluster] = when_ready([Cluster::start(&valkey("9."), (3, 0), "rdbcompression no\nhz 10")]);
     println!("| data | transfer | seconds | valkey-cli seconds | relative speed | peak memory |");
     for (keys, size) in DATASETS {
         let folder = tempfile::tempdir().unwrap();
@@ -68,7 +68,7 @@ fn by_hand_transfers_vs_valkey_cli() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS and VALKEY_CLI"]
 fn by_hand_flaky_vs_healthy_bucket() {
-    let [cluster] = clusters([Cluster::start(&valkey("9."), (3, 0), "rdbcompression no\nhz 10")]);
+    let [cluster] = when_ready([Cluster::start(&valkey("9."), (3, 0), "rdbcompression no\nhz 10")]);
     let (healthy, random) = (Bucket::start(|_| None), Mutex::new(StdRng::seed_from_u64(1)));
     let flaky = Bucket::start(move |_| {
         std::thread::sleep(Duration::from_millis(100));
@@ -128,7 +128,7 @@ pub(crate) fn run_clients(cluster: &Cluster, prepare: impl Fn(usize, &mut Comman
 /// is a directory or a bucket URL.
 pub(crate) fn transfer_in_child(kind: &str, task: &Task, location: &str) -> (f64, u64) {
     let mut child = Command::new(std::env::current_exe().unwrap());
-    child.envs([RETURN_BUFFERS]);
+    child.envs([MMAP_THRESHOLD_ENV]);
     child.env("TRANSFER", serde_json::to_string(&(kind, task, location)).unwrap());
     let output = child.args([TEST_NAME, "--ignored", "--nocapture"]).output().unwrap();
     let report = String::from_utf8_lossy(&output.stderr);
@@ -139,7 +139,7 @@ pub(crate) fn transfer_in_child(kind: &str, task: &Task, location: &str) -> (f64
 fn transfer_and_report(request_json: &str) {
     let (kind, task, location): (String, Task, String) = serde_json::from_str(request_json).unwrap();
     let archive = if location.starts_with("http://") {
-        s3_login().open(&s3_storage(s3_bucket(&location))).unwrap()
+        pod_with_s3_key().open(&s3_storage(s3_bucket(&location))).unwrap()
     } else {
         Archive { memory_limit: 1 << 30, ..on_volume(Path::new(&location), "backups") }
     };

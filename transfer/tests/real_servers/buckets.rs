@@ -15,11 +15,11 @@ use valkey_cluster_transfer::Error;
 use valkey_cluster_transfer::archive::Archive;
 
 use crate::support::bucket::{
-    BUCKET, Bucket, Fault, Request, SECRET_KEY, s3_bucket, s3_login, s3_storage, storage_in,
+    BUCKET, Bucket, Fault, Request, SECRET_KEY, pod_with_s3_key, s3_bucket, s3_storage, storage_in,
 };
 use crate::support::{
-    Cluster, PodMounts, assert_equal, assert_refused, back_up, clusters, contents, count, fill_large,
-    restore, valkey, wait_until,
+    Cluster, PodMounts, assert_equal, assert_refused, back_up, contents, count, fill_large, restore, valkey,
+    wait_until, when_ready,
 };
 
 /// Writes, lists, reads and deletes a file.
@@ -48,7 +48,7 @@ fn recording_bucket() -> (Bucket, Arc<Mutex<Vec<Request>>>) {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn survives_one_failure_per_request() {
-    let [source, target] = clusters([2, 1].map(|shards| Cluster::start(&valkey("9."), (shards, 0), "")));
+    let [source, target] = when_ready([2, 1].map(|shards| Cluster::start(&valkey("9."), (shards, 0), "")));
     fill_large(&source);
     let (attempts, failures) = (Mutex::new(BTreeMap::new()), AtomicUsize::new(0));
     let bucket = Bucket::start(move |request| {
@@ -75,7 +75,7 @@ fn survives_one_failure_per_request() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn slow_part_does_not_block_others() {
-    let [source] = clusters([Cluster::start(&valkey("9."), (1, 0), "")]);
+    let [source] = when_ready([Cluster::start(&valkey("9."), (1, 0), "")]);
     fill_large(&source);
     let (is_uploaded, is_downloaded) = (AtomicBool::new(false), AtomicBool::new(false));
     let bucket = Bucket::start(move |request| {
@@ -95,7 +95,7 @@ fn slow_part_does_not_block_others() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn corrupt_upload_fails_and_keeps_older_backups() {
-    let [source] = clusters([Cluster::start(&valkey("9."), (1, 0), "")]);
+    let [source] = when_ready([Cluster::start(&valkey("9."), (1, 0), "")]);
     let corrupt_suffix = Arc::new(Mutex::new("nothing"));
     let shared_suffix = Arc::clone(&corrupt_suffix);
     let bucket = Bucket::start(move |request| {
@@ -150,7 +150,7 @@ fn uploads_request_server_side_encryption() {
         let (bucket, requests) = recording_bucket();
         let settings =
             transfer::Bucket { server_side_encryption: Some(encryption), ..s3_bucket(&bucket.endpoint) };
-        assert_usable(&s3_login().open(&s3_storage(settings)).unwrap());
+        assert_usable(&pod_with_s3_key().open(&s3_storage(settings)).unwrap());
         let upload = &requests.lock().unwrap()[0].headers;
         assert_eq!(upload["x-amz-server-side-encryption"], algorithm);
         assert_eq!(upload.get("x-amz-server-side-encryption-aws-kms-key-id").map(String::as_str), key);
@@ -163,7 +163,7 @@ fn virtual_hosted_bucket_uses_authenticated_proxy() {
     let (proxy, requests) = recording_bucket();
     let bucket = transfer::Bucket { is_virtual_hosted: true, ..s3_bucket("http://s3.localhost:9") };
     let proxy = Some(Proxy { url: proxy.endpoint.clone(), secret: Some("proxy".to_owned()) });
-    let pod = s3_login().with_file(folders::PROXY, secret_keys::PROXY_USER, "me\n");
+    let pod = pod_with_s3_key().with_file(folders::PROXY, secret_keys::PROXY_USER, "me\n");
     let pod = pod.with_file(folders::PROXY, secret_keys::PROXY_PASSWORD, "p@ss/%41");
     assert_usable(&pod.open(&Storage { proxy, ..s3_storage(bucket) }).unwrap());
     let upload = &requests.lock().unwrap()[0];
@@ -267,7 +267,7 @@ fn reports_wrong_endpoint_protocol() {
         stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").unwrap();
         stream
     });
-    let storage = s3_login().open(&s3_storage(s3_bucket(&endpoint))).unwrap().storage;
+    let storage = pod_with_s3_key().open(&s3_storage(s3_bucket(&endpoint))).unwrap().storage;
     assert_refused(storage.get("file").map(drop), "did not respond with TLS; specify its TLS port");
     server.join().unwrap();
 }
@@ -300,9 +300,9 @@ fn rejects_invalid_settings_before_any_request() {
         ),
         (s3_bucket("http://127.0.0.1:99999"), "is not a valid URL"),
     ] {
-        assert_refused(s3_login().open(&s3_storage(bucket)).map(drop), message);
+        assert_refused(pod_with_s3_key().open(&s3_storage(bucket)).map(drop), message);
     }
-    let pod = s3_login().with_file(folders::LOGIN, secret_keys::S3_TOKEN, "two\nlines");
+    let pod = pod_with_s3_key().with_file(folders::LOGIN, secret_keys::S3_TOKEN, "two\nlines");
     assert_refused(
         pod.open(&s3_storage(valid_bucket())).map(drop),
         "AWS_SESSION_TOKEN in the Secret key contains whitespace or invalid characters",

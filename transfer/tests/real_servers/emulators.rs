@@ -13,8 +13,8 @@ use valkey_cluster_transfer::archive::Archive;
 use crate::buckets::assert_usable;
 use crate::support::bucket::{BUCKET, read_request, storage_in};
 use crate::support::{
-    Cluster, PodMounts, assert_equal, assert_refused, back_up, clusters, contents, fill, fill_large, restore,
-    valkey, wait_until,
+    Cluster, PodMounts, assert_equal, assert_refused, back_up, contents, fill, fill_large, restore, valkey,
+    wait_until, when_ready,
 };
 
 /// Creates the container, and prints a shared access signature for it.
@@ -96,7 +96,7 @@ fn run_for_stdout(command: &mut Command) -> String {
 /// Takes three backups, so that one expires, and restores the newest.
 fn assert_round_trip(archive: &Archive) {
     assert_usable(archive);
-    let [source, target] = clusters([2, 1].map(|shards| Cluster::start(&valkey("9."), (shards, 0), "")));
+    let [source, target] = when_ready([2, 1].map(|shards| Cluster::start(&valkey("9."), (shards, 0), "")));
     fill(&source);
     fill_large(&source);
     // The number of backups that each report should list. Only two are kept.

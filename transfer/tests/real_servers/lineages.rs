@@ -14,23 +14,23 @@ use valkey_cluster_core::model::{Fingerprint, Moment};
 use valkey_cluster_transfer::{Progress, Result, verify};
 
 use crate::support::{
-    Cluster, Folder, KEY, assert_refused, back_up_retaining, clusters, restore_backup, valkey,
+    BackupFolder, Cluster, KEY, assert_refused, back_up_retaining, restore_backup, valkey, when_ready,
 };
 
 /// A single-shard cluster and its backup directory.
 struct Fixture {
     cluster: Cluster,
-    folder: Folder,
+    folder: BackupFolder,
     task: Task,
     keep: Retention,
 }
 
 impl Fixture {
     fn new() -> Self {
-        let [cluster] = clusters([Cluster::start(&valkey("9."), (1, 0), "")]);
+        let [cluster] = when_ready([Cluster::start(&valkey("9."), (1, 0), "")]);
         let mut task = cluster.task();
         task.order.at = Moment(Timestamp::now().as_millisecond());
-        Self { cluster, folder: Folder::new(), task, keep: Retention::new(1, 0) }
+        Self { cluster, folder: BackupFolder::new(), task, keep: Retention::new(1, 0) }
     }
 
     /// Takes a backup after setting the key `order`, whose value shows which backup a restore has loaded.
@@ -231,7 +231,7 @@ fn legacy_backup_expires_unless_data_was_lost() {
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/kept_backups/format-1/plain");
     let mut fixture = Fixture::new();
     for (lost_at, remaining) in [(None, 1), (Some(Moment(i64::MAX)), 2)] {
-        fixture.folder = Folder::new();
+        fixture.folder = BackupFolder::new();
         copy_folder(&fixtures, &fixture.folder.path());
         fixture.task.origin.lost_at = lost_at;
         let (_, report) = (fixture.back_up("first"), fixture.back_up("second"));

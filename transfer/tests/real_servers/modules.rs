@@ -9,7 +9,8 @@ use valkey_cluster_transfer::Result;
 
 use crate::support::import::{follow, import_once, source_at};
 use crate::support::{
-    Cluster, Folder, assert_equal, assert_refused, back_up, call, clusters, contents, fill, restore, valkey,
+    BackupFolder, Cluster, assert_equal, assert_refused, back_up, call, contents, fill, restore, valkey,
+    when_ready,
 };
 
 const MISSING_MODULE_ERROR: &str = "keys of the type note-text, which requires a module that the cluster does not \
@@ -62,10 +63,10 @@ fn restores_module_keys_across_shard_counts() {
     for (from, to) in [("8.0", "8.1"), ("8.1", "9."), ("9.", "9.")] {
         // The target does not need a module that has no data in the backup.
         let source = Cluster::start(&valkey(from), (2, 1), &modules.both);
-        let [source, mut target] = clusters([source, Cluster::start(&valkey(to), (3, 1), &modules.note)]);
+        let [source, mut target] = when_ready([source, Cluster::start(&valkey(to), (3, 1), &modules.note)]);
         fill(&source);
         write_notes(&source, 0..100);
-        let (folder, expected) = (Folder::new(), contents(&source));
+        let (folder, expected) = (BackupFolder::new(), contents(&source));
         back_up(&source.task(), &folder.plain(), Shard).unwrap();
         assert_eq!(restore(&target.task(), &folder.plain()).unwrap().warning, None);
         assert_equal(&target, &expected);
@@ -82,9 +83,9 @@ fn restore_fails_early_without_module() {
     for line in ["8.0", "8.1", "9."] {
         let start = |config: &str| Cluster::start(&valkey(line), (1, 0), config);
         let [source, no_module, other_module] =
-            clusters([start(&modules.note), start(""), start(&modules.search)]);
+            when_ready([start(&modules.note), start(""), start(&modules.search)]);
         write_notes(&source, 0..3);
-        let folder = Folder::new();
+        let folder = BackupFolder::new();
         back_up(&source.task(), &folder.plain(), Shard).unwrap();
         for target in [no_module, other_module] {
             target.client().run("SET untouched 1");
@@ -100,10 +101,10 @@ fn restore_fails_early_without_module() {
 fn warns_about_skipped_indexes() {
     let modules = Modules::compile();
     let start = || Cluster::start(&valkey("9."), (2, 0), &modules.both);
-    let [source, target] = clusters([start(), start()]);
+    let [source, target] = when_ready([start(), start()]);
     write_notes(&source, 0..20);
     source.call_all("FT.CREATE products");
-    let folder = Folder::new();
+    let folder = BackupFolder::new();
     back_up(&source.task(), &folder.plain(), Shard).unwrap();
     let loads: [&dyn Fn() -> Result<Loaded>; 2] =
         [&|| restore(&target.task(), &folder.plain()), &|| import_from(&source, &target, None)];
@@ -119,14 +120,14 @@ fn warns_about_skipped_indexes() {
 fn backup_skips_replica_without_module() {
     let modules = Modules::compile();
     let source = Cluster::start(&valkey("9."), (1, 1), "enable-module-command yes");
-    let [source, target] = clusters([source, Cluster::start(&valkey("9."), (1, 0), &modules.note)]);
+    let [source, target] = when_ready([source, Cluster::start(&valkey("9."), (1, 0), &modules.note)]);
     call(&source.primaries[0], modules.note.replace("loadmodule", "MODULE LOAD").trim_end());
     write_notes(&source, 0..20);
     // The replica lacks the module, so it holds only the plain key. It still acknowledges all the writes,
     // so it looks in sync.
     source.client().run("SET plain 1; WAIT 1 0");
     assert!(call(&source.replicas[0], "INFO keyspace").text().contains("keys=1,"));
-    let folder = Folder::new();
+    let folder = BackupFolder::new();
     back_up(&source.task(), &folder.plain(), Shard).unwrap();
     restore(&target.task(), &folder.plain()).unwrap();
     assert_equal(&target, &contents(&source));
@@ -139,7 +140,7 @@ fn import_replays_module_commands() {
     for line in ["8.1", "9."] {
         let source = Cluster::start(&valkey("8.0"), (1, 0), &modules.note);
         let target = Cluster::start(&valkey(line), (2, 0), &format!("import-mode yes\n{}", modules.note));
-        let [source, target] = clusters([source, target]);
+        let [source, target] = when_ready([source, target]);
         write_notes(&source, 0..50);
         let loaded = import_from(&source, &target, Some(&|| write_notes(&source, 40..90))).unwrap();
         assert_eq!((loaded.keys, loaded.warning), (91, None));
@@ -152,7 +153,7 @@ fn import_replays_module_commands() {
 fn import_fails_without_module() {
     let modules = Modules::compile();
     let source = Cluster::start(&valkey("9."), (1, 0), &modules.note);
-    let [source, target] = clusters([source, Cluster::start(&valkey("9."), (1, 0), "import-mode yes")]);
+    let [source, target] = when_ready([source, Cluster::start(&valkey("9."), (1, 0), "import-mode yes")]);
     assert_refused(
         import_from(&source, &target, Some(&|| write_notes(&source, 0..1))),
         "has no command NOTE.SET (spec.modules is missing the module note)",
@@ -163,9 +164,9 @@ fn import_fails_without_module() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn module_limit_error_names_backup_setting() {
-    let (modules, folder) = (Modules::compile(), Folder::new());
+    let (modules, folder) = (Modules::compile(), BackupFolder::new());
     let [cluster] =
-        clusters([Cluster::start(&valkey("9."), (1, 0), &format!("{} --limit-loads", modules.note))]);
+        when_ready([Cluster::start(&valkey("9."), (1, 0), &format!("{} --limit-loads", modules.note))]);
     cluster.client().run("NOTE.SET note a-long-text");
     let module_limits = [("note.max-length".to_owned(), "200".to_owned())].into();
     back_up(&Task { module_limits, ..cluster.task() }, &folder.plain(), Shard).unwrap();

@@ -4,7 +4,7 @@ use valkey_cluster_core::model::Slots;
 use valkey_cluster_core::model::transfer::{Consistency, Task};
 
 use crate::support::{
-    Cluster, Folder, back_up, back_up_pausing, call, clusters, restore, valkey, wait_until,
+    BackupFolder, Cluster, back_up, back_up_pausing, call, restore, valkey, wait_until, when_ready,
 };
 
 /// The slot of the hash tag `{b}`. It belongs to the first of two shards.
@@ -34,8 +34,9 @@ fn assert_slot_is_complete(cluster: &Cluster) {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn restores_keys_from_source_and_target() {
-    let [source, target] = clusters([(2, 1), (2, 0)].map(|shape| Cluster::start(&valkey("8.1"), shape, "")));
-    let folder = Folder::new();
+    let [source, target] =
+        when_ready([(2, 1), (2, 0)].map(|shape| Cluster::start(&valkey("8.1"), shape, "")));
+    let folder = BackupFolder::new();
     open_slot(&source);
     let (_, pause) = back_up_pausing(&source.task(), &folder.plain(), Consistency::Shard);
     assert!(pause.is_some(), "expected a cluster-wide snapshot");
@@ -49,7 +50,7 @@ fn restores_keys_from_source_and_target() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn backs_up_target_without_slots() {
-    let [source, target] = clusters([(2, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
+    let [source, target] = when_ready([(2, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
     source.call_all("CONFIG SET cluster-allow-replica-migration no");
     source.call_all("CLUSTER DELSLOTSRANGE 8192 16383");
     call(&source.primaries[0], "CLUSTER ADDSLOTSRANGE 8192 16383");
@@ -58,7 +59,7 @@ fn backs_up_target_without_slots() {
         source.call_all("CLUSTER INFO").iter().all(|info| is_served(&info.text()))
     });
     open_slot(&source);
-    let folder = Folder::new();
+    let folder = BackupFolder::new();
     back_up(&source.task(), &folder.plain(), Consistency::Shard).unwrap();
     restore(&target.task(), &folder.plain()).unwrap();
     assert_slot_is_complete(&target);

@@ -11,11 +11,11 @@ use valkey_cluster_core::model::transfer::{KeyFilter, Loaded, Storage};
 use valkey_cluster_core::resources::pod::transfer::folders;
 use valkey_cluster_transfer::{Result, Value};
 
-use crate::support::bucket::{Bucket, Fault, s3_bucket, s3_login, s3_storage};
+use crate::support::bucket::{Bucket, Fault, pod_with_s3_key, s3_bucket, s3_storage};
 use crate::support::import::filter;
 use crate::support::{
-    Cluster, PodMounts, assert_equal, assert_refused, clusters, contents, fill, fill_large, fill_valkey_9,
-    redis, save_rdb, valkey,
+    Cluster, PodMounts, assert_equal, assert_refused, contents, fill, fill_large, fill_valkey_9, redis,
+    save_rdb, valkey, when_ready,
 };
 
 /// A volume that holds the RDB files to load.
@@ -51,7 +51,7 @@ fn gzipped(bytes: &[u8]) -> Vec<u8> {
 #[test]
 #[ignore = "needs VALKEY_SERVERS and REDIS_7"]
 fn loads_export_into_any_shard_count() {
-    let [source, one_shard, four_shards] = clusters([
+    let [source, one_shard, four_shards] = when_ready([
         Cluster::start(&redis(7), (3, 0), "rdbcompression no"),
         Cluster::start(&valkey("8.0"), (1, 0), ""),
         Cluster::start(&valkey("9."), (4, 1), ""),
@@ -78,7 +78,7 @@ fn loads_export_into_any_shard_count() {
 #[ignore = "needs VALKEY_SERVERS"]
 fn rejects_invalid_file_before_loading() {
     let [source, target] =
-        clusters([Cluster::standalone(&valkey("8.1"), 0), Cluster::start(&valkey("8.1"), (2, 0), "")]);
+        when_ready([Cluster::standalone(&valkey("8.1"), 0), Cluster::start(&valkey("8.1"), (2, 0), "")]);
     fill(&source);
     let (volume, good) = (Volume::new(), save_rdb(&source.primaries[0]));
     let mut bad_checksum = good.clone();
@@ -119,7 +119,7 @@ fn rejects_invalid_file_before_loading() {
 #[ignore = "needs VALKEY_SERVERS"]
 fn rejects_duplicate_key_unless_excluded() {
     let [source, target] =
-        clusters([Cluster::standalone(&valkey("8.1"), 0), Cluster::start(&valkey("8.1"), (2, 0), "")]);
+        when_ready([Cluster::standalone(&valkey("8.1"), 0), Cluster::start(&valkey("8.1"), (2, 0), "")]);
     let volume = Volume::new();
     source.client().run("SET both 1; SET first 1");
     volume.put("1.rdb", &save_rdb(&source.primaries[0]));
@@ -140,7 +140,7 @@ fn rejects_duplicate_key_unless_excluded() {
 #[ignore = "needs VALKEY_SERVERS"]
 fn retries_failed_range_requests() {
     let source = Cluster::standalone(&valkey("8.1"), 0);
-    let [target] = clusters([Cluster::start(&valkey("8.1"), (2, 0), "")]);
+    let [target] = when_ready([Cluster::start(&valkey("8.1"), (2, 0), "")]);
     source.client().run("CONFIG SET rdbcompression no");
     fill_large(&source);
     let requests = AtomicUsize::new(0);
@@ -149,8 +149,9 @@ fn retries_failed_range_requests() {
     });
     bucket.archive().storage.put("dump.rdb", save_rdb(&source.primaries[0])).unwrap();
     let bucket_root = Storage { path: String::new(), ..s3_storage(s3_bucket(&bucket.endpoint)) };
-    let loaded =
-        s3_login().load_files(&target, bucket_root, &["shop/cache/*.rdb"], KeyFilter::default()).unwrap();
+    let loaded = pod_with_s3_key()
+        .load_files(&target, bucket_root, &["shop/cache/*.rdb"], KeyFilter::default())
+        .unwrap();
     assert_eq!(loaded.source, "shop/cache/dump.rdb");
     assert_equal(&target, &contents(&source));
 }
@@ -170,7 +171,7 @@ fn loads_legacy_encodings() {
     volume.put("old.rdb", &parts.concat());
     fs::write(reference.primaries[0].dir().join("dump.rdb"), parts.concat()).unwrap();
     reference.primaries[0].restart_keeping_id();
-    for target in clusters(["8.0", "9."].map(|line| Cluster::start(&valkey(line), (2, 0), ""))) {
+    for target in when_ready(["8.0", "9."].map(|line| Cluster::start(&valkey(line), (2, 0), ""))) {
         assert_eq!(volume.load(&target, &["old.rdb"], KeyFilter::default()).unwrap().keys, 4);
         assert_equal(&target, &contents(&reference));
     }
@@ -181,7 +182,7 @@ fn loads_legacy_encodings() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS, REDIS_7, REDIS_8 and RDB_FILES"]
 fn by_hand_other_files_match_reference_server() {
-    let [target] = clusters([Cluster::start(&valkey("9."), (3, 0), "cluster-databases 16")]);
+    let [target] = when_ready([Cluster::start(&valkey("9."), (3, 0), "cluster-databases 16")]);
     let (volume, mut files) = (Volume::new(), Vec::new());
     find_files(Path::new(&std::env::var("RDB_FILES").unwrap()), &mut files);
     assert!(!files.is_empty());

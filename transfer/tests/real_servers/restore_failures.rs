@@ -10,8 +10,8 @@ use valkey_cluster_transfer::Connection;
 use valkey_cluster_transfer::archive::Archive;
 
 use crate::support::{
-    Cluster, Folder, KEY, assert_equal, assert_refused, back_up, call, clusters, contents, fill, fill_large,
-    fill_valkey_9, restore, valkey,
+    BackupFolder, Cluster, KEY, assert_equal, assert_refused, back_up, call, contents, fill, fill_large,
+    fill_valkey_9, restore, valkey, when_ready,
 };
 
 /// Fault injection point: the second read of shard 0's third snapshot file (part). The first read only verifies the
@@ -21,7 +21,7 @@ const THIRD_PART: (usize, &str) = (2, "/0/000002.zst");
 /// Returns a filled cluster of two shards, and an empty one whose `shape` is (shards, replicas per shard).
 fn source_and_target(shape: (u16, u16)) -> [Cluster; 2] {
     let source = Cluster::start(&valkey("9."), (2, 0), "cluster-databases 4");
-    let [source, target] = clusters([source, Cluster::start(&valkey("9."), shape, "")]);
+    let [source, target] = when_ready([source, Cluster::start(&valkey("9."), shape, "")]);
     fill(&source);
     fill_large(&source);
     [source, target]
@@ -39,7 +39,7 @@ fn assert_refused_before_loading(target: &Cluster, task: &Task, archive: &Archiv
 #[ignore = "needs VALKEY_SERVERS"]
 fn rejects_damaged_backup_without_fallback() {
     let [source, target] = source_and_target((1, 0));
-    let folder = Folder::new();
+    let folder = BackupFolder::new();
     for archive in [folder.plain(), folder.encrypted(KEY, &[])] {
         source.wait_for_forks();
         let backup = folder.path().join(&back_up(&source.task(), &archive, Shard).unwrap().recent[0].name);
@@ -98,7 +98,7 @@ fn rejects_damaged_backup_without_fallback() {
 #[ignore = "needs VALKEY_SERVERS"]
 fn rejects_oversized_data_with_advice() {
     let [source, target] = source_and_target((1, 0));
-    let (folder, task, node) = (Folder::new(), target.task(), &target.primaries[0]);
+    let (folder, task, node) = (BackupFolder::new(), target.task(), &target.primaries[0]);
     assert_refused_before_loading(
         &target,
         &task,
@@ -139,7 +139,7 @@ fn rejects_oversized_data_with_advice() {
 /// Asserts that a restore loads every key even if `fault` hits the target partway through.
 fn assert_survives(shape: (u16, u16), fault: impl FnOnce(&mut Cluster)) {
     let [source, mut target] = source_and_target(shape);
-    let (folder, task) = (Folder::new(), target.task());
+    let (folder, task) = (BackupFolder::new(), target.task());
     back_up(&source.task(), &folder.plain(), Shard).unwrap();
     let loaded =
         folder.interrupt(THIRD_PART, |archive| restore(&task, archive), || fault(&mut target)).unwrap();
@@ -166,8 +166,8 @@ fn reloads_node_after_restart() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn disconnects_previous_restore_pod() {
-    let [cluster] = clusters([Cluster::start(&valkey("9."), (1, 0), "")]);
-    let (folder, address) = (Folder::new(), cluster.primaries[0].addr().to_string());
+    let [cluster] = when_ready([Cluster::start(&valkey("9."), (1, 0), "")]);
+    let (folder, address) = (BackupFolder::new(), cluster.primaries[0].addr().to_string());
     back_up(&cluster.task(), &folder.plain(), Shard).unwrap();
     let mut previous_pod = Connection::open(&address, &Cluster::access(RESTORE_USER)).unwrap();
     previous_pod.call(&["INCR", "counter"]).unwrap();

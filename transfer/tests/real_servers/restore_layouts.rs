@@ -6,15 +6,15 @@ use valkey_cluster_core::model::transfer::Task;
 use valkey_cluster_transfer::Error;
 
 use crate::support::{
-    Cluster, Folder, assert_equal, assert_refused, back_up, call, clusters, contents, restore, valkey,
-    wait_until,
+    BackupFolder, Cluster, assert_equal, assert_refused, back_up, call, contents, restore, valkey,
+    wait_until, when_ready,
 };
 
 /// Hash tags whose slots all belong to the first of two shards.
 const TENANTS: [&str; 4] = ["b", "c", "f", "g"];
 
 /// Returns the layout that a restore requests, and asserts that it left the shards empty.
-fn requested_layout(target: &Cluster, task: &Task, folder: &Folder) -> Vec<Slots> {
+fn requested_layout(target: &Cluster, task: &Task, folder: &BackupFolder) -> Vec<Slots> {
     target.client().run("SET left-over 1");
     let result = restore(task, &folder.plain());
     let Err(Error::NeedsLayout(encoded_layout)) = result else { panic!("{result:?}") };
@@ -43,8 +43,8 @@ fn assign_slots(target: &Cluster, layout: &[Slots]) {
 fn skewed_data_gets_new_layout() {
     for line in ["8.0", "9."] {
         let start = |shards, config| Cluster::start(&valkey(line), (shards, 0), config);
-        let [source, target] = clusters([start(1, ""), start(2, "maxmemory 32mb")]);
-        let (folder, mut client) = (Folder::new(), source.client());
+        let [source, target] = when_ready([start(1, ""), start(2, "maxmemory 32mb")]);
+        let (folder, mut client) = (BackupFolder::new(), source.client());
         for (tenant, i) in TENANTS.iter().flat_map(|tenant| (0..100).map(move |i| (tenant, i))) {
             client.call(&["SET", &format!("{{{tenant}}}{i}"), &"x".repeat(100_000)]);
         }

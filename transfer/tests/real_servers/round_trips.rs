@@ -12,8 +12,8 @@ use valkey_cluster_transfer::{Error, Value};
 
 use crate::open_slots::open_slot;
 use crate::support::{
-    Cluster, Folder, KEY, assert_equal, assert_refused, back_up, back_up_retaining, call, clusters, contents,
-    count, fill, fill_valkey_9, on_volume, restore, restore_backup, valkey, wait_until,
+    BackupFolder, Cluster, KEY, assert_equal, assert_refused, back_up, back_up_retaining, call, contents,
+    count, fill, fill_valkey_9, on_volume, restore, restore_backup, valkey, wait_until, when_ready,
 };
 
 const DATABASES: &str = "cluster-databases 4";
@@ -23,14 +23,14 @@ const DATABASES: &str = "cluster-databases 4";
 fn restores_all_types_across_shard_counts() {
     let program = valkey("9.");
     let [source, five_shards, two_shards] =
-        clusters([(3, 1), (5, 1), (2, 0)].map(|shape| Cluster::start(&program, shape, DATABASES)));
+        when_ready([(3, 1), (5, 1), (2, 0)].map(|shape| Cluster::start(&program, shape, DATABASES)));
     fill(&source);
     fill_valkey_9(&source);
     source
         .client()
         .run(&format!("SETRANGE large {} end", if is_full_suite() { 100 << 20 } else { 20 << 20 }));
     let expected = contents(&source);
-    let (plain, encrypted) = (Folder::new(), Folder::new());
+    let (plain, encrypted) = (BackupFolder::new(), BackupFolder::new());
     for (archive, target) in [(plain.plain(), &five_shards), (encrypted.encrypted(KEY, &[]), &two_shards)] {
         source.wait_until_ready();
         let backup = back_up(&source.task(), &archive, Shard).unwrap().recent.remove(0);
@@ -51,9 +51,10 @@ fn restores_all_types_across_shard_counts() {
 #[ignore = "needs VALKEY_SERVERS"]
 fn restores_only_on_same_or_newer_valkey() {
     let shapes = [("8.0", 3), ("8.0", 2), ("8.1", 1), ("9.", 2)];
-    let [source, targets @ ..] = clusters(shapes.map(|(line, n)| Cluster::start(&valkey(line), (n, 0), "")));
+    let [source, targets @ ..] =
+        when_ready(shapes.map(|(line, n)| Cluster::start(&valkey(line), (n, 0), "")));
     fill(&source);
-    let (expected, folder) = (contents(&source), Folder::new());
+    let (expected, folder) = (contents(&source), BackupFolder::new());
     back_up(&source.task(), &folder.plain(), Shard).unwrap();
     for target in &targets {
         restore(&target.task(), &folder.plain()).unwrap();
@@ -67,8 +68,8 @@ fn restores_only_on_same_or_newer_valkey() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn refill_skips_other_shards_and_expired_keys() {
-    let [cluster] = clusters([Cluster::start(&valkey("9."), (2, 0), "maxmemory-policy allkeys-lfu")]);
-    let (mut client, folder) = (cluster.client(), Folder::new());
+    let [cluster] = when_ready([Cluster::start(&valkey("9."), (2, 0), "maxmemory-policy allkeys-lfu")]);
+    let (mut client, folder) = (cluster.client(), BackupFolder::new());
     // The hash tag `{b}` maps to the first shard, and `{a}` to the second.
     client.run("SET {a} old; SET {b} old; HSET {b}some x 1 y 2; HSET {b}all x 1");
     client.run("SET {b}brief 1 PX 1000; HPEXPIRE {b}some 1000 FIELDS 1 x; HPEXPIRE {b}all 1000 FIELDS 1 x");
@@ -87,8 +88,8 @@ fn refill_skips_other_shards_and_expired_keys() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn retention_spares_other_clusters() {
-    let [cluster] = clusters([Cluster::start(&valkey("9."), (1, 0), "")]);
-    let (folder, mut other_task) = (Folder::new(), cluster.task());
+    let [cluster] = when_ready([Cluster::start(&valkey("9."), (1, 0), "")]);
+    let (folder, mut other_task) = (BackupFolder::new(), cluster.task());
     other_task.cluster.uid = "ffffffff-0000".to_owned();
     let take_backup = |task: &Task, archive: &Archive, last, days| {
         cluster.wait_for_forks();
@@ -135,7 +136,7 @@ fn retention_spares_other_clusters() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn restores_backups_from_older_releases() {
-    let [cluster] = clusters([Cluster::start(&valkey("9."), (2, 0), DATABASES)]);
+    let [cluster] = when_ready([Cluster::start(&valkey("9."), (2, 0), DATABASES)]);
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/kept_backups");
     let archives = |folder: &Path| {
         [("plain", None), ("encrypted", Keys::new(KEY, &[]).ok())]

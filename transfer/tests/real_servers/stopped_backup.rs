@@ -7,7 +7,7 @@ use testkit::valkey::server_binaries;
 use valkey_cluster_core::model::transfer::{Consistency, NodeMemory, Task};
 
 use crate::support::{
-    Cluster, Folder, back_up, call, clusters, count, fill_large, wait_until, with_background,
+    BackupFolder, Cluster, back_up, call, count, fill_large, wait_until, when_ready, with_background,
 };
 
 /// If this environment variable holds a task, the test acts as the backup child process.
@@ -27,7 +27,8 @@ impl Drop for BackupProcess {
 #[ignore = "needs VALKEY_SERVERS"]
 fn fork_exits_before_writes_resume() {
     if let Ok(task) = std::env::var(TASK_VARIABLE) {
-        back_up(&serde_json::from_str(&task).unwrap(), &Folder::new().plain(), Consistency::Shard).unwrap();
+        back_up(&serde_json::from_str(&task).unwrap(), &BackupFolder::new().plain(), Consistency::Shard)
+            .unwrap();
         return;
     }
     std::thread::scope(|scope| {
@@ -44,7 +45,7 @@ fn fork_exits_before_writes_resume() {
 /// Sends `signal` to a backup process while the node's fork is running. Asserts that the fork ends, that
 /// writes stay paused while the fork is still sending its snapshot, and that they resume afterwards.
 fn assert_survives(program: &str, replicas: u16, signal: &str) {
-    let [source] = clusters([Cluster::start(program, (1, replicas), "")]);
+    let [source] = when_ready([Cluster::start(program, (1, replicas), "")]);
     fill_large(&source);
     source.wait_until_ready();
     let node = source.servers().last().unwrap();

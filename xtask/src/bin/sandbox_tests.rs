@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use anyhow::{Context as _, Result, bail};
 use clap::{Parser, Subcommand};
 use e2e::benchmark::{BenchmarkOptions, Table, run_benchmark};
-use e2e::scenarios::{self, Count, Suite, Target};
+use e2e::scenarios::{self, Suite, Target, TestTally};
 use sandbox::cli::{ClusterOptions, exit_code, print_line};
 use sandbox::crd::Versions;
 use sandbox::progress::Progress;
@@ -123,7 +123,7 @@ fn run_action(arguments: Arguments) -> Result<ExitCode> {
         Action::Crd { file } => report_count(ci::validate_crd(&file, Versions::All, &progress)),
         Action::Ci { quick } => {
             // `run` is a guard that tracks every process the suite starts. `_run` keeps it alive until the end.
-            let (runtime, run) = (new_runtime()?, suite::Run::begin(&arguments.name));
+            let (runtime, run) = (new_runtime()?, suite::SuiteCgroup::begin(&arguments.name));
             report_count(run.map(|_run| {
                 if quick {
                     runtime.block_on(ci::run_quick(&arguments.name, &progress))
@@ -149,8 +149,8 @@ fn new_runtime() -> Result<tokio::runtime::Runtime> {
 }
 
 /// Prints the test totals as the last line, even if setup failed, and returns the exit status.
-fn report_count(result: Result<Count>) -> Result<ExitCode> {
-    let count = result.unwrap_or_else(|error| Count::failed(format!("{error:#}")));
+fn report_count(result: Result<TestTally>) -> Result<ExitCode> {
+    let count = result.unwrap_or_else(|error| TestTally::failed(format!("{error:#}")));
     print_line(&count)?;
-    Ok(if count.is_good() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if count.has_no_failures() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -11,10 +11,10 @@ use sandbox::command::run_for_stdout;
 use sandbox::progress::Progress;
 use serde_json::{Value, json};
 use valkey_cluster_core::installation::NAMESPACE;
-use valkey_cluster_core::resources::labels::{MANAGED_BY, OPERATOR, own_labels};
+use valkey_cluster_core::resources::labels::{MANAGED_BY, OPERATOR, operator_labels};
 
 use crate::files::File;
-use crate::manifests::{PLACEHOLDER, survives_uninstall};
+use crate::manifests::{PLACEHOLDER_NAMESPACE, survives_uninstall};
 
 const NAMESPACED_HEADER: &str = "\
 # An operator that watches only its own namespace. Install the CRD once: kubectl apply --server-side -f crds
@@ -64,8 +64,10 @@ pub fn plain_manifests() -> Result<Vec<File>> {
     install.extend(render_chart(NAMESPACE, &[])?);
     let uninstall: Vec<Value> =
         install.iter().filter(|object| !survives_uninstall(object)).map(reference_to).collect();
-    let namespaced =
-        render_chart(PLACEHOLDER, &[&format!("--set=crds.install=false,namespaces={{{PLACEHOLDER}}}")])?;
+    let namespaced = render_chart(
+        PLACEHOLDER_NAMESPACE,
+        &[&format!("--set=crds.install=false,namespaces={{{PLACEHOLDER_NAMESPACE}}}")],
+    )?;
     let protection = render_chart(NAMESPACE, &DELETION_PROTECTION_ARGS)?;
     Ok(vec![
         manifest("install", "", &install)?,
@@ -96,7 +98,7 @@ fn apply_position(document: &str) -> usize {
 
 /// Returns the Namespace, which is not in the chart because Helm creates it.
 fn operator_namespace() -> Value {
-    let mut labels = own_labels();
+    let mut labels = operator_labels();
     labels.insert("pod-security.kubernetes.io/enforce".to_owned(), "restricted".to_owned());
     json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "labels": labels, "name": NAMESPACE } })
 }

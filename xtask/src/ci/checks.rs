@@ -6,15 +6,15 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use e2e::scenarios::Count;
-use sandbox::background::Background;
+use e2e::scenarios::TestTally;
+use sandbox::background::LowPriorityCgroup;
 use sandbox::build_cache::{Cache, copy_compiled_libraries};
 use sandbox::command::{cargo_command, last_lines, run_for_output};
 use sandbox::crd::{self, Validation, Versions};
 use sandbox::progress::Progress;
 use sandbox::{servers, valkey_releases};
 
-use crate::ci::libtest::{count_results, failed_programs};
+use crate::ci::libtest::{count_results, failed_binary_reports};
 
 /// The CRD file, which every supported Kubernetes version must accept. A separate test keeps it in sync
 /// with the Rust types.
@@ -56,12 +56,12 @@ const CARGO_TIMEOUT: Duration = Duration::from_mins(80);
 const TAIL_LINES: usize = 60;
 
 /// Checks the formatting.
-pub(crate) fn check_formatting(progress: &Progress) -> Result<Count> {
+pub(crate) fn check_formatting(progress: &Progress) -> Result<TestTally> {
     run_check("formatting", cargo_command(["fmt", "--all", "--check"]), progress)
 }
 
 /// Runs clippy, treating warnings as errors.
-pub(crate) fn check_lints(background: &Background, progress: &Progress) -> Result<Count> {
+pub(crate) fn check_lints(background: &LowPriorityCgroup, progress: &Progress) -> Result<TestTally> {
     let mut clippy =
         cargo_command(["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"]);
     clippy.env("CARGO_TARGET_DIR", prepare_background_target()?);
@@ -70,7 +70,7 @@ pub(crate) fn check_lints(background: &Background, progress: &Progress) -> Resul
 
 /// Checks that the core compiles without the `crd` feature, as it does in the Dockerfile. A workspace build always
 /// enables that feature, so it would not catch this.
-pub(crate) fn check_without_crd(background: &Background, progress: &Progress) -> Result<Count> {
+pub(crate) fn check_without_crd(background: &LowPriorityCgroup, progress: &Progress) -> Result<TestTally> {
     let mut check = cargo_command(["clippy", "--locked", "--package", "valkey-cluster-core"]);
     check.args(["--no-default-features", "--", "-D", "warnings"]);
     check.env("CARGO_TARGET_DIR", prepare_background_target()?);
@@ -87,15 +87,15 @@ pub(crate) fn prepare_background_target() -> Result<PathBuf> {
     Ok(target)
 }
 
-fn run_check(label: &str, mut command: Command, progress: &Progress) -> Result<Count> {
+fn run_check(label: &str, mut command: Command, progress: &Progress) -> Result<TestTally> {
     let step = progress.step(label);
     let output = run_for_output(&mut command, CARGO_TIMEOUT, Some(&step))?;
     if output.status.success() {
         step.done("");
-        return Ok(Count::passed());
+        return Ok(TestTally::passed());
     }
     show_failure(label, &[String::from_utf8_lossy(&output.stdout).into_owned()], &output.stderr);
-    Ok(Count::failed(label.to_owned()))
+    Ok(TestTally::failed(label.to_owned()))
 }
 
 /// Checks that the API servers of these Kubernetes versions accept this
@@ -103,17 +103,17 @@ fn run_check(label: &str, mut command: Command, progress: &Progress) -> Result<C
 ///
 /// # Errors
 /// If a validator cannot be built, or the file cannot be read.
-pub fn validate_crd(file: &Path, versions: Versions, progress: &Progress) -> Result<Count> {
+pub fn validate_crd(file: &Path, versions: Versions, progress: &Progress) -> Result<TestTally> {
     let step = progress.step(&format!("validate {}", file.display()));
-    let mut count = Count::default();
+    let mut count = TestTally::default();
     let mut accepted = Vec::new();
     for Validation { version, refusal } in crd::validate(file, versions, &Cache::open()?, progress)? {
         count.add(match refusal {
             None => {
                 accepted.push(version);
-                Count::passed()
+                TestTally::passed()
             }
-            Some(why) => Count::failed(format!("Kubernetes {version} rejects {}: {why}", file.display())),
+            Some(why) => TestTally::failed(format!("Kubernetes {version} rejects {}: {why}", file.display())),
         });
     }
     step.done(format_args!("accepted by {}", accepted.join(", ")));
@@ -121,12 +121,12 @@ pub fn validate_crd(file: &Path, versions: Versions, progress: &Progress) -> Res
 }
 
 /// Compiles all test binaries.
-pub(crate) fn compile_tests(progress: &Progress) -> Result<Count> {
+pub(crate) fn compile_tests(progress: &Progress) -> Result<TestTally> {
     run_check("compile the tests", cargo_command(["test", "--workspace", "--locked", "--no-run"]), progress)
 }
 
 /// Runs the tests that need no Kubernetes, except for the slow `SEARCH_TESTS` and `MANUAL_TESTS`.
-pub(crate) fn run_tests(progress: &Progress) -> Result<Count> {
+pub(crate) fn run_tests(progress: &Progress) -> Result<TestTally> {
     let mut arguments = vec!["test", "--workspace", "--locked", "--no-fail-fast", "--", "--include-ignored"];
     for name in SEARCH_TESTS.iter().chain(&MANUAL_TESTS) {
         arguments.extend(["--skip", name]);
@@ -145,13 +145,13 @@ pub(crate) fn run_tests(progress: &Progress) -> Result<Count> {
     command.envs(redis_8.iter().map(|program| ("REDIS_8", program)));
     let mut count = run_cargo_test("tests", command, progress)?;
     if redis_8.is_none() {
-        count.add(Count::skipped("the tests with Redis 8: micromamba is not installed".to_owned()));
+        count.add(TestTally::skipped("the tests with Redis 8: micromamba is not installed".to_owned()));
     }
     Ok(count)
 }
 
 /// Runs the tests that need neither Kubernetes nor a server, except for the slow ones.
-pub(crate) fn run_quick_tests(progress: &Progress) -> Result<Count> {
+pub(crate) fn run_quick_tests(progress: &Progress) -> Result<TestTally> {
     let mut arguments = vec!["test", "--workspace", "--locked", "--no-fail-fast", "--tests", "--"];
     for name in SEARCH_TESTS.into_iter().chain([PLANNER_COST_TEST, MEMORY_SAFEGUARD_TESTS]) {
         arguments.extend(["--skip", name]);
@@ -160,7 +160,7 @@ pub(crate) fn run_quick_tests(progress: &Progress) -> Result<Count> {
 }
 
 /// Runs the first few random runs of the simulation.
-pub(crate) fn run_short_simulation(progress: &Progress) -> Result<Count> {
+pub(crate) fn run_short_simulation(progress: &Progress) -> Result<TestTally> {
     let mut command =
         cargo_command(["test", "--workspace", "--locked", "--test", SIMULATION_BINARY, RANDOM_RUNS_TEST]);
     command.env("RUNS", QUICK_RUN_COUNT);
@@ -168,7 +168,7 @@ pub(crate) fn run_short_simulation(progress: &Progress) -> Result<Count> {
 }
 
 /// Runs the simulation searches.
-pub(crate) fn run_searches(background: &Background, progress: &Progress) -> Result<Count> {
+pub(crate) fn run_searches(background: &LowPriorityCgroup, progress: &Progress) -> Result<TestTally> {
     let arguments = ["test", "--workspace", "--locked", "--no-fail-fast", "--test", SIMULATION_BINARY, "--"];
     let mut command = cargo_command(arguments.iter().chain(&SEARCH_TESTS));
     command.env("RUNS", RANDOM_RUN_COUNT).env("PAIRS", FAULT_PAIR_COUNT);
@@ -176,7 +176,7 @@ pub(crate) fn run_searches(background: &Background, progress: &Progress) -> Resu
 }
 
 /// Runs a `cargo test` command and totals its results. Also prints any Markdown table rows in its output.
-fn run_cargo_test(label: &str, mut command: Command, progress: &Progress) -> Result<Count> {
+fn run_cargo_test(label: &str, mut command: Command, progress: &Progress) -> Result<TestTally> {
     let step = progress.step(label);
     let output = run_for_output(&mut command, CARGO_TIMEOUT, Some(&step)).context("cargo test")?;
     let text = String::from_utf8_lossy(&output.stdout);
@@ -187,10 +187,10 @@ fn run_cargo_test(label: &str, mut command: Command, progress: &Progress) -> Res
     if output.status.success() {
         step.done(&count);
     } else {
-        show_failure(label, &failed_programs(&text), &output.stderr);
+        show_failure(label, &failed_binary_reports(&text), &output.stderr);
         // A compile error produces no test results, so count it as a failure here.
-        if count.is_good() {
-            count.add(Count::failed(label.to_owned()));
+        if count.has_no_failures() {
+            count.add(TestTally::failed(label.to_owned()));
         }
     }
     Ok(count)

@@ -6,8 +6,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use e2e::scenarios::Count;
-use sandbox::background::Background;
+use e2e::scenarios::TestTally;
+use sandbox::background::LowPriorityCgroup;
 use sandbox::build_cache::Cache;
 use sandbox::command::{cargo_command, last_lines, run_for_output, run_with_progress, succeeds_within};
 use sandbox::images::executable_path;
@@ -38,11 +38,11 @@ const TAIL_LINES: usize = 40;
 ///
 /// # Errors
 /// If the fuzzer cannot be built, or a directory cannot be created.
-pub(crate) fn run_fuzzers(background: &Background, progress: &Progress) -> Result<Count> {
-    let mut count = Count::default();
+pub(crate) fn run_fuzzers(background: &LowPriorityCgroup, progress: &Progress) -> Result<TestTally> {
+    let mut count = TestTally::default();
     if !succeeds_within(Command::new("c++").arg("--version"), Duration::from_secs(10)) {
         for target in &TARGETS {
-            count.add(Count::skipped(format!("fuzzer {}: there is no C++ compiler (c++)", target.name)));
+            count.add(TestTally::skipped(format!("fuzzer {}: there is no C++ compiler (c++)", target.name)));
         }
         return Ok(count);
     }
@@ -65,9 +65,9 @@ pub(crate) fn run_fuzzers(background: &Background, progress: &Progress) -> Resul
             match report {
                 Ok(stats) => {
                     progress.line(format_args!("  fuzzer {}: {stats}", target.name));
-                    count.add(Count::passed());
+                    count.add(TestTally::passed());
                 }
-                Err(error) => count.add(Count::failed(format!("fuzzer {}: {error:#}", target.name))),
+                Err(error) => count.add(TestTally::failed(format!("fuzzer {}: {error:#}", target.name))),
             }
         }
         step.done("");
@@ -77,7 +77,7 @@ pub(crate) fn run_fuzzers(background: &Background, progress: &Progress) -> Resul
 
 /// Builds the fuzzer. Its own code, including the modules under test, is instrumented, but its
 /// dependencies are not.
-fn build_fuzzer(background: &Background, progress: &Progress) -> Result<PathBuf> {
+fn build_fuzzer(background: &LowPriorityCgroup, progress: &Progress) -> Result<PathBuf> {
     let step = progress.step("build the fuzzers");
     let mut cargo = cargo_command(["build", "--workspace", "--locked", "--bin", "fuzz"]);
     cargo
@@ -92,7 +92,7 @@ fn build_fuzzer(background: &Background, progress: &Progress) -> Result<PathBuf>
 
 /// Runs a fuzz target on its seed inputs and the corpus from earlier runs, and returns its final statistics.
 fn run_fuzzer(
-    background: &Background,
+    background: &LowPriorityCgroup,
     program: &Path,
     target: &Target,
     corpus_root: &Path,

@@ -4,7 +4,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use e2e::scenarios::Count;
+use e2e::scenarios::TestTally;
 use sandbox::progress::Progress;
 use sandbox::{Sandbox, UpOptions, wait_for};
 
@@ -22,8 +22,8 @@ const MACHINE_COUNT: usize = 2;
 const IPTABLES_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs all checks, removing the named sandbox in the process.
-pub(crate) fn check_up_and_down(name: &str, progress: &Progress) -> Count {
-    let mut count = Count::default();
+pub(crate) fn check_up_and_down(name: &str, progress: &Progress) -> TestTally {
+    let mut count = TestTally::default();
     // The order matters, because the first check needs the sandbox that the second removes.
     let results = [
         ("repeated `up`", check_second_up(name, progress)),
@@ -32,8 +32,8 @@ pub(crate) fn check_up_and_down(name: &str, progress: &Progress) -> Count {
     ];
     for (label, result) in results {
         match result {
-            Ok(()) => count.add(Count::passed()),
-            Err(error) => count.add(Count::failed(format!("{label}: {error:#}"))),
+            Ok(()) => count.add(TestTally::passed()),
+            Err(error) => count.add(TestTally::failed(format!("{label}: {error:#}"))),
         }
     }
     count

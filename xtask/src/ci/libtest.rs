@@ -1,26 +1,26 @@
 //! Parses the output of `cargo test`.
 
-use e2e::scenarios::Count;
+use e2e::scenarios::TestTally;
 
 /// Number of lines per failure to repeat in the final summary.
 const SUMMARY_LINES: usize = 8;
 
 /// Totals libtest's `test result:` lines and collects each failed test's panic message.
-pub(crate) fn count_results(text: &str) -> Count {
-    let mut sum = Count { failures: panic_reports(text), ..Count::default() };
+pub(crate) fn count_results(text: &str) -> TestTally {
+    let mut sum = TestTally { failures: panic_reports(text), ..TestTally::default() };
     for line in text.lines().filter(|line| line.starts_with("test result:")) {
         let number = |outcome: &str| {
             let part = line.split([';', '.']).find(|part| part.trim_end().ends_with(outcome));
             part.and_then(|p| p.split_whitespace().next()?.parse().ok()).unwrap_or(0)
         };
         let (passed, failed, skipped) = (number("passed"), number("failed"), number("ignored"));
-        sum.add(Count { passed, failed, skipped, ..Count::default() });
+        sum.add(TestTally { passed, failed, skipped, ..TestTally::default() });
     }
     sum
 }
 
 /// Returns one report per failed or crashed test binary, omitting the tests that passed.
-pub(crate) fn failed_programs(text: &str) -> Vec<String> {
+pub(crate) fn failed_binary_reports(text: &str) -> Vec<String> {
     let mut programs: Vec<Vec<&str>> = Vec::new();
     for line in text.lines() {
         let is_start = line.starts_with("running ") && (line.ends_with(" test") || line.ends_with(" tests"));
@@ -78,13 +78,13 @@ mod tests {
         let passed =
             format!("running 99 tests\n{}test result: ok. 99 passed\n", "test c ... ok\n".repeat(99));
         let text = format!("{passed}\nrunning 2 tests\ntest b ... ok\n{failure}\n\n{passed}");
-        assert_eq!(failed_programs(&text), [format!("running 2 tests\n{failure}")]);
+        assert_eq!(failed_binary_reports(&text), [format!("running 2 tests\n{failure}")]);
     }
 
     #[test]
     fn reports_crashed_binary() {
         let text = "running 1 test\ntest a ... \nrunning 0 tests\ntest result: ok. 0 passed\n";
-        assert_eq!(failed_programs(text), ["running 1 test\ntest a ... "]);
+        assert_eq!(failed_binary_reports(text), ["running 1 test\ntest a ... "]);
     }
 
     #[test]
@@ -97,6 +97,6 @@ mod tests {
                     failures:\n    a::b\n\n\
                     test result: FAILED. 0 passed; 1 failed; 0 ignored; 0 measured; 0 filtered out; finished in 0.01s\n";
         let failure = "test a::b: thread 'a::b' panicked at src/a.rs:1:\n  it is 2";
-        assert_eq!(count_results(text), Count::failed(failure.to_owned()));
+        assert_eq!(count_results(text), TestTally::failed(failure.to_owned()));
     }
 }

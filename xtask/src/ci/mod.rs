@@ -1,4 +1,4 @@
-//! Runs the CI suite, then prints a timing table and the test totals. A `Count` holds the numbers of passed, failed and
+//! Runs the CI suite, then prints a timing table and the test totals. A `TestTally` holds the numbers of passed, failed and
 //! skipped checks. A *sandbox* is a local Kubernetes cluster, and a *scenario* is an end-to-end test.
 
 mod checks;
@@ -14,9 +14,9 @@ use std::thread::JoinHandle;
 use std::time::Instant;
 
 use anyhow::Result;
-use e2e::scenarios::{self, Count, Outcome, Suite, Target, TestContext, TestResult, prepare_contexts};
+use e2e::scenarios::{self, Outcome, Suite, Target, TestContext, TestResult, TestTally, prepare_contexts};
 use sandbox::Sandbox;
-use sandbox::background::Background;
+use sandbox::background::LowPriorityCgroup;
 use sandbox::crd::Versions;
 use sandbox::progress::Progress;
 use tokio::task::block_in_place;
@@ -48,7 +48,7 @@ pub async fn test_scenarios(
     suite: Suite,
     tls: bool,
     progress: &Progress,
-) -> Result<Count> {
+) -> Result<TestTally> {
     scenarios::check_names(names)?;
     let has_sandbox = targets.iter().any(|target| matches!(target, Target::Sandbox(_)));
     if has_sandbox && scenarios::runs_earlier_operators(names, suite) {
@@ -63,34 +63,34 @@ pub async fn test_scenarios(
 fn run_scenarios(contexts: &[TestContext], names: &[String], phases: &mut Phases) {
     let began = Instant::now();
     let results = block_in_place(|| scenarios::run(names, contexts));
-    phases.add("all scenarios", began.elapsed(), Count::default());
-    for TestResult { scenario, outcome, took, cleaned } in results {
+    phases.add("all scenarios", began.elapsed(), TestTally::default());
+    for TestResult { scenario, outcome, took, cleanup_time } in results {
         let count = match outcome {
-            Outcome::Passed => Count::passed(),
-            Outcome::Skipped(why) => Count::skipped(format!("{scenario}: {why}")),
-            Outcome::Failed(error) => Count::failed(format!("scenario {scenario}: {error:#}")),
+            Outcome::Passed => TestTally::passed(),
+            Outcome::Skipped(why) => TestTally::skipped(format!("{scenario}: {why}")),
+            Outcome::Failed(error) => TestTally::failed(format!("scenario {scenario}: {error:#}")),
         };
         phases.add(&format!("scenario {scenario}"), took, count);
-        phases.add("scenario cleanup", cleaned, Count::default());
+        phases.add("scenario cleanup", cleanup_time, TestTally::default());
     }
     for why in contexts.iter().flat_map(TestContext::take_skipped_parts) {
-        phases.count(Count::skipped(why));
+        phases.count(TestTally::skipped(why));
     }
     for capture in contexts.iter().flat_map(TestContext::take_captures) {
-        phases.run("pictures", || save_picture(&capture).map(|()| Count::default()));
+        phases.run("pictures", || save_picture(&capture).map(|()| TestTally::default()));
     }
 }
 
 /// Starts the CPU-bound checks at idle priority, so that they do not slow down tests and scenarios.
-fn start_background_checks(background: Arc<Background>, progress: Progress) -> JoinHandle<Count> {
+fn start_background_checks(background: Arc<LowPriorityCgroup>, progress: Progress) -> JoinHandle<TestTally> {
     std::thread::spawn(move || {
-        let mut sum = Count::default();
+        let mut sum = TestTally::default();
         // Run the fuzzers first: their duration is fixed, and more CPU is idle during the tests than
         // during the scenarios.
         for check in [fuzz::run_fuzzers, checks::run_searches, checks::check_lints, checks::check_without_crd]
         {
             sum.add(
-                check(&background, &progress).unwrap_or_else(|error| Count::failed(format!("{error:#}"))),
+                check(&background, &progress).unwrap_or_else(|error| TestTally::failed(format!("{error:#}"))),
             );
         }
         sum
@@ -101,7 +101,7 @@ fn start_background_checks(background: Arc<Background>, progress: Progress) -> J
 fn compile_tests_and_fetch_tools(phases: &mut Phases, progress: &Progress) {
     std::thread::scope(|scope| {
         let build = scope.spawn(|| checks::compile_tests(progress));
-        phases.run("fetch missing tools", || tools::fill_cache(progress).map(|()| Count::default()));
+        phases.run("fetch missing tools", || tools::fill_cache(progress).map(|()| TestTally::default()));
         phases.run("CRD validation", || {
             validate_crd(&crate::root().join(CRD), Versions::OldestAndNewest, progress)
         });
@@ -110,44 +110,48 @@ fn compile_tests_and_fetch_tools(phases: &mut Phases, progress: &Progress) {
 }
 
 /// Runs the tests while building the previous release at idle priority.
-fn run_tests_and_build_last_release(background: &Background, phases: &mut Phases, progress: &Progress) {
+fn run_tests_and_build_last_release(
+    background: &LowPriorityCgroup,
+    phases: &mut Phases,
+    progress: &Progress,
+) {
     std::thread::scope(|scope| {
         let build = scope.spawn(|| scenarios::build_earlier_operators(Suite::Ci, Some(background), progress));
         phases.run("tests", || checks::run_tests(progress));
         phases.run("compile the previous release", || {
-            build.join().unwrap_or_else(|panic| resume_unwind(panic)).map(|()| Count::default())
+            build.join().unwrap_or_else(|panic| resume_unwind(panic)).map(|()| TestTally::default())
         });
     });
 }
 
 /// Removes sandboxes, whatever state they are in.
-fn remove_sandboxes(names: impl Iterator<Item = String>, progress: &Progress) -> Result<Count> {
+fn remove_sandboxes(names: impl Iterator<Item = String>, progress: &Progress) -> Result<TestTally> {
     for name in names {
         block_in_place(|| Sandbox::down(&name, progress))?;
     }
-    Ok(Count::default())
+    Ok(TestTally::default())
 }
 
 /// Runs all checks, tests and scenarios, continuing after failures. It starts from fresh sandboxes,
 /// because a killed run can leave faults injected, and removes them at the end.
-pub async fn run_everything(name: &str, progress: &Progress) -> Count {
+pub async fn run_everything(name: &str, progress: &Progress) -> TestTally {
     let mut phases = Phases::new(progress);
-    phases.add("compile the binaries", progress.compile_time(), Count::default());
+    phases.add("compile the binaries", progress.compile_time(), TestTally::default());
     let names = || sandbox_names(name, SANDBOXES);
     phases.run("sandbox", || remove_sandboxes(names(), progress));
     phases.run("formatting", || checks::check_formatting(progress));
     compile_tests_and_fetch_tools(&mut phases, progress);
-    let background = Arc::new(Background::new(name));
+    let background = Arc::new(LowPriorityCgroup::new(name));
     let background_checks = start_background_checks(Arc::clone(&background), progress.clone());
     run_tests_and_build_last_release(&background, &mut phases, progress);
     let began = Instant::now();
     let targets: Vec<Target> = names().map(Target::Sandbox).collect();
     let contexts = prepare_contexts(&targets, Suite::Ci, false, progress).await;
-    phases.add("sandbox", began.elapsed(), Count::default());
+    phases.add("sandbox", began.elapsed(), TestTally::default());
     let began = Instant::now();
     match contexts {
         Ok(contexts) => run_scenarios(&contexts, &[], &mut phases),
-        Err(error) => phases.count(Count::failed(format!("scenarios: {error:#}"))),
+        Err(error) => phases.count(TestTally::failed(format!("scenarios: {error:#}"))),
     }
     let scenario_time = began.elapsed();
     // Remove the sandboxes first, to free CPU for the remaining checks.
@@ -155,25 +159,25 @@ pub async fn run_everything(name: &str, progress: &Progress) -> Count {
     phases.run("sandbox teardown", || Ok(block_in_place(|| leftovers::check_up_and_down(name, progress))));
     let began = Instant::now();
     let background_count = block_in_place(|| background_checks.join())
-        .unwrap_or_else(|_| Count::failed("the background checks panicked".to_owned()));
+        .unwrap_or_else(|_| TestTally::failed("the background checks panicked".to_owned()));
     phases.add("scenarios and background checks", scenario_time + began.elapsed(), background_count);
     phases.print_times()
 }
 
 /// Runs the checks that finish within minutes, continuing after failures. It starts from a fresh
 /// sandbox and removes it at the end.
-pub async fn run_quick(name: &str, progress: &Progress) -> Count {
+pub async fn run_quick(name: &str, progress: &Progress) -> TestTally {
     let mut phases = Phases::new(progress);
-    phases.add("compile the binaries", progress.compile_time(), Count::default());
+    phases.add("compile the binaries", progress.compile_time(), TestTally::default());
     phases.run("formatting", || checks::check_formatting(progress));
-    phases.run("lints", || checks::check_lints(&Background::new(name), progress));
+    phases.run("lints", || checks::check_lints(&LowPriorityCgroup::new(name), progress));
     phases.run("compile the tests", || checks::compile_tests(progress));
     phases.run("tests", || checks::run_quick_tests(progress));
     phases.run("simulation", || checks::run_short_simulation(progress));
     phases.run("sandbox", || remove_sandboxes(sandbox_names(name, 1), progress));
     match prepare_contexts(&[Target::Sandbox(name.to_owned())], Suite::Ci, false, progress).await {
         Ok(contexts) => run_scenarios(&contexts, &QUICK_SCENARIOS.map(str::to_owned), &mut phases),
-        Err(error) => phases.count(Count::failed(format!("scenarios: {error:#}"))),
+        Err(error) => phases.count(TestTally::failed(format!("scenarios: {error:#}"))),
     }
     phases.run("sandbox teardown", || remove_sandboxes(sandbox_names(name, 1), progress));
     phases.print_times()

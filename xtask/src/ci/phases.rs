@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use e2e::scenarios::Count;
+use e2e::scenarios::TestTally;
 use sandbox::progress::Progress;
 
 /// Phases shorter than this are omitted from the timing table.
@@ -12,25 +12,25 @@ const MIN_REPORTED_DURATION: Duration = Duration::from_secs(3);
 /// The durations and test results of the phases run so far.
 pub(crate) struct Phases {
     progress: Progress,
-    count: Count,
+    count: TestTally,
     times: Vec<(String, Duration)>,
 }
 
 impl Phases {
     /// Creates an empty record.
     pub(crate) fn new(progress: &Progress) -> Self {
-        Self { progress: progress.clone(), count: Count::default(), times: Vec::new() }
+        Self { progress: progress.clone(), count: TestTally::default(), times: Vec::new() }
     }
 
     /// Runs and records a phase. An error counts as one failure.
-    pub(crate) fn run(&mut self, name: &str, phase: impl FnOnce() -> Result<Count>) {
+    pub(crate) fn run(&mut self, name: &str, phase: impl FnOnce() -> Result<TestTally>) {
         let began = Instant::now();
-        let count = phase().unwrap_or_else(|error| Count::failed(format!("{name}: {error:#}")));
+        let count = phase().unwrap_or_else(|error| TestTally::failed(format!("{name}: {error:#}")));
         self.add(name, began.elapsed(), count);
     }
 
     /// Records a completed phase. Durations with the same name are summed.
-    pub(crate) fn add(&mut self, name: &str, took: Duration, count: Count) {
+    pub(crate) fn add(&mut self, name: &str, took: Duration, count: TestTally) {
         self.count(count);
         match self.times.iter_mut().find(|(recorded, _)| recorded == name) {
             Some((_, time)) => *time += took,
@@ -39,13 +39,13 @@ impl Phases {
     }
 
     /// Records test results without a duration.
-    pub(crate) fn count(&mut self, count: Count) {
+    pub(crate) fn count(&mut self, count: TestTally) {
         self.count.add(count);
     }
 
     /// Prints the timing table with the slowest phase last, next to the totals, where people look
     /// first.
-    pub(crate) fn print_times(mut self) -> Count {
+    pub(crate) fn print_times(mut self) -> TestTally {
         self.times.sort_by_key(|(_, took)| *took);
         for (name, took) in self.times.iter().filter(|(_, took)| *took >= MIN_REPORTED_DURATION) {
             self.progress.line(format_args!("{:6.0} s  {name}", took.as_secs_f64()));
@@ -63,8 +63,8 @@ mod tests {
     #[test]
     fn sums_durations_by_name() {
         let mut phases = Phases::new(&Progress::hidden());
-        phases.add("a", Duration::from_secs(1), Count::passed());
-        phases.add("a", Duration::from_secs(2), Count::passed());
+        phases.add("a", Duration::from_secs(1), TestTally::passed());
+        phases.add("a", Duration::from_secs(2), TestTally::passed());
         phases.run("b", || anyhow::bail!("broken"));
         assert_eq!(phases.times[0], ("a".to_owned(), Duration::from_secs(3)));
         let count = phases.print_times();

@@ -9,7 +9,7 @@
 
 use serde_json::{Value, json};
 use valkey_cluster_core::installation::NAMESPACE;
-use valkey_cluster_core::resources::labels::{OPERATOR, operator_selector, own_labels};
+use valkey_cluster_core::resources::labels::{OPERATOR, operator_labels, operator_selector};
 
 /// The scrape interval.
 const SCRAPE_INTERVAL: &str = "30s";
@@ -20,7 +20,7 @@ const NODES_PATH: &str = "/metrics/nodes";
 
 /// Returns the metadata of the objects for the Prometheus Operator.
 pub(super) fn monitoring_metadata() -> Value {
-    json!({ "labels": own_labels(), "name": OPERATOR, "namespace": NAMESPACE })
+    json!({ "labels": operator_labels(), "name": OPERATOR, "namespace": NAMESPACE })
 }
 
 /// Returns the `ServiceMonitor`, for the Prometheus Operator.

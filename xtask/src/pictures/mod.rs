@@ -14,8 +14,8 @@ const MAX_IMAGE_BYTES: usize = 60_000;
 
 /// Renders a capture and saves the image in [`PICTURE_DIR`].
 pub(crate) fn save_picture(capture: &Capture) -> Result<()> {
-    let Capture { name, typed, frames } = capture;
-    let picture = terminal::draw_terminal(typed, frames);
+    let Capture { name, command_text, frames } = capture;
+    let picture = terminal::draw_terminal(command_text, frames);
     ensure!(picture.len() <= MAX_IMAGE_BYTES, "image {name} is too large: {} bytes", picture.len());
     write_files(&crate::root().join(PICTURE_DIR), &[File::new(format!("{name}.svg"), picture)])
 }

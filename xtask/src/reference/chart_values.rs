@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 
-use super::page::{Page, code};
+use super::page::{Page, backticked};
 use crate::chart::values_file::{ChartValue, documented_values};
 
 /// The charts: heading, introduction and values.
@@ -39,5 +39,5 @@ pub(super) fn chart_values_page() -> Result<Page> {
 
 fn value_row(value: ChartValue) -> [String; 3] {
     // Pretty-print the JSON, so that long defaults have spaces to wrap at.
-    [code(value.name), code(format!("{:#}", value.default)), value.description]
+    [backticked(value.name), backticked(format!("{:#}", value.default)), value.description]
 }

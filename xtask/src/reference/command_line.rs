@@ -8,7 +8,7 @@ use kubectl_valkey::args::Arguments;
 use kubectl_valkey::permissions::{COMMANDS, role_manifest};
 use valkey_cluster_operator::cli::Flags;
 
-use super::page::{Page, code, join_names};
+use super::page::{Page, backticked, join_names};
 
 const FLAGS_INTRO: &str = "\
 `valkey-cluster-operator` reads each setting from a flag, falling back to an environment variable. The Helm chart has
@@ -44,7 +44,7 @@ pub(super) fn plugin_page() -> Result<Page> {
     let commands = runnable_commands(&program);
     page.table(
         ["Command", "Description"],
-        commands.iter().map(|(name, _, command)| [code(name), help_sentence(command.get_about())]),
+        commands.iter().map(|(name, _, command)| [backticked(name), help_sentence(command.get_about())]),
     );
     page.heading(2, "Global options");
     add_options(&mut page, arguments(&program));
@@ -99,7 +99,9 @@ fn add_flags(page: &mut Page, command: &Command) {
         page.text(&argument_description(flag));
         let values = flag.get_possible_values();
         let explained = values.iter().filter(|value| value.get_help().is_some());
-        page.list(explained.map(|value| format!("`{}`: {}", value.get_name(), help_sentence(value.get_help()))));
+        page.list(
+            explained.map(|value| format!("`{}`: {}", value.get_name(), help_sentence(value.get_help()))),
+        );
     }
 }
 
@@ -121,7 +123,7 @@ fn option_row(argument: &Arg) -> [String; 3] {
 
 fn default_value(argument: &Arg) -> Option<String> {
     let default = argument.get_default_values().first().filter(|_| argument.get_action().takes_values())?;
-    (!default.is_empty()).then(|| code(default.to_string_lossy()))
+    (!default.is_empty()).then(|| backticked(default.to_string_lossy()))
 }
 
 fn command_description(command: &Command) -> String {

@@ -3,7 +3,7 @@
 //! Small nested objects share their parent's table. An object that is used in several places is
 //! described once and linked from the others.
 
-use super::page::{Page, code, link};
+use super::page::{Page, backticked, link};
 use super::schema::Field;
 
 /// A nested object with at most this many fields needs no table of its own.
@@ -11,7 +11,7 @@ const MAX_INLINE_FIELDS: usize = 3;
 
 /// The columns shown alongside name, type and description.
 #[derive(Clone, Copy)]
-pub(super) enum Columns {
+pub(super) enum ExtraColumns {
     /// For fields that users set.
     WithDefaults,
     /// For fields that the operator reports.
@@ -20,7 +20,7 @@ pub(super) enum Columns {
 
 /// Adds the field tables to one page.
 pub(super) struct FieldTables<'a> {
-    columns: Columns,
+    columns: ExtraColumns,
     /// The objects that already have a section.
     objects_with_section: Vec<&'a Field>,
 }
@@ -35,7 +35,7 @@ struct Table<'a> {
 }
 
 impl<'a> FieldTables<'a> {
-    pub(super) fn new(columns: Columns) -> Self {
+    pub(super) fn new(columns: ExtraColumns) -> Self {
         Self { columns, objects_with_section: Vec::new() }
     }
 
@@ -55,7 +55,7 @@ impl<'a> FieldTables<'a> {
 
     /// Adds a field's row, and rows for its nested fields unless a separate section lists them.
     fn add_rows(&mut self, page: &mut Page, table: &mut Table<'a>, field: &'a Field) {
-        page.link_here(&field.path);
+        page.register_link_target(&field.path);
         let same_object = self.objects_with_section.iter().find(|known| known.has_same_fields(field));
         if let Some(known) = same_object.filter(|_| field.details().is_none()) {
             table.rows.push(self.row(field, table.owner, Some(known)));
@@ -73,11 +73,11 @@ impl<'a> FieldTables<'a> {
 
     /// Returns a field's cells. If `section` is set, the name links to the section that describes that field.
     fn row(&self, field: &Field, owner: &Field, section: Option<&Field>) -> [String; 4] {
-        let name = code(field.path_within(owner));
+        let name = backticked(field.path_within(owner));
         let name = section.map(|section| link(&name, "", &section.path)).unwrap_or(name);
         let (limits, default) = match self.columns {
-            Columns::WithDefaults => (field.limits(), field.default_or_required()),
-            Columns::Plain => (None, None),
+            ExtraColumns::WithDefaults => (field.limits(), field.default_or_required()),
+            ExtraColumns::Plain => (None, None),
         };
         let limits = limits.map(|limits| format!(" ({limits})")).unwrap_or_default();
         [name, field.type_name() + &limits, default.unwrap_or_default(), field.summary().to_owned()]

@@ -7,7 +7,7 @@ use valkey_cluster_core::model::{Reason, StepKind};
 use valkey_cluster_core::protocol::node_metrics::Detail;
 
 use super::families::{Family, exporter_families, node_families, operator_families};
-use super::page::{Page, code, join_names};
+use super::page::{Page, backticked, join_names};
 
 const INTRODUCTION: &str = "\
 Every operator Pod serves metrics on port 8080, without authentication. They contain no keys, passwords or client
@@ -102,8 +102,8 @@ fn add_node_metrics(page: &mut Page) {
 fn add_table(page: &mut Page, families: impl IntoIterator<Item = (String, Family)>) {
     let mut rows = Vec::new();
     for (name, family) in families {
-        page.link_here(&name);
-        rows.push([code(name), family.kind, join_names(family.labels, "and"), family.help]);
+        page.register_link_target(&name);
+        rows.push([backticked(name), family.kind, join_names(family.labels, "and"), family.help]);
     }
     page.table(["Metric", "Type", "Labels", "Description"], rows);
 }
@@ -113,7 +113,7 @@ fn add_info_fields(page: &mut Page, families: &[(String, Family)]) {
     let mut by_kind: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for (name, family) in families {
         let field = family.info_field().filter(|field| !name.contains(field));
-        let entry = field.map_or_else(|| code(name), |field| format!("`{name}` (`{field}`)"));
+        let entry = field.map_or_else(|| backticked(name), |field| format!("`{name}` (`{field}`)"));
         by_kind.entry(&family.kind).or_default().push(entry);
     }
     page.text(INFO_FIELDS_INTRO);

@@ -40,12 +40,12 @@ impl Page {
 
     /// Starts a section that documents `name`. Backticked mentions of the name link to it.
     pub(super) fn name(&mut self, level: usize, name: &str) {
-        self.heading(level, &code(name));
-        self.link_here(name);
+        self.heading(level, &backticked(name));
+        self.register_link_target(name);
     }
 
     /// Makes mentions of a name in backticks link to the current section.
-    pub(super) fn link_here(&mut self, name: &str) {
+    pub(super) fn register_link_target(&mut self, name: &str) {
         let heading = self.blocks.iter().rev().find_map(Block::heading).unwrap_or_default();
         self.sections.insert(name.to_owned(), heading.to_owned());
     }
@@ -141,9 +141,9 @@ impl<'a> Links<'a> {
         // Parts at even indexes are outside backticks.
         let parts = text.split('`').enumerate().map(|(index, part)| match self.0.get(part) {
             _ if index % 2 == 0 => part.to_owned(),
-            Some(&(target, heading)) if target != file => link(&code(part), target, heading),
-            Some(&(_, heading)) if heading != section => link(&code(part), "", heading),
-            _ => code(part),
+            Some(&(target, heading)) if target != file => link(&backticked(part), target, heading),
+            Some(&(_, heading)) if heading != section => link(&backticked(part), "", heading),
+            _ => backticked(part),
         });
         parts.collect()
     }
@@ -156,13 +156,13 @@ pub(super) fn link(text: &str, file: &str, heading: &str) -> String {
     format!("[{text}]({file}#{anchor})")
 }
 
-pub(super) fn code(text: impl AsRef<str>) -> String {
+pub(super) fn backticked(text: impl AsRef<str>) -> String {
     format!("`{}`", text.as_ref())
 }
 
 /// Formats names as "`a`, `b` and `c`", using the given conjunction.
 pub(super) fn join_names(names: impl IntoIterator<Item = impl AsRef<str>>, conjunction: &str) -> String {
-    let names: Vec<String> = names.into_iter().map(code).collect();
+    let names: Vec<String> = names.into_iter().map(backticked).collect();
     match names.split_last() {
         Some((last, others)) if !others.is_empty() => format!("{} {conjunction} {last}", others.join(", ")),
         _ => names.concat(),

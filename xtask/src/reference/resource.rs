@@ -5,8 +5,8 @@ use valkey_cluster_core::api::MAX_NAME;
 use valkey_cluster_core::api::config_keys::{MANAGED, ManagedClass};
 use valkey_cluster_core::model::valkey_config::IMMUTABLE;
 
-use super::field_tables::{Columns, FieldTables};
-use super::page::{Page, code, join_names};
+use super::field_tables::{ExtraColumns, FieldTables};
+use super::page::{Page, backticked, join_names};
 use super::schema::{Field, crd_version};
 
 const PAGE_SOURCE: &str = "the descriptions in core/src/api/";
@@ -37,7 +37,7 @@ pub(super) fn spec_page(root: &Field) -> Result<Page> {
     page.text(&format!("`metadata.name` is limited to {MAX_NAME} lower-case letters, digits and hyphens."));
     page.heading(2, "Top-level fields");
     let fields = spec.documented_children().filter(|field| !field.is_alias());
-    FieldTables::new(Columns::WithDefaults).add(&mut page, spec, fields.collect());
+    FieldTables::new(ExtraColumns::WithDefaults).add(&mut page, spec, fields.collect());
     add_special_settings(&mut page);
     add_compatibility_fields(&mut page, spec);
     Ok(page)
@@ -49,7 +49,7 @@ pub(super) fn status_page(root: &Field) -> Result<Page> {
     page.text(STATUS_INTRO);
     add_columns(&mut page)?;
     page.heading(2, "Top-level fields");
-    FieldTables::new(Columns::Plain).add(&mut page, status, status.documented_children().collect());
+    FieldTables::new(ExtraColumns::Plain).add(&mut page, status, status.documented_children().collect());
     Ok(page)
 }
 
@@ -90,7 +90,7 @@ fn add_columns(page: &mut Page) -> Result<()> {
     let columns = crd_version()?.additional_printer_columns.unwrap_or_default();
     let rows = columns.iter().map(|column| {
         let option = if column.priority.is_some() { "`-o wide`" } else { "" };
-        [column.name.to_uppercase(), code(&column.json_path), option.to_owned()]
+        [column.name.to_uppercase(), backticked(&column.json_path), option.to_owned()]
     });
     page.table(["Column", "Field", "Only with"], rows);
     Ok(())

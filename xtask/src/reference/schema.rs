@@ -7,7 +7,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 use serde_json::Value;
 use valkey_cluster_core::api::{self, unsupported_fields};
 
-use super::page::{code, join_names};
+use super::page::{backticked, join_names};
 
 /// Fields that hold a Kubernetes type or a list of them, with the type's name. Their nested fields are not documented.
 const KUBERNETES_TYPES: [(&str, &str); 11] = [
@@ -184,7 +184,7 @@ impl Field {
     pub(super) fn default_or_required(&self) -> Option<String> {
         let default = self.schema.default.as_ref().filter(|default| !default.0.is_object());
         default
-            .map(|default| code(plain_value(&default.0)))
+            .map(|default| backticked(plain_value(&default.0)))
             .or(self.is_required.then(|| "required".to_owned()))
     }
 }

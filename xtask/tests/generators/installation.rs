@@ -5,9 +5,11 @@ use std::collections::BTreeSet;
 use kubectl_valkey::checks::facts::DELETION_POLICY;
 use serde_json::{Value, json};
 use valkey_cluster_core::installation::{CONTAINER, HTTP_PORT, NAMESPACE};
-use valkey_cluster_core::resources::labels::{deployment_selector, operator_selector, own_labels};
+use valkey_cluster_core::resources::labels::{deployment_selector, operator_labels, operator_selector};
 use xtask::chart::render::render_chart;
-use xtask::manifests::{DELETION_PROTECTION, IMAGE, PLACEHOLDER, UNINSTALL, install_yaml, namespaced_yaml};
+use xtask::manifests::{
+    DELETION_PROTECTION, IMAGE, PLACEHOLDER_NAMESPACE, UNINSTALL, install_yaml, namespaced_yaml,
+};
 
 fn parse(yaml: &str) -> Vec<Value> {
     serde_saphyr::from_multiple(yaml).unwrap()
@@ -124,7 +126,7 @@ fn operator_requires_linux_workers() {
 fn deployment_matches_constants() {
     let objects = installed_objects(&[]);
     let spec = &filter_by_kind(&objects, "Deployment")[0]["spec"];
-    let mut labels = own_labels();
+    let mut labels = operator_labels();
     labels.extend(operator_selector());
     assert_eq!(spec["template"]["metadata"]["labels"], json!(labels));
     assert_eq!(spec["selector"]["matchLabels"], json!(deployment_selector()));
@@ -166,7 +168,7 @@ fn namespaced_operators_share_no_object() {
     assert!(!yaml.contains(NAMESPACE));
     let objects = parse(&yaml);
     for [kind, namespace, name] in identities(&objects) {
-        assert!(namespace == PLACEHOLDER || name.ends_with(PLACEHOLDER), "{kind} {name}");
+        assert!(namespace == PLACEHOLDER_NAMESPACE || name.ends_with(PLACEHOLDER_NAMESPACE), "{kind} {name}");
     }
     // Required by the OwnerReferencesPermissionEnforcement admission plugin.
     assert!(

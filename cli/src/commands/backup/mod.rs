@@ -20,7 +20,7 @@ use crate::args::{BackupCommand, Output, RequestArguments};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::render::backups::{describe_backup, listed_backups, render_backups};
-use crate::render::journal::Journal;
+use crate::render::journal::JournalView;
 use crate::terminal::{Screen, print_line, print_note};
 
 /// Runs the command.
@@ -100,7 +100,7 @@ async fn list_backups(connection: &Connection, name: &str, output: Output) -> Re
             cluster
                 .status
                 .as_ref()
-                .and_then(Journal::of)
+                .and_then(JournalView::of)
                 .into_iter()
                 .flat_map(|journal| journal.render(&style)),
         );

@@ -19,7 +19,7 @@ use super::status::print_document;
 use crate::args::{Output, PlanArguments};
 use crate::connection::{Connection, check_name, lacks_permission};
 use crate::failure::Failure;
-use crate::forecast::slots::{Measured, Sizes, may_move_slots, needs_load};
+use crate::forecast::slots::{Measurements, MemoryByShard, may_move_slots, needs_load};
 use crate::forecast::{Forecast, change, fields, forecast_change, forecast_creation, manifest, with_spec};
 use crate::in_pod::Nodes;
 use crate::kube_selection::KubeSelection;
@@ -60,7 +60,7 @@ pub async fn run(
     let old = if is_new { None } else { Some(connection.cluster(name).await?) };
     let style = Screen::default().style();
     if let Some(cluster) = old.as_ref().filter(|_| manifest.is_none() && arguments.set.is_empty()) {
-        let inactive = OperatorState::read(connection).await.inactivity(style.now);
+        let inactive = OperatorState::read(connection).await.inactivity_reason(style.now);
         print_line(&render::status::render_summary(cluster, inactive.as_deref(), &style).join("\n"));
         return Ok(true);
     }
@@ -117,8 +117,9 @@ fn manifest_metadata(name: &str, manifest: Option<&Value>) -> ObjectMeta {
 
 /// Returns the spec patch that `kubectl apply` would send for a manifest.
 fn manifest_patch(cluster: Option<&ValkeyCluster>, manifest: &Value) -> Value {
-    let last_applied = cluster
-        .and_then(|cluster| serde_json::from_str::<Value>(cluster.annotations().get(LAST_APPLIED_ANNOTATION)?).ok());
+    let last_applied = cluster.and_then(|cluster| {
+        serde_json::from_str::<Value>(cluster.annotations().get(LAST_APPLIED_ANNOTATION)?).ok()
+    });
     let spec = manifest.get("spec").cloned().unwrap_or_else(|| json!({}));
     change::kubectl_apply_patch(&spec, last_applied.as_ref().and_then(|value| value.get("spec")))
 }
@@ -142,7 +143,7 @@ async fn forecast_patch(
         Some(old) => {
             let nodes = Nodes::of(connection, old).await;
             let images = read_canary_images(connection, old).await;
-            let measured = Measured {
+            let measured = Measurements {
                 sizes: read_shard_sizes(&nodes, old, &new).await,
                 load: if needs_load(old, &new) { Some(read_load(connection, old).await) } else { None },
                 images: images.as_ref().cloned().unwrap_or_default(),
@@ -157,7 +158,7 @@ async fn forecast_patch(
         None => forecast_creation(&new),
     };
     forecast.unchecked.extend(unchecked);
-    Box::pin(namespace::try_namespace(connection, old, &new, &mut forecast)).await;
+    Box::pin(namespace::check_namespace_prerequisites(connection, old, &new, &mut forecast)).await;
     Ok(forecast)
 }
 
@@ -199,9 +200,9 @@ async fn dry_run_patch(
 }
 
 /// Returns the primaries' memory usage. The result is empty if no slots would move or the query fails.
-async fn read_shard_sizes(nodes: &Nodes, old: &ValkeyCluster, new: &ValkeyCluster) -> Sizes {
+async fn read_shard_sizes(nodes: &Nodes, old: &ValkeyCluster, new: &ValkeyCluster) -> MemoryByShard {
     if !may_move_slots(old, new) {
-        return Sizes::new();
+        return MemoryByShard::new();
     }
     let memory = nodes.memory(old).await.unwrap_or_else(|error| {
         print_note(format_args!("the data size is unknown: {error:#}"));

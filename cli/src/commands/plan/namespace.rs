@@ -42,7 +42,7 @@ impl SpecWithNeeds {
 
 /// Checks the prerequisites of `new`. One that was already unmet is only reported as an error if the change depends
 /// on it. For example, a missing Secret matters if the change creates Pods that use it.
-pub(super) async fn try_namespace(
+pub(super) async fn check_namespace_prerequisites(
     connection: &Connection,
     old: Option<&ValkeyCluster>,
     new: &ValkeyCluster,

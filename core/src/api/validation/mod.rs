@@ -135,15 +135,15 @@ fn external_rules() -> [Placed; 10] {
             "external-domain",
             &["spec", "networking", "external", "domain"],
             &domain_rule(),
-            external::DOMAIN,
+            external::INVALID_DOMAIN,
         ),
         rule_from_pair("external-by-name", NETWORKING, external::REQUIRES_HOSTNAMES),
         rule_from_pair("external-sni-needs-tls", NETWORKING, external::SNI_NEEDS_TLS),
         rule_from_pair("external-tls-stays", NETWORKING, external::TLS_IMMUTABLE),
-        rule_from_pair("external-port", EXTERNAL, external::PORT),
-        rule_from_pair("external-annotations", EXTERNAL, external::ANNOTATIONS),
-        rule_from_pair("external-source-ranges", EXTERNAL, external::SOURCE_RANGES),
-        rule_from_pair("external-class", EXTERNAL, external::CLASS),
+        rule_from_pair("external-port", EXTERNAL, external::PORT_REQUIRES_SNI),
+        rule_from_pair("external-annotations", EXTERNAL, external::ANNOTATIONS_EXCLUDE_SNI),
+        rule_from_pair("external-source-ranges", EXTERNAL, external::RANGES_REQUIRE_LOAD_BALANCER),
+        rule_from_pair("external-class", EXTERNAL, external::CLASS_REQUIRES_LOAD_BALANCER),
         rule_from_pair("external-class-stays", EXTERNAL, external::CLASS_IMMUTABLE),
         rule_from_pair("external-closed", SPEC, external::REQUIRES_AUTH),
     ]
@@ -363,11 +363,11 @@ fn diskless_load() -> Placed {
 }
 
 fn user_names() -> Placed {
-    rule_at("user-names", USERS, users::NAMES.0, users::NAMES.1)
+    rule_at("user-names", USERS, users::VALID_NAMES.0, users::VALID_NAMES.1)
 }
 
 fn user_permissions() -> Placed {
-    rule_at("user-permissions", USERS, users::PERMISSIONS.0, users::PERMISSIONS.1)
+    rule_at("user-permissions", USERS, users::NO_INLINE_PASSWORDS.0, users::NO_INLINE_PASSWORDS.1)
 }
 
 /// Rejects `password` and `state` in `spec.users`, because they belong to `spec.acl.users`.
@@ -376,23 +376,23 @@ fn no_acl_fields_in_users() -> Placed {
 }
 
 fn user_generated_secrets() -> Placed {
-    rule_at("user-generated-secrets", USERS, users::GENERATED.0, users::GENERATED.1)
+    rule_at("user-generated-secrets", USERS, users::GENERATED_SECRET_NAME.0, users::GENERATED_SECRET_NAME.1)
 }
 
 fn user_databases() -> Placed {
-    rule_at("user-databases", USERS, users::DATABASES.0, users::DATABASES.1)
+    rule_at("user-databases", USERS, users::ONE_DATABASE_FIELD.0, users::ONE_DATABASE_FIELD.1)
 }
 
 fn acl_user_databases() -> Placed {
-    rule_at("acl-user-databases", ACL_USERS, users::DATABASES.0, users::DATABASES.1)
+    rule_at("acl-user-databases", ACL_USERS, users::ONE_DATABASE_FIELD.0, users::ONE_DATABASE_FIELD.1)
 }
 
 fn acl_user_names() -> Placed {
-    rule_at("acl-user-names", ACL_USERS, users::NAMES.0, users::NAMES.1)
+    rule_at("acl-user-names", ACL_USERS, users::VALID_NAMES.0, users::VALID_NAMES.1)
 }
 
 fn acl_user_permissions() -> Placed {
-    rule_at("acl-user-permissions", ACL_USERS, users::PERMISSIONS.0, users::PERMISSIONS.1)
+    rule_at("acl-user-permissions", ACL_USERS, users::NO_INLINE_PASSWORDS.0, users::NO_INLINE_PASSWORDS.1)
 }
 
 fn acl_user_fields() -> Placed {

@@ -1,6 +1,6 @@
 //! Validation rules for names that Kubernetes would otherwise reject later, in a Pod or Service.
 
-use super::rule::{OBJECT_NAME, Placed, absent_or_matches, rule_at};
+use super::rule::{OBJECT_NAME_REGEX, Placed, absent_or_matches, rule_at};
 
 /// Spec fields that hold an object name, as (rule ID, path). Storage fields and lists are validated
 /// separately.
@@ -26,7 +26,7 @@ pub(super) fn all() -> Vec<Placed> {
     let mut rules = Vec::new();
     for (id, path) in NAME_FIELDS {
         let message = format!("{} {NAME_ADVICE}", path.last().unwrap_or(&id));
-        rules.push(rule_at(id, path, &format!("self.matches('^({OBJECT_NAME})?$')"), &message));
+        rules.push(rule_at(id, path, &format!("self.matches('^({OBJECT_NAME_REGEX})?$')"), &message));
     }
     rules.extend(names_in_lists());
     rules.extend(qualified_names());
@@ -35,7 +35,7 @@ pub(super) fn all() -> Vec<Placed> {
 
 fn names_in_lists() -> [Placed; 3] {
     let in_each =
-        |field: &str| format!("self.all(i, {})", absent_or_matches(&format!("i.{field}"), OBJECT_NAME));
+        |field: &str| format!("self.all(i, {})", absent_or_matches(&format!("i.{field}"), OBJECT_NAME_REGEX));
     [
         rule_at(
             "pull-secret-names",

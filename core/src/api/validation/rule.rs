@@ -10,9 +10,9 @@ pub(super) const ROOT: &[&str] = &[];
 pub(super) const SPEC: &[&str] = &["spec"];
 
 /// Regular expression for a Secret, PVC or `ServiceAccount` name.
-pub(super) const OBJECT_NAME: &str = "[a-z0-9]([-a-z0-9.]*[a-z0-9])?";
+pub(super) const OBJECT_NAME_REGEX: &str = "[a-z0-9]([-a-z0-9.]*[a-z0-9])?";
 /// Regular expression for a port from 1 to 65535.
-pub(super) const PORT: &str =
+pub(super) const PORT_REGEX: &str =
     "0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5])";
 
 /// A CEL rule and its location in the schema.

@@ -1,7 +1,7 @@
 //! The validation rules of `spec.backup` and `spec.restore`.
 
 use super::rule::{
-    MIN_MEMORY, OBJECT_NAME, PORT, Placed, SPEC, absent_or_matches, quantity_expressions,
+    MIN_MEMORY, OBJECT_NAME_REGEX, PORT_REGEX, Placed, SPEC, absent_or_matches, quantity_expressions,
     request_within_limit, rule_at,
 };
 use super::schedule::schedule_values;
@@ -48,8 +48,8 @@ fn matches(object: &str, field: &str, pattern: &str) -> String {
 fn storage_rules(id: &str, path: Path) -> [Placed; 11] {
     let rule = |name: &str, rule: &str, message| rule_at(&format!("{id}-{name}"), path, rule, message);
     let folder = "[A-Za-z0-9_][-A-Za-z0-9_.]*";
-    let url = &format!(r"https?://([^@?#\\s/:,]+|[\\[][0-9A-Fa-f:.]+[\\]])(:{PORT})?(/[^@?#\\s]*)?");
-    let name_checks = NAME_FIELDS.map(|(object, field)| matches(object, field, OBJECT_NAME));
+    let url = &format!(r"https?://([^@?#\\s/:,]+|[\\[][0-9A-Fa-f:.]+[\\]])(:{PORT_REGEX})?(/[^@?#\\s]*)?");
+    let name_checks = NAME_FIELDS.map(|(object, field)| matches(object, field, OBJECT_NAME_REGEX));
     let backend_counts = ["s3", "gcs", "azure", "persistentVolumeClaim"]
         .map(|backend| format!("(has(self.{backend}) ? 1 : 0)"));
     [
@@ -247,7 +247,7 @@ fn restore_rules() -> [Placed; 7] {
         rule_at(
             "restore-address",
             &["spec", "restore", "server", "address"],
-            &format!(r"self.matches('^([-A-Za-z0-9_.]+|[\\[]?[0-9A-Fa-f:.]+[\\]]?):{PORT}$')"),
+            &format!(r"self.matches('^([-A-Za-z0-9_.]+|[\\[]?[0-9A-Fa-f:.]+[\\]]?):{PORT_REGEX}$')"),
             "restore.server.address must be a single HOST:PORT (port 1 to 65535) without a scheme or \
              credentials, such as redis-master.old:6379; store the password in a Secret",
         ),

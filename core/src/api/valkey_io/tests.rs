@@ -294,7 +294,8 @@ fn admitted(spec: &Value) -> Result<ValkeyCluster, String> {
         let value_in_manifest = field.path().split('.').fold(&object, |parent, name| &parent[name]).clone();
         // Reject an unsupported field unless it has its one accepted value. If it has none, "\0" stands in:
         // `as_str` returns `None` for an object or list, which would otherwise compare equal.
-        if !value_in_manifest.is_null() && value_in_manifest.as_str() != field.accepted_value().or(Some("\0")) {
+        if !value_in_manifest.is_null() && value_in_manifest.as_str() != field.accepted_value().or(Some("\0"))
+        {
             return Err(field.sentence.to_owned());
         }
     }

@@ -16,9 +16,9 @@ pub struct ClientSample {
     /// renews a replica's fence, so this many `READONLY` commands did not come from applications.
     pub kills: u64,
     /// The ID and source address of the newest open connection, if connections were listed.
-    pub newest: Option<(u64, IpAddr)>,
+    pub newest_connection: Option<(u64, IpAddr)>,
     /// Whether connections were listed, which is only worth the cost on a departing node.
-    pub is_listed: bool,
+    pub has_client_list: bool,
 }
 
 /// When a node's client counters last changed.
@@ -43,14 +43,16 @@ impl Activity {
     /// `used_after` to the time of that previous sample.
     pub fn record(&mut self, mut sample: ClientSample, now: Moment) {
         if let Some((at, before)) = self.last {
-            sample.newest = sample.newest.max(before.newest);
+            sample.newest_connection = sample.newest_connection.max(before.newest_connection);
             let has_rejected = sample.rejections != before.rejections;
             if has_rejected {
                 self.rejected_after = Some(at);
             }
             let has_new_readers =
                 sample.readers.saturating_sub(before.readers) > sample.kills.saturating_sub(before.kills);
-            if before.is_listed && (has_rejected || has_new_readers || sample.newest != before.newest) {
+            if before.has_client_list
+                && (has_rejected || has_new_readers || sample.newest_connection != before.newest_connection)
+            {
                 self.used_after = Some(at);
             }
         }
@@ -60,7 +62,7 @@ impl Activity {
     /// Returns the source address of the newest connection that was seen.
     pub fn source(&self) -> Option<IpAddr> {
         let (_, sample) = self.last?;
-        sample.newest.map(|(_, ip)| ip)
+        sample.newest_connection.map(|(_, ip)| ip)
     }
 }
 
@@ -70,8 +72,12 @@ mod tests {
 
     #[test]
     fn fence_renewals_are_not_clients() {
-        let sample =
-            |readers, kills| ClientSample { readers, kills, is_listed: true, ..ClientSample::default() };
+        let sample = |readers, kills| ClientSample {
+            readers,
+            kills,
+            has_client_list: true,
+            ..ClientSample::default()
+        };
         let mut activity = Activity::new(Moment(0));
         activity.record(sample(5, 40), Moment(0));
         activity.record(sample(7, 42), Moment(500));

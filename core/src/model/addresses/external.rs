@@ -195,7 +195,7 @@ pub struct KnownAddress {
     pub node_port: Option<u16>,
     /// Whether to wait for the IP and port to be released if they are still allocated. The API server releases them
     /// only after the deletion is visible (`afterDelete` in its Service storage).
-    pub is_awaited: bool,
+    pub waits_for_release: bool,
 }
 
 impl KnownAddress {

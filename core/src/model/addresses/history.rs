@@ -29,7 +29,7 @@ pub struct ClientHistory {
     /// When each desired Service went missing.
     pub missing_since: BTreeMap<ServiceTarget, Moment>,
     /// What each node announces, and since when.
-    pub announced: BTreeMap<NodeId, Announced>,
+    pub announced: BTreeMap<NodeId, Announcement>,
     /// When each node was first seen without a stable address or switching to a different one.
     pub unsettled_since: BTreeMap<NodeId, Moment>,
     /// When a node last began to announce a stable address.
@@ -61,7 +61,7 @@ pub enum RouteUse {
 
 /// What a node announces to clients.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Announced {
+pub struct Announcement {
     /// The stable address.
     pub ip: Option<IpAddr>,
     /// The hostname and port.

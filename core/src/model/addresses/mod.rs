@@ -72,31 +72,32 @@ impl PodAddresses {
     }
 
     /// Returns the node's Pod IP, falling back to `listed`, its address in `CLUSTER NODES`.
-    pub fn locate(&self, id: &NodeId, listed: IpAddr) -> IpAddr {
+    pub fn pod_ip_or(&self, id: &NodeId, listed: IpAddr) -> IpAddr {
         self.0.get(id).copied().unwrap_or(listed)
     }
 
     /// Replaces the announced addresses in a peer list with Pod IPs, moving the originals to
     /// [`Peer::announced`](super::Peer::announced).
-    pub fn locate_peers(&self, peers: &mut Peers) {
+    pub fn restore_pod_ips(&self, peers: &mut Peers) {
         if self.0.is_empty() {
             return;
         }
         for (id, peer) in peers.entries_mut() {
-            if let Some(listed_ip) = peer.ip.filter(|listed_ip| self.locate(id, *listed_ip) != *listed_ip) {
-                (peer.ip, peer.announced) = (Some(self.locate(id, listed_ip)), Some(listed_ip));
+            if let Some(listed_ip) = peer.ip.filter(|listed_ip| self.pod_ip_or(id, *listed_ip) != *listed_ip)
+            {
+                (peer.ip, peer.announced) = (Some(self.pod_ip_or(id, listed_ip)), Some(listed_ip));
             }
         }
     }
 
-    /// Applies [`Self::locate_peers`] to each report's peer list.
-    pub fn locate_in_reports<K>(&self, reports: &mut BTreeMap<K, Observed<NodeReport>>) {
+    /// Applies [`Self::restore_pod_ips`] to each report's peer list.
+    pub fn restore_pod_ips_in_reports<K>(&self, reports: &mut BTreeMap<K, Observed<NodeReport>>) {
         if self.0.is_empty() {
             return;
         }
         for report in reports.values_mut() {
             if let Observed::Reported(node) = report {
-                self.locate_peers(&mut node.peers);
+                self.restore_pod_ips(&mut node.peers);
             }
         }
         share_equal_peer_lists(reports.values_mut());

@@ -150,7 +150,7 @@ impl ForkGuard {
     }
 
     /// Replaces the request. [`Action::Confirm`] signals that the new request has taken effect.
-    pub fn renew(&mut self, request: GuardRequest) {
+    pub fn replace_request(&mut self, request: GuardRequest) {
         self.request = request;
         self.unconfirmed_samples = Some(0);
     }
@@ -159,7 +159,7 @@ impl ForkGuard {
     pub fn next_actions(&mut self, reading: &Reading) -> Vec<Action> {
         match self.phase {
             Phase::Ended => Vec::new(),
-            _ if !reading.is_primary => self.leave(),
+            _ if !reading.is_primary => self.end_now(),
             Phase::Guarding => self.guard(reading),
             Phase::Aborting => self.abort_fork(reading),
             Phase::AwaitingChildExit { since_ms } => self.await_child_exit(reading, since_ms),
@@ -171,18 +171,18 @@ impl ForkGuard {
     pub fn stop(&mut self) -> Vec<Action> {
         match self.phase {
             Phase::Guarding if self.fork.is_some() && self.writers.is_active() => self.begin_abort(),
-            Phase::Guarding => self.leave(),
+            Phase::Guarding => self.end_now(),
             Phase::Aborting | Phase::AwaitingChildExit { .. } | Phase::Ended => Vec::new(),
         }
     }
 
     /// Stops guarding immediately: postpones full syncs again, and unpauses writes.
-    pub fn leave(&mut self) -> Vec<Action> {
+    pub fn end_now(&mut self) -> Vec<Action> {
         self.phase = Phase::Ended;
         let mut actions = Vec::new();
         actions.extend(self.forbid_sync());
         actions.extend(self.disarm_switch());
-        actions.extend(self.writers.leave());
+        actions.extend(self.writers.end_now());
         actions
     }
 
@@ -269,7 +269,7 @@ impl ForkGuard {
             return match self.forbid_sync() {
                 // A sync was allowed until now and may have just forked, so take one more reading before leaving.
                 Some(forbid) => vec![forbid],
-                None => self.leave(),
+                None => self.end_now(),
             };
         }
         let throttling = match self.throttle_writes(reading) {
@@ -413,7 +413,7 @@ impl ForkGuard {
     /// Aborts the fork, or makes sure that it does not start.
     fn abort_fork(&mut self, reading: &Reading) -> Vec<Action> {
         if !has_work_to_abort(reading) {
-            return self.leave();
+            return self.end_now();
         }
         self.phase = Phase::AwaitingChildExit { since_ms: reading.sample.at_ms };
         // Forbid syncs even if someone else allowed this one, or the replica would start another.
@@ -425,7 +425,7 @@ impl ForkGuard {
         if has_work_to_abort(reading) && reading.sample.at_ms < since_ms + CHILD_EXIT_MS {
             return vec![Action::Sleep(POLL_MS)];
         }
-        self.leave()
+        self.end_now()
     }
 }
 

@@ -7,7 +7,8 @@ const MIB: u64 = 1 << 20;
 
 /// Returns a guard for a node with a 128 MiB memory limit.
 fn new_guard(owner: Owner, is_marked: bool) -> ForkGuard {
-    let limits = ForkLimits { memory: 128 * MIB, replica_buffer: 15 * MIB, copy: 83 * MIB, cautious: false };
+    let limits =
+        ForkLimits { memory: 128 * MIB, replica_buffer: 15 * MIB, copy: 83 * MIB, after_fork_failure: false };
     ForkGuard::new(
         owner,
         GuardRequest { limits, sync: SyncPermission::AllowOne { excluded: BTreeSet::new() } },
@@ -79,7 +80,7 @@ fn stop_leaves_unthrottled_fork_running() {
 #[test]
 fn failure_cancels_queued_migration_before_unpausing() {
     let mut guard = new_guard(Owner::Operator, false);
-    guard.renew(GuardRequest { sync: SyncPermission::GuardOnly, ..guard.request.clone() });
+    guard.replace_request(GuardRequest { sync: SyncPermission::GuardOnly, ..guard.request.clone() });
     guard.next_actions(&full_memory(0, None));
     assert!(guard.next_actions(&full_memory(5, None)).contains(&Action::Confirm));
 
@@ -102,10 +103,13 @@ fn renewal_keeps_replica_excluded() {
     let replica = [10, 0, 0, 2].into();
     let mut guard = new_guard(Owner::Operator, false);
     let limits = guard.request.limits;
-    guard.renew(GuardRequest { limits, sync: SyncPermission::AllowOne { excluded: [replica].into() } });
+    guard.replace_request(GuardRequest {
+        limits,
+        sync: SyncPermission::AllowOne { excluded: [replica].into() },
+    });
     guard.next_actions(&full_memory(0, None));
     guard.next_actions(&full_memory(5, None));
-    guard.renew(GuardRequest { limits, sync: SyncPermission::GuardOnly });
+    guard.replace_request(GuardRequest { limits, sync: SyncPermission::GuardOnly });
     assert!(guard.next_actions(&full_memory(10, None)).contains(&Action::AllowSync(true)));
 
     let mut waiting = full_memory(15, None);
@@ -132,7 +136,7 @@ fn backup_fails_at_ms(data_bytes: u64, copy_ms: u64, reports_progress: bool) -> 
         memory: data_bytes / 65 * 100,
         replica_buffer: data_bytes / 5,
         copy: data_bytes,
-        cautious: false,
+        after_fork_failure: false,
     };
     let mut guard =
         ForkGuard::new(Owner::Backup, GuardRequest { limits, sync: SyncPermission::GuardOnly }, false);

@@ -218,7 +218,7 @@ impl WriteThrottle {
     }
 
     /// Stops throttling: unpauses writes, then removes the marker from the node (see `needs_pause_marker`).
-    pub(super) fn leave(&mut self) -> Vec<Action> {
+    pub(super) fn end_now(&mut self) -> Vec<Action> {
         self.next_reading = NextReading::DecidesPace;
         let mut actions = Vec::new();
         actions.extend(self.lift());

@@ -37,7 +37,8 @@ fn entries() -> BTreeMap<NodeId, Peer> {
     ])
 }
 
-const HEALTHY_LINK: ReplicationLink = ReplicationLink { up: true, syncing: false, offset: 50, idle_seconds: 0 };
+const HEALTHY_LINK: ReplicationLink =
+    ReplicationLink { up: true, syncing: false, offset: 50, idle_seconds: 0 };
 
 /// Returns the previous full report of node `n`. Node 2 is a replica of node 1, and all others are primaries.
 fn last_report(n: u8) -> NodeReport {

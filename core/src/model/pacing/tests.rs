@@ -21,7 +21,7 @@ struct Scenario {
     queued: u64,
     /// The child's throughput, in bytes per millisecond.
     speed: u64,
-    cautious: bool,
+    after_fork_failure: bool,
 }
 
 /// The result of a simulated full sync.
@@ -45,7 +45,7 @@ fn copy(load: Scenario) -> Run {
         memory: load.limit,
         replica_buffer: budget.replica_buffer,
         copy: data,
-        cautious: load.cautious,
+        after_fork_failure: load.after_fork_failure,
     };
     let (mut pacer, mut run) = (Pacer::default(), Run::default());
     let mut now =
@@ -88,7 +88,7 @@ const FULL_MEMORY: Scenario = Scenario {
     writes: 200,
     queued: 0,
     speed: 50_000,
-    cautious: false,
+    after_fork_failure: false,
 };
 
 #[test]
@@ -116,12 +116,13 @@ fn light_writes_are_not_delayed() {
 #[test]
 fn cautious_mode_lowers_peak_memory() {
     let short = Scenario { speed: 500_000, ..FULL_MEMORY };
-    assert!(copy(Scenario { cautious: true, ..short }).peak < copy(short).peak);
+    assert!(copy(Scenario { after_fork_failure: true, ..short }).peak < copy(short).peak);
 }
 
 #[test]
 fn oversized_queue_keeps_writes_paused() {
-    let limits = ForkLimits { memory: 128 * MIB, replica_buffer: 15 * MIB, copy: 83 * MIB, cautious: false };
+    let limits =
+        ForkLimits { memory: 128 * MIB, replica_buffer: 15 * MIB, copy: 83 * MIB, after_fork_failure: false };
     let forked = ForkSample { resident: 99 * MIB, child: Some(Child::default()), ..ForkSample::default() };
     let pace_with_queue = |queued: u64| {
         let mut pacer = Pacer::default();
@@ -135,10 +136,11 @@ fn oversized_queue_keeps_writes_paused() {
 
 #[test]
 fn only_replica_lag_throttles_without_fork() {
-    let limits = ForkLimits { memory: 128 * MIB, replica_buffer: 15 * MIB, copy: 0, cautious: true };
-    let sample = |unread| ForkSample {
+    let limits =
+        ForkLimits { memory: 128 * MIB, replica_buffer: 15 * MIB, copy: 0, after_fork_failure: true };
+    let sample = |replica_lag_bytes| ForkSample {
         resident: 126 * MIB,
-        unread,
+        replica_lag_bytes,
         is_replication_only: true,
         ..ForkSample::default()
     };

@@ -298,7 +298,7 @@ impl fmt::Display for ApiStep {
                 write!(f, "apply Service {name} {kind}")?;
                 known.ip.map_or(Ok(()), |ip| write!(f, " at {ip}"))?;
                 known.node_port.map_or(Ok(()), |port| write!(f, " at {port}"))?;
-                if !known.is_empty() && !known.is_awaited {
+                if !known.is_empty() && !known.waits_for_release {
                     write!(f, " or elsewhere")?;
                 }
                 route.as_ref().map_or(Ok(()), |route| write!(f, " {route}"))

@@ -114,7 +114,7 @@ impl Step {
 
     /// Whether the step only controls when a node accepts writes, without changing the cluster's members, roles or
     /// slots.
-    pub fn keeps_serving(&self) -> bool {
+    pub fn only_controls_writes(&self) -> bool {
         matches!(self, Self::Node(NodeStep::KeepServing { .. } | NodeStep::HoldWrites { .. }))
     }
 
@@ -122,7 +122,7 @@ impl Step {
     /// vote for. It also holds for steps that only control when a node accepts writes, because the planner already
     /// takes into account whether this process is the leader.
     pub fn needs_no_lease(&self) -> bool {
-        self.keeps_serving()
+        self.only_controls_writes()
             || matches!(self, Self::Node(NodeStep::ForceFailover { by, .. }) if by.needs_votes())
     }
 }

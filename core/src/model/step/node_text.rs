@@ -38,7 +38,7 @@ impl fmt::Display for NodeStep {
             Self::Meet { on, with } => write!(f, "meet {} with {}", on.pod, pod_names(with)),
             Self::Replicate { on, primary } => write!(f, "replicate {} of {primary}", on.pod),
             Self::GuardFork { on, limits, sync } => {
-                f.write_str(&fork_guard_text(on, sync.allows_one(), limits.cautious))
+                f.write_str(&fork_guard_text(on, sync.allows_one(), limits.after_fork_failure))
             }
             Self::MarkStale { on, .. } => write!(f, "mark {} as stale", on.pod),
             Self::AcceptStale { on } => write!(f, "accept the stale copy {}", on.pod),

@@ -17,7 +17,7 @@ pub struct SetChange {
     /// The record that must still be in the status for the change to apply.
     pub from: Option<InSyncSet>,
     /// Node settings to apply before the status is written. They satisfy both the old and the new set.
-    pub tighten: Vec<NodeSettings>,
+    pub settings_before_write: Vec<NodeSettings>,
     /// The node that must still be the primary. Without this check, a replica could be removed from the set for
     /// losing its link just as the primary crashed, when it is needed for the failover.
     pub primary: Option<Target>,
@@ -26,7 +26,7 @@ pub struct SetChange {
     /// The new record.
     pub to: Option<InSyncSet>,
     /// Node settings to apply after the status is written. They satisfy only the new set.
-    pub relax: Vec<NodeSettings>,
+    pub settings_after_write: Vec<NodeSettings>,
 }
 
 /// Changes that share one write to the API server.

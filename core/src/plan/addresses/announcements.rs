@@ -27,7 +27,8 @@ pub(crate) fn update_announcements(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     let endpoints = DesiredEndpoints::new(v);
     for (member, node) in v.responding() {
-        let endpoint = endpoints.of(v, member, node).filter(|_| !announces_unassigned_address(v, member, node));
+        let endpoint =
+            endpoints.of(v, member, node).filter(|_| !announces_unassigned_address(v, member, node));
         let endpoint = endpoint.into_iter().flat_map(Endpoint::settings);
         let zone = v.snapshot.worker_of(member.pod).and_then(|worker| worker.zone.as_ref());
         let settings = endpoint.chain(zone.map(|zone| (ZONE, zone.as_str().to_owned())));
@@ -74,9 +75,9 @@ fn address_step(
                 && addresses::route_verdict(v, address.ip, node) == Verdict::Works
                 && !awaits_name
         }
-        None => !addresses::are_enabled(v) || reach::unsettled_ms(v, node) >= UNASSIGNED_ADDRESS_GRACE_MS,
+        None => !addresses::are_enabled(v) || reach::address_wait_ms(v, node) >= UNASSIGNED_ADDRESS_GRACE_MS,
     };
-    let target = desired.map(|address| address.target()).or_else(|| external::target_of(v, member));
+    let target = desired.map(|address| address.target()).or_else(|| external::service_target_of(v, member));
     let endpoint = endpoints.with_service(v, member, node, target).into_iter().flat_map(Endpoint::settings);
     let explanation = if ip.is_some() { "it has a stable address" } else { "it has no stable address" };
     let step = configure_step(v, member, node, endpoint.chain(address_settings(ip)), explanation)
@@ -98,7 +99,7 @@ fn switch_endpoint_type(v: &ClusterView<'_>, endpoints: &DesiredEndpoints<'_>, p
     }
     for list in v.peer_lists().iter().filter(|list| !use_host_names || host_names::has_all_names(v, list)) {
         for (member, node) in
-            list.holders.iter().filter(|(m, n)| host_names::needs_switch(v, use_host_names, m, n))
+            list.reported_by.iter().filter(|(m, n)| host_names::needs_switch(v, use_host_names, m, n))
         {
             if !use_host_names
                 || node.config.get(HOST_NAME).cloned() == endpoints.of(v, member, node).map(|own| own.host)

@@ -85,7 +85,7 @@ fn report_members_awaiting_address(v: &ClusterView<'_>, plan: &mut Plan) {
             address.leads_to(member) && addresses::route_verdict(v, address.ip, node) == Verdict::Works
         };
         if !has_desired
-            && reach::is_overdue(v, node)
+            && reach::is_address_overdue(v, node)
             && !addresses::desired_for(v, member).is_some_and(is_routed)
         {
             overdue.push(member);

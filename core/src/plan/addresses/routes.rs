@@ -89,7 +89,7 @@ fn route_to_primary(v: &ClusterView<'_>) -> Option<Proposal> {
 
 /// Returns the stable addresses that any node advertises to clients.
 fn listed_addresses(v: &ClusterView<'_>) -> BTreeSet<IpAddr> {
-    let lists = v.peer_lists().iter().filter(|list| list.holders.iter().any(|(m, _)| m.takes_part()));
+    let lists = v.peer_lists().iter().filter(|list| list.reported_by.iter().any(|(m, _)| m.takes_part()));
     let listed = lists.flat_map(|list| list.lines().filter_map(|(_, peer)| peer.announced));
     listed.chain(v.responding().filter_map(|(_, node)| node.announced_ip())).collect()
 }
@@ -154,10 +154,12 @@ fn members_that_may_claim<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Vec<&
     }
     let may_claim = |m: &&Member<'_>| {
         let is_active = m.node().is_some_and(|node| node.replication_enabled) && !is_retired(m);
-        is_active && m.takes_part() && (addresses::are_enabled(v) || addresses::best_held(v, m).is_some())
+        is_active
+            && m.takes_part()
+            && (addresses::are_enabled(v) || addresses::best_held_address(v, m).is_some())
     };
     let mut eligible: Vec<_> = v.members(shard).iter().filter(may_claim).collect();
-    eligible.sort_by_key(|m| (addresses::best_held(v, m).is_none(), m.pod.index));
+    eligible.sort_by_key(|m| (addresses::best_held_address(v, m).is_none(), m.pod.index));
     eligible
 }
 
@@ -175,7 +177,7 @@ fn better_address<'f, 'a>(
         && has_slots(v, member.pod.shard)
         && !has_data(v, member)
         && !addresses::is_bound_to_name(v, member);
-    let held = addresses::best_held(v, member);
+    let held = addresses::best_held_address(v, member);
     if held.is_some() && is_joining {
         return None;
     }

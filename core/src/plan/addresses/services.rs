@@ -32,7 +32,7 @@ pub(crate) fn apply_node_services(v: &ClusterView<'_>) -> Plan {
     if is_removing_external {
         let message = "Removing the external Services once no node redirects clients to them";
         plan.wait(None, Stage::SwitchingEndpoints, message.to_owned());
-        if !DesiredEndpoints::new(v).are_settled(v) {
+        if !DesiredEndpoints::new(v).is_switch_complete(v) {
             return plan;
         }
     }
@@ -55,7 +55,7 @@ fn report_obstacle(v: &ClusterView<'_>, plan: &mut Plan) {
     let obstacle = if external::is_in_use(v) {
         external::refusal(v, external).or_else(|| external::unauthenticated_access_obstacle(v))
     } else {
-        external::first_obstacle(v, external)
+        external::obstacle_to_exposing(v, external)
     };
     match obstacle {
         Some(Obstacle::Refused(reason, message)) => plan.block(reason, None, message),
@@ -93,8 +93,9 @@ fn write_service(
                 announced_port(v, target, route.as_ref()).filter(|_| kind == ServiceKind::NodePort);
             let missing_ms =
                 history.missing_since.get(&target).map_or(0, |since| v.snapshot.now.since(*since));
-            let is_awaited = missing_ms < IP_RELEASE_TIMEOUT_MS;
-            let previous_address = KnownAddress { ip: last_known.map(|(ip, _)| *ip), node_port, is_awaited };
+            let waits_for_release = missing_ms < IP_RELEASE_TIMEOUT_MS;
+            let previous_address =
+                KnownAddress { ip: last_known.map(|(ip, _)| *ip), node_port, waits_for_release };
             ("the Service is missing", previous_address, route)
         }
         Some(ServiceState::Present(service)) if may_write && needs_update(service, kind) => {
@@ -159,7 +160,7 @@ fn wait_for_addresses(v: &ClusterView<'_>, desired: &DesiredServices, plan: &mut
     };
     // A member joining an exposed cluster counts as being added until its Service has an address.
     let awaits_external_address =
-        |(m, node)| external::external_endpoint(v, node).is_none() && !external::is_reached(v, m);
+        |(m, node)| external::external_endpoint(v, node).is_none() && !external::is_member_reachable(v, m);
     let stage = if v.responding().any(awaits_external_address) {
         Stage::AddingPods
     } else {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::slot_moves::{SlotMove, balancing_moves, layout_after};
-use super::weighted_layout::{Draft, even_out_load};
+use super::weighted_layout::{DraftLayout, even_out_load};
 use crate::model::Shard;
 use crate::model::balance::{Layout, LoadFacts, SAMPLES_PER_WINDOW};
 use crate::model::memory_budget::percent_of;
@@ -57,7 +57,7 @@ pub fn remedy_with_clear_gain(facts: &LoadFacts) -> BalanceRemedy {
 /// Returns the remedy. A round only counts if it reduces the peak shard load to `max_percent` of its current value.
 fn remedy(facts: &LoadFacts, max_percent: u64) -> BalanceRemedy {
     let layout_within =
-        |room| improve_layout(facts, &Draft { layout: facts.owners.clone(), room }, max_percent);
+        |room| improve_layout(facts, &DraftLayout { layout: facts.owners.clone(), room }, max_percent);
     let unlimited_room: BTreeMap<Shard, u64> = facts.owners.keys().map(|shard| (*shard, u64::MAX)).collect();
     match layout_within(facts.room.clone()) {
         Some(layout) => BalanceRemedy::Round(layout),
@@ -87,7 +87,7 @@ pub fn imbalance_persists(facts: &LoadFacts) -> bool {
 pub fn round_layout(facts: &LoadFacts) -> Option<Layout> {
     improve_layout(
         facts,
-        &Draft { layout: facts.owners.clone(), room: facts.room.clone() },
+        &DraftLayout { layout: facts.owners.clone(), room: facts.room.clone() },
         WORTHWHILE_PERCENT,
     )
 }
@@ -114,7 +114,7 @@ pub fn scaled_layout(facts: &LoadFacts, shards: u16) -> Layout {
     if busiest_load(facts, &layout) < facts.floor {
         return layout;
     }
-    let even = Draft { layout, room };
+    let even = DraftLayout { layout, room };
     let weighted = even_out_load(facts, &even);
     let is_improvement = busiest_load(facts, &weighted.layout) < busiest_load(facts, &even.layout);
     let best = if is_improvement { weighted } else { even };
@@ -123,8 +123,8 @@ pub fn scaled_layout(facts: &LoadFacts, shards: u16) -> Layout {
 
 /// Evens out the load repeatedly, as long as each attempt reduces the busiest shard's load to the given
 /// percentage. Returns `None` if no attempt does.
-fn improve_layout(facts: &LoadFacts, start: &Draft, max_percent: u64) -> Option<Layout> {
-    let next = |draft: &Draft| {
+fn improve_layout(facts: &LoadFacts, start: &DraftLayout, max_percent: u64) -> Option<Layout> {
+    let next = |draft: &DraftLayout| {
         let (before, next) = (busiest_load(facts, &draft.layout), even_out_load(facts, draft));
         let after = busiest_load(facts, &next.layout);
         (after < before && after <= percent_of(before, max_percent)).then_some(next)

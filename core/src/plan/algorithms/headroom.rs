@@ -128,7 +128,7 @@ pub fn bytes_in_slots(data: u64, subset: &Slots, owned: &Slots) -> u64 {
 }
 
 /// Whether the target can accept this many bytes from the source, evicting keys if its policy allows.
-pub fn can_take(target: &Memory, bytes: u64, source: &Memory) -> bool {
+pub fn can_accept_bytes(target: &Memory, bytes: u64, source: &Memory) -> bool {
     free_bytes(target, true).is_none_or(|free| free >= unevictable_bytes(bytes, source, target))
 }
 
@@ -140,7 +140,7 @@ pub fn may_evict_for(target: &Memory, bytes: u64) -> bool {
 
 /// Returns how many of the incoming bytes the target's policy does not allow it to evict.
 fn unevictable_bytes(bytes: u64, source: &Memory, target: &Memory) -> u64 {
-    match (target.is_volatile, target.evicts) {
+    match (target.evicts_only_expiring, target.evicts) {
         (true, _) => percent_of(bytes, 100 - u64::from(source.expiring_percent.min(100))),
         (false, true) => 0,
         (false, false) => bytes,
@@ -149,7 +149,7 @@ fn unevictable_bytes(bytes: u64, source: &Memory, target: &Memory) -> u64 {
 
 /// Whether the node has `maxmemory` and a policy that evicts keys.
 fn is_cache(node: &Memory) -> bool {
-    node.limit > 0 && (node.evicts || node.is_volatile)
+    node.limit > 0 && (node.evicts || node.evicts_only_expiring)
 }
 
 /// Returns a node's free memory, including all evictable data if `may_evict`. Returns `None` without

@@ -147,7 +147,8 @@ impl CapacityCheck<'_> {
         let spread = size_layouts.into_iter().map(|spread| spread()).find(is_encodable).unwrap_or_default();
         let source_layout = self.data.shards.iter().map(|slots| slots.and(self.slots));
         let source_layout: Vec<Slots> = source_layout.filter(|slots| !slots.is_empty()).collect();
-        let is_acceptable = |layout: &Vec<Slots>| self.fits(layout, 100) && self.is_no_fuller_than(layout, &spread);
+        let is_acceptable =
+            |layout: &Vec<Slots>| self.fits(layout, 100) && self.is_no_fuller_than(layout, &spread);
         [even, source_layout].into_iter().filter(is_encodable).find(is_acceptable).unwrap_or(spread)
     }
 

@@ -29,14 +29,14 @@ const MIN_RUN_WEIGHT_PERCENT: u64 = 10;
 
 /// A layout, and the bytes that may still move to each of its shards.
 #[derive(Clone)]
-pub(super) struct Draft {
+pub(super) struct DraftLayout {
     pub(super) layout: Layout,
     /// The free memory of each shard, in bytes.
     pub(super) room: BTreeMap<Shard, u64>,
 }
 
 /// Returns the draft after moving as much excess load as possible off its busy shards.
-pub(super) fn even_out_load(facts: &LoadFacts, draft: &Draft) -> Draft {
+pub(super) fn even_out_load(facts: &LoadFacts, draft: &DraftLayout) -> DraftLayout {
     let mut shifter = LoadShifter::new(facts, draft);
     shifter.return_isolated_slots();
     let heaviest = (0..SLOTS).map(|slot| facts.load.weights.of(slot)).max().unwrap_or(0);
@@ -82,7 +82,7 @@ struct LoadShifter<'f> {
 }
 
 impl<'f> LoadShifter<'f> {
-    fn new(facts: &'f LoadFacts, draft: &Draft) -> Self {
+    fn new(facts: &'f LoadFacts, draft: &DraftLayout) -> Self {
         let load = &facts.load;
         let mean = load.mean(draft.layout.len());
         let max_light_weight = percent_of(mean, HEAVY_PERCENT);
@@ -224,7 +224,7 @@ impl<'f> LoadShifter<'f> {
         }
     }
 
-    fn into_draft(self) -> Draft {
+    fn into_draft(self) -> DraftLayout {
         let mut ranges: BTreeMap<Shard, Vec<SlotRange>> = BTreeMap::new();
         let mut first = 0;
         for run in self.owners.chunk_by(|a, b| a == b) {
@@ -234,7 +234,7 @@ impl<'f> LoadShifter<'f> {
             }
             first = end;
         }
-        Draft {
+        DraftLayout {
             layout: ranges.into_iter().map(|(shard, ranges)| (shard, Slots::from_ranges(ranges))).collect(),
             room: self.states.into_iter().map(|(shard, state)| (shard, state.room)).collect(),
         }

@@ -8,7 +8,7 @@ use crate::model::{Desired, Moment, Snapshot};
 const MAX_CLOCK_SKEW_MS: i64 = 60_000;
 
 /// The reason given for a backup that the journal requests.
-pub(crate) const FOR_JOURNAL: &str = "the journal needs it";
+pub(crate) const JOURNAL_REQUEST_REASON: &str = "the journal needs it";
 /// How long the journal may take to notice the latest backup, in milliseconds.
 const JOURNAL_NOTICE_MS: i64 = 120_000;
 
@@ -24,7 +24,7 @@ pub fn next_backup(s: &Snapshot) -> Option<(Moment, &'static str)> {
         return Some((s.now, "requested by the valkey.io/backup annotation"));
     }
     if last.run.failures == 0 && s.rewind_without_backup().is_some() {
-        return Some((s.now, FOR_JOURNAL));
+        return Some((s.now, JOURNAL_REQUEST_REASON));
     }
     // The spec has released a backup that was held (exempt from deletion). Take a new backup, because a later
     // restore can only learn of the release from a backup's manifest.
@@ -51,7 +51,7 @@ fn next_for_journal(s: &Snapshot, last: &BackupRecord) -> Option<(Moment, &'stat
         journal_report(s).filter(|report| report.wants_backup.is_some() && last.run.failures == 0)?;
     let cooldown_ms =
         if report.newest_backup >= last.newest { report.backup_took_ms } else { JOURNAL_NOTICE_MS };
-    Some((last.run.ended.plus_ms(cooldown_ms.clamp(0, 10 * JOURNAL_NOTICE_MS)), FOR_JOURNAL))
+    Some((last.run.ended.plus_ms(cooldown_ms.clamp(0, 10 * JOURNAL_NOTICE_MS)), JOURNAL_REQUEST_REASON))
 }
 
 /// Returns when the next scheduled backup or retry is due, and why.

@@ -47,7 +47,7 @@ impl ClosedLayout {
 
     /// Whether the layout covers exactly these shards and slots. Changing `spec.shards` or losing
     /// another shard invalidates it.
-    pub(crate) fn can_reach(&self, layout: &Layout) -> bool {
+    pub(crate) fn has_same_shards_and_slots(&self, layout: &Layout) -> bool {
         layout.keys().eq(&self.receivers) && all_slots(layout) == all_slots(&self.owners)
     }
 

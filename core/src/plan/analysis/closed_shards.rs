@@ -26,7 +26,7 @@ use crate::view::{ClusterView, Member};
 
 /// Returns whether the restore user is enabled on the node, or `None` if the node does not report that
 /// user.
-pub(crate) fn admits_restore(node: &NodeReport) -> Option<bool> {
+pub(crate) fn restore_user_enabled(node: &NodeReport) -> Option<bool> {
     node.users.as_ref()?.get(RESTORE_USER).map(|acl| is_on(acl))
 }
 
@@ -38,7 +38,7 @@ pub fn closed_shards(v: &ClusterView<'_>) -> BTreeSet<Shard> {
     }
     // A disabled restore user shows that a shard was opened, but only once formation has started: no client
     // can have written before that.
-    let opened = v.responding().filter(|(_, node)| admits_restore(node) == Some(false));
+    let opened = v.responding().filter(|(_, node)| restore_user_enabled(node) == Some(false));
     let opened = opened.filter(|(member, node)| !is_excluded_copy(v, member, node));
     let opened = opened.filter(|_| v.snapshot.recorded.formation_started);
     let opened: BTreeSet<Shard> = opened.map(|(member, _)| member.pod.shard).collect();
@@ -93,14 +93,14 @@ fn has_user_keys(v: &ClusterView<'_>, shard: Shard) -> bool {
     };
     let holders = || v.members(shard).iter().filter(is_data_holder).filter_map(Member::node);
     holders().any(|node| node.keys > 0)
-        && holders().all(|node| node.users.is_some() && admits_restore(node) != Some(true))
+        && holders().all(|node| node.users.is_some() && restore_user_enabled(node) != Some(true))
 }
 
 /// Whether a refill may empty the shard: none of its nodes has slots or keys, or has been opened
 /// before.
 pub(crate) fn is_unused_shard(v: &ClusterView<'_>, shard: Shard) -> bool {
     let mut nodes = v.members(shard).iter().filter_map(Member::node);
-    nodes.all(|node| node.slots().is_empty() && node.keys == 0 && admits_restore(node) != Some(false))
+    nodes.all(|node| node.slots().is_empty() && node.keys == 0 && restore_user_enabled(node) != Some(false))
 }
 
 /// The data to load into the closed shards.

@@ -6,7 +6,7 @@
 
 use super::failure_domains::FailureDomains;
 use super::missing_primaries::{
-    MissingPrimary, evidence_about, is_listed, may_hold_copy, may_run_unseen, possibly_alive_replicas,
+    MissingPrimary, evidence_about, is_listed, may_hold_copy, may_still_be_running, possibly_alive_replicas,
 };
 use crate::model::fence::{RENEW_WITHOUT_LEASE_MS, SUSPENDED_TIMEOUT_MS, WriteCondition};
 use crate::model::valkey_config::NODE_TIMEOUT;
@@ -16,10 +16,10 @@ use crate::view::{ClusterView, Member};
 /// The other copies of a member's shard.
 pub(crate) struct OtherCopies {
     /// The number of responsive, in-sync copies.
-    pub linked: u64,
+    pub synced: u64,
     /// The number of unresponsive copies that may be promoted on the other side of a partition.
     pub unresponsive: u64,
-    /// The number of `linked` copies in the member's failure domain.
+    /// The number of `synced` copies in the member's failure domain.
     synced_in_domain: u64,
     /// For a replica, the number of members in its failure domain that are not in sync yet. They would
     /// sync from it if it were elected on the other side of a partition.
@@ -32,13 +32,13 @@ impl OtherCopies {
     /// Counts the other copies of the member's shard. All counts are 0 without a responsive primary.
     pub(crate) fn of<'a>(v: &ClusterView<'a>, domains: &FailureDomains<'_, 'a>, member: &Member<'a>) -> Self {
         let mut copies =
-            Self { linked: 0, unresponsive: 0, synced_in_domain: 0, joining: 0, spans_workers: false };
+            Self { synced: 0, unresponsive: 0, synced_in_domain: 0, joining: 0, spans_workers: false };
         let Some((primary_member, primary)) = v.primary(member.pod.shard) else { return copies };
         let is_replica = primary_member.pod.uid != member.pod.uid;
         for other in v.members(member.pod.shard).iter().filter(|other| other.pod.uid != member.pod.uid) {
             let shares_domain = domains.of(other) == domains.of(member);
-            if is_linked(other, primary) {
-                copies.linked += 1;
+            if is_synced_copy_of(other, primary) {
+                copies.synced += 1;
                 if shares_domain {
                     copies.synced_in_domain += 1;
                 }
@@ -68,7 +68,7 @@ impl OtherCopies {
         if !self.spans_workers {
             return None;
         }
-        Some((self.synced_in_domain + 1).min(self.linked + self.unresponsive))
+        Some((self.synced_in_domain + 1).min(self.synced + self.unresponsive))
     }
 }
 
@@ -82,7 +82,7 @@ fn may_be_promoted<'a>(v: &ClusterView<'a>, replica: &'a NodeId, primary: &NodeR
 }
 
 /// Whether the member is this primary or acknowledges its writes, even if the member is about to leave.
-pub(crate) fn is_linked(member: &Member<'_>, primary: &NodeReport) -> bool {
+pub(crate) fn is_synced_copy_of(member: &Member<'_>, primary: &NodeReport) -> bool {
     let Some(node) = member.node() else { return false };
     let follows = member.link().is_some_and(|(of, link)| *of == primary.id && link.in_sync());
     let is_online = member.pod.ip.is_some_and(|ip| primary.online_replicas.contains(&ip));
@@ -93,8 +93,8 @@ pub(crate) fn is_linked(member: &Member<'_>, primary: &NodeReport) -> bool {
 /// are not enough, because they appear up for many seconds into a partition.
 pub(crate) fn is_reached_by_all_replicas(v: &ClusterView<'_>, shard: Shard) -> bool {
     let Some((_, primary)) = v.primary(shard) else { return false };
-    let linked = v.replicas_of(&primary.id).iter().filter(|replica| is_linked(replica, primary));
-    linked
+    let synced = v.replicas_of(&primary.id).iter().filter(|replica| is_synced_copy_of(replica, primary));
+    synced
         .filter_map(Member::node)
         .all(|replica| replica.peers.get(&primary.id).is_some_and(Peer::is_reached))
 }
@@ -146,7 +146,9 @@ fn has_effective_fence<'a>(
     let mut accounted_for = Vec::new();
     for replica in possibly_alive_replicas(v, primary) {
         let unresponsive = evidence_about(v, replica, Slots::none());
-        if !was_synced_copy_of(v, replica, primary.id) || domains.of_missing(&unresponsive) != domains.of(member) {
+        if !was_synced_copy_of(v, replica, primary.id)
+            || domains.of_missing(&unresponsive) != domains.of(member)
+        {
             return false;
         }
         accounted_for.push(unresponsive.address);
@@ -154,7 +156,7 @@ fn has_effective_fence<'a>(
     for other in v.members(member.pod.shard).iter().filter(|other| other.pod.uid != member.pod.uid) {
         // A member that has joined the cluster may have started syncing on the other side of the
         // partition.
-        let may_follow = may_hold_copy(v, other) || (may_run_unseen(v, other) && is_listed(v, other));
+        let may_follow = may_hold_copy(v, other) || (may_still_be_running(v, other) && is_listed(v, other));
         if may_follow && !accounted_for.contains(&other.pod.ip) {
             return false;
         }

@@ -85,11 +85,11 @@ pub fn is_complete(v: &ClusterView<'_>) -> bool {
 /// Whether every staying member lists this node with the role and slots that it reports.
 pub(crate) fn is_listed_by_all(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let is_from_staying_member =
-        |list: &&PeerList<'_>| list.holders.iter().any(|(m, _)| m.is_staying() && !m.is_prestarted());
+        |list: &&PeerList<'_>| list.reported_by.iter().any(|(m, _)| m.is_staying() && !m.is_prestarted());
     // Nodes with the same view of the cluster share one peer list. A list that only one node
     // reports has no entry for that node, so skip it. A shared list has an entry for every node.
     let is_own_list =
-        |list: &PeerList<'_>| matches!(list.holders.as_slice(), [(_, only)] if only.id == node.id);
+        |list: &PeerList<'_>| matches!(list.reported_by.as_slice(), [(_, only)] if only.id == node.id);
     v.peer_lists()
         .iter()
         .filter(is_from_staying_member)

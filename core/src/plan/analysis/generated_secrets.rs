@@ -14,7 +14,7 @@ pub(crate) fn is_rotation_requested(s: &Snapshot, last_rotation: &str) -> bool {
 
 /// Whether this user's missing Secret may be created: it never existed, or new passwords were requested
 /// since.
-pub(crate) fn may_create(s: &Snapshot, user: &str) -> bool {
+pub(crate) fn may_create_secret(s: &Snapshot, user: &str) -> bool {
     let recorded = generated_secret_name(s, user).and_then(|name| s.recorded.generated_secrets.get(name));
     recorded.is_none_or(|last_rotation| is_rotation_requested(s, last_rotation))
 }
@@ -33,7 +33,7 @@ pub(crate) fn problems(s: &Snapshot) -> Vec<String> {
                 "spec.users: the Secret {name} was not generated for {user}, so it is left unchanged and unused; \
                  choose another passwordSecret.name, or remove generate and list its keys"
             )),
-            GeneratedSecret::Missing if !may_create(s, user) => messages.push(format!(
+            GeneratedSecret::Missing if !may_create_secret(s, user) => messages.push(format!(
                 "spec.users: the generated Secret {name} was deleted, and the nodes still accept its password; \
                  restore it, or replace the password and restart the applications: kubectl valkey rotate-passwords {} \
                  -n {} --generated",
@@ -46,7 +46,7 @@ pub(crate) fn problems(s: &Snapshot) -> Vec<String> {
 }
 
 /// Returns `status.generatedSecrets`. A rotation is recorded once it is complete.
-pub(crate) fn to_record(s: &Snapshot) -> BTreeMap<String, String> {
+pub(crate) fn rotations_to_record(s: &Snapshot) -> BTreeMap<String, String> {
     let mut rotations = BTreeMap::new();
     for user in s.desired.users.keys() {
         let Some(name) = generated_secret_name(s, user) else { continue };

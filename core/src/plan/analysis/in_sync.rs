@@ -1,7 +1,7 @@
 //! Determines which replicas may be promoted. Each shard's eligible members, its in-sync set, are
 //! recorded in `status.inSync`.
 
-use super::closed_shards::admits_restore;
+use super::closed_shards::restore_user_enabled;
 use super::journal::journal_report;
 use super::missing_primaries::{MissingPrimary, evidence_about, may_have_data};
 use crate::model::in_sync::InSyncSet;
@@ -33,16 +33,18 @@ pub(crate) fn may_promote(
     let Some(set) = in_sync_set_for(v, primary) else { return true };
     // A set is in doubt once the shard is known to lack confirmed writes. Every copy then lacks the same writes as
     // its primary, so that does not disqualify the replica.
-    set.members.contains_key(&replica.id) && (set.is_in_doubt() || missing_branch(v, set, replica).is_none())
+    set.members.contains_key(&replica.id)
+        && (set.may_be_reloaded() || missing_branch(v, set, replica).is_none())
 }
 
 /// Whether none of this primary's replicas may be promoted, although at least one has keys, was opened to clients
 /// after a restore, or is in a shard that lacks confirmed writes. Otherwise the lost-shard rules apply.
 pub(crate) fn has_only_excluded_replicas(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> bool {
     let replicas = || primary.replicas.iter().filter_map(|member| member.node());
-    let lacks_confirmed_writes = in_sync_set_for(v, primary).is_some_and(InSyncSet::is_in_doubt);
-    let was_used =
-        |node: &NodeReport| lacks_confirmed_writes || node.keys > 0 || admits_restore(node) == Some(false);
+    let lacks_confirmed_writes = in_sync_set_for(v, primary).is_some_and(InSyncSet::may_be_reloaded);
+    let was_used = |node: &NodeReport| {
+        lacks_confirmed_writes || node.keys > 0 || restore_user_enabled(node) == Some(false)
+    };
     replicas().any(was_used) && !replicas().any(|node| may_promote(v, primary, node))
 }
 
@@ -80,7 +82,7 @@ pub(crate) fn missing_branch<'a>(
 
 /// Whether the shard lacks confirmed writes, even if that has not been recorded yet.
 pub(crate) fn is_missing_writes(v: &ClusterView<'_>, shard: Shard, set: &InSyncSet) -> bool {
-    set.is_in_doubt() || v.primary(shard).is_some_and(|(_, node)| missing_branch(v, set, node).is_some())
+    set.may_be_reloaded() || v.primary(shard).is_some_and(|(_, node)| missing_branch(v, set, node).is_some())
 }
 
 /// Whether a member of the set neither responds nor is proven dead.

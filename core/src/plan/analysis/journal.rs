@@ -29,7 +29,7 @@ pub(crate) fn journal_fingerprint(s: &Snapshot, settings: &BackupSettings) -> Fi
     let password = s.secrets.system_users.as_ref().map(|accounts| &accounts.transfer);
     let process_settings = (s.desired.template.tls.is_some(), password, env!("CARGO_PKG_VERSION"));
     fingerprint_of(&(
-        storage_with_keys(s, settings),
+        storage_and_keys_fingerprint(s, settings),
         &settings.pod,
         settings.journal_interval_ms,
         process_settings,
@@ -39,7 +39,7 @@ pub(crate) fn journal_fingerprint(s: &Snapshot, settings: &BackupSettings) -> Fi
 /// Identifies the storage in the spec and the current version of its encryption keys. The kubelet takes
 /// a minute or more to update a mounted Secret, during which a running Pod would encrypt with a key
 /// that may have been removed.
-pub(crate) fn storage_with_keys(s: &Snapshot, settings: &BackupSettings) -> Fingerprint {
+pub(crate) fn storage_and_keys_fingerprint(s: &Snapshot, settings: &BackupSettings) -> Fingerprint {
     fingerprint_of(&(&settings.storage, &s.secrets.backup_keys_version))
 }
 
@@ -49,7 +49,7 @@ pub(crate) fn storage_with_keys(s: &Snapshot, settings: &BackupSettings) -> Fing
 pub(crate) fn confirming_storage(s: &Snapshot) -> Fingerprint {
     match journal_settings(s) {
         Some(settings) if !is_changing_storage(s) && s.rewind_without_backup().is_none() => {
-            storage_with_keys(s, settings)
+            storage_and_keys_fingerprint(s, settings)
         }
         Some(_) | None => Fingerprint::new("none"),
     }
@@ -73,7 +73,7 @@ pub(crate) fn has_outdated_journal(s: &Snapshot) -> bool {
 }
 
 /// Whether the journal user is enabled on the node.
-pub(crate) fn admits_journal(node: &NodeReport) -> bool {
+pub(crate) fn journal_user_enabled(node: &NodeReport) -> bool {
     node.users.as_ref().and_then(|users| users.get(JOURNAL_USER)).is_some_and(|acl| is_on(acl))
 }
 

@@ -41,7 +41,9 @@ pub(crate) fn is_retired(m: &Member<'_>) -> bool {
 /// Returns the workers with a missing member. New members are not placed there, whatever Kubernetes
 /// still reports about these workers.
 pub(crate) fn workers_with_missing_members<'a>(v: &ClusterView<'a>) -> impl Iterator<Item = &'a WorkerName> {
-    let lost = v.all_members().filter(move |m| (m.is_staying() && is_missing(v, m)) || is_terminating_on_lost_worker(v, m));
+    let lost = v
+        .all_members()
+        .filter(move |m| (m.is_staying() && is_missing(v, m)) || is_terminating_on_lost_worker(v, m));
     lost.filter_map(|m| m.pod.worker.as_ref())
 }
 
@@ -154,7 +156,7 @@ pub(crate) fn reason_to_recreate(v: &ClusterView<'_>, m: &Member<'_>) -> Option<
         return None;
     }
     let is_outdated = s.recorded.formation_complete && s.is_outdated(m.pod);
-    let reason = if is_outdated && slot_ownership::is_too_old(v, node) {
+    let reason = if is_outdated && slot_ownership::cannot_read_existing_keys(v, node) {
         "it has an outdated spec and cannot read the keys that its shard will receive"
     } else if is_outdated && slot_ownership::checked_moves(v).is_err_and(|shortage| shortage.shard == shard) {
         "it has an outdated spec and too little memory for the keys that its shard will receive"

@@ -147,7 +147,7 @@ impl<'a> MissingPrimary<'_, 'a> {
         for list in v.peer_lists().iter() {
             let has_lost_contact = list.line(self.id).is_none_or(Peer::is_unreachable);
             if has_lost_contact
-                && list.holders.iter().any(|(_, node)| Some(&node.id) != except && !node.is_isolated())
+                && list.reported_by.iter().any(|(_, node)| Some(&node.id) != except && !node.is_isolated())
             {
                 return true;
             }
@@ -339,22 +339,22 @@ fn has_served(m: &Member<'_>) -> bool {
 /// regardless of the peer lists, because nodes that joined after it stopped responding never learn its
 /// role or slots.
 pub(crate) fn may_hold_copy(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
-    has_served(m) && may_run_unseen(v, m)
+    has_served(m) && may_still_be_running(v, m)
 }
 
 /// Whether the member is unresponsive but not proven dead.
-pub(crate) fn may_run_unseen(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+pub(crate) fn may_still_be_running(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let Observed::Unreachable(failure) = m.observed else { return false };
     (*failure != ProbeFailure::Refused || v.snapshot.desired.failover.is_safe)
         && proof_for_member(v, m).is_none()
 }
 
-/// Like [`may_run_unseen`], but with a backup journal, a refused connection never proves the member dead (see
+/// Like [`may_still_be_running`], but with a backup journal, a refused connection never proves the member dead (see
 /// [`MissingPrimary::proof_of_loss`]).
 pub(crate) fn may_have_data(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     if v.snapshot.desired.has_journal() {
         matches!(m.observed, Observed::Unreachable(_)) && proof_for_member(v, m).is_none()
     } else {
-        may_run_unseen(v, m)
+        may_still_be_running(v, m)
     }
 }

@@ -1,9 +1,9 @@
 //! Decides how to recover a shard whose best copy is missing writes: reload it from the continuous
 //! backup (a refill), or let the user choose.
 
-use super::closed_shards::{admits_restore, closed_shards};
+use super::closed_shards::{closed_shards, restore_user_enabled};
 use super::in_sync::{is_unaccounted_for, missing_branch};
-use super::journal::{admits_journal, journal_report};
+use super::journal::{journal_report, journal_user_enabled};
 use super::missing_primaries::{evidence_about, possibly_alive_replicas};
 use super::users::UserRules;
 use crate::model::advice::Remedy;
@@ -30,13 +30,14 @@ pub(crate) fn missing_writes_on_primary<'a>(
 ) -> Option<MissingWrites> {
     let s = v.snapshot;
     let branch = missing_branch(v, set, primary);
-    let recovery = if set.recovery() == Some(Recovery::Closing) && admits_restore(primary) == Some(true) {
+    let recovery = if set.recovery() == Some(Recovery::Closing) && restore_user_enabled(primary) == Some(true)
+    {
         // The primary is already closed to clients, so keep the decision to refill. The refill starts once
         // all of the shard's nodes are closed.
         if is_closed_on_nodes(v, shard) { Recovery::Refill } else { Recovery::Closing }
     } else if lost_migration_partner(v, shard, primary).is_some() && is_journal_current(s, primary) {
         Recovery::Closing
-    } else if branch.is_some() || set.is_in_doubt() {
+    } else if branch.is_some() || set.may_be_reloaded() {
         match requested_recovery(s, primary) {
             Some(requested) => requested,
             None if can_refill(s)
@@ -92,7 +93,7 @@ fn updated_record(
 ) -> MissingWrites {
     let branch = branch.map(|branch| branch.end.id.clone()).or_else(|| set.loss.as_ref()?.branch.clone());
     let since =
-        set.loss.as_ref().filter(|_| set.is_in_doubt()).map_or(whole_seconds(s.now), |loss| loss.since);
+        set.loss.as_ref().filter(|_| set.may_be_reloaded()).map_or(whole_seconds(s.now), |loss| loss.since);
     MissingWrites { since, branch, recovery }
 }
 
@@ -146,7 +147,7 @@ fn was_elected_out_of_sync(v: &ClusterView<'_>, set: &InSyncSet, primary: &NodeR
     !set.members.contains_key(&primary.id)
         && is_replica_with_data
         && !can_be_compared
-        && admits_restore(primary) != Some(true)
+        && restore_user_enabled(primary) != Some(true)
 }
 
 /// Whether every node of the shard has locked out the clients and the journal.
@@ -159,7 +160,7 @@ fn is_closed_on_nodes(v: &ClusterView<'_>, shard: Shard) -> bool {
 /// Whether the node has the ACL rules of a closed shard. They also lock out the journal, which must not
 /// record a shard that is not loaded yet.
 pub(crate) fn has_closed_acl(users: &UserRules<'_, '_>, node: &NodeReport) -> bool {
-    admits_restore(node) == Some(true) && !admits_journal(node) && users.has_all_users(node)
+    restore_user_enabled(node) == Some(true) && !journal_user_enabled(node) && users.has_all_users(node)
 }
 
 /// Returns the other node in a key-by-key migration, if it died without leaving a copy. Only the
@@ -193,7 +194,7 @@ fn is_exempt_from_refill(v: &ClusterView<'_>, shard: Shard, primary: &NodeReport
     let s = v.snapshot;
     let has_gap = journal_report(s)
         .is_some_and(|report| report.wants_backup.is_some() && report.unrecoverable.contains(&primary.id));
-    has_gap || !s.recorded.in_sync.contains_key(&shard) || admits_restore(primary) == Some(true)
+    has_gap || !s.recorded.in_sync.contains_key(&shard) || restore_user_enabled(primary) == Some(true)
 }
 
 /// Whether the journal is healthy, follows this primary and can recover its data.

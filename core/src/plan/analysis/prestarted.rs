@@ -11,14 +11,14 @@ use crate::view::{ClusterView, Member};
 
 /// How long a prestarted Pod may wait for its turn, in milliseconds. This limits how long it reserves
 /// capacity and delays other shards.
-pub(crate) const MAX_WAIT_MS: i64 = 60_000;
+pub(crate) const MAX_PRESTART_WAIT_MS: i64 = 60_000;
 
 /// How long prestarting is suspended after a prestarted Pod is rejected or discarded, in milliseconds.
 const PRESTART_COOLDOWN_MS: i64 = 300_000;
 
 /// Whether a prestarted Pod was recently rejected or discarded, so that replacements start one at a time.
-pub(crate) fn lacks_capacity(v: &ClusterView<'_>) -> bool {
-    v.snapshot.history.prestart_given_up.is_some_and(|at| v.snapshot.now.since(at) < PRESTART_COOLDOWN_MS)
+pub(crate) fn is_prestart_suspended(v: &ClusterView<'_>) -> bool {
+    v.snapshot.history.prestart_failed_at.is_some_and(|at| v.snapshot.now.since(at) < PRESTART_COOLDOWN_MS)
 }
 
 /// Returns a shard's prestarted Pods in the order in which they will join.
@@ -56,7 +56,8 @@ pub(crate) fn reason_to_discard(v: &ClusterView<'_>, m: &Member<'_>) -> Option<&
     if m.pod.is_unschedulable() {
         return Some("no worker has capacity for it before its turn");
     }
-    (v.snapshot.now.since(m.pod.created) > MAX_WAIT_MS).then_some("it timed out waiting for its turn")
+    (v.snapshot.now.since(m.pod.created) > MAX_PRESTART_WAIT_MS)
+        .then_some("it timed out waiting for its turn")
 }
 
 /// Whether this prestarted Pod can join now. As with any node, replication cannot be enabled while

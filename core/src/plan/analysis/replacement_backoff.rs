@@ -57,7 +57,7 @@ pub(crate) fn failures_before_next_pod(v: &ClusterView<'_>, shard: Shard) -> u16
 }
 
 /// Returns the backoff between this Pod's exit and the next Pod's creation, in milliseconds.
-pub(crate) fn pause_ms(v: &ClusterView<'_>, m: &Member<'_>) -> i64 {
+pub(crate) fn backoff_ms(v: &ClusterView<'_>, m: &Member<'_>) -> i64 {
     let failures = failures_in_a_row(v, m);
     if failures < 2 {
         return 0;
@@ -72,7 +72,7 @@ pub(crate) fn pause_ms(v: &ClusterView<'_>, m: &Member<'_>) -> i64 {
 /// Whether the backoff after this Pod's exit is still running.
 pub(crate) fn delays_next_pod(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let Phase::Finished { at, .. } = m.pod.phase else { return false };
-    v.snapshot.now.since(at) < pause_ms(v, m)
+    v.snapshot.now.since(at) < backoff_ms(v, m)
 }
 
 /// Returns the shard's newest up-to-date member that is no older than this exited Pod.

@@ -47,7 +47,7 @@ fn progress_of(v: &ClusterView<'_>, request: &HandOverRequest) -> HandOverProgre
     let Some((primary, _)) = v.primary(shard) else {
         return HandOverProgress::Pending(format!("Shard {shard} has no available primary"));
     };
-    if is_done(request, primary, to) {
+    if is_request_fulfilled(request, primary, to) {
         return done;
     }
     if request.from.is_none() {
@@ -77,7 +77,11 @@ pub(crate) fn requested_successor<'v, 'a>(v: &'v ClusterView<'a>) -> Option<&'v 
 
 /// Whether the named member is now the primary or, if the request only names a shard, whether that shard's
 /// primary has changed since the request was recorded.
-pub(crate) fn is_done(request: &HandOverRequest, primary: &Member<'_>, to: Option<&Member<'_>>) -> bool {
+pub(crate) fn is_request_fulfilled(
+    request: &HandOverRequest,
+    primary: &Member<'_>,
+    to: Option<&Member<'_>>,
+) -> bool {
     match to {
         Some(to) => to.pod.uid == primary.pod.uid,
         None => request.from.as_ref().is_some_and(|from| *from != primary.pod.name),

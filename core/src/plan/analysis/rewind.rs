@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use super::closed_shards::admits_restore;
-use super::fences::is_linked;
+use super::closed_shards::restore_user_enabled;
+use super::fences::is_synced_copy_of;
 use super::journal::{confirming_storage, is_changing_storage, journal_report, journal_settings};
 use super::missing_primaries::may_hold_copy;
 use super::missing_writes::has_closed_acl;
@@ -49,7 +49,7 @@ fn healthy_journal(s: &Snapshot) -> Option<&JournalReport> {
 pub(crate) fn obstacle(v: &ClusterView<'_>, to: Moment) -> Option<&'static str> {
     let s = v.snapshot;
     let serves_all_slots = v.owned_slots().is_all() && s.recorded.restore.is_none();
-    if !serves_all_slots || s.recorded.in_sync.values().any(InSyncSet::is_in_doubt) {
+    if !serves_all_slots || s.recorded.in_sync.values().any(InSyncSet::may_be_reloaded) {
         return Some("a shard is being repaired");
     }
     // An unresponsive node cannot be closed, and would keep serving the discarded data.
@@ -72,7 +72,7 @@ pub(crate) fn obstacle(v: &ClusterView<'_>, to: Moment) -> Option<&'static str> 
 
 /// Returns the task that checks whether the rewind is possible, and a fingerprint of everything that its
 /// result depends on.
-pub(crate) fn required_check(s: &Snapshot) -> Option<(Work, Fingerprint)> {
+pub(crate) fn feasibility_check(s: &Snapshot) -> Option<(Work, Fingerprint)> {
     let request = &s.rewind().filter(|record| record.phase == RewindPhase::Checking)?.request;
     let work = Work::CheckRewind { storage: journal_settings(s)?.storage.clone(), to: request.to };
     let layout: Vec<_> = s.recorded.slots.values().collect();
@@ -86,12 +86,12 @@ pub(crate) fn required_check(s: &Snapshot) -> Option<(Work, Fingerprint)> {
 pub(crate) fn blocks_backups(s: &Snapshot) -> bool {
     let has_gap = journal_report(s).is_some_and(|report| !report.is_whole && report.wants_backup.is_some());
     let needs_backup = has_gap || s.rewind_without_backup().is_some() || is_changing_storage(s);
-    s.is_closed_for_rewind() || (required_check(s).is_some() && !needs_backup)
+    s.is_closed_for_rewind() || (feasibility_check(s).is_some() && !needs_backup)
 }
 
 /// Returns the offset of each primary's replication stream, keyed by replication ID. Returns `None` until
 /// clients are locked out of every responsive node.
-pub(crate) fn closed_offsets(v: &ClusterView<'_>) -> Option<BTreeMap<String, u64>> {
+pub(crate) fn offsets_after_lockout(v: &ClusterView<'_>) -> Option<BTreeMap<String, u64>> {
     let users = UserRules::new(v);
     if !v.responding().all(|(_, node)| users.has_only_desired_users(node)) {
         return None;
@@ -101,7 +101,7 @@ pub(crate) fn closed_offsets(v: &ClusterView<'_>) -> Option<BTreeMap<String, u64
 }
 
 /// Returns a restore time that includes every write up to these offsets.
-pub(crate) fn time_covering(s: &Snapshot, offsets: &BTreeMap<String, u64>) -> Option<Moment> {
+pub(crate) fn restore_time_covering(s: &Snapshot, offsets: &BTreeMap<String, u64>) -> Option<Moment> {
     let report = healthy_journal(s)?;
     let is_stored = offsets.iter().all(|(id, offset)| report.restorable.get(id) >= Some(offset));
     report.windows.last().filter(|_| is_stored).map(|window| window.until)
@@ -123,6 +123,6 @@ pub(crate) fn is_journal_locked_out(v: &ClusterView<'_>) -> bool {
 pub(crate) fn is_detached_replica(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     let Some(node) = member.node().filter(|_| v.snapshot.rewind().is_some()) else { return false };
     node.keys > 0
-        && admits_restore(node) == Some(true)
-        && !v.primary(member.pod.shard).is_some_and(|(_, primary)| is_linked(member, primary))
+        && restore_user_enabled(node) == Some(true)
+        && !v.primary(member.pod.shard).is_some_and(|(_, primary)| is_synced_copy_of(member, primary))
 }

@@ -9,7 +9,7 @@ use super::failure_domains::FailureDomains;
 use super::fences::has_suspended_timeout;
 use super::in_sync::recorded_set;
 use super::missing_primaries::{
-    MissingPrimary, election_quorum, evidence_about, is_listed, may_hold_copy, may_run_unseen,
+    MissingPrimary, election_quorum, evidence_about, is_listed, may_hold_copy, may_still_be_running,
     possibly_alive_replicas, proof_for_worker,
 };
 use crate::model::fence::{FENCED_AFTER_MS, JOURNAL_DELAY_MS};
@@ -82,7 +82,7 @@ pub(crate) fn stop_evidence<'a>(
         // suspends that timeout only on fenced nodes.
         return Some((StopEvidence::Minority, s.desired.minority_stops_after_ms()));
     } else {
-        lacks_replicas(v, primary)
+        is_fence_unsatisfiable(v, primary)
     };
     let delay_ms = if s.kubernetes.transfers.journals.iter().any(Option::is_some) || s.desired.has_journal() {
         JOURNAL_DELAY_MS
@@ -94,7 +94,7 @@ pub(crate) fn stop_evidence<'a>(
 
 /// Returns how much longer a primary that is partitioned from the majority may accept writes, in
 /// milliseconds.
-pub(crate) fn remaining_in_minority_ms(s: &Snapshot, primary: &NodeId) -> Option<i64> {
+pub(crate) fn minority_write_window_ms(s: &Snapshot, primary: &NodeId) -> Option<i64> {
     Some(s.desired.minority_stops_after_ms() - s.now.since(*s.history.outnumbered_since.get(primary)?))
 }
 
@@ -105,7 +105,7 @@ fn fence_of(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> u16 {
 }
 
 /// Whether the primary's fence requires more replicas than can be on its side of the partition.
-pub(crate) fn lacks_replicas<'a>(v: &ClusterView<'a>, primary: &MissingPrimary<'_, 'a>) -> bool {
+pub(crate) fn is_fence_unsatisfiable<'a>(v: &ClusterView<'a>, primary: &MissingPrimary<'_, 'a>) -> bool {
     let Some(shard) = primary.shard() else { return false };
     let with_pods = v
         .members(shard)
@@ -113,7 +113,8 @@ pub(crate) fn lacks_replicas<'a>(v: &ClusterView<'a>, primary: &MissingPrimary<'
         .filter(|other| other.pod.ip != primary.address && may_replicate_unobserved(v, other));
     let podless =
         possibly_alive_replicas(v, primary).filter(|id| evidence_about(v, id, Slots::none()).pod.is_none());
-    with_pods.count() + podless.count() + count_forgotten_members(v, shard) < usize::from(fence_of(v, primary))
+    with_pods.count() + podless.count() + count_forgotten_members(v, shard)
+        < usize::from(fence_of(v, primary))
 }
 
 /// Counts the shard's former members that may still run on a lost worker. They replicate again as soon
@@ -132,7 +133,7 @@ fn count_forgotten_members(v: &ClusterView<'_>, shard: Shard) -> usize {
 /// Whether the member may be replicating on the other side of a partition. Any member that has joined
 /// the cluster may have synced there unobserved.
 fn may_replicate_unobserved(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
-    may_hold_copy(v, member) || (may_run_unseen(v, member) && is_listed(v, member))
+    may_hold_copy(v, member) || (may_still_be_running(v, member) && is_listed(v, member))
 }
 
 /// Whether an unreachable majority may still be serving. Replacing even a dead primary could then
@@ -147,7 +148,11 @@ pub(crate) fn may_have_rival_majority<'a>(v: &ClusterView<'a>, domains: &Failure
 /// A single takeover may restore the majority on the operator's side, after which Valkey replaces the
 /// other lost primaries automatically.
 fn is_lost_majority_fenced<'a>(v: &ClusterView<'a>, domains: &FailureDomains<'_, 'a>) -> bool {
-    if domains.missing().iter().any(|primary| !primary.replicas.is_empty() && !lacks_replicas(v, primary)) {
+    if domains
+        .missing()
+        .iter()
+        .any(|primary| !primary.replicas.is_empty() && !is_fence_unsatisfiable(v, primary))
+    {
         return false;
     }
     if !domains.can_elect_across_partition() {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::closed_shards::{admits_restore, closed_shards, desired_load};
+use super::closed_shards::{closed_shards, desired_load, restore_user_enabled};
 use super::forks;
 use super::journal::journal_settings;
 use super::shard_memory::{backlog_would_evict, default_maxmemory, largest_backlog, smallest_limit};
@@ -13,9 +13,10 @@ use crate::model::modules::is_module_setting;
 use crate::model::transfer::journal::CONFIRMATION_POLICY;
 use crate::model::transfer::{BackupChoice, RestoreReason, Work};
 use crate::model::valkey_config::{
-    BACKLOG, CLUSTER_DATABASES, COMPRESSION, DATABASES, DUAL_CHANNEL, GUARD_MARK, IMPORT_MODE, MAXMEMORY,
-    POSTPONE_SYNCS, SERVE_STALE_DATA, SYNC_DELAY, SYNC_LOAD, WITHOUT_FILES, WITHOUT_SWAP, check_start_value,
-    is_in_effect, is_live, is_live_on, is_marked_by_guard, is_reported_immutable, stored_refusal,
+    BACKLOG, CLUSTER_DATABASES, COMPRESSION, DATABASES, DUAL_CHANNEL, GUARD_MARKER_SETTING, IMPORT_MODE,
+    MAXMEMORY, POSTPONE_SYNCS, SERVE_STALE_DATA, SETTINGS_WITHOUT_SWAPDB, SYNC_DELAY, SYNC_LOAD,
+    WITHOUT_FILES, check_start_value, is_in_effect, is_live, is_live_on, is_marked_by_guard,
+    is_reported_immutable, stored_refusal,
 };
 use crate::model::{NodeReport, harmful_settings, setting_values};
 use crate::plan::algorithms::setting_spelling::corrected_spelling;
@@ -42,7 +43,7 @@ pub(crate) fn setting_change(
     value: &str,
 ) -> SettingChange {
     let value = setting_values::without_quotes(value);
-    if let Some(message) = harmful_settings::refusal(&v.snapshot.desired, key, value) {
+    if let Some(message) = harmful_settings::harm_message(&v.snapshot.desired, key, value) {
         return SettingChange::Refused(message);
     }
     let is_set_at_startup = is_in_startup_file(v, key);
@@ -90,7 +91,10 @@ const MAX_ERROR_CHARACTERS: usize = 400;
 /// Whether the setting is in the configuration file that nodes start with.
 fn is_in_startup_file(v: &ClusterView<'_>, key: &str) -> bool {
     let template = &v.snapshot.desired.template;
-    template.at_start.as_ref().map_or_else(|| !is_live(key), |at_start| at_start.contains_key(key))
+    template
+        .startup_config
+        .as_ref()
+        .map_or_else(|| !is_live(key), |startup_config| startup_config.contains_key(key))
 }
 
 /// Returns the lower of the member's current and desired memory limits.
@@ -138,7 +142,7 @@ pub(crate) fn memory_settings(
     let mut values: BTreeMap<_, _> =
         WITHOUT_FILES.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
     if !node.modules.support_async_load() {
-        values.extend(WITHOUT_SWAP.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        values.extend(SETTINGS_WITHOUT_SWAPDB.map(|(key, value)| (key.to_owned(), value.to_owned())));
     }
     if let Some(mut budget) = forks::member_budget(member, desired) {
         budget.backlog = budget.backlog.min(largest_backlog(v, member.pod.shard));
@@ -160,7 +164,7 @@ pub(crate) fn memory_settings(
     if forks::running_guard(v, member).is_some() {
         values.remove(SYNC_DELAY);
     } else if is_gated && !is_marked_by_guard(&node.config) {
-        values.insert(GUARD_MARK.to_owned(), "0".to_owned());
+        values.insert(GUARD_MARKER_SETTING.to_owned(), "0".to_owned());
     }
     values
 }
@@ -178,7 +182,7 @@ pub(crate) fn restore_settings(
 ) -> BTreeMap<String, String> {
     let (desired, recorded) = (&v.snapshot.desired, &v.snapshot.recorded);
     let mut values = BTreeMap::new();
-    if recorded.restore.is_some() || recorded.was_restored || admits_restore(node).is_some() {
+    if recorded.restore.is_some() || recorded.was_restored || restore_user_enabled(node).is_some() {
         let imports = is_closed
             && recorded.restore.as_ref().is_some_and(|record| record.reason == RestoreReason::Create)
             && desired.restore.as_ref().is_some_and(|restore| matches!(restore.work, Work::Import(_)));
@@ -232,7 +236,7 @@ pub(crate) fn is_overridden(v: &ClusterView<'_>, member: &Member<'_>, key: &str)
         }
         SERVE_STALE_DATA => lacks_data(member),
         DUAL_CHANNEL => member.node().is_some_and(|node| !node.modules.support_async_load()),
-        SYNC_DELAY | GUARD_MARK => forks::are_syncs_gated(v, member),
+        SYNC_DELAY | GUARD_MARKER_SETTING => forks::are_syncs_gated(v, member),
         COMPRESSION => forks::running_guard(v, member).is_some(),
         _ => is_fence_setting(&v.snapshot.desired, key),
     }
@@ -267,7 +271,7 @@ fn waits_for_smaller_member(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
 /// Returns why the cluster keeps more databases than the spec asks for.
 pub(crate) fn databases_in_use(v: &ClusterView<'_>) -> Option<String> {
     let desired_count = start_settings::desired_databases(&v.snapshot.desired);
-    let retained_count = v.snapshot.desired.template.at_start.as_ref()?.get(CLUSTER_DATABASES)?;
+    let retained_count = v.snapshot.desired.template.startup_config.as_ref()?.get(CLUSTER_DATABASES)?;
     let in_use = || v.responding().filter_map(|(m, n)| Some((n.memory?.databases, m.pod.shard)));
     let (databases, shard) =
         in_use().max_by_key(|(databases, shard)| (*databases, std::cmp::Reverse(*shard)))?;

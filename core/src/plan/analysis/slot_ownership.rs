@@ -116,7 +116,7 @@ pub(crate) fn has_unreadable_keys(v: &ClusterView<'_>, shard: Shard) -> bool {
 }
 
 /// Whether a desired shard's primary may have keys that this node's version or modules cannot read.
-pub(crate) fn is_too_old(v: &ClusterView<'_>, node: &NodeReport) -> bool {
+pub(crate) fn cannot_read_existing_keys(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     desired_primaries(v).any(|owner| !can_read_all_keys(node, owner))
 }
 

@@ -3,7 +3,7 @@
 use crate::model::balance::{PerSlot, mul_div};
 use crate::model::memory_budget::MIGRATIONS_IN_BUFFER;
 use crate::model::{NodeReport, Slots};
-use crate::plan::algorithms::headroom::{bytes_in_slots, can_take};
+use crate::plan::algorithms::headroom::{bytes_in_slots, can_accept_bytes};
 use crate::plan::analysis::forks::member_budget;
 use crate::view::{ClusterView, Member};
 
@@ -68,7 +68,7 @@ pub(crate) fn sole_source_migration_bytes<'a>(
     let default_bytes = migration_bytes(v, [source, target], data_size(node));
     let larger = default_bytes.saturating_mul(MIGRATIONS_IN_BUFFER).min(bytes_worth_a_fork(data_size(node)));
     let is_unthrottled = member_budget(source, &v.snapshot.desired)
-        .is_none_or(|budget| node.memory.is_some_and(|memory| budget.fits_twice(memory.used)));
+        .is_none_or(|budget| node.memory.is_some_and(|memory| budget.has_room_for_fork(memory.used)));
     if is_unthrottled && has_headroom(target_node, node, larger) { larger } else { default_bytes }
 }
 
@@ -131,7 +131,7 @@ pub(crate) fn has_headroom(target: &NodeReport, source: &NodeReport, bytes: u64)
     source
         .memory
         .zip(target.memory)
-        .is_none_or(|(source_memory, target_memory)| can_take(&target_memory, bytes, &source_memory))
+        .is_none_or(|(source_memory, target_memory)| can_accept_bytes(&target_memory, bytes, &source_memory))
 }
 
 /// Returns the size of a node's keys and values in bytes, or 0 if it is not reported.

@@ -116,7 +116,7 @@ pub(crate) fn switch_obstacle(v: &ClusterView<'_>, to: TlsMode) -> Option<String
     let electing =
         history.primary_missing_since.is_some_and(|since| v.snapshot.now.since(since) < ELECTION_WINDOW_MS);
     let moving = v.responding().any(|(_, n)| n.is_moving_slots());
-    if electing || moving || history.handing_over(v.snapshot.now).next().is_some() {
+    if electing || moving || history.recent_planned_failovers(v.snapshot.now).next().is_some() {
         return Some("TLS change is waiting for slot migrations and failovers".to_owned());
     }
     if to == TlsMode::Plain {

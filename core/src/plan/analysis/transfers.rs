@@ -4,7 +4,7 @@ use crate::model::Fingerprint;
 use crate::model::transfer::{LastRun, TransferPod};
 
 /// Whether this Pod's result is recorded in the status.
-pub(crate) fn is_recorded(pod: &TransferPod, run: Option<&LastRun>) -> bool {
+pub(crate) fn is_result_recorded(pod: &TransferPod, run: Option<&LastRun>) -> bool {
     run.is_some_and(|run| run.pod == pod.uid.as_str())
 }
 

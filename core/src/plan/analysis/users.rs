@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::closed_shards::{admits_restore, closed_shards};
+use super::closed_shards::{closed_shards, restore_user_enabled};
 use super::generated_secrets;
 use super::user_databases::{database_rules, unenforceable_limits};
 use crate::model::acl::{
@@ -51,8 +51,14 @@ pub(crate) enum UserChange {
 impl<'v, 'a> UserRules<'v, 'a> {
     /// Builds the rules from the current spec.
     pub fn new(v: &'v ClusterView<'a>) -> Self {
-        let users =
-            v.snapshot.desired.users.keys().map(String::as_str).chain([DEFAULT_USER]).chain(existing_users_to_keep(v));
+        let users = v
+            .snapshot
+            .desired
+            .users
+            .keys()
+            .map(String::as_str)
+            .chain([DEFAULT_USER])
+            .chain(existing_users_to_keep(v));
         let rules: BTreeMap<_, _> =
             users.map(|user| (user, desired_rules(v, user).map(AclRules::new))).collect();
         let deny_file_commands = |rules: &AclRules| with_more_rules(rules, &DENY_FILE_WRITES);
@@ -67,7 +73,7 @@ impl<'v, 'a> UserRules<'v, 'a> {
         let is_in_closed_shard =
             || self.v.by_id(&node.id).is_some_and(|m| self.closed.contains(&m.pod.shard));
         self.v.snapshot.is_closed_for_rewind()
-            || admits_restore(node) == Some(true)
+            || restore_user_enabled(node) == Some(true)
             || (!self.closed.is_empty() && is_in_closed_shard())
     }
 
@@ -144,7 +150,8 @@ impl<'v, 'a> UserRules<'v, 'a> {
             return UserChange::InEffect;
         }
         let holders = self.v.responding().filter_map(|(m, n)| Some((m, n, n.users.as_ref()?.get(user)?)));
-        let requires_password = self.v.snapshot.desired.hold.is_some() && !requires_certificates(node);
+        let requires_password =
+            self.v.snapshot.desired.open_user_hold.is_some() && !requires_certificates(node);
         let donor = holders
             .filter(|(.., acl_line)| !requires_password || !is_open(acl_line))
             .filter(|(_, n, _)| !self.is_closed(n) && !n.refuses_clients())
@@ -164,7 +171,7 @@ impl<'v, 'a> UserRules<'v, 'a> {
 /// unauthenticated. Without them, no client could log in.
 fn existing_users_to_keep<'a>(v: &ClusterView<'a>) -> BTreeSet<&'a str> {
     let desired = &v.snapshot.desired;
-    if desired.hold != Some(OpenUserHold::SpecIsOpen) || desired.access.external.is_none() {
+    if desired.open_user_hold != Some(OpenUserHold::SpecIsOpen) || desired.access.external.is_none() {
         return BTreeSet::new();
     }
     let node_users =
@@ -190,7 +197,9 @@ pub(crate) fn admits_clients(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
 /// Returns the ACL rules for a user in the spec, or `None` while its passwords are missing or it would allow
 /// unauthenticated access to an exposed cluster.
 pub(crate) fn desired_rules(v: &ClusterView<'_>, user: &str) -> Option<Vec<String>> {
-    if v.snapshot.desired.hold.is_some() && v.snapshot.desired.users.get(user).is_none_or(User::is_open) {
+    if v.snapshot.desired.open_user_hold.is_some()
+        && v.snapshot.desired.users.get(user).is_none_or(User::is_open)
+    {
         return None;
     }
     let Some(spec) = v.snapshot.desired.users.get(user) else {
@@ -242,14 +251,14 @@ pub struct UsersState {
     /// The reasons why users cannot be applied.
     pub refused: BTreeSet<String>,
     /// The number of nodes with a missing or outdated user.
-    pub lacking: usize,
+    pub outdated_nodes: usize,
 }
 
 /// Checks whether `spec.users` has been applied to every responsive node.
 pub fn users_state(v: &ClusterView<'_>) -> UsersState {
     let user_rules = UserRules::new(v);
     let mut state =
-        UsersState { refused: user_problems(v).into_iter().map(|b| b.message).collect(), lacking: 0 };
+        UsersState { refused: user_problems(v).into_iter().map(|b| b.message).collect(), outdated_nodes: 0 };
     for (_, node) in v.responding() {
         let Some(node_users) = &node.users else { continue };
         let mut needs_update = false;
@@ -260,7 +269,7 @@ pub fn users_state(v: &ClusterView<'_>) -> UsersState {
                 UserChange::Refused(why) => drop(state.refused.insert(why)),
             }
         }
-        state.lacking += usize::from(needs_update);
+        state.outdated_nodes += usize::from(needs_update);
     }
     state
 }

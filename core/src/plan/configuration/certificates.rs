@@ -16,7 +16,7 @@ use crate::view::ClusterView;
 pub(crate) fn publish_certificates(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     let Some(certificates) = &v.snapshot.secrets.certificates else { return plan };
-    if let (Some(published), true) = (&certificates.published, certificates.missing) {
+    if let (Some(published), true) = (&certificates.published, certificates.needs_rewrite) {
         plan.steps
             .push(publish_step(published.clone(), "the node certificates Secret is missing or outdated"));
         return plan;

@@ -15,7 +15,7 @@ pub(crate) fn copy_function_libraries(v: &ClusterView<'_>) -> Plan {
         return plan;
     }
     let owners = || v.responding().filter_map(|(m, n)| Some((m, functions.by_node.get(&n.id)?)));
-    for (name, newest) in functions.differing() {
+    for (name, newest) in functions.differing_libraries() {
         let desired = match newest {
             NewestLibrary::Is(digest) => Some(digest),
             NewestLibrary::Deleted => None,

@@ -5,7 +5,7 @@
 use crate::model::acl::password_digests;
 use crate::model::generated_secret::{GeneratedSecret, SecretChange};
 use crate::model::{ApiStep, Plan, Proposal, Reason};
-use crate::plan::analysis::generated_secrets::{is_rotation_requested, may_create};
+use crate::plan::analysis::generated_secrets::{is_rotation_requested, may_create_secret};
 use crate::plan::analysis::missing_primaries::may_hold_copy;
 use crate::view::ClusterView;
 
@@ -13,7 +13,9 @@ pub(crate) fn write_generated_secrets(v: &ClusterView<'_>) -> Plan {
     let (s, mut plan) = (v.snapshot, Plan::default());
     for (user, state) in &s.secrets.generated {
         let (change, note) = match state {
-            GeneratedSecret::Missing if may_create(s, user) => (SecretChange::Create, "generated a password"),
+            GeneratedSecret::Missing if may_create_secret(s, user) => {
+                (SecretChange::Create, "generated a password")
+            }
             GeneratedSecret::Present { next: Some(next), .. } if is_accepted_everywhere(v, user, next) => {
                 (SecretChange::FinishRotation(next.clone()), "published the new password")
             }

@@ -85,12 +85,12 @@ pub(super) fn fully_rotated_users<'a>(v: &ClusterView<'_>) -> BTreeSet<&'a str> 
         _ => true,
     };
     let is_accepted_everywhere =
-        |user: &str| v.responding().all(|(_, n)| accepts_password(n, user, hash_of(accounts, user)));
+        |user: &str| v.responding().all(|(_, n)| accepts_password(n, user, password_hash_of(accounts, user)));
     let checkable_users = SYSTEM_USERS.into_iter().filter(|_| all_nodes_reply(v));
     checkable_users.filter(|user| is_accepted_everywhere(user) && is_old_password_unused(user)).collect()
 }
 
-pub(super) fn hash_of<'a>(accounts: &'a SystemUserHashes, user: &str) -> &'a Digest {
+pub(super) fn password_hash_of<'a>(accounts: &'a SystemUserHashes, user: &str) -> &'a Digest {
     match user {
         OPERATOR_USER => &accounts.operator,
         REPLICATION_USER => &accounts.replication,

@@ -14,7 +14,9 @@ use crate::model::{BlockReason, NodeReport, NodeStep, Plan, Proposal, Reason};
 use crate::plan::analysis::journal::{has_outdated_journal, journal_settings};
 use crate::plan::analysis::rewind::is_detached_replica;
 use crate::plan::analysis::users::{DEFAULT_USER, UserChange, UserRules, user_problems};
-use crate::plan::configuration::password_rotation::{fully_rotated_users, hash_of, rotate_passwords};
+use crate::plan::configuration::password_rotation::{
+    fully_rotated_users, password_hash_of, rotate_passwords,
+};
 use crate::resources::system_users::{
     BACKUP_USER, HAND_OVER_PERMISSION, IMPORT_PERMISSIONS, JOURNAL_USER, OPERATOR_USER, REPLICATION_USER,
     RESTORE_USER, SYSTEM_USERS, transfer_permissions, user_permissions,
@@ -182,7 +184,7 @@ fn desired_system_user<'a>(
     rotated: bool,
 ) -> SystemUser<'a> {
     let (acl_line, current_digest) =
-        (node_users.get(user).map(String::as_str).unwrap_or_default(), hash_of(accounts, user));
+        (node_users.get(user).map(String::as_str).unwrap_or_default(), password_hash_of(accounts, user));
     let mut digests: Vec<&str> = if rotated { Vec::new() } else { password_digests(acl_line).collect() };
     if !digests.contains(&current_digest.as_str()) {
         digests.push(current_digest);
@@ -218,7 +220,7 @@ fn login_rules(
 /// real nodes.
 pub fn initial_acl_users(accounts: &SystemUserHashes) -> AclList {
     let system_users = SYSTEM_USERS.map(|user| {
-        let rules = system_rules(user, user != REPLICATION_USER, false, &[hash_of(accounts, user)]);
+        let rules = system_rules(user, user != REPLICATION_USER, false, &[password_hash_of(accounts, user)]);
         (user.to_owned(), expected_line(&rules).unwrap_or_default())
     });
     system_users.into_iter().chain([(DEFAULT_USER.to_owned(), "on nopass ~* &* +@all".to_owned())]).collect()

@@ -12,12 +12,12 @@ use crate::model::fence::{Fence, FenceOrder, WriteCondition};
 use crate::model::{LeadershipState, NodeReport, NodeStep, Plan, Proposal, Reason};
 use crate::plan::analysis::failure_domains::{FailureDomains, Spread};
 use crate::plan::analysis::fences::{
-    OtherCopies, is_linked, is_reached_by_all_replicas, is_tripped, may_renew_fences,
+    OtherCopies, is_reached_by_all_replicas, is_synced_copy_of, is_tripped, may_renew_fences,
 };
 use crate::plan::analysis::in_sync::unseen_successor;
 use crate::plan::analysis::safe_fences::recorded_fence;
 use crate::plan::analysis::shards::has_disputed_slots;
-use crate::resources::system_users::{NEEDED_FOR_FENCE, OPERATOR_USER};
+use crate::resources::system_users::{NEWER_FENCE_PERMISSIONS, OPERATOR_USER};
 use crate::view::{ClusterView, Member};
 
 /// What to do with a node's fence.
@@ -108,13 +108,13 @@ fn decide<'a>(
     // If one domain hosts most primaries, they can still elect a replica after the operator has
     // replaced them.
     let is_electable_in_partition = spread == Spread::Concentrated && v.peer_lists().voters() >= 3;
-    let needs_fence = is_primary || (is_electable_in_partition && is_linked(member, primary));
+    let needs_fence = is_primary || (is_electable_in_partition && is_synced_copy_of(member, primary));
     if !needs_fence {
         return FenceDecision::Remove;
     }
     let copies = OtherCopies::of(v, domains, member);
     let Some(needed_replicas) = copies.needed_replicas() else { return FenceDecision::Remove };
-    let lacks_replicas = copies.linked < needed_replicas;
+    let lacks_replicas = copies.synced < needed_replicas;
     if !may_renew_fences(s) {
         let would_block_writes = lacks_replicas || is_tripped(v, node);
         if would_block_writes && domains.reaches_multi_domain_majority(node) {
@@ -161,5 +161,5 @@ fn decide<'a>(
 /// first grant itself the permissions.
 fn has_fence_permissions(node: &NodeReport) -> bool {
     let rules = node.users.as_ref().and_then(|users| users.get(OPERATOR_USER));
-    rules.is_some_and(|rules| NEEDED_FOR_FENCE.iter().all(|permission| rules.contains(*permission)))
+    rules.is_some_and(|rules| NEWER_FENCE_PERMISSIONS.iter().all(|permission| rules.contains(*permission)))
 }

@@ -32,7 +32,7 @@ use crate::plan::analysis::missing_primaries::{
     MissingPrimary, Reachability, count_votes, election_quorum, has_no_data, has_stale_epoch,
     missing_primaries, possibly_alive_replicas, unresponsive_member_with_copy,
 };
-use crate::plan::analysis::safe_fences::{may_have_rival_majority, remaining_in_minority_ms};
+use crate::plan::analysis::safe_fences::{may_have_rival_majority, minority_write_window_ms};
 use crate::plan::analysis::surviving_replicas::{Candidate, candidate_with_most_data, surviving_replicas};
 use crate::plan::analysis::takeover::{Takeover, decide_takeover, may_have_unreplicated_imports};
 use crate::plan::analysis::unproven::{explain_unconfirmed_failures, has_only_stale_copies};
@@ -228,7 +228,7 @@ fn lost_by_majority(
     primary: &MissingPrimary<'_, '_>,
 ) -> Option<FailoverBasis> {
     let s = v.snapshot;
-    let has_stopped = remaining_in_minority_ms(s, primary.id).is_some_and(|ms| ms <= 0);
+    let has_stopped = minority_write_window_ms(s, primary.id).is_some_and(|ms| ms <= 0);
     if s.desired.failover.is_safe && !has_stopped && primary.proof_of_death(v).is_none() {
         return None;
     }

@@ -7,7 +7,7 @@
 use crate::model::fence::MAX_REPLICA_PAUSE_MS;
 use crate::model::{Moment, NodeId, NodeStep, Plan, Proposal, Reason, Slots};
 use crate::plan::analysis::missing_primaries::evidence_about;
-use crate::plan::analysis::safe_fences::{lacks_replicas, remaining_in_minority_ms};
+use crate::plan::analysis::safe_fences::{is_fence_unsatisfiable, minority_write_window_ms};
 use crate::view::ClusterView;
 
 /// A pause is renewed when it falls short of the required duration by more than this many milliseconds.
@@ -15,7 +15,7 @@ const RENEWAL_MARGIN_MS: u64 = 500;
 
 pub(crate) fn pause_writes_on_candidates(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
-    for (primary, since) in &v.snapshot.history.contested_since {
+    for (primary, since) in &v.snapshot.history.maybe_outnumbered_since {
         let Some(ms) = required_pause_ms(v, primary, *since) else { continue };
         for replica in v.replicas_of(primary) {
             let Some((node, on)) = replica.node().zip(replica.target()) else { continue };
@@ -30,16 +30,22 @@ pub(crate) fn pause_writes_on_candidates(v: &ClusterView<'_>) -> Plan {
 
 /// Returns how long this primary's replicas must pause writes, in milliseconds. Returns `None` if it is too
 /// early for an election, or if the primary can no longer accept writes.
-fn required_pause_ms<'a>(v: &ClusterView<'a>, primary: &'a NodeId, contested_since: Moment) -> Option<u64> {
+fn required_pause_ms<'a>(
+    v: &ClusterView<'a>,
+    primary: &'a NodeId,
+    maybe_outnumbered_since: Moment,
+) -> Option<u64> {
     let s = v.snapshot;
-    if s.now.since(contested_since) < s.desired.minority_stops_after_ms() - MAX_REPLICA_PAUSE_MS {
+    if s.now.since(maybe_outnumbered_since) < s.desired.minority_stops_after_ms() - MAX_REPLICA_PAUSE_MS {
         return None;
     }
     let missing = v.by_id(primary).is_none().then(|| evidence_about(v, primary, Slots::none()));
-    if missing.is_some_and(|missing| missing.proof_of_death(v).is_some() || lacks_replicas(v, &missing)) {
+    if missing
+        .is_some_and(|missing| missing.proof_of_death(v).is_some() || is_fence_unsatisfiable(v, &missing))
+    {
         return None;
     }
-    match remaining_in_minority_ms(s, primary) {
+    match minority_write_window_ms(s, primary) {
         Some(..=0) => None,
         Some(ms) => Some(ms.min(MAX_REPLICA_PAUSE_MS).unsigned_abs()),
         None => Some(MAX_REPLICA_PAUSE_MS.unsigned_abs()),

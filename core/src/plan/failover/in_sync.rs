@@ -12,7 +12,7 @@ use crate::model::step::SetChanges;
 use crate::model::{ApiStep, NodeId, NodeReport, Peer, Plan, Proposal, Reason, Shard, Stage};
 use crate::plan::analysis::failover_candidates::has_stalled_link;
 use crate::plan::analysis::failure_domains::FailureDomains;
-use crate::plan::analysis::fences::is_linked;
+use crate::plan::analysis::fences::is_synced_copy_of;
 use crate::plan::analysis::in_sync::{has_only_excluded_replicas, unseen_successor};
 use crate::plan::analysis::journal::confirming_storage;
 use crate::plan::analysis::missing_primaries::{may_hold_copy, missing_primaries};
@@ -21,7 +21,7 @@ use crate::plan::analysis::missing_writes::{
 };
 use crate::plan::analysis::safe_fences::desired_fence;
 use crate::plan::analysis::shards::has_slots;
-use crate::plan::steps::in_sync::change_to;
+use crate::plan::steps::in_sync::in_sync_change_to;
 use crate::view::{ClusterView, Member};
 
 /// How long replicas may take to connect to a new primary, in milliseconds. They normally need about
@@ -54,7 +54,7 @@ pub(crate) fn record_in_sync_sets(v: &ClusterView<'_>) -> Plan {
     let storage = confirming_storage(s);
     let changes: SetChanges = desired
         .into_iter()
-        .filter_map(|(shard, set)| Some((shard, change_to(v, shard, set, &storage)?)))
+        .filter_map(|(shard, set)| Some((shard, in_sync_change_to(v, shard, set, &storage)?)))
         .collect();
     if !changes.is_empty() {
         plan.steps.push(Proposal::new(
@@ -96,7 +96,7 @@ fn set_with_primary<'a>(
         let id = match member.node() {
             Some(node) if node.id == primary.id => Some(&node.id),
             Some(node) if member.is_stale() || node.is_released(&member.pod.uid) => None,
-            Some(node) if is_linked(member, primary) && !has_stalled_link(member) => Some(&node.id),
+            Some(node) if is_synced_copy_of(member, primary) && !has_stalled_link(member) => Some(&node.id),
             Some(node) => recorded_id.filter(|id| **id == node.id && is_new_primary),
             None => recorded_id.filter(|id| stays_while_unresponsive(v, domains, primary, id, member)),
         };
@@ -106,7 +106,7 @@ fn set_with_primary<'a>(
         // A member's fence is the number of replicas that it needs to accept writes. Do not count replicas
         // that are still connecting, or they would block writes.
         let counts_for_fence = |other: &&Member<'_>| {
-            other.pod.uid != member.pod.uid && (other.node().is_none() || is_linked(other, primary))
+            other.pod.uid != member.pod.uid && (other.node().is_none() || is_synced_copy_of(other, primary))
         };
         let others: Vec<&Member<'a>> =
             members.iter().map(|(_, other)| *other).filter(counts_for_fence).collect();
@@ -193,7 +193,7 @@ fn set_with_last_replica(v: &ClusterView<'_>, shard: Shard, plan: &mut Plan) -> 
     };
     let mut set = InSyncSet { loss: Some(loss), ..recorded.clone() };
     // Until the recovery is settled, no responsive member may be promoted.
-    if set.is_in_doubt() {
+    if set.may_be_reloaded() {
         set.members.retain(|id, _| v.by_id(id).is_none());
     } else {
         set.members

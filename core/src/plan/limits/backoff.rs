@@ -10,7 +10,7 @@ pub(super) fn delay_failed_steps(v: &ClusterView<'_>, review: &mut Review<'_>) {
     let now = v.snapshot.now;
     let backoff = review.backoff;
     review.judge_steps(|proposal| {
-        let Some((until, error)) = backoff.held_back(&proposal.step, now) else { return Verdict::Allow };
+        let Some((until, error)) = backoff.pending_retry(&proposal.step, now) else { return Verdict::Allow };
         let failure = StepFailure::new(&proposal.step, error);
         let seconds = (until.since(now) + 999) / 1000;
         let message = format!("{failure} (retrying in {seconds} s)");
@@ -27,8 +27,10 @@ pub(super) fn delay_undone_steps(v: &ClusterView<'_>, review: &mut Review<'_>) {
     let circumstances_hash = circumstances_hash(s);
     let plan = &mut review.plan;
     let is_prerequisite = |step: &Step| plan.steps.iter().any(|later| step.is_needed_by(&later.step));
-    let repeated =
-        plan.steps.iter().filter(|proposal| s.history.repeats.delays(proposal, circumstances_hash, s.now));
+    let repeated = plan
+        .steps
+        .iter()
+        .filter(|proposal| s.history.repeats.is_in_backoff(proposal, circumstances_hash, s.now));
     let delayed: Vec<Step> =
         repeated.map(|proposal| &proposal.step).filter(|step| !is_prerequisite(step)).cloned().collect();
     plan.steps.retain(|proposal| !delayed.contains(&proposal.step));

@@ -107,7 +107,7 @@ impl ClosedShards<'_, '_> {
         if [source, target]
             .iter()
             .filter_map(|participant| sets.get(&participant.shard))
-            .any(InSyncSet::is_in_doubt)
+            .any(InSyncSet::may_be_reloaded)
         {
             return false;
         }

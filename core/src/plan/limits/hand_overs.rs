@@ -40,7 +40,7 @@ fn wait(shard: Shard, message: String) -> Verdict {
 
 /// Returns a shard whose planned failover was started by an earlier pass and has not completed.
 fn shard_handing_over(v: &ClusterView<'_>) -> Option<Shard> {
-    let started = v.snapshot.history.handing_over(v.snapshot.now);
+    let started = v.snapshot.history.recent_planned_failovers(v.snapshot.now);
     started.filter(|change| !has_completed(v, change)).map(|change| change.shard).min()
 }
 

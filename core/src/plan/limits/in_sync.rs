@@ -7,7 +7,7 @@ use crate::model::step::{SetChange, SetChanges};
 use crate::model::{ApiStep, NodeStep, Step};
 use crate::view::ClusterView;
 
-pub(super) fn record_first(_: &ClusterView<'_>, review: &mut Review<'_>) {
+pub(super) fn wait_for_recorded_set(_: &ClusterView<'_>, review: &mut Review<'_>) {
     let mut pending = SetChanges::new();
     for proposal in &review.plan.steps {
         if let Step::Api(ApiStep::RecordInSync(changes)) = &proposal.step {

@@ -23,7 +23,7 @@ const HEAD_START_MS: i64 = 300;
 /// process has been isolated for longer, the shard may have new members that it has not seen.
 const RECENT_CRASH_MS: i64 = 10_000;
 
-pub(super) fn restrict_to_role(v: &ClusterView<'_>, review: &mut Review<'_>) {
+pub(super) fn restrict_non_leader(v: &ClusterView<'_>, review: &mut Review<'_>) {
     let role = v.snapshot.leadership;
     if role == LeadershipState::Leader {
         return;
@@ -33,8 +33,8 @@ pub(super) fn restrict_to_role(v: &ClusterView<'_>, review: &mut Review<'_>) {
     plan.steps.retain(|proposal| is_safe_without_lease(v, &proposal.step));
     if role == LeadershipState::Standby && !is_head_start_over(v.snapshot) {
         // Every remaining step either keeps a node serving or forces a failover.
-        plan.is_left_to_leader = plan.steps.iter().any(|proposal| !proposal.step.keeps_serving());
-        plan.steps.retain(|proposal| proposal.step.keeps_serving());
+        plan.is_left_to_leader = plan.steps.iter().any(|proposal| !proposal.step.only_controls_writes());
+        plan.steps.retain(|proposal| proposal.step.only_controls_writes());
     }
 }
 
@@ -107,7 +107,11 @@ mod tests {
 
     /// Returns how many steps remain once a primary has been missing for `missing_ms`, and whether the
     /// failover is deferred to the leader.
-    fn step_count_and_deferral(leadership: LeadershipState, by: FailoverBasis, missing_ms: i64) -> (usize, bool) {
+    fn step_count_and_deferral(
+        leadership: LeadershipState,
+        by: FailoverBasis,
+        missing_ms: i64,
+    ) -> (usize, bool) {
         let history = ObservationHistory {
             primary_missing_since: Some(NOW.plus_ms(-missing_ms)),
             ..ObservationHistory::default()
@@ -115,13 +119,16 @@ mod tests {
         let backoff = FailureBackoff::default();
         let mut review = Review::new(plan(by), &backoff, NOW);
         let snapshot = Snapshot { now: NOW, leadership, history, ..Snapshot::default() };
-        restrict_to_role(&ClusterView::new(&snapshot), &mut review);
+        restrict_non_leader(&ClusterView::new(&snapshot), &mut review);
         (review.plan.steps.len(), review.plan.is_left_to_leader)
     }
 
     #[test]
     fn leader_keeps_all_steps() {
-        assert_eq!(step_count_and_deferral(LeadershipState::Leader, FailoverBasis::ConnectionRefused, 0), (2, false));
+        assert_eq!(
+            step_count_and_deferral(LeadershipState::Leader, FailoverBasis::ConnectionRefused, 0),
+            (2, false)
+        );
     }
 
     #[test]
@@ -142,7 +149,10 @@ mod tests {
 
     #[test]
     fn standby_gives_leader_head_start() {
-        assert_eq!(step_count_and_deferral(LeadershipState::Standby, FailoverBasis::MajoritySuspects, 0), (0, true));
+        assert_eq!(
+            step_count_and_deferral(LeadershipState::Standby, FailoverBasis::MajoritySuspects, 0),
+            (0, true)
+        );
         assert_eq!(
             step_count_and_deferral(LeadershipState::Standby, FailoverBasis::MajoritySuspects, HEAD_START_MS),
             (1, false)

@@ -51,7 +51,7 @@ const LIMITS: &[Limit] = &[
     backoff::delay_failed_steps,
     backoff::delay_undone_steps,
     prerequisites::wait_for_failed_prerequisites,
-    in_sync::record_first,
+    in_sync::wait_for_recorded_set,
     // Competing steps. These limits come late, so that a rejected step does not use up another step's
     // turn.
     disruption_budget::limit_disrupted_shards,
@@ -61,7 +61,7 @@ const LIMITS: &[Limit] = &[
     duplicates::remove_duplicates,
     // The plan is now complete. These limits decide whether this process may execute it yet.
     upgrade_warning::wait_for_warning,
-    leadership::restrict_to_role,
+    leadership::restrict_non_leader,
 ];
 
 /// Returns the plan with only the steps that may be taken now.

@@ -38,7 +38,8 @@ impl<'a> Review<'a> {
     pub(super) fn judge_steps(&mut self, mut verdict_on: impl FnMut(&Proposal) -> Verdict) {
         let mut allowed = Vec::with_capacity(self.plan.steps.len());
         for proposal in std::mem::take(&mut self.plan.steps) {
-            let is_urgent = proposal.step.keeps_serving() || proposal.step.kind() == StepKind::RecordInSync;
+            let is_urgent =
+                proposal.step.only_controls_writes() || proposal.step.kind() == StepKind::RecordInSync;
             let is_exempt = is_urgent && !self.is_backing_off(&proposal.step);
             let verdict = if is_exempt { Verdict::Allow } else { verdict_on(&proposal) };
             match verdict {
@@ -46,8 +47,12 @@ impl<'a> Review<'a> {
                     allowed.push(proposal);
                     continue;
                 }
-                Verdict::Wait(waiting) if is_rejection_reported(&proposal.step) => self.plan.waiting.push(waiting),
-                Verdict::Block(blocked) if is_rejection_reported(&proposal.step) => self.plan.blocked.push(blocked),
+                Verdict::Wait(waiting) if is_rejection_reported(&proposal.step) => {
+                    self.plan.waiting.push(waiting)
+                }
+                Verdict::Block(blocked) if is_rejection_reported(&proposal.step) => {
+                    self.plan.blocked.push(blocked)
+                }
                 Verdict::Postpone | Verdict::Wait(_) | Verdict::Block(_) => {}
             }
             self.rejected.push(proposal);
@@ -92,7 +97,7 @@ impl<'a> Review<'a> {
 
     /// Whether the step failed so recently that it is not retried yet.
     pub(super) fn is_backing_off(&self, step: &Step) -> bool {
-        self.backoff.held_back(step, self.now).is_some()
+        self.backoff.pending_retry(step, self.now).is_some()
     }
 
     /// Whether anything is in progress that optional work must wait for.
@@ -113,7 +118,7 @@ fn is_background_work(proposal: &Proposal) -> bool {
     proposal.why == Reason::SpreadPrimaries
         || step.is_for_backup()
         || step.is_for_address()
-        || step.keeps_serving()
+        || step.only_controls_writes()
         || matches!(
             step,
             Step::Api(ApiStep::SetGate { .. } | ApiStep::SetMetadata { .. } | ApiStep::Apply(_))

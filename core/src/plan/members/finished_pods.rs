@@ -32,7 +32,8 @@ pub(crate) fn delete_finished_pods(v: &ClusterView<'_>) -> Plan {
         }
     }
     if !v.snapshot.recorded.formation_complete && v.responding().all(|(_, n)| n.keys == 0) {
-        plan.steps.extend(v.snapshot.desired.shards().filter_map(|shard| delete_unusable_replica_step(v, shard)));
+        plan.steps
+            .extend(v.snapshot.desired.shards().filter_map(|shard| delete_unusable_replica_step(v, shard)));
     }
     plan
 }
@@ -117,7 +118,7 @@ fn report_failure(v: &ClusterView<'_>, m: &Member<'_>, plan: &mut Plan) {
     }
     let is_replaced = has_all_members(v, shard) && replacement_backoff::replacement_of(v, m).is_some();
     if replacement_backoff::delays_next_pod(v, m) && !is_replaced {
-        let seconds = replacement_backoff::pause_ms(v, m) / 1000;
+        let seconds = replacement_backoff::backoff_ms(v, m) / 1000;
         let message = format!("{} will be replaced {} s after it exited", m.pod.name, seconds);
         plan.wait(Some(shard), Stage::AddingPods, message);
     }

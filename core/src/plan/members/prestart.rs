@@ -8,7 +8,8 @@ use crate::model::step::DeletionPrecondition;
 use crate::model::{ApiStep, Observed, Phase, Plan, ProbeFailure, Proposal, Reason, Shard, Step};
 use crate::plan::analysis::disrupted_shards::disrupted_shards;
 use crate::plan::analysis::prestarted::{
-    MAX_WAIT_MS, lacks_capacity, prestarted_in, reason_to_discard, reason_to_discard_all, replacements_left,
+    MAX_PRESTART_WAIT_MS, is_prestart_suspended, prestarted_in, reason_to_discard, reason_to_discard_all,
+    replacements_left,
 };
 use crate::plan::members::new_member::create_step;
 use crate::view::{ClusterView, Member};
@@ -49,7 +50,7 @@ pub(crate) fn prestart_replacements(v: &ClusterView<'_>) -> Plan {
 fn should_prestart(v: &ClusterView<'_>) -> bool {
     let s = v.snapshot;
     let is_resizing = v.all_members().any(|m| m.is_staying() && s.is_resizing(m.pod));
-    if !s.recorded.formation_complete || lacks_capacity(v) || is_resizing {
+    if !s.recorded.formation_complete || is_prestart_suspended(v) || is_resizing {
         return false;
     }
     for (shard, _) in v.shards() {
@@ -75,7 +76,7 @@ fn proves_spec_starts(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
         && m.pod.revision == v.snapshot.revision
         && m.pod.problem.is_none()
         && m.pod.failures == 0
-        && v.snapshot.now.since(m.pod.created) <= MAX_WAIT_MS
+        && v.snapshot.now.since(m.pod.created) <= MAX_PRESTART_WAIT_MS
 }
 
 /// Returns how many more Pods may be prestarted now. A departing member counts against the limit until

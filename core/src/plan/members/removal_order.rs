@@ -216,7 +216,7 @@ fn is_primary_next(v: &ClusterView<'_>, shard: Shard, primary: &Member<'_>) -> b
 /// Failing over first lets the redirects overlap with the replacement of the replicas, but requires that the
 /// old members can replicate from the new primary.
 fn should_redirect_early(v: &ClusterView<'_>, primary: &Member<'_>) -> bool {
-    if addresses::are_enabled(v) || !prestarted::lacks_capacity(v) {
+    if addresses::are_enabled(v) || !prestarted::is_prestart_suspended(v) {
         return false;
     }
     v.staying(primary.pod.shard).all(|member| {

@@ -32,7 +32,7 @@ pub(crate) fn replace_outdated_members(v: &ClusterView<'_>) -> Plan {
         return plan;
     }
     // Report a rejected memory limit. It does not make any member outdated.
-    if let Some(message) = &v.snapshot.desired.limit_refused {
+    if let Some(message) = &v.snapshot.desired.memory_limit_refusal {
         plan.blocked.push(Blocked::new(BlockReason::WouldNotFit, None, message.clone()));
     }
     let queue = replacement_queue(v);

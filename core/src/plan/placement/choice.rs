@@ -31,7 +31,7 @@ pub(crate) struct Score {
     members_in_zone: usize,
     /// Round-robin distance from the most recently chosen worker, so that ties do not always go to the
     /// first worker.
-    ring_distance: usize,
+    round_robin_distance: usize,
 }
 
 /// Returns a new member's scheduling constraints, beyond those that the spec gives every Pod.
@@ -92,7 +92,7 @@ pub(crate) fn best_worker_to_move_to(
     constraints: &PlacementConstraints,
 ) -> Option<WorkerName> {
     best_worker_among(v, occupancy, shard, constraints, |worker| {
-        !v.snapshot.history.is_refused(&worker.name, v.snapshot.now)
+        !v.snapshot.history.is_worker_in_backoff(&worker.name, v.snapshot.now)
     })
 }
 
@@ -170,7 +170,7 @@ pub(crate) fn score_worker(
         leaving_on_worker: occupancy.leaving_copies_on(shard, worker_index),
         members_on_worker: counts.members_on_worker,
         members_in_zone: counts.members_in_zone,
-        ring_distance: occupancy.ring_distance(worker_index),
+        round_robin_distance: occupancy.round_robin_distance(worker_index),
     }
 }
 

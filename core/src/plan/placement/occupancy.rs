@@ -249,7 +249,7 @@ impl<'a> Occupancy<'a> {
     }
 
     /// Returns this worker's round-robin distance from the worker that most recently received a member.
-    pub(crate) fn ring_distance(&self, worker: usize) -> usize {
+    pub(crate) fn round_robin_distance(&self, worker: usize) -> usize {
         let worker_count = self.available.len().max(1);
         let next = self.last_chosen.map_or(self.first_in_round_robin, |last_chosen| last_chosen + 1);
         (worker + worker_count - next) % worker_count

@@ -13,15 +13,15 @@ use super::choice::{best_worker_to_move_to, colocation_counts, pinned_zone, plac
 use super::occupancy::{Occupancy, actual_or_requested_worker};
 use crate::model::{Phase, Shard, SpreadMode, Worker, WorkerName};
 use crate::plan::analysis::{shards, slot_ownership};
-use crate::view::member::Misplaced;
+use crate::view::member::MisplacedMember;
 use crate::view::{ClusterView, Member};
 
 /// How long the cluster must be stable before a member is relocated, in milliseconds. This allows at
 /// most one relocation per minute.
-pub const PAUSE_MS: i64 = 60_000;
+pub const STABLE_BEFORE_RELOCATION_MS: i64 = 60_000;
 
 /// Returns the member to relocate now, if any.
-pub(crate) fn misplaced_member(v: &ClusterView<'_>) -> Option<Misplaced> {
+pub(crate) fn misplaced_member(v: &ClusterView<'_>) -> Option<MisplacedMember> {
     if !v.snapshot.recorded.formation_complete || v.snapshot.desired.deleting {
         return None;
     }
@@ -36,14 +36,14 @@ pub(crate) fn misplaced_member(v: &ClusterView<'_>) -> Option<Misplaced> {
 /// Returns the relocation in progress, identified by a replacement that refers to its member. It is abandoned
 /// if the replacement does not start or lands on a worker that is no better. If the shard has since lost
 /// another member, the replacement takes that member's place.
-fn relocation_in_progress(v: &ClusterView<'_>) -> Option<Misplaced> {
+fn relocation_in_progress(v: &ClusterView<'_>) -> Option<MisplacedMember> {
     let can_start = |m: &&Member<'_>| !m.pod.is_unschedulable() && !m.pod.is_failed_move(v.snapshot.now);
     v.all_members().filter(|m| m.is_staying()).filter(can_start).find_map(|m| {
         let uid = m.pod.placement.replaces.as_ref().filter(|_| has_surplus_member(v, m.pod.shard))?;
         let old = v.staying(m.pod.shard).find(|old| old.pod.uid == *uid)?;
         let to = actual_or_requested_worker(m)?;
         let continues = !m.pod.missed_its_worker() || is_better_placed(v, m, old);
-        continues.then(|| Misplaced { uid: uid.clone(), to: to.clone() })
+        continues.then(|| MisplacedMember { uid: uid.clone(), to: to.clone() })
     })
 }
 
@@ -73,13 +73,13 @@ fn is_cluster_stable(v: &ClusterView<'_>) -> bool {
     };
     let settled =
         |m: &Member<'_>| m.is_staying() && m.pod.phase == Phase::Running && v.replacement_reason(m).is_none();
-    v.all_members().all(|m| settled(m) && v.snapshot.now.since(m.pod.created) >= PAUSE_MS)
+    v.all_members().all(|m| settled(m) && v.snapshot.now.since(m.pod.created) >= STABLE_BEFORE_RELOCATION_MS)
         && v.shards()
             .all(|(shard, members)| v.snapshot.desired.wants(shard) && is_fully_replicated(shard, members))
 }
 
 /// Returns the member whose relocation helps most. Ties go to replicas.
-fn best_relocation(v: &ClusterView<'_>) -> Option<Misplaced> {
+fn best_relocation(v: &ClusterView<'_>) -> Option<MisplacedMember> {
     let mut occupancy = Occupancy::new(v);
     let lowest = LowestOccupancy::of(&occupancy);
     let can_even_out = can_even_out_pods(v);
@@ -147,7 +147,7 @@ impl SpreadImprovement {
 struct Relocation {
     gain: SpreadImprovement,
     moves_primary: bool,
-    misplaced: Misplaced,
+    misplaced: MisplacedMember,
 }
 
 impl Relocation {
@@ -191,7 +191,7 @@ fn relocation_of(
     let to = best_worker_to_move_to(v, occupancy, shard, &constraints)
         .filter(|w| *w != current_worker.name && has_been_ready_long_enough(v, w))?;
     let gain = spread_improvement(v, occupancy, shard, current_worker, &to);
-    let misplaced = Misplaced { uid: m.pod.uid.clone(), to };
+    let misplaced = MisplacedMember { uid: m.pod.uid.clone(), to };
     let moves_primary = m.link().is_none();
     (gain > SpreadImprovement::default()).then_some(Relocation { gain, moves_primary, misplaced })
 }
@@ -200,7 +200,7 @@ fn relocation_of(
 /// watches have recovered, so it does not see new Pods yet.
 fn has_been_ready_long_enough(v: &ClusterView<'_>, worker: &WorkerName) -> bool {
     let ready_since = v.snapshot.kubernetes.workers.get(worker).and_then(|worker| worker.ready_since);
-    ready_since.is_none_or(|since| v.snapshot.now.since(since) >= PAUSE_MS)
+    ready_since.is_none_or(|since| v.snapshot.now.since(since) >= STABLE_BEFORE_RELOCATION_MS)
 }
 
 /// Returns the improvement from moving one of the shard's copies from `current_worker` to `to`.

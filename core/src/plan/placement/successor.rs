@@ -63,7 +63,11 @@ fn is_balanced(v: &ClusterView<'_>, shard: Shard, options: &[Location<'_>], chos
 }
 
 /// Whether the replacement can be expected to be in sync within half of the grace period.
-fn can_wait_for_replacement(v: &ClusterView<'_>, primary: &Member<'_>, replacement: Option<&Member<'_>>) -> bool {
+fn can_wait_for_replacement(
+    v: &ClusterView<'_>,
+    primary: &Member<'_>,
+    replacement: Option<&Member<'_>>,
+) -> bool {
     let s = v.snapshot;
     let grace_ms = s.desired.template.termination_grace_period_seconds.saturating_mul(1000);
     let left_ms = primary.pod.grace_ends.map_or(0, |end| end.since(s.now));

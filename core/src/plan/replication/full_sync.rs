@@ -80,7 +80,8 @@ fn repeated_failure_problem(
     node: &NodeReport,
 ) -> Option<Blocked> {
     let history = &v.snapshot.history;
-    let attempts = history.copies.attempts.get(&node.id).filter(|a| a.failures >= SyncAttempts::REPEATED)?;
+    let attempts =
+        history.copies.attempts.get(&node.id).filter(|a| a.failures >= SyncAttempts::BACKOFF_THRESHOLD)?;
     // A replica whose version is too old to read the data is reported separately.
     let has_older_version =
         v.staying(shard).filter_map(Member::node).any(|other| other.version.line() < node.version.line());

@@ -3,7 +3,7 @@
 //! The node with the newest epoch remains the primary. The other node's slots and keys are migrated to it
 //! before the shards are rebalanced.
 
-use super::next_migration::{self, Move};
+use super::next_migration::{self, MemberSlotMove};
 use super::open_slots;
 use crate::model::{Plan, Reason, Slots, Stage, Waiting};
 use crate::plan::analysis::shards::{duplicate_owners, has_disputed_slots};
@@ -36,7 +36,7 @@ pub(crate) fn merge_duplicate_owners(v: &ClusterView<'_>) -> Plan {
             let settled = !has_disputed_slots(v, node) && !primary_node.slots().overlaps(&disputed);
             if idle && settled && primary_node.state_ok && ClusterView::know_each_other(node, primary_node) {
                 let note = &format!("shard {shard} has two slot owners");
-                let merge = Move {
+                let merge = MemberSlotMove {
                     source: member,
                     target: primary,
                     slots: node.slots(),

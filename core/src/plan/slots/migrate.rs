@@ -6,8 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::next_migration::{self, Move};
-use super::open_slots::stale_slots;
+use super::next_migration::{self, MemberSlotMove};
+use super::open_slots::slots_with_stale_state;
 use crate::model::{MigrationState, NodeReport, Plan, Reason, Role, Shard, Stage, Waiting, valkey_config};
 use crate::plan::algorithms::slot_moves::SlotMove;
 use crate::plan::analysis::addresses::host_names;
@@ -40,7 +40,7 @@ pub(crate) fn propose_moves(v: &ClusterView<'_>, desired_moves: &[SlotMove], not
     for m in desired_moves {
         sources.entry(m.from).or_default().push(m);
     }
-    let awaiting_cleanup: BTreeSet<Shard> = stale_slots(v).keys().map(|on| on.shard).collect();
+    let awaiting_cleanup: BTreeSet<Shard> = slots_with_stale_state(v).keys().map(|on| on.shard).collect();
     for (from, moves) in sources {
         // Sources begin with different targets, so that the work is spread.
         let start = usize::from(from.0) % moves.len().max(1);
@@ -55,7 +55,8 @@ pub(crate) fn propose_moves(v: &ClusterView<'_>, desired_moves: &[SlotMove], not
             }
             let is_only_source = !desired_moves.iter().any(|other| other.to == m.to && other.from != from);
             let Some(target) = ready_target(v, m.to, plan) else { continue };
-            let m = Move { source, target, slots: &m.slots, is_only_source, why: Reason::Scale, note };
+            let m =
+                MemberSlotMove { source, target, slots: &m.slots, is_only_source, why: Reason::Scale, note };
             capacity -= next_migration::propose_migrations(v, &m, capacity, plan);
         }
     }

@@ -7,7 +7,7 @@ use crate::view::{ClusterView, Member};
 
 /// Whether the target shard has the source's modules and, if the shard is new, its search indexes. If
 /// not, the reason is added to the plan.
-pub(super) fn check_target(
+pub(super) fn check_target_modules(
     v: &ClusterView<'_>,
     source: &Member<'_>,
     target: &Member<'_>,

@@ -33,7 +33,7 @@ const REPORT_WINDOW_MS: i64 = 120_000;
 const STUCK_AFTER_FAILURES: usize = 4;
 
 /// Slots to move from one member to another.
-pub(crate) struct Move<'m, 'a> {
+pub(crate) struct MemberSlotMove<'m, 'a> {
     pub source: &'m Member<'a>,
     pub target: &'m Member<'a>,
     pub slots: &'m Slots,
@@ -50,7 +50,7 @@ pub(crate) struct Move<'m, 'a> {
 /// their size.
 pub(crate) fn propose_migrations(
     v: &ClusterView<'_>,
-    m: &Move<'_, '_>,
+    m: &MemberSlotMove<'_, '_>,
     budget: usize,
     plan: &mut Plan,
 ) -> usize {
@@ -60,7 +60,7 @@ pub(crate) fn propose_migrations(
         plan.waiting.push(waiting_for_newer_target(v, &on, &to));
         return 0;
     }
-    if !modules::check_target(v, m.source, m.target, plan) {
+    if !modules::check_target_modules(v, m.source, m.target, plan) {
         return 0;
     }
     let is_backing_up = v.snapshot.kubernetes.transfers.is_backing_up();
@@ -88,7 +88,8 @@ pub(crate) fn propose_migrations(
             return 0;
         }
         // Do not retry a stalled migration while a backup runs, because moving slots would abort the backup.
-        if is_backing_up && let Some(failure) = v.snapshot.history.stalls.between(on.shard, to.shard) {
+        if is_backing_up && let Some(failure) = v.snapshot.history.stalls.stalled_failure(on.shard, to.shard)
+        {
             plan.block(BlockReason::SlotsStuck, Some(on.shard), failure.to_string());
             return 0;
         }

@@ -20,7 +20,7 @@ const ROLLBACK_LIMIT_DIVISOR: u64 = 8;
 /// over, they go to its new primary. Migrations that cannot finish are rolled back.
 pub(crate) fn resume_key_migration(v: &ClusterView<'_>, plan: &mut Plan) {
     for ((on, to), slots) in open_slots_by_pair(v) {
-        let stall = v.snapshot.history.stalls.between(on.shard, to.shard);
+        let stall = v.snapshot.history.stalls.stalled_failure(on.shard, to.shard);
         // A backup reads the keys from both nodes, so they must not move while it runs.
         if let Some(failure) = stall.filter(|_| v.snapshot.kubernetes.transfers.is_backing_up()) {
             plan.block(BlockReason::SlotsStuck, Some(on.shard), failure.to_string());
@@ -94,7 +94,7 @@ fn may_be_primary(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 /// Clears leftover migration state for slots that are no longer migrating. It can remain on replicas,
 /// or on a newly elected primary that missed the end of the migration.
 pub(crate) fn clear_stale_migration_state(v: &ClusterView<'_>, plan: &mut Plan) {
-    for (on, slots) in stale_slots(v) {
+    for (on, slots) in slots_with_stale_state(v) {
         let note = "these slots are no longer being migrated";
         plan.steps.push(Proposal::new(NodeStep::ClearMigrationState { on, slots }, Reason::Repair, note));
     }
@@ -102,7 +102,7 @@ pub(crate) fn clear_stale_migration_state(v: &ClusterView<'_>, plan: &mut Plan) 
 
 /// Returns the slots that nodes still mark as migrating although their migration is over. Slots reported by a
 /// replica are listed under its primary.
-pub(super) fn stale_slots(v: &ClusterView<'_>) -> BTreeMap<Target, Slots> {
+pub(super) fn slots_with_stale_state(v: &ClusterView<'_>) -> BTreeMap<Target, Slots> {
     let primaries = v.responding().filter(|(m, _)| m.link().is_none());
     let in_progress = primaries.fold(Slots::none(), |all, (_, n)| all.or(&unfinished_open_slots(v, n)));
     let mut by_primary = BTreeMap::new();

@@ -62,7 +62,7 @@ pub(crate) fn guard_step(
         memory: budget.limit,
         replica_buffer: budget.replica_buffer,
         copy: copied_bytes,
-        cautious: has_lost_a_primary_during_fork(v, source.pod.shard),
+        after_fork_failure: has_lost_a_primary_during_fork(v, source.pod.shard),
     };
     let sync = match purpose {
         GuardPurpose::FullSync => {

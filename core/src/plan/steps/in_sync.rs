@@ -12,7 +12,7 @@ use crate::view::ClusterView;
 
 /// Returns the change that makes `to` the shard's in-sync set, or `None` if the status and the nodes' settings
 /// already match it. `storage` identifies the backup storage whose journal may confirm writes.
-pub(crate) fn change_to(
+pub(crate) fn in_sync_change_to(
     v: &ClusterView<'_>,
     shard: Shard,
     to: Option<InSyncSet>,
@@ -42,7 +42,7 @@ pub(crate) fn change_to(
         if strict.iter().any(|(key, value)| node.config.get(key) != Some(value))
             || (from != to.as_ref() && !strict.is_empty())
         {
-            change.tighten.push((on.clone(), strict.clone()));
+            change.settings_before_write.push((on.clone(), strict.clone()));
         }
         if !is_member_of(from)
             && is_member_of(to.as_ref())
@@ -51,10 +51,10 @@ pub(crate) fn change_to(
             change.joining.push(on.clone());
         }
         if desired != strict {
-            change.relax.push((on, desired));
+            change.settings_after_write.push((on, desired));
         }
     }
-    if from == to.as_ref() && change.tighten.is_empty() {
+    if from == to.as_ref() && change.settings_before_write.is_empty() {
         return None;
     }
     Some(SetChange { from: from.cloned(), to, ..change })

@@ -7,10 +7,10 @@ use crate::model::transfer::{
     Findings, Follow, JournalLink, LastRun, NodeMemory, Task, TransferKind, Trigger, Work,
 };
 use crate::model::{ApiStep, Fingerprint, Proposal, Reason, Shard, Slots, Snapshot, Worker};
-use crate::plan::analysis::backups::FOR_JOURNAL;
+use crate::plan::analysis::backups::JOURNAL_REQUEST_REASON;
 use crate::plan::analysis::closed_layout::ClosedLayout;
-use crate::plan::analysis::journal::{journal_settings, storage_with_keys};
-use crate::plan::analysis::transfers::is_recorded;
+use crate::plan::analysis::journal::{journal_settings, storage_and_keys_fingerprint};
+use crate::plan::analysis::transfers::is_result_recorded;
 use crate::plan::analysis::{forks, tls};
 use crate::resources::valkey_conf::CLIENT_PORT;
 use crate::view::ClusterView;
@@ -38,10 +38,10 @@ pub(crate) fn start_step(
         TransferKind::Backup | TransferKind::Journal(_) => None,
     };
     let journal = journal_settings(s).map(|backup| JournalLink {
-        is_extra: note == FOR_JOURNAL && backup.schedule.is_some(),
+        is_extra: note == JOURNAL_REQUEST_REASON && backup.schedule.is_some(),
         stored_until: s.recorded.journal.stored_until,
         last_segment: s.recorded.journal.last_segment.clone(),
-        storage: storage_with_keys(s, backup),
+        storage: storage_and_keys_fingerprint(s, backup),
     });
     let task = Task {
         cluster: s.desired.key.clone(),
@@ -89,7 +89,8 @@ fn owns_any_slot(v: &ClusterView<'_>, shard: Shard, slots: &Slots) -> bool {
 
 fn seed_addresses(v: &ClusterView<'_>, slots: &Slots, port: u16) -> Vec<SocketAddr> {
     let has_no_owner = v.responding_owners().next().is_none();
-    let members = v.responding().filter(|(member, _)| has_no_owner || owns_any_slot(v, member.pod.shard, slots));
+    let members =
+        v.responding().filter(|(member, _)| has_no_owner || owns_any_slot(v, member.pod.shard, slots));
     members
         .filter_map(|(member, _)| member.pod.ip)
         .map(|ip| SocketAddr::new(ip, port))
@@ -135,7 +136,7 @@ pub(crate) fn stop_step(
     let at_once = worker.is_some_and(Worker::is_given_up);
     let note = match pod.result() {
         _ if pod.terminating && !at_once => None,
-        Some(_) if is_recorded(pod, run) => Some("its result is recorded in the status"),
+        Some(_) if is_result_recorded(pod, run) => Some("its result is recorded in the status"),
         result if at_once && (result.is_none() || pod.terminating) => Some("its worker is unreachable"),
         _ if pod.task.is_none() => Some("its task cannot be read"),
         _ => cancel_reason,

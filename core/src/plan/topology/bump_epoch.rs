@@ -39,7 +39,7 @@ fn is_ignored_as_stale(v: &ClusterView<'_>, member: &Member<'_>, primary: &NodeR
 /// votes, and would undo such a change.
 fn is_undisputed(v: &ClusterView<'_>, primary: &NodeReport) -> bool {
     let mut entries = v.peer_lists().entries_for(&primary.id);
-    v.snapshot.history.handing_over(v.snapshot.now).next().is_none()
+    v.snapshot.history.recent_planned_failovers(v.snapshot.now).next().is_none()
         && !primary.is_moving_slots()
         && entries.all(|p| p.is_reached() && p.slots == *primary.slots())
 }

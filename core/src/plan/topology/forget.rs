@@ -15,7 +15,7 @@ use crate::model::ids::short_id;
 use crate::model::{
     NodeId, NodeReport, NodeStep, Peer, Plan, ProbeFailure, Proposal, Reason, Role, Slots, Stage, Target,
 };
-use crate::plan::analysis::missing_primaries::{evidence_about, may_run_unseen};
+use crate::plan::analysis::missing_primaries::{evidence_about, may_still_be_running};
 use crate::plan::analysis::shards::orphaned_slots;
 use crate::view::{ClusterView, Member};
 
@@ -59,7 +59,7 @@ pub(crate) fn forget_removed_nodes(v: &ClusterView<'_>) -> Plan {
 /// attached to another.
 fn members_listing<'v, 'a>(v: &'v ClusterView<'a>, id: &'v NodeId) -> impl Iterator<Item = &'v Member<'a>> {
     let lists =
-        v.peer_lists().iter().filter(move |list| list.line(id).is_some()).flat_map(|list| &list.holders);
+        v.peer_lists().iter().filter(move |list| list.line(id).is_some()).flat_map(|list| &list.reported_by);
     let can_forget = move |(m, n): &&'v (Member<'a>, &'a NodeReport)| {
         m.takes_part() && n.id != *id && !is_replica_of(n, id)
     };
@@ -137,7 +137,7 @@ fn reason_to_keep_listed<'a>(v: &ClusterView<'a>, id: &'a NodeId) -> Option<Stri
 fn has_unknown_owners(v: &ClusterView<'_>) -> bool {
     v.snapshot.recorded.formation_complete
         && v.responding_owners().next().is_none()
-        && v.all_members().any(|member| may_run_unseen(v, member))
+        && v.all_members().any(|member| may_still_be_running(v, member))
         && !orphaned_slots(v).is_empty()
 }
 

@@ -79,7 +79,7 @@ fn unlisted_pairs<'l, 'v, 'a>(
             continue;
         }
         let reporter_indexes: Vec<usize> =
-            list.holders.iter().filter_map(|(_, n)| indexes.get(&n.id).copied()).collect();
+            list.reported_by.iter().filter_map(|(_, n)| indexes.get(&n.id).copied()).collect();
         for other in unlisted {
             pairs.extend(
                 reporter_indexes
@@ -101,7 +101,7 @@ fn open_handshakes<'a>(v: &ClusterView<'a>) -> Handshakes<'a> {
     let mut handshakes = Handshakes::new();
     for list in v.peer_lists().iter() {
         for ip in list.lines().filter(|(_, p)| p.handshake).filter_map(|(_, p)| p.ip) {
-            handshakes.extend(list.holders.iter().map(|(_, n)| (&n.id, ip)));
+            handshakes.extend(list.reported_by.iter().map(|(_, n)| (&n.id, ip)));
         }
     }
     handshakes

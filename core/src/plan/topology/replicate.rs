@@ -102,7 +102,7 @@ fn awaits_address(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> boo
     v.snapshot.recorded.formation_complete
         && addresses::desired_for(v, m).is_some()
         && addresses::announced_by(v, m).is_none()
-        && reach::unsettled_ms(v, node) < ADDRESS_TIMEOUT_MS
+        && reach::address_wait_ms(v, node) < ADDRESS_TIMEOUT_MS
 }
 
 /// Whether the node is ready for clients to discover it, in a cluster that redirects by hostname.

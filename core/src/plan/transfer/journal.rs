@@ -11,10 +11,11 @@ use crate::model::transfer::{
 use crate::model::{ApiStep, Moment, NodeReport, Plan, Proposal, Reason, Slots};
 use crate::plan::analysis::in_sync::is_unaccounted_for;
 use crate::plan::analysis::journal::{
-    admits_journal, journal_fingerprint, journal_report, journal_settings, storage_with_keys, too_old_version,
+    journal_fingerprint, journal_report, journal_settings, journal_user_enabled,
+    storage_and_keys_fingerprint, too_old_version,
 };
 use crate::plan::analysis::members;
-use crate::plan::analysis::transfers::{has_different_settings, is_recorded};
+use crate::plan::analysis::transfers::{has_different_settings, is_result_recorded};
 use crate::plan::steps::transfers::{start_step, stop_step};
 use crate::view::ClusterView;
 
@@ -51,7 +52,7 @@ fn may_confirm_with_old_keys(v: &ClusterView<'_>, pod: &TransferPod) -> bool {
     let Some((task, settings)) = pod.task.as_ref().zip(journal_settings(s)) else { return false };
     task.work.storage() == Some(&settings.storage)
         && s.recorded.in_sync.values().any(|set| is_unaccounted_for(v, set, &set.primary))
-        && task.journal.as_ref().is_some_and(|link| link.storage != storage_with_keys(s, settings))
+        && task.journal.as_ref().is_some_and(|link| link.storage != storage_and_keys_fingerprint(s, settings))
 }
 
 /// Returns why the journal Pod should be deleted, if it should.
@@ -88,7 +89,7 @@ fn cannot_find_primaries(v: &ClusterView<'_>, pod: &TransferPod) -> bool {
     let Some((report, task)) = journal_report(s).zip(pod.task.as_ref()) else { return false };
     let has_timed_out =
         report.lag_ms.min(s.now.since(task.order.at).max(0).unsigned_abs()) > DISCOVERY_TIMEOUT_MS;
-    let is_unfollowed = |node: &NodeReport| admits_journal(node) && !report.followed.contains(&node.id);
+    let is_unfollowed = |node: &NodeReport| journal_user_enabled(node) && !report.followed.contains(&node.id);
     has_timed_out && report.problem.is_none() && v.responding_owners().any(is_unfollowed)
 }
 
@@ -98,7 +99,7 @@ fn start_journal(v: &ClusterView<'_>) -> Option<Proposal> {
     let has_unrecorded_failure = pods.journals.iter().flatten().any(|pod| {
         matches!(pod.result(), Some(TransferResult::Failed(_)))
             && !pod.terminating
-            && !is_recorded(pod, s.recorded.journal.run.as_ref())
+            && !is_result_recorded(pod, s.recorded.journal.run.as_ref())
     });
     let is_delayed =
         s.recorded.journal.run.as_ref().is_some_and(|run| s.now < retry_at(run, s.desired.generation));
@@ -112,7 +113,7 @@ fn start_journal(v: &ClusterView<'_>) -> Option<Proposal> {
     if !s.recorded.formation_complete
         || s.is_loading_rewind()
         || too_old_version(v).is_some()
-        || !v.responding().any(|(_, node)| admits_journal(node) && has_data_to_record(node))
+        || !v.responding().any(|(_, node)| journal_user_enabled(node) && has_data_to_record(node))
     {
         return None;
     }

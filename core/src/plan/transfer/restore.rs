@@ -16,7 +16,7 @@ use crate::model::{ApiStep, BlockReason, NodeReport, Plan, Proposal, Reason, Sha
 use crate::plan::algorithms::slot_moves::moves_between;
 use crate::plan::analysis::closed_layout::{ClosedLayout, all_slots, shards_joining_refill};
 use crate::plan::analysis::closed_shards::{
-    DesiredLoad, admits_restore, closed_owners, closed_shards, desired_load, is_closing,
+    DesiredLoad, closed_owners, closed_shards, desired_load, is_closing, restore_user_enabled,
 };
 use crate::plan::analysis::transfers::has_different_settings;
 use crate::plan::analysis::users::UserRules;
@@ -58,7 +58,7 @@ fn stop_loading(v: &ClusterView<'_>) -> Plan {
 /// Starts the next Pod, after moving the slots to the layout that the previous one asked for.
 fn start_loading(v: &ClusterView<'_>, record: &RestoreRecord, load: DesiredLoad<'_>, plan: &mut Plan) {
     let Some(layout) = ClosedLayout::new(v) else { return };
-    if layout.can_reach(&record.layout) && layout.owners != record.layout {
+    if layout.has_same_shards_and_slots(&record.layout) && layout.owners != record.layout {
         move_empty_slots(v, &record.layout, plan);
     } else if let Some((slots, _)) = closed_owners(v)
         && may_start(v, record, &layout)
@@ -211,7 +211,7 @@ fn is_prepared(
     member: &Member<'_>,
     node: &NodeReport,
 ) -> bool {
-    if admits_restore(node) != Some(true) || !users.has_all_users(node) {
+    if restore_user_enabled(node) != Some(true) || !users.has_all_users(node) {
         return false;
     }
     settings::restore_settings(v, member, node, true)

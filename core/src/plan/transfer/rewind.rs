@@ -4,7 +4,7 @@
 
 use crate::model::transfer::{RewindPhase, TransferKind, TransferPod, TransferResult};
 use crate::model::{Plan, Slots, Snapshot, Stage};
-use crate::plan::analysis::rewind::{blocks_backups, obstacle, required_check};
+use crate::plan::analysis::rewind::{blocks_backups, feasibility_check, obstacle};
 use crate::plan::analysis::transfers::has_different_settings;
 use crate::plan::steps::transfers::{start_step, stop_step};
 use crate::view::ClusterView;
@@ -30,7 +30,7 @@ pub(crate) fn prepare_rewind(v: &ClusterView<'_>) -> Plan {
         return plan;
     }
     plan.wait(None, Stage::Restoring, format!("Rewinding to {time}: {activity}"));
-    if let (None, Some((work, inputs))) = (pod, required_check(s)) {
+    if let (None, Some((work, inputs))) = (pod, feasibility_check(s)) {
         plan.steps.extend(start_step(v, work, Slots::all(), inputs, "a rewind was requested"));
     }
     plan
@@ -38,7 +38,7 @@ pub(crate) fn prepare_rewind(v: &ClusterView<'_>) -> Plan {
 
 /// Returns why the Pod that checks the rewind should be deleted, if it should.
 fn why_obsolete(s: &Snapshot, pod: &TransferPod) -> Option<&'static str> {
-    let Some((_, inputs)) = required_check(s) else { return Some("the rewind no longer needs it") };
+    let Some((_, inputs)) = feasibility_check(s) else { return Some("the rewind no longer needs it") };
     if has_different_settings(pod, &inputs) || !blocks_backups(s) {
         return Some("the cluster or its backups have changed");
     }

@@ -61,7 +61,8 @@ const LATENCY: Family = Family::new(
     FamilyType::Summary,
     Help::Text("Command latency in microseconds."),
 );
-const START_TIME: Family = gauge_family("redis_start_time_seconds", "Process start time as a Unix timestamp.");
+const START_TIME: Family =
+    gauge_family("redis_start_time_seconds", "Process start time as a Unix timestamp.");
 const FORK: Family = gauge_family("redis_latest_fork_seconds", "Duration of the last fork.");
 const CERTIFICATE: Family =
     gauge_family("redis_tls_certificate_info", "Always 1. The labels identify a certificate.");

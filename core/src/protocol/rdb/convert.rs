@@ -6,7 +6,7 @@ use std::io::{self, Sink};
 use super::error::{RdbError, Result};
 use super::input::{Input, write_length, write_string};
 use super::listpack::Listpack;
-use super::types::{EXPIRING_HASH, HASH, LAST_COMMON};
+use super::types::{EXPIRING_HASH, HASH, LAST_SHARED_TYPE};
 use super::value::{ENTRY_ID_BYTES, counters_after_length, skip_consumer, skip_group_header};
 
 /// The placeholder consumer for entries released by `XNACK`. Valkey requires every pending entry to
@@ -109,10 +109,10 @@ pub(super) fn convert_stream(value: &[u8], type_number: u8) -> Result<Option<Vec
         }
         Ok(())
     })?;
-    if original.input.length()? == length && type_number <= LAST_COMMON {
+    if original.input.length()? == length && type_number <= LAST_SHARED_TYPE {
         return Ok(None);
     }
-    let mut stream = [&[type_number.min(LAST_COMMON)], entries].concat();
+    let mut stream = [&[type_number.min(LAST_SHARED_TYPE)], entries].concat();
     write_length(&mut stream, length);
     stream.extend_from_slice(
         original.raw_bytes(|input| input.skip_lengths(counters_after_length(type_number)))?,

@@ -20,7 +20,7 @@ pub use error::RdbError;
 use error::Result;
 use input::{Input, write_length};
 pub use payload::{convert_libraries, convert_payload, first_release_with, is_empty_collection};
-use types::{MODULE, NEWEST_VERSION, Type, VALKEY_VERSION};
+use types::{MODULE, NEWEST_VERSION, VALKEY_VERSION, ValueType};
 
 use crate::model::Version;
 
@@ -131,7 +131,7 @@ pub struct Reader<R, W> {
 struct PendingValue {
     /// The value's type byte in the RDB.
     number: u8,
-    kind: Type,
+    kind: ValueType,
     /// The value's offset in the RDB.
     start: u64,
     /// For a module value, the leading module type ID, which was already read with the key.
@@ -233,7 +233,7 @@ impl<R: BufRead, W: Write> Reader<R, W> {
     /// Reads the rest of a key whose value has the given type number.
     fn read_key(&mut self, number: u8, mut key: Key) -> Result<Key> {
         (key.name, key.database) = (self.input.string()?, self.database);
-        let kind = Type::of(number, self.version).map_err(|description| {
+        let kind = ValueType::of(number, self.version).map_err(|description| {
             RdbError::Unsupported(format!(
                 "the key {} is {description} (type {number} of RDB version {}), which this operator release can \
                  neither load nor skip; copy the data with a tool that uses SCAN",
@@ -244,7 +244,7 @@ impl<R: BufRead, W: Write> Reader<R, W> {
         let start = self.input.position();
         let module_id = if number == MODULE { Some(self.input.length()?) } else { None };
         key.module_type = module_id.map(value::module_type_name);
-        key.foreign_type = (kind == Type::RedisArray).then_some(payload::REDIS_ARRAY);
+        key.foreign_type = (kind == ValueType::RedisArray).then_some(payload::REDIS_ARRAY);
         self.pending_value = Some(PendingValue { number, kind, start, module_id });
         Ok(key)
     }

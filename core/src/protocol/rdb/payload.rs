@@ -5,7 +5,7 @@ use crc_fast::CrcAlgorithm::Crc64Redis;
 
 use super::convert::{convert_hash, convert_stream};
 use super::error::{RdbError, Result};
-use super::types::{COMMON_VERSION, EXPIRING_HASH, NEWEST_VERSION, PATH_HASH, Type, VALKEY_VERSION};
+use super::types::{COMMON_VERSION, EXPIRING_HASH, NEWEST_VERSION, PATH_HASH, VALKEY_VERSION, ValueType};
 use crate::model::Version;
 
 /// The combined size of the version and checksum, in bytes.
@@ -15,13 +15,13 @@ pub(super) const REDIS_ARRAY: &str = "a Redis 8.8 array";
 
 /// Turns a type byte and encoded value into a payload that Valkey accepts. It is tagged with the oldest
 /// RDB version that supports the type, because Valkey rejects the versions used by Redis 7.4 and later.
-pub(super) fn finish_payload(payload: &mut Vec<u8>, kind: Type) -> Result<()> {
+pub(super) fn finish_payload(payload: &mut Vec<u8>, kind: ValueType) -> Result<()> {
     let value = payload.get(1..).unwrap_or_default();
     let converted = match kind {
-        Type::Native(_) => None,
-        Type::Stream(type_number) => convert_stream(value, type_number)?,
-        Type::RedisHash { is_packed, has_minimum } => Some(convert_hash(value, is_packed, has_minimum)?),
-        Type::RedisArray => return Err(cannot_convert(REDIS_ARRAY)),
+        ValueType::Native(_) => None,
+        ValueType::Stream(type_number) => convert_stream(value, type_number)?,
+        ValueType::RedisHash { is_packed, has_minimum } => Some(convert_hash(value, is_packed, has_minimum)?),
+        ValueType::RedisArray => return Err(cannot_convert(REDIS_ARRAY)),
     };
     if let Some(converted) = converted {
         *payload = converted;
@@ -58,7 +58,7 @@ fn cannot_convert(description: &str) -> RdbError {
 pub fn convert_payload(foreign: &[u8]) -> Result<Vec<u8>> {
     let (value, [low, high, ..]) = foreign.split_last_chunk::<FOOTER_BYTES>().ok_or(RdbError::Truncated)?;
     let type_number = *value.first().ok_or(RdbError::Truncated)?;
-    let kind = Type::of(type_number, u16::from_le_bytes([*low, *high])).map_err(cannot_convert)?;
+    let kind = ValueType::of(type_number, u16::from_le_bytes([*low, *high])).map_err(cannot_convert)?;
     let mut payload = value.to_vec();
     finish_payload(&mut payload, kind)?;
     Ok(payload)
@@ -68,7 +68,7 @@ pub fn convert_payload(foreign: &[u8]) -> Result<Vec<u8>> {
 /// of its type and the minimum version.
 pub fn first_release_with(payload: &[u8]) -> Option<(&'static str, Version)> {
     match *payload.first()? {
-        EXPIRING_HASH => Some(("a hash with expiring fields", Version::EXPIRING_FIELDS)),
+        EXPIRING_HASH => Some(("a hash with expiring fields", Version::FIRST_WITH_FIELD_EXPIRY)),
         PATH_HASH => Some(("a path hash", Version::new(9, 2, 0))),
         _ => None,
     }

@@ -5,7 +5,7 @@ pub(super) const MODULE: u8 = 7;
 /// The type of a hash whose fields do not expire.
 pub(super) const HASH: u8 = 4;
 /// The highest type number that Redis and Valkey share. It is a stream type.
-pub(super) const LAST_COMMON: u8 = 21;
+pub(super) const LAST_SHARED_TYPE: u8 = 21;
 /// The type of a hash with expiring fields in Valkey 9.0.
 pub(super) const EXPIRING_HASH: u8 = 22;
 /// The type of a path hash in Valkey 9.2: paths, each with its own fields and values.
@@ -20,7 +20,7 @@ pub(super) const NEWEST_VERSION: u16 = 81;
 
 /// The layout of a value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Type {
+pub(super) enum ValueType {
     /// A type that Valkey loads unchanged, with its type number.
     Native(u8),
     /// A stream, with its type number. Redis 8.6 (type 26) and 8.8 (type 27) add fields that Valkey
@@ -33,13 +33,13 @@ pub(super) enum Type {
     RedisArray,
 }
 
-impl Type {
+impl ValueType {
     /// Looks up a type number for the given RDB version. The error describes a type that cannot even be
     /// skipped.
     pub(super) fn of(number: u8, version: u16) -> Result<Self, &'static str> {
         let is_redis = version > COMMON_VERSION && version < VALKEY_VERSION;
         match number {
-            15 | 19 | LAST_COMMON => Ok(Self::Stream(number)),
+            15 | 19 | LAST_SHARED_TYPE => Ok(Self::Stream(number)),
             0..=5 | MODULE | 9..=20 => Ok(Self::Native(number)),
             6 => Err("a module value in the Redis 4.0 release candidate format"),
             EXPIRING_HASH if version >= VALKEY_VERSION => Ok(Self::Native(number)),

@@ -5,7 +5,7 @@ use std::io::{BufRead, Write};
 
 use super::error::{RdbError, Result};
 use super::input::Input;
-use super::types::{EXPIRING_HASH, HASH, MODULE, PATH_HASH, Type};
+use super::types::{EXPIRING_HASH, HASH, MODULE, PATH_HASH, ValueType};
 
 /// The size of a stream entry ID, in bytes.
 pub(super) const ENTRY_ID_BYTES: u64 = 16;
@@ -13,18 +13,18 @@ pub(super) const ENTRY_ID_BYTES: u64 = 16;
 const TIMESTAMP_BYTES: u64 = 8;
 
 /// Skips a value. For a module value, the type ID must already have been read.
-pub(super) fn skip_value<R: BufRead, W: Write>(input: &mut Input<R, W>, kind: Type) -> Result<()> {
+pub(super) fn skip_value<R: BufRead, W: Write>(input: &mut Input<R, W>, kind: ValueType) -> Result<()> {
     match kind {
-        Type::Native(type_number) => skip_native(input, type_number),
-        Type::Stream(type_number) => skip_stream(input, type_number),
-        Type::RedisHash { is_packed, has_minimum } => {
+        ValueType::Native(type_number) => skip_native(input, type_number),
+        ValueType::Stream(type_number) => skip_stream(input, type_number),
+        ValueType::RedisHash { is_packed, has_minimum } => {
             input.skip(if has_minimum { TIMESTAMP_BYTES } else { 0 })?;
             if is_packed {
                 return input.skip_string();
             }
             skip_items(input, |input| input.skip_lengths(1).and_then(|()| input.skip_strings(2)))
         }
-        Type::RedisArray => skip_array(input),
+        ValueType::RedisArray => skip_array(input),
     }
 }
 

@@ -18,11 +18,11 @@ pub(super) fn parse_expiry<'a>(name: &[u8], args: &'a [&'a [u8]], target: Versio
     };
     let has_expiry = before.iter().chain(after).any(|arg| is_one_of(arg, &["EX", "PX", "EXAT", "PXAT"]));
     // Redis 8 replicates every `HINCRBYFLOAT` as `HSETEX`, even if the field has no expiry.
-    if target < Version::EXPIRING_FIELDS && sets_values && !has_expiry {
+    if target < Version::FIRST_WITH_FIELD_EXPIRY && sets_values && !has_expiry {
         let set = [&[&b"HSET"[..], key], fields].concat();
         return Write { effect: Effect::Command(set.into()), unsupported: None };
     }
-    if target < Version::EXPIRING_FIELDS {
+    if target < Version::FIRST_WITH_FIELD_EXPIRY {
         return Write::unsupported(
             "a command for expiring hash fields (Valkey 9.0)",
             Effect::Impossible(key),

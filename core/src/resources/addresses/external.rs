@@ -22,7 +22,7 @@ use crate::resources::tls::secret::auth_clients;
 /// Whether `host` is a member's external hostname.
 pub fn is_external_name(key: &ClusterKey, host: &str) -> bool {
     host.split_once('.').is_some_and(|(pod, domain)| {
-        let internal_domain = || format!("{}.{}.svc.", labels::nodes_name(&key.name), key.namespace);
+        let internal_domain = || format!("{}.{}.svc.", labels::all_nodes_name(&key.name), key.namespace);
         labels::shard_and_index(pod).is_some() && !domain.starts_with(&internal_domain())
     })
 }
@@ -34,14 +34,14 @@ pub fn requires_certificates(node: &NodeReport) -> bool {
 }
 
 /// Whether the node has a passwordless user, or its users are unknown.
-pub fn may_have_open_user(node: &NodeReport) -> bool {
+pub fn may_have_nopass_user(node: &NodeReport) -> bool {
     node.users.as_ref().is_none_or(|users| users.values().any(|line| is_open(line)))
 }
 
 /// Overrides `desired` so that hostnames, TLS and required client certificates stay enabled while an exposed
 /// cluster depends on them. Returns why passwordless users must stay disabled, or `None` if they need not.
 /// `running` has the cluster's Pods and node reports, and `system_secret` the ACL files that new nodes start with.
-pub fn keep_protection(
+pub fn keep_auth_while_exposed(
     desired: &mut Desired,
     running: Running<'_>,
     has_external_services: bool,
@@ -75,7 +75,7 @@ pub fn keep_protection(
     let may_allow_passwordless =
         is_spec_open || system_secret.is_some_and(enables_default_user) || has_unobserved_pod(running);
     let needs_certificates = |node: &&NodeReport| {
-        requires_certificates(node) && (may_allow_passwordless || may_have_open_user(node))
+        requires_certificates(node) && (may_allow_passwordless || may_have_nopass_user(node))
     };
     if let Some(tls) = desired.template.tls.as_mut().filter(|_| nodes.iter().any(needs_certificates)) {
         tls.client_auth = ClientAuth::Required;

@@ -79,7 +79,11 @@ mod tests {
         let member = Some(ServiceTarget::Member(Shard(0), 0));
         assert_eq!(chosen_mode(None, &RecordedState::default(), None), service);
         assert_eq!(chosen_mode(pod, &RecordedState::default(), None), pod);
-        assert_eq!(chosen_mode(None, &formed(None), None), pod, "for a cluster created by an earlier release");
+        assert_eq!(
+            chosen_mode(None, &formed(None), None),
+            pod,
+            "for a cluster created by an earlier release"
+        );
         assert_eq!(chosen_mode(None, &formed(None), Some(ServiceTarget::Primary)), pod);
         assert_eq!(chosen_mode(service, &formed(pod), None), service);
         assert_eq!(chosen_mode(None, &formed(None), member), service, "after the status was lost");

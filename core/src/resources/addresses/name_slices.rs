@@ -76,7 +76,7 @@ fn names_slice(desired: &Desired, shard: Shard, names: &BTreeMap<u16, IpAddr>) -
     metadata.owner_references = Some(labels::owned_by(&desired.key));
     metadata.labels.get_or_insert_default().extend([
         (MANAGED_BY.to_owned(), OPERATOR.to_owned()),
-        (SERVICE_NAME_LABEL.to_owned(), labels::nodes_name(cluster)),
+        (SERVICE_NAME_LABEL.to_owned(), labels::all_nodes_name(cluster)),
     ]);
     let ports = PORTS.map(|(name, port)| EndpointPort {
         name: Some(name.to_owned()),

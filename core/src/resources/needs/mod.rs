@@ -15,10 +15,10 @@ use k8s_openapi::api::networking::v1::NetworkPolicy;
 
 pub(crate) use self::references::missing_storage_secret;
 pub use self::references::{Reference, ReferenceKind};
-use self::references::{pod_references, read_by_operator, with_transfer_keys};
+use self::references::{operator_references, pod_references, with_transfer_keys};
 pub use self::usage::Usage;
 use super::addresses::services::{baseline_targets, build_node_service};
-use super::pod::sidecars::{wants_own_exporter, with_own_exporter};
+use super::pod::sidecars::{wants_built_in_exporter, with_built_in_exporter};
 use super::pod::transfer::build_transfer_pod;
 use super::{
     PodIds, PodPlan, build_network_policy, build_pod, build_services, build_transfer_policy, labels,
@@ -106,8 +106,8 @@ impl Needs {
 
 fn member_pod(desired: &Desired, operator_image: &str, ids: PodIds) -> NeededPod {
     let mut desired = desired.clone();
-    if wants_own_exporter(&desired) {
-        desired = with_own_exporter(desired, operator_image.to_owned());
+    if wants_built_in_exporter(&desired) {
+        desired = with_built_in_exporter(desired, operator_image.to_owned());
     }
     let plan = PodPlan {
         name: labels::pod_name(&desired.key.name, Shard(0), UNUSED_INDEX),
@@ -120,7 +120,7 @@ fn member_pod(desired: &Desired, operator_image: &str, ids: PodIds) -> NeededPod
         failures: 0,
     };
     let pod = build_pod(&desired, &pod_revision(&desired), &plan);
-    let references = [pod_references(&desired, &pod), read_by_operator(&desired)].concat();
+    let references = [pod_references(&desired, &pod), operator_references(&desired)].concat();
     NeededPod { purpose: Purpose::Member, pod, work: None, references }
 }
 

@@ -169,7 +169,7 @@ pub(crate) fn missing_storage_secret(required: &RequiredSecret<'_>) -> Advice {
 }
 
 /// Returns the password and certificate sources that the operator reads and passes on to the nodes.
-pub(super) fn read_by_operator(desired: &Desired) -> Vec<Reference> {
+pub(super) fn operator_references(desired: &Desired) -> Vec<Reference> {
     let mut references = Vec::new();
     for user in desired.users.values() {
         if let Passwords::In { secret, keys } = &user.passwords {

@@ -23,8 +23,8 @@ use serde_json::json;
 
 use super::labels::{
     ANTI_AFFINITY, FAILURES, IMAGE, MODULES, PRESTARTED, READINESS_GATE, REPLACES, RESOURCES, REVISION,
-    WORKER, alternate_host_name, certificates_name, common_name, member_labels, nodes_name, object_metadata,
-    owned_by, secret_name,
+    WORKER, all_nodes_name, alternate_host_name, certificates_name, common_name, member_labels,
+    object_metadata, owned_by, secret_name,
 };
 use super::metadata::add_metadata;
 use super::tls::secret;
@@ -80,7 +80,7 @@ fn pod_spec(desired: &Desired, plan: &PodPlan) -> PodSpec {
         // A Pod only gets a DNS record if both fields are set. Always set them, so that hostname
         // discovery can be enabled without replacing Pods.
         hostname: Some(hostname),
-        subdomain: Some(nodes_name(&desired.key.name)),
+        subdomain: Some(all_nodes_name(&desired.key.name)),
         containers: vec![sidecars::with_user_changes(server_container(desired), overrides)],
         init_containers: unless_empty(&sidecars::sidecar_containers(desired), Vec::is_empty),
         volumes: Some(pod_volumes(desired)),
@@ -124,7 +124,7 @@ fn server_command(desired: &Desired) -> Vec<String> {
     ];
     // Escape `$` as `$$`, because the kubelet expands `$(NAME)`.
     let modules = desired.template.modules.iter().map(|m| load_module_argument(m).replace('$', "$$"));
-    pre_stop::guarded_command(&base).into_iter().chain(modules).collect()
+    pre_stop::with_pre_stop_check(&base).into_iter().chain(modules).collect()
 }
 
 fn server_container(desired: &Desired) -> Container {

@@ -10,7 +10,7 @@
 
 use k8s_openapi::api::core::v1::{ExecAction, Lifecycle, LifecycleHandler};
 
-use crate::model::node::RELEASED;
+use crate::model::node::RELEASED_PREFIX;
 use crate::resources::tls::secret;
 use crate::resources::valkey_conf::{ACCESS_DIR, CLIENT_PORT, PRIMARY_FILE, SOCKET};
 
@@ -107,7 +107,7 @@ done
 "#;
 
 /// Wraps a container command in a check that the preStop hook can run.
-pub(crate) fn guarded_command(program_and_arguments: &[&str]) -> Vec<String> {
+pub(crate) fn with_pre_stop_check(program_and_arguments: &[&str]) -> Vec<String> {
     ["sh", "-c", START_SCRIPT].iter().chain(program_and_arguments).map(|word| (*word).to_owned()).collect()
 }
 
@@ -125,7 +125,7 @@ pub(crate) fn serving_seconds(requested: i64) -> i64 {
 pub(crate) fn pre_stop_lifecycle(grace_seconds: i64) -> Lifecycle {
     let script = [WAIT_SCRIPT, FAILOVER_SCRIPT]
         .concat()
-        .replace("MARK", RELEASED)
+        .replace("MARK", RELEASED_PREFIX)
         .replace("SOCKET", SOCKET)
         .replace("CREDENTIALS", &format!("{ACCESS_DIR}/{PRIMARY_FILE}"))
         .replace("TLS_CONF", &format!("{}/{}", secret::DIR, secret::CONF))

@@ -23,7 +23,7 @@ pub const EXPORTER_USER: &str = "_exporter";
 
 /// Whether to use the exporter built into the operator's image. If the spec sets custom arguments or
 /// environment variables, `redis_exporter` is used instead, because they are assumed to be its options.
-pub fn wants_own_exporter(desired: &Desired) -> bool {
+pub fn wants_built_in_exporter(desired: &Desired) -> bool {
     let template = &desired.template;
     let has_variables = |c: &Container| c.name == EXPORTER && (c.env.is_some() || c.env_from.is_some());
     template.exporter.as_ref().is_some_and(|e| e.is_default_image && e.args.is_empty())
@@ -31,7 +31,7 @@ pub fn wants_own_exporter(desired: &Desired) -> bool {
 }
 
 /// Configures the desired state to run the built-in exporter from the operator's `image`.
-pub fn with_own_exporter(mut desired: Desired, image: String) -> Desired {
+pub fn with_built_in_exporter(mut desired: Desired, image: String) -> Desired {
     if let Some(exporter) = &mut desired.template.exporter {
         exporter.image = image;
         exporter.args = vec!["exporter".to_owned()];

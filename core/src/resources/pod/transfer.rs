@@ -63,7 +63,7 @@ pub mod folders {
 
 /// Environment variable that makes glibc return freed buffers of 1 MiB or more to the kernel
 /// (`mallopt(3)`). Otherwise they stay in per-thread arenas, and memory usage grows with the data.
-pub const RETURN_BUFFERS: (&str, &str) = ("MALLOC_MMAP_THRESHOLD_", "1048576");
+pub const MMAP_THRESHOLD_ENV: (&str, &str) = ("MALLOC_MMAP_THRESHOLD_", "1048576");
 
 /// Label that opts a Pod in to the Microsoft Entra Workload ID webhook.
 const AZURE_IDENTITY: &str = "azure.workload.identity/use";
@@ -108,8 +108,8 @@ pub fn build_transfer_pod(
         image_pull_policy: Some("IfNotPresent".to_owned()),
         args: Some(vec![TRANSFER.to_owned()]),
         env: Some(vec![EnvVar {
-            name: RETURN_BUFFERS.0.to_owned(),
-            value: Some(RETURN_BUFFERS.1.to_owned()),
+            name: MMAP_THRESHOLD_ENV.0.to_owned(),
+            value: Some(MMAP_THRESHOLD_ENV.1.to_owned()),
             value_from: None,
         }]),
         resources: Some(settings.resources.clone().unwrap_or_else(default_resources)),

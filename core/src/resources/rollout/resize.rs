@@ -26,7 +26,7 @@ pub(super) fn resizes(s: &Snapshot) -> BTreeMap<PodUid, Resize> {
         }
         let key = (&pod.revision, revision, &pod.resources.recorded, &pod.resources.requested);
         if let Some(from) = earlier_resources.entry(key).or_insert_with(|| resources_before_resize(s, pod)) {
-            resizes.insert(pod.uid.clone(), progress(&pod.resources, from, &desired, s.now));
+            resizes.insert(pod.uid.clone(), resize_state(&pod.resources, from, &desired, s.now));
         }
     }
     resizes
@@ -70,7 +70,7 @@ fn possible_spec_resources(requested: &Resources) -> Vec<Resources> {
 
 /// Returns the state of a resize to the desired resources. `from` is the `spec.resources` that the Pod's
 /// revision was computed from.
-pub fn progress(pod: &PodResources, from: &Resources, desired: &Resources, now: Moment) -> Resize {
+pub fn resize_state(pod: &PodResources, from: &Resources, desired: &Resources, now: Moment) -> Resize {
     let applied = pod.applied.as_ref().unwrap_or(&pod.requested);
     // The attempt was accepted if the Pod spec has its values, even if the kubelet has not applied them yet.
     let accepted = pod.attempt.as_ref().filter(|attempt| pod.requested.satisfies(&attempt.to));

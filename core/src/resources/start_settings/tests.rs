@@ -47,15 +47,15 @@ impl Cluster {
         let file = valkey_conf(&EffectiveSpec::unadjusted(desired_state(before)));
         let running = Running { pods: &self.pods, nodes: &self.nodes, applied: &self.applied };
         let resolved = with_start_settings(desired_state(updated), Some(&file), running);
-        let at_start = resolved.template.at_start.clone().unwrap();
+        let startup_config = resolved.template.startup_config.clone().unwrap();
         // A restarted operator must derive the same settings from the new file.
         let again = super::with_start_settings(
             desired_state(updated),
             Some(&valkey_conf(&EffectiveSpec::unadjusted(resolved.clone()))),
             running,
         );
-        assert_eq!(again.template.at_start, Some(at_start.clone()));
-        at_start.into_iter().collect()
+        assert_eq!(again.template.startup_config, Some(startup_config.clone()));
+        startup_config.into_iter().collect()
     }
 }
 
@@ -81,7 +81,7 @@ fn initial_file_has_known_startup_settings() {
 
 /// Returns the settings that were chosen for `valkey.conf`.
 fn settings(desired: &Desired) -> Vec<(String, String)> {
-    desired.template.at_start.clone().unwrap().into_iter().collect()
+    desired.template.startup_config.clone().unwrap().into_iter().collect()
 }
 
 #[test]

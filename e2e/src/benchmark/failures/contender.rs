@@ -60,14 +60,14 @@ impl ClusterVariant {
 /// Starts a write checker that counts a write as acknowledged once `copies` replicas also have it.
 pub(super) async fn start_writes(cluster: &Cluster, copies: u16) -> Result<WriteCheckerHandle> {
     let checker = WriteChecker::start(light_options(cluster, copies).await?).await?;
-    checker.wait_flowing().await?;
+    checker.wait_for_acks().await?;
     Ok(checker)
 }
 
 /// Stops a write checker once all its lanes (write loops) have resumed. Fails if any lane lost more than
 /// `max_lost` writes.
 pub(super) async fn finish_writes(checker: WriteCheckerHandle, max_lost: u64) -> Result<WriteReport> {
-    checker.wait_flowing().await.context("after the fault")?;
+    checker.wait_for_acks().await.context("after the fault")?;
     let report = checker.stop().await?;
     // `unread` counts acknowledged writes that could not be read back.
     let is_within_limit = report.judged.unread == 0 && report.lanes.iter().all(|lane| lane.lost <= max_lost);

@@ -11,7 +11,7 @@ use crate::benchmark::measurement::{Measurement, Run};
 use crate::benchmark::table::{Figure, Goal, Row, Table};
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::WorkerLoss;
-use crate::scenarios::failures::lost_majority::round::{Outcome, Round, Shape};
+use crate::scenarios::failures::lost_majority::round::{ClusterConfig, Outcome, Round};
 use crate::scenarios::failures::lost_majority::{MAX_GAP_WITH_LEADER, MAX_OVERLAP, MAX_WRITE_GAP, SHAPES};
 
 /// The worker with most of the primaries is lost, and the leading operator Pod survives.
@@ -27,7 +27,7 @@ pub(in crate::benchmark) const WITH_LEADER: Measurement = Measurement {
 };
 
 /// The worker with fewer primaries is lost.
-pub(in crate::benchmark) const OTHER_WORKER: Measurement = Measurement {
+pub(in crate::benchmark) const LOST_MINORITY: Measurement = Measurement {
     name: "lost_minority",
     run: Run::OnSandbox(|context, table| measure_lost_minority(context, table).boxed_local()),
 };
@@ -37,12 +37,13 @@ const CLUSTERS_PER_ROUND: usize = 3;
 
 /// The topologies with more primaries on one worker than on the other, where it matters which worker is
 /// lost. The arguments are the shard and replica counts, and `fast` is the failover mode.
-const UNEVEN_SHAPES: [Shape; CLUSTERS_PER_ROUND] = [Shape::fast(1, 1), Shape::fast(1, 2), Shape::fast(3, 1)];
+const UNEVEN_SHAPES: [ClusterConfig; CLUSTERS_PER_ROUND] =
+    [ClusterConfig::fast(1, 1), ClusterConfig::fast(1, 2), ClusterConfig::fast(3, 1)];
 
 async fn measure(context: &TestContext, table: &Table, with_leader: bool) -> Result<()> {
-    let shapes = [&SHAPES[..], &[Shape::safe(1, 1)]].concat();
+    let shapes = [&SHAPES[..], &[ClusterConfig::safe(1, 1)]].concat();
     for loss in [WorkerLoss::Power, WorkerLoss::Network] {
-        let round = Round { loss, with_leader, with_most_primaries: true, is_loaded: true };
+        let round = Round { loss, with_leader, with_most_primaries: true, is_full_and_busy: true };
         for batch in shapes.chunks(CLUSTERS_PER_ROUND) {
             measure_round(context, table, round, batch).await?;
         }
@@ -53,14 +54,19 @@ async fn measure(context: &TestContext, table: &Table, with_leader: bool) -> Res
 async fn measure_lost_minority(context: &TestContext, table: &Table) -> Result<()> {
     for with_leader in [false, true] {
         for loss in [WorkerLoss::Power, WorkerLoss::Network] {
-            let round = Round { loss, with_leader, with_most_primaries: false, is_loaded: true };
+            let round = Round { loss, with_leader, with_most_primaries: false, is_full_and_busy: true };
             measure_round(context, table, round, &UNEVEN_SHAPES).await?;
         }
     }
     Ok(())
 }
 
-async fn measure_round(context: &TestContext, table: &Table, round: Round, shapes: &[Shape]) -> Result<()> {
+async fn measure_round(
+    context: &TestContext,
+    table: &Table,
+    round: Round,
+    shapes: &[ClusterConfig],
+) -> Result<()> {
     for outcome in round.run(context, shapes).await? {
         add_rows(table, round, &outcome)?;
     }

@@ -12,7 +12,7 @@ use crate::benchmark::measurement::{Measurement, Run};
 use crate::benchmark::table::{Figure, Goal, Row, Table};
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::partition_worker;
-use crate::harness::load::bulk_data::{BulkData, Level, Values};
+use crate::harness::load::bulk_data::{BulkData, FillLevel, Values};
 use crate::harness::load::outage_report::LIMIT;
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
@@ -35,7 +35,7 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
     cluster.ready(cluster.applied, LIMIT).await?;
     let (shard, worker) = replica_not_on(&cluster, &leader_worker(context).await?).await?;
     let data = BulkData::of(Values::Strings(20_000)).in_shard(&cluster, shard).await?;
-    data.fill(&cluster, Level::Bytes(SHARD_MEGABYTES * 1_000_000)).await?;
+    data.fill(&cluster, FillLevel::Bytes(SHARD_MEGABYTES * 1_000_000)).await?;
     let primary = cluster.primary_of(shard).await?;
     let full_syncs = async || Server::of_pod(&cluster, &primary).await?.info(["sync_full"]).await;
     let [before] = full_syncs().await?;

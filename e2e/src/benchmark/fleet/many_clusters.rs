@@ -79,8 +79,10 @@ async fn run(program: &Path, table: &Table) -> Result<()> {
     table.add(row("idle CPU", |r| r.idle_cpu).with_goal(Goal::AtMost(300.0)));
     table.add(row("idle CPU per cluster", |r| r.idle_cpu_per_cluster).with_goal(Goal::RatioAtMost(1.0)));
     table.add(row("dead primary to failover command", |r| r.failover).with_goal(Goal::AtMost(50.0)));
-    table
-        .add(row("the same while workers are relabelled", |r| r.failover_while_relabelling).with_goal(Goal::AtMost(50.0)));
+    table.add(
+        row("the same while workers are relabelled", |r| r.failover_while_relabelling)
+            .with_goal(Goal::AtMost(50.0)),
+    );
     Ok(())
 }
 
@@ -110,7 +112,8 @@ async fn measure(
     sleep(IDLE_WINDOW).await;
     let millicores = (operator.cpu_seconds()? - before) / IDLE_WINDOW.as_secs_f64() * 1000.0;
     let failover = median_failover(api, victim, 0).await.with_context(|| operator.log_tail())?;
-    let failover_while_relabelling = median_failover(api, victim, WORKERS).await.with_context(|| operator.log_tail())?;
+    let failover_while_relabelling =
+        median_failover(api, victim, WORKERS).await.with_context(|| operator.log_tail())?;
 
     let ready = api.all::<ValkeyCluster>().iter().filter(|cluster| is_ready(cluster)).count();
     ensure!(ready == clusters, "only {ready} clusters are Ready:\n{}", operator.log_tail());

@@ -24,7 +24,7 @@ const FIELD_BYTES: usize = 100;
 /// A TTL, in seconds, that outlasts every scenario.
 const TTL: &str = "86400";
 /// A fill level too large for the 64 MiB of `/dev/shm`, the only place where a server could write an RDB file.
-const BEYOND_SHARED_MEMORY: Level = Level::Bytes(70_000_000);
+const BEYOND_SHARED_MEMORY: FillLevel = FillLevel::Bytes(70_000_000);
 
 /// The field names used in every hash.
 static FIELDS: LazyLock<Vec<String>> = LazyLock::new(|| (0..50).map(|n| format!("field{n}")).collect());
@@ -53,7 +53,7 @@ pub(crate) enum Values {
 
 /// The fill level at which [`BulkData::fill`] stops adding keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Level {
+pub(crate) enum FillLevel {
     /// When the values total this many bytes.
     Bytes(usize),
     /// When any primary uses this percentage of its `maxmemory`.
@@ -104,13 +104,13 @@ impl BulkData {
     }
 
     /// Restricts the keys to the first `count` hash tags.
-    pub(crate) fn in_tags(mut self, count: usize) -> Self {
+    pub(crate) fn limit_hash_tags(mut self, count: usize) -> Self {
         self.tags.truncate(count);
         self
     }
 
     /// Adds keys until `level` is reached, waiting for the replicas after each pipeline.
-    pub(crate) async fn fill(mut self, cluster: &Cluster, level: Level) -> Result<Self> {
+    pub(crate) async fn fill(mut self, cluster: &Cluster, level: FillLevel) -> Result<Self> {
         let mut pipelines = Pipelines::new(cluster, REPLY_TIMEOUT).await?;
         let owners: BTreeSet<SocketAddr> = self.tags.iter().filter_map(|t| pipelines.owner(t.slot)).collect();
         let mut primaries = try_join_all(owners.into_iter().map(|at| Server::at(cluster, at))).await?;
@@ -121,7 +121,7 @@ impl BulkData {
             let replies = self.write(&mut pipelines, numbers).await?;
             pipelines.wait_for_replicas(replicas).await?;
             match replies.iter().find_map(Reply::error) {
-                Some(error) if level == Level::Full && error.starts_with("OOM") => break,
+                Some(error) if level == FillLevel::Full && error.starts_with("OOM") => break,
                 Some(error) => bail!("a write was rejected after {} keys: {error}", self.count),
                 None => {}
             }
@@ -129,14 +129,14 @@ impl BulkData {
         Ok(self)
     }
 
-    async fn has_reached(&self, level: Level, primaries: &mut [Server]) -> Result<bool> {
+    async fn has_reached(&self, level: FillLevel, primaries: &mut [Server]) -> Result<bool> {
         match level {
-            Level::Bytes(bytes) => Ok(self.count * self.bytes_per_key() >= bytes),
-            Level::Percent(target) => {
+            FillLevel::Bytes(bytes) => Ok(self.count * self.bytes_per_key() >= bytes),
+            FillLevel::Percent(target) => {
                 let percentages = try_join_all(primaries.iter_mut().map(percent_used)).await?;
                 Ok(percentages.into_iter().any(|percent| percent >= target))
             }
-            Level::Full => {
+            FillLevel::Full => {
                 let evicted = try_join_all(primaries.iter_mut().map(|p| p.info(["evicted_keys"]))).await?;
                 Ok(evicted.into_iter().all(|[keys]| keys > 0))
             }

@@ -50,14 +50,14 @@ fn ensure_no_errors(replies: &[Reply]) -> Result<()> {
 impl Contents {
     /// Reads all keys of a cluster.
     pub(crate) async fn of(cluster: &Cluster) -> Result<Self> {
-        Self::at(&cluster.open_access(), cluster.primary_addresses().await?).await
+        Self::at(&cluster.client_access(), cluster.primary_addresses().await?).await
     }
 
     /// Reads all keys from a cluster's replicas.
     pub(crate) async fn of_replicas(cluster: &Cluster) -> Result<Self> {
         let (primaries, all) = (cluster.primaries().await?, cluster.addresses().await?);
         let replicas = all.into_iter().filter(|(pod, _)| !primaries.contains(pod));
-        Self::at(&cluster.open_access(), replicas.map(|(_, address)| address)).await
+        Self::at(&cluster.client_access(), replicas.map(|(_, address)| address)).await
     }
 
     /// Reads all keys from the given servers.

@@ -21,7 +21,7 @@ const LIBRARY: &str =
 
 /// Opens a connection to each primary.
 async fn connections(cluster: &Cluster) -> Result<Vec<Connection>> {
-    let (access, addresses) = (cluster.open_access(), cluster.addresses().await?);
+    let (access, addresses) = (cluster.client_access(), cluster.addresses().await?);
     let mut primaries = Vec::new();
     for primary in cluster.primaries().await? {
         let address = *addresses.get(&primary).with_context(|| format!("{primary} has no address"))?;
@@ -81,8 +81,8 @@ pub(crate) async fn keys_in_other_database(cluster: &Cluster) -> Result<i64> {
 
 /// Runs `PFADD` and `PFCOUNT` on many slots forever. `PFCOUNT` also writes, because it caches its
 /// result in the key.
-pub(crate) async fn keep_counting(cluster: &Cluster) -> Result<()> {
-    let reply_timeout = REPLY_TIMEOUT + cluster.open_access().extra_latency;
+pub(crate) async fn run_pfcount_forever(cluster: &Cluster) -> Result<()> {
+    let reply_timeout = REPLY_TIMEOUT + cluster.client_access().extra_latency;
     for number in 0_u64.. {
         for mut primary in connections(cluster).await? {
             for slot in (0..valkey_cluster_operator::model::SLOTS).step_by(SLOT_STRIDE) {

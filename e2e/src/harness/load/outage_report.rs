@@ -108,11 +108,11 @@ pub(crate) async fn measure_fault_under(
     cluster.wait_healthy(shards, replicas, LIMIT).await.with_context(|| what.to_owned())?;
     let recovery_time = began.elapsed();
     load.refresh_nodes(cluster).await?;
-    load.flowing().await?;
+    load.wait_for_writes().await?;
     let ready = cluster.ready(began, LIMIT).await?;
     let (report, history) = load.end(context, what).await?;
     let under_replicated_time =
-        history.longest_below(replicas + 1).values().max().copied().unwrap_or_default();
+        history.longest_below_copies(replicas + 1).values().max().copied().unwrap_or_default();
     context.say(format_args!(
         "{what}: recovered after {:.1} s, Ready after {:.1} s, fewer than {} copies for {:.1} s",
         recovery_time.as_secs_f64(),

@@ -33,7 +33,7 @@ impl Pipelines {
     /// Fetches the slot map from the first Pod to reply. Terminating Pods are included, since they are
     /// still serving.
     pub(crate) async fn new(cluster: &Cluster, reply_timeout: Duration) -> Result<Self> {
-        let access = cluster.open_access();
+        let access = cluster.client_access();
         let pods = cluster.pods().await?.into_values();
         let hosts: Vec<String> = pods.filter_map(|pod| pod.status?.pod_ip).collect();
         ensure!(!hosts.is_empty(), "no Pod has an address");

@@ -36,7 +36,7 @@ const BUSY_RESYNC_GRACE: Duration = Duration::from_secs(2);
 
 /// Writes per second per connection when scenarios run concurrently. The load does not back off under
 /// CPU contention: on two slow cores, two loads at 100 writes per second use half of the machine.
-pub(crate) const SHARED_RATE: f64 = 25.0;
+pub(crate) const CONCURRENT_WRITE_RATE: f64 = 25.0;
 /// The sampling interval when scenarios run concurrently, an eighth of [`BUSY_RESYNC_GRACE`].
 const CONCURRENT_SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 /// Writes per second per connection for `light_options`. At this rate, gaps are measured to within 20 ms.
@@ -95,7 +95,7 @@ impl Load {
         let mut application = cluster.application();
         let mut interval = Sampler::INTERVAL;
         if is_light {
-            application.rate = Some(SHARED_RATE);
+            application.rate = Some(CONCURRENT_WRITE_RATE);
             interval = CONCURRENT_SAMPLE_INTERVAL;
             access.extra_latency += CONCURRENT_EXTRA_LATENCY;
         }
@@ -107,7 +107,7 @@ impl Load {
             Some(Arc::new(move |node| address_of_pod(&routes, node))),
             interval,
         );
-        checker.flowing().await?;
+        checker.wait_for_writes().await?;
         Ok(Self { checker, sampler })
     }
 
@@ -120,8 +120,8 @@ impl Load {
     ///
     /// # Errors
     /// If any lanes are stalled. The error lists them.
-    pub(crate) async fn flowing(&self) -> Result<()> {
-        self.checker.flowing().await
+    pub(crate) async fn wait_for_writes(&self) -> Result<()> {
+        self.checker.wait_for_writes().await
     }
 
     /// Updates the redundancy sampler's node list to the current Pods.
@@ -174,7 +174,7 @@ impl Load {
     /// # Errors
     /// If a lane could not be read back, which leaves the number of lost writes unknown.
     pub(crate) async fn end(self, context: &TestContext, what: &str) -> Result<(WriteReport, History)> {
-        self.checker.flowing().await?;
+        self.checker.wait_for_writes().await?;
         let report = self.checker.stop().await?;
         let history = self.sampler.stop().await?;
         let WriteReport { judged, .. } = &report;
@@ -200,7 +200,7 @@ fn address_of_pod(routes: &Routes, listed: &Endpoint) -> Option<SocketAddr> {
 /// `copies` replicas also have it.
 pub(crate) async fn light_options(cluster: &Cluster, copies: u16) -> Result<Options> {
     let nodes = cluster.addresses().await?.values().map(ToString::to_string).collect();
-    Ok(Options { access: cluster.open_access(), copies, rate: LIGHT_RATE, ..Options::new(nodes) })
+    Ok(Options { access: cluster.client_access(), copies, rate: LIGHT_RATE, ..Options::new(nodes) })
 }
 
 /// Formats the results of the client library lanes. Their lost writes can fail a scenario, but their gaps
@@ -218,7 +218,7 @@ fn client_lane_summary(what: &str, client: &Totals) -> String {
 }
 
 /// Returns the longest write gap on any plain lane outside `slots`.
-pub(crate) fn gap_outside(report: &WriteReport, slots: &Slots) -> Duration {
+pub(crate) fn longest_gap_outside(report: &WriteReport, slots: &Slots) -> Duration {
     let other_lanes = report.lanes.iter().filter(|l| l.kind == LaneKind::Plain && !slots.contains(l.slot));
     Duration::from_secs_f64(other_lanes.map(|l| l.longest_gap_ms).fold(0.0, f64::max) / 1000.0)
 }
@@ -233,7 +233,7 @@ pub(crate) fn ensure_redundancy(
     what: &str,
     copies: usize,
 ) -> Result<()> {
-    let longest = history.longest_below(copies);
+    let longest = history.longest_below_copies(copies);
     let worst = longest.values().max().copied().unwrap_or_default();
     context
         .say(format_args!("{what}: fewer than {copies} copies in sync for {} ms at most", worst.as_millis()));

@@ -64,9 +64,9 @@ pub(crate) async fn wait_until_observed(context: &TestContext, cluster: &Cluster
 }
 
 /// Number of failed steps and reconciliations, by operator Pod and metric series.
-pub(crate) struct Failures(BTreeMap<String, u64>);
+pub(crate) struct FailureCounts(BTreeMap<String, u64>);
 
-impl Failures {
+impl FailureCounts {
     /// Reads the current failure counts.
     ///
     /// # Errors

@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 
 use crate::harness::context::Suite;
 use crate::harness::results::Skipped;
-use sandbox::background::Background;
+use sandbox::background::LowPriorityCgroup;
 use sandbox::build_cache::{Cache, copy_compiled_libraries};
 use sandbox::command::{run_with_progress, succeeds_within};
 use sandbox::progress::Progress;
@@ -63,7 +63,7 @@ pub(crate) fn upgrade_sources(suite: Suite) -> impl Iterator<Item = EarlierBuild
 /// If a build fails. Missing Git history is left for the scenario to report.
 pub fn build_earlier_operators(
     suite: Suite,
-    background: Option<&Background>,
+    background: Option<&LowPriorityCgroup>,
     progress: &Progress,
 ) -> Result<()> {
     upgrade_sources(suite).try_for_each(|earlier| match earlier_program(&earlier, background, progress) {
@@ -83,7 +83,7 @@ fn program_from_environment() -> Option<PathBuf> {
 /// If the build fails, or [`Skipped`] if the commit is missing, as in a shallow clone.
 pub(crate) fn earlier_program(
     earlier: &EarlierBuild,
-    background: Option<&Background>,
+    background: Option<&LowPriorityCgroup>,
     progress: &Progress,
 ) -> Result<PathBuf> {
     if let Some(prebuilt) = program_from_environment() {
@@ -108,7 +108,7 @@ pub(crate) fn earlier_program(
 fn build(
     &EarlierBuild { commit, is_release }: &EarlierBuild,
     dir: &Path,
-    background: Option<&Background>,
+    background: Option<&LowPriorityCgroup>,
     progress: &Progress,
 ) -> Result<()> {
     let step = progress.step(&format!("build the operator at {commit:.8}"));

@@ -8,7 +8,7 @@ use valkey_cluster_operator::model::balance::Measure;
 
 use super::round::BalancedCluster;
 use crate::harness::context::TestContext;
-use crate::harness::load::bulk_data::{BulkData, Level, Values};
+use crate::harness::load::bulk_data::{BulkData, FillLevel, Values};
 use crate::harness::load::overwrites::Overwrites;
 use crate::harness::load::test_data::count_keys;
 use crate::harness::memory_watch::MemoryWatch;
@@ -22,7 +22,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 /// The size of each half of the data: one half has hash tags, and the other is spread over all slots.
 /// This fills the tagged shard to 90 % of `maxmemory`.
-const HALF_OF_DATA: Level = Level::Bytes(108_000_000);
+const HALF_OF_DATA: FillLevel = FillLevel::Bytes(108_000_000);
 /// The number of hash tags.
 const TAGS: usize = 16;
 
@@ -38,7 +38,7 @@ async fn create_nearly_full(context: &TestContext) -> Result<(BalancedCluster<'_
     let balanced = BalancedCluster::new(context, Measure::Memory, json!({ "memory": "256Mi" })).await?;
     let cluster = &balanced.cluster;
     BulkData::of(Values::Strings(1000)).fill(cluster, HALF_OF_DATA).await?;
-    let tagged = BulkData::of(Values::Strings(4000)).in_shard(cluster, 0).await?.in_tags(TAGS);
+    let tagged = BulkData::of(Values::Strings(4000)).in_shard(cluster, 0).await?.limit_hash_tags(TAGS);
     let tagged = tagged.fill(cluster, HALF_OF_DATA).await?;
     Ok((balanced, tagged))
 }

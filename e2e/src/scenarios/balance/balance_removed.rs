@@ -10,7 +10,7 @@ use valkey_cluster_operator::api::ValkeyCluster;
 
 use super::round::LIMIT;
 use crate::harness::context::TestContext;
-use crate::harness::load::bulk_data::{BulkData, Level, Values};
+use crate::harness::load::bulk_data::{BulkData, FillLevel, Values};
 use crate::harness::load::test_data::count_keys;
 use crate::scenarios::scaling::scale_shards::check_even_slots;
 use crate::scenarios::scenario::Scenario;
@@ -32,14 +32,14 @@ async fn run(context: &TestContext) -> Result<()> {
     });
     let cluster = context.cluster(spec).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    let tenants = BulkData::of(Values::Strings(1000)).in_shard(&cluster, 0).await?.in_tags(TENANTS);
-    let tenants = tenants.fill(&cluster, Level::Bytes(50_000_000)).await?;
+    let tenants = BulkData::of(Values::Strings(1000)).in_shard(&cluster, 0).await?.limit_hash_tags(TENANTS);
+    let tenants = tenants.fill(&cluster, FillLevel::Bytes(50_000_000)).await?;
     let is_balanced = |cr: &ValkeyCluster| {
         let balance = cr.status.as_ref().and_then(|status| status.balance.as_ref());
         balance.is_some_and(|balance| balance.reached_at.is_some())
     };
     cluster.wait_for_status("the tenants to be balanced", LIMIT, is_balanced).await?;
-    tenants.fill(&cluster, Level::Bytes(95_000_000)).await?;
+    tenants.fill(&cluster, FillLevel::Bytes(95_000_000)).await?;
     let written = count_keys(&cluster).await?;
 
     patch(&cluster, json!({ "spec": { "balance": null } })).await?;

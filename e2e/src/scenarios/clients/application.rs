@@ -133,7 +133,7 @@ impl Application {
         }
         for host in announced_hosts(cluster).await? {
             let address = SocketAddr::new(host.parse()?, CLIENT_PORT);
-            tasks.spawn(publish(cluster.open_access(), address, channel.clone()));
+            tasks.spawn(publish(cluster.client_access(), address, channel.clone()));
             tokio::time::sleep(WRITE_INTERVAL / 2).await;
         }
         let application = Self { is_tuned, channel, pipes, _tasks: tasks, _process: child };
@@ -181,10 +181,12 @@ impl Application {
 }
 
 /// Writes the keys that applications only read, and waits until the replicas have them.
-pub(super) async fn write_constants(cluster: &Cluster) -> Result<()> {
+pub(super) async fn write_read_only_keys(cluster: &Cluster) -> Result<()> {
     let keys: Vec<(u16, String)> = (0..LANES).map(|lane| (slot(lane), key(READ_ONLY_TEXT, lane))).collect();
-    let commands: Vec<Command<'_>> =
-        keys.iter().map(|(slot, key)| Command { slot: *slot, argv: vec!["SET", key, READ_ONLY_TEXT] }).collect();
+    let commands: Vec<Command<'_>> = keys
+        .iter()
+        .map(|(slot, key)| Command { slot: *slot, argv: vec!["SET", key, READ_ONLY_TEXT] })
+        .collect();
     let mut pipelines = Pipelines::new(cluster, START_TIMEOUT).await?;
     let replies = pipelines.send(&commands).await?;
     ensure!(replies.iter().all(|reply| reply.error().is_none()), "the replies are {replies:?}");

@@ -13,7 +13,7 @@ use sandbox::Sandbox;
 use sandbox::build_cache::Cache;
 use serde_json::json;
 
-use super::application::{Application, write_constants};
+use super::application::{Application, write_read_only_keys};
 use super::changes::{Change, LIMIT, wait_until_settled, worker_to_lose};
 use super::libraries::LIBRARIES;
 use super::topology::{announced_hosts, ensure_announces};
@@ -92,7 +92,7 @@ async fn run(context: &TestContext) -> Result<()> {
         participants.push(TestedLibrary { library, needs_tuning_for, program, application: None });
     }
     let cluster = create_cluster(context).await?;
-    write_constants(&cluster).await?;
+    write_read_only_keys(&cluster).await?;
 
     let mut violations = Vec::new();
     for &change in changes {

@@ -96,13 +96,13 @@ impl Framework {
                 lock(&jobs).record(&line);
             }
         });
-        framework.recovered().await.with_context(|| format!("see {}", log.display()))?;
+        framework.wait_for_next_job().await.with_context(|| format!("see {}", log.display()))?;
         Ok(framework)
     }
 
     /// Waits for the next job to finish. Returns the longest gap between jobs and the errors since the
     /// last call.
-    pub(crate) async fn recovered(&mut self) -> Result<(Duration, Vec<String>)> {
+    pub(crate) async fn wait_for_next_job(&mut self) -> Result<(Duration, Vec<String>)> {
         let (began, name) = (Instant::now(), self.name);
         let exit = eventually(&format!("{name} to run a job"), LIMIT, async || {
             let (exit, jobs) = (self.process.try_wait()?, lock(&self.jobs));

@@ -77,7 +77,7 @@ impl Queues {
         let _cordon = change.make(context, &self.cluster).await?;
         let mut gaps = Vec::new();
         for framework in &mut self.frameworks {
-            let (gap, errors) = framework.recovered().await?;
+            let (gap, errors) = framework.wait_for_next_job().await?;
             let (name, last_error) = (framework.name, errors.last().map_or("", String::as_str));
             context.say(format_args!(
                 "{}, {name}: {gap:.1?}, {} errors {last_error:.120}",

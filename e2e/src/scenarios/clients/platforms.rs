@@ -9,7 +9,7 @@ use sandbox::{Platform, Sandbox};
 use serde_json::json;
 
 use super::changes::{CLIENT_WORKER, Change, LIMIT, wait_until_settled};
-use super::topology::{announced_hosts, ensure_all_serve, ensure_announces};
+use super::topology::{announced_hosts, ensure_announces, wait_until_all_route};
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::{imitate, parse_worker};
 use crate::harness::load::write_load::Load;
@@ -60,7 +60,7 @@ async fn restart_and_crash(context: &TestContext, platform: &str) -> Result<()> 
     wait_until_settled(&cluster).await?;
     context.say(format_args!("{platform}, creation: {:.0?}", cluster.applied.elapsed()));
     let hosts = announced_hosts(&cluster).await?;
-    ensure_all_serve(&cluster, &hosts).await?;
+    wait_until_all_route(&cluster, &hosts).await?;
     let load = Load::start_confirmed(context, &cluster).await?;
     for change in [Change::Restart, Change::Crash] {
         let began = Instant::now();
@@ -68,8 +68,8 @@ async fn restart_and_crash(context: &TestContext, platform: &str) -> Result<()> 
         change.make(context, &cluster).await?;
         context.say(format_args!("{platform}, {}: {:.0?}", change.name(), began.elapsed()));
         ensure_announces(&cluster, &hosts, &format!("after a {}", change.name())).await?;
-        ensure_all_serve(&cluster, &hosts).await?;
-        load.flowing().await?;
+        wait_until_all_route(&cluster, &hosts).await?;
+        load.wait_for_writes().await?;
     }
     let (report, _) = load.end(context, platform).await?;
     ensure!(report.lost() == 0, "confirmed writes were lost: {}", report.summary());

@@ -8,7 +8,7 @@ use futures::FutureExt;
 use serde_json::{Value, json};
 
 use super::changes::{Change, LIMIT, wait_until_settled};
-use super::topology::{announced_hosts, ensure_all_serve, ensure_announces, service_address};
+use super::topology::{announced_hosts, ensure_announces, service_address, wait_until_all_route};
 use crate::harness::context::{Suite, TestContext};
 use crate::harness::fault_guard::kill_server;
 use crate::harness::load::write_load::{Load, MAX_WRITE_GAP};
@@ -45,7 +45,7 @@ async fn run(context: &TestContext) -> Result<()> {
     delete_services(context, &cluster, &hosts).await.context("deleted Services")?;
     lose_primary_without_operator(context, &cluster, &hosts).await.context("without an operator")?;
     Change::ScaleIn.make(context, &cluster).await?;
-    ensure_all_serve(&cluster, &hosts).await
+    wait_until_all_route(&cluster, &hosts).await
 }
 
 /// Deletes a primary, and checks that this causes exactly one planned failover and replaces no other
@@ -98,7 +98,7 @@ async fn delete_services(context: &TestContext, cluster: &Cluster, hosts: &BTree
         context.set_finalizers(&["ipaddress", &delayed_ip], Value::Null).await?;
     }
     deleted?;
-    ensure_all_serve(cluster, hosts).await?;
+    wait_until_all_route(cluster, hosts).await?;
     // Retry, because a node may have announced its shard's spare address while its own Service was missing.
     let check_announced = async || ensure_announces(cluster, hosts, "after its Services were deleted").await;
     eventually("the nodes to announce their addresses", LIMIT, check_announced).await?;

@@ -41,7 +41,7 @@ pub(super) async fn ensure_announces(cluster: &Cluster, hosts: &BTreeSet<String>
 }
 
 /// Waits until each address routes to a node in a healthy cluster.
-pub(super) async fn ensure_all_serve(cluster: &Cluster, hosts: &BTreeSet<String>) -> Result<()> {
+pub(super) async fn wait_until_all_route(cluster: &Cluster, hosts: &BTreeSet<String>) -> Result<()> {
     for host in hosts {
         let address = SocketAddr::new(host.parse()?, CLIENT_PORT);
         eventually(&format!("{address} to route to a node"), LIMIT, async || {

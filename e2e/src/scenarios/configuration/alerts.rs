@@ -25,7 +25,7 @@ use crate::harness::context::TestContext;
 use crate::harness::fault_guard::kill_server;
 use crate::harness::load::test_data::{application_access, write_keys};
 use crate::harness::operator::operator_install;
-use crate::harness::prometheus::{Firing, Prometheus, monitoring_file, scaling_queries};
+use crate::harness::prometheus::{Alert, Prometheus, monitoring_file, scaling_queries};
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
@@ -148,7 +148,7 @@ async fn wait_until_quiet(prometheus: &Prometheus, time: Duration) -> Result<()>
 
 /// Waits until exactly these alerts fire for a cluster.
 async fn wait_for_alerts(prometheus: &Prometheus, cluster: &str, alerts: &[&str]) -> Result<()> {
-    let expected: BTreeSet<Firing> =
+    let expected: BTreeSet<Alert> =
         alerts.iter().map(|alert| ((*alert).to_owned(), cluster.to_owned())).collect();
     eventually(&format!("the alerts {expected:?}"), ALERT_TIMEOUT, async || {
         let mut firing = prometheus.firing().await?;
@@ -217,7 +217,7 @@ async fn check_certificate_expiry(
     cluster: &Cluster,
 ) -> Result<()> {
     let pki = cluster.pki.as_ref().context("the cluster has no TLS")?;
-    pki.issue_until(&context.client, pki.first(), 2).await?;
+    pki.issue_expiring_in(&context.client, pki.first(), 2).await?;
     wait_for_alerts(prometheus, EXPIRING_CLUSTER, &["ValkeyCertificateExpiresNow"]).await?;
     pki.issue(&context.client, pki.first()).await?;
     wait_for_alerts(prometheus, EXPIRING_CLUSTER, &[]).await

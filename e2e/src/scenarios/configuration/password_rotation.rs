@@ -19,7 +19,7 @@ use valkey_cluster_operator::resources::{Credentials, labels};
 use crate::harness::context::TestContext;
 use crate::harness::denied_commands;
 use crate::harness::load::write_load::{Load, MAX_WRITE_GAP};
-use crate::harness::operator::operator_metrics::Failures;
+use crate::harness::operator::operator_metrics::FailureCounts;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::{DEFAULT_TIMEOUT, eventually};
 use crate::scenarios::operator::secrets;
@@ -40,10 +40,10 @@ async fn run(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     let uids = cluster.uids().await?;
-    let load = Load::start_as(context, &cluster, cluster.open_access()).await?;
+    let load = Load::start_as(context, &cluster, cluster.client_access()).await?;
     let syncs_before = sync_counts(&cluster).await?;
     let mut history = vec![credentials(&cluster).await?];
-    let failures = Failures::snapshot(context).await?;
+    let failures = FailureCounts::snapshot(context).await?;
     let rounds = context.times(2, 5);
     for round in 0..rounds {
         load.mark("rotation");
@@ -85,7 +85,7 @@ async fn check_rotation(
     before: &Credentials,
     trigger: impl Future<Output = Result<()>>,
 ) -> Result<Credentials> {
-    denied_commands::check_none(cluster).await?;
+    denied_commands::ensure_no_denials(cluster).await?;
     denied_commands::clear_acl_logs(cluster).await?;
     let began = Instant::now();
     trigger.await?;
@@ -159,7 +159,7 @@ async fn check_old_passwords_refused(cluster: &Cluster, old: &Credentials) -> Re
 /// Returns each node's full and partial sync counters. An increase means that a replica reconnected.
 async fn sync_counts(cluster: &Cluster) -> Result<BTreeMap<String, Vec<String>>> {
     let counters = ["sync_full", "sync_partial_ok", "sync_partial_err", "connected_slaves"];
-    let access = cluster.open_access();
+    let access = cluster.client_access();
     let mut counts_by_pod = BTreeMap::new();
     for (pod, addr) in cluster.addresses().await? {
         let mut node = Connection::open(&access, addr, DEFAULT_TIMEOUT).await?;
@@ -174,7 +174,7 @@ async fn sync_counts(cluster: &Cluster) -> Result<BTreeMap<String, Vec<String>>>
 /// Breaks the replication links, and checks that they reconnect with the new password and without a
 /// full sync.
 async fn check_reconnection(cluster: &Cluster) -> Result<()> {
-    let access = cluster.open_access();
+    let access = cluster.client_access();
     let full_syncs = |counts: &BTreeMap<String, Vec<String>>| -> Vec<String> {
         counts.values().flatten().filter(|line| line.starts_with("sync_full")).cloned().collect()
     };

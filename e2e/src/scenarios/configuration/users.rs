@@ -16,7 +16,7 @@ use valkey_cluster_operator::api::ValkeyCluster;
 
 use crate::harness::context::TestContext;
 use crate::harness::load::write_load::{Load, MAX_WRITE_GAP};
-use crate::harness::operator::operator_metrics::Failures;
+use crate::harness::operator::operator_metrics::FailureCounts;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::{DEFAULT_TIMEOUT, eventually};
 use crate::scenarios::operator::secrets;
@@ -62,7 +62,7 @@ async fn check_users_under_load(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(spec(&json!([]))).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     let load = Load::start(context, &cluster).await?;
-    let failures = Failures::snapshot(context).await?;
+    let failures = FailureCounts::snapshot(context).await?;
     write_passwords(context, &cluster, &[("first", FIRST_PASSWORD)]).await?;
     let mut timings = Vec::new();
 
@@ -183,7 +183,7 @@ async fn check_without_anonymous_access(context: &TestContext) -> Result<()> {
     };
     let cluster = context.cluster(spec_with_shards(1)).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    for (pod, reply) in call_every_node(&cluster, &cluster.open_access(), &["PING"]).await? {
+    for (pod, reply) in call_every_node(&cluster, &cluster.client_access(), &["PING"]).await? {
         ensure!(reply.contains("NOAUTH"), "{pod} should require a login: {reply}");
     }
     check_databases(&cluster, spec_with_shards(1)).await?;

@@ -49,7 +49,7 @@ impl<'a> ExposedCluster<'a> {
     /// first call to `apply` or `change`. The caller must issue its certificate.
     pub(super) async fn prepare(context: &'a TestContext) -> Result<Self> {
         let sandbox = context.require_sandbox("runs a client in a network without a route to Pods")?;
-        if sandbox.shape().ip_family == IpFamily::Ipv6 {
+        if sandbox.configuration().ip_family == IpFamily::Ipv6 {
             bail!(Skipped("needs IPv4, because the external network has no IPv6".to_owned()));
         }
         let (network, zone) = (sandbox.outside()?, Zone::default());
@@ -76,8 +76,8 @@ impl<'a> ExposedCluster<'a> {
     }
 
     /// Issues a certificate that also covers the external hostnames.
-    pub(super) async fn certify_domain(&self) -> Result<()> {
-        self.pki.issue_also_for(&self.context.client, &format!("*.{DOMAIN}")).await
+    pub(super) async fn issue_external_certificate(&self) -> Result<()> {
+        self.pki.issue_with_extra_name(&self.context.client, &format!("*.{DOMAIN}")).await
     }
 
     /// Merges `patch` into the spec and applies it, without waiting for the change to complete.

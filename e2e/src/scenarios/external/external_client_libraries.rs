@@ -12,7 +12,7 @@ use super::sample::{apply_gateway, wait_for_gateway};
 use crate::harness::context::TestContext;
 use crate::harness::load::client_programs::{Application, LIBRARIES};
 use crate::scenarios::scenario::Scenario;
-use crate::scenarios::tls::client_libraries::Report;
+use crate::scenarios::tls::client_libraries::ApplicationReport;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
@@ -31,7 +31,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let namespace = exposed.cluster.namespace.clone();
     let _balancers = apply_gateway(context, &namespace, &exposed.zone).await?;
     let _dns = exposed.zone.serve(&exposed.network)?;
-    exposed.certify_domain().await?;
+    exposed.issue_external_certificate().await?;
     exposed.change(json!({ "image": VALKEY_8 })).await?;
     wait_for_gateway(context, &namespace).await?;
     exposed.ensure_reachable().await?;
@@ -45,11 +45,11 @@ async fn run(context: &TestContext) -> Result<()> {
         shell.envs(login.password.iter().map(|password| ("VALKEY_PASSWORD", password)));
         applications.push(Application::start_in(library, shell, sandbox, program)?);
     }
-    let mut report = Report::new(context);
-    report.after("connection", &mut applications).await?;
+    let mut report = ApplicationReport::new(context);
+    report.record_after("connection", &mut applications).await?;
     for change in Change::ALL {
         change.make(&mut exposed).await?;
-        report.after(change.name(), &mut applications).await?;
+        report.record_after(change.name(), &mut applications).await?;
     }
     report.verify(applications).await
 }

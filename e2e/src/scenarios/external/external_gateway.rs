@@ -73,7 +73,7 @@ async fn ensure_authentication_required(context: &TestContext, namespace: &str) 
 
     insecure.enable_tls().await?;
     let pki = insecure.pki.clone().context("the cluster has no certificate")?;
-    pki.issue_also_for(&context.client, &format!("*.{DOMAIN}")).await?;
+    pki.issue_with_extra_name(&context.client, &format!("*.{DOMAIN}")).await?;
     networking.extend(pki.networking().as_object().cloned().unwrap_or_default());
     insecure.change(json!({ "shards": 1, "replicas": 0, "networking": networking })).await?;
     insecure.ready(insecure.applied, LIMIT).await?;
@@ -98,7 +98,7 @@ async fn enable_external_access(exposed: &mut ExposedCluster<'_>) -> Result<()> 
     let load = InternalLoad::start(exposed).await?;
     exposed.apply(json!({ "networking": { "external": { "mode": "SNI", "domain": DOMAIN } } })).await?;
     ensure_refused(&exposed.cluster, "CertificateRefused", &format!("*.{DOMAIN}")).await?;
-    exposed.certify_domain().await?;
+    exposed.issue_external_certificate().await?;
     let endpoints = [format!("valkey-{NAME}.{DOMAIN}:{CLIENT_PORT}")];
     let published = exposed.cluster.wait_for_status("status.endpoints", LIMIT, |cr| {
         cr.status.as_ref().is_some_and(|status| status.endpoints == endpoints)
@@ -138,7 +138,7 @@ async fn add_per_node_services(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     exposed.change(json!({ "networking": { "perNodeServices": {} } })).await?;
     let (cluster, services) = (&exposed.cluster, exposed.services().await?);
     let sandbox = exposed.context.require_sandbox("connects to Services from a worker")?;
-    let mut access = cluster.open_access();
+    let mut access = cluster.client_access();
     let worker = sandbox.workers().next().context("there is no worker")?;
     access.connector = exposed.pki.connector(worker_connector(sandbox, worker));
     let routes = cluster.routes().await?;

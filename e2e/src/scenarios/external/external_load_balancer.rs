@@ -39,7 +39,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let mut exposed = ExposedCluster::prepare(context).await?;
     let balancers =
         Balancers::start(&context.client, &exposed.cluster.namespace, &exposed.zone, ASSIGNMENT_DELAY);
-    exposed.certify_domain().await?;
+    exposed.issue_external_certificate().await?;
     let internal_only =
         json!({ "image": VALKEY_8, "networking": { "external": null, "allowedClients": null } });
     exposed.change(internal_only).await?;

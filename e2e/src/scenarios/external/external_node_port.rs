@@ -61,7 +61,7 @@ async fn check_with_tls(context: &TestContext) -> Result<()> {
     let plugin =
         Plugin::new(context, context.require_sandbox("runs the plugin")?, &exposed.cluster.namespace).await?;
     point_domain_at_workers(&exposed)?;
-    exposed.certify_domain().await?;
+    exposed.issue_external_certificate().await?;
     let internal_only =
         json!({ "networking": { "external": null, "discovery": null, "allowedClients": null } });
     exposed.change(internal_only.clone()).await?;

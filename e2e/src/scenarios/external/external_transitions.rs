@@ -28,7 +28,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 async fn run(context: &TestContext) -> Result<()> {
     let mut exposed = ExposedCluster::prepare(context).await?;
-    exposed.certify_domain().await?;
+    exposed.issue_external_certificate().await?;
     create_with_service_conflict(&mut exposed).await?;
     let _balancers =
         Balancers::start(&context.client, &exposed.cluster.namespace, &exposed.zone, Duration::ZERO);
@@ -144,7 +144,7 @@ async fn ensure_services(exposed: &ExposedCluster<'_>, expected: &str, count: us
 
 /// Checks that exactly `count` nodes answer an unauthenticated client.
 async fn ensure_anonymous_node_count(cluster: &Cluster, count: usize) -> Result<()> {
-    let (access, mut open) = (cluster.open_access().with_login(Credentials::default()), BTreeSet::new());
+    let (access, mut open) = (cluster.client_access().with_login(Credentials::default()), BTreeSet::new());
     for (pod, address) in cluster.addresses().await? {
         let reply = Connection::open(&access, address, TIMEOUT).await?.call(&["PING"], TIMEOUT).await?;
         open.extend(reply.error().is_none().then_some(pod));

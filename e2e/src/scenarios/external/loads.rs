@@ -15,7 +15,7 @@ use valkey_cluster_operator::util::mutex::lock;
 use super::changes::Change;
 use super::exposed_cluster::ExposedCluster;
 use super::sample::DOMAIN;
-use crate::harness::load::write_load::{Load, SHARED_RATE};
+use crate::harness::load::write_load::{CONCURRENT_WRITE_RATE, Load};
 use crate::harness::valkey_cluster::CLIENT_PORT;
 
 /// Writes per second per connection, unless other scenarios share the machine.
@@ -29,7 +29,7 @@ pub(super) struct ExternalLoad(WriteCheckerHandle);
 impl ExternalLoad {
     pub(super) async fn start(exposed: &ExposedCluster<'_>) -> Result<Self> {
         exposed.ensure_reachable().await?;
-        let rate = if exposed.context.shares_machine { SHARED_RATE } else { FULL_RATE };
+        let rate = if exposed.context.shares_machine { CONCURRENT_WRITE_RATE } else { FULL_RATE };
         Ok(Self(exposed.client.start_writing(&exposed.seed_endpoint().await?, rate).await?))
     }
 
@@ -37,7 +37,7 @@ impl ExternalLoad {
     pub(super) async fn during(&self, name: &str, work: impl Future<Output = Result<()>>) -> Result<()> {
         self.0.mark(name);
         work.await?;
-        self.0.wait_flowing().await
+        self.0.wait_for_acks().await
     }
 
     /// Makes the changes in order, and waits for writes to resume after each.

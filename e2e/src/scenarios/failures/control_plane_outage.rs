@@ -77,7 +77,7 @@ async fn api_server_outage(context: &TestContext, sandbox: &Sandbox, cluster: &C
                 sandbox.signal_running(server, nix::sys::signal::Signal::SIGKILL)?;
                 tokio::time::sleep(KILL_INTERVAL).await;
             }
-            load.flowing().await.context("without the API server")?;
+            load.wait_for_writes().await.context("without the API server")?;
             tokio::time::sleep(outage.saturating_sub(LEASE_EXPIRY + 2 * KILL_INTERVAL)).await;
             hung.repair()?;
             for (shard, former) in (0..).zip(&names) {
@@ -171,7 +171,7 @@ async fn no_operator(context: &TestContext, cluster: &Cluster) -> Result<()> {
         outage_report::measure_fault(context, cluster, (3, 1), "no operator", async |load: &Load| {
             kill_server(context, cluster, &name).await?;
             wait_for_new_primary(cluster, 2, &name).await?;
-            load.flowing().await.context("without an operator")?;
+            load.wait_for_writes().await.context("without an operator")?;
             operator_install::scale_operator(&context.client, 2).await
         })
         .await;

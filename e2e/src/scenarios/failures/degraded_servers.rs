@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail, ensure};
 use futures::FutureExt;
 use ledger::resp::Connection;
-use sandbox::{Running, Sandbox};
+use sandbox::{RunningContainer, Sandbox};
 use serde_json::json;
 use valkey_cluster_operator::api::ValkeyCluster;
 use valkey_cluster_operator::model::Slots;
@@ -21,7 +21,7 @@ use crate::harness::denied_commands;
 use crate::harness::fault_guard::{BUS_PORT, block_port, running_server, suspend_server};
 use crate::harness::load::outage_report::LIMIT;
 use crate::harness::load::test_data::write_keys;
-use crate::harness::load::write_load::{Load, MAX_WRITE_GAP, gap_outside};
+use crate::harness::load::write_load::{Load, MAX_WRITE_GAP, longest_gap_outside};
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::scenario::Scenario;
 
@@ -90,7 +90,9 @@ async fn run(context: &TestContext) -> Result<()> {
         recovered_at.elapsed().as_secs_f64()
     ));
     if context.suite == Suite::Full {
-        check_replica_without_bus(context, sandbox, &cluster).await.context("a replica without the cluster bus")?;
+        check_replica_without_bus(context, sandbox, &cluster)
+            .await
+            .context("a replica without the cluster bus")?;
     }
     ensure!(cluster.uids().await? == before, "Pods were replaced: there were {before:?}");
     ensure!(cluster.primary_of(SLOW_SHARD).await? == slow, "the slow primary {slow} was demoted");
@@ -98,7 +100,7 @@ async fn run(context: &TestContext) -> Result<()> {
     denied_commands::clear_acl_logs(&cluster).await?;
     let (report, _) = load.end(context, "degraded servers").await?;
     ensure!(report.lost() == 0, "acknowledged writes were lost: {}", report.summary());
-    let gap = gap_outside(&report, &Slots::share(SLOW_SHARD, 3));
+    let gap = longest_gap_outside(&report, &Slots::share(SLOW_SHARD, 3));
     context.say(format_args!("longest gap of the other shards: {} ms", gap.as_millis()));
     ensure!(
         gap < context.bound(MAX_WRITE_GAP),
@@ -138,7 +140,11 @@ async fn check_loading_replicas(context: &TestContext, cluster: &Cluster) -> Res
 }
 
 /// Tests a replica that has lost the cluster bus. It rejects client commands but keeps replicating.
-async fn check_replica_without_bus(context: &TestContext, sandbox: &Sandbox, cluster: &Cluster) -> Result<()> {
+async fn check_replica_without_bus(
+    context: &TestContext,
+    sandbox: &Sandbox,
+    cluster: &Cluster,
+) -> Result<()> {
     let pod = cluster.replica_of(SLOW_SHARD, &cluster.primary_of(SLOW_SHARD).await?).await?;
     let worker = cluster.workers().await?.remove(&pod).with_context(|| format!("{pod} is not scheduled"))?;
     let bus_block = block_port(sandbox, &worker, cluster.address(&pod).await?.ip(), BUS_PORT)?;
@@ -164,7 +170,7 @@ fn is_reported_degraded(cr: &ValkeyCluster, pod: &str, what: &str) -> bool {
 }
 
 /// Repeatedly suspends and resumes the server until the future is dropped.
-async fn suspend_repeatedly(sandbox: &Sandbox, server: &Running) -> Result<()> {
+async fn suspend_repeatedly(sandbox: &Sandbox, server: &RunningContainer) -> Result<()> {
     loop {
         let stopped = suspend_server(sandbox, server.clone())?;
         tokio::time::sleep(SUSPEND_TIME).await;
@@ -203,5 +209,5 @@ async fn disable_operator_user(cluster: &Cluster, pod: &str) -> Result<Connectio
 }
 
 async fn connect_to_pod(cluster: &Cluster, pod: &str) -> Result<Connection> {
-    Ok(Connection::open(&cluster.open_access(), cluster.address(pod).await?, REPLY_TIMEOUT).await?)
+    Ok(Connection::open(&cluster.client_access(), cluster.address(pod).await?, REPLY_TIMEOUT).await?)
 }

@@ -15,7 +15,7 @@ use valkey_cluster_operator::resources::labels;
 
 use crate::harness::context::Suite;
 use crate::harness::context::TestContext;
-use crate::harness::failovers::Failovers;
+use crate::harness::failovers::FailoverBaseline;
 use crate::harness::fault_guard::kill_server;
 use crate::harness::load::bulk_data::fill_one_shard;
 use crate::harness::load::functions_and_databases;
@@ -174,7 +174,7 @@ async fn crash(
 ) -> Result<OutageReport> {
     let cluster = &fixture.cluster;
     let name = cluster.primary_of(shard).await?;
-    let failovers = Failovers::snapshot(cluster).await?;
+    let failovers = FailoverBaseline::snapshot(cluster).await?;
     outage_report::measure_fault_under(
         context,
         cluster,
@@ -210,7 +210,7 @@ async fn fill_disk(context: &TestContext, cluster: &Cluster, (shard, name): (u16
     let exec = ["exec", "-n", &cluster.namespace, name, "-c", "server", "--", "sh", "-c", fill];
     context.kubectl(&exec).await.context("/dev/shm is not full")?;
     let addr = cluster.address(name).await?;
-    let mut connection = Connection::open(&cluster.open_access(), addr, REPLY_TIMEOUT).await?;
+    let mut connection = Connection::open(&cluster.client_access(), addr, REPLY_TIMEOUT).await?;
     // The connection drops when the server exits.
     let Ok(reply) = connection.call(&BUMP_EPOCH, REPLY_TIMEOUT).await else { return Ok(()) };
     ensure!(
@@ -219,7 +219,7 @@ async fn fill_disk(context: &TestContext, cluster: &Cluster, (shard, name): (u16
     );
     // The server already has the highest epoch, so bump another node's epoch to make it save the file.
     let other = cluster.address(&cluster.primary_of((shard + 1) % 3).await?).await?;
-    Connection::open(&cluster.open_access(), other, REPLY_TIMEOUT)
+    Connection::open(&cluster.client_access(), other, REPLY_TIMEOUT)
         .await?
         .call(&BUMP_EPOCH, REPLY_TIMEOUT)
         .await?;
@@ -235,7 +235,7 @@ async fn fill_disk(context: &TestContext, cluster: &Cluster, (shard, name): (u16
 /// until it is `OOMKilled`, because `maxmemory` does not limit incoming requests.
 async fn cause_oom_kill(cluster: &Cluster, name: &str) -> Result<()> {
     let addr = cluster.address(name).await?;
-    let mut socket = (cluster.open_access().connector)(addr).await?;
+    let mut socket = (cluster.client_access().connector)(addr).await?;
     let header = format!("*3\r\n$3\r\nSET\r\n$5\r\nlarge\r\n${OVERSIZED_BYTES}\r\n");
     let send = async {
         socket.write_all(header.as_bytes()).await?;

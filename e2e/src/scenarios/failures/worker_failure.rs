@@ -17,7 +17,7 @@ use valkey_cluster_operator::resources::labels;
 
 use crate::harness::context::Suite;
 use crate::harness::context::TestContext;
-use crate::harness::failovers::Failovers;
+use crate::harness::failovers::FailoverBaseline;
 use crate::harness::fault_guard::{FaultGuard, WorkerLoss, partition_worker};
 use crate::harness::load::bulk_data::fill_one_shard;
 use crate::harness::load::outage_report::{self, LIMIT, wait_for_new_primary};
@@ -25,7 +25,8 @@ use crate::harness::load::write_load;
 use crate::harness::operator::operator_metrics::wait_until_observed;
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::failures::workers::{
-    formed_cluster, leader_worker, primary_on, separate_operators, wait_for_worker, workers_without_leader,
+    create_healthy_cluster, leader_worker, primary_on, separate_operators, wait_for_worker,
+    workers_without_leader,
 };
 use crate::scenarios::scenario::Scenario;
 
@@ -120,7 +121,7 @@ async fn lose_worker(
     // Wait until both operator Pods have seen the replicas in sync, or they would not promote them. The
     // standby observes the cluster less often than the leader.
     wait_until_observed(context, &cluster).await?;
-    let failovers = Failovers::snapshot(&cluster).await?;
+    let failovers = FailoverBaseline::snapshot(&cluster).await?;
     let mut fault = None;
     let outage = outage_report::measure_fault(context, &cluster, (3, replicas), &what, async |_| {
         fault = Some(loss.cause(sandbox, &worker)?);
@@ -160,7 +161,7 @@ async fn cluster_with_late_election(context: &TestContext, replicas: usize) -> R
 /// this way are reported but do not fail the test.
 async fn partition_majority(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
     let what = "most workers are partitioned";
-    let cluster = formed_cluster(context, 1).await?;
+    let cluster = create_healthy_cluster(context, 1).await?;
     let others = workers_without_leader(context).await?;
     let before = active_pods(&cluster).await?;
     outage_report::measure_fault(context, &cluster, (3, 1), what, async |_| {
@@ -179,7 +180,7 @@ async fn partition_majority(context: &TestContext, sandbox: &Sandbox) -> Result<
 /// clients.
 async fn partition_briefly(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
     let what = "one worker is briefly partitioned";
-    let cluster = formed_cluster(context, 1).await?;
+    let cluster = create_healthy_cluster(context, 1).await?;
     let worker = workers_without_leader(context).await?.pop().context("at least two workers are needed")?;
     let outage = outage_report::measure_fault(context, &cluster, (3, 1), what, async |load| {
         let partition = partition_worker(sandbox, &worker)?;

@@ -13,7 +13,7 @@ use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 
 /// Creates a three-shard cluster and waits until it is Ready and healthy.
-pub(super) async fn formed_cluster(context: &TestContext, replicas: usize) -> Result<Cluster> {
+pub(super) async fn create_healthy_cluster(context: &TestContext, replicas: usize) -> Result<Cluster> {
     let cluster = context.cluster(json!({ "shards": 3, "replicas": replicas })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     cluster.wait_healthy(3, replicas, LIMIT).await?;

@@ -4,9 +4,9 @@
 use anyhow::{Result, ensure};
 use serde_json::Value;
 
-use super::trial::{Trial, spec_with_memory_limit, with_field};
+use super::trial::{CaseRun, spec_with_memory_limit, with_field};
 use crate::harness::fault_guard::{running_server, suspend_server};
-use crate::harness::load::bulk_data::{BulkData, Level, Values, random_text};
+use crate::harness::load::bulk_data::{BulkData, FillLevel, Values, random_text};
 use crate::harness::load::test_data::count_keys;
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
@@ -21,7 +21,7 @@ const PAYLOAD_COUNT: usize = 1500;
 const SUBSCRIBERS: usize = 6;
 
 /// Suspends the replica while the primary receives writes.
-pub(super) async fn slow_replica(trial: &Trial<'_>) -> Result<()> {
+pub(super) async fn slow_replica(trial: &CaseRun<'_>) -> Result<()> {
     let (cluster, before) = create_partly_filled(trial, spec_with_memory_limit(1, 1, MEMORY_LIMIT)).await?;
     let name = cluster.primary_of(0).await?;
     let mut primary = Server::of_pod(&cluster, &name).await?;
@@ -33,7 +33,7 @@ pub(super) async fn slow_replica(trial: &Trial<'_>) -> Result<()> {
 }
 
 /// Publishes to subscribers that read nothing.
-pub(super) async fn slow_subscribers(trial: &Trial<'_>, version: &str) -> Result<()> {
+pub(super) async fn slow_subscribers(trial: &CaseRun<'_>, version: &str) -> Result<()> {
     let spec = with_field(
         &spec_with_memory_limit(1, 0, MEMORY_LIMIT),
         "image",
@@ -54,7 +54,7 @@ pub(super) async fn slow_subscribers(trial: &Trial<'_>, version: &str) -> Result
 }
 
 /// Writes while a `MONITOR` client reads nothing. Rejecting `MONITOR` is also acceptable.
-pub(super) async fn slow_monitor(trial: &Trial<'_>) -> Result<()> {
+pub(super) async fn slow_monitor(trial: &CaseRun<'_>) -> Result<()> {
     let (cluster, before) = create_partly_filled(trial, spec_with_memory_limit(1, 0, MEMORY_LIMIT)).await?;
     let mut monitor = Server::primary(&cluster, 0).await?;
     monitor.attempt(&["MONITOR"]).await?;
@@ -64,9 +64,9 @@ pub(super) async fn slow_monitor(trial: &Trial<'_>) -> Result<()> {
 }
 
 /// Creates a non-evicting cluster filled to 60 % of `maxmemory`, and returns it with its key count.
-async fn create_partly_filled(trial: &Trial<'_>, spec: Value) -> Result<(Cluster, i64)> {
+async fn create_partly_filled(trial: &CaseRun<'_>, spec: Value) -> Result<(Cluster, i64)> {
     let cluster = trial.cluster(spec).await?;
-    BulkData::of(Values::Strings(10_000)).fill(&cluster, Level::Percent(60)).await?;
+    BulkData::of(Values::Strings(10_000)).fill(&cluster, FillLevel::Percent(60)).await?;
     let keys = count_keys(&cluster).await?;
     Ok((cluster, keys))
 }

@@ -10,7 +10,7 @@ use k8s_openapi::api::core::v1::Event;
 use kube::Api;
 use kube::api::ListParams;
 
-use super::trial::Trial;
+use super::trial::CaseRun;
 use crate::harness::context::{Suite, TestContext};
 use crate::harness::memory_watch::MemoryWatch;
 use crate::harness::results::Skipped;
@@ -27,17 +27,17 @@ pub(crate) trait Case {
     /// Returns the case name, as dash-separated words.
     fn name(&self) -> String;
     /// Whether the CI suite runs this case.
-    fn is_quick(&self) -> bool;
+    fn runs_in_ci(&self) -> bool;
     /// Returns the timeout for each wait.
     fn limit(&self) -> Duration {
         LIMIT
     }
     /// Runs the steps and checks specific to this case.
-    async fn run(&self, trial: &Trial<'_>) -> Result<()>;
+    async fn run(&self, trial: &CaseRun<'_>) -> Result<()>;
 }
 
 /// The body of a `FnCase`.
-type CaseFn = for<'a> fn(&'a Trial<'a>) -> LocalBoxFuture<'a, Result<()>>;
+type CaseFn = for<'a> fn(&'a CaseRun<'a>) -> LocalBoxFuture<'a, Result<()>>;
 
 /// A case defined by a function.
 pub(super) struct FnCase {
@@ -56,11 +56,11 @@ impl Case for FnCase {
         self.name.to_owned()
     }
 
-    fn is_quick(&self) -> bool {
+    fn runs_in_ci(&self) -> bool {
         self.suite == Suite::Ci
     }
 
-    async fn run(&self, trial: &Trial<'_>) -> Result<()> {
+    async fn run(&self, trial: &CaseRun<'_>) -> Result<()> {
         (self.run)(trial).await
     }
 }
@@ -70,7 +70,7 @@ pub(crate) async fn run_selected(context: &TestContext, cases: &[impl Case]) -> 
     let patterns = std::env::var(CASES_ENV_VAR).ok();
     let is_selected = |case: &&_| match &patterns {
         Some(patterns) => matches_patterns(&Case::name(*case), patterns),
-        None => context.suite == Suite::Full || Case::is_quick(*case),
+        None => context.suite == Suite::Full || Case::runs_in_ci(*case),
     };
     let selected: Vec<_> = cases.iter().filter(is_selected).collect();
     let names: Vec<String> = cases.iter().map(Case::name).collect();
@@ -100,7 +100,7 @@ fn matches_patterns(name: &str, patterns: &str) -> bool {
 /// Runs one case, prints its summary line, and removes its cluster.
 async fn run_and_report(context: &TestContext, case: &impl Case) -> Result<()> {
     let (name, began) = (case.name(), Instant::now());
-    let trial = Trial::begin(context, case.limit()).await?;
+    let trial = CaseRun::begin(context, case.limit()).await?;
     let mut result = run_with_oom_watch(&trial, case).await;
     trial.record_measurement(format_args!("{:.0} s in total", began.elapsed().as_secs_f64()));
     match &result {
@@ -118,7 +118,7 @@ async fn run_and_report(context: &TestContext, case: &impl Case) -> Result<()> {
 }
 
 /// Runs one case, aborting it if a process is `OOMKilled`.
-async fn run_with_oom_watch(trial: &Trial<'_>, case: &impl Case) -> Result<()> {
+async fn run_with_oom_watch(trial: &CaseRun<'_>, case: &impl Case) -> Result<()> {
     let mut memory = MemoryWatch::new(trial.context, &trial.namespace);
     let result = memory.during(case.run(trial)).await;
     if let Some(percent) = memory.peak_percent {
@@ -127,7 +127,7 @@ async fn run_with_oom_watch(trial: &Trial<'_>, case: &impl Case) -> Result<()> {
     result.and(ensure_no_shard_lost(trial).await)
 }
 
-async fn ensure_no_shard_lost(trial: &Trial<'_>) -> Result<()> {
+async fn ensure_no_shard_lost(trial: &CaseRun<'_>) -> Result<()> {
     let events: Api<Event> = Api::namespaced(trial.context.client.clone(), &trial.namespace);
     let lost = events.list(&ListParams::default().fields("reason=ShardLost")).await?;
     let messages: Vec<String> = lost.into_iter().map(|event| event.message.unwrap_or_default()).collect();

@@ -9,12 +9,12 @@ use ledger::cluster_check::Shard;
 use serde_json::Value;
 
 use super::cases::{Case, LIMIT, run_selected};
-use super::rows::{Change, HUGE, PAIRWISE, QUICK, Row, Usage};
-use super::trial::{Trial, spec_with_memory_limit, with_field, with_policy};
+use super::rows::{CI_ROWS, Change, HUGE_NODE_ROW, PAIRWISE_ROWS, Row, Usage};
+use super::trial::{CaseRun, spec_with_memory_limit, with_field, with_policy};
 use crate::harness::context::TestContext;
 use crate::harness::environment::RunningChecker;
 use crate::harness::fault_guard::{cordon_worker, kill_server, partition_worker};
-use crate::harness::load::bulk_data::{BulkData, Level};
+use crate::harness::load::bulk_data::{BulkData, FillLevel};
 use crate::harness::load::outage_report::wait_for_new_primary;
 use crate::harness::load::overwrites::Overwrites;
 use crate::harness::load::test_data::count_keys;
@@ -35,7 +35,7 @@ const WRITE_CHECKER_RATE: f64 = 50.0;
 
 async fn run(context: &TestContext) -> Result<()> {
     context.require_sandbox("writes gigabytes at full speed")?;
-    run_selected(context, &[PAIRWISE.as_slice(), &[HUGE]].concat()).await
+    run_selected(context, &[PAIRWISE_ROWS.as_slice(), &[HUGE_NODE_ROW]].concat()).await
 }
 
 impl Case for Row {
@@ -43,15 +43,15 @@ impl Case for Row {
         self.to_string()
     }
 
-    fn is_quick(&self) -> bool {
-        QUICK.contains(self)
+    fn runs_in_ci(&self) -> bool {
+        CI_ROWS.contains(self)
     }
 
     fn limit(&self) -> Duration {
-        if *self == HUGE { LIMIT * 4 } else { LIMIT }
+        if *self == HUGE_NODE_ROW { LIMIT * 4 } else { LIMIT }
     }
 
-    async fn run(&self, trial: &Trial<'_>) -> Result<()> {
+    async fn run(&self, trial: &CaseRun<'_>) -> Result<()> {
         let cluster = trial.cluster(spec(self)).await?;
         let target = Target::choose(trial, &cluster, self.change).await?;
         let mut data = fill_cluster(trial, &cluster, self, target.shard).await?;
@@ -109,7 +109,7 @@ struct Target {
 impl Target {
     /// Picks the target. For a partition, it avoids the operator leader's worker, because losing the
     /// leader would only delay recovery until the Lease expires.
-    async fn choose(trial: &Trial<'_>, cluster: &Cluster, change: Change) -> Result<Self> {
+    async fn choose(trial: &CaseRun<'_>, cluster: &Cluster, change: Change) -> Result<Self> {
         let leader = leader_worker(trial.context).await?;
         let (shard, pod, worker) =
             primary_on(cluster, |w| change != Change::PartitionedWorker || w != leader).await?;
@@ -126,13 +126,13 @@ struct FillData {
 }
 
 /// Fills one shard, or both for a scale-in.
-async fn fill_cluster(trial: &Trial<'_>, cluster: &Cluster, row: &Row, shard: u16) -> Result<FillData> {
+async fn fill_cluster(trial: &CaseRun<'_>, cluster: &Cluster, row: &Row, shard: u16) -> Result<FillData> {
     let began = Instant::now();
     let mut bulk = BulkData::of(row.values).with_ttl(evicts_by_ttl(row));
     if row.change != Change::ScaleIn {
         bulk = bulk.in_shard(cluster, shard).await?;
     }
-    let level = if row.usage == Usage::Cache { Level::Full } else { Level::Percent(90) };
+    let level = if row.usage == Usage::Cache { FillLevel::Full } else { FillLevel::Percent(90) };
     bulk = bulk.fill(cluster, level).await?;
     if row.usage == Usage::Cache {
         // With more keys than fit, the cache evicts all the time.
@@ -144,20 +144,20 @@ async fn fill_cluster(trial: &Trial<'_>, cluster: &Cluster, row: &Row, shard: u1
 }
 
 pub(super) async fn start_write_checker(
-    trial: &Trial<'_>,
+    trial: &CaseRun<'_>,
     cluster: &Cluster,
 ) -> Result<Box<dyn RunningChecker>> {
     let nodes: Vec<SocketAddr> = cluster.addresses().await?.into_values().collect();
     let mut application = cluster.application();
     application.rate = Some(WRITE_CHECKER_RATE);
     let checker = trial.context.kubernetes().start_write_checker(application, &nodes, 0).await?;
-    checker.flowing().await?;
+    checker.wait_for_writes().await?;
     Ok(checker)
 }
 
 /// Records the longest write gap, and checks that a planned change lost no acknowledged writes.
-async fn check_writes(trial: &Trial<'_>, checker: Box<dyn RunningChecker>, change: Change) -> Result<()> {
-    checker.flowing().await?;
+async fn check_writes(trial: &CaseRun<'_>, checker: Box<dyn RunningChecker>, change: Change) -> Result<()> {
+    checker.wait_for_writes().await?;
     let report = checker.stop().await?;
     trial.record_measurement(format_args!("longest gap {} ms", report.longest_gap().as_millis()));
     if change.is_planned() {
@@ -168,7 +168,12 @@ async fn check_writes(trial: &Trial<'_>, checker: Box<dyn RunningChecker>, chang
 }
 
 /// Requests a scale-in to one shard although the data needs two, waits for the rejection, and reverts the spec.
-async fn scale_in_is_refused(trial: &Trial<'_>, cluster: &Cluster, row: &Row, data: &BulkData) -> Result<()> {
+async fn scale_in_is_refused(
+    trial: &CaseRun<'_>,
+    cluster: &Cluster,
+    row: &Row,
+    data: &BulkData,
+) -> Result<()> {
     let overwrites = Overwrites::start(cluster, data).await?;
     cluster.change(with_field(&spec(row), "shards", 1)).await?;
     trial.wait_for_refusal(cluster).await?;
@@ -178,7 +183,7 @@ async fn scale_in_is_refused(trial: &Trial<'_>, cluster: &Cluster, row: &Row, da
 }
 
 /// Makes the row's change and waits for the cluster to fully recover.
-async fn apply_change(trial: &Trial<'_>, cluster: &Cluster, row: &Row, target: &Target) -> Result<()> {
+async fn apply_change(trial: &CaseRun<'_>, cluster: &Cluster, row: &Row, target: &Target) -> Result<()> {
     let spec = spec(row);
     match row.change {
         Change::Restart => cluster.change(with_field(&spec, "restartedAt", "now")).await?,
@@ -195,7 +200,7 @@ async fn apply_change(trial: &Trial<'_>, cluster: &Cluster, row: &Row, target: &
     trial.wait_until_healthy(cluster).await
 }
 
-async fn drain(trial: &Trial<'_>, worker: &str) -> Result<()> {
+async fn drain(trial: &CaseRun<'_>, worker: &str) -> Result<()> {
     let cordoned = cordon_worker(trial.context, worker).await?;
     let timeout = format!("--timeout={}s", trial.limit.as_secs());
     trial.context.kubectl(&["drain", worker, "--ignore-daemonsets", &timeout]).await?;
@@ -203,7 +208,7 @@ async fn drain(trial: &Trial<'_>, worker: &str) -> Result<()> {
 }
 
 /// Partitions a worker until every shard has two copies on the other workers.
-async fn partition_until_replaced(trial: &Trial<'_>, cluster: &Cluster, target: &Target) -> Result<()> {
+async fn partition_until_replaced(trial: &CaseRun<'_>, cluster: &Cluster, target: &Target) -> Result<()> {
     let partition = partition_worker(trial.context.require_sandbox("partitions a worker")?, &target.worker)?;
     wait_for_new_primary(cluster, target.shard, &target.pod).await?;
     eventually("copies on the other workers", trial.limit, async || {

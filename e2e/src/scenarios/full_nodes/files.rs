@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
-use super::trial::{Trial, spec_with_memory_limit};
-use crate::harness::load::bulk_data::{BulkData, Level, Values};
+use super::trial::{CaseRun, spec_with_memory_limit};
+use crate::harness::load::bulk_data::{BulkData, FillLevel, Values};
 use crate::harness::load::overwrites::Overwrites;
 use crate::harness::load::test_data::count_keys;
 use crate::harness::server::Server;
@@ -18,9 +18,9 @@ const REVERT_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Sends the commands that backup scripts use. They may be rejected or fail, but must not reduce the
 /// memory available for data.
-pub(super) async fn save_by_hand(trial: &Trial<'_>) -> Result<()> {
+pub(super) async fn save_by_hand(trial: &CaseRun<'_>) -> Result<()> {
     let cluster = trial.cluster(spec_with_memory_limit(1, 0, "128Mi")).await?;
-    let data = BulkData::of(Values::Strings(10_000)).fill(&cluster, Level::Percent(70)).await?;
+    let data = BulkData::of(Values::Strings(10_000)).fill(&cluster, FillLevel::Percent(70)).await?;
     let mut server = Server::primary(&cluster, 0).await?;
     for command in ["SAVE", "BGSAVE", "BGREWRITEAOF"] {
         server.attempt(&[command]).await?;
@@ -31,15 +31,15 @@ pub(super) async fn save_by_hand(trial: &Trial<'_>) -> Result<()> {
         })
         .await?;
     }
-    let data = data.fill(&cluster, Level::Percent(95)).await?;
+    let data = data.fill(&cluster, FillLevel::Percent(95)).await?;
     trial.ensure_recovers_with_keys(&cluster, i64::try_from(data.count)?).await
 }
 
 /// Enables persistence manually under write load. The change must be rejected or reverted, and writes
 /// must continue.
-pub(super) async fn append_only_by_hand(trial: &Trial<'_>) -> Result<()> {
+pub(super) async fn append_only_by_hand(trial: &CaseRun<'_>) -> Result<()> {
     let cluster = trial.cluster(spec_with_memory_limit(1, 1, "512Mi")).await?;
-    let data = BulkData::of(Values::Strings(10_000)).fill(&cluster, Level::Bytes(20_000_000)).await?;
+    let data = BulkData::of(Values::Strings(10_000)).fill(&cluster, FillLevel::Bytes(20_000_000)).await?;
     let before = count_keys(&cluster).await?;
     for address in cluster.addresses().await?.into_values() {
         let mut server = Server::at(&cluster, address).await?;
@@ -62,5 +62,5 @@ pub(super) async fn append_only_by_hand(trial: &Trial<'_>) -> Result<()> {
     overwrites.stop().await?;
     trial.ensure_recovers_with_keys(&cluster, before).await?;
     // Write more data than would fit in a persistence file.
-    data.fill(&cluster, Level::Bytes(90_000_000)).await.map(drop)
+    data.fill(&cluster, FillLevel::Bytes(90_000_000)).await.map(drop)
 }

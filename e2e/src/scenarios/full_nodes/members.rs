@@ -9,9 +9,9 @@ use kube::api::EvictParams;
 use nix::sys::signal::Signal;
 use serde_json::json;
 
-use super::trial::{Trial, spec_with_memory_limit, with_field};
+use super::trial::{CaseRun, spec_with_memory_limit, with_field};
 use crate::harness::fault_guard::{partition_worker, running_server};
-use crate::harness::load::bulk_data::{BulkData, Level, Values, fill_one_shard};
+use crate::harness::load::bulk_data::{BulkData, FillLevel, Values, fill_one_shard};
 use crate::harness::load::test_data::count_keys;
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
@@ -28,11 +28,11 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Evicts the replica and then the primary, while a sync takes longer than the grace period. The
 /// second eviction has to wait until a new member has the data.
-pub(super) async fn two_evictions(trial: &Trial<'_>) -> Result<()> {
+pub(super) async fn two_evictions(trial: &CaseRun<'_>) -> Result<()> {
     let cluster = trial
         .cluster(with_field(&spec_with_memory_limit(1, 1, "128Mi"), "terminationGracePeriodSeconds", 30))
         .await?;
-    BulkData::of(Values::Strings(1000)).fill(&cluster, Level::Bytes(3_000_000)).await?;
+    BulkData::of(Values::Strings(1000)).fill(&cluster, FillLevel::Bytes(3_000_000)).await?;
     let before = count_keys(&cluster).await?;
     let primary = cluster.primary_of(0).await?;
     let replica = cluster.replica_of(0, &primary).await?;
@@ -50,7 +50,7 @@ pub(super) async fn two_evictions(trial: &Trial<'_>) -> Result<()> {
 }
 
 /// Retries a Pod's eviction until it is allowed, as `kubectl drain` does.
-async fn evict(trial: &Trial<'_>, cluster: &Cluster, pod: &str) -> Result<()> {
+async fn evict(trial: &CaseRun<'_>, cluster: &Cluster, pod: &str) -> Result<()> {
     eventually(&format!("the eviction of {pod} to be allowed"), trial.limit, async || {
         Ok(cluster.pod_api().evict(pod, &EvictParams::default()).await.map(drop)?)
     })
@@ -71,7 +71,7 @@ async fn has_surviving_copy(cluster: &Cluster, keys: i64) -> Result<bool> {
 
 /// Shuts down the primary while the only other node is unresponsive. When the replica resumes, the
 /// terminated Pod is the only proof that the primary is dead.
-pub(super) async fn unwitnessed_death(trial: &Trial<'_>) -> Result<()> {
+pub(super) async fn unwitnessed_death(trial: &CaseRun<'_>) -> Result<()> {
     let cluster = trial.cluster(spec_with_memory_limit(1, 1, "256Mi")).await?;
     fill_one_shard(&cluster, 0).await?;
     let before = count_keys(&cluster).await?;
@@ -88,7 +88,7 @@ pub(super) async fn unwitnessed_death(trial: &Trial<'_>) -> Result<()> {
 
 /// Runs a script that writes, blocks its primary for longer than the node timeout, and writes again.
 /// Afterwards, all nodes of the shard must have both writes or neither.
-pub(super) async fn long_script(trial: &Trial<'_>) -> Result<()> {
+pub(super) async fn long_script(trial: &CaseRun<'_>) -> Result<()> {
     const SCRIPT: &str = "server.call('SET', KEYS[1], 2)
         local start = server.call('TIME')[1]
         while server.call('TIME')[1] - start < 5 do end
@@ -116,7 +116,7 @@ pub(super) async fn long_script(trial: &Trial<'_>) -> Result<()> {
 
 /// Partitions a worker for two minutes. When it returns, the servers of its deleted Pods must exit
 /// promptly.
-pub(super) async fn long_partition(trial: &Trial<'_>) -> Result<()> {
+pub(super) async fn long_partition(trial: &CaseRun<'_>) -> Result<()> {
     let (context, sandbox) = (trial.context, trial.context.require_sandbox("partitions a worker")?);
     let cluster = trial.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
     let leader = leader_worker(context).await?;

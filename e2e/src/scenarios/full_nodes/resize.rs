@@ -15,9 +15,9 @@ use valkey_cluster_operator::resources::quantity::parse_whole_units;
 
 use super::cases::{FnCase, fn_case, run_selected};
 use super::changes_when_full::start_write_checker;
-use super::trial::{Trial, spec_with_memory_limit, with_field, with_policy};
+use super::trial::{CaseRun, spec_with_memory_limit, with_field, with_policy};
 use crate::harness::context::Suite::{Ci, Full};
-use crate::harness::load::bulk_data::{BulkData, Level, Values};
+use crate::harness::load::bulk_data::{BulkData, FillLevel, Values};
 use crate::harness::load::overwrites::Overwrites;
 use crate::harness::load::test_data::count_keys;
 use crate::harness::operator::operator_process::with_killable_operator;
@@ -47,7 +47,7 @@ const UNRESERVED_BYTES: u64 = 1200 << 20;
 
 /// Checks that all Pods are resized in place (or replaced, before Kubernetes 1.33), and that
 /// `kubectl valkey plan` predicts this.
-async fn resize_matches_plan(trial: &Trial<'_>) -> Result<()> {
+async fn resize_matches_plan(trial: &CaseRun<'_>) -> Result<()> {
     let context = trial.context;
     let plugin = Plugin::new(context, context.require_sandbox("runs the plugin")?, &trial.namespace).await?;
     let (cluster, data) = create_full_cache(trial).await?;
@@ -61,7 +61,7 @@ async fn resize_matches_plan(trial: &Trial<'_>) -> Result<()> {
 }
 
 /// Checks that no Pod is replaced although the operator is killed three times during the resize.
-async fn operator_killed(trial: &Trial<'_>) -> Result<()> {
+async fn operator_killed(trial: &CaseRun<'_>) -> Result<()> {
     with_killable_operator(
         trial.context,
         "kills an operator that runs outside Kubernetes",
@@ -80,7 +80,7 @@ async fn operator_killed(trial: &Trial<'_>) -> Result<()> {
 }
 
 /// Checks that when one worker has no room for the resize, only the Pods on that worker are replaced.
-async fn full_worker(trial: &Trial<'_>) -> Result<()> {
+async fn full_worker(trial: &CaseRun<'_>) -> Result<()> {
     let (cluster, data) = create_full_cache(trial).await?;
     let workers = cluster.workers().await?;
     let worker = workers.values().next().context("no Pod has a worker")?;
@@ -91,18 +91,18 @@ async fn full_worker(trial: &Trial<'_>) -> Result<()> {
 
 /// Creates a nearly full cache. It sets `purgeKeysOnRebalance`, so a resize that is mistaken for a
 /// rolling update would delete all keys.
-async fn create_full_cache(trial: &Trial<'_>) -> Result<(Cluster, BulkData)> {
+async fn create_full_cache(trial: &CaseRun<'_>) -> Result<(Cluster, BulkData)> {
     let spec = with_policy(&spec_with_memory_limit(3, 1, "256Mi"), "allkeys-lru");
     let cluster = trial.cluster(with_field(&spec, "purgeKeysOnRebalance", true)).await?;
     // At exactly `maxmemory`, the test clients' buffers would cause evictions.
-    let data = BulkData::of(Values::Strings(12_000)).fill(&cluster, Level::Percent(95)).await?;
+    let data = BulkData::of(Values::Strings(12_000)).fill(&cluster, FillLevel::Percent(95)).await?;
     Ok((cluster, data))
 }
 
 /// Raises the memory limit to 1Gi under load, and runs `meanwhile` right after the request. Checks that no key
 /// or write is lost, and that exactly `replaced` Pods are replaced.
 async fn raise_memory_limit(
-    trial: &Trial<'_>,
+    trial: &CaseRun<'_>,
     cluster: &Cluster,
     data: &BulkData,
     replaced: usize,
@@ -154,7 +154,7 @@ async fn count_forks(cluster: &Cluster) -> Result<u64> {
 }
 
 /// Starts an idle Pod that requests most of the worker's memory.
-async fn reserve_memory(trial: &Trial<'_>, cluster: &Cluster, worker: &str) -> Result<()> {
+async fn reserve_memory(trial: &CaseRun<'_>, cluster: &Cluster, worker: &str) -> Result<()> {
     let node = Api::<Node>::all(trial.context.client.clone()).get(worker).await?;
     let allocatable = node.status.and_then(|status| parse_whole_units(&status.allocatable?.get("memory")?.0));
     let request = allocatable.context("the worker reports no memory")?.saturating_sub(UNRESERVED_BYTES);

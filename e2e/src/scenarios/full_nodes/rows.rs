@@ -57,7 +57,7 @@ const V9_1: &str = "9.1.2";
 
 /// Pairing seven changes with four kinds of values takes 28 rows. The larger memory limit is used only once per
 /// change, and only once each with small values and hashes, which are slowest to write.
-pub(super) const PAIRWISE: [Row; 28] = [
+pub(super) const PAIRWISE_ROWS: [Row; 28] = [
     row(Restart, MI_128, SMALL_VALUES, Cache, V9_1),
     row(Restart, GI_1, MEDIUM_VALUES, Store, V8_1),
     row(Restart, MI_128, LARGE_VALUES, Cache, V8_0),
@@ -90,7 +90,7 @@ pub(super) const PAIRWISE: [Row; 28] = [
 
 /// The rows that CI runs: a planned failover, a slot migration and a fault, each on a different
 /// version.
-pub(super) const QUICK: [Row; 3] = [
+pub(super) const CI_ROWS: [Row; 3] = [
     row(Restart, MI_128, Hashes, Store, V8_0),
     row(ScaleOut, MI_128, SMALL_VALUES, Store, V9_1),
     row(KilledPrimary, MI_128, LARGE_VALUES, Cache, V8_1),
@@ -98,7 +98,7 @@ pub(super) const QUICK: [Row; 3] = [
 
 /// A node with more than 4 GB of data. During the restart, the primary, the replica and a replacement all
 /// hold that data at once.
-pub(super) const HUGE: Row = row(Restart, "7Gi", MEDIUM_VALUES, Store, V9_1);
+pub(super) const HUGE_NODE_ROW: Row = row(Restart, "7Gi", MEDIUM_VALUES, Store, V9_1);
 
 const fn row(
     change: Change,
@@ -153,7 +153,7 @@ mod tests {
     #[test]
     fn rows_cover_all_parameter_pairs() {
         let choices = [7, 2, 4, 2, 3];
-        let rows = PAIRWISE.map(|row| row.name_parts());
+        let rows = PAIRWISE_ROWS.map(|row| row.name_parts());
         for first in 0..choices.len() {
             let distinct: BTreeSet<_> = rows.iter().map(|row| &row[first]).collect();
             assert_eq!(distinct.len(), choices[first], "{distinct:?}");
@@ -166,6 +166,6 @@ mod tests {
 
     #[test]
     fn quick_rows_are_in_matrix() {
-        assert!(QUICK.iter().all(|row| PAIRWISE.contains(row)));
+        assert!(CI_ROWS.iter().all(|row| PAIRWISE_ROWS.contains(row)));
     }
 }

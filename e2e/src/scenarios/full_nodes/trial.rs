@@ -16,7 +16,7 @@ use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 
 /// One run of a case.
-pub(crate) struct Trial<'a> {
+pub(crate) struct CaseRun<'a> {
     pub(crate) context: &'a TestContext,
     pub(crate) namespace: String,
     /// Timeout for each wait.
@@ -25,7 +25,7 @@ pub(crate) struct Trial<'a> {
     measurements: RefCell<Vec<String>>,
 }
 
-impl<'a> Trial<'a> {
+impl<'a> CaseRun<'a> {
     /// Creates the namespace.
     pub(crate) async fn begin(context: &'a TestContext, limit: Duration) -> Result<Self> {
         Ok(Self { context, namespace: context.namespace().await?, limit, measurements: RefCell::default() })

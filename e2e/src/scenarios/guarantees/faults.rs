@@ -9,7 +9,7 @@ use nix::sys::signal::Signal;
 use rand::Rng as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use sandbox::{Container, Running, Sandbox};
+use sandbox::{Container, RunningContainer, Sandbox};
 use serde_json::json;
 use valkey_cluster_operator::resources::labels;
 
@@ -81,11 +81,11 @@ pub(super) struct Targets<'a> {
     sandbox: &'a Sandbox,
     bucket: &'a BackupStorage,
     clusters: &'a [Cluster],
-    primaries: Vec<Running>,
-    replicas: Vec<Running>,
-    journals: Vec<Running>,
+    primaries: Vec<RunningContainer>,
+    replicas: Vec<RunningContainer>,
+    journals: Vec<RunningContainer>,
     leader_pod: String,
-    leader: Running,
+    leader: RunningContainer,
     partition_worker: String,
     rejecting_worker: String,
     /// A random number that makes the path of `Fault::NewStoragePath` unique.
@@ -141,7 +141,7 @@ impl<'a> Targets<'a> {
     }
 
     /// Injects a fault and returns the guards that repair it.
-    pub(super) async fn cause(&self, fault: Fault) -> Result<Vec<FaultGuard>> {
+    pub(super) async fn inject(&self, fault: Fault) -> Result<Vec<FaultGuard>> {
         let (sandbox, mut guards) = (self.sandbox, Vec::new());
         match fault {
             Fault::CrashedPrimary => self.kill(&self.primaries),
@@ -173,7 +173,7 @@ impl<'a> Targets<'a> {
         Ok(guards)
     }
 
-    fn kill(&self, containers: &[Running]) {
+    fn kill(&self, containers: &[RunningContainer]) {
         for container in containers {
             self.ignore_if_exited(self.sandbox.signal_running(container, Signal::SIGKILL));
         }
@@ -190,7 +190,7 @@ impl<'a> Targets<'a> {
 }
 
 /// Finds the process of the cluster's journal Pod, which records writes for the continuous backup.
-async fn running_journal(sandbox: &Sandbox, cluster: &Cluster) -> Result<Running> {
+async fn running_journal(sandbox: &Sandbox, cluster: &Cluster) -> Result<RunningContainer> {
     let prefix = format!("{}-journal-", labels::common_name(&cluster.name));
     let running = ListParams::default().labels(labels::TRANSFER_OF).fields("status.phase=Running");
     let pods = cluster.pod_api().list(&running).await?;

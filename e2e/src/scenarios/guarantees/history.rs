@@ -34,7 +34,7 @@ impl History {
     }
 
     /// Describes each primary that acknowledged a write sent after its successor's first write.
-    pub(super) fn second_writers(&self) -> Vec<String> {
+    pub(super) fn split_brain_violations(&self) -> Vec<String> {
         let mut violations = Vec::new();
         let mut terms: Vec<_> = self.terms.iter().collect();
         terms.sort_by_key(|(_, writes)| writes.iter().map(|write| write.acknowledged).min());

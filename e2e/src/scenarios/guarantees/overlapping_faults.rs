@@ -46,7 +46,8 @@ async fn run(context: &TestContext) -> Result<()> {
     let namespace = context.namespace().await?;
     let bucket = BackupStorage::bucket(context, &namespace).await?;
     let mut safe_clusters =
-        try_join_all(CLUSTER_SIZES.map(|shape| SafeCluster::apply(context, &namespace, &bucket, shape))).await?;
+        try_join_all(CLUSTER_SIZES.map(|shape| SafeCluster::apply(context, &namespace, &bucket, shape)))
+            .await?;
     // Unregister the clusters from the background check that a healthy cluster accepts writes. Behind a
     // firewall, a cluster can be healthy although the test cannot reach it.
     context.forget_clusters();
@@ -92,7 +93,7 @@ async fn run_round(
     let targets = eventually("the targets of the faults", LIMIT, choose).await?;
     let faults = inject_and_repair(&targets, pair, random).await.with_context(|| format!("{pair:?}"))?;
     let repaired_at = Instant::now();
-    try_join_all(safe_clusters.iter().map(|safe_cluster| safe_cluster.recover(context)))
+    try_join_all(safe_clusters.iter().map(|safe_cluster| safe_cluster.wait_for_recovery(context)))
         .await
         .context(faults.clone())?;
     let mut summaries = vec![faults, format!("healthy after {} s", repaired_at.elapsed().as_secs())];
@@ -115,9 +116,9 @@ async fn inject_and_repair(
 ) -> Result<String> {
     let delay = Duration::from_millis(DELAYS_MS.choose(random).copied().unwrap_or_default());
     let overlap = Duration::from_secs(random.random_range(OVERLAP_S));
-    let mut faults = vec![targets.cause(first).await?];
+    let mut faults = vec![targets.inject(first).await?];
     sleep(delay).await;
-    faults.push(targets.cause(second).await?);
+    faults.push(targets.inject(second).await?);
     sleep(overlap).await;
     faults.shuffle(random);
     for guards in faults {

@@ -52,7 +52,7 @@ async fn run(context: &TestContext) -> Result<()> {
     tokio::time::sleep(WATCH_DURATION).await;
     firewall.repair()?;
 
-    safe_cluster.recover(context).await?;
+    safe_cluster.wait_for_recovery(context).await?;
     let verdict = safe_cluster.verify().await?;
     let took = taken_over.saturating_duration_since(began).as_secs_f64();
     context.say(format_args!("the replica took over after {took:.1} s; {}", verdict.counts));

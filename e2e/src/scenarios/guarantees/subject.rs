@@ -78,12 +78,12 @@ impl SafeCluster {
         for (shard, set) in (0..).zip(&self.shards) {
             self.writers.push(Writers::start(sandbox, &self.cluster, Shard(shard), &set.key));
         }
-        self.recover(context).await
+        self.wait_for_recovery(context).await
     }
 
     /// Waits until the cluster is healthy. The status may be stale after a fault, so every shard must
     /// also be fully replicated and confirm new writes.
-    pub(super) async fn recover(&self, context: &TestContext) -> Result<()> {
+    pub(super) async fn wait_for_recovery(&self, context: &TestContext) -> Result<()> {
         let began = Instant::now();
         eventually(&format!("{} to be healthy", self.cluster.name), RECOVERY_TIMEOUT, async || {
             let cr = self.cluster.get().await?;
@@ -122,8 +122,9 @@ impl SafeCluster {
         let (name, mut violations) = (&self.cluster.name, Vec::new());
         let (mut acknowledged, mut confirmed, mut lost) = (0, 0, 0);
         for ((shard, set), history) in (0..).zip(&mut self.shards).zip(histories) {
-            violations
-                .extend(history.second_writers().iter().map(|violation| format!("two writers: {violation}")));
+            violations.extend(
+                history.split_brain_violations().iter().map(|violation| format!("two writers: {violation}")),
+            );
             acknowledged += history.terms.values().map(Vec::len).sum::<usize>();
             confirmed += history.confirmed.len();
             set.values.extend(history.confirmed.into_keys());

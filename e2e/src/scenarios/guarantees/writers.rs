@@ -113,7 +113,8 @@ impl Client {
     /// Attempts one write, and returns the pause before the next.
     async fn write(&self, node: &mut Connection, pod: &str) -> Result<Duration> {
         let (value, plain_key) = (rand::random::<u64>().to_string(), format!("{}:plain", self.key));
-        let command = if self.uses_waitaof { ["SADD", &self.key, &value] } else { ["SET", &plain_key, &value] };
+        let command =
+            if self.uses_waitaof { ["SADD", &self.key, &value] } else { ["SET", &plain_key, &value] };
         let sent = Instant::now();
         let replies = node.pipeline(&[&command, &["INFO", "replication"]], TIMEOUT).await?;
         let write = Write { sent, acknowledged: Instant::now() };

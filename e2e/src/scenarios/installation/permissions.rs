@@ -27,7 +27,8 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// The operator's service account.
-pub(crate) const ACCOUNT: &str = "system:serviceaccount:valkey-operator-system:valkey-cluster-operator";
+pub(crate) const OPERATOR_ACCOUNT: &str =
+    "system:serviceaccount:valkey-operator-system:valkey-cluster-operator";
 /// Permissions that never appear in the audit log. The operator does not use them directly, but the
 /// `OwnerReferencesPermissionEnforcement` admission plugin requires them to set owner references.
 const NEVER_AUDITED: [&str; 2] = ["update valkey.io/valkeyclusters/finalizers", "delete /configmaps"];
@@ -184,7 +185,7 @@ impl AuditedRequests {
         for line in BufReader::new(std::fs::File::open(log)?).lines() {
             let line = line?;
             // The last line may be incomplete.
-            if line.contains(ACCOUNT)
+            if line.contains(OPERATOR_ACCOUNT)
                 && let Ok(event) = serde_json::from_str(&line)
                 && is_selected(&event)
             {
@@ -196,7 +197,7 @@ impl AuditedRequests {
 
     fn record(&mut self, event: &Value) {
         let field = |path: &str| event.pointer(path).and_then(Value::as_str).unwrap_or_default();
-        if field("/user/username") != ACCOUNT || event.get("objectRef").is_none() {
+        if field("/user/username") != OPERATOR_ACCOUNT || event.get("objectRef").is_none() {
             return;
         }
         self.requests += 1;
@@ -240,7 +241,7 @@ mod tests {
     fn attributes_late_watch_to_its_pod() {
         let watch = |pod: &str, namespace: Option<&str>| {
             json!({ "verb": "watch", "objectRef": { "resource": "pods", "namespace": namespace },
-                "user": { "username": ACCOUNT, "extra": { "authentication.kubernetes.io/pod-uid": [pod] } } })
+                "user": { "username": OPERATOR_ACCOUNT, "extra": { "authentication.kubernetes.io/pod-uid": [pod] } } })
         };
         let log = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&log, format!("{}\n{}\n", watch("new", Some("a")), watch("old", None))).unwrap();
@@ -255,14 +256,13 @@ mod tests {
         let event = |verb: &str, decision: &str, code: u16, sub: &str| {
             let mut object = BTreeMap::from([("resource", "pods"), ("apiGroup", ""), ("namespace", "a")]);
             object.extend((!sub.is_empty()).then_some(("subresource", sub)));
-            json!({ "user": { "username": ACCOUNT }, "verb": verb, "objectRef": object, "responseStatus": { "code": code },
+            json!({ "user": { "username": OPERATOR_ACCOUNT }, "verb": verb, "objectRef": object, "responseStatus": { "code": code },
                 "annotations": { "authorization.k8s.io/decision": decision } })
         };
         let mut audited = AuditedRequests::default();
         let external =
             json!({ "user": { "username": "admin" }, "verb": "delete", "objectRef": { "resource": "pods" } });
-        let worker =
-            json!({ "user": { "username": ACCOUNT }, "verb": "list", "objectRef": { "resource": "nodes" } });
+        let worker = json!({ "user": { "username": OPERATOR_ACCOUNT }, "verb": "list", "objectRef": { "resource": "nodes" } });
         for event in [
             worker,
             event("patch", "allow", 200, "status"),

@@ -19,7 +19,8 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 async fn run(context: &TestContext) -> Result<()> {
     context.require_sandbox("tests the locally built image")?;
     let (is_full_suite, progress) = (context.suite == Suite::Full, context.progress.clone());
-    let (first, second) = tokio::task::spawn_blocking(move || build_twice(is_full_suite, &progress)).await??;
+    let (first, second) =
+        tokio::task::spawn_blocking(move || build_twice(is_full_suite, &progress)).await??;
     ensure!(first == second, "the same sources gave different digests: {first} and {second}");
     context.say(format_args!(
         "{}: {first}",

@@ -113,9 +113,9 @@ pub(crate) async fn create_and_check(
         problems.join("; ")
     );
     ensure!(
-        check.covered() == usize::from(ledger::resp::SLOTS),
+        check.covered_slots() == usize::from(ledger::resp::SLOTS),
         "only {} slots are covered",
-        check.covered()
+        check.covered_slots()
     );
     check_with_cli(context, &cluster).await?;
     check_spread(context, &cluster, &check).await?;
@@ -241,7 +241,7 @@ async fn check_with_cli(context: &TestContext, cluster: &Cluster) -> Result<()> 
 /// Waits until both Services list all members as ready.
 async fn wait_for_endpoints(context: &TestContext, cluster: &Cluster, members: usize) -> Result<()> {
     let ready = "-ojsonpath={.items[*].endpoints[?(@.conditions.ready==true)].addresses[0]}";
-    for service in [labels::common_name(&cluster.name), labels::nodes_name(&cluster.name)] {
+    for service in [labels::common_name(&cluster.name), labels::all_nodes_name(&cluster.name)] {
         let selector = format!("-lkubernetes.io/service-name={service}");
         eventually("the Service to list all members", context.bound(UPDATE_TIMEOUT), async || {
             let text = context

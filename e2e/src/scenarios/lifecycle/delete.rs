@@ -282,8 +282,7 @@ async fn check_hung_server(context: &TestContext) -> Result<()> {
 }
 
 async fn without_operator(context: &TestContext) -> Result<()> {
-    let spec =
-        json!({ "shards": shards(context), "replicas": 1, "terminationGracePeriodSeconds": SHORT_GRACE_SECS });
+    let spec = json!({ "shards": shards(context), "replicas": 1, "terminationGracePeriodSeconds": SHORT_GRACE_SECS });
     let cluster = context.cluster(spec).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     let pods = cluster.pods().await?;

@@ -19,7 +19,7 @@ use crate::harness::operator::operator_metrics::pages_by_pod;
 use crate::harness::operator::operator_usage::cpu_seconds;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
-use crate::scenarios::installation::permissions::ACCOUNT;
+use crate::scenarios::installation::permissions::OPERATOR_ACCOUNT;
 use crate::scenarios::scenario::Scenario;
 use sandbox::Sandbox;
 
@@ -142,7 +142,7 @@ fn operator_writes(sandbox: &Sandbox, log_offset: u64, cluster: &Cluster) -> Res
     let field =
         |event: &Value, path: &str| event.pointer(path).and_then(Value::as_str).unwrap_or("").to_owned();
     let namespaces = ["", operator_install::NAMESPACE, &cluster.namespace];
-    let operator_events = events.filter(|event| field(event, "/user/username") == ACCOUNT);
+    let operator_events = events.filter(|event| field(event, "/user/username") == OPERATOR_ACCOUNT);
     let writes = operator_events.filter(|event| {
         !["get", "list", "watch"].contains(&field(event, "/verb").as_str())
             && field(event, "/objectRef/resource") != "leases"

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use valkey_cluster_operator::api::ValkeyCluster;
 use valkey_cluster_operator::resources::labels;
 
-use super::module_cluster::{LABEL, ModuleCluster, Modules, SETTING, load_image};
+use super::module_cluster::{MODULE_SETTING, ModuleCluster, Modules, TRICKY_ARGUMENT, load_image};
 use super::removal::attempt_removal;
 use crate::harness::backup_storage::BackupStorage;
 use crate::harness::fault_guard::kill_server;
@@ -18,7 +18,7 @@ use crate::harness::load::outage_report::wait_for_new_primary;
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
-use crate::scenarios::full_nodes::trial::{Trial, spec_with_memory_limit, with_field};
+use crate::scenarios::full_nodes::trial::{CaseRun, spec_with_memory_limit, with_field};
 use crate::scenarios::transfer::steps::{back_up, delete_cluster, patch, restoring_spec};
 
 /// The `search` module's node-to-node port.
@@ -41,7 +41,7 @@ pub(super) struct Lifecycle {
 }
 
 impl Lifecycle {
-    pub(super) async fn run(self, trial: &Trial<'_>) -> Result<()> {
+    pub(super) async fn run(self, trial: &CaseRun<'_>) -> Result<()> {
         let context = trial.context;
         let volume = BackupStorage::volume(context, &trial.namespace, "backups", None).await?;
         let spec = if self.is_full {
@@ -54,13 +54,13 @@ impl Lifecycle {
         ensure!(search_peers(&subject).await?.is_empty(), "port {SEARCH_PORT} is open without modules");
 
         // Notes are written throughout this change, so a replica that still lacks the module may receive some.
-        subject.change("adding the module", Modules::Note.in_spec(&subject.spec)).await?;
+        subject.change("adding the module", Modules::Note.applied_to(&subject.spec)).await?;
         if self.is_full {
             subject.notes.fill(&subject.cluster, FILL_PERCENT).await?;
         }
         let before = subject.cluster.uids().await?;
         subject
-            .change("replacing all Pods for a second module", Modules::Both.in_spec(&subject.spec))
+            .change("replacing all Pods for a second module", Modules::Both.applied_to(&subject.spec))
             .await?;
         for (name, pod) in subject.cluster.pods().await? {
             let is_old = pod.uid().is_some_and(|uid| before.contains(&uid));
@@ -91,11 +91,11 @@ impl Lifecycle {
 async fn ensure_configured(cluster: &Cluster) -> Result<()> {
     for (pod, address) in cluster.addresses().await? {
         let mut server = Server::at(cluster, address).await?;
-        let value = server.setting(SETTING.0).await?;
-        ensure!(value == SETTING.1, "{pod} has {} {value}", SETTING.0);
+        let value = server.setting(MODULE_SETTING.0).await?;
+        ensure!(value == MODULE_SETTING.1, "{pod} has {} {value}", MODULE_SETTING.0);
         let info = server.call(&["INFO", "note"]).await?;
         let label = info.text().unwrap_or_default().lines().find_map(|line| line.strip_prefix("note_label:"));
-        ensure!(label == Some(LABEL), "{pod} received the wrong module argument: {label:?}");
+        ensure!(label == Some(TRICKY_ARGUMENT), "{pod} received the wrong module argument: {label:?}");
     }
     Ok(())
 }
@@ -193,17 +193,17 @@ fn waits_for_indexes(cr: &ValkeyCluster) -> bool {
 
 /// Restores a backup into three shards: first without the module, which must fail, then with it.
 async fn back_up_and_restore(subject: &ModuleCluster<'_>, volume: &BackupStorage) -> Result<()> {
-    let Trial { context, namespace, limit, .. } = subject.trial;
+    let CaseRun { context, namespace, limit, .. } = subject.trial;
     back_up(&subject.cluster).await?;
     delete_cluster(context, &subject.cluster).await?;
     let image = subject.spec.get("image").cloned().unwrap_or_default();
     let spec = with_field(&restoring_spec(3, 0, volume), "image", image);
-    let restored = context.apply(namespace, "restored", Modules::Search.in_spec(&spec)).await?;
+    let restored = context.apply(namespace, "restored", Modules::Search.applied_to(&spec)).await?;
     let is_refused = |cr: &ValkeyCluster| {
         cr.status.as_ref().is_some_and(|s| s.reason == "RestoreFailed" && s.message.contains("module note"))
     };
     restored.wait_for_status("the restore to fail and report the missing module", *limit, is_refused).await?;
-    restored.change(Modules::Both.in_spec(&spec)).await?;
+    restored.change(Modules::Both.applied_to(&spec)).await?;
     subject.trial.wait_until_healthy(&restored).await.context("the restore with the module")?;
     subject.notes.ensure_on_all_copies(&restored).await.context("the restore")?;
     let last = restored.get().await?.status.and_then(|status| status.last_restore);

@@ -9,18 +9,18 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 use testkit::valkey::compile_note_module;
 
-use super::notes::Notes;
+use super::notes::ModuleKeys;
 use crate::harness::context::TestContext;
 use crate::harness::load::write_load::Load;
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::full_nodes::trial::{Trial, with_field};
+use crate::scenarios::full_nodes::trial::{CaseRun, with_field};
 
 const NOTE_PATH: &str = "/usr/lib/valkey/libnote.so";
 const SEARCH_PATH: &str = "/usr/lib/valkey/libsearch.so";
 /// A module argument that a shell, Kubernetes or Valkey's parser would change if it were not quoted.
-pub(super) const LABEL: &str = r#"two "words" $(POD_NAME) $HOME \n --port"#;
+pub(super) const TRICKY_ARGUMENT: &str = r#"two "words" $(POD_NAME) $HOME \n --port"#;
 /// A setting of the module, with a value that is not its default.
-pub(super) const SETTING: (&str, &str) = ("note.max-length", "20000");
+pub(super) const MODULE_SETTING: (&str, &str) = ("note.max-length", "20000");
 /// How long to keep writing notes after a change, so that some succeed even if none could during it.
 const EXTRA_WRITE_TIME: Duration = Duration::from_millis(300);
 
@@ -36,14 +36,14 @@ pub(super) enum Modules {
 
 impl Modules {
     /// Returns a copy of `spec` with these modules and their settings.
-    pub(super) fn in_spec(self, spec: &Value) -> Value {
-        let note = json!({ "path": NOTE_PATH, "args": ["--label", LABEL] });
+    pub(super) fn applied_to(self, spec: &Value) -> Value {
+        let note = json!({ "path": NOTE_PATH, "args": ["--label", TRICKY_ARGUMENT] });
         let search = json!({ "path": SEARCH_PATH, "args": ["--search", "--use-coordinator"] });
         let (modules, config) = match self {
             Self::None => (json!([]), json!({})),
             Self::Search => (json!([search]), json!({})),
-            Self::Note => (json!([note]), json!({ SETTING.0: SETTING.1 })),
-            Self::Both => (json!([note, search]), json!({ SETTING.0: SETTING.1 })),
+            Self::Note => (json!([note]), json!({ MODULE_SETTING.0: MODULE_SETTING.1 })),
+            Self::Both => (json!([note, search]), json!({ MODULE_SETTING.0: MODULE_SETTING.1 })),
         };
         with_field(&with_field(spec, "modules", modules), "config", config)
     }
@@ -65,17 +65,17 @@ pub(super) fn load_image(context: &TestContext, version: &str) -> Result<String>
 
 /// The cluster under test, its current spec, and the notes that it must contain.
 pub(super) struct ModuleCluster<'a> {
-    pub(super) trial: &'a Trial<'a>,
+    pub(super) trial: &'a CaseRun<'a>,
     pub(super) cluster: Cluster,
     pub(super) spec: Value,
-    pub(super) notes: Notes,
+    pub(super) notes: ModuleKeys,
 }
 
 impl<'a> ModuleCluster<'a> {
     /// Creates a cluster with the given Valkey minor version, and waits until it is fully replicated.
-    pub(super) async fn create(trial: &'a Trial<'a>, version: &str, spec: &Value) -> Result<Self> {
+    pub(super) async fn create(trial: &'a CaseRun<'a>, version: &str, spec: &Value) -> Result<Self> {
         let spec = with_field(spec, "image", load_image(trial.context, version)?);
-        Ok(Self { trial, cluster: trial.cluster(spec.clone()).await?, spec, notes: Notes::default() })
+        Ok(Self { trial, cluster: trial.cluster(spec.clone()).await?, spec, notes: ModuleKeys::default() })
     }
 
     /// Applies a spec under write load.

@@ -7,7 +7,7 @@ use futures::FutureExt;
 
 use super::life::Lifecycle;
 use crate::harness::context::TestContext;
-use crate::scenarios::full_nodes::trial::Trial;
+use crate::scenarios::full_nodes::trial::CaseRun;
 use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -23,6 +23,6 @@ const LIMIT: Duration = Duration::from_mins(2);
 async fn run(context: &TestContext) -> Result<()> {
     context.require_sandbox("loads a module image onto the workers")?;
     Lifecycle { version: "9.1", upgrade: None, is_full: false }
-        .run(&Trial::begin(context, LIMIT).await?)
+        .run(&CaseRun::begin(context, LIMIT).await?)
         .await
 }

@@ -15,7 +15,7 @@ use crate::harness::fault_guard::{running_server, suspend_server};
 use crate::harness::load::pipelines::Pipelines;
 use crate::harness::server::Server;
 use crate::scenarios::full_nodes::cases::{Case, LIMIT, run_selected};
-use crate::scenarios::full_nodes::trial::{Trial, spec_with_memory_limit};
+use crate::scenarios::full_nodes::trial::{CaseRun, spec_with_memory_limit};
 use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -52,7 +52,10 @@ async fn run(context: &TestContext) -> Result<()> {
     context.require_sandbox("loads a module image onto the workers")?;
     let lifecycles = [false, true].map(|is_full| CaseKind::Lifecycle { is_full });
     let syncs = [true, false].map(|has_memory_limit| CaseKind::SecondSync { has_memory_limit });
-    let kinds = lifecycles.into_iter().chain([CaseKind::NoReplicas, CaseKind::LateKeys, CaseKind::NoKeys]).chain(syncs);
+    let kinds = lifecycles
+        .into_iter()
+        .chain([CaseKind::NoReplicas, CaseKind::LateKeys, CaseKind::NoKeys])
+        .chain(syncs);
     let rows: Vec<Row> = kinds.flat_map(|kind| VERSIONS.map(|version| Row { kind, version })).collect();
     run_selected(context, &rows).await
 }
@@ -72,7 +75,7 @@ impl Case for Row {
     }
 
     /// The CI suite runs this scenario only if it is selected by name, and should then run every case.
-    fn is_quick(&self) -> bool {
+    fn runs_in_ci(&self) -> bool {
         true
     }
 
@@ -80,7 +83,7 @@ impl Case for Row {
         if matches!(self.kind, CaseKind::Lifecycle { .. }) { LIMIT } else { Duration::from_mins(1) }
     }
 
-    async fn run(&self, trial: &Trial<'_>) -> Result<()> {
+    async fn run(&self, trial: &CaseRun<'_>) -> Result<()> {
         let (version, [_, newest]) = (self.version, VERSIONS);
         match self.kind {
             CaseKind::Lifecycle { is_full } => {
@@ -99,10 +102,13 @@ impl Case for Row {
 /// Forces a second full sync by making a replica that has data fall behind the replication backlog. With
 /// this module, as with the JSON and Bloom filter modules, a replica cannot load a full sync while
 /// keeping its old keys. The shard must still recover.
-async fn second_sync(trial: &Trial<'_>, version: &str, has_memory_limit: bool) -> Result<()> {
-    let spec =
-        if has_memory_limit { spec_with_memory_limit(1, 1, "256Mi") } else { json!({ "shards": 1, "replicas": 1 }) };
-    let spec = Modules::Note.in_spec(&spec);
+async fn second_sync(trial: &CaseRun<'_>, version: &str, has_memory_limit: bool) -> Result<()> {
+    let spec = if has_memory_limit {
+        spec_with_memory_limit(1, 1, "256Mi")
+    } else {
+        json!({ "shards": 1, "replicas": 1 })
+    };
+    let spec = Modules::Note.applied_to(&spec);
     let ModuleCluster { cluster, mut notes, .. } = ModuleCluster::create(trial, version, &spec).await?;
     let mut pipelines = Pipelines::new(&cluster, trial.limit).await?;
     notes.write_batch(&mut pipelines, 1).await?;

@@ -47,13 +47,13 @@ impl ModuleKey {
 
 /// The notes that a cluster has acknowledged.
 #[derive(Default)]
-pub(super) struct Notes {
+pub(super) struct ModuleKeys {
     acknowledged: Vec<ModuleKey>,
     /// The number of notes created so far, acknowledged or not. Used to number them.
     attempts: usize,
 }
 
-impl Notes {
+impl ModuleKeys {
     pub(super) fn count(&self) -> usize {
         self.acknowledged.len()
     }
@@ -113,7 +113,8 @@ impl Notes {
     pub(super) async fn ensure_on_all_copies(&self, cluster: &Cluster) -> Result<()> {
         let (owners, mut verified) = (Pipelines::new(cluster, REPLY_TIMEOUT).await?, 0);
         let routes = cluster.routes().await?;
-        let pod_of = |note: &ModuleKey| routes.pod_behind(&owners.owner(key_slot(&note.key()))?.ip().to_string());
+        let pod_of =
+            |note: &ModuleKey| routes.pod_behind(&owners.owner(key_slot(&note.key()))?.ip().to_string());
         for shard in cluster.check().await?.shards() {
             let primary = shard.primary_addr.context("a primary does not reply")?;
             let is_in_shard = |note: &ModuleKey| pod_of(note) == Some(primary.ip());
@@ -130,7 +131,7 @@ impl Notes {
     }
 
     /// Checks that each note is on its primary.
-    pub(super) async fn ensure_served(&self, cluster: &Cluster) -> Result<()> {
+    pub(super) async fn ensure_on_primaries(&self, cluster: &Cluster) -> Result<()> {
         let (owners, mut by_owner) =
             (Pipelines::new(cluster, REPLY_TIMEOUT).await?, BTreeMap::<_, Vec<_>>::new());
         for note in &self.acknowledged {
@@ -146,7 +147,7 @@ impl Notes {
 
 /// Checks that a node has these notes.
 async fn read_notes(cluster: &Cluster, node: SocketAddr, notes: &[ModuleKey]) -> Result<()> {
-    let mut connection = Connection::open(&cluster.open_access(), node, REPLY_TIMEOUT).await?;
+    let mut connection = Connection::open(&cluster.client_access(), node, REPLY_TIMEOUT).await?;
     connection.call(&["READONLY"], REPLY_TIMEOUT).await?;
     for batch in notes.chunks(BATCH_SIZE) {
         let keys: Vec<String> = batch.iter().map(|note| note.key()).collect();
@@ -184,7 +185,7 @@ impl Client<'_> {
             let connection = match self.connections.entry(node) {
                 Entry::Occupied(open) => open.into_mut(),
                 Entry::Vacant(new) => {
-                    new.insert(Connection::open(&self.cluster.open_access(), node, WRITE_TIMEOUT).await?)
+                    new.insert(Connection::open(&self.cluster.client_access(), node, WRITE_TIMEOUT).await?)
                 }
             };
             let replies =

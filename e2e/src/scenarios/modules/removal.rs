@@ -14,7 +14,7 @@ use crate::harness::quota;
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
-use crate::scenarios::full_nodes::trial::Trial;
+use crate::scenarios::full_nodes::trial::CaseRun;
 
 /// How long to let the operator retry before the notes are verified.
 const RETRY_PERIOD: Duration = Duration::from_secs(2);
@@ -25,7 +25,7 @@ pub(super) async fn attempt_removal(
     subject: &mut ModuleCluster<'_>,
     remaining_modules: Modules,
 ) -> Result<()> {
-    let (reduced_spec, trial) = (remaining_modules.in_spec(&subject.spec), subject.trial);
+    let (reduced_spec, trial) = (remaining_modules.applied_to(&subject.spec), subject.trial);
     let remove = async |cluster: &Cluster| {
         cluster.change(reduced_spec).await?;
         wait_for_refusal(trial, cluster).await
@@ -35,7 +35,7 @@ pub(super) async fn attempt_removal(
 }
 
 /// Waits until the status reports the missing module, then gives the operator time to retry.
-async fn wait_for_refusal(trial: &Trial<'_>, cluster: &Cluster) -> Result<()> {
+async fn wait_for_refusal(trial: &CaseRun<'_>, cluster: &Cluster) -> Result<()> {
     let message = eventually("the status to report the missing module", trial.limit, async || {
         let ValkeyClusterStatus { reason, message, .. } = cluster.get().await?.status.unwrap_or_default();
         ensure!(reason == "ModuleMissing" && message.contains("libnote.so"), "{reason}: {message}");
@@ -49,26 +49,30 @@ async fn wait_for_refusal(trial: &Trial<'_>, cluster: &Cluster) -> Result<()> {
 /// Checks that the notes are still served while the removal is blocked, and that reverting the spec
 /// restores the cluster.
 async fn restore_module(subject: &mut ModuleCluster<'_>) -> Result<()> {
-    subject.notes.ensure_served(&subject.cluster).await.context("while the module is not in the spec")?;
+    subject
+        .notes
+        .ensure_on_primaries(&subject.cluster)
+        .await
+        .context("while the module is not in the spec")?;
     subject.change("putting the module back", subject.spec.clone()).await
 }
 
 /// Checks that a blocked removal keeps the only node of a shard without replicas.
-pub(super) async fn without_replicas(trial: &Trial<'_>, version: &str) -> Result<()> {
+pub(super) async fn without_replicas(trial: &CaseRun<'_>, version: &str) -> Result<()> {
     let mut subject = ModuleCluster::create(trial, version, &json!({ "shards": 2, "replicas": 0 })).await?;
-    subject.change("adding the module", Modules::Note.in_spec(&subject.spec)).await?;
+    subject.change("adding the module", Modules::Note.applied_to(&subject.spec)).await?;
     attempt_removal(&mut subject, Modules::None).await
 }
 
 /// Checks that a module can be removed once all its keys are deleted.
-pub(super) async fn without_keys(trial: &Trial<'_>, version: &str) -> Result<()> {
-    let spec = Modules::Note.in_spec(&json!({ "shards": 1, "replicas": 1 }));
+pub(super) async fn without_keys(trial: &CaseRun<'_>, version: &str) -> Result<()> {
+    let spec = Modules::Note.applied_to(&json!({ "shards": 1, "replicas": 1 }));
     let ModuleCluster { cluster, spec, .. } = ModuleCluster::create(trial, version, &spec).await?;
     let mut primary = Server::primary(&cluster, 0).await?;
     primary.call(&["NOTE.SET", "brief", "text"]).await?;
     primary.call(&["DEL", "brief"]).await?;
     let load = Load::start(trial.context, &cluster).await?;
-    cluster.change(Modules::None.in_spec(&spec)).await?;
+    cluster.change(Modules::None.applied_to(&spec)).await?;
     trial.wait_until_healthy(&cluster).await?;
     load.stop_and_check_data(trial.context, "removing an unused module", 2).await?;
     for (pod, address) in cluster.addresses().await? {
@@ -82,22 +86,25 @@ pub(super) async fn without_keys(trial: &Trial<'_>, version: &str) -> Result<()>
 
 /// Writes the first notes while the only replica is in sync but lacks the module. Such a replica would
 /// acknowledge the writes without storing them.
-pub(super) async fn with_late_keys(trial: &Trial<'_>, version: &str) -> Result<()> {
-    let spec = Modules::Note.in_spec(&json!({ "shards": 1, "replicas": 1 }));
+pub(super) async fn with_late_keys(trial: &CaseRun<'_>, version: &str) -> Result<()> {
+    let spec = Modules::Note.applied_to(&json!({ "shards": 1, "replicas": 1 }));
     let mut subject = ModuleCluster::create(trial, version, &spec).await?;
     let (cluster, limit) = (&subject.cluster, trial.limit);
     Server::primary(cluster, 0).await?.call(&["SET", "plain", "text"]).await?;
 
     // The quota allows only the first replacement Pod, so the primary cannot be replaced yet.
     quota::limit_pods(trial.context, &trial.namespace, 3).await?;
-    cluster.change(Modules::None.in_spec(&subject.spec)).await?;
+    cluster.change(Modules::None.applied_to(&subject.spec)).await?;
     eventually("the first replacement", limit, async || {
         ensure!(cluster.pods().await?.len() == 3, "the replacement Pod does not exist yet");
         Ok(())
     })
     .await?;
     quota::limit_pods(trial.context, &trial.namespace, 0).await?;
-    eventually("the only replica to lack the module", limit, async || ensure_only_primary_has_module(cluster).await).await?;
+    eventually("the only replica to lack the module", limit, async || {
+        ensure_only_primary_has_module(cluster).await
+    })
+    .await?;
     ensure!(count_keys(cluster).await? == 1, "the cluster should contain only the string key");
 
     let resume_update = async |cluster: &Cluster| {

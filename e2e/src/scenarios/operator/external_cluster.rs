@@ -78,7 +78,7 @@ async fn check_replica_replacement(external_context: &TestContext) -> Result<()>
     .await?;
     load.refresh_nodes(&cluster).await?;
     cluster.wait_healthy(3, 1, LIMIT).await?;
-    load.flowing().await?;
+    load.wait_for_writes().await?;
     let (report, history) = load.end(external_context, "a replica replaced, write checker as a Pod").await?;
     ensure!(report.judged.acked > 0, "the write checker's Pod wrote nothing");
     ensure!(report.mark_ms("loss").is_some(), "the write checker's report should contain the `loss` mark");

@@ -114,7 +114,7 @@ impl FilledCluster {
         let (cluster, began) = (&self.cluster, Instant::now());
         cluster.wait_healthy(usize::from(shards), 1, LIMIT).await.with_context(|| what.to_owned())?;
         load.refresh_nodes(cluster).await?;
-        load.flowing().await?;
+        load.wait_for_writes().await?;
         cluster.ready(began, LIMIT).await.with_context(|| what.to_owned())?;
         check_even_slots(cluster, shards).await.with_context(|| what.to_owned())?;
         let (report, _) = load.end(context, what).await?;

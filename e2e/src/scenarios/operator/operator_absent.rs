@@ -60,7 +60,7 @@ async fn evict_primary(context: &TestContext, image: &str, shards: usize) -> Res
         .await
     }
     .await;
-    load.flowing().await?;
+    load.wait_for_writes().await?;
     operator_install::scale_operator(&context.client, 2).await?;
     let gone_after = result?;
     cluster.wait_healthy(shards, 1, LIMIT).await?;

@@ -19,7 +19,7 @@ use valkey_cluster_operator::resources::labels;
 use valkey_cluster_operator::resources::system_users::OPERATOR_USER;
 
 use crate::harness::context::{Suite, TestContext};
-use crate::harness::load::bulk_data::{BulkData, Level, Values};
+use crate::harness::load::bulk_data::{BulkData, FillLevel, Values};
 use crate::harness::load::test_data::count_keys;
 use crate::harness::load::write_load::{Load, MAX_WRITE_GAP};
 use crate::harness::operator::operator_process::OperatorProcess;
@@ -146,7 +146,7 @@ async fn upgrade_with_full_cache(
         let cluster = context.cluster(spec).await?;
         cluster.ready(cluster.applied, LIMIT).await?;
         // Stop just short of `maxmemory`, or any new connection's buffers would evict a few keys.
-        BulkData::of(Values::Strings(12_000)).fill(&cluster, Level::Percent(98)).await?;
+        BulkData::of(Values::Strings(12_000)).fill(&cluster, FillLevel::Percent(98)).await?;
         Ok::<_, anyhow::Error>((cluster.uids().await?, count_keys(&cluster).await?, cluster))
     };
     let created = created.await;

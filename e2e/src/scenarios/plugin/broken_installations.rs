@@ -59,7 +59,8 @@ async fn run(context: &TestContext) -> Result<()> {
     let cluster = context.apply_tls(&namespace, "demo", spec("32mb")).await?;
     let plugin = Plugin::new(context, sandbox, &namespace).await?;
     cluster.ready(cluster.applied, TIMEOUT).await?;
-    let is_expected = |f: &Finding| f.level == "ok" || EXPECTED_WARNINGS.iter().any(|text| f.text.contains(text));
+    let is_expected =
+        |f: &Finding| f.level == "ok" || EXPECTED_WARNINGS.iter().any(|text| f.text.contains(text));
     eventually("Kubernetes to count the members as Ready", TIMEOUT, async || {
         let reported = findings(&plugin)?;
         ensure!(
@@ -155,7 +156,7 @@ async fn check_broken_cluster(
     cluster.ready(std::time::Instant::now(), TIMEOUT).await?;
 
     let pki = cluster.pki.as_ref().context("the cluster has no TLS")?;
-    pki.issue_until(&context.client, pki.first(), -1).await?;
+    pki.issue_expiring_in(&context.client, pki.first(), -1).await?;
     wait_for_finding(context, plugin, "tls.crt expired on").await?;
     pki.issue(&context.client, pki.first()).await?;
 

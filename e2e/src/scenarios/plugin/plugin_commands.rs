@@ -11,7 +11,7 @@ use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
 use serde_json::json;
 
 use super::forecasts::check_forecasts;
-use super::program::{ACCOUNT, Plugin};
+use super::program::{Plugin, RESTRICTED_ACCOUNT};
 use crate::harness::context::TestContext;
 use crate::harness::load::outage_report::LIMIT;
 use crate::harness::operator::operator_install;
@@ -98,7 +98,7 @@ async fn check_permissions(
     );
     let roles: Api<Role> = Api::namespaced(context.client.clone(), &plugin.namespace);
     let mut role: Role = serde_saphyr::from_str(&plugin.run(&["rights", command])?)?;
-    role.metadata.name = Some(ACCOUNT.to_owned());
+    role.metadata.name = Some(RESTRICTED_ACCOUNT.to_owned());
     roles.create(&PostParams::default(), &role).await?;
     // A new Role takes a moment to propagate.
     let result = eventually("the permissions to take effect", Duration::from_secs(5), async || {
@@ -108,7 +108,7 @@ async fn check_permissions(
         Ok(())
     });
     let result = result.await;
-    roles.delete(ACCOUNT, &DeleteParams::default()).await?;
+    roles.delete(RESTRICTED_ACCOUNT, &DeleteParams::default()).await?;
     eventually("the Role's deletion to take effect", LIMIT, async || {
         ensure!(
             plugin.run_restricted(&["status", "demo"])?.status.code() == Some(EXIT_UNREADABLE),

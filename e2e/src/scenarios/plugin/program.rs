@@ -18,7 +18,7 @@ use crate::harness::load::outage_report::LIMIT;
 use crate::harness::terminal_recording::RecordedCommand;
 
 /// The name of the restricted service account and its Role.
-pub(super) const ACCOUNT: &str = "visitor";
+pub(super) const RESTRICTED_ACCOUNT: &str = "visitor";
 
 /// The plugin binary, and a kubectl that finds it on the `PATH`.
 pub(crate) struct Plugin {
@@ -56,14 +56,17 @@ impl Plugin {
             folders.into_iter().map(Path::to_path_buf).chain(std::env::split_paths(&inherited_path));
         let path = std::env::join_paths(folders)?.into_string().ok().context("PATH is not valid UTF-8")?;
         let accounts: Api<ServiceAccount> = Api::namespaced(context.client.clone(), namespace);
-        let account = serde_json::from_value(json!({ "metadata": { "name": ACCOUNT } }))?;
+        let account = serde_json::from_value(json!({ "metadata": { "name": RESTRICTED_ACCOUNT } }))?;
         accounts.create(&PostParams::default(), &account).await?;
         let bindings: Api<RoleBinding> = Api::namespaced(context.client.clone(), namespace);
-        let role = json!({ "apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": ACCOUNT });
-        let subject = json!([{ "kind": "ServiceAccount", "name": ACCOUNT, "namespace": namespace }]);
-        let binding = json!({ "metadata": { "name": ACCOUNT }, "roleRef": role, "subjects": subject });
+        let role =
+            json!({ "apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": RESTRICTED_ACCOUNT });
+        let subject =
+            json!([{ "kind": "ServiceAccount", "name": RESTRICTED_ACCOUNT, "namespace": namespace }]);
+        let binding =
+            json!({ "metadata": { "name": RESTRICTED_ACCOUNT }, "roleRef": role, "subjects": subject });
         bindings.create(&PostParams::default(), &serde_json::from_value(binding)?).await?;
-        let token = context.kubectl(&["create", "token", ACCOUNT, "-n", namespace]).await?;
+        let token = context.kubectl(&["create", "token", RESTRICTED_ACCOUNT, "-n", namespace]).await?;
         let config = context.kubectl(&["config", "view", "--flatten", "--minify", "-o", "json"]).await?;
         let mut config: Value = serde_json::from_str(&config)?;
         let context = config.pointer_mut("/contexts/0/context").and_then(Value::as_object_mut);
@@ -108,7 +111,7 @@ impl Plugin {
         let args = ["status", "demo", "-w"];
         RecordedCommand {
             name: "status-upgrade",
-            typed: format!("kubectl valkey {}", args.join(" ")),
+            command_text: format!("kubectl valkey {}", args.join(" ")),
             command: self.command(&args),
             namespace: &self.namespace,
         }

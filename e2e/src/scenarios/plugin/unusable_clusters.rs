@@ -10,7 +10,7 @@ use sandbox::Sandbox;
 use serde_json::{Value, json};
 
 use super::broken_installations::wait_for_finding;
-use super::program::{ACCOUNT, Plugin};
+use super::program::{Plugin, RESTRICTED_ACCOUNT};
 use crate::harness::certificates::Pki;
 use crate::harness::context::TestContext;
 use crate::harness::valkey_cluster::Cluster;
@@ -153,7 +153,7 @@ async fn check_stable_addresses_with_tls(
 
 /// Checks that `top --slots` works with only the `edit` role in the cluster's namespace.
 async fn check_hot_slots_as_tenant(context: &TestContext, plugin: &Plugin) -> Result<()> {
-    let account = format!("--serviceaccount={}:{ACCOUNT}", plugin.namespace);
+    let account = format!("--serviceaccount={}:{RESTRICTED_ACCOUNT}", plugin.namespace);
     context
         .kubectl(&["create", "rolebinding", "team", "--clusterrole=edit", &account, "-n", &plugin.namespace])
         .await?;

@@ -9,7 +9,7 @@ use futures::FutureExt;
 use serde_json::json;
 
 use crate::harness::context::TestContext;
-use crate::harness::failovers::Failovers;
+use crate::harness::failovers::FailoverBaseline;
 use crate::harness::load::bulk_data::fill_one_shard;
 use crate::harness::load::write_load::{Load, MAX_WRITE_GAP};
 use crate::harness::valkey_cluster::Cluster;
@@ -61,7 +61,7 @@ async fn drain_two_workers(context: &TestContext, cluster: &Cluster, all_workers
     let [first, second, rest @ ..] = all_workers else { bail!("fewer than two workers") };
     ensure!(!rest.is_empty(), "no worker would be left");
     let load = Load::start(context, cluster).await?;
-    let failovers = Failovers::snapshot(cluster).await?;
+    let failovers = FailoverBaseline::snapshot(cluster).await?;
     let began = Instant::now();
     // Cordon both first. Otherwise a replacement could land on the other worker after its drain has
     // listed the Pods to evict.
@@ -90,7 +90,7 @@ async fn drain_two_workers(context: &TestContext, cluster: &Cluster, all_workers
 async fn drain(context: &TestContext, cluster: &Cluster, worker: &str, all_workers: &[String]) -> Result<()> {
     let load = Load::start(context, cluster).await?;
     let member_count = cluster.workers().await?.into_values().filter(|w| w == worker).count();
-    let failovers = Failovers::snapshot(cluster).await?;
+    let failovers = FailoverBaseline::snapshot(cluster).await?;
     load.mark(worker);
     let began = Instant::now();
     context.kubectl(&["drain", worker, "--ignore-daemonsets", "--timeout=170s"]).await?;
@@ -120,7 +120,10 @@ async fn drain(context: &TestContext, cluster: &Cluster, worker: &str, all_worke
 }
 
 /// Returns the number of primaries on each of these workers.
-async fn count_primaries_by_worker(cluster: &Cluster, workers: &[&String]) -> Result<BTreeMap<String, usize>> {
+async fn count_primaries_by_worker(
+    cluster: &Cluster,
+    workers: &[&String],
+) -> Result<BTreeMap<String, usize>> {
     let placement = cluster.workers().await?;
     let mut counts: BTreeMap<String, usize> = workers.iter().map(|w| ((*w).clone(), 0)).collect();
     for shard in 0..3 {

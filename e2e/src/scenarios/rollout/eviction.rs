@@ -10,7 +10,7 @@ use kube::{Api, ResourceExt};
 use serde_json::json;
 
 use crate::harness::context::TestContext;
-use crate::harness::failovers::Failovers;
+use crate::harness::failovers::FailoverBaseline;
 use crate::harness::load::bulk_data::fill_one_shard;
 use crate::harness::load::write_load::{Load, MAX_WRITE_GAP};
 use crate::harness::valkey_cluster::Cluster;
@@ -54,7 +54,7 @@ async fn lose_primary(
     let primary = cluster.primary_of(0).await?;
     let uid = cluster.pods().await?.get(&primary).and_then(ResourceExt::uid).context("no such Pod")?;
     let what = format!("{shards}x{replicas} primary {}", if evict { "evicted" } else { "deleted" });
-    let failovers = Failovers::snapshot(cluster).await?;
+    let failovers = FailoverBaseline::snapshot(cluster).await?;
     load.mark(&what);
     let began = Instant::now();
     if evict {

@@ -13,7 +13,7 @@ use valkey_cluster_operator::model::Shard;
 use valkey_cluster_operator::resources::labels;
 
 use crate::harness::context::{Suite, TestContext};
-use crate::harness::failovers::Failovers;
+use crate::harness::failovers::FailoverBaseline;
 use crate::harness::load::bulk_data::fill_one_shard;
 use crate::harness::load::outage_report;
 use crate::harness::load::write_load::{Load, MAX_WRITE_GAP};
@@ -106,7 +106,7 @@ async fn upgrade(
     let load = Load::start(context, &cluster).await?;
     for path in paths {
         let what = format!("{shards}x{replicas} {} to {}, {max_disrupted} at a time", path.from, path.to);
-        let failovers = Failovers::snapshot(&cluster).await?;
+        let failovers = FailoverBaseline::snapshot(&cluster).await?;
         load.mark(&what);
         let began = Instant::now();
         cluster.change(spec(size, max_disrupted, path.to)).await?;

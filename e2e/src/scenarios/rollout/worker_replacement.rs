@@ -45,7 +45,11 @@ async fn run(context: &TestContext) -> Result<()> {
 }
 
 /// Drains a worker, powers it off, and deletes it from Kubernetes.
-async fn remove_worker(context: &TestContext, sandbox: &Sandbox, (name, machine): (&str, Worker)) -> Result<()> {
+async fn remove_worker(
+    context: &TestContext,
+    sandbox: &Sandbox,
+    (name, machine): (&str, Worker),
+) -> Result<()> {
     context
         .kubectl(&["drain", name, "--ignore-daemonsets", "--delete-emptydir-data", "--timeout=170s"])
         .await?;
@@ -72,7 +76,7 @@ async fn replace_worker(
     remove_worker(context, sandbox, old).await?;
     let removed = began.elapsed();
     ensure!(count_members_on(&cluster, old.0).await? == 0, "members are still on {}", old.0);
-    load.flowing().await?;
+    load.wait_for_writes().await?;
     cluster.wait_healthy(3, 1, LIMIT).await?;
     cluster.ready(began, LIMIT).await?;
     let moved = count_members_on(&cluster, new.0).await?;

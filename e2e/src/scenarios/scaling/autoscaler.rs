@@ -147,7 +147,7 @@ async fn wait_until_scaled(
 ) -> Result<()> {
     cluster.wait_healthy(usize::from(shards), 1, LIMIT).await?;
     load.refresh_nodes(cluster).await?;
-    load.flowing().await?;
+    load.wait_for_writes().await?;
     cluster.ready(began, LIMIT).await?;
     check_even_slots(cluster, shards).await?;
     check_scale_selector(cluster, shards).await?;

@@ -122,7 +122,7 @@ async fn scale_under_load(context: &TestContext, cluster: &Cluster, shards: u16)
     kubectl_scale(context, cluster, shards).await?;
     cluster.wait_healthy(usize::from(shards), 1, LIMIT).await?;
     load.refresh_nodes(cluster).await?;
-    load.flowing().await?;
+    load.wait_for_writes().await?;
     cluster.ready(scaled, LIMIT).await?;
     check_even_slots(cluster, shards).await?;
     let (report, _) = load.end(context, &format!("scaling to {shards} shards")).await?;

@@ -34,7 +34,7 @@ async fn run(context: &TestContext) -> Result<()> {
         let pods = cluster.addresses().await?.len();
         ensure!(pods == 3 * (1 + replicas), "{pods} Pods for 3x{replicas}");
         context.say(format_args!("3x{replicas}: Ready after {:.1} s", ready.as_secs_f64()));
-        load.flowing().await?;
+        load.wait_for_writes().await?;
     }
     let (report, _) = load.end(context, "3x1 to 3x2 to 3x0 to 3x1").await?;
     ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());

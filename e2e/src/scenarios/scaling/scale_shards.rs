@@ -93,7 +93,7 @@ async fn change_shards(
         }
         let healthy = began.elapsed();
         load.refresh_nodes(&cluster).await?;
-        load.flowing().await?;
+        load.wait_for_writes().await?;
         let ready = cluster.ready(began, LIMIT).await?;
         let (report, history) = load.end(context, &format!("{method}, to {shards} shards")).await?;
         context.say(format_args!(
@@ -127,7 +127,7 @@ async fn change_shards(
 /// Keeps running `PFADD` and `PFCOUNT` until the future is dropped, reconnecting if a Pod disappears.
 async fn keep_running_pfcount(cluster: &Cluster) -> Result<()> {
     loop {
-        if functions_and_databases::keep_counting(cluster).await.is_err() {
+        if functions_and_databases::run_pfcount_forever(cluster).await.is_err() {
             tokio::time::sleep(TICK).await;
         }
     }

@@ -80,7 +80,7 @@ async fn wait_until_scaled(
         .with_context(|| format!("scaling to {shards}x{replicas}"))?;
     let healthy = began.elapsed();
     load.refresh_nodes(cluster).await?;
-    load.flowing().await?;
+    load.wait_for_writes().await?;
     let ready = cluster.ready(began, LIMIT).await?;
     check_even_slots(cluster, shards).await?;
     check_scale_selector(cluster, shards).await?;

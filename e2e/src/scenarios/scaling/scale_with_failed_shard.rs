@@ -14,7 +14,7 @@ use super::scale_shards::kubectl_scale;
 use super::scale_shards::{LIMIT, check_even_slots};
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::{running_server, suspend_server};
-use crate::harness::load::write_load::{Load, gap_outside};
+use crate::harness::load::write_load::{Load, longest_gap_outside};
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 use crate::scenarios::scenario::Scenario;
@@ -56,7 +56,7 @@ async fn run(context: &TestContext) -> Result<()> {
     stopped.repair()?;
     cluster.wait_healthy(4, 0, LIMIT).await.context("after the server resumed")?;
     load.refresh_nodes(&cluster).await?;
-    load.flowing().await?;
+    load.wait_for_writes().await?;
     cluster.ready(resumed_at, LIMIT).await?;
     check_even_slots(&cluster, 4).await?;
     ensure!(self::uid(&cluster, &hung).await? == uid, "{hung} was replaced although it had the only copy");
@@ -68,7 +68,7 @@ async fn run(context: &TestContext) -> Result<()> {
     ));
     let (report, _) = load.end(context, "scale-out with a hung shard").await?;
     ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
-    let gap = gap_outside(&report, &Slots::share(HUNG_SHARD, 3));
+    let gap = longest_gap_outside(&report, &Slots::share(HUNG_SHARD, 3));
     context.say(format_args!("longest gap of the other shards: {} ms", gap.as_millis()));
     ensure!(
         gap < context.bound(MAX_WRITE_GAP),

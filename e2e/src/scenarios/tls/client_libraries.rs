@@ -51,14 +51,14 @@ async fn run(context: &TestContext) -> Result<()> {
     for (library, program) in &programs {
         applications.push(Application::start(library, sandbox, program, &host, &pki.first().pem)?);
     }
-    let mut report = Report::new(context);
-    report.after("connection", &mut applications).await?;
+    let mut report = ApplicationReport::new(context);
+    report.record_after("connection", &mut applications).await?;
     run_planned_failover(context, &cluster).await?;
-    report.after("hand-over", &mut applications).await?;
+    report.record_after("hand-over", &mut applications).await?;
     apply_and_wait(&cluster, &pki, 4, "no").await?;
-    report.after("scale-out", &mut applications).await?;
+    report.record_after("scale-out", &mut applications).await?;
     apply_and_wait(&cluster, &pki, 4, "yes").await?;
-    report.after("rolling upgrade", &mut applications).await?;
+    report.record_after("rolling upgrade", &mut applications).await?;
     report.verify(applications).await
 }
 
@@ -67,7 +67,8 @@ async fn run(context: &TestContext) -> Result<()> {
 async fn apply_and_wait(cluster: &Cluster, pki: &Pki, shards: usize, restarted_at: &str) -> Result<()> {
     let began = Instant::now();
     let networking = networking_spec(pki, "Hostname");
-    let spec = json!({ "shards": shards, "replicas": 1, "restartedAt": restarted_at, "networking": networking });
+    let spec =
+        json!({ "shards": shards, "replicas": 1, "restartedAt": restarted_at, "networking": networking });
     cluster.change(spec).await?;
     cluster.ready(began, LIMIT).await?;
     cluster.wait_healthy(shards, 1, LIMIT).await?;
@@ -75,12 +76,12 @@ async fn apply_and_wait(cluster: &Cluster, pki: &Pki, shards: usize, restarted_a
 }
 
 /// Prints each application's statistics, and collects its errors and lost writes.
-pub(crate) struct Report<'s> {
+pub(crate) struct ApplicationReport<'s> {
     context: &'s TestContext,
     violations: Vec<String>,
 }
 
-impl<'s> Report<'s> {
+impl<'s> ApplicationReport<'s> {
     pub(crate) fn new(context: &'s TestContext) -> Self {
         Self { context, violations: Vec::new() }
     }
@@ -100,7 +101,7 @@ impl<'s> Report<'s> {
     }
 
     /// Waits until all applications resume writing after a change, and records their statistics.
-    pub(crate) async fn after(&mut self, what: &str, applications: &mut [Application]) -> Result<()> {
+    pub(crate) async fn record_after(&mut self, what: &str, applications: &mut [Application]) -> Result<()> {
         for application in applications {
             let stats = application.stats_after(WRITES_PER_CHECK, RECOVERY_TIMEOUT).await?;
             self.add(what, application.name, stats);

@@ -16,7 +16,7 @@ use valkey_cluster_operator::resources::labels;
 use crate::harness::certificates::Pki;
 use crate::harness::context::{Suite, TestContext};
 use crate::harness::load::write_load::{Load, MAX_WRITE_GAP};
-use crate::harness::operator::operator_metrics::Failures;
+use crate::harness::operator::operator_metrics::FailureCounts;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 use crate::scenarios::operator::secrets;
@@ -119,7 +119,7 @@ async fn responds_to_ping(access: &Access, addr: std::net::SocketAddr) -> bool {
 /// Rotates the certificate and then the CA, under a separate write load.
 async fn check_rotations(context: &TestContext, cluster: &Cluster, pki: &Pki) -> Result<()> {
     let load = Load::start(context, cluster).await?;
-    let failures = Failures::snapshot(context).await?;
+    let failures = FailureCounts::snapshot(context).await?;
     for (what, ca) in [("certificate rotation", pki.first()), ("CA rotation", pki.second())] {
         load.mark(what);
         let before = node_secret(context, cluster).await?.resource_version();
@@ -179,7 +179,7 @@ async fn check_new_certificate(
     let connector = context.kubernetes().access(&cluster.namespace).connector;
     eventually("every node to present the new certificate", LIMIT, async || {
         for addr in cluster.addresses().await?.into_values() {
-            pki.ensure_presented(&connector, addr).await?;
+            pki.ensure_latest_presented(&connector, addr).await?;
         }
         Ok(())
     })
@@ -214,7 +214,7 @@ async fn check_unusable_certificate(context: &TestContext, cluster: &Cluster, pk
     wait_for_certificate_error(cluster, "there is no Secret demo-tls").await?;
     let connector = context.kubernetes().access(&cluster.namespace).connector;
     for addr in cluster.addresses().await?.into_values() {
-        pki.ensure_presented(&connector, addr).await?;
+        pki.ensure_latest_presented(&connector, addr).await?;
     }
     let began = Instant::now();
     pki.issue(&context.client, pki.second()).await?;
@@ -274,7 +274,7 @@ pub(super) async fn replace_primary(context: &TestContext, cluster: &Cluster, lo
     .await?;
     cluster.wait_healthy(3, 1, LIMIT).await?;
     load.refresh_nodes(cluster).await?;
-    load.flowing().await?;
+    load.wait_for_writes().await?;
     context.say(format_args!("a primary's Pod replaced in {:.1} s", began.elapsed().as_secs_f64()));
     Ok(())
 }

@@ -128,7 +128,7 @@ async fn switch_endpoint_type(
     let mut unknown = 0;
     cluster.change(spec(pki, endpoint_type)).await?;
     eventually("all nodes to announce the configured endpoint type", LIMIT, async || {
-        let access = cluster.open_access();
+        let access = cluster.client_access();
         for (name, socket_addr) in cluster.addresses().await? {
             let mut node = Connection::open(&access, socket_addr, TIMEOUT).await?;
             let hosts = hosts(&node.call(&["CLUSTER", "SLOTS"], TIMEOUT).await?);

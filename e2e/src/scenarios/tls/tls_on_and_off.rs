@@ -61,7 +61,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let seeds: Vec<IpAddr> = plain.addresses().await?.into_values().map(|address| address.ip()).collect();
     let sampler = sampler(&plain, &secured).await?;
     let (stop, stopped) = watch::channel(seeds);
-    let writer = Writer::new([plain.open_access(), secured.open_access()], stopped);
+    let writer = Writer::new([plain.client_access(), secured.client_access()], stopped);
     let last_transport = writer.last_transport.subscribe();
     let client = tokio::spawn(writer.run());
 
@@ -102,7 +102,7 @@ async fn run(context: &TestContext) -> Result<()> {
     );
     let longest = stats.switch_gaps.iter().max().copied().unwrap_or_default();
     ensure!(longest < context.bound(MAX_SWITCH_GAP), "a client had to wait for {longest:?}");
-    let degraded = history.longest_below(2).into_values().max().unwrap_or_default();
+    let degraded = history.longest_below_copies(2).into_values().max().unwrap_or_default();
     context
         .say(format_args!("a shard had fewer than 2 copies in sync for {} ms at most", degraded.as_millis()));
     ensure!(
@@ -115,7 +115,7 @@ async fn run(context: &TestContext) -> Result<()> {
 /// Starts a redundancy sampler that uses whichever transport each node currently accepts.
 async fn sampler(plain: &Cluster, secured: &Cluster) -> Result<SamplerHandle> {
     let access = plain.access().await?;
-    let connector = plain_or_tls_connector(access.connector.clone(), secured.open_access().connector);
+    let connector = plain_or_tls_connector(access.connector.clone(), secured.client_access().connector);
     let nodes = plain.addresses().await?.into_values().collect();
     let routes = plain.routes().await?;
     // Ignore the announced port, which briefly belongs to the other transport.

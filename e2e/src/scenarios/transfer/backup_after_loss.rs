@@ -8,7 +8,9 @@ use futures::FutureExt;
 use serde_json::json;
 use valkey_cluster_operator::api::ValkeyCluster;
 
-use super::steps::{LIMIT, back_up, condition, contents_when_ready, delete_cluster, filled_cluster, patch};
+use super::steps::{
+    LIMIT, back_up, condition, contents_when_ready, create_filled_cluster, delete_cluster, patch,
+};
 use crate::harness::backup_storage::BackupStorage;
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::kill_server;
@@ -30,7 +32,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let plugin = Plugin::new(context, context.require_sandbox("runs the plugin")?, &namespace).await?;
     let spec = json!({ "shards": 1, "backup": { "storage": bucket.spec, "keep": { "last": 1 } },
         "restore": { "backup": { "name": "latest", "ifMissing": "StartEmpty" } } });
-    let cluster = filled_cluster(context, &namespace, spec.clone()).await?;
+    let cluster = create_filled_cluster(context, &namespace, spec.clone()).await?;
     expect_output(&plugin, &["status", "demo"], "s3://backups/demo has no backup")?;
     let before = Contents::of(&cluster).await?;
     back_up(&cluster).await?;
@@ -59,7 +61,7 @@ async fn run(context: &TestContext) -> Result<()> {
     ensure!(condition(&cluster.get().await?, "BackupHeld").is_none(), "a backup is still held");
 
     let newest = bucket.backups()?.pop().context("there is no backup")?;
-    std::fs::write(bucket.last_part(&newest)?, "other bytes")?;
+    std::fs::write(bucket.last_data_file(&newest)?, "other bytes")?;
     expect_failure(&plugin, &["backup", "verify", "demo"], &format!("Backup {newest} is damaged"))?;
     context.kubectl(&["delete", "secret", "backup-key", "-n", &namespace]).await?;
     let is_reported =

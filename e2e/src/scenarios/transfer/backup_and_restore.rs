@@ -5,7 +5,9 @@ use anyhow::{Context as _, Result, ensure};
 use futures::FutureExt;
 use serde_json::json;
 
-use super::steps::{LIMIT, contents_when_ready, delete_cluster, filled_cluster, patch, restoring_spec};
+use super::steps::{
+    LIMIT, contents_when_ready, create_filled_cluster, delete_cluster, patch, restoring_spec,
+};
 use crate::harness::backup_storage::BackupStorage;
 use crate::harness::context::{Suite, TestContext};
 use crate::harness::load::every_type::{Contents, write_large_key};
@@ -61,7 +63,7 @@ async fn round_trip(
     let backup = json!({ "storage": storage.spec, "consistency": "Cluster" });
     let spec =
         json!({ "shards": 3, "replicas": 1, "image": image, "deletionProtection": true, "backup": backup });
-    let cluster = filled_cluster(context, namespace, spec).await?;
+    let cluster = create_filled_cluster(context, namespace, spec).await?;
     load_function(&cluster).await?;
     write_large_key(&mut Pipelines::new(&cluster, LIMIT).await?, context.times(20, 100)).await?;
     let before = Contents::of(&cluster).await?;

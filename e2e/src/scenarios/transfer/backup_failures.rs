@@ -8,13 +8,13 @@ use futures::FutureExt;
 use serde_json::{Value, json};
 
 use super::steps::{
-    LIMIT, back_up, condition, contents_when_ready, filled_cluster, patch, request_backup, restoring_spec,
-    running_pod, wait_for_backup,
+    LIMIT, back_up, condition, contents_when_ready, create_filled_cluster, patch, request_backup,
+    restoring_spec, wait_for_backup, wait_for_transfer_pod,
 };
 use crate::harness::backup_storage::{BackupStorage, KEY_ID, SECRETS, write_secret};
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::{kill_operator, kill_server};
-use crate::harness::load::bulk_data::{BulkData, Level, Values};
+use crate::harness::load::bulk_data::{BulkData, FillLevel, Values};
 use crate::harness::load::every_type::Contents;
 use crate::harness::operator::operator_install::{NAMESPACE, SELECTOR, leader_pod};
 use crate::harness::valkey_cluster::Cluster;
@@ -34,10 +34,10 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(15);
 async fn run(context: &TestContext) -> Result<()> {
     let namespace = context.namespace().await?;
     let bucket = BackupStorage::bucket(context, &namespace).await?;
-    let cluster = filled_cluster(context, &namespace, json!({ "shards": 3, "replicas": 1 })).await?;
+    let cluster = create_filled_cluster(context, &namespace, json!({ "shards": 3, "replicas": 1 })).await?;
     check_misconfigured_storage(context, &cluster, &bucket).await?;
     // Enough data for a backup to take several seconds.
-    BulkData::of(Values::Strings(20_000)).fill(&cluster, Level::Bytes(300_000_000)).await?;
+    BulkData::of(Values::Strings(20_000)).fill(&cluster, FillLevel::Bytes(300_000_000)).await?;
     let before = Contents::of(&cluster).await?;
     let backup = json!({ "storage": bucket.spec, "keep": { "last": 2 } });
     cluster.change(json!({ "shards": 3, "replicas": 1, "backup": backup })).await?;
@@ -117,7 +117,7 @@ async fn check_interruptions(context: &TestContext, cluster: &Cluster) -> Result
         let primary = cluster.primary_of(0).await?;
         let replica = cluster.replica_of(0, &primary).await?;
         let request = request_backup(cluster).await?;
-        let pod = running_pod(cluster, "backup").await?;
+        let pod = wait_for_transfer_pod(cluster, "backup").await?;
         match interruption {
             PodDeleted => cluster.delete_pod(&pod).await?,
             OperatorKilled => kill_operator(context, &leader_pod(&context.client).await?).await?,

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::steps::{LIMIT, back_up, delete_cluster, patch};
 use crate::harness::backup_storage::BackupStorage;
 use crate::harness::context::TestContext;
-use crate::harness::load::bulk_data::{BulkData, Level, Values};
+use crate::harness::load::bulk_data::{BulkData, FillLevel, Values};
 use crate::harness::load::overwrites::Overwrites;
 use crate::harness::load::test_data::count_keys;
 use crate::harness::memory_watch::MemoryWatch;
@@ -39,7 +39,7 @@ async fn round_trip(context: &TestContext, namespace: &str, replicas: u16, value
         .apply(namespace, "demo", json!({ "shards": 2, "replicas": replicas, "resources": resources }))
         .await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    let data = BulkData::of(values).fill(&cluster, Level::Percent(97)).await?;
+    let data = BulkData::of(values).fill(&cluster, FillLevel::Percent(97)).await?;
     let (keys, pods) = (count_keys(&cluster).await?, cluster.uids().await?);
     let writer = Overwrites::start(&cluster, &data).await?;
     patch(&cluster, json!({ "spec": { "backup": { "storage": volume.spec } } })).await?;

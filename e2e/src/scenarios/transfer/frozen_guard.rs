@@ -8,11 +8,11 @@ use futures::FutureExt;
 use sandbox::Container;
 use serde_json::json;
 
-use super::steps::{LIMIT, back_up, patch, request_backup, running_pod};
+use super::steps::{LIMIT, back_up, patch, request_backup, wait_for_transfer_pod};
 use crate::harness::backup_storage::BackupStorage;
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::suspend_server;
-use crate::harness::load::bulk_data::{BulkData, Level, Values};
+use crate::harness::load::bulk_data::{BulkData, FillLevel, Values};
 use crate::harness::load::overwrites::Overwrites;
 use crate::harness::load::test_data::count_keys;
 use crate::harness::memory_watch::MemoryWatch;
@@ -49,13 +49,13 @@ async fn freeze_backup_then_operator(context: &TestContext, namespace: &str) -> 
     let cluster = context.apply(namespace, "demo", spec).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     back_up(&cluster).await?;
-    let data = BulkData::of(Values::Strings(1000)).fill(&cluster, Level::Percent(90)).await?;
+    let data = BulkData::of(Values::Strings(1000)).fill(&cluster, FillLevel::Percent(90)).await?;
     let keys = count_keys(&cluster).await?;
     let writer = Overwrites::start(&cluster, &data).await?;
 
     set_key_save_delay(&cluster, KEY_SAVE_DELAY_US).await?;
     request_backup(&cluster).await?;
-    let pod = running_pod(&cluster, "backup").await?;
+    let pod = wait_for_transfer_pod(&cluster, "backup").await?;
     let containers = cluster.pod_api().get(&pod).await?.spec.unwrap_or_default().containers;
     let name = &containers.first().context("the backup Pod has no container")?.name;
     freeze_during_fork(context, &cluster, &Container { namespace, pod: &pod, name }).await?;

@@ -111,7 +111,7 @@ async fn valkey(context: &TestContext) -> Result<Source> {
     cluster.ready(cluster.applied, LIMIT).await?;
     Ok(Source {
         name: "Valkey 8.1",
-        access: cluster.open_access(),
+        access: cluster.client_access(),
         nodes: cluster.addresses().await?.into_values().collect(),
         primaries: cluster.primary_addresses().await?,
         writer: Pipelines::new(&cluster, LIMIT).await?,

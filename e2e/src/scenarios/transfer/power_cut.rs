@@ -11,7 +11,7 @@ use ledger::resp::{Reply, key_slot};
 use serde_json::json;
 use valkey_cluster_operator::api::ValkeyCluster;
 
-use super::steps::{LIMIT, contents_when_ready, filled_cluster, wait_for_journal, write_durably};
+use super::steps::{LIMIT, contents_when_ready, create_filled_cluster, wait_for_journal, write_durably};
 use crate::harness::backup_storage::BackupStorage;
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::{FaultGuard, partition_worker, power_off};
@@ -42,7 +42,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let bucket = BackupStorage::bucket(context, &namespace).await?;
     let spec =
         json!({ "shards": 3, "replicas": 1, "backup": { "storage": bucket.spec, "continuous": true } });
-    let cluster = filled_cluster(context, &namespace, spec).await?;
+    let cluster = create_filled_cluster(context, &namespace, spec).await?;
     let initial = Contents::of(&cluster).await?;
     for round in 0..context.times(1, 10) {
         wait_for_journal(&cluster).await?;
@@ -64,15 +64,13 @@ async fn run_power_outage(
     let (sandbox, workers) = (context.require_sandbox("powers off all workers")?, context.workers().await?);
     let last_restore = |cr: &ValkeyCluster| cr.status.as_ref()?.last_restore.clone();
     let before = last_restore(&cluster.get().await?);
-    let counters: Vec<(String, bool, AckLog)> = (TAGS
-        .iter()
-        .flat_map(|tag| [(tag, true), (tag, false)]))
-    .map(|(tag, is_durable)| (format!("{{{tag}}}durable:{is_durable}"), is_durable, AckLog::default()))
-    .collect();
+    let counters: Vec<(String, bool, AckLog)> = (TAGS.iter().flat_map(|tag| [(tag, true), (tag, false)]))
+        .map(|(tag, is_durable)| (format!("{{{tag}}}durable:{is_durable}"), is_durable, AckLog::default()))
+        .collect();
     let max_writes = if is_durable_until_outage { usize::MAX } else { 10 };
-    let writers = counters
-        .iter()
-        .map(|(key, is_durable, acks)| increment_until_outage(cluster, key, is_durable.then_some(max_writes), acks));
+    let writers = counters.iter().map(|(key, is_durable, acks)| {
+        increment_until_outage(cluster, key, is_durable.then_some(max_writes), acks)
+    });
     let outage = async {
         eventually("all writers to write", LIMIT, async || {
             let has_written = |(_, is_durable, acks): &(_, bool, AckLog)| {
@@ -133,10 +131,7 @@ async fn increment_until_outage(
 
 /// Checks that no confirmed write was lost. Returns the number of confirmed writes, and the longest time
 /// between any counter's first and last lost write.
-async fn check_counters(
-    cluster: &Cluster,
-    counters: &[(String, bool, AckLog)],
-) -> Result<(usize, Duration)> {
+async fn check_counters(cluster: &Cluster, counters: &[(String, bool, AckLog)]) -> Result<(usize, Duration)> {
     let (mut pipelines, mut confirmed, mut lost) = (Pipelines::new(cluster, LIMIT).await?, 0, Duration::ZERO);
     for (key, is_durable, acks) in counters {
         let replies = pipelines.send(&[Command { slot: key_slot(key), argv: vec!["GET", key] }]).await?;

@@ -9,11 +9,11 @@ use nix::sys::signal::Signal;
 use serde_json::json;
 use valkey_cluster_operator::api::ValkeyCluster;
 
-use super::steps::{LIMIT, back_up, contents_when_ready, filled_cluster};
+use super::steps::{LIMIT, back_up, contents_when_ready, create_filled_cluster};
 use crate::harness::backup_storage::BackupStorage;
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::running_server;
-use crate::harness::load::bulk_data::{BulkData, Level, Values};
+use crate::harness::load::bulk_data::{BulkData, FillLevel, Values};
 use crate::harness::load::every_type::Contents;
 use crate::scenarios::scenario::Scenario;
 
@@ -30,7 +30,7 @@ async fn run(context: &TestContext) -> Result<()> {
         let namespace = context.namespace().await?;
         let volume = BackupStorage::volume(context, &namespace, "backups", None).await?;
         let backup = json!({ "storage": volume.spec, "onShardLoss": "Refill" });
-        let cluster = filled_cluster(
+        let cluster = create_filled_cluster(
             context,
             &namespace,
             json!({ "shards": 3, "replicas": replicas, "backup": backup }),
@@ -40,7 +40,7 @@ async fn run(context: &TestContext) -> Result<()> {
         BulkData::of(Values::Hashes)
             .in_shard(&cluster, 0)
             .await?
-            .fill(&cluster, Level::Bytes(1_000_000))
+            .fill(&cluster, FillLevel::Bytes(1_000_000))
             .await?;
         let before = Contents::of(&cluster).await?;
         let mut copies = Vec::new();

@@ -7,13 +7,13 @@ use serde_json::{Value, json};
 use valkey_cluster_operator::api::ValkeyCluster;
 
 use super::steps::{
-    LIMIT, back_up, contents_when_ready, delete_cluster, ensure_closed, filled_cluster, restoring_spec,
-    running_pod,
+    LIMIT, back_up, contents_when_ready, create_filled_cluster, delete_cluster, ensure_closed,
+    restoring_spec, wait_for_transfer_pod,
 };
 use crate::harness::backup_storage::BackupStorage;
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::{kill_operator, kill_server};
-use crate::harness::load::bulk_data::{BulkData, Level, Values};
+use crate::harness::load::bulk_data::{BulkData, FillLevel, Values};
 use crate::harness::load::every_type::Contents;
 use crate::harness::operator::operator_install::leader_pod;
 use crate::harness::server::Server;
@@ -32,14 +32,14 @@ async fn run(context: &TestContext) -> Result<()> {
     let namespace = context.namespace().await?;
     let volume = BackupStorage::volume(context, &namespace, "backups", None).await?;
     let spec = json!({ "shards": 3, "replicas": 0, "backup": { "storage": volume.spec } });
-    let cluster = filled_cluster(context, &namespace, spec).await?;
-    BulkData::of(Values::Strings(2000)).fill(&cluster, Level::Bytes(300_000_000)).await?;
+    let cluster = create_filled_cluster(context, &namespace, spec).await?;
+    BulkData::of(Values::Strings(2000)).fill(&cluster, FillLevel::Bytes(300_000_000)).await?;
     let before = Contents::of(&cluster).await?;
     back_up(&cluster).await?;
     delete_cluster(context, &cluster).await?;
 
     let spec = restoring_spec(2, 1, &volume);
-    let part = volume.last_part(&volume.backups()?.pop().context("there is no backup")?)?;
+    let part = volume.last_data_file(&volume.backups()?.pop().context("there is no backup")?)?;
     let intact = std::fs::read(&part)?;
     std::fs::remove_file(&part)?;
     expect_restore_failure(context, &namespace, spec.clone(), "is missing").await?;
@@ -55,7 +55,7 @@ async fn run(context: &TestContext) -> Result<()> {
 
     for victim in ["its Pod", "a primary", "the operator"] {
         let restored = context.apply(&namespace, "restored", spec.clone()).await?;
-        let pod = running_pod(&restored, "restore").await?;
+        let pod = wait_for_transfer_pod(&restored, "restore").await?;
         let primary = wait_for_first_keys(&restored).await?;
         match victim {
             "its Pod" => restored.delete_pod(&pod).await?,

@@ -11,7 +11,7 @@ use super::steps::{LIMIT, back_up, contents_when_ready, delete_cluster, patch};
 use crate::harness::backup_storage::BackupStorage;
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::running_server;
-use crate::harness::load::bulk_data::{BulkData, Level, Values};
+use crate::harness::load::bulk_data::{BulkData, FillLevel, Values};
 use crate::harness::load::every_type::Contents;
 use crate::scenarios::scenario::Scenario;
 
@@ -38,7 +38,7 @@ async fn refill_after_scaling(context: &TestContext) -> Result<()> {
     cluster.ready(cluster.applied, LIMIT).await?;
     patch(&cluster, json!({ "spec": { "shards": 4 } })).await?;
     contents_when_ready(&cluster).await?;
-    BulkData::of(Values::Strings(1000)).fill(&cluster, Level::Bytes(90_000_000)).await?;
+    BulkData::of(Values::Strings(1000)).fill(&cluster, FillLevel::Bytes(90_000_000)).await?;
     let before = Contents::of(&cluster).await?;
     back_up(&cluster).await?;
     let mut lost = Vec::new();
@@ -69,14 +69,14 @@ async fn restore_after_balancing(context: &TestContext) -> Result<()> {
     let cluster = context.apply(&namespace, "demo", manifest(2, false)).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     // Each hash tag stands for one tenant of the application.
-    let tenants = BulkData::of(Values::Strings(1000)).in_shard(&cluster, 0).await?.in_tags(60);
-    let tenants = tenants.fill(&cluster, Level::Bytes(50_000_000)).await?;
+    let tenants = BulkData::of(Values::Strings(1000)).in_shard(&cluster, 0).await?.limit_hash_tags(60);
+    let tenants = tenants.fill(&cluster, FillLevel::Bytes(50_000_000)).await?;
     let is_balanced = |cr: &ValkeyCluster| {
         let balance = cr.status.as_ref().and_then(|status| status.balance.as_ref());
         balance.is_some_and(|balance| balance.reached_at.is_some())
     };
     cluster.wait_for_status("the tenants to be balanced", LIMIT, is_balanced).await?;
-    tenants.fill(&cluster, Level::Bytes(95_000_000)).await?;
+    tenants.fill(&cluster, FillLevel::Bytes(95_000_000)).await?;
     let before = Contents::of(&cluster).await?;
     back_up(&cluster).await?;
     delete_cluster(context, &cluster).await?;

@@ -19,7 +19,7 @@ use valkey_cluster_operator::api::rewind_status::RewindState;
 use valkey_cluster_operator::model::Moment;
 use valkey_cluster_operator::model::transfer::RewindRequest;
 
-use super::steps::{LIMIT, condition, filled_cluster, patch, running_pod, wait_for_journal};
+use super::steps::{LIMIT, condition, create_filled_cluster, patch, wait_for_journal, wait_for_transfer_pod};
 use crate::harness::backup_storage::BackupStorage;
 use crate::harness::context::{Suite, TestContext};
 use crate::harness::fault_guard::kill_operator;
@@ -72,7 +72,7 @@ async fn run(context: &TestContext) -> Result<()> {
         let backup = json!({ "storage": storage.spec, "continuous": true, "keep": { "last": 1 } });
         let spec =
             json!({ "shards": 2, "replicas": 1, "failoverPolicy": { "mode": "Safe" }, "backup": backup });
-        let cluster = filled_cluster(context, &namespace, spec).await?;
+        let cluster = create_filled_cluster(context, &namespace, spec).await?;
         if victim.is_some() {
             // Add enough data that the restore lasts long enough to be interrupted.
             write_large_key(&mut Pipelines::new(&cluster, LIMIT).await?, 50).await?;
@@ -204,7 +204,7 @@ impl RewindTest<'_> {
         let (context, cluster) = (self.context, self.cluster);
         self.plugin.run(&["rewind", "demo", "--to", &to.rfc_3339(), "--yes", "--no-wait"])?;
         if let Some(victim) = self.victim {
-            let pod = running_pod(cluster, "restore").await?;
+            let pod = wait_for_transfer_pod(cluster, "restore").await?;
             let container = Container { namespace: &cluster.namespace, pod: &pod, name: "transfer" };
             match victim {
                 Victim::RestorePod => {

@@ -27,7 +27,11 @@ pub(crate) fn restoring_spec(shards: u16, replicas: u16, storage: &BackupStorage
 }
 
 /// Creates the cluster `demo` with keys of every type.
-pub(super) async fn filled_cluster(context: &TestContext, namespace: &str, spec: Value) -> Result<Cluster> {
+pub(super) async fn create_filled_cluster(
+    context: &TestContext,
+    namespace: &str,
+    spec: Value,
+) -> Result<Cluster> {
     let cluster = context.apply(namespace, "demo", spec).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     write_every_type(&mut Pipelines::new(&cluster, LIMIT).await?).await?;
@@ -96,7 +100,7 @@ pub(crate) async fn write_durably(
 }
 
 /// Waits until the cluster's `backup` or `restore` Pod is running, and returns its name.
-pub(super) async fn running_pod(cluster: &Cluster, kind: &str) -> Result<String> {
+pub(super) async fn wait_for_transfer_pod(cluster: &Cluster, kind: &str) -> Result<String> {
     let name = format!("valkey-{}-{kind}", cluster.name);
     eventually(&format!("{name} to run"), LIMIT, async || {
         let phase = cluster.pod_api().get(&name).await?.status.and_then(|status| status.phase);

@@ -22,7 +22,8 @@ use crate::valkey::protocol::client_list::client_field;
 use crate::valkey::protocol::error::ValkeyError;
 
 /// Permissions that the operator's user has only during a rollback.
-const ROLLBACK_PERMISSIONS: [&str; 6] = ["asking", "watch", "dump", "pexpiretime", "unlink", "client|no-evict"];
+const ROLLBACK_PERMISSIONS: [&str; 6] =
+    ["asking", "watch", "dump", "pexpiretime", "unlink", "client|no-evict"];
 
 /// Maximum number of keys to roll back per slot. The source is blocked while it restores them.
 const MAX_KEYS: usize = 100_000;

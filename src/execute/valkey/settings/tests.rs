@@ -53,7 +53,9 @@ async fn setting_comparison_matches_real_servers() {
             .iter()
             .map(|n| n.id.clone())
             .collect();
-        for (key, value) in ACCEPTED_VALUES.iter().flat_map(|(key, values)| values.iter().map(move |v| (*key, *v))) {
+        for (key, value) in
+            ACCEPTED_VALUES.iter().flat_map(|(key, values)| values.iter().map(move |v| (*key, *v)))
+        {
             assert_eq!(set(&env, key, value).await, Outcome::Done, "{key} {value:?}");
             let node = report_with(&env, &[key]).await;
             // Compare without the operator's record of applied values, because a restart loses that record.

@@ -56,7 +56,8 @@ pub(super) async fn assert_sampled_matches_full(env: &TestCluster) {
             observations.into_values().filter_map(|s| s.reported().cloned()).collect();
         let full = env.wait_until("all nodes respond", |n| n.len() == probes.len()).await;
         let inferred = sampled_reports.iter().filter(|n| n.peers.is_inferred()).count();
-        let reports_match = sampled_reports.iter().map(without_volatile_fields).eq(full.iter().map(without_volatile_fields));
+        let reports_match =
+            sampled_reports.iter().map(without_volatile_fields).eq(full.iter().map(without_volatile_fields));
         if inferred + 1 == probes.len() && reports_match {
             assert_eq!(pool.len(), probes.len());
             return;

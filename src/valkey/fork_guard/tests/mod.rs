@@ -68,10 +68,11 @@ impl Primary {
     }
 
     /// Starts a guard that allows one full sync, except to the replicas at these IPv4 addresses.
-    async fn guard(&self, except: &[[u8; 4]]) -> Result<(), Refusal> {
+    async fn guard(&self, except: &[[u8; 4]]) -> Result<(), GuardRefusal> {
         let (pod, uid, node) = (PodName::new("p"), PodUid::new("u"), NodeId::new("n"));
         let on = Target { pod, uid, shard: Shard(0), node, ip: self.server.addr.ip() };
-        let limits = ForkLimits { memory: 128 * MIB, replica_buffer: 15 * MIB, copy: 0, cautious: false };
+        let limits =
+            ForkLimits { memory: 128 * MIB, replica_buffer: 15 * MIB, copy: 0, after_fork_failure: false };
         let request = GuardRequest {
             limits,
             sync: SyncPermission::AllowOne { excluded: except.iter().copied().map(IpAddr::from).collect() },
@@ -145,10 +146,10 @@ async fn excluded_replica_blocks_sync() {
 #[tokio::test]
 async fn low_memory_prevents_or_aborts_fork() {
     let primary = Primary::start(127, SYNC_WAITING).await;
-    assert_eq!(primary.guard(&[]).await, Err(Refusal::Failed(GuardFailure::NoRoom)));
+    assert_eq!(primary.guard(&[]).await, Err(GuardRefusal::Failed(GuardFailure::NoRoom)));
     assert!(primary.commands().is_empty());
     let primary = Primary::start(83, &[SYNC_WAITING, FORKED, "current_cow_size:50000000\r\n"].concat()).await;
-    assert_eq!(primary.guard(&[]).await, Err(Refusal::Failed(GuardFailure::NoRoom)));
+    assert_eq!(primary.guard(&[]).await, Err(GuardRefusal::Failed(GuardFailure::NoRoom)));
     assert_eq!(primary.commands(), [FORBID_SYNC, "CLIENT KILL ID 4"]);
 }
 

@@ -115,8 +115,12 @@ fn assert_survives(program: &str, fault: Fault) {
     let mut subnet = Subnet::claim(PORT);
     let (server, mut client) = full_primary(program, &mut subnet);
     let used = client.info(&["memory"]).unwrap().count("used_memory");
-    let limits =
-        ForkLimits { memory: used / 65 * 100, replica_buffer: used / 5, copy: used, cautious: false };
+    let limits = ForkLimits {
+        memory: used / 65 * 100,
+        replica_buffer: used / 5,
+        copy: used,
+        after_fork_failure: false,
+    };
     let mut replica = TcpStream::connect(server.addr()).unwrap();
     replica.write_all(b"REPLCONF capa eof\r\n").unwrap();
     std::io::Read::read_exact(&mut replica, &mut [0; 5]).unwrap();

@@ -33,7 +33,7 @@ pub(crate) struct BoundPod {
     /// Whether the kubelet has reported that the server exited or never started.
     exit_reported: bool,
     /// The worker lost power, so the kubelet has no details about the server's exit.
-    pub lost: bool,
+    pub lost_power: bool,
     /// The end of the grace period, once the Pod is terminating.
     grace_ends_at: Option<Instant>,
     sigterm_sent_at: Option<Instant>,
@@ -71,7 +71,7 @@ impl Machines {
         if machine.unreachable_since.is_some() {
             return;
         }
-        let worker_is_shutting_down = machine.shutdown.is_some();
+        let worker_is_shutting_down = machine.shutdown_began.is_some();
         let starts_at = Instant::now() + Duration::from_millis(self.rng.random_range(START_DELAY_MS));
         let bound = self.bound_pods.entry(uid.clone()).or_insert_with(|| BoundPod::new(worker, starts_at));
         if bound.server.as_mut().and_then(PodServer::exit_code).is_some() {
@@ -141,7 +141,7 @@ impl Machines {
             }
             None => status_patch("Failed", &json!({ "terminated": { "exitCode": 137, "reason": "Error" } })),
         };
-        if bound.lost {
+        if bound.lost_power {
             // After a reboot, the kubelet reports neither the exit time nor the Pod IP.
             body = status_patch("Failed", &json!({ "terminated": { "exitCode": 137, "reason": "Unknown" } }));
             (body["status"]["podIP"], body["status"]["podIPs"]) = (Value::Null, Value::Null);
@@ -184,7 +184,7 @@ impl BoundPod {
             server: None,
             starts_at,
             exit_reported: false,
-            lost: false,
+            lost_power: false,
             grace_ends_at: None,
             sigterm_sent_at: None,
             remove_at: None,

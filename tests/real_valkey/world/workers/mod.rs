@@ -47,7 +47,7 @@ pub(crate) struct Machine {
     /// Unreachable for the operators only.
     pub hidden: bool,
     /// When the worker began a graceful shutdown.
-    pub(super) shutdown: Option<Instant>,
+    pub(super) shutdown_began: Option<Instant>,
     /// Whether the worker boots as soon as it has shut down.
     boots_after_shutdown: bool,
     /// The state last published to the Node object: (`Ready` status, cordoned, out of service).
@@ -59,7 +59,7 @@ pub(crate) struct Machine {
 impl Machine {
     /// Whether the scheduler binds Pods to this worker.
     fn accepts_pods(&self) -> bool {
-        let is_ready = self.shutdown.is_none()
+        let is_ready = self.shutdown_began.is_none()
             && self.unreachable_since.is_none_or(|since| since.elapsed() < HEARTBEAT_TIMEOUT);
         is_ready && !self.cordoned && !self.out_of_service
     }
@@ -107,7 +107,7 @@ impl Machines {
                 && !m.hidden
                 && m.capacity == DEFAULT_CAPACITY
                 && m.unreachable_since.is_none()
-                && m.shutdown.is_none()
+                && m.shutdown_began.is_none()
         };
         self.workers.values().all(is_healthy)
     }
@@ -178,22 +178,26 @@ impl Machines {
     pub(crate) fn boot(&mut self, worker: &str) {
         let Some(machine) = self.workers.get_mut(worker) else { return };
         if !machine.powered_off {
-            machine.boots_after_shutdown = machine.shutdown.is_some();
+            machine.boots_after_shutdown = machine.shutdown_began.is_some();
             return;
         }
-        (machine.unreachable_since, machine.powered_off, machine.shutdown, machine.boots_after_shutdown) =
-            (None, false, None, false);
+        (
+            machine.unreachable_since,
+            machine.powered_off,
+            machine.shutdown_began,
+            machine.boots_after_shutdown,
+        ) = (None, false, None, false);
         for bound in self.bound_pods.values_mut().filter(|bound_pod| bound_pod.worker == worker) {
             if let Some(server) = &mut bound.server {
                 server.process.kill();
-                bound.lost = true;
+                bound.lost_power = true;
             }
         }
     }
 
     pub(crate) fn shut_down(&mut self, worker: &str) {
         if let Some(machine) = self.workers.get_mut(worker) {
-            machine.shutdown = Some(Instant::now());
+            machine.shutdown_began = Some(Instant::now());
         }
     }
 
@@ -219,7 +223,7 @@ impl Machines {
             bound_pods.values().any(|bound_pod| bound_pod.worker == name && bound_pod.server.is_some())
         };
         let has_shut_down = |(name, machine): &(&String, &Machine)| {
-            let since = machine.shutdown.filter(|_| !machine.powered_off);
+            let since = machine.shutdown_began.filter(|_| !machine.powered_off);
             since.is_some_and(|since| {
                 !has_running_server(&self.bound_pods, name) || since.elapsed() > SHUTDOWN_GRACE_PERIOD
             })
@@ -244,7 +248,7 @@ impl Machines {
         for (name, machine) in &mut self.workers {
             let is_heartbeat_lost =
                 machine.unreachable_since.is_some_and(|since| since.elapsed() >= HEARTBEAT_TIMEOUT);
-            let (status, message) = match (is_heartbeat_lost, machine.shutdown.is_some()) {
+            let (status, message) = match (is_heartbeat_lost, machine.shutdown_began.is_some()) {
                 (true, _) => ("Unknown", "Kubelet stopped posting node status."),
                 (false, true) => ("False", "node is shutting down"),
                 (false, false) => ("True", "kubelet is posting ready status"),

@@ -69,7 +69,7 @@ pub(crate) fn list_leftovers(instance: &Instance) -> Vec<String> {
 /// whole machine. Next come other processes with the sandbox's environment variable, and finally anything
 /// left in the sandbox's network namespaces and cgroups.
 fn processes(instance: &Instance) -> Vec<i32> {
-    let marked = procfs::marked_processes(&instance.mark(""));
+    let marked = procfs::marked_processes(&instance.marker_value(""));
     let init_pids: Vec<i32> =
         marked.iter().filter(|process| process.is_init).map(|process| process.pid).collect();
     if !init_pids.is_empty() {

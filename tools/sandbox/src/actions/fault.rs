@@ -75,11 +75,11 @@ pub(crate) fn set_next_pod_ip(instance: &Instance, worker: Worker, address: IpAd
 
 /// A running container, identified by its containerd ID.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Running {
+pub struct RunningContainer {
     id: String,
 }
 
-impl Running {
+impl RunningContainer {
     /// Returns the resident memory of the container's init process, in KiB.
     ///
     /// # Errors
@@ -100,7 +100,7 @@ impl Running {
 ///
 /// # Errors
 /// If it is not running.
-pub(crate) async fn find_container(client: Client, container: &Container<'_>) -> Result<Running> {
+pub(crate) async fn find_container(client: Client, container: &Container<'_>) -> Result<RunningContainer> {
     let Container { namespace, pod, name } = container;
     let pod_object = Api::<Pod>::namespaced(client, namespace).get(pod).await?;
     let containers = pod_object.status.and_then(|status| status.container_statuses).unwrap_or_default();
@@ -109,7 +109,7 @@ pub(crate) async fn find_container(client: Client, container: &Container<'_>) ->
         .find(|status| status.name == *name)
         .and_then(|status| status.container_id.as_deref());
     let id = id.with_context(|| format!("{pod} has no running container {name}"))?;
-    Ok(Running { id: id.trim_start_matches("containerd://").to_owned() })
+    Ok(RunningContainer { id: id.trim_start_matches("containerd://").to_owned() })
 }
 
 /// Signals a container's init process directly, because the API server and containerd are slow on a
@@ -117,7 +117,7 @@ pub(crate) async fn find_container(client: Client, container: &Container<'_>) ->
 ///
 /// # Errors
 /// If the container is no longer running.
-pub(crate) fn signal_container(container: &Running, signal: Signal) -> Result<()> {
+pub(crate) fn signal_container(container: &RunningContainer, signal: Signal) -> Result<()> {
     nix::sys::signal::kill(Pid::from_raw(container.init_process()?), signal)
         .with_context(|| format!("cannot send {signal} to container {}", container.id))
 }
@@ -148,8 +148,8 @@ pub(crate) fn set_suspended(instance: &Instance, component: &str, suspend: bool)
 /// If there is no rule to remove.
 pub(crate) fn set_rejecting(instance: &Instance, worker: Worker, ports: &[u16], rejects: bool) -> Result<()> {
     let action = if rejects { "-I" } else { "-D" };
-    let shape = instance.shape()?.context("the sandbox is gone")?;
-    let program = if shape.ip_family.primary().api().is_ipv6() { "ip6tables" } else { "iptables" };
+    let configuration = instance.configuration()?.context("the sandbox is gone")?;
+    let program = if configuration.ip_family.primary().api().is_ipv6() { "ip6tables" } else { "iptables" };
     let ports: Vec<String> = ports.iter().map(u16::to_string).collect();
     for direction in ["-i", "-o"] {
         let mut rule = network::command_inside(instance, Machine::Worker(worker), program);
@@ -166,7 +166,7 @@ pub(crate) fn set_rejecting(instance: &Instance, worker: Worker, ports: &[u16], 
 /// # Errors
 /// If the worker is not running, or the directory does not exist.
 pub(crate) fn mount_small_disk(instance: &Instance, worker: Worker, folder: &Path, bytes: u64) -> Result<()> {
-    let init = procfs::machine_init(&instance.mark(&Machine::Worker(worker).to_string()));
+    let init = procfs::machine_init(&instance.marker_value(&Machine::Worker(worker).to_string()));
     let mut mount = Command::new("nsenter");
     mount.arg(format!("--target={}", init.with_context(|| format!("{worker} is not running"))?));
     mount.args(["--mount", "mount", "-t", "tmpfs", "-o", &format!("size={bytes}"), "tmpfs"]).arg(folder);

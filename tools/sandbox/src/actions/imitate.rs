@@ -12,7 +12,7 @@ use crate::command::run_for_stdout;
 use crate::components::platform::Platform;
 use crate::components::{addons, kube_proxy, kubectl};
 use crate::host::{machine, procfs};
-use crate::instance::{Instance, Machine, Shape, write_atomically};
+use crate::instance::{Instance, Machine, SandboxConfig, write_atomically};
 use crate::programs::packages;
 use crate::progress::Progress;
 use crate::wait::wait_for;
@@ -25,7 +25,7 @@ const TIMEOUT: Duration = Duration::from_mins(2);
 /// If the host or the Kubernetes version does not support the platform.
 pub(crate) fn imitate(
     instance: &Instance,
-    shape: &Shape,
+    configuration: &SandboxConfig,
     platform: Platform,
     progress: &Progress,
 ) -> Result<()> {
@@ -40,10 +40,10 @@ pub(crate) fn imitate(
     let kubectl =
         |line: &str| run_for_stdout(kubectl::admin_command(instance).args(line.split(' ')), TIMEOUT);
     if previous.proxy_flag() != platform.proxy_flag() {
-        restart_proxies(instance, shape, platform.proxy_flag())?;
+        restart_proxies(instance, configuration, platform.proxy_flag())?;
     }
     if [previous, platform].contains(&Platform::KubeDns) {
-        addons::apply_dns(instance, shape.ip_family.primary().dns_service)?;
+        addons::apply_dns(instance, configuration.ip_family.primary().dns_service)?;
         kubectl("rollout restart -n kube-system daemonset/coredns")?;
         kubectl("rollout status -n kube-system daemonset/coredns")?;
     }
@@ -57,9 +57,9 @@ pub(crate) fn imitate(
 
 /// Restarts every kube-proxy with this flag. At startup, kube-proxy removes any rules left by other
 /// modes.
-fn restart_proxies(instance: &Instance, shape: &Shape, flag: &str) -> Result<()> {
-    write_atomically(&instance.path(kube_proxy::EXTRA_FLAGS), flag.as_bytes())?;
-    let machines = Worker::first(shape.workers).map(Machine::Worker).chain([Machine::Control]);
+fn restart_proxies(instance: &Instance, configuration: &SandboxConfig, flag: &str) -> Result<()> {
+    write_atomically(&instance.path(kube_proxy::EXTRA_FLAGS_FILE), flag.as_bytes())?;
+    let machines = Worker::first(configuration.workers).map(Machine::Worker).chain([Machine::Control]);
     let mut restarted = Vec::new();
     for machine in machines.filter(|machine| machine::is_running(instance, *machine)) {
         restarted.push((machine, count_starts(instance, machine)?));

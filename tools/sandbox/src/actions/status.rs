@@ -10,14 +10,14 @@ use crate::address::Worker;
 use crate::components::cluster::NodeState;
 use crate::components::{cluster, load_images, relay};
 use crate::host::{machine, network};
-use crate::instance::{Instance, Machine, Shape};
+use crate::instance::{Instance, Machine, SandboxConfig};
 
 /// A snapshot of a sandbox's state.
 #[derive(Debug, Clone)]
 pub struct Status {
     name: String,
     kubeconfig: String,
-    shape: Shape,
+    configuration: SandboxConfig,
     control: ComponentState,
     /// The process that forwards a port on the host to the API server.
     relay: ComponentState,
@@ -50,7 +50,7 @@ impl Status {
 }
 
 /// Checks every component once, without waiting.
-pub fn check_status(instance: &Instance, shape: &Shape) -> Status {
+pub fn check_status(instance: &Instance, configuration: &SandboxConfig) -> Status {
     let control = match (machine::is_running(instance, Machine::Control), cluster::is_ready(instance)) {
         (true, true) => ComponentState::Ready,
         (true, false) => ComponentState::Running,
@@ -62,7 +62,7 @@ pub fn check_status(instance: &Instance, shape: &Shape) -> Status {
         BTreeMap::new()
     };
     let workers: Vec<WorkerStatus> =
-        Worker::first(shape.workers).map(|worker| worker_status(instance, worker, &states)).collect();
+        Worker::first(configuration.workers).map(|worker| worker_status(instance, worker, &states)).collect();
     let images = Worker::first(1)
         .flat_map(|worker| load_images::imported_images(instance, worker).into_keys())
         .collect();
@@ -71,7 +71,7 @@ pub fn check_status(instance: &Instance, shape: &Shape) -> Status {
     Status {
         name: instance.name().to_owned(),
         kubeconfig,
-        shape: shape.clone(),
+        configuration: configuration.clone(),
         control,
         relay,
         workers,
@@ -107,17 +107,21 @@ impl fmt::Display for Status {
             label(self.control),
             label(self.relay)
         )?;
-        writeln!(f, "Kubernetes {}", self.shape.kubernetes)?;
-        writeln!(f, "kubeconfig {} (https://127.0.0.1:{})", self.kubeconfig, self.shape.port)?;
+        writeln!(f, "Kubernetes {}", self.configuration.kubernetes)?;
+        writeln!(f, "kubeconfig {} (https://127.0.0.1:{})", self.kubeconfig, self.configuration.port)?;
         let mut table = Builder::default();
         table.push_record(["WORKER", "ADDRESS", "MACHINE", "KUBERNETES", "ZONE"]);
         for WorkerStatus { worker, machine, unready_reason } in &self.workers {
-            let zone = if self.shape.zones > 0 { worker.zone(self.shape.zones) } else { "-".to_owned() };
+            let zone = if self.configuration.zones > 0 {
+                worker.zone(self.configuration.zones)
+            } else {
+                "-".to_owned()
+            };
             let ready = unready_reason
                 .as_ref()
                 .map_or_else(|| "Ready".to_owned(), |unready_reason| format!("not Ready: {unready_reason}"));
             let machine = (*machine).to_owned();
-            let address = self.shape.ip_family.primary().worker(*worker).to_string();
+            let address = self.configuration.ip_family.primary().worker(*worker).to_string();
             table.push_record([worker.to_string(), address, machine, ready, zone]);
         }
         writeln!(f, "{}", table.build().with(Style::blank()))?;

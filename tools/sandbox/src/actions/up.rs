@@ -14,7 +14,7 @@ use crate::components::{
     addons, certificates, cluster, control_plane, kubeconfig, load_images, relay, worker,
 };
 use crate::host::{cgroup, machine, network, sysctl};
-use crate::instance::{Instance, Machine, Shape};
+use crate::instance::{Instance, Machine, SandboxConfig};
 use crate::programs::image_archive::Archive;
 use crate::programs::kubernetes::{Kubernetes, Programs};
 use crate::programs::{images, packages};
@@ -41,27 +41,31 @@ pub struct UpOptions {
 /// # Errors
 /// If a step fails. The error contains the step, the reason and where to find more information.
 /// Parts that are already running are not stopped.
-pub(crate) fn start_sandbox(instance: &Instance, options: UpOptions, progress: &Progress) -> Result<Shape> {
+pub(crate) fn start_sandbox(
+    instance: &Instance,
+    options: UpOptions,
+    progress: &Progress,
+) -> Result<SandboxConfig> {
     packages::install_missing(progress)?;
     let _lock = instance.lock()?;
     let cache = Cache::open()?;
-    let mut shape = resolve_configuration(instance, options)?;
+    let mut configuration = resolve_configuration(instance, options)?;
     let Artifacts { kube, third_party, own_images } =
-        prepare_artifacts(shape.kubernetes, options, &cache, progress)?;
+        prepare_artifacts(configuration.kubernetes, options, &cache, progress)?;
     // Choose the port after the build, so that another process has little time to take it.
-    if shape.port == 0 {
-        shape.port = relay::free_port()?;
+    if configuration.port == 0 {
+        configuration.port = relay::free_port()?;
     }
     sysctl::save_values(instance)?;
-    instance.set_shape(&shape)?;
+    instance.save_configuration(&configuration)?;
     kube.link(&instance.path("bin"))?;
-    certificates::issue_missing(instance, &shape)?;
-    kubeconfig::write_all(instance, &shape)?;
+    certificates::issue_missing(instance, &configuration)?;
+    kubeconfig::write_all(instance, &configuration)?;
     let step = progress.step("network");
-    network::create_missing(instance, &shape)?;
-    step.done(format_args!("{} workers", shape.workers));
-    let start_times = start(instance, &shape)?;
-    let workers: Vec<Worker> = Worker::first(shape.workers).collect();
+    network::create_missing(instance, &configuration)?;
+    step.done(format_args!("{} workers", configuration.workers));
+    let start_times = start(instance, &configuration)?;
+    let workers: Vec<Worker> = Worker::first(configuration.workers).collect();
     std::thread::scope(|scope| {
         let api = scope.spawn(|| wait_for_api(instance, progress));
         // The kubelets wait for the API server and for these images.
@@ -71,13 +75,13 @@ pub(crate) fn start_sandbox(instance: &Instance, options: UpOptions, progress: &
     })?;
     std::thread::scope(|scope| {
         let own_images = scope.spawn(|| import_images(instance, &workers, &own_images?, progress));
-        wait_for_workers_and_dns(instance, &shape, &start_times, progress)?;
+        wait_for_workers_and_dns(instance, &configuration, &start_times, progress)?;
         let own_images = own_images.join().unwrap_or_else(|_| bail!("the image import thread panicked"));
         own_images.context(
             "Kubernetes is up, but this repository's images are missing: run `cargo sandbox load` to retry",
         )
     })?;
-    Ok(shape)
+    Ok(configuration)
 }
 
 /// The binaries and images that a sandbox runs.
@@ -115,10 +119,10 @@ fn prepare_artifacts(
 
 /// Merges the options with the existing sandbox's configuration. For a new sandbox, the API server's host
 /// port is 0, which means that the caller must still choose one.
-fn resolve_configuration(instance: &Instance, options: UpOptions) -> Result<Shape> {
-    let saved = instance.shape()?;
-    let workers = options.workers.or(saved.as_ref().map(|shape| shape.workers)).unwrap_or(3);
-    let zones = options.zones.or(saved.as_ref().map(|shape| shape.zones)).unwrap_or(0);
+fn resolve_configuration(instance: &Instance, options: UpOptions) -> Result<SandboxConfig> {
+    let saved = instance.configuration()?;
+    let workers = options.workers.or(saved.as_ref().map(|configuration| configuration.workers)).unwrap_or(3);
+    let zones = options.zones.or(saved.as_ref().map(|configuration| configuration.zones)).unwrap_or(0);
     if !(1..=MAX_WORKERS).contains(&workers) {
         bail!("a sandbox has 1 to {MAX_WORKERS} workers, not {workers}");
     }
@@ -130,12 +134,12 @@ fn resolve_configuration(instance: &Instance, options: UpOptions) -> Result<Shap
             saved.workers
         );
     }
-    let existing = saved.as_ref().map(|shape| shape.kubernetes);
+    let existing = saved.as_ref().map(|configuration| configuration.kubernetes);
     let kubernetes = resolve_immutable("Kubernetes", existing, options.kubernetes)?;
-    let existing = saved.as_ref().map(|shape| shape.ip_family);
+    let existing = saved.as_ref().map(|configuration| configuration.ip_family);
     let ip_family = resolve_immutable("the IP family", existing, options.ip_family)?;
-    let port = saved.map_or(0, |shape| shape.port);
-    Ok(Shape { workers, zones, port, kubernetes, ip_family })
+    let port = saved.map_or(0, |configuration| configuration.port);
+    Ok(SandboxConfig { workers, zones, port, kubernetes, ip_family })
 }
 
 /// Resolves an option that cannot be changed on an existing sandbox.
@@ -159,9 +163,9 @@ type WorkerStartTimes = Vec<(Worker, Option<Timestamp>)>;
 
 /// Starts every machine (the control plane and the workers) that is not running, and the relay that forwards
 /// a host port to the API server.
-fn start(instance: &Instance, shape: &Shape) -> Result<WorkerStartTimes> {
+fn start(instance: &Instance, configuration: &SandboxConfig) -> Result<WorkerStartTimes> {
     if !machine::is_running(instance, Machine::Control) {
-        match fs::remove_file(instance.api_ready()) {
+        match fs::remove_file(instance.api_ready_file()) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error.into()),
             _ => {}
         }
@@ -169,12 +173,12 @@ fn start(instance: &Instance, shape: &Shape) -> Result<WorkerStartTimes> {
         machine::start_machine(
             instance,
             Machine::Control,
-            &control_plane::machine_config(instance, shape.ip_family),
+            &control_plane::machine_config(instance, configuration.ip_family),
         )?;
     }
-    relay::ensure_running(instance, shape)?;
-    let start = |worker| Ok((worker, start_worker(instance, worker, shape.ip_family)?));
-    Worker::first(shape.workers).map(start).collect()
+    relay::ensure_running(instance, configuration)?;
+    let start = |worker| Ok((worker, start_worker(instance, worker, configuration.ip_family)?));
+    Worker::first(configuration.workers).map(start).collect()
 }
 
 /// Connects a worker to the network and starts it if necessary. Returns the start time if it was not
@@ -206,7 +210,7 @@ fn wait_for_api(instance: &Instance, progress: &Progress) -> Result<()> {
     let step = progress.step("API server");
     cluster::wait_api(instance, &step)
         .map_err(|error| crate::actions::logs::with_tail(instance, &error, "ctl-kube-apiserver"))?;
-    crate::instance::write_atomically(&instance.api_ready(), b"")?;
+    crate::instance::write_atomically(&instance.api_ready_file(), b"")?;
     step.done("ready");
     Ok(())
 }
@@ -226,7 +230,7 @@ fn import_images(
 
 fn wait_for_workers_and_dns(
     instance: &Instance,
-    shape: &Shape,
+    configuration: &SandboxConfig,
     workers: &[(Worker, Option<Timestamp>)],
     progress: &Progress,
 ) -> Result<()> {
@@ -234,13 +238,13 @@ fn wait_for_workers_and_dns(
     cluster::wait_workers(instance, workers, &step).map_err(|error| {
         crate::actions::logs::with_tail(instance, &error, &unready_kubelet_log(instance, workers))
     })?;
-    cluster::set_zones(instance, shape)?;
+    cluster::set_zones(instance, configuration)?;
     step.done(format_args!("{} Ready", workers.len()));
     let step = progress.step("cluster DNS");
     cluster::wait_default_account(instance, &step)
         .map_err(|error| crate::actions::logs::with_tail(instance, &error, "ctl-kube-controller-manager"))?;
-    addons::apply_dns(instance, shape.ip_family.primary().dns_service)?;
-    cluster::wait_dns(instance, shape.workers, &step)
+    addons::apply_dns(instance, configuration.ip_family.primary().dns_service)?;
+    cluster::wait_dns(instance, configuration.workers, &step)
         .context("see `cargo sandbox kubectl -n kube-system get pods,events`")?;
     step.done("");
     Ok(())

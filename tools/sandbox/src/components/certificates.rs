@@ -11,7 +11,7 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose
 use rcgen::{KeyUsagePurpose, PKCS_ECDSA_P256_SHA256};
 
 use crate::address::Worker;
-use crate::instance::{Instance, Shape, write_atomically};
+use crate::instance::{Instance, SandboxConfig, write_atomically};
 
 /// The subject of a certificate.
 struct Subject<'a> {
@@ -42,7 +42,7 @@ pub(crate) fn identity_files(instance: &Instance, name: &str) -> Identity {
 
 /// Returns the paths of the key pair that signs service account tokens. Its `certificate` is a bare public
 /// key.
-pub(crate) fn service_accounts(instance: &Instance) -> Identity {
+pub(crate) fn service_account_keys(instance: &Instance) -> Identity {
     Identity { certificate: instance.path("pki/sa.pub"), key: instance.path("pki/sa.key") }
 }
 
@@ -50,16 +50,16 @@ pub(crate) fn service_accounts(instance: &Instance) -> Identity {
 ///
 /// # Errors
 /// If a key cannot be created or read, or a file cannot be written.
-pub(crate) fn issue_missing(instance: &Instance, shape: &Shape) -> Result<()> {
+pub(crate) fn issue_missing(instance: &Instance, configuration: &SandboxConfig) -> Result<()> {
     let ca = ensure_ca(instance, "ca")?;
-    for subject in subjects(shape) {
+    for subject in subjects(configuration) {
         issue(instance, &ca, &subject)?;
     }
     // The front proxy certificate, which the API server presents to extension API servers, needs a
     // separate CA.
     let front_proxy_ca = self::ensure_ca(instance, "front-proxy-ca")?;
     issue(instance, &front_proxy_ca, &subject("front-proxy", "front-proxy-client", "sandbox"))?;
-    let token_keys = service_accounts(instance);
+    let token_keys = service_account_keys(instance);
     if !token_keys.certificate.exists() {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         write_atomically(&token_keys.key, key.serialize_pem().as_bytes())?;
@@ -72,10 +72,10 @@ fn subject<'a>(file: &str, name: &str, group: &'a str) -> Subject<'a> {
     Subject { file: file.to_owned(), name: name.to_owned(), group, addresses: Vec::new() }
 }
 
-fn subjects(shape: &Shape) -> Vec<Subject<'static>> {
+fn subjects(configuration: &SandboxConfig) -> Vec<Subject<'static>> {
     let mut api = subject("apiserver", "kube-apiserver", "sandbox");
     let names = ["localhost", "kubernetes", "kubernetes.default", "kubernetes.default.svc"];
-    let families = shape.ip_family.all();
+    let families = configuration.ip_family.all();
     api.addresses = vec!["127.0.0.1".to_owned()];
     api.addresses.extend(
         families.iter().flat_map(|family| [family.control, family.api_service]).map(|ip| ip.to_string()),
@@ -91,7 +91,7 @@ fn subjects(shape: &Shape) -> Vec<Subject<'static>> {
         subject("proxy", "system:kube-proxy", "system:node-proxier"),
     ];
     let addresses = |worker| families.iter().map(move |family| family.worker(worker).to_string());
-    all.extend(Worker::first(shape.workers).map(|worker| Subject {
+    all.extend(Worker::first(configuration.workers).map(|worker| Subject {
         file: worker.to_string(),
         name: format!("system:node:{worker}"),
         group: "system:nodes",

@@ -15,7 +15,7 @@ use kube::{Client, Config};
 use serde_json::json;
 
 use crate::address::Worker;
-use crate::instance::{Instance, Shape};
+use crate::instance::{Instance, SandboxConfig};
 use crate::progress::Step;
 use crate::wait::wait_with_progress;
 
@@ -156,11 +156,11 @@ pub(crate) async fn worker_states(instance: &Instance) -> Result<BTreeMap<String
 ///
 /// # Errors
 /// If the API server rejects a change.
-pub(crate) fn set_zones(instance: &Instance, shape: &Shape) -> Result<()> {
+pub(crate) fn set_zones(instance: &Instance, configuration: &SandboxConfig) -> Result<()> {
     block_on(with_timeout(async {
         let nodes: Api<Node> = Api::all(admin_client(instance).await?);
-        for worker in Worker::first(shape.workers) {
-            let zone = (shape.zones > 0).then(|| worker.zone(shape.zones));
+        for worker in Worker::first(configuration.workers) {
+            let zone = (configuration.zones > 0).then(|| worker.zone(configuration.zones));
             let patch = json!({ "metadata": { "labels": { ZONE_LABEL: zone } } });
             nodes.patch(&worker.to_string(), &PatchParams::default(), &Patch::Merge(patch)).await?;
         }

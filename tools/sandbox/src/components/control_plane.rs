@@ -4,7 +4,7 @@ use anyhow::Result;
 use serde_json::json;
 
 use crate::address::{API_PORT, IpFamily};
-use crate::components::certificates::{identity_files, service_accounts};
+use crate::components::certificates::{identity_files, service_account_keys};
 use crate::components::{kube_proxy, kubeconfig};
 use crate::host::machine::{MachineConfig, Service};
 use crate::instance::{Instance, Machine, write_atomically};
@@ -42,7 +42,7 @@ pub(crate) fn machine_config(instance: &Instance, family: IpFamily) -> MachineCo
             when: required_files,
         }
     };
-    let after_api_ready = || vec![instance.api_ready()];
+    let after_api_ready = || vec![instance.api_ready_file()];
     let services = vec![
         service("etcd", Vec::new(), etcd(instance)),
         service("kube-apiserver", Vec::new(), api_server(instance, family)),
@@ -68,7 +68,7 @@ fn api_server(instance: &Instance, family: IpFamily) -> Vec<String> {
     let pki = |name: &str| identity_files(instance, name);
     let file = |path: &std::path::Path| path.display().to_string();
     let (identity, kubelet, front_proxy) = (pki("apiserver"), pki("kubelet-client"), pki("front-proxy"));
-    let token_keys = service_accounts(instance);
+    let token_keys = service_account_keys(instance);
     let mut flags = vec![
         format!("--etcd-servers={ETCD_URL}"),
         format!("--advertise-address={}", family.primary().control),
@@ -119,7 +119,7 @@ fn controller_manager(instance: &Instance, family: IpFamily) -> Vec<String> {
         format!("--kubeconfig={}", kubeconfig::kubeconfig_path(instance, "controller-manager").display()),
         "--leader-elect=false".to_owned(),
         format!("--root-ca-file={}", authority.certificate.display()),
-        format!("--service-account-private-key-file={}", service_accounts(instance).key.display()),
+        format!("--service-account-private-key-file={}", service_account_keys(instance).key.display()),
         format!("--cluster-signing-cert-file={}", authority.certificate.display()),
         format!("--cluster-signing-key-file={}", authority.key.display()),
         "--use-service-account-credentials".to_owned(),

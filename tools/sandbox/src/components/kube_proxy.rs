@@ -7,7 +7,7 @@ use crate::host::machine::Service;
 use crate::instance::{Instance, Machine};
 
 /// A file of extra flags, read each time kube-proxy starts.
-pub(crate) const EXTRA_FLAGS: &str = "kube-proxy.flags";
+pub(crate) const EXTRA_FLAGS_FILE: &str = "kube-proxy.flags";
 
 /// Returns a machine's kube-proxy service definition.
 pub(crate) fn service(instance: &Instance, machine: Machine, family: IpFamily) -> Service {
@@ -19,7 +19,7 @@ pub(crate) fn service(instance: &Instance, machine: Machine, family: IpFamily) -
         "sh".to_owned(),
         "-c".to_owned(),
         r#"exec "$@" $(cat "$0" 2> /dev/null)"#.to_owned(),
-        instance.path(EXTRA_FLAGS).display().to_string(),
+        instance.path(EXTRA_FLAGS_FILE).display().to_string(),
         instance.path("bin/kube-proxy").display().to_string(),
         format!("--kubeconfig={}", kubeconfig::kubeconfig_path(instance, "proxy").display()),
         format!("--hostname-override={machine}"),
@@ -34,5 +34,5 @@ pub(crate) fn service(instance: &Instance, machine: Machine, family: IpFamily) -
     let limits = ["max-per-core", "min", "tcp-timeout-established", "tcp-timeout-close-wait"];
     command.extend(limits.map(|limit| format!("--conntrack-{limit}=0")));
     let log = instance.log(machine, "kube-proxy");
-    Service { name: "kube-proxy".to_owned(), command, log, when: vec![instance.api_ready()] }
+    Service { name: "kube-proxy".to_owned(), command, log, when: vec![instance.api_ready_file()] }
 }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::address::Worker;
 use crate::components::certificates::{Identity, identity_files};
-use crate::instance::{Instance, Shape, write_atomically};
+use crate::instance::{Instance, SandboxConfig, write_atomically};
 
 /// Returns a kubeconfig for `server` that refers to certificate files.
 pub(crate) fn with_certificate_paths(
@@ -61,11 +61,13 @@ pub(crate) fn kubeconfig_path(instance: &Instance, name: &str) -> std::path::Pat
 ///
 /// # Errors
 /// If a certificate cannot be read, or a file cannot be written.
-pub(crate) fn write_all(instance: &Instance, shape: &Shape) -> Result<()> {
+pub(crate) fn write_all(instance: &Instance, configuration: &SandboxConfig) -> Result<()> {
     let authority = identity_files(instance, "ca").certificate;
-    let internal_url = format!("https://{}", shape.ip_family.primary().api());
+    let internal_url = format!("https://{}", configuration.ip_family.primary().api());
     let components = ["admin", "controller-manager", "scheduler", "proxy"].map(str::to_owned);
-    for name in components.into_iter().chain(Worker::first(shape.workers).map(|worker| worker.to_string())) {
+    for name in
+        components.into_iter().chain(Worker::first(configuration.workers).map(|worker| worker.to_string()))
+    {
         let config =
             with_certificate_paths("sandbox", &internal_url, &authority, &identity_files(instance, &name));
         write_atomically(&kubeconfig_path(instance, &name), &serde_json::to_vec_pretty(&config)?)?;
@@ -73,7 +75,7 @@ pub(crate) fn write_all(instance: &Instance, shape: &Shape) -> Result<()> {
     let admin = identity_files(instance, "admin");
     let read = |path: &Path| fs::read(path).with_context(|| format!("cannot read {}", path.display()));
     let name = format!("valkey-sandbox-{}", instance.name());
-    let relay_url = format!("https://127.0.0.1:{}", shape.port);
+    let relay_url = format!("https://127.0.0.1:{}", configuration.port);
     let config = with_embedded_certificates(
         &name,
         &relay_url,

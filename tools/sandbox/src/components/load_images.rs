@@ -60,7 +60,7 @@ fn load_worker(instance: &Instance, worker: Worker, archives: &[Archive]) -> Res
         count += 1;
         write_atomically(&import_record_path(instance, worker), &serde_json::to_vec_pretty(&imported)?)?;
     }
-    write_atomically(&instance.images_ready(worker), b"")?;
+    write_atomically(&instance.images_ready_file(worker), b"")?;
     Ok(count)
 }
 

@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result};
 use tokio::net::TcpSocket;
 
 use crate::host::{machine, network, procfs};
-use crate::instance::{Instance, Machine, Shape};
+use crate::instance::{Instance, Machine, SandboxConfig};
 use crate::wait::wait_for;
 
 /// The relay's name in the environment variable that marks a sandbox's processes, so that they can be found
@@ -22,7 +22,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(10);
 ///
 /// # Errors
 /// If it does not listen in time.
-pub(crate) fn ensure_running(instance: &Instance, shape: &Shape) -> Result<()> {
+pub(crate) fn ensure_running(instance: &Instance, configuration: &SandboxConfig) -> Result<()> {
     if is_running(instance) {
         return Ok(());
     }
@@ -32,9 +32,9 @@ pub(crate) fn ensure_running(instance: &Instance, shape: &Shape) -> Result<()> {
     command.arg(machine::sandbox_binary()?).args(["--name", instance.name(), "relay"]);
     machine::spawn_detached(&mut command, instance, MARKER_NAME, &log)?;
     wait_for("the relay to listen", START_TIMEOUT, || {
-        std::net::TcpStream::connect((Ipv4Addr::LOCALHOST, shape.port))
+        std::net::TcpStream::connect((Ipv4Addr::LOCALHOST, configuration.port))
             .map(drop)
-            .with_context(|| format!("port {} on 127.0.0.1: see {}", shape.port, log.display()))
+            .with_context(|| format!("port {} on 127.0.0.1: see {}", configuration.port, log.display()))
     })
 }
 
@@ -46,7 +46,9 @@ pub(crate) fn is_running(instance: &Instance) -> bool {
     };
     let in_control_netns =
         |pid| procfs::namespace_identity(std::path::Path::new(&format!("/proc/{pid}/ns/net"))) == Some(netns);
-    procfs::marked_processes(&instance.mark(MARKER_NAME)).iter().any(|process| in_control_netns(process.pid))
+    procfs::marked_processes(&instance.marker_value(MARKER_NAME))
+        .iter()
+        .any(|process| in_control_netns(process.pid))
 }
 
 /// Stops the relay.
@@ -55,7 +57,10 @@ pub(crate) fn is_running(instance: &Instance) -> bool {
 /// If it survives SIGKILL.
 pub(crate) fn stop_relay(instance: &Instance) -> Result<()> {
     let find = || {
-        procfs::marked_processes(&instance.mark(MARKER_NAME)).into_iter().map(|process| process.pid).collect()
+        procfs::marked_processes(&instance.marker_value(MARKER_NAME))
+            .into_iter()
+            .map(|process| process.pid)
+            .collect()
     };
     procfs::kill_all("the relay", START_TIMEOUT, find).map(drop)
 }
@@ -74,10 +79,10 @@ pub(crate) fn free_port() -> Result<u16> {
 /// # Errors
 /// If it cannot listen or cannot enter the control plane's network.
 pub(crate) fn forward_connections(instance: &Instance) -> Result<()> {
-    let shape = instance.shape()?.context("there is no sandbox to relay to")?;
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, shape.port)).context("cannot listen")?;
+    let configuration = instance.configuration()?.context("there is no sandbox to relay to")?;
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, configuration.port)).context("cannot listen")?;
     listener.set_nonblocking(true)?;
-    let api = shape.ip_family.primary().api();
+    let api = configuration.ip_family.primary().api();
     network::enter_namespace(&instance.netns_path(Machine::Control))?;
     // Use a single thread, because other threads would not be in the network namespace.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

@@ -74,7 +74,7 @@ pub(crate) fn machine_config(instance: &Instance, worker: Worker, family: IpFami
         kube_proxy::service(instance, Machine::Worker(worker), family),
         service(
             "kubelet",
-            vec![instance.api_ready(), instance.images_ready(worker)],
+            vec![instance.api_ready_file(), instance.images_ready_file(worker)],
             kubelet(instance, worker, family),
         ),
     ];
@@ -131,7 +131,8 @@ pub(crate) fn snapshotter_for(dir: &Path) -> &'static str {
 fn pod_network(dir: &Path, worker: Worker, family: IpFamily) -> Value {
     let ranges: Vec<Value> =
         family.all().iter().map(|addresses| json!([{ "subnet": addresses.pod_cidr(worker) }])).collect();
-    let routes: Vec<Value> = family.all().iter().map(|addresses| json!({ "dst": addresses.any })).collect();
+    let routes: Vec<Value> =
+        family.all().iter().map(|addresses| json!({ "dst": addresses.default_route })).collect();
     json!({
         "cniVersion": "1.0.0",
         "name": "pods",

@@ -7,7 +7,7 @@ use std::process::Command;
 use crate::host::cgroup;
 
 /// The cgroup name prefix.
-pub(crate) const GROUP: &str = "valkey-sandbox-background";
+pub(crate) const CGROUP_PREFIX: &str = "valkey-sandbox-background";
 /// Settings that give a cgroup the lowest CPU priority, in order of preference: for Linux 5.15 and
 /// later, for cgroup v2, and for cgroup v1. If none exists, the hierarchy has no CPU controller.
 const LOWEST_PRIORITY: [(&str, &str); 3] = [("cpu.idle", "1"), ("cpu.weight", "1"), ("cpu.shares", "2")];
@@ -15,14 +15,14 @@ const LOWEST_PRIORITY: [(&str, &str); 3] = [("cpu.idle", "1"), ("cpu.weight", "1
 const JOIN_SCRIPT: &str = r#"echo $$ > "$0" && exec "$@""#;
 
 /// A low-priority cgroup. It is removed on drop if its commands have exited.
-pub struct Background {
+pub struct LowPriorityCgroup {
     group: Option<PathBuf>,
 }
 
-impl Background {
+impl LowPriorityCgroup {
     /// Creates the named cgroup. If that fails, commands run at normal priority.
     pub fn new(name: &str) -> Self {
-        let group = format!("{GROUP}-{name}");
+        let group = format!("{CGROUP_PREFIX}-{name}");
         Self { group: cgroup::hierarchy_roots().into_iter().find_map(|root| create(&root.join(&group))) }
     }
 
@@ -46,7 +46,7 @@ impl Background {
     }
 }
 
-impl Drop for Background {
+impl Drop for LowPriorityCgroup {
     fn drop(&mut self) {
         // This fails if a process remains, for example after an interrupted run.
         let _ = self.group.as_ref().map(fs::remove_dir);
@@ -77,7 +77,7 @@ mod tests {
         command.arg("%s in %s").args(["a b", "c"]).env("A", "1").current_dir("/");
         let group = std::env::temp_dir().join(format!("background-{}", std::process::id()));
         fs::create_dir_all(&group).unwrap();
-        let output = Background { group: Some(group.clone()) }.command(command).output().unwrap();
+        let output = LowPriorityCgroup { group: Some(group.clone()) }.command(command).output().unwrap();
         assert_eq!(String::from_utf8_lossy(&output.stdout), "a b in c");
         let joined = fs::read_to_string(group.join("cgroup.procs")).unwrap();
         assert!(joined.trim().parse::<u32>().is_ok(), "{joined}");
@@ -88,7 +88,7 @@ mod tests {
     fn runs_with_or_without_cgroup() {
         let mut command = Command::new("cat");
         command.arg("/proc/self/cgroup");
-        let background = Background::new("unit-test");
+        let background = LowPriorityCgroup::new("unit-test");
         let output = background.command(command).output().unwrap();
         let joined = String::from_utf8_lossy(&output.stdout).contains("valkey-sandbox-background-unit-test");
         assert_eq!(joined, background.group.is_some(), "{output:?}");

@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, bail};
 
 use crate::address::Worker;
 use crate::host::procfs;
-use crate::instance::{CGROUP, Instance};
+use crate::instance::{Instance, PARENT_CGROUP};
 
 const ROOT: &str = "/sys/fs/cgroup";
 /// Timeout for processes to exit after SIGKILL.
@@ -42,7 +42,7 @@ pub(crate) fn ensure_worker_cgroup(instance: &Instance, worker: Worker) -> Resul
             }
             delegate_controllers(&dir)?;
         }
-        let shares = hierarchy.join(CGROUP).join("cpu.shares");
+        let shares = hierarchy.join(PARENT_CGROUP).join("cpu.shares");
         if shares.exists() {
             fs::write(&shares, POD_SHARES.to_string())
                 .with_context(|| format!("cannot write {}", shares.display()))?;
@@ -60,7 +60,7 @@ pub(crate) fn remove_all(instance: &Instance) -> Result<usize> {
     for hierarchy in hierarchy_roots() {
         removed += remove_tree(&hierarchy.join(instance.cgroup()))?;
         // All sandboxes share the parent, so this only succeeds for the last sandbox.
-        let _ = fs::remove_dir(hierarchy.join(CGROUP));
+        let _ = fs::remove_dir(hierarchy.join(PARENT_CGROUP));
     }
     Ok(removed)
 }

@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result};
 use serde::{Deserialize, Serialize};
 
 use crate::host::procfs;
-use crate::instance::{Instance, MARK, Machine, write_atomically};
+use crate::instance::{Instance, MARKER_VARIABLE, Machine, write_atomically};
 use crate::wait::wait_for;
 
 /// Timeout for a killed machine's processes to exit.
@@ -46,7 +46,7 @@ pub(crate) struct Service {
 
 /// Returns whether the machine is running.
 pub(crate) fn is_running(instance: &Instance, machine: Machine) -> bool {
-    procfs::machine_init(&instance.mark(&machine.to_string())).is_some()
+    procfs::machine_init(&instance.marker_value(&machine.to_string())).is_some()
 }
 
 /// Starts a machine that is not running. Its network namespace must exist.
@@ -65,9 +65,9 @@ pub(crate) fn start_machine(instance: &Instance, machine: Machine, config: &Mach
         .arg("machine")
         .arg(&file);
     spawn_detached(&mut command, instance, &machine.to_string(), &log)?;
-    let mark = instance.mark(&machine.to_string());
+    let marker_value = instance.marker_value(&machine.to_string());
     wait_for(&format!("the init process of {machine}"), START_TIMEOUT, || {
-        procfs::machine_init(&mark)
+        procfs::machine_init(&marker_value)
             .map(drop)
             .with_context(|| format!("not started yet: see {}", log.display()))
     })
@@ -78,10 +78,10 @@ pub(crate) fn start_machine(instance: &Instance, machine: Machine, config: &Mach
 /// # Errors
 /// If a process survives SIGKILL.
 pub(crate) fn kill_machine(instance: &Instance, machine: Machine) -> Result<()> {
-    let mark = instance.mark(&machine.to_string());
+    let marker_value = instance.marker_value(&machine.to_string());
     // Killing init makes the kernel kill the rest of the PID namespace.
     procfs::kill_all(&format!("machine {machine}"), KILL_TIMEOUT, || {
-        procfs::machine_init(&mark).into_iter().collect()
+        procfs::machine_init(&marker_value).into_iter().collect()
     })?;
     Ok(())
 }
@@ -102,7 +102,7 @@ pub(crate) fn spawn_detached(
     }
     let out = OpenOptions::new().create(true).append(true).open(log)?;
     let mut child = command
-        .env(MARK, instance.mark(part))
+        .env(MARKER_VARIABLE, instance.marker_value(part))
         .env("PATH", format!("{}:{}", instance.path("bin").display(), search_path()))
         // Run Go's garbage collector less often, because CPU is scarcer than memory here.
         .env("GOGC", "300")

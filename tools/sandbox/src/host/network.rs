@@ -18,7 +18,7 @@ use nix::sched::{CloneFlags, setns};
 use crate::address::{EXTERNAL_CLIENT_IP, IpFamily, LOAD_BALANCER_SUBNET, Worker};
 use crate::command::run_for_stdout;
 use crate::host::machine::search_path;
-use crate::instance::{Instance, Machine, Shape, netns_dir, write_atomically};
+use crate::instance::{Instance, Machine, SandboxConfig, netns_dir, write_atomically};
 
 /// Timeout for `ip` commands, each of which makes only a few system calls.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -27,8 +27,8 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 ///
 /// # Errors
 /// If `ip` fails.
-pub(crate) fn create_missing(instance: &Instance, shape: &Shape) -> Result<()> {
-    let family = shape.ip_family;
+pub(crate) fn create_missing(instance: &Instance, configuration: &SandboxConfig) -> Result<()> {
+    let family = configuration.ip_family;
     if ensure_netns(instance, Machine::Control)? {
         apply_sysctls(instance, Machine::Control, family)?;
         let mut script = "link set lo up\nlink add br0 type bridge\n".to_owned();
@@ -44,7 +44,7 @@ pub(crate) fn create_missing(instance: &Instance, shape: &Shape) -> Result<()> {
         run_ip_batch(instance, Machine::Control, &script)?;
         on_thread_inside(instance, Machine::Control, disable_bridge_netfilter)??;
     }
-    let workers = Worker::first(shape.workers);
+    let workers = Worker::first(configuration.workers);
     for worker in workers.clone() {
         ensure_worker(instance, worker, family)?;
     }
@@ -69,7 +69,7 @@ fn ensure_worker(instance: &Instance, worker: Worker, family: IpFamily) -> Resul
         let mut script = "link set lo up\nlink set eth0 up\n".to_owned();
         for subnet in family.all() {
             let _ = writeln!(script, "addr add {}/{} dev eth0", subnet.worker(worker), subnet.prefix);
-            let _ = writeln!(script, "route replace {} via {}", subnet.any, subnet.control);
+            let _ = writeln!(script, "route replace {} via {}", subnet.default_route, subnet.control);
         }
         run_ip_batch(instance, machine, &script)?;
     }
@@ -169,7 +169,7 @@ pub(crate) fn inside_with_cluster_dns(
     worker: Worker,
     program: impl AsRef<std::ffi::OsStr>,
 ) -> Result<Command> {
-    let family = instance.shape()?.context("there is no sandbox")?.ip_family;
+    let family = instance.configuration()?.context("there is no sandbox")?.ip_family;
     inside_with_resolver(instance, Machine::Worker(worker), family.primary().dns_service, program)
 }
 

@@ -1,7 +1,7 @@
 //! Finds a sandbox's processes through /proc, and kills them.
 //!
 //! Processes are identified by their network namespace, their container or their mark: the value of the
-//! [`MARK`] environment variable, which names the sandbox and the machine. PIDs are never stored, because the
+//! [`MARKER_VARIABLE`] environment variable, which names the sandbox and the machine. PIDs are never stored, because the
 //! kernel reuses them.
 
 use std::collections::BTreeSet;
@@ -14,7 +14,7 @@ use anyhow::{Result, bail};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::instance::MARK;
+use crate::instance::MARKER_VARIABLE;
 
 /// The polling interval while waiting for killed processes to exit.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -24,8 +24,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub(crate) struct Process {
     /// The process ID in the caller's PID namespace.
     pub(crate) pid: i32,
-    /// The value of the process's [`MARK`] environment variable.
-    pub(crate) mark: String,
+    /// The value of the process's [`MARKER_VARIABLE`] environment variable.
+    pub(crate) marker_value: String,
     /// Whether the process is PID 1 in a nested PID namespace.
     pub(crate) is_init: bool,
 }
@@ -36,18 +36,20 @@ pub(crate) fn marked_processes(prefix: &str) -> Vec<Process> {
     let mut processes = Vec::new();
     for pid in pids() {
         let Ok(environment) = fs::read(format!("/proc/{pid}/environ")) else { continue };
-        if let Some(mark) = parse_marker(&environment).filter(|mark| mark.starts_with(prefix)) {
-            processes.push(Process { pid, mark, is_init: is_init(pid) });
+        if let Some(marker_value) =
+            parse_marker(&environment).filter(|marker_value| marker_value.starts_with(prefix))
+        {
+            processes.push(Process { pid, marker_value, is_init: is_init(pid) });
         }
     }
     processes
 }
 
 /// Returns the init process of the machine with this mark.
-pub(crate) fn machine_init(mark: &str) -> Option<i32> {
-    marked_processes(mark)
+pub(crate) fn machine_init(marker_value: &str) -> Option<i32> {
+    marked_processes(marker_value)
         .into_iter()
-        .find(|process| process.is_init && process.mark == mark)
+        .find(|process| process.is_init && process.marker_value == marker_value)
         .map(|process| process.pid)
 }
 
@@ -115,10 +117,10 @@ fn pids() -> Vec<i32> {
 }
 
 fn parse_marker(environment: &[u8]) -> Option<String> {
-    let entry = environment
-        .split(|byte| *byte == 0)
-        .find_map(|entry| entry.strip_prefix(MARK.as_bytes()).and_then(|rest| rest.strip_prefix(b"=")));
-    entry.map(|mark| String::from_utf8_lossy(mark).into_owned())
+    let entry = environment.split(|byte| *byte == 0).find_map(|entry| {
+        entry.strip_prefix(MARKER_VARIABLE.as_bytes()).and_then(|rest| rest.strip_prefix(b"="))
+    });
+    entry.map(|marker_value| String::from_utf8_lossy(marker_value).into_owned())
 }
 
 /// Returns whether the process is PID 1 in a nested PID namespace.
@@ -153,9 +155,14 @@ mod tests {
 
     #[test]
     fn kills_only_marked_processes() {
-        let mark = format!("test-{}/w1", std::process::id());
-        let mut child = std::process::Command::new("sleep").arg("60").env(MARK, &mark).spawn().unwrap();
-        let find = || marked_processes(&mark).into_iter().map(|process| process.pid).collect::<Vec<_>>();
+        let marker_value = format!("test-{}/w1", std::process::id());
+        let mut child = std::process::Command::new("sleep")
+            .arg("60")
+            .env(MARKER_VARIABLE, &marker_value)
+            .spawn()
+            .unwrap();
+        let find =
+            || marked_processes(&marker_value).into_iter().map(|process| process.pid).collect::<Vec<_>>();
         // `spawn` returns only when the child runs `sleep` and has its mark.
         assert_eq!(find(), [i32::try_from(child.id()).unwrap()]);
         assert_eq!(kill_all("test", Duration::from_secs(10), find).unwrap(), 1);

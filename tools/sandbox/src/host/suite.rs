@@ -13,14 +13,14 @@ use crate::host::{background, cgroup};
 use crate::wait::wait_for;
 
 /// The cgroup name prefix.
-const GROUP: &str = "valkey-sandbox-suite";
+const CGROUP_PREFIX: &str = "valkey-sandbox-suite";
 
 /// A test suite run. Until it is dropped, it includes this process and every process that it starts.
-pub struct Run {
+pub struct SuiteCgroup {
     group: PathBuf,
 }
 
-impl Run {
+impl SuiteCgroup {
     /// Kills any processes left by an earlier run on the named sandbox, and begins a new run.
     ///
     /// # Errors
@@ -31,7 +31,7 @@ impl Run {
     }
 }
 
-impl Drop for Run {
+impl Drop for SuiteCgroup {
     fn drop(&mut self) {
         // Move this process to the parent cgroup, so that the run's cgroup can be removed. If this fails,
         // the next run removes it.
@@ -46,7 +46,7 @@ fn join(name: &str, pid: u32) -> Result<PathBuf> {
     let roots = cgroup::hierarchy_roots();
     let root =
         roots.iter().find(|root| root.ends_with("pids")).or(roots.last()).context("there are no cgroups")?;
-    let group = root.join(format!("{GROUP}-{name}"));
+    let group = root.join(format!("{CGROUP_PREFIX}-{name}"));
     fs::create_dir_all(&group)
         .and_then(|()| fs::write(group.join("cgroup.procs"), pid.to_string()))
         .with_context(|| format!("cannot use the cgroup {}: run this as root", group.display()))?;
@@ -58,8 +58,9 @@ fn join(name: &str, pid: u32) -> Result<PathBuf> {
 /// # Errors
 /// If a process survives SIGKILL.
 pub fn end_leftover_run(name: &str) -> Result<()> {
-    let groups_in =
-        |root: PathBuf| [GROUP, background::GROUP].map(|kind| root.join(format!("{kind}-{name}")));
+    let groups_in = |root: PathBuf| {
+        [CGROUP_PREFIX, background::CGROUP_PREFIX].map(|kind| root.join(format!("{kind}-{name}")))
+    };
     for group in cgroup::hierarchy_roots().into_iter().flat_map(groups_in).filter(|group| group.is_dir()) {
         cgroup::kill_all("an earlier run of the test suite", &group)?;
         // A cgroup stays busy until the kernel has cleaned up its last process.

@@ -33,7 +33,7 @@ macro_rules! release {
             package: ".",
             tags: "",
             linker_flags: "-s -w",
-            hint: "about a minute if Go has not built it before",
+            build_time_hint: "about a minute if Go has not built it before",
             patch_vendor: Some(patch_vendor),
         }
     };

@@ -35,7 +35,7 @@ pub(crate) struct GoProgram {
     pub(crate) tags: &'static str,
     pub(crate) linker_flags: &'static str,
     /// The expected build time, shown to the user.
-    pub(crate) hint: &'static str,
+    pub(crate) build_time_hint: &'static str,
     /// If set, the dependencies are vendored, and this hook edits the vendor directory before the build.
     pub(crate) patch_vendor: Option<fn(&Path) -> Result<()>>,
 }
@@ -52,7 +52,7 @@ pub(crate) const COREDNS: GoProgram = GoProgram {
     package: ".",
     tags: "",
     linker_flags: "-s -w",
-    hint: "about one minute if Go has not built it before",
+    build_time_hint: "about one minute if Go has not built it before",
     patch_vendor: None,
 };
 
@@ -68,7 +68,7 @@ pub(crate) const METRICS: GoProgram = GoProgram {
     package: ".",
     tags: "",
     linker_flags: "-s -w",
-    hint: "about two minutes if Go has not built it before",
+    build_time_hint: "about two minutes if Go has not built it before",
     patch_vendor: None,
 };
 
@@ -84,7 +84,7 @@ pub(crate) const NETWORK_POLICIES: GoProgram = GoProgram {
     package: ".",
     tags: "",
     linker_flags: "-s -w",
-    hint: "about three minutes if Go has not built it before",
+    build_time_hint: "about three minutes if Go has not built it before",
     patch_vendor: None,
 };
 
@@ -99,7 +99,7 @@ pub(crate) const CERT_MANAGER: GoProgram = GoProgram {
     package: ".",
     tags: "",
     linker_flags: "-s -w",
-    hint: "about four minutes if Go has not built it before",
+    build_time_hint: "about four minutes if Go has not built it before",
     patch_vendor: None,
 };
 
@@ -115,7 +115,7 @@ pub(crate) const HELM_3: GoProgram = GoProgram {
     // `helm template` and `helm lint` assume this version of Kubernetes.
     linker_flags: "-s -w -X helm.sh/helm/v3/pkg/chartutil.k8sVersionMinor=34 \
                    -X helm.sh/helm/v3/pkg/lint/rules.k8sVersionMinor=34",
-    hint: "about two minutes if Go has not built it before",
+    build_time_hint: "about two minutes if Go has not built it before",
     patch_vendor: None,
 };
 
@@ -129,7 +129,7 @@ pub(crate) const HELM_4: GoProgram = GoProgram {
     package: "helm.sh/helm/v4/cmd/helm",
     tags: "",
     linker_flags: "-s -w",
-    hint: "about two minutes if Go has not built it before",
+    build_time_hint: "about two minutes if Go has not built it before",
     patch_vendor: None,
 };
 
@@ -143,7 +143,7 @@ pub(crate) const KUBECONFORM: GoProgram = GoProgram {
     package: "github.com/yannh/kubeconform/cmd/kubeconform",
     tags: "",
     linker_flags: "-s -w",
-    hint: "a few seconds",
+    build_time_hint: "a few seconds",
     patch_vendor: None,
 };
 
@@ -158,8 +158,10 @@ pub(crate) fn build_program(program: &GoProgram, cache: &Cache, progress: &Progr
         parts.extend([name.as_bytes(), *content]);
     }
     let entry = cache.entry(program.name, &content_key(&parts), |dir| {
-        progress
-            .line(format_args!("{} is not in the cache: building it takes {}", program.name, program.hint));
+        progress.line(format_args!(
+            "{} is not in the cache: building it takes {}",
+            program.name, program.build_time_hint
+        ));
         let step = progress.step(&format!("build {}", program.name));
         compile(program, dir, &step)?;
         step.done("");

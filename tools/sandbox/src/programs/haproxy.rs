@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result};
 use crate::build_cache::{Cache, content_key};
 use crate::programs::debian::{Dependencies, FileTree, unpack_packages};
 use crate::programs::image_archive::{Archive, Image, Item};
-use crate::programs::images::{cached, interpreter};
+use crate::programs::images::{cached_archive, dynamic_linker_path};
 use crate::progress::Progress;
 
 /// The image that the gateway sample uses.
@@ -31,14 +31,14 @@ pub(crate) fn haproxy_image(cache: &Cache, progress: &Progress) -> Result<Archiv
         Ok(())
     });
     let root = unpacked.context("cannot get HAProxy")?.join("root");
-    cached(cache, "image-haproxy", &id, |_| build_image(FileTree(&root)))
+    cached_archive(cache, "image-haproxy", &id, |_| build_image(FileTree(&root)))
 }
 
 fn build_image(files: FileTree<'_>) -> Result<Image> {
     let mut tree = BTreeMap::from([
         ("bin/haproxy".to_owned(), Item::File(files.program("haproxy")?, 0o755)),
         ("bin/sleep".to_owned(), Item::File(files.program("busybox")?, 0o755)),
-        (interpreter()?.to_owned(), Item::File(fs::canonicalize(files.linker()?)?, 0o755)),
+        (dynamic_linker_path()?.to_owned(), Item::File(fs::canonicalize(files.linker()?)?, 0o755)),
     ]);
     for library in files.shared_libraries("haproxy")? {
         let name = library.file_name().unwrap_or_default().to_string_lossy().into_owned();

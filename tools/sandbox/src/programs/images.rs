@@ -27,7 +27,7 @@ pub const PAUSE: &str = "localhost/pause:1";
 /// The operator image, built from this repository.
 pub const OPERATOR: &str = "localhost/valkey-cluster-operator:dev";
 /// The image of the write checker (`ledger`), a test client from this repository that detects lost writes.
-pub const LEDGER: &str = "localhost/valkey-ledger:dev";
+pub const WRITE_CHECKER: &str = "localhost/valkey-ledger:dev";
 /// The repository of the public Valkey images.
 pub const VALKEY: &str = "docker.io/valkey/valkey";
 /// The repository for Valkey images with extra files, such as modules.
@@ -105,7 +105,8 @@ pub fn metrics_server_image(cache: &Cache, progress: &Progress) -> Result<Archiv
 pub fn build_own_images(cache: &Cache, progress: &Progress) -> Result<Vec<Archive>> {
     let operator = build_operator_image(Profile::Dev, cache, progress)?;
     let step = progress.step("build the write checker");
-    let ledger = static_image("ledger", &[], &build_binary("ledger", &[], &step)?, LEDGER, NONROOT, cache)?;
+    let ledger =
+        static_image("ledger", &[], &build_binary("ledger", &[], &step)?, WRITE_CHECKER, NONROOT, cache)?;
     step.done("");
     Ok(vec![operator, ledger])
 }
@@ -192,7 +193,7 @@ fn static_image(
         ..Image::default()
     };
     let kind = format!("image-{program}");
-    cached(cache, &kind, &id, |dir| {
+    cached_archive(cache, &kind, &id, |dir| {
         image.tree.insert(program.to_owned(), Item::File(without_debug_info(path, dir), 0o755));
         Ok(image)
     })
@@ -213,7 +214,7 @@ fn valkey(root: &ValkeyRoot, cache: &Cache, progress: &Progress) -> Result<Archi
         ENTRYPOINT.as_bytes(),
         root.root.as_os_str().as_encoded_bytes(),
     ]);
-    cached(cache, &format!("image-valkey-{}", root.line), &id, |_| {
+    cached_archive(cache, &format!("image-valkey-{}", root.line), &id, |_| {
         let step = progress.step(&format!("image of Valkey {}", root.version));
         let image = valkey_image(root)
             .with_context(|| format!("cannot create an image of Valkey {}", root.version))?;
@@ -233,7 +234,7 @@ pub(crate) fn valkey_with_files(
     let mut parts =
         vec![CACHE_VERSION.as_bytes(), ENTRYPOINT.as_bytes(), root.root.as_os_str().as_encoded_bytes()];
     parts.extend(files.iter().flat_map(|(path, content)| [path.as_bytes(), content]));
-    cached(cache, &format!("image-valkey-extended-{}", root.line), &content_key(&parts), |_| {
+    cached_archive(cache, &format!("image-valkey-extended-{}", root.line), &content_key(&parts), |_| {
         let mut image = valkey_image(&root)?;
         image.names = vec![format!("{EXTENDED_VALKEY}:{}", root.version)];
         for (path, content) in files {
@@ -259,7 +260,7 @@ fn valkey_image(root: &ValkeyRoot) -> Result<Image> {
     }
     // Binaries hard-code the dynamic linker's path. The linker searches /usr/lib by default.
     let linker = fs::canonicalize(root.linker()?)?;
-    tree.insert(interpreter()?.to_owned(), Item::File(linker, 0o755));
+    tree.insert(dynamic_linker_path()?.to_owned(), Item::File(linker, 0o755));
     let text = |content: &str, mode| Item::Text(content.as_bytes().to_vec(), mode);
     tree.insert("usr/local/bin/docker-entrypoint.sh".to_owned(), text(ENTRYPOINT, 0o755));
     let accounts =
@@ -285,7 +286,7 @@ fn valkey_image(root: &ValkeyRoot) -> Result<Image> {
 }
 
 /// Returns the path at which programs of this architecture expect their dynamic linker.
-pub(super) fn interpreter() -> Result<&'static str> {
+pub(super) fn dynamic_linker_path() -> Result<&'static str> {
     match std::env::consts::ARCH {
         "x86_64" => Ok("lib64/ld-linux-x86-64.so.2"),
         "aarch64" => Ok("lib/ld-linux-aarch64.so.1"),
@@ -301,7 +302,7 @@ struct ArchiveMetadata {
 }
 
 /// Returns the archive of an image, and writes it only if it is not in the cache.
-pub(super) fn cached(
+pub(super) fn cached_archive(
     cache: &Cache,
     kind: &str,
     id: &str,

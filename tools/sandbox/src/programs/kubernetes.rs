@@ -148,7 +148,7 @@ const V1_34: GoProgram = GoProgram {
     tags: "",
     linker_flags: "-s -w -X k8s.io/component-base/version.gitVersion=v1.34.4 \
                    -X k8s.io/component-base/version.gitMajor=1 -X k8s.io/component-base/version.gitMinor=34",
-    hint: BUILD_TIME_HINT,
+    build_time_hint: BUILD_TIME_HINT,
     patch_vendor: None,
 };
 
@@ -182,6 +182,6 @@ const V1_29: GoProgram = GoProgram {
     tags: "providerless",
     linker_flags: "-s -w -X k8s.io/component-base/version.gitVersion=v1.29.6 \
                    -X k8s.io/component-base/version.gitMajor=1 -X k8s.io/component-base/version.gitMinor=29",
-    hint: BUILD_TIME_HINT,
+    build_time_hint: BUILD_TIME_HINT,
     patch_vendor: Some(remove_newer_features),
 };

@@ -116,7 +116,7 @@ pub(crate) fn newest_valkey_root(cache: &Cache, progress: &Progress) -> Result<V
 /// # Errors
 /// If they cannot be removed.
 pub fn forget_versions(cache: &Cache) -> Result<()> {
-    RELEASE_LINES.iter().try_for_each(|line| cache.forget(&cache_kind(line)))
+    RELEASE_LINES.iter().try_for_each(|line| cache.remove_kind(&cache_kind(line)))
 }
 
 fn cache_kind(line: &ReleaseLine) -> String {

@@ -65,7 +65,7 @@ impl Passes {
     }
 
     /// Returns when the passes of one cluster started, in whole seconds.
-    pub fn seconds(&self, cluster: &str) -> Vec<i64> {
+    pub fn start_seconds(&self, cluster: &str) -> Vec<i64> {
         let log = self.log.lock().unwrap();
         #[expect(clippy::cast_possible_truncation, reason = "test durations are small")]
         log.iter().filter(|(name, _)| name == cluster).map(|(_, at)| at.round() as i64).collect()

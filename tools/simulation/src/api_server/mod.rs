@@ -20,7 +20,7 @@ use std::time::Duration;
 use http::Request;
 use kube::client::Body;
 use kube::{Client, Resource};
-use objects::{Key, Objects, Part, PatchType};
+use objects::{Key, ObjectPart, Objects, PatchType};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -65,7 +65,7 @@ struct SharedState {
     /// Incremented to close all open watches.
     watch_generation: watch::Sender<u64>,
     /// Watches that start before this resource version get 410 Gone.
-    compacted: Mutex<u64>,
+    compacted_version: Mutex<u64>,
 }
 
 /// One client process's injected faults and request log.
@@ -88,7 +88,7 @@ impl Default for ApiServer {
             objects: Mutex::default(),
             version: watch::channel(0).0,
             watch_generation: watch::channel(0).0,
-            compacted: Mutex::default(),
+            compacted_version: Mutex::default(),
         };
         Self { shared: Arc::new(shared), client_state: Arc::default() }
     }
@@ -128,13 +128,13 @@ impl ApiServer {
             if objects.all.contains_key(&key) {
                 let mut main = value.clone();
                 main["metadata"].as_object_mut().unwrap().remove("resourceVersion");
-                objects.replace(&key, Part::Main, main).unwrap();
+                objects.replace(&key, ObjectPart::Main, main).unwrap();
             } else {
                 objects.create(key.clone(), value.clone()).unwrap();
             }
             match value.get("status") {
                 Some(status) => {
-                    objects.patch(&key, Part::Status, PatchType::Merge, &json!({ "status": status }))
+                    objects.patch(&key, ObjectPart::Status, PatchType::Merge, &json!({ "status": status }))
                 }
                 None => objects.get(&key),
             }
@@ -202,7 +202,7 @@ impl ApiServer {
 
     /// Closes all watches and compacts the history, which forces clients to relist.
     pub fn compact(&self) {
-        *self.shared.compacted.lock().unwrap() = self.objects().version;
+        *self.shared.compacted_version.lock().unwrap() = self.objects().version;
         self.close_watches();
     }
 

@@ -51,7 +51,7 @@ pub(crate) struct Objects {
 
 /// The part of an object that a write may change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Part {
+pub(crate) enum ObjectPart {
     /// Everything except the status.
     Main,
     /// Only the status.
@@ -110,7 +110,7 @@ impl Objects {
         Ok(self.write(key, object))
     }
 
-    pub(crate) fn replace(&mut self, key: &Key, part: Part, mut object: Value) -> ApiResult {
+    pub(crate) fn replace(&mut self, key: &Key, part: ObjectPart, mut object: Value) -> ApiResult {
         let old = self.get(key)?;
         check_preconditions(&old, &object["metadata"], key, part)?;
         let meta = object["metadata"].as_object_mut().unwrap();
@@ -123,9 +123,15 @@ impl Objects {
         Ok(self.change(key, part, &old, object))
     }
 
-    pub(crate) fn patch(&mut self, key: &Key, part: Part, patch_type: PatchType, patch: &Value) -> ApiResult {
+    pub(crate) fn patch(
+        &mut self,
+        key: &Key,
+        part: ObjectPart,
+        patch_type: PatchType,
+        patch: &Value,
+    ) -> ApiResult {
         let old = match (self.get(key), patch_type, part) {
-            (Err(_), PatchType::Apply, Part::Main) => return self.create(key.clone(), patch.clone()),
+            (Err(_), PatchType::Apply, ObjectPart::Main) => return self.create(key.clone(), patch.clone()),
             (old, _, _) => old?,
         };
         check_preconditions(&old, &patch["metadata"], key, part)?;
@@ -191,9 +197,9 @@ impl Objects {
 
     /// Updates one `part` of the object from `old` to `object`. Removes a terminating object, other than a
     /// Pod, once it has no finalizers.
-    fn change(&mut self, key: &Key, part: Part, old: &Value, mut object: Value) -> Value {
+    fn change(&mut self, key: &Key, part: ObjectPart, old: &Value, mut object: Value) -> Value {
         match part {
-            Part::Main => {
+            ObjectPart::Main => {
                 if let Some(ip) = old.pointer("/spec/clusterIP") {
                     object["spec"]["clusterIP"] = ip.clone();
                 }
@@ -204,7 +210,7 @@ impl Objects {
                     bump_generation(&mut object);
                 }
             }
-            Part::Status => {
+            ObjectPart::Status => {
                 let status = object["status"].take();
                 object = old.clone();
                 object["status"] = status;
@@ -236,7 +242,7 @@ impl Objects {
 /// Checks the metadata in a request body like the real server (tested on 1.34): a wrong
 /// resourceVersion is 409. A wrong uid is 422, except in the status of a custom resource, where it
 /// is ignored.
-fn check_preconditions(old: &Value, meta: &Value, key: &Key, part: Part) -> Result<(), ApiError> {
+fn check_preconditions(old: &Value, meta: &Value, key: &Key, part: ObjectPart) -> Result<(), ApiError> {
     let differs = |field: &str| !meta[field].is_null() && meta[field] != old["metadata"][field];
     if differs("resourceVersion") {
         return Err(ApiError(
@@ -246,7 +252,7 @@ fn check_preconditions(old: &Value, meta: &Value, key: &Key, part: Part) -> Resu
         ));
     }
     let is_custom_resource = key.group_version.contains('.') && !key.group_version.contains(".k8s.io");
-    if differs("uid") && !(is_custom_resource && part == Part::Status) {
+    if differs("uid") && !(is_custom_resource && part == ObjectPart::Status) {
         return Err(ApiError(
             422,
             "Invalid",

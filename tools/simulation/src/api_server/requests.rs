@@ -12,7 +12,7 @@ use kube::client::Body;
 use kube::core::{Selector, SelectorExt};
 use serde_json::{Value, json};
 
-use super::objects::{ApiError, Change, Key, Part, PatchType};
+use super::objects::{ApiError, Change, Key, ObjectPart, PatchType};
 use super::selectors::{parse_field_selector, parse_label_selector};
 use super::{ApiServer, Call, Fault};
 
@@ -70,7 +70,12 @@ impl ApiServer {
         })
     }
 
-    fn handle_request(&self, target: &ParsedRequest, content_type: &str, body: &[u8]) -> Result<Value, ApiError> {
+    fn handle_request(
+        &self,
+        target: &ParsedRequest,
+        content_type: &str,
+        body: &[u8],
+    ) -> Result<Value, ApiError> {
         let parse = || -> Result<Value, ApiError> {
             if body.is_empty() {
                 Ok(json!({}))
@@ -119,7 +124,7 @@ impl ApiServer {
     }
 
     fn watch(&self, target: ParsedRequest) -> Reply {
-        if target.from < *self.shared.compacted.lock().unwrap() {
+        if target.from < *self.shared.compacted_version.lock().unwrap() {
             // Like the real server, send this error as an event in a 200 response.
             let status = status(&ApiError(410, "Expired", "too old resource version".to_owned()));
             return reply(200, &json!({ "type": "ERROR", "object": status }));
@@ -166,7 +171,7 @@ impl ApiServer {
 struct ParsedRequest {
     call: Call,
     key: Key,
-    part: Part,
+    part: ObjectPart,
     labels: Selector,
     /// The field selector, as JSON pointers (`/metadata/name`) and their required values.
     fields: Vec<(String, String)>,
@@ -207,7 +212,7 @@ impl ParsedRequest {
         };
         let resource =
             subresource.map_or_else(|| plural.to_owned(), |subresource| format!("{plural}/{subresource}"));
-        let part = if subresource == Some("status") { Part::Status } else { Part::Main };
+        let part = if subresource == Some("status") { ObjectPart::Status } else { ObjectPart::Main };
         Self {
             call: Call {
                 verb,

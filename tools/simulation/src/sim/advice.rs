@@ -58,7 +58,7 @@ impl World {
 
     /// Every ten seconds, resolves each reported `StaleCopy` (a node that may lack confirmed writes) as a
     /// user would: requests a refill from the backup journal if possible, and otherwise accepts the loss.
-    pub(crate) fn choose_between_copies(&mut self) {
+    pub(crate) fn resolve_stale_copies(&mut self) {
         if self.now % ticks(10_000) != 0 || self.kube.unreachable {
             return;
         }
@@ -105,7 +105,7 @@ impl World {
                     uncordon = cordoned.map(|(number, _)| Action::Uncordon(number));
                 }
                 Remedy::CorrectImage => image = Some(Action::Image("valkey:9".to_owned())),
-                // `choose_between_copies` handles this in every run.
+                // `resolve_stale_copies` handles this in every run.
                 Remedy::ResolveStaleCopy { .. } => {}
             }
         }

@@ -9,7 +9,7 @@ use valkey_cluster_operator::model::{Phase, PodName, Shard, Snapshot};
 use valkey_cluster_operator::resources::disruption_budgets;
 
 use crate::sim::kubernetes::PodObject;
-use crate::sim::operator::mutant::{EVICTIONS, Mutant};
+use crate::sim::operator::mutant::{EVICTION_BUDGETS, Mutant};
 use crate::sim::ticks;
 use crate::sim::world::World;
 
@@ -70,7 +70,7 @@ impl World {
         }
         let shard = object.pod.shard;
         let Some(budget) = self.kube.budgets.get(&shard) else { return true };
-        if object.pod.phase != Phase::Running || self.mutant == Mutant::Protection(EVICTIONS) {
+        if object.pod.phase != Phase::Running || self.mutant == Mutant::Protection(EVICTION_BUDGETS) {
             return true;
         }
         if !is_ready(object) && budget.unhealthy_pod_eviction_policy.as_deref() == Some("AlwaysAllow") {

@@ -58,7 +58,7 @@ impl World {
             self.checks.rounds.disturbed_at = self.now;
         }
         if self.is_in_round() && tally::kind_of(action).is_some() {
-            self.tally.increment(tally::IN_ROUND);
+            self.tally.increment(tally::EVENTS_DURING_REBALANCING);
         }
         match action {
             Action::Shards(_)
@@ -184,7 +184,7 @@ impl World {
             Action::Fill(percent) => {
                 self.valkey.load.iter_mut().for_each(|load| load.filled_percent = *percent);
             }
-            Action::RefuseLayouts(n) => self.operator_faults.refuse_layouts = *n,
+            Action::RefuseLayouts(n) => self.operator_faults.balance_updates_to_reject = *n,
             Action::CrashOperator(n) => self.operator_faults.crash_after = Some(*n),
             Action::StaleSnapshots(age, n) => self.operator_faults.stale = Some((*age, *n)),
             Action::StalePods(age, n) => self.operator_faults.stale_pods = Some((*age, *n)),
@@ -249,7 +249,7 @@ impl World {
 
     fn edit_spec(&mut self, action: &Action) {
         let desired = &mut self.resource.desired;
-        self.checks.purgeable |= match action {
+        self.checks.may_purge_keys |= match action {
             Action::Shards(n) => desired.shards != *n,
             Action::Image(name) => desired.template.image != *name,
             _ => false,
@@ -275,7 +275,7 @@ impl World {
             Action::Paused(enabled) => desired.paused = *enabled,
             Action::Memory(mib) => {
                 let can_grow = memory_limit(desired).is_some_and(|before| before <= mib << 20);
-                self.checks.purgeable |= !can_grow || self.checks.is_replacing_purged_pods;
+                self.checks.may_purge_keys |= !can_grow || self.checks.is_replacing_purged_pods;
                 let limit = Quantity(format!("{mib}Mi"));
                 desired.template.resources.limits = Some([("memory".to_owned(), limit)].into());
                 self.checks.invalidated_at = self.now;
@@ -330,7 +330,7 @@ impl World {
         }
         let is_lost = |id: &NodeId| {
             let pod = self.kube.pods.values().find(|o| o.process.as_ref() == Some(id));
-            pod.is_none_or(|o| o.is_ending() || lost_pods.contains(&o.pod.name))
+            pod.is_none_or(|o| o.is_about_to_exit() || lost_pods.contains(&o.pod.name))
                 || self.valkey.nodes[id].dies_at.is_some()
                 || self.valkey.is_out_of_contact(&self.valkey.nodes[id])
         };

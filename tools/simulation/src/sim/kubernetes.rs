@@ -43,7 +43,7 @@ pub struct PodObject {
     /// Whether the preStop hook has finished.
     pub(crate) is_pre_stop_done: bool,
     /// When the object is removed from the API server.
-    pub(crate) gone_at: Option<i64>,
+    pub(crate) remove_at: Option<i64>,
     pub(crate) started_at: Option<i64>,
     pub(crate) process: Option<NodeId>,
     /// When the Pod's eviction was first requested.
@@ -56,8 +56,8 @@ impl PodObject {
     }
 
     /// Whether the server is about to exit, whatever the operator does.
-    pub(crate) fn is_ending(&self) -> bool {
-        self.is_pre_stop_done || (self.pod.terminating && self.gone_at.is_some())
+    pub(crate) fn is_about_to_exit(&self) -> bool {
+        self.is_pre_stop_done || (self.pod.terminating && self.remove_at.is_some())
     }
 }
 
@@ -72,9 +72,9 @@ const SHUTDOWN_MS: i64 = 20_000;
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Shutdown {
     /// The tick at which the worker powers off.
-    pub off_at: i64,
+    pub power_off_at: i64,
     /// Whether the worker boots afterwards.
-    pub boots: bool,
+    pub boots_afterwards: bool,
 }
 
 /// The outcome of a Pod resize request.
@@ -233,7 +233,7 @@ impl Kubernetes {
             starts_at: None,
             stops_at: None,
             is_pre_stop_done: false,
-            gone_at: None,
+            remove_at: None,
             started_at: None,
             process: None,
             eviction_requested_at: None,
@@ -251,18 +251,18 @@ impl Kubernetes {
             let is_running = object.pod.phase == Phase::Running;
             object.stops_at =
                 is_running.then(|| object.stops_at.map_or(hook_deadline, |at| at.min(hook_deadline)));
-            object.gone_at = (!is_running).then(|| now + rng.random_range(1..=5));
+            object.remove_at = (!is_running).then(|| now + rng.random_range(1..=5));
         }
     }
 
     /// Finishes the preStop hook. The server exits within tenths of a second, and the Pod object is
     /// removed about 2 s later (observed on Kubernetes 1.33).
     pub(crate) fn finish_pre_stop(&mut self, name: &PodName, now: i64, rng: &mut StdRng) {
-        if let Some(object) = self.pods.get_mut(name).filter(|o| o.is_leaving() && !o.is_ending()) {
+        if let Some(object) = self.pods.get_mut(name).filter(|o| o.is_leaving() && !o.is_about_to_exit()) {
             object.is_pre_stop_done = true;
             object.stops_at = Some(now + rng.random_range(1..=4));
             if object.pod.terminating {
-                object.gone_at = Some(now + rng.random_range(5..=25));
+                object.remove_at = Some(now + rng.random_range(5..=25));
             }
         }
     }
@@ -270,15 +270,15 @@ impl Kubernetes {
     /// Starts a graceful worker shutdown. The kubelet marks all Pods as disrupted, and immediately
     /// fails any Pod that has not started.
     pub(crate) fn shut_down(&mut self, worker: &WorkerName, now: i64) {
-        let off_at = now + ticks(SHUTDOWN_MS);
+        let power_off_at = now + ticks(SHUTDOWN_MS);
         let Some(object) = self.workers.get_mut(worker) else { return };
-        object.shutdown = Some(Shutdown { off_at, boots: false });
+        object.shutdown = Some(Shutdown { power_off_at, boots_afterwards: false });
         let on_worker = self.pods.values_mut().filter(|o| o.pod.worker.as_ref() == Some(worker));
         for object in on_worker.filter(|o| !matches!(o.pod.phase, Phase::Finished { .. })) {
             object.pod.disrupted = true;
             if object.pod.phase == Phase::Running {
-                let at = object.stops_at.unwrap_or(off_at);
-                object.stops_at = Some(at.min(off_at - 1));
+                let at = object.stops_at.unwrap_or(power_off_at);
+                object.stops_at = Some(at.min(power_off_at - 1));
             } else {
                 object.pod.phase = Phase::Finished { at: Moment(now * TICK_MS), ran_ms: 0 };
             }
@@ -292,7 +292,8 @@ impl Kubernetes {
             self.pods.values().any(|o| o.pod.worker.as_ref() == Some(w) && o.process.is_some())
         };
         let is_finished = |o: &&WorkerObject| {
-            !o.powered_off && o.shutdown.is_some_and(|s| s.off_at <= now || !has_running_pod(&o.worker.name))
+            !o.powered_off
+                && o.shutdown.is_some_and(|s| s.power_off_at <= now || !has_running_pod(&o.worker.name))
         };
         self.workers.values().filter(is_finished).map(|o| o.worker.name.clone()).collect()
     }
@@ -368,9 +369,9 @@ impl Kubernetes {
             if object.pod.terminating {
                 if object.stops_at.take_if(|at| *at <= now).is_some() {
                     events.push(KubeletEvent::Stop(name.clone()));
-                    object.gone_at = object.gone_at.or(Some(now + rng.random_range(5..=25)));
+                    object.remove_at = object.remove_at.or(Some(now + rng.random_range(5..=25)));
                 }
-                if !unreachable && object.gone_at.is_some_and(|at| at <= now) {
+                if !unreachable && object.remove_at.is_some_and(|at| at <= now) {
                     events.push(KubeletEvent::Gone(name.clone()));
                 }
                 continue;

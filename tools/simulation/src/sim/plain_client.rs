@@ -90,7 +90,7 @@ impl World {
             activity.record(
                 ClientSample {
                     rejections: self.rejections_by(node),
-                    is_listed: true,
+                    has_client_list: true,
                     ..ClientSample::default()
                 },
                 s.now,

@@ -4,7 +4,7 @@
 use valkey_cluster_operator::model::rollout::{Resize, ResizeAttempt, ResizeCondition, Resources};
 use valkey_cluster_operator::model::{Phase, Pod, PodRef, Snapshot};
 use valkey_cluster_operator::resources::quantity::parse_whole_units;
-use valkey_cluster_operator::resources::rollout::resize::progress;
+use valkey_cluster_operator::resources::rollout::resize::resize_state;
 
 use crate::sim::kubernetes::ResizeOutcome;
 use crate::sim::world::World;
@@ -24,7 +24,7 @@ impl World {
         let is_rejected =
             worker.is_some_and(|name| self.kube.workers[&name].resizes == ResizeOutcome::Rejected);
         let resources = &mut self.unchanged_pod(pod, snapshot)?.resources;
-        if !matches!(progress(resources, from, &to, since), Resize::Due(_)) {
+        if !matches!(resize_state(resources, from, &to, since), Resize::Due(_)) {
             return Err("the resize is no longer due".to_owned());
         }
         if !is_rejected {
@@ -40,7 +40,7 @@ impl World {
     pub(crate) fn complete_resize(&mut self, pod: &PodRef, snapshot: &Snapshot) -> Result<(), String> {
         let target = Resources::from(&snapshot.desired.template.resources);
         let pod = self.unchanged_pod(pod, snapshot)?;
-        if progress(&pod.resources, &target, &target, snapshot.now) != Resize::Applied {
+        if resize_state(&pod.resources, &target, &target, snapshot.now) != Resize::Applied {
             return Err("the resize is not applied".to_owned());
         }
         pod.revision = snapshot.revision_of(pod.shard).clone();

@@ -25,7 +25,8 @@ impl World {
             kind: ServiceKind::ClusterIp,
             port: Some(6379),
             is_current: true,
-            follows_readiness: service.publishes_unready == must_publish_unready(s, target, service.route.as_ref()),
+            follows_readiness: service.publishes_unready
+                == must_publish_unready(s, target, service.route.as_ref()),
             terminating: false,
             ip: Some(service.ip),
             route: service.route.clone(),
@@ -58,7 +59,7 @@ impl World {
         let is_taken = |ip: &IpAddr| self.services.released_at.get(ip).is_some_and(|at| self.now < *at);
         if let Some(ip) = known.ip.filter(is_taken) {
             // The IP is about to be released, so the operator must wait for it rather than give it up.
-            if !known.is_awaited {
+            if !known.waits_for_release {
                 self.checks
                     .record_violation(self.now, format!("{ip} is given up just before it is released"));
             }
@@ -67,7 +68,8 @@ impl World {
         self.services.writes += 1;
         let version = self.services.writes;
         let ip = known.ip.unwrap_or_else(|| Ipv4Addr::from(0x0A60_0000 + version).into());
-        let new = Service { ip, route, publishes_unready: true, version, former: None, changed_at: self.now };
+        let new =
+            Service { ip, route, publishes_unready: true, version, previous_pod: None, changed_at: self.now };
         self.services.all.entry(target).or_insert(new);
         self.wake();
         Ok(())
@@ -87,8 +89,9 @@ impl World {
         let live =
             self.services.all.get(&target).filter(|live| Some(live.version.to_string()) == observed_version);
         let live = live.ok_or("the Service has just changed")?;
-        let (former, ip) = (live.selected(self.now), live.ip);
-        let previous_node = self.node_behind(ip).filter(|_| route.as_ref().map(|route| route.to) != former);
+        let (previous_pod, ip) = (live.selected(self.now), live.ip);
+        let previous_node =
+            self.node_behind(ip).filter(|_| route.as_ref().map(|route| route.to) != previous_pod);
         let is_announcing_primary = |node: &&Node| {
             node.owns_slots()
                 && announced_address_in(&node.config) == Some(ip)
@@ -103,9 +106,10 @@ impl World {
         self.services.writes += 1;
         let version = self.services.writes;
         let publishes_unready = must_publish_unready(snapshot, target, route.as_ref());
-        self.services
-            .all
-            .insert(target, Service { ip, route, publishes_unready, version, former, changed_at: self.now });
+        self.services.all.insert(
+            target,
+            Service { ip, route, publishes_unready, version, previous_pod, changed_at: self.now },
+        );
         self.wake();
         Ok(())
     }

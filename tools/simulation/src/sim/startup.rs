@@ -23,7 +23,7 @@ use valkey_cluster_operator::resources::valkey_conf::valkey_conf;
 use crate::sim::state::demand::Counters;
 use crate::sim::state::load::Load;
 use crate::sim::state::memory::{MemoryUsage, Stream};
-use crate::sim::valkey::memory::EARLIER_SETTINGS;
+use crate::sim::valkey::memory::EARLIER_RELEASE_SETTINGS;
 use crate::sim::valkey::{Node, Replication};
 use crate::sim::world::World;
 
@@ -78,13 +78,13 @@ impl World {
             peers: BTreeMap::new(),
             banned: BTreeMap::new(),
             state_ok: false,
-            minority_at: self.now,
+            last_in_minority_at: self.now,
             config,
             replication_enabled: false,
-            users: initial_acl_users(&self.system_secret.accounts()),
-            primary_password: self.system_secret.accounts().replication,
+            users: initial_acl_users(&self.system_secret.password_hashes()),
+            primary_password: self.system_secret.password_hashes().replication,
             data: BTreeMap::new(),
-            dropped: 0,
+            dropped_writes: 0,
             lineage: self.lineage_count,
             repl: Replication { down_since: self.now, ..Replication::default() },
             stream: Stream::default(),
@@ -156,8 +156,8 @@ impl World {
         let uses_old_value = |key: &str| {
             self.mutant.omits_setting(key) || (load.has_old_pods && !self.resource.formation_complete)
         };
-        let release_dependent =
-            EARLIER_SETTINGS.map(|(key, old)| (key, if uses_old_value(key) { old } else { in_file(key) }));
+        let release_dependent = EARLIER_RELEASE_SETTINGS
+            .map(|(key, old)| (key, if uses_old_value(key) { old } else { in_file(key) }));
         let policy = if load.is_cache { "allkeys-lru" } else { "noeviction" };
         let others =
             [(MAXMEMORY, in_file(MAXMEMORY)), (BACKLOG, in_file(BACKLOG)), ("maxmemory-policy", policy)];

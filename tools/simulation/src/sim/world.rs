@@ -11,7 +11,7 @@ use testkit::defaults;
 use valkey_cluster_operator::api::ValkeyClusterStatus;
 use valkey_cluster_operator::model::addresses::Addresses;
 use valkey_cluster_operator::model::balance::BalanceRecord;
-use valkey_cluster_operator::model::node::{NODENAME, RELEASED};
+use valkey_cluster_operator::model::node::{NODENAME, RELEASED_PREFIX};
 use valkey_cluster_operator::model::{
     DataLayout, Desired, Moment, NodeId, Object, Phase, PodName, PodUid, Revision, Scheduling, Shard, Spread,
     SpreadMode, Template, Version, WorkerName, Zone,
@@ -81,7 +81,7 @@ pub(crate) struct OperatorFaults {
     /// Number of passes that take a tick for each step.
     pub slow_passes: usize,
     /// Number of `status.balance` changes that the API server rejects.
-    pub refuse_layouts: usize,
+    pub balance_updates_to_reject: usize,
 }
 
 /// The simulated world.
@@ -239,7 +239,7 @@ impl World {
     pub(crate) fn tick(&mut self) {
         self.now += 1;
         self.valkey.end_scripts(self.now);
-        self.choose_between_copies();
+        self.resolve_stale_copies();
         self.run_evictions();
         self.run_standalone_client();
         self.run_pre_stop_hooks();
@@ -247,7 +247,7 @@ impl World {
         self.run_resizes();
         for worker in self.kube.finished_shutdowns(self.now) {
             self.power_off(&worker);
-            if self.kube.workers[&worker].shutdown.is_some_and(|s| s.boots) {
+            if self.kube.workers[&worker].shutdown.is_some_and(|s| s.boots_afterwards) {
                 self.boot(&worker);
             }
         }
@@ -289,7 +289,7 @@ impl World {
         self.run_transfers();
         self.record_streams();
         self.valkey.run_replication(self.now, &mut self.rng);
-        self.valkey.acknowledge(self.now);
+        self.valkey.record_replica_acks(self.now);
         self.run_processes();
         self.valkey.run_cluster_bus(self.now, &mut self.rng);
         self.valkey.run_elections(self.now, &mut self.rng);
@@ -311,17 +311,17 @@ impl World {
         // Replicate new writes within the same tick, so that a crash loses acknowledged data only if
         // the shard is short of copies.
         self.valkey.run_replication(self.now, &mut self.rng);
-        self.check();
+        self.check_invariants();
     }
 
     /// Finishes the preStop hook of each terminating Pod whose node has neither slots nor peers, or that
     /// the operator has released (allowed to exit) by setting a marker in its node name.
     fn run_pre_stop_hooks(&mut self) {
         let can_finish = |n: &Node, uid: &PodUid| {
-            n.config.get(NODENAME).is_some_and(|v| *v == format!("{RELEASED}{uid}"))
+            n.config.get(NODENAME).is_some_and(|v| *v == format!("{RELEASED_PREFIX}{uid}"))
                 || (n.peers.is_empty() && n.slots.is_empty())
         };
-        let in_hook = self.kube.pods.iter().filter(|(_, o)| o.is_leaving() && !o.is_ending());
+        let in_hook = self.kube.pods.iter().filter(|(_, o)| o.is_leaving() && !o.is_about_to_exit());
         let finished: Vec<PodName> = in_hook
             .filter(|(name, o)| self.process(name).is_none_or(|n| can_finish(n, &o.pod.uid)))
             .map(|(name, _)| name.clone())
@@ -397,7 +397,7 @@ impl World {
     pub(crate) fn boot(&mut self, worker: &WorkerName) {
         let Some(object) = self.kube.workers.get_mut(worker) else { return };
         if let Some(shutdown) = object.shutdown.as_mut().filter(|_| !object.powered_off) {
-            shutdown.boots = true;
+            shutdown.boots_afterwards = true;
         }
         if !object.powered_off {
             return;
@@ -421,7 +421,7 @@ impl World {
                 object.pod.ip = None;
             }
             if object.pod.terminating {
-                object.gone_at = Some(now + 10);
+                object.remove_at = Some(now + 10);
             }
         }
         let still_off = self.kube.workers.values().any(|o| o.powered_off);
@@ -453,8 +453,9 @@ impl World {
     fn record_abandoned_slots(&mut self, exited: &Node) {
         let known_slots = |n: &Node| n.peers.values().fold(n.slots.clone(), |all, e| all.or(&e.slots));
         let others = self.valkey.nodes.values().filter(|n| n.cluster == 0);
-        let abandoned = others.fold(known_slots(exited), |abandoned, n| abandoned.minus(&known_slots(n)));
-        self.checks.abandoned = self.checks.abandoned.or(&abandoned);
+        let abandoned_slots =
+            others.fold(known_slots(exited), |abandoned_slots, n| abandoned_slots.minus(&known_slots(n)));
+        self.checks.abandoned_slots = self.checks.abandoned_slots.or(&abandoned_slots);
     }
 
     /// Accepts the loss of data that exists only on this node, or on other nodes that are about to
@@ -464,10 +465,10 @@ impl World {
         // A released node is about to exit, because its preStop hook finishes at the next poll.
         let marked = |o: &PodObject| {
             let node = o.process.as_ref().and_then(|p| self.valkey.nodes.get(p));
-            node.is_some_and(|n| n.config.get(NODENAME).is_some_and(|v| v.starts_with(RELEASED)))
+            node.is_some_and(|n| n.config.get(NODENAME).is_some_and(|v| v.starts_with(RELEASED_PREFIX)))
         };
         let pods = self.kube.pods.values().filter(|o| o.is_leaving());
-        let ending = pods.filter(|o| o.is_ending() || marked(o)).filter_map(|o| o.process.clone());
+        let ending = pods.filter(|o| o.is_about_to_exit() || marked(o)).filter_map(|o| o.process.clone());
         let mut doomed: BTreeSet<NodeId> = ending.collect();
         // A kubelet stops a deleted Pod's process as soon as its partition heals.
         let has_pod = |n: &Node| self.kube.pods.values().any(|o| o.pod.uid == n.uid);

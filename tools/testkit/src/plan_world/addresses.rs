@@ -6,7 +6,7 @@ use valkey_cluster_core::model::addresses::announcement::{HOST_NAME, address_set
 use valkey_cluster_core::model::addresses::external::{
     ExistingService, ServiceKind, ServiceState, ServiceTarget,
 };
-use valkey_cluster_core::model::addresses::history::{Announced, PrimaryRecord, RouteUse};
+use valkey_cluster_core::model::addresses::history::{Announcement, PrimaryRecord, RouteUse};
 use valkey_cluster_core::model::addresses::probes::Probe;
 use valkey_cluster_core::model::addresses::refusal::marker_name;
 use valkey_cluster_core::model::addresses::{Addresses, Holder, Route};
@@ -134,17 +134,18 @@ pub(super) fn apply_clients(s: &mut Snapshot, address: &str, word: &str) -> Pars
     let history = &mut s.history.clients;
     match split_pair(word) {
         ("announced", ms) => {
-            history.announced.insert(id, Announced { ip, endpoint, since: Some(ago(ms)?) });
+            history.announced.insert(id, Announcement { ip, endpoint, since: Some(ago(ms)?) });
         }
         ("unsettled", ms) => drop(history.unsettled_since.insert(id, ago(ms)?)),
         // A client has connected since a sample taken `ms` ago. With `rejected`, the node has also sent a `MOVED`
         // reply or an authentication error.
         ("rejected" | "arrived", ms) => {
             let mut activity = Activity::new(ago("30000")?);
-            let before = ClientSample { is_listed: true, ..ClientSample::default() };
+            let before = ClientSample { has_client_list: true, ..ClientSample::default() };
             activity.record(before, ago(ms)?);
-            let (rejections, newest) = (word.starts_with("rejected").into(), Some((1, [10, 9, 9, 9].into())));
-            activity.record(ClientSample { rejections, newest, ..before }, Moment(NOW));
+            let (rejections, newest_connection) =
+                (word.starts_with("rejected").into(), Some((1, [10, 9, 9, 9].into())));
+            activity.record(ClientSample { rejections, newest_connection, ..before }, Moment(NOW));
             history.activity.insert(id, activity);
         }
         ("closed", ms) => drop(history.closed_at.insert(id, ago(ms)?)),

@@ -29,7 +29,7 @@ pub(super) fn apply_tls(s: &mut Snapshot, word: &str) -> ParseResult {
         uncovered_names: None,
         uncovered_external_names: None,
         published: None,
-        missing: false,
+        needs_rewrite: false,
         expires: None,
     });
     match split_pair(word) {
@@ -52,7 +52,7 @@ pub(super) fn apply_tls(s: &mut Snapshot, word: &str) -> ParseResult {
             certificates.published.as_mut().ok_or("put given= first")?.previous =
                 Some(parse_certificate_set(value)?);
         }
-        ("missing", "") => certificates.missing = true,
+        ("missing", "") => certificates.needs_rewrite = true,
         // `asis` removes TLS from the spec but keeps the certificate state. This is what the planner sees
         // while a plaintext cluster's first certificate is invalid.
         ("asis", "") => s.desired.template.tls = None,

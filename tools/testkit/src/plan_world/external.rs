@@ -52,8 +52,13 @@ pub(super) fn apply_external(s: &mut Snapshot, word: &str) -> ParseResult {
             let running =
                 Running { pods: &s.kubernetes.pods, nodes: &s.valkey.nodes, applied: &s.valkey.applied };
             let is_exposed = external::has_external_services(&s.kubernetes);
-            s.desired.hold =
-                external::keep_protection(&mut s.desired, running, is_exposed, &s.recorded, secret.as_ref());
+            s.desired.open_user_hold = external::keep_auth_while_exposed(
+                &mut s.desired,
+                running,
+                is_exposed,
+                &s.recorded,
+                secret.as_ref(),
+            );
         }
         _ => return Err(format!("unknown word {word:?}")),
     }
@@ -126,7 +131,7 @@ fn add_services(s: &mut Snapshot, state: impl Fn(ServiceTarget, ServiceKind) -> 
 /// Makes all nodes announce either their external hostnames and ports, or their internal hostnames.
 fn announce_everywhere(s: &mut Snapshot, is_external: bool) -> ParseResult {
     let external = s.desired.access.external.clone().filter(|_| is_external);
-    let internal_domain = format!("{}.default.svc.cluster.local", labels::nodes_name("c"));
+    let internal_domain = format!("{}.default.svc.cluster.local", labels::all_nodes_name("c"));
     for pod in s.kubernetes.pods.values() {
         let port = match external.as_ref().map(|external| external.mode) {
             Some(ExternalMode::Sni(port)) => Some(port),

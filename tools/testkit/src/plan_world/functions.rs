@@ -12,7 +12,7 @@ pub(super) fn apply_functions(s: &mut Snapshot, owner: &str, words: &[&str]) -> 
     let pairs = words.iter().filter(|w| w.contains('=')).map(|w| split_pair(w));
     let libraries: Libraries = pairs.map(|(name, state)| (name.to_owned(), state.to_owned())).collect();
     match owner {
-        "agreed" => s.valkey.functions.agreed = libraries,
+        "agreed" => s.valkey.functions.last_common = libraries,
         member => {
             let (shard, index) = parse_member(member)?;
             let node_libraries = NodeLibraries { libraries, deleted: words.contains(&"deleted") };

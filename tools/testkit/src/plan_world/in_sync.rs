@@ -28,7 +28,7 @@ pub(super) fn apply_line(s: &mut Snapshot, words: &[&str]) -> ParseResult {
         }
         ["outnumbered", member, ms] => {
             s.history.outnumbered_since.insert(id_at(member)?, s.now.plus_ms(-parse::<i64>(ms)?));
-            s.history.contested_since.clone_from(&s.history.outnumbered_since);
+            s.history.maybe_outnumbered_since.clone_from(&s.history.outnumbered_since);
         }
         // lacks <member> <confirmed bytes> <ms since their primary was seen>
         ["lacks", member, bytes, ms] => add_missing_writes(s, member, parse(bytes)?, parse(ms)?)?,
@@ -46,7 +46,8 @@ fn record(s: &mut Snapshot) -> ParseResult {
         let Step::Api(ApiStep::RecordInSync(changes)) = proposal.step else { continue };
         for (shard, change) in changes {
             change.apply_to(&mut s.recorded.in_sync, shard);
-            for (on, settings) in change.tighten.into_iter().chain(change.relax) {
+            for (on, settings) in change.settings_before_write.into_iter().chain(change.settings_after_write)
+            {
                 node_mut(s, &on.uid)?.config.extend(settings);
             }
         }

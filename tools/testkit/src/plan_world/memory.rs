@@ -21,8 +21,8 @@ pub(super) fn apply_history(s: &mut Snapshot, words: &[&str]) -> ParseResult {
     match words {
         ["lost"] => s.history = ObservationHistory::default(),
         // refused <worker> [<ms ago>]: a Pod intended for this worker was not scheduled there
-        ["refused", worker] => s.history.record_refusal(&WorkerName::new(*worker), Moment(NOW)),
-        ["refused", worker, ms_ago] => s.history.record_refusal(&WorkerName::new(*worker), ago(ms_ago)?),
+        ["refused", worker] => s.history.record_failed_move(&WorkerName::new(*worker), Moment(NOW)),
+        ["refused", worker, ms_ago] => s.history.record_failed_move(&WorkerName::new(*worker), ago(ms_ago)?),
         ["home", at, worker] => {
             let (shard, index) = parse_member(at)?;
             s.history.node_workers.insert(node_id(shard, index), WorkerName::new(*worker));

@@ -146,7 +146,7 @@ pub(super) fn apply_node(s: &mut Snapshot, uid: &PodUid, word: &str) -> ParseRes
 /// Parses `allkeys`, or `volatile:<percentage of keys with a TTL>`.
 fn apply_policy(memory: &mut Memory, value: &str) -> ParseResult {
     if let Some(share) = value.strip_prefix("volatile:") {
-        (memory.is_volatile, memory.expiring_percent) = (true, parse(share)?);
+        (memory.evicts_only_expiring, memory.expiring_percent) = (true, parse(share)?);
     }
     memory.evicts = value == "allkeys" || memory.expiring_percent > 0;
     Ok(())

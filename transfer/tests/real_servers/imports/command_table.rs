@@ -12,7 +12,9 @@ use valkey_cluster_transfer::Value;
 
 use super::grammar::{Command, Generator, write_commands};
 use crate::support::import::{Import, follow, source_at, start_target};
-use crate::support::{Client, Cluster, clusters, connect, contents, contents_at, redis, valkey, wait_until};
+use crate::support::{
+    Client, Cluster, connect, contents, contents_at, redis, valkey, wait_until, when_ready,
+};
 
 /// Maximum number of attempts to generate a variant that is valid and has an effect.
 const MAX_ATTEMPTS: u64 = 60;
@@ -169,7 +171,7 @@ fn seeded_variants<'a>(commands: &'a [Command], rng: &mut StdRng) -> Vec<(&'a Co
 /// source.
 fn try_all_commands(program: &str, target: Cluster) -> [String; 2] {
     let (source, migrate_sink) = (Cluster::standalone(program, 1), Cluster::standalone(program, 0));
-    let [source, migrate_sink, target] = clusters([source, migrate_sink, target]);
+    let [source, migrate_sink, target] = when_ready([source, migrate_sink, target]);
     let seed = std::env::var("SEED").map_or(1, |text| text.parse().unwrap());
     let mut client = source.client();
     let commands = write_commands(&mut client.0[0]);

@@ -13,8 +13,8 @@ use valkey_cluster_transfer::{Access, ImportedServer, Login, Tls, Value};
 
 use crate::support::import::{Import, follow, import_once, source_at, start_target};
 use crate::support::{
-    Client, Cluster, assert_equal, assert_refused, call, clusters, contents, count, fill, redis, valkey,
-    wait_until, with_background,
+    Client, Cluster, assert_equal, assert_refused, call, contents, count, fill, redis, valkey, wait_until,
+    when_ready, with_background,
 };
 
 /// A script that gives a key a 1 ms TTL and then makes it persistent. The target replays the commands one
@@ -54,7 +54,7 @@ fn write_round(client: &mut Client, round: u64) {
 /// Follows `source` under constant writes and two disconnects, and checks that the target ends up equal
 /// after a single full sync. `name` labels the printed timing.
 fn imports_under_writes(name: &str, source: Cluster, target: Cluster) {
-    let [source, target] = clusters([source, target]);
+    let [source, target] = when_ready([source, target]);
     fill(&source);
     let (rounds, task) = (AtomicU64::new(0), target.task());
     let (is_writing, has_stopped) = (AtomicBool::new(true), AtomicBool::new(false));
@@ -127,7 +127,7 @@ fn imports_standalone_redis_8() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn rejects_replica_as_source() {
-    let [source, target] = clusters([Cluster::standalone(&valkey("9."), 1), start_target("9.", (2, 0))]);
+    let [source, target] = when_ready([Cluster::standalone(&valkey("9."), 1), start_target("9.", (2, 0))]);
     let imported = follow(&target.task(), &source_at(&source.replicas[0]), |_| {});
     assert_refused(imported, "set spec.restore.server.address to its primary");
 }
@@ -135,7 +135,7 @@ fn rejects_replica_as_source() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn survives_target_idle_timeout() {
-    let [source, target] = clusters([Cluster::standalone(&valkey("8.1"), 0), start_target("9.", (1, 0))]);
+    let [source, target] = when_ready([Cluster::standalone(&valkey("8.1"), 0), start_target("9.", (1, 0))]);
     target.call_all("CONFIG SET timeout 2");
     let stay_idle = |_: &Import| {
         source.client().run("INCR count");
@@ -153,7 +153,7 @@ fn survives_target_idle_timeout() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn restarts_after_swapdb_or_backlog_overflow() {
-    let [source, target] = clusters([Cluster::standalone(&valkey("8.0"), 0), start_target("9.", (2, 0))]);
+    let [source, target] = when_ready([Cluster::standalone(&valkey("8.0"), 0), start_target("9.", (2, 0))]);
     let (server, mut client) = (&source.primaries[0], source.client());
     client.run("SET swapped 1; CONFIG SET repl-backlog-size 16384");
     let faults = |import: &Import| {
@@ -175,7 +175,7 @@ fn restarts_after_swapdb_or_backlog_overflow() {
 #[ignore = "needs VALKEY_SERVERS"]
 fn restarts_after_failover_or_slot_migration() {
     let [source, mut target] =
-        clusters([Cluster::start(&valkey("8.1"), (2, 0), ""), start_target("9.", (1, 1))]);
+        when_ready([Cluster::start(&valkey("8.1"), (2, 0), ""), start_target("9.", (1, 1))]);
     let (first, second, mut client) = (&source.primaries[0], &source.primaries[1], source.client());
     client.run("SET b moves; SET a stays");
     let task = target.task();
@@ -205,7 +205,7 @@ fn restarts_after_failover_or_slot_migration() {
 fn unsupported_import_fails_with_advice() {
     let old = Cluster::start(&valkey("8.0"), (1, 0), "");
     let [source, target, old] =
-        clusters([Cluster::standalone(&valkey("8.0"), 0), start_target("8.1", (2, 0)), old]);
+        when_ready([Cluster::standalone(&valkey("8.0"), 0), start_target("8.1", (2, 0)), old]);
     let (server, mut client) = (&source.primaries[0], source.client());
     let import_into = |target: &Cluster| import_once(&target.task(), &source_at(server));
     fill(&source);
@@ -225,7 +225,7 @@ fn unsupported_import_fails_with_advice() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn follows_source_with_tls_and_auth() {
-    let [source, target] = clusters([Cluster::standalone(&valkey("8.1"), 0), start_target("9.", (1, 0))]);
+    let [source, target] = when_ready([Cluster::standalone(&valkey("8.1"), 0), start_target("9.", (1, 0))]);
     let (server, mut client) = (&source.primaries[0], source.client());
     let authority = certificates::Ca::new("test").unwrap();
     let issued = authority.issue(&certificates::request("source", &["source".to_owned()]).unwrap()).unwrap();

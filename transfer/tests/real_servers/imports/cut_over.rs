@@ -9,8 +9,8 @@ use valkey_cluster_transfer::Value;
 
 use crate::support::import::{Import, follow, follow_with_idle_time, import_once, source_at, start_target};
 use crate::support::{
-    Cluster, assert_equal, assert_refused, call, clusters, connect, contents, count, fill, redis, valkey,
-    wait_until, with_background,
+    Cluster, assert_equal, assert_refused, call, connect, contents, count, fill, redis, valkey, wait_until,
+    when_ready, with_background,
 };
 
 /// How long the source must go without writes before the cutover. It exceeds any gap between writes in
@@ -18,7 +18,7 @@ use crate::support::{
 const IDLE_TIME: Duration = Duration::from_secs(3);
 
 fn redis_and_target(replicas: u16) -> [Cluster; 2] {
-    clusters([Cluster::standalone(&redis(7), replicas), start_target("9.", (1, 0))])
+    when_ready([Cluster::standalone(&redis(7), replicas), start_target("9.", (1, 0))])
 }
 
 /// Runs `foreground` while a background client keeps appending to the list `jobs`.
@@ -80,7 +80,7 @@ fn forced_cutover_reports_failed_check() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn cutover_ignores_hash_field_expiry() {
-    let [source, target] = clusters([Cluster::standalone(&valkey("9."), 0), start_target("9.", (1, 0))]);
+    let [source, target] = when_ready([Cluster::standalone(&valkey("9."), 0), start_target("9.", (1, 0))]);
     let script = "for at = 1, 900 do redis.call('HSETEX', at, 'PX', at * 100, 'FIELDS', 1, 'f', 1) end";
     source.client().call(&["EVAL", script, "0"]);
     let loaded =
@@ -149,7 +149,7 @@ fn lag_is_unknown_while_source_loads() {
     let slow_load_config =
         "key-load-delay 100000\nloading-process-events-interval-bytes 1024\nrdbcompression no";
     let [mut source, target] =
-        clusters([Cluster::start(&redis(7), (1, 0), slow_load_config), start_target("9.", (1, 0))]);
+        when_ready([Cluster::start(&redis(7), (1, 0), slow_load_config), start_target("9.", (1, 0))]);
     (0..900).for_each(|i| drop(source.client().run(&format!("SETRANGE {i} 1024 x"))));
     let imported = source_at(&source.primaries[0]);
     let restart = |import: &Import| {
@@ -166,7 +166,7 @@ fn lag_is_unknown_while_source_loads() {
 #[ignore = "needs VALKEY_SERVERS and REDIS_7"]
 fn import_neither_delays_shutdown_nor_satisfies_wait() {
     for program in [redis(7), valkey("9.")] {
-        let [mut source, target] = clusters([Cluster::standalone(&program, 0), start_target("9.", (1, 0))]);
+        let [mut source, target] = when_ready([Cluster::standalone(&program, 0), start_target("9.", (1, 0))]);
         let imported = source_at(&source.primaries[0]);
         let stop = |import: &Import| {
             // The default timeout of 10 s would let the test pass even if the source waited.

@@ -3,12 +3,12 @@
 use valkey_cluster_transfer::Value;
 
 use crate::support::import::{Import, filter, follow, import_once, source_at, start_target};
-use crate::support::{Cluster, assert_equal, assert_refused, clusters, contents, fill, redis, wait_until};
+use crate::support::{Cluster, assert_equal, assert_refused, contents, fill, redis, wait_until, when_ready};
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS and REDIS_8"]
 fn converts_redis_8_streams_and_expiring_fields() {
-    let [source, target, valkey_8] = clusters([
+    let [source, target, valkey_8] = when_ready([
         Cluster::standalone(&redis(8), 0),
         start_target("9.", (2, 1)),
         start_target("8.1", (1, 0)),
@@ -51,7 +51,7 @@ fn converts_redis_8_streams_and_expiring_fields() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS and REDIS_8"]
 fn lists_and_excludes_unsupported_redis_8_keys() {
-    let [source, target] = clusters([Cluster::standalone(&redis(8), 0), start_target("9.", (2, 0))]);
+    let [source, target] = when_ready([Cluster::standalone(&redis(8), 0), start_target("9.", (2, 0))]);
     let (mut client, mut imported) = (source.client(), source_at(&source.primaries[0]));
     client.run(
         "SET kept 1; ARSET array:1 0 text 7 3.5 a-text-that-is-too-long-to-be-small; ARINSERT array:2 x;
@@ -80,7 +80,7 @@ fn lists_and_excludes_unsupported_redis_8_keys() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS and REDIS_8"]
 fn translates_and_counts_redis_8_commands() {
-    let [source, target] = clusters([Cluster::standalone(&redis(8), 0), start_target("9.", (2, 0))]);
+    let [source, target] = when_ready([Cluster::standalone(&redis(8), 0), start_target("9.", (2, 0))]);
     let write = |import: &Import| {
         source.client().run(
             "MSETEX 2 a 1 b 2 EX 5000; SET a 3 IFNE 2; XGROUP CREATE jobs g 0 MKSTREAM; XADD jobs 1-1 a 1;

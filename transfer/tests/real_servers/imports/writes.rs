@@ -10,13 +10,13 @@ use valkey_cluster_transfer::Value;
 
 use crate::support::import::{Import, filter, follow, import_once, source_at, start_target};
 use crate::support::{
-    Cluster, assert_equal, assert_refused, call, clusters, contents, count, redis, valkey, wait_until,
+    Cluster, assert_equal, assert_refused, call, contents, count, redis, valkey, wait_until, when_ready,
 };
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn replays_and_counts_cross_slot_writes() {
-    let [source, target] = clusters([Cluster::standalone(&valkey("9."), 0), start_target("9.", (2, 0))]);
+    let [source, target] = when_ready([Cluster::standalone(&valkey("9."), 0), start_target("9.", (2, 0))]);
     let write = |import: &Import| {
         source.client().run(
             "MSETEX 2 a secret b secret EX 5000; MSET {t}1 1 {t}2 2; RPUSH queue:default secret j;
@@ -44,7 +44,7 @@ fn replays_and_counts_cross_slot_writes() {
 fn replays_flush_without_full_sync() {
     let cluster = Cluster::start(&redis(7), (3, 0), "");
     let [single, cluster, target] =
-        clusters([Cluster::standalone(&redis(7), 0), cluster, start_target("9.", (2, 0))]);
+        when_ready([Cluster::standalone(&redis(7), 0), cluster, start_target("9.", (2, 0))]);
     let flush_databases = |_: &Import| {
         for _ in 0..5 {
             single.client().run("SET a 1; SELECT 3; SET b 1; FLUSHDB; SET c 1; SELECT 9; FLUSHDB");
@@ -66,7 +66,7 @@ fn replays_flush_without_full_sync() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS and REDIS_7"]
 fn maps_selected_database_to_0() {
-    let [source, target] = clusters([Cluster::standalone(&redis(7), 0), start_target("8.1", (2, 0))]);
+    let [source, target] = when_ready([Cluster::standalone(&redis(7), 0), start_target("8.1", (2, 0))]);
     source.client().run("SET a other; SELECT 2; SET a mine; SET tmp:1 x; SELECT 5; SET c other");
     let mut imported = source_at(&source.primaries[0]);
     imported.settings.filter = filter(&["tmp:*"], &[2]);
@@ -121,7 +121,7 @@ fn pattern_matching_agrees_with_keys_command() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS and REDIS_7"]
 fn preserves_redis_7_consumer_group_lag() {
-    let [source, target] = clusters([Cluster::standalone(&redis(7), 0), start_target("9.", (1, 0))]);
+    let [source, target] = when_ready([Cluster::standalone(&redis(7), 0), start_target("9.", (1, 0))]);
     let mut client = source.client();
     client.run("XADD jobs * a 1; XGROUP CREATE jobs workers 0; XREADGROUP GROUP workers ann STREAMS jobs >");
     let work = |_: &Import| {
@@ -161,7 +161,7 @@ fn renaming_relay(server: SocketAddr) -> String {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn handles_renamed_or_blocked_psync() {
-    let [source, target] = clusters([Cluster::standalone(&valkey("8.1"), 0), start_target("9.", (1, 0))]);
+    let [source, target] = when_ready([Cluster::standalone(&valkey("8.1"), 0), start_target("9.", (1, 0))]);
     source.client().run("SET a 1");
     let mut imported = source_at(&source.primaries[0]);
     imported.settings.address = renaming_relay(source.primaries[0].addr());

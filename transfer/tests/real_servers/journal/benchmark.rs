@@ -7,14 +7,14 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use valkey_cluster_core::model::transfer::{Consistency, Task};
-use valkey_cluster_core::resources::pod::transfer::RETURN_BUFFERS;
+use valkey_cluster_core::resources::pod::transfer::MMAP_THRESHOLD_ENV;
 use valkey_cluster_transfer::archive::Archive;
 
 use super::confirmations::durable_increment;
 use crate::benchmark::{run_clients, transfer_in_child, write_sets};
-use crate::support::bucket::{Bucket, s3_bucket, s3_login, s3_storage};
+use crate::support::bucket::{Bucket, pod_with_s3_key, s3_bucket, s3_storage};
 use crate::support::journal::{JournalPod, with_journal};
-use crate::support::{Cluster, back_up, call, clusters, connect, on_volume, valkey, wait_until};
+use crate::support::{Cluster, back_up, call, connect, on_volume, valkey, wait_until, when_ready};
 
 /// The name of the test, which re-executes itself as the journal Pod to measure memory usage.
 const TEST_NAME: &str = "journal::benchmark::by_hand_journal_vs_replica_and_pipe";
@@ -37,10 +37,10 @@ struct JournalProcess(Child);
 
 impl JournalProcess {
     /// Starts the Pod, waits until it requests a base backup, and takes that backup.
-    fn recording(cluster: &Cluster, folder: &str) -> Self {
+    fn with_base_backup(cluster: &Cluster, folder: &str) -> Self {
         let mut command = Command::new(std::env::current_exe().unwrap());
         command
-            .envs([RETURN_BUFFERS])
+            .envs([MMAP_THRESHOLD_ENV])
             .env("JOURNAL", serde_json::to_string(&(cluster.task(), folder)).unwrap());
         let command = command
             .args([TEST_NAME, "--ignored", "--nocapture"])
@@ -91,7 +91,7 @@ fn by_hand_journal_vs_replica_and_pipe() {
     for (writes, size) in DATASETS {
         let shapes = [(3, 1), (3, 1), (3, 0)];
         let [journaled, mut replicated, target] =
-            clusters(shapes.map(|shape| Cluster::start(&valkey("9."), shape, SETTINGS)));
+            when_ready(shapes.map(|shape| Cluster::start(&valkey("9."), shape, SETTINGS)));
         for shard in 0..3 {
             replicated.add_primary();
             let (id, new) = (
@@ -111,7 +111,7 @@ fn by_hand_journal_vs_replica_and_pipe() {
         let pipe = |cluster: &Cluster| {
             run_clients(cluster, |shard, cli| cli.arg("--pipe").stdin(File::open(file(shard)).unwrap()))
         };
-        let pod = JournalProcess::recording(&journaled, location);
+        let pod = JournalProcess::with_base_backup(&journaled, location);
         wait_until_stored(&journaled);
         let (mut measured, mut baselines, mut peaks) = (Vec::new(), Vec::new(), Vec::new());
         for _ in 0..5 {
@@ -141,13 +141,13 @@ fn by_hand_journal_vs_replica_and_pipe() {
 fn by_hand_waitaof_vs_storage_write() {
     println!("| latency of the bucket | clients | WAITAOF | one write | ratio |");
     for delay_ms in [0, 20] {
-        let [cluster] = clusters([Cluster::start(&valkey("9."), (3, 1), SETTINGS)]);
+        let [cluster] = when_ready([Cluster::start(&valkey("9."), (3, 1), SETTINGS)]);
         let bucket = Bucket::start(move |_| {
             std::thread::sleep(Duration::from_millis(delay_ms));
             None
         });
-        let open = || s3_login().open(&s3_storage(s3_bucket(&bucket.endpoint))).unwrap();
-        let (_pod, archive) = (JournalPod::recording(&cluster, open()), open());
+        let open = || pod_with_s3_key().open(&s3_storage(s3_bucket(&bucket.endpoint))).unwrap();
+        let (_pod, archive) = (JournalPod::with_base_backup(&cluster, open()), open());
         let median_ms = |mut work: Box<dyn FnMut() + '_>| {
             let timed = |_| {
                 let began = Instant::now();

@@ -13,8 +13,8 @@ use valkey_cluster_transfer::{Connection, Error, Value};
 
 use crate::support::journal::{JournalPod, now, restore_at, with_journal};
 use crate::support::{
-    Cluster, Folder, assert_equal, assert_refused, call, clusters, connect, contents, count, restore,
-    restore_backup, valkey, wait_until, with_background,
+    BackupFolder, Cluster, assert_equal, assert_refused, call, connect, contents, count, restore,
+    restore_backup, valkey, wait_until, when_ready, with_background,
 };
 
 /// A segment interval longer than any test, so that only `WAITAOF` makes the journal store a write.
@@ -36,8 +36,8 @@ pub(super) fn is_confirmed(primary: &Server, limit_ms: &str) -> bool {
 #[ignore = "needs VALKEY_SERVERS"]
 fn confirmed_writes_survive_total_loss() {
     let [mut source, target] =
-        clusters([(2, 1), (3, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
-    let folder = Folder::new();
+        when_ready([(2, 1), (3, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
+    let folder = BackupFolder::new();
     let pod = JournalPod::start(&source, folder.plain(), LONG_INTERVAL);
     wait_until("the journal has started", || pod.report().has_begun);
     assert!(!is_confirmed(&source.primaries[0], "300"), "confirmation should require a backup");
@@ -63,9 +63,9 @@ fn confirmed_writes_survive_total_loss() {
 #[ignore = "needs VALKEY_SERVERS"]
 fn failover_discards_unreplicated_unconfirmed_write() {
     let [mut source, target] =
-        clusters([(1, 1), (1, 0)].map(|shape| Cluster::start(&valkey("8.1"), shape, "")));
-    let folder = Folder::new();
-    let pod = JournalPod::recording(&source, Archive { memory_limit: 1 << 30, ..folder.plain() });
+        when_ready([(1, 1), (1, 0)].map(|shape| Cluster::start(&valkey("8.1"), shape, "")));
+    let folder = BackupFolder::new();
+    let pod = JournalPod::with_base_backup(&source, Archive { memory_limit: 1 << 30, ..folder.plain() });
     assert!(is_confirmed(&source.primaries[0], "30000"));
     source.replicas[0].signal("STOP");
     // Overflow the socket buffers, so that the replica never receives the whole write.
@@ -88,9 +88,9 @@ fn failover_discards_unreplicated_unconfirmed_write() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn reader_never_counts_as_replica() {
-    let [mut source] = clusters([Cluster::start(&valkey("9."), (1, 1), "shutdown-timeout 600")]);
-    let folder = Folder::new();
-    let pod = JournalPod::recording(&source, folder.plain());
+    let [mut source] = when_ready([Cluster::start(&valkey("9."), (1, 1), "shutdown-timeout 600")]);
+    let folder = BackupFolder::new();
+    let pod = JournalPod::with_base_backup(&source, folder.plain());
     assert_eq!(source.client().run("INCR a; WAIT 2 200"), Value::Number(1));
     source.replicas[0].kill();
     source.call_all("CONFIG SET min-replicas-to-write 1");
@@ -116,13 +116,13 @@ fn reader_never_counts_as_replica() {
 fn storage_outage_leaves_gap_until_next_backup() {
     let small_backlog = "repl-backlog-size 1mb";
     let [source, target] =
-        clusters([(1, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, small_backlog)));
-    let (folder, is_down) = (Folder::new(), Arc::new(AtomicBool::new(false)));
+        when_ready([(1, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, small_backlog)));
+    let (folder, is_down) = (BackupFolder::new(), Arc::new(AtomicBool::new(false)));
     let outage_flag = Arc::clone(&is_down);
     let storage = folder.with_hook(move |_| {
         if outage_flag.load(SeqCst) { Err(Error::Unreachable("storage outage".into())) } else { Ok(()) }
     });
-    let pod = JournalPod::recording(&source, storage);
+    let pod = JournalPod::with_base_backup(&source, storage);
     source.client().run("SET {b}early 1");
     pod.wait_until_stored();
     let (early, before) = (now(), contents(&source));
@@ -162,10 +162,10 @@ fn storage_outage_leaves_gap_until_next_backup() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn resumes_after_pod_replacement_or_crash() {
-    let [source, target] = clusters(
+    let [source, target] = when_ready(
         [(1, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "repl-backlog-size 16kb")),
     );
-    let folder = Folder::new();
+    let folder = BackupFolder::new();
     let first = JournalPod::start(&source, folder.plain(), LONG_INTERVAL);
     first.back_up_on_request();
     let value = "v".repeat(1000);
@@ -189,9 +189,9 @@ fn resumes_after_pod_replacement_or_crash() {
 #[ignore = "needs VALKEY_SERVERS"]
 fn refills_lost_shard_while_recording_others() {
     let [mut source, target] =
-        clusters([(2, 0), (2, 0)].map(|shape| Cluster::start(&valkey("8.1"), shape, "")));
-    let folder = Folder::new();
-    let _pod = JournalPod::recording(&source, folder.plain());
+        when_ready([(2, 0), (2, 0)].map(|shape| Cluster::start(&valkey("8.1"), shape, "")));
+    let folder = BackupFolder::new();
+    let _pod = JournalPod::with_base_backup(&source, folder.plain());
     assert!(is_confirmed(&source.primaries[0], "30000"));
     source.primaries[0].kill();
     assert!(durable_increment(&mut connect(source.primaries[1].addr()), "{a}count", "30000").is_some());

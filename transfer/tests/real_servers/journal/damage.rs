@@ -12,8 +12,8 @@ use valkey_cluster_transfer::{Progress, verify};
 use super::confirmations::durable_increment;
 use crate::support::journal::{JournalPod, now, restore_at, with_journal};
 use crate::support::{
-    Cluster, Folder, KEY, assert_equal, assert_refused, back_up_retaining, clusters, connect, contents, fill,
-    fill_valkey_9, on_volume, restore, restore_backup, valkey,
+    BackupFolder, Cluster, KEY, assert_equal, assert_refused, back_up_retaining, connect, contents, fill,
+    fill_valkey_9, on_volume, restore, restore_backup, valkey, when_ready,
 };
 
 /// Returns all segment files under a directory, sorted.
@@ -41,9 +41,9 @@ pub(super) fn write_segments(source: &Cluster, count: usize) {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn damaged_segment_fails_restore_and_warns_on_refill() {
-    let [source, target] = clusters([(1, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
-    let folder = Folder::new();
-    let pod = JournalPod::recording(&source, folder.plain());
+    let [source, target] = when_ready([(1, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
+    let folder = BackupFolder::new();
+    let pod = JournalPod::with_base_backup(&source, folder.plain());
     write_segments(&source, 6);
     pod.wait_until_stored();
     let stored_until = pod.report().windows.last().map(|window| window.until);
@@ -92,9 +92,9 @@ fn damaged_segment_fails_restore_and_warns_on_refill() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn retention_deletes_only_unneeded_segments() {
-    let [source, target] = clusters([(1, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
-    let folder = Folder::new();
-    let pod = JournalPod::recording(&source, folder.plain());
+    let [source, target] = when_ready([(1, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
+    let folder = BackupFolder::new();
+    let pod = JournalPod::with_base_backup(&source, folder.plain());
     let retention = Retention { pinned: [folder.names().remove(0)].into(), ..Retention::new(1, 0) };
     let mut checkpoints = Vec::new();
     for count in [5, 220, 5] {
@@ -135,11 +135,11 @@ fn replays_journals_from_older_releases() {
     };
     if let Some(folder) = std::env::var_os("KEEP_JOURNAL").map(|name| fixtures.join(name)) {
         fs::create_dir_all(&folder).unwrap();
-        let [mut source] = clusters([Cluster::start(&valkey("9."), (2, 1), "cluster-databases 4")]);
+        let [mut source] = when_ready([Cluster::start(&valkey("9."), (2, 1), "cluster-databases 4")]);
         source.client().run("SET before snapshot");
         let pods = archives(&folder).map(|archive| {
             source.wait_for_forks();
-            JournalPod::recording(&source, archive)
+            JournalPod::with_base_backup(&source, archive)
         });
         let mut states = Vec::new();
         for write in [fill, fill_valkey_9] {
@@ -152,7 +152,7 @@ fn replays_journals_from_older_releases() {
         drop(pods);
         return fs::write(folder.join("contents.json"), serde_json::to_vec_pretty(&states).unwrap()).unwrap();
     }
-    let [target] = clusters([Cluster::start(&valkey("9."), (1, 0), "cluster-databases 4")]);
+    let [target] = when_ready([Cluster::start(&valkey("9."), (1, 0), "cluster-databases 4")]);
     let folders: Vec<_> = fs::read_dir(fixtures).unwrap().map(|entry| entry.unwrap().path()).collect();
     assert!(!folders.is_empty());
     for folder in folders {
@@ -172,7 +172,7 @@ fn replays_journals_from_older_releases() {
 fn pod_exits_when_all_nodes_are_unreachable() {
     let mut source = Cluster::start(&valkey("9."), (1, 0), "");
     source.primaries[0].kill();
-    let folder = Folder::new();
+    let folder = BackupFolder::new();
     assert_refused(
         JournalPod::start(&source, folder.plain(), Duration::from_secs(1)).join(),
         "cannot read from any node in the cluster",
@@ -182,10 +182,10 @@ fn pod_exits_when_all_nodes_are_unreachable() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn damaged_segment_triggers_new_backup() {
-    let [source] = clusters([Cluster::start(&valkey("9."), (1, 0), "")]);
-    let folder = Folder::new();
-    drop(JournalPod::recording(&source, folder.plain()));
+    let [source] = when_ready([Cluster::start(&valkey("9."), (1, 0), "")]);
+    let folder = BackupFolder::new();
+    drop(JournalPod::with_base_backup(&source, folder.plain()));
     fs::write(segments_in(&folder.path()).pop().unwrap(), "damaged").unwrap();
-    JournalPod::recording(&source, folder.plain()).wait_until_stored();
+    JournalPod::with_base_backup(&source, folder.plain()).wait_until_stored();
     assert_eq!(verify(&folder.plain(), LATEST, &Progress::default()).unwrap().damage, None);
 }

@@ -15,7 +15,8 @@ use valkey_cluster_transfer::{Connection, Value};
 
 use crate::support::journal::{JournalPod, now, restore_at};
 use crate::support::{
-    Cluster, Folder, KEY, assert_equal, call, clusters, connect, contents, fill, restore, valkey, wait_until,
+    BackupFolder, Cluster, KEY, assert_equal, call, connect, contents, fill, restore, valkey, wait_until,
+    when_ready,
 };
 
 /// 2100-01-01 in Unix milliseconds.
@@ -27,7 +28,7 @@ const TAGS: [&str; 3] = ["b", "c", "a"];
 struct History {
     source: Cluster,
     reference: Cluster,
-    folder: Folder,
+    folder: BackupFolder,
     pod: JournalPod,
     /// Whether the servers support multiple databases, hash field expiry and atomic slot migration.
     is_valkey_9: bool,
@@ -228,12 +229,13 @@ impl History {
 fn record_and_restore(line: &str) {
     let (program, is_valkey_9) = (valkey(line), line != "8.1");
     let config = if is_valkey_9 { "cluster-databases 4" } else { "" };
-    let [source, target] = clusters([(2, 1), (3, 0)].map(|shape| Cluster::start(&program, shape, config)));
-    let (reference, folder) = (Cluster::standalone(&program, 0), Folder::new());
+    let [source, target] = when_ready([(2, 1), (3, 0)].map(|shape| Cluster::start(&program, shape, config)));
+    let (reference, folder) = (Cluster::standalone(&program, 0), BackupFolder::new());
     [&source, &reference].into_iter().for_each(fill);
     let pod = JournalPod::start(&source, folder.encrypted(KEY, &[]), Duration::from_millis(100));
     pod.back_up_on_request();
-    let mut history = History { source, reference, folder, pod, is_valkey_9, step: 0, checkpoints: Vec::new() };
+    let mut history =
+        History { source, reference, folder, pod, is_valkey_9, step: 0, checkpoints: Vec::new() };
     history.load_library(0);
     history.write_every_type();
 
@@ -292,10 +294,10 @@ fn restores_every_checkpoint_on_9() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn restores_before_and_after_single_shard_flush() {
-    let [source, target] = clusters([(2, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
-    let folder = Folder::new();
+    let [source, target] = when_ready([(2, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
+    let folder = BackupFolder::new();
     fill(&source);
-    let pod = JournalPod::recording(&source, folder.plain());
+    let pod = JournalPod::with_base_backup(&source, folder.plain());
     for i in 0..500 {
         source.client().run(&format!("SET {{b}}{i} flushall"));
     }
@@ -315,9 +317,10 @@ fn restores_before_and_after_single_shard_flush() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn key_with_extended_ttl_survives_replay() {
-    let [source, target] = clusters([(1, 0), (1, 0)].map(|shape| Cluster::start(&valkey("8.1"), shape, "")));
-    let folder = Folder::new();
-    let pod = JournalPod::recording(&source, folder.plain());
+    let [source, target] =
+        when_ready([(1, 0), (1, 0)].map(|shape| Cluster::start(&valkey("8.1"), shape, "")));
+    let folder = BackupFolder::new();
+    let pod = JournalPod::with_base_backup(&source, folder.plain());
     let soon = now().0 + 50;
     source.client().run(&format!(
         "MULTI; SET {{a}}1 x PXAT {soon}; APPEND {{a}}1 y; PEXPIREAT {{a}}1 {FAR_FUTURE_MS}; EXEC"
@@ -333,10 +336,10 @@ fn key_with_extended_ttl_survives_replay() {
 #[ignore = "needs VALKEY_SERVERS"]
 fn replay_starts_in_selected_database() {
     let [source, target] =
-        clusters([(1, 1), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "cluster-databases 4")));
-    let (folder, mut client) = (Folder::new(), source.client());
+        when_ready([(1, 1), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "cluster-databases 4")));
+    let (folder, mut client) = (BackupFolder::new(), source.client());
     client.run("SELECT 3; INCR count");
-    let pod = JournalPod::recording(&source, folder.plain());
+    let pod = JournalPod::with_base_backup(&source, folder.plain());
     client.run("INCR count");
     pod.wait_until_stored();
     restore(&target.task(), &folder.plain()).unwrap();
@@ -346,9 +349,9 @@ fn replay_starts_in_selected_database() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn replays_multi_segment_commands_once() {
-    let [source, target] = clusters([(1, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
-    let folder = Folder::new();
-    let pod = JournalPod::recording(&source, Archive { memory_limit: 1 << 30, ..folder.plain() });
+    let [source, target] = when_ready([(1, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
+    let folder = BackupFolder::new();
+    let pod = JournalPod::with_base_backup(&source, Archive { memory_limit: 1 << 30, ..folder.plain() });
     for size in [100, 40 << 20, 100, 20 << 20, 5000] {
         source.client().call(&["RPUSH", "list", &"x".repeat(size)]);
     }

@@ -11,7 +11,7 @@ use valkey_cluster_core::model::transfer::{Consistency, Retention};
 
 use super::damage::{segments_in, write_segments};
 use crate::support::journal::{JournalPod, now, restore_at, with_journal};
-use crate::support::{Cluster, Folder, assert_refused, back_up_retaining, clusters, restore, valkey};
+use crate::support::{BackupFolder, Cluster, assert_refused, back_up_retaining, restore, valkey, when_ready};
 
 /// Returns all files below a directory, in the order in which they were written.
 fn files_in(folder: &Path) -> Vec<PathBuf> {
@@ -22,8 +22,8 @@ fn files_in(folder: &Path) -> Vec<PathBuf> {
     files
 }
 
-fn copy_without(original: &Folder, missing: &[PathBuf]) -> Folder {
-    let copy = Folder::new();
+fn copy_without(original: &BackupFolder, missing: &[PathBuf]) -> BackupFolder {
+    let copy = BackupFolder::new();
     for file in files_in(&original.path()).into_iter().filter(|file| !missing.contains(file)) {
         let target = copy.path().join(file.strip_prefix(original.path()).unwrap());
         fs::create_dir_all(target.parent().unwrap()).unwrap();
@@ -34,7 +34,7 @@ fn copy_without(original: &Folder, missing: &[PathBuf]) -> Folder {
 
 /// Follows the documented recovery procedure: restores `latest`, or else the time that the error
 /// suggests. Returns the restored time.
-fn recover(target: &Cluster, copy: &Folder) -> Moment {
+fn recover(target: &Cluster, copy: &BackupFolder) -> Moment {
     let loaded = restore(&target.task(), &copy.plain()).or_else(|refusal| {
         let text = refusal.to_string();
         let (_, rest) = text.split_once("pointInTime to ").expect(&text);
@@ -46,8 +46,8 @@ fn recover(target: &Cluster, copy: &Folder) -> Moment {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn restores_consistent_state() {
-    let [source, target] = clusters([(1, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
-    let folder = Folder::new();
+    let [source, target] = when_ready([(1, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
+    let folder = BackupFolder::new();
     // When each increment was sent, and when it was confirmed.
     let mut writes = Vec::new();
     let mut write = || {
@@ -57,7 +57,7 @@ fn restores_consistent_state() {
             writes.push((sent, now()));
         }
     };
-    let first_pod = JournalPod::recording(&source, folder.plain());
+    let first_pod = JournalPod::with_base_backup(&source, folder.plain());
     write();
     // The files written so far are in every copy. Any later file may be missing.
     let replicated_count = files_in(&folder.path()).len();
@@ -102,9 +102,9 @@ fn restores_consistent_state() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn recreated_cluster_lists_earlier_windows() {
-    let [old, new] = clusters([(1, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
-    let folder = Folder::new();
-    let pod = JournalPod::recording(&old, folder.plain());
+    let [old, new] = when_ready([(1, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
+    let folder = BackupFolder::new();
+    let pod = JournalPod::with_base_backup(&old, folder.plain());
     write_segments(&old, 2);
     drop(pod);
     let mut task = new.task();

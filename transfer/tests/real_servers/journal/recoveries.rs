@@ -10,8 +10,8 @@ use valkey_cluster_core::model::transfer::{BackupChoice, Consistency, Retention}
 use super::confirmations::is_confirmed;
 use crate::support::journal::{JournalPod, now, restore_at, with_journal};
 use crate::support::{
-    Cluster, Folder, assert_refused, back_up_retaining, call, clusters, connect, count, restore_backup,
-    valkey, wait_until,
+    BackupFolder, Cluster, assert_refused, back_up_retaining, call, connect, count, restore_backup, valkey,
+    wait_until, when_ready,
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -25,9 +25,9 @@ fn set_policy(node: &Server, policy: &ConfirmationPolicy) {
 #[ignore = "needs VALKEY_SERVERS"]
 fn stale_primary_never_hides_confirmed_writes() {
     let [mut source, target] =
-        clusters([(1, 1), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
-    let folder = Folder::new();
-    let pod = JournalPod::recording(&source, folder.plain());
+        when_ready([(1, 1), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
+    let folder = BackupFolder::new();
+    let pod = JournalPod::with_base_backup(&source, folder.plain());
     set_policy(
         &source.primaries[0],
         &ConfirmationPolicy {
@@ -90,10 +90,10 @@ fn stale_primary_never_hides_confirmed_writes() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn storage_memory_or_key_change_stops_confirmations() {
-    let [source] = clusters([Cluster::start(&valkey("9."), (1, 0), "maxmemory 200mb")]);
-    let (folder, primary) = (Folder::new(), &source.primaries[0]);
+    let [source] = when_ready([Cluster::start(&valkey("9."), (1, 0), "maxmemory 200mb")]);
+    let (folder, primary) = (BackupFolder::new(), &source.primaries[0]);
     let [old_key, new_key] = [b"1", b"2"].map(|digit| digit.repeat(32));
-    let pod = JournalPod::recording(&source, folder.encrypted(&old_key, &[]));
+    let pod = JournalPod::with_base_backup(&source, folder.encrypted(&old_key, &[]));
     set_policy(primary, &ConfirmationPolicy { storage: "other".into(), ..ConfirmationPolicy::default() });
     assert!(!is_confirmed(primary, "300"));
     set_policy(primary, &ConfirmationPolicy::default());
@@ -124,17 +124,18 @@ fn storage_memory_or_key_change_stops_confirmations() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn refill_fails_when_expected_backup_is_missing() {
-    let [target] = clusters([Cluster::start(&valkey("9."), (1, 0), "")]);
-    let refill = restore_backup(&target.task(), &Folder::new().plain(), (&BackupChoice::LatestOwn, false));
+    let [target] = when_ready([Cluster::start(&valkey("9."), (1, 0), "")]);
+    let refill =
+        restore_backup(&target.task(), &BackupFolder::new().plain(), (&BackupChoice::LatestOwn, false));
     assert_refused(refill, "no longer has a backup of this cluster");
 }
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn restore_into_stall_uses_last_complete_round() {
-    let [source, target] = clusters([(2, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
-    let folder = Folder::new();
-    let pod = JournalPod::recording(&source, folder.plain());
+    let [source, target] = when_ready([(2, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
+    let folder = BackupFolder::new();
+    let pod = JournalPod::with_base_backup(&source, folder.plain());
     pod.wait_until_stored();
     let (stalling, other) = (&source.primaries[0], &source.primaries[1]);
     // The journal polls all primaries with `INFO`, in rounds. Denying it makes the first shard miss those

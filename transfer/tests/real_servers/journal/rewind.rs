@@ -8,14 +8,14 @@ use valkey_cluster_transfer::{Progress, check_rewind};
 
 use super::damage::{segments_in, write_segments};
 use crate::support::journal::{JournalPod, now, with_journal};
-use crate::support::{Cluster, Folder, assert_equal, assert_refused, clusters, contents, valkey};
+use crate::support::{BackupFolder, Cluster, assert_equal, assert_refused, contents, valkey, when_ready};
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn check_covers_both_directions() {
-    let [cluster] = clusters([Cluster::start(&valkey("9."), (1, 0), "")]);
-    let folder = Folder::new();
-    let pod = JournalPod::recording(&cluster, folder.plain());
+    let [cluster] = when_ready([Cluster::start(&valkey("9."), (1, 0), "")]);
+    let folder = BackupFolder::new();
+    let pod = JournalPod::with_base_backup(&cluster, folder.plain());
     cluster.client().run("SETRANGE large 30000000 x");
     pod.wait_until_stored();
     let time = now();

@@ -94,7 +94,7 @@ impl Bucket {
 
     /// Opens the archive as a Pod with the default memory limit would.
     pub(crate) fn archive(&self) -> Archive {
-        s3_login().open(&s3_storage(s3_bucket(&self.endpoint))).unwrap()
+        pod_with_s3_key().open(&s3_storage(s3_bucket(&self.endpoint))).unwrap()
     }
 
     pub(crate) fn count_objects(&self) -> usize {
@@ -120,7 +120,7 @@ pub(crate) fn storage_in(place: Place) -> Storage {
 }
 
 /// Returns a Pod's mounts with S3 credentials and the default memory limit.
-pub(crate) fn s3_login() -> PodMounts {
+pub(crate) fn pod_with_s3_key() -> PodMounts {
     let pod = PodMounts::new().with_default_memory().with_file(folders::LOGIN, secret_keys::S3_KEY_ID, "id");
     pod.with_file(folders::LOGIN, secret_keys::S3_SECRET, SECRET_KEY)
 }

@@ -58,7 +58,7 @@ pub(crate) fn count(server: &Server, name: &str) -> u64 {
 
 /// Waits for several started clusters to be ready. Starting them together saves time, because a new
 /// primary rejects keys for 2 s.
-pub(crate) fn clusters<const N: usize>(started: [Cluster; N]) -> [Cluster; N] {
+pub(crate) fn when_ready<const N: usize>(started: [Cluster; N]) -> [Cluster; N] {
     started.iter().for_each(Cluster::wait_until_ready);
     started
 }
@@ -75,7 +75,7 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts a cluster with 0 or 1 replica per shard, adding `lines` to each `valkey.conf`. Use [`clusters`] to wait
+    /// Starts a cluster with 0 or 1 replica per shard, adding `lines` to each `valkey.conf`. Use [`when_ready`] to wait
     /// until it is ready.
     pub(crate) fn start(program: &str, (shards, replicas): (u16, u16), lines: &str) -> Self {
         let this = Self::start_servers(program, (shards, replicas), lines, false);

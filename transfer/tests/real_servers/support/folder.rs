@@ -122,9 +122,9 @@ pub(crate) fn on_volume(root: &Path, path: &str) -> Archive {
 }
 
 /// A temporary backup directory for the cluster `shop/cache`.
-pub(crate) struct Folder(PodMounts);
+pub(crate) struct BackupFolder(PodMounts);
 
-impl Folder {
+impl BackupFolder {
     pub(crate) fn new() -> Self {
         let pod = PodMounts::new();
         std::fs::create_dir(pod.path(folders::BACKUPS)).unwrap();

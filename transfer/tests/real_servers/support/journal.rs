@@ -73,7 +73,7 @@ impl JournalPod {
     }
 
     /// Starts a cluster's first journal Pod with a 1 s segment interval, and takes the base backup that it requests.
-    pub(crate) fn recording(cluster: &Cluster, archive: Archive) -> Self {
+    pub(crate) fn with_base_backup(cluster: &Cluster, archive: Archive) -> Self {
         let this = Self::start(cluster, archive, Duration::from_secs(1));
         this.back_up_on_request();
         this

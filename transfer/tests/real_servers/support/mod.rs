@@ -12,10 +12,11 @@ use std::time::{Duration, Instant};
 
 use valkey_cluster_transfer::Result;
 
-pub(crate) use cluster::{Client, Cluster, call, clusters, connect, count, redis, save_rdb, valkey};
+pub(crate) use cluster::{Client, Cluster, call, connect, count, redis, save_rdb, valkey, when_ready};
 pub(crate) use data::{assert_equal, contents, contents_at, fill, fill_large, fill_valkey_9};
 pub(crate) use folder::{
-    Folder, KEY, PodMounts, back_up, back_up_pausing, back_up_retaining, on_volume, restore, restore_backup,
+    BackupFolder, KEY, PodMounts, back_up, back_up_pausing, back_up_retaining, on_volume, restore,
+    restore_backup,
 };
 
 /// Timeout for every wait, generous enough for a busy machine.

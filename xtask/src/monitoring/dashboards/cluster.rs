@@ -140,7 +140,10 @@ const LOAD: &[Panel] = &[
         view: View::Lines,
         columns: 12,
         unit: "Bps",
-        queries: &[("sum by (valkey_pod) (rate(redis_net_input_bytes_total{@}[$__rate_interval]))", POD_LEGEND)],
+        queries: &[(
+            "sum by (valkey_pod) (rate(redis_net_input_bytes_total{@}[$__rate_interval]))",
+            POD_LEGEND,
+        )],
     },
     Panel {
         title: "Network output",
@@ -148,7 +151,10 @@ const LOAD: &[Panel] = &[
         view: View::Lines,
         columns: 12,
         unit: "Bps",
-        queries: &[("sum by (valkey_pod) (rate(redis_net_output_bytes_total{@}[$__rate_interval]))", POD_LEGEND)],
+        queries: &[(
+            "sum by (valkey_pod) (rate(redis_net_output_bytes_total{@}[$__rate_interval]))",
+            POD_LEGEND,
+        )],
     },
 ];
 

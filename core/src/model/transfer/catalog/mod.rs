@@ -19,8 +19,8 @@ mod unrecorded;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use ledger::{Continuation, Ledger, Lineage, Position};
-pub use retention::Clocks;
-pub use succession::Contents;
+pub use retention::ClockReadings;
+pub use succession::ContentSummary;
 
 use super::journal::Start;
 use super::origin::LineageCause;

@@ -8,7 +8,7 @@ const DAY_MS: i64 = 86_400_000;
 
 /// The current time according to each available clock. Any of them may be wrong.
 #[derive(Clone, Copy, Debug)]
-pub struct Clocks {
+pub struct ClockReadings {
     /// The backup Pod's clock.
     pub pod: Moment,
     /// The operator's clock when it created the Pod.
@@ -17,7 +17,7 @@ pub struct Clocks {
     pub storage: Moment,
 }
 
-impl Clocks {
+impl ClockReadings {
     /// Whether all clocks agree that the backup is more than `days` days old.
     fn agree_older_than(self, backup: &Backup, days: u32) -> bool {
         let (limit, current) = (i64::from(days) * DAY_MS, self.pod.min(self.operator));
@@ -33,7 +33,7 @@ impl Catalog {
     ///
     /// Extra backups requested by the journal are counted separately, so they never displace scheduled
     /// backups. They expire no later than the preceding scheduled backup.
-    pub fn expired(&self, cluster: &ClusterKey, keep: &Retention, now: Clocks) -> Vec<String> {
+    pub fn expired(&self, cluster: &ClusterKey, keep: &Retention, now: ClockReadings) -> Vec<String> {
         let lineage_ends = self.lineage_ends();
         // The last backup of each lineage, such as the last one before a data loss, is kept until the user releases
         // it.

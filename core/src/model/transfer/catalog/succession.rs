@@ -15,14 +15,14 @@ const MIN_KEYS_FOR_LOSS_DETECTION: u64 = 100;
 
 /// A summary of a backup's contents, for comparison with other backups.
 #[derive(Clone, Debug)]
-pub struct Contents {
+pub struct ContentSummary {
     /// Each shard's slots and key count.
     pub shards: Vec<(Slots, u64)>,
     /// The total size of the keys and values in each slot, in bytes.
     pub bytes: PerSlot,
 }
 
-impl Contents {
+impl ContentSummary {
     /// Whether any shard's slots have lost more than 90% of their data since an earlier backup.
     ///
     /// This catches losses that the operator does not know about, such as a `FLUSHALL` or a loss that
@@ -43,7 +43,7 @@ impl Contents {
     }
 }
 
-/// Like [`Contents::has_lost_keys_of`], but compares only the total key counts of two backups.
+/// Like [`ContentSummary::has_lost_keys_of`], but compares only the total key counts of two backups.
 pub(super) fn has_lost_most_keys(before: u64, after: u64) -> bool {
     before >= MIN_KEYS_FOR_LOSS_DETECTION && after < before / 10
 }

@@ -34,10 +34,10 @@ pub use primary::{Primary, Replica, Replicas};
 pub use recorder::{Confirmations, Recorder};
 pub use report::JournalReport;
 pub use retention::NeededSegments;
-pub use routes::{Leg, Piece, Replay, Route, Routes, Snapshot};
+pub use routes::{Piece, Replay, Route, Routes, SlotRoute, Snapshot};
 pub use segment::{Chunk, Claim, Header, Importer};
 pub use timeline::{Flush, Span, Timeline};
-pub use track::{Base, EmptyPoint, Track};
+pub use track::{BaseSnapshot, EmptyPoint, Track};
 
 /// The first Valkey version with `import-mode`, which keeps keys from expiring during a replay.
 pub const REPLAY_SINCE: Version = Version::new(8, 1, 0);

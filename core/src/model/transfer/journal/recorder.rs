@@ -16,7 +16,7 @@ use super::primary::Primary;
 use super::segment::{Chunk, Claim, Header};
 use super::slot_map::SlotMap;
 use super::timeline::Timeline;
-use super::track::{Base, Track};
+use super::track::{BaseSnapshot, Track};
 use crate::model::ids::{Moment, NodeId};
 use crate::model::slots::Slots;
 
@@ -44,7 +44,7 @@ pub struct Recorder {
     timeline: Timeline,
     confirmed: ConfirmedWrites,
     /// The newest snapshot, from which a replay starts.
-    base: Option<Base>,
+    base: Option<BaseSnapshot>,
     /// When a key that this Pod no longer has was last used for encryption. Data up to then may be unreadable.
     unreadable_until: Option<Moment>,
     /// Whether the previous Pod may still store data that this Pod missed.
@@ -60,15 +60,15 @@ struct Stream {
     /// When the stream last had a reader, or was inherited from the previous Pod.
     needed_at: Moment,
     /// The end offset of the last complete command that was read.
-    read: u64,
+    read_offset: u64,
     /// The end offset of the last write command that was read.
     last_write: u64,
     /// The offset up to which an earlier Pod read the stream. Any of those bytes may be writes.
-    inherited: u64,
+    inherited_offset: u64,
     /// The last observation round for which writes were confirmed as durable.
     confirmed_round: u64,
     /// The offset up to which the stream is in closed segments; `None` until this Pod closes a chunk of it.
-    closed: Option<u64>,
+    closed_offset: Option<u64>,
     /// The end offset and command name of each flush that is not in the timeline yet.
     flushes: Vec<(u64, &'static str)>,
     /// The last observation covered by a closed segment.
@@ -85,7 +85,7 @@ struct Observation {
     /// The offset up to which the claims cover this primary's writes. For a migration target, this is
     /// the previous round's offset, because a key that arrived during this round would be restored from
     /// the source.
-    covered: u64,
+    covered_offset: u64,
     /// Whether a primary with a higher epoch claims some of the same slots, so this primary may have
     /// been replaced.
     is_superseded: bool,
@@ -115,8 +115,8 @@ impl Recorder {
         let stream = |track: &Track| Stream {
             track: track.clone(),
             needed_at: now,
-            read: track.end,
-            inherited: track.end,
+            read_offset: track.end,
+            inherited_offset: track.end,
             ..Stream::default()
         };
         let (mut claimed, mut tracks) = (SlotMap::default(), Vec::from_iter(&last.tracks));
@@ -162,7 +162,7 @@ impl Recorder {
     }
 
     /// Sets the newest snapshot, and returns whether it changed.
-    pub fn set_base(&mut self, base: Option<Base>) -> bool {
+    pub fn set_base(&mut self, base: Option<BaseSnapshot>) -> bool {
         let is_new = self.base != base;
         self.base = base;
         is_new
@@ -195,7 +195,7 @@ impl Recorder {
     pub fn has_claims_before_gap(&self, primary: &Primary) -> bool {
         let Some(stream) = self.streams.get(&primary.end.id) else { return false };
         let has_pending = self.pending.iter().any(|observation| observation.primary.end.id == primary.end.id);
-        Some(stream.read) < primary.backlog_from && stream.last_write > stream.track.end && has_pending
+        Some(stream.read_offset) < primary.backlog_from && stream.last_write > stream.track.end && has_pending
     }
 
     /// Returns the offset at which a reader should resume, or `None` if the primary has no backlog. If
@@ -204,16 +204,21 @@ impl Recorder {
         let backlog_from = primary.backlog_from?;
         let resumable = self
             .resumable_stream(primary)
-            .filter(|resumable| resumable.read >= backlog_from.max(resumable.track.since));
+            .filter(|resumable| resumable.read_offset >= backlog_from.max(resumable.track.since));
         let stream = resumable.unwrap_or_else(|| {
             let mut track = Track::beginning_at(&primary.end, now);
             // It is unknown when these slots started migrating in, so the whole stream is relevant.
             track.note_incoming(&primary.incoming, 0);
             // Treat the missed bytes as a write. That forces a claim into the next segment, and a replay detects
             // the gap because it cannot reach that claim.
-            Stream { track, read: primary.end.offset, last_write: primary.end.offset, ..Stream::default() }
+            Stream {
+                track,
+                read_offset: primary.end.offset,
+                last_write: primary.end.offset,
+                ..Stream::default()
+            }
         });
-        let from = stream.read;
+        let from = stream.read_offset;
         self.pending.retain(|observation| {
             observation.primary.end.id != primary.end.id
                 || observation.primary.end.offset >= stream.track.since
@@ -232,9 +237,9 @@ impl Recorder {
         let former = self.streams.get(&branch.id)?;
         Some(Stream {
             track: former.track.continued_as(&primary.end.id, branch),
-            read: former.read.min(branch.offset),
+            read_offset: former.read_offset.min(branch.offset),
             last_write: former.last_write.min(branch.offset),
-            inherited: former.inherited.min(branch.offset),
+            inherited_offset: former.inherited_offset.min(branch.offset),
             flushes: former.flushes.iter().copied().filter(|(end, _)| *end <= branch.offset).collect(),
             ..Stream::default()
         })
@@ -244,7 +249,7 @@ impl Recorder {
     /// at `last_write`.
     pub fn note_read(&mut self, id: &str, (end, last_write): (u64, u64), flushes: &[(u64, &'static str)]) {
         if let Some(stream) = self.streams.get_mut(id) {
-            (stream.read, stream.last_write) = (end, stream.last_write.max(last_write));
+            (stream.read_offset, stream.last_write) = (end, stream.last_write.max(last_write));
             stream.flushes.extend(flushes);
         }
     }
@@ -268,7 +273,7 @@ impl Recorder {
 
     /// Whether this primary's stream has been read up to its observed end.
     pub fn has_read(&self, primary: &Primary) -> bool {
-        self.streams.get(&primary.end.id).is_some_and(|stream| stream.read >= primary.end.offset)
+        self.streams.get(&primary.end.id).is_some_and(|stream| stream.read_offset >= primary.end.offset)
     }
 
     /// Returns the end offset of the last write read from a stream.
@@ -281,7 +286,7 @@ impl Recorder {
     pub fn close_segment(&mut self, bookmark: Bookmark, chunks: Vec<Chunk>) -> (Header, Confirmations) {
         for chunk in &chunks {
             if let Some(stream) = self.streams.get_mut(&chunk.id) {
-                stream.closed = stream.closed.max(Some(chunk.end()));
+                stream.closed_offset = stream.closed_offset.max(Some(chunk.end()));
             }
         }
         let claims = self.emit_claims(bookmark.at);
@@ -340,14 +345,14 @@ impl Recorder {
         {
             if let Some(stream) = self.streams.get(&track.id) {
                 let is_idle = stream.last_write <= track.end;
-                offsets.insert(track.id.clone(), if is_idle { stream.read } else { track.end });
+                offsets.insert(track.id.clone(), if is_idle { stream.read_offset } else { track.end });
             }
         }
         offsets
     }
 
     /// Returns the slots whose streams are being recorded.
-    pub fn followed_slots(&self) -> Slots {
+    pub fn recorded_slots(&self) -> Slots {
         self.connected_streams().fold(Slots::none(), |all, (_, primary)| all.or(&primary.slots))
     }
 
@@ -359,7 +364,7 @@ impl Recorder {
 
     /// Whether all slots are being recorded and can be recovered by replaying from the newest snapshot.
     pub fn is_whole(&self) -> bool {
-        self.followed_slots().is_all()
+        self.recorded_slots().is_all()
             && self.base_problem().is_none()
             && self.stale_primaries().is_empty()
             && self.serving_tracks().all(|track| self.is_replayable(&track.id))
@@ -389,14 +394,14 @@ impl Recorder {
 
     /// Whether the cluster has been scaled in since its newest snapshot, so that the snapshot may no
     /// longer fit.
-    pub fn has_shrunk(&self) -> bool {
+    pub fn has_scaled_in(&self) -> bool {
         self.is_whole()
             && self.base.as_ref().is_some_and(|base| self.serving_tracks().count() < base.shards.len())
     }
 
     /// Whether a stream's start has yet to be recorded, so that a segment is needed even without
     /// writes.
-    pub fn has_unsettled_stream(&self) -> bool {
+    pub fn has_unrecorded_stream_start(&self) -> bool {
         !self.is_taking_over && self.serving_tracks().any(|track| !track.is_settled)
     }
 }

@@ -32,7 +32,7 @@ impl NeededSegments {
     }
 
     /// Whether any of the segments from `first` to `last` is needed.
-    pub fn has_any(&self, first: &SegmentId, last: &SegmentId) -> bool {
+    pub fn needs_any_between(&self, first: &SegmentId, last: &SegmentId) -> bool {
         self.starts
             .iter()
             .any(|start| start <= last && self.end_after(start).is_none_or(|end| end.segment >= *first))
@@ -53,7 +53,8 @@ mod tests {
         assert!(!needed.needs_trim_at(&id(50)) && needed.needs_trim_at(&id(300)));
         needed.trims.push(Bookmark { segment: id(300), ..Bookmark::default() });
         assert!(!needed.needs_trim_at(&id(500)));
-        let kept = (0..9).filter(|hundred| needed.has_any(&id(hundred * 100), &id(hundred * 100 + 99)));
+        let kept =
+            (0..9).filter(|hundred| needed.needs_any_between(&id(hundred * 100), &id(hundred * 100 + 99)));
         assert_eq!(kept.collect::<Vec<_>>(), [1, 2, 3, 7, 8]);
     }
 }

@@ -84,7 +84,7 @@ impl Route {
 
 /// A route restricted to a set of slots.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Leg {
+pub struct SlotRoute {
     /// The route.
     pub route: Route,
     /// The slots whose keys and commands are replayed.
@@ -97,12 +97,12 @@ pub struct Leg {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Replay {
     /// The slot owners' legs. Each slot is in exactly one leg.
-    pub owners: Vec<Leg>,
+    pub owners: Vec<SlotRoute>,
     /// The migration targets' legs for partly migrated slots. They supply the keys that had already
     /// left the owners.
-    pub importers: Vec<Leg>,
+    pub importers: Vec<SlotRoute>,
     /// Slots with later writes that the journal cannot recover.
-    pub behind: Slots,
+    pub unrecoverable_slots: Slots,
     /// The time of the last replayed claim; `None` if the snapshot is newer than every claim.
     pub last_write: Option<Moment>,
 }
@@ -138,7 +138,7 @@ pub struct Routes {
     /// Each slot's state after the claims applied so far.
     states: SlotMap<SlotState>,
     /// Slots with later writes that the journal cannot recover.
-    behind: Slots,
+    unrecoverable_slots: Slots,
     /// Slots that restarted empty after a data loss. Their later writes do not apply to the snapshot.
     restarted_empty: Slots,
     /// The streams that lack confirmed writes, according to the last segment.
@@ -171,7 +171,7 @@ impl Routes {
                 .collect(),
             states: in_snapshot.clone(),
             in_snapshot,
-            behind: Slots::none(),
+            unrecoverable_slots: Slots::none(),
             restarted_empty: Slots::none(),
             stale_streams: Vec::new(),
             is_at_start: true,
@@ -228,7 +228,7 @@ impl Routes {
         Some(route)
     }
 
-    /// Advances the claim's slots to the claim, or marks them as `behind` if a replay cannot reach it. `run`
+    /// Advances the claim's slots to the claim, or marks them as `unrecoverable_slots` if a replay cannot reach it. `run`
     /// identifies the journal Pod that recorded the claim.
     fn apply(&mut self, claim: &Claim, run: &str) {
         if claim.is_stale && self.until.is_none() {
@@ -237,7 +237,7 @@ impl Routes {
         let reachability = self.check_reachability(claim, run);
         if claim.starts_over && !self.is_at_start {
             self.restarted_empty = self.restarted_empty.or(&claim.slots);
-            self.behind = self.behind.or(&claim.slots);
+            self.unrecoverable_slots = self.unrecoverable_slots.or(&claim.slots);
         }
         // While one journal Pod takes over from another, both record claims. Their clocks may differ, so order
         // claims by offset where possible.
@@ -254,21 +254,23 @@ impl Routes {
                 _ => *at > claim.at,
             }
         };
-        let slots = claim.slots.minus(&self.restarted_empty).minus(&self.states.slots_where(is_ahead_of_claim));
+        let slots =
+            claim.slots.minus(&self.restarted_empty).minus(&self.states.slots_where(is_ahead_of_claim));
         match reachability {
             Reachability::Reached(state) => self.states.set(&slots, state),
             Reachability::Outdated => {
                 for (group, state) in self.in_snapshot.within(&slots) {
                     self.states.set(&group, state.clone());
                 }
-                self.behind = self.behind.minus(&claim.slots.minus(&self.restarted_empty));
+                self.unrecoverable_slots =
+                    self.unrecoverable_slots.minus(&claim.slots.minus(&self.restarted_empty));
             }
             Reachability::Unreachable => {
-                self.behind = self.behind.or(&slots);
+                self.unrecoverable_slots = self.unrecoverable_slots.or(&slots);
                 return;
             }
         }
-        self.behind = self.behind.minus(&slots);
+        self.unrecoverable_slots = self.unrecoverable_slots.minus(&slots);
     }
 
     fn check_reachability(&self, claim: &Claim, run: &str) -> Reachability {
@@ -298,11 +300,17 @@ impl Routes {
         // The snapshot itself may have been taken from a stale primary.
         let stale_slots =
             self.states.slots_where(|state| self.stale_streams.iter().any(|id| state.owner.ends_in(id)));
-        let mut replay = Replay { behind: self.behind.or(&stale_slots).and(slots), ..Replay::default() };
+        let mut replay = Replay {
+            unrecoverable_slots: self.unrecoverable_slots.or(&stale_slots).and(slots),
+            ..Replay::default()
+        };
         for (group, state) in self.states.within(slots) {
-            add_leg(&mut replay.owners, Leg { route: state.owner.clone(), slots: group.clone(), since: 0 });
+            add_leg(
+                &mut replay.owners,
+                SlotRoute { route: state.owner.clone(), slots: group.clone(), since: 0 },
+            );
             if let Some((route, since)) = state.importer.clone() {
-                add_leg(&mut replay.importers, Leg { route, slots: group, since });
+                add_leg(&mut replay.importers, SlotRoute { route, slots: group, since });
             }
             replay.last_write = replay.last_write.max(state.claim.as_ref().map(|(at, _)| *at));
         }
@@ -310,7 +318,7 @@ impl Routes {
     }
 }
 
-fn add_leg(legs: &mut Vec<Leg>, new: Leg) {
+fn add_leg(legs: &mut Vec<SlotRoute>, new: SlotRoute) {
     match legs.iter_mut().find(|leg| leg.route == new.route && leg.since == new.since) {
         Some(leg) => leg.slots = leg.slots.or(&new.slots),
         None => legs.push(new),

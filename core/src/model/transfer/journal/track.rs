@@ -66,7 +66,7 @@ pub struct EmptyPoint {
 
 /// The newest snapshot of the cluster, from which a lost shard would be reloaded.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Base {
+pub struct BaseSnapshot {
     /// The journal position at which the replay begins.
     pub start: Start,
     /// The replication position of each shard's snapshot.
@@ -105,14 +105,14 @@ impl Track {
     }
 
     /// Whether a replay from this snapshot can reach the end of the track.
-    pub(super) fn is_reached_from(&self, base: &Base) -> bool {
+    pub(super) fn is_reached_from(&self, base: &BaseSnapshot) -> bool {
         let begins_empty = self.empty.is_some_and(|empty| empty.at >= base.start.bookmark.at);
         self.is_settled && (begins_empty || base.shards.iter().any(|position| self.includes(position)))
     }
 
     /// Whether the primary's `maxmemory` has been lowered since this snapshot, so that the replay may
     /// not fit.
-    pub(super) fn has_shrunk_since(&self, base: &Base) -> bool {
+    pub(super) fn has_shrunk_since(&self, base: &BaseSnapshot) -> bool {
         self.shrunk_at.is_some_and(|at| at > base.start.bookmark.at)
     }
 

@@ -152,7 +152,7 @@ pub(crate) fn is_still_redirecting(v: &ClusterView<'_>, node: &NodeReport) -> bo
 
 /// Whether a planned failover is about to demote this primary.
 pub(crate) fn is_being_demoted(v: &ClusterView<'_>, node: &NodeReport) -> bool {
-    v.snapshot.history.handing_over(v.snapshot.now).any(|change| {
+    v.snapshot.history.recent_planned_failovers(v.snapshot.now).any(|change| {
         let successor = v.by_id(&change.new_primary).and_then(Member::node);
         change.new_primary != node.id && successor.is_some()
     })

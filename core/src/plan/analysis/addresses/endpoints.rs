@@ -57,7 +57,7 @@ impl<'a> DesiredEndpoints<'a> {
     /// Returns the endpoint that this node should announce, or `None` to leave it unchanged. An empty
     /// host means no hostname.
     pub(crate) fn of(&self, v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> Option<Endpoint> {
-        self.with_service(v, member, node, external::target_of(v, member))
+        self.with_service(v, member, node, external::service_target_of(v, member))
     }
 
     /// Like [`Self::of`], but assumes that clients reach the node through the Service `target`, if any.
@@ -110,7 +110,7 @@ impl<'a> DesiredEndpoints<'a> {
     }
 
     /// Whether no node, even an unresponsive one, can redirect clients to a previous external endpoint.
-    pub(crate) fn are_settled(&self, v: &ClusterView<'_>) -> bool {
+    pub(crate) fn is_switch_complete(&self, v: &ClusterView<'_>) -> bool {
         !has_unresponsive_member(v) && self.count_switching_members(v) == 0
     }
 }

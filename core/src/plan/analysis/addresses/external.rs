@@ -12,7 +12,7 @@ use crate::model::{BlockReason, NodeReport, Object, TlsMode, Version, known_faul
 use crate::plan::analysis::addresses;
 use crate::plan::analysis::users::user_problems;
 use crate::resources::addresses::external::{
-    is_external_name, may_have_open_user, may_run, requires_certificates,
+    is_external_name, may_have_nopass_user, may_run, requires_certificates,
 };
 use crate::resources::addresses::services::external_name;
 use crate::view::{ClusterView, Member};
@@ -39,7 +39,7 @@ pub(crate) fn is_in_use(v: &ClusterView<'_>) -> bool {
 }
 
 /// Whether external clients can reach this member. Always true while external access is not in use.
-pub(crate) fn is_reached(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
+pub(crate) fn is_member_reachable(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     if !is_in_use(v) {
         return true;
     }
@@ -60,7 +60,7 @@ fn are_ports_in_use(v: &ClusterView<'_>) -> bool {
 }
 
 /// Returns the Service that clients reach this member through, if it has one.
-pub(crate) fn target_of(v: &ClusterView<'_>, member: &Member<'_>) -> Option<ServiceTarget> {
+pub(crate) fn service_target_of(v: &ClusterView<'_>, member: &Member<'_>) -> Option<ServiceTarget> {
     addresses::service_index(v, member).map(|index| ServiceTarget::Member(member.pod.shard, index))
 }
 
@@ -76,7 +76,7 @@ pub(crate) fn port_of(v: &ClusterView<'_>, external: &External, target: ServiceT
 /// Returns the problem that the user must fix before external access can be applied.
 pub(crate) fn refusal(v: &ClusterView<'_>, external: &External) -> Option<Obstacle> {
     let desired = &v.snapshot.desired;
-    if desired.is_open() || desired.hold == Some(OpenUserHold::SpecIsOpen) {
+    if desired.is_open() || desired.open_user_hold == Some(OpenUserHold::SpecIsOpen) {
         return Some(Obstacle::Refused(BlockReason::ExternalRefused, format!("spec.{OPEN}")));
     }
     if is_too_old(v, external) {
@@ -104,7 +104,7 @@ fn is_too_old(v: &ClusterView<'_>, external: &External) -> bool {
 
 /// Returns an obstacle if a node allows unauthenticated access, regardless of the spec.
 pub(crate) fn unauthenticated_access_obstacle(v: &ClusterView<'_>) -> Option<Obstacle> {
-    let (member, _) = v.responding().find(|(_, n)| may_have_open_user(n) && !requires_certificates(n))?;
+    let (member, _) = v.responding().find(|(_, n)| may_have_nopass_user(n) && !requires_certificates(n))?;
     let name = &member.pod.name;
     Some(if user_problems(v).is_empty() {
         Obstacle::Pending(format!(
@@ -121,7 +121,7 @@ pub(crate) fn unauthenticated_access_obstacle(v: &ClusterView<'_>) -> Option<Obs
 
 /// Returns what prevents exposing the cluster for the first time. Every node must be seen to require
 /// authentication, and new Pods must require it at startup.
-pub(crate) fn first_obstacle(v: &ClusterView<'_>, external: &External) -> Option<Obstacle> {
+pub(crate) fn obstacle_to_exposing(v: &ClusterView<'_>, external: &External) -> Option<Obstacle> {
     if let Some(obstacle) = refusal(v, external).or_else(|| unauthenticated_access_obstacle(v)) {
         return Some(obstacle);
     }
@@ -149,11 +149,11 @@ pub(crate) fn first_obstacle(v: &ClusterView<'_>, external: &External) -> Option
 /// Whether nodes may start getting external names. A port must not be announced while any node redirects
 /// clients to IP addresses, because that node would combine the port with a Pod address.
 fn may_assign_names(v: &ClusterView<'_>, external: &External) -> bool {
-    let targets = v.responding().filter_map(|(m, _)| target_of(v, m));
+    let targets = v.responding().filter_map(|(m, _)| service_target_of(v, m));
     host_names::are_in_use(v)
         && v.responding().all(|(m, node)| node.redirects_by_hostname() || m.is_unused())
         && certificates_cover_names(v)
-        && first_obstacle(v, external).is_none()
+        && obstacle_to_exposing(v, external).is_none()
         && targets.chain([ServiceTarget::AnyMember]).all(|target| port_of(v, external, target).is_some())
 }
 
@@ -203,7 +203,7 @@ impl<'a> ExternalNames<'a> {
         if self.is_frozen {
             return true;
         }
-        let Some(target) = target_of(v, member) else { return false };
+        let Some(target) = service_target_of(v, member) else { return false };
         port_of(v, self.external, target) == Some(announced.port)
     }
 

@@ -90,7 +90,7 @@ pub(crate) fn count_members_to_switch(v: &ClusterView<'_>) -> usize {
 /// Nodes marked as failed are ignored unless they respond to the operator.
 pub(crate) fn has_all_names(v: &ClusterView<'_>, list: &PeerList<'_>) -> bool {
     // A list that only one node reports has no entry for that node.
-    let is_own_list = |n: &NodeReport| matches!(list.holders.as_slice(), [(_, only)] if only.id == n.id);
+    let is_own_list = |n: &NodeReport| matches!(list.reported_by.as_slice(), [(_, only)] if only.id == n.id);
     let lists_host_name =
         |n: &NodeReport| list.line(&n.id).is_some_and(|p| p.endpoint.is_some() && !p.handshake);
     list.lines().all(|(_, p)| p.endpoint.is_some() || p.handshake || p.failed)
@@ -101,9 +101,9 @@ pub(crate) fn has_all_names(v: &ClusterView<'_>, list: &PeerList<'_>) -> bool {
 /// name.
 pub(crate) fn is_known_by_name(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let is_own_list =
-        |list: &PeerList<'_>| matches!(list.holders.as_slice(), [(_, only)] if only.id == node.id);
+        |list: &PeerList<'_>| matches!(list.reported_by.as_slice(), [(_, only)] if only.id == node.id);
     let needs_name = |list: &&PeerList<'_>| {
-        !is_own_list(list) && list.holders.iter().any(|(_, n)| n.redirects_by_hostname())
+        !is_own_list(list) && list.reported_by.iter().any(|(_, n)| n.redirects_by_hostname())
     };
     v.snapshot.desired.host_names.is_none()
         || v.peer_lists()

@@ -92,7 +92,7 @@ pub(crate) fn announced_by<'a>(v: &ClusterView<'a>, member: &Member<'_>) -> Opti
 }
 
 /// Returns the best address that the member holds.
-pub(crate) fn best_held<'a>(v: &ClusterView<'a>, member: &Member<'_>) -> Option<Address<'a>> {
+pub(crate) fn best_held_address<'a>(v: &ClusterView<'a>, member: &Member<'_>) -> Option<Address<'a>> {
     let announced = member.node()?.announced_ip();
     let held = of_shard(v, member.pod.shard).filter(|address| address.is_held_by(member));
     held.min_by_key(|address| (fit(v, member, address.index), Some(address.ip) != announced))
@@ -100,7 +100,7 @@ pub(crate) fn best_held<'a>(v: &ClusterView<'a>, member: &Member<'_>) -> Option<
 
 /// Returns the address that the member should announce.
 pub(crate) fn desired_for<'a>(v: &ClusterView<'a>, member: &Member<'_>) -> Option<Address<'a>> {
-    best_held(v, member).filter(|_| are_needed(v, member.pod.shard))
+    best_held_address(v, member).filter(|_| are_needed(v, member.pod.shard))
 }
 
 /// Whether the shard's members should hold stable addresses. With hostnames, a switch to Pod addresses waits

@@ -8,16 +8,16 @@ use crate::plan::analysis::members::is_retired;
 use crate::view::{ClusterView, Member};
 
 /// Returns how long the node has been waiting for its stable address, in milliseconds.
-pub(crate) fn unsettled_ms(v: &ClusterView<'_>, node: &NodeReport) -> i64 {
+pub(crate) fn address_wait_ms(v: &ClusterView<'_>, node: &NodeReport) -> i64 {
     let since = v.snapshot.history.clients.unsettled_since.get(&node.id);
     since.map_or(0, |since| v.snapshot.now.since(*since))
 }
 
 /// Whether the node has timed out waiting for its stable address. In a large cluster, it keeps waiting as
 /// long as other nodes are still getting theirs.
-pub(crate) fn is_overdue(v: &ClusterView<'_>, node: &NodeReport) -> bool {
+pub(crate) fn is_address_overdue(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let progress_at = v.snapshot.history.clients.progress_at;
-    unsettled_ms(v, node) >= SERVICE_TIMEOUT_MS
+    address_wait_ms(v, node) >= SERVICE_TIMEOUT_MS
         && progress_at.is_none_or(|at| v.snapshot.now.since(at) >= SERVICE_TIMEOUT_MS)
 }
 
@@ -45,7 +45,7 @@ pub(crate) fn has_stable_address(v: &ClusterView<'_>, member: &Member<'_>) -> bo
     let Some(node) = member.node().filter(|_| addresses::are_enabled(v)) else { return true };
     match addresses::announced_by(v, member) {
         Some(address) => address.leads_to(member) && is_address_known(v, member, node),
-        None => is_overdue(v, node),
+        None => is_address_overdue(v, node),
     }
 }
 
@@ -74,5 +74,5 @@ pub(crate) fn can_take_clients(v: &ClusterView<'_>, member: &Member<'_>) -> bool
     };
     let has_to_wait =
         member.node().is_some_and(|node| is_newly_announced(node) || awaits_regular_address(v, member, node));
-    has_stable_address(v, member) && external::is_reached(v, member) && !has_to_wait
+    has_stable_address(v, member) && external::is_member_reachable(v, member) && !has_to_wait
 }

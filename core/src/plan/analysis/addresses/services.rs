@@ -35,13 +35,14 @@ pub fn desired_services(v: &ClusterView<'_>) -> Option<DesiredServices> {
     let desired = &v.snapshot.desired;
     let is_frozen = external::is_in_use(v) && ExternalNames::desired(v).is_some_and(|names| names.is_frozen);
     let uses_stable_addresses = addresses::are_enabled(v);
-    let internal = (uses_stable_addresses || desired.access.has_node_services).then_some(ServiceKind::ClusterIp);
+    let internal =
+        (uses_stable_addresses || desired.access.has_node_services).then_some(ServiceKind::ClusterIp);
     let kind = external_kind(v, is_frozen).or(internal)?;
     let members = || v.all_members().filter(|m| !matches!(m.pod.phase, Phase::Finished { .. }));
     let shards: BTreeSet<Shard> = desired.shards().chain(members().map(|m| m.pod.shard)).collect();
     let by_name = members().filter(|m| !uses_stable_addresses || addresses::is_bound_to_name(v, m));
     let by_name = by_name.map(|m| ServiceTarget::Member(m.pod.shard, m.pod.index));
-    let in_use = members().filter_map(|m| addresses::best_held(v, m)).map(|address| address.target());
+    let in_use = members().filter_map(|m| addresses::best_held_address(v, m)).map(|address| address.target());
     let targets = baseline_targets(desired, shards, kind).chain(by_name).chain(in_use);
     Some(DesiredServices { kind, targets: targets.collect(), is_frozen })
 }
@@ -60,7 +61,10 @@ fn external_kind(v: &ClusterView<'_>, is_frozen: bool) -> Option<ServiceKind> {
         return present.map(|service| service.kind).find(|kind| kind.is_external());
     }
     let is_exposed = || has_external_services(&v.snapshot.kubernetes) || external::is_in_use(v);
-    external.mode.service_kind().filter(|_| is_exposed() || external::first_obstacle(v, external).is_none())
+    external
+        .mode
+        .service_kind()
+        .filter(|_| is_exposed() || external::obstacle_to_exposing(v, external).is_none())
 }
 
 /// Whether the Services may carry external traffic, directly or through a gateway.

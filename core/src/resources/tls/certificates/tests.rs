@@ -54,7 +54,7 @@ fn accepts_cert_manager_secret() {
 #[test]
 fn accepts_intermediates_in_either_file() {
     let root = Ca::new("root").unwrap();
-    let intermediate = root.below("between").unwrap();
+    let intermediate = root.intermediate_ca("between").unwrap();
     let issued = issue(&intermediate, "valkey-c");
     let full_chain = format!("{}{}", issued.pem, intermediate.pem);
     read_desired_certificates(&secret(&root.pem, &full_chain, &issued.key), None, NOW).unwrap();
@@ -85,7 +85,7 @@ fn rejects_invalid_certificates_with_remedy() {
     let early = issue_with(|p| p.not_before = date_time_ymd(2026, 12, 1));
     let server = issue_with(|p| p.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]);
     let client = issue_with(|p| p.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth]);
-    let old = Ca::until("old", 2026).unwrap();
+    let old = Ca::expiring_in_year("old", 2026).unwrap();
     let from_expired_ca = issue(&old, "valkey-c");
     let truncated: String = good.pem.chars().take(200).collect();
     let encrypted = good

@@ -28,15 +28,15 @@ use serde_json::json;
 
 use super::chaos::act::FaultInjector;
 pub use super::chaos::schedule::Size;
-use super::chaos::schedule::{Mix, Round, Schedule};
+use super::chaos::schedule::{FaultMix, Round, Schedule};
 use crate::harness::backup_storage::BackupStorage;
 use crate::harness::context::TestContext;
-use crate::harness::load::bulk_data::{BulkData, Level, Values};
+use crate::harness::load::bulk_data::{BulkData, FillLevel, Values};
 use crate::harness::load::overwrites::Overwrites;
 use crate::harness::load::write_load::light_options;
 use crate::harness::memory_watch::MemoryWatch;
 use crate::harness::operator::operator_install;
-use crate::harness::results::Count;
+use crate::harness::results::TestTally;
 use crate::harness::setup::prepare_sandbox;
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::scenario::Scenario;
@@ -101,13 +101,13 @@ impl ChaosOptions {
     }
 
     /// Returns the kinds of faults to inject. Clusters of a non-default size only get planned work.
-    fn mix(self) -> Mix {
+    fn mix(self) -> FaultMix {
         if self.initial_size() != Size::INITIAL {
-            Mix::PlannedWork
+            FaultMix::PlannedWork
         } else if self.is_full {
-            Mix::Both
+            FaultMix::Both
         } else {
-            Mix::Failures
+            FaultMix::Failures
         }
     }
 
@@ -148,7 +148,7 @@ impl fmt::Display for ChaosOptions {
 ///
 /// # Errors
 /// If the sandbox or the operator cannot be prepared.
-pub async fn run_chaos(name: &str, options: ChaosOptions, progress: &Progress) -> Result<Count> {
+pub async fn run_chaos(name: &str, options: ChaosOptions, progress: &Progress) -> Result<TestTally> {
     let context = prepare_sandbox(name, progress).await?;
     context.begin(SCENARIO.name());
     let result = run_each_size(&context, options).await;
@@ -156,7 +156,7 @@ pub async fn run_chaos(name: &str, options: ChaosOptions, progress: &Progress) -
         progress.line(context.diagnostics());
     }
     context.clean().await?;
-    Ok(result.map_or_else(|error| Count::failed(format!("chaos: {error:#}")), |()| Count::passed()))
+    Ok(result.map_or_else(|error| TestTally::failed(format!("chaos: {error:#}")), |()| TestTally::passed()))
 }
 
 /// Runs one cluster after another. None of their Pods may be `OOMKilled`.
@@ -232,7 +232,7 @@ async fn initial_spec(
         spec.insert("config".to_owned(), json!({ "maxmemory-policy": "volatile-lru" }));
         spec.insert("resources".to_owned(), json!({ "limits": { "memory": MEMORY_LIMIT } }));
     }
-    if options.mix() != Mix::Failures {
+    if options.mix() != FaultMix::Failures {
         let storage = BackupStorage::volume(context, namespace, "backups", None).await?;
         spec.insert("backup".to_owned(), json!({ "storage": storage.spec, "keep": { "last": 1 } }));
     }
@@ -241,19 +241,23 @@ async fn initial_spec(
 
 /// Fills all nodes, and starts a client that keeps them full even after a scale-out.
 async fn fill_and_overwrite(cluster: &Cluster) -> Result<Overwrites> {
-    let mut data = BulkData::of(FILL_VALUES).in_tags(FILL_TAG_COUNT).with_ttl(true).fill(cluster, Level::Full).await?;
+    let mut data = BulkData::of(FILL_VALUES)
+        .limit_hash_tags(FILL_TAG_COUNT)
+        .with_ttl(true)
+        .fill(cluster, FillLevel::Full)
+        .await?;
     // Write twice as many keys as currently fit, so that new shards fill up too.
     data.count *= 2;
     Overwrites::start(cluster, &data).await
 }
 
 /// Starts a write checker. If the mix includes failures, a write counts only once a replica has it too.
-async fn start_writes(cluster: &Cluster, mix: Mix) -> Result<WriteCheckerHandle> {
-    let copies = u16::from(mix != Mix::PlannedWork);
+async fn start_writes(cluster: &Cluster, mix: FaultMix) -> Result<WriteCheckerHandle> {
+    let copies = u16::from(mix != FaultMix::PlannedWork);
     let checker_options =
         Options { read_back_timeout: READ_BACK_TIMEOUT, ..light_options(cluster, copies).await? };
     let checker = WriteChecker::start(checker_options).await?;
-    checker.wait_flowing().await?;
+    checker.wait_for_acks().await?;
     Ok(checker)
 }
 
@@ -277,7 +281,7 @@ async fn wait_for_recovery(
     }
     let pods = cluster.addresses().await?.len();
     ensure!(pods == shards * (replicas + 1), "{pods} Pods for {shards}x{replicas}");
-    checker.wait_flowing().await?;
+    checker.wait_for_acks().await?;
     Ok(began.elapsed())
 }
 

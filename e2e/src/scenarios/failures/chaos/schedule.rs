@@ -43,7 +43,7 @@ impl fmt::Display for Size {
 
 /// The kinds of faults in a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Mix {
+pub(crate) enum FaultMix {
     /// Failures of Pods, workers and the control plane.
     Failures,
     /// Planned work, plus operator and backup failures. None of these may lose a write.
@@ -148,14 +148,14 @@ pub(crate) struct Schedule {
     number: usize,
     size: Size,
     workers: usize,
-    mix: Mix,
+    mix: FaultMix,
     /// Whether the faults generated so far leave `spec.balance` set.
     has_balance_spec: bool,
 }
 
 impl Schedule {
     /// Creates the schedule for a seed, worker count and initial cluster size.
-    pub(crate) fn new(seed: u64, workers: usize, size: Size, mix: Mix) -> Self {
+    pub(crate) fn new(seed: u64, workers: usize, size: Size, mix: FaultMix) -> Self {
         Self {
             rng: StdRng::seed_from_u64(seed),
             number: 0,
@@ -178,9 +178,9 @@ impl Schedule {
 
     fn fault(&mut self) -> Fault {
         let is_planned = match self.mix {
-            Mix::Failures => false,
-            Mix::PlannedWork => true,
-            Mix::Both => self.rng.random_bool(0.5),
+            FaultMix::Failures => false,
+            FaultMix::PlannedWork => true,
+            FaultMix::Both => self.rng.random_bool(0.5),
         };
         if is_planned { self.planned_work() } else { self.failure() }
     }
@@ -202,7 +202,7 @@ impl Schedule {
             13 => {
                 // Keep at least two shards if the run includes failures, because an election needs
                 // another primary.
-                let minimum = if self.mix == Mix::PlannedWork { 1 } else { 2 };
+                let minimum = if self.mix == FaultMix::PlannedWork { 1 } else { 2 };
                 self.size.shards = self.rng.random_range(minimum..=3);
                 return Fault::Resize(self.size);
             }
@@ -247,7 +247,7 @@ impl Iterator for Schedule {
     fn next(&mut self) -> Option<Round> {
         self.number += 1;
         // A single planned change is known to be safe, so always combine several.
-        let minimum = if self.mix == Mix::PlannedWork { 2 } else { 1 };
+        let minimum = if self.mix == FaultMix::PlannedWork { 2 } else { 1 };
         let faults = (0..self.rng.random_range(minimum..=MAX_FAULTS))
             .map(|_| (self.random_duration(0, 6), self.fault()));
         let faults = faults.collect();
@@ -321,7 +321,7 @@ mod tests {
     #[test]
     fn same_seed_gives_same_rounds() {
         let rounds = |seed| {
-            Schedule::new(seed, 3, Size::INITIAL, Mix::Both)
+            Schedule::new(seed, 3, Size::INITIAL, FaultMix::Both)
                 .take(50)
                 .map(|r| r.to_string())
                 .collect::<Vec<_>>()
@@ -333,7 +333,7 @@ mod tests {
     #[test]
     fn planned_mix_keeps_members_and_replica_count() {
         let rounds: Vec<Round> =
-            Schedule::new(1, 3, "2x0".parse().unwrap(), Mix::PlannedWork).take(100).collect();
+            Schedule::new(1, 3, "2x0".parse().unwrap(), FaultMix::PlannedWork).take(100).collect();
         assert!(rounds.iter().all(|round| round.size.replicas == 0));
         let faults = || rounds.iter().flat_map(|round| &round.faults).map(|(_, fault)| fault);
         assert!(faults().all(|f| matches!(f, Fault::Planned(_) | Fault::Resize(_) | Fault::Restart)));
@@ -342,7 +342,7 @@ mod tests {
 
     #[test]
     fn covers_all_faults_and_tracks_size() {
-        let rounds: Vec<Round> = Schedule::new(1, 3, Size::INITIAL, Mix::Failures).take(300).collect();
+        let rounds: Vec<Round> = Schedule::new(1, 3, Size::INITIAL, FaultMix::Failures).take(300).collect();
         let count_faults = |predicate: fn(&Fault) -> bool| {
             rounds.iter().flat_map(|r| &r.faults).filter(|(_, f)| predicate(f)).count()
         };

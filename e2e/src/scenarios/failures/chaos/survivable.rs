@@ -27,7 +27,8 @@ pub(crate) fn keeps_a_copy_of_every_shard(
             let untouched = shard.primary_addr.is_none_or(|addr| stays(&addr))
                 && shard.replicas.iter().all(|r| !gone.contains(&r.addr));
             let keeps_primary = shard.primary_addr.is_some_and(|addr| stays(&addr));
-            let keeps_replica = shard.replicas.iter().any(|r| r.behind.is_none() && stays(&r.addr));
+            let keeps_replica =
+                shard.replicas.iter().any(|r| r.out_of_sync_reason.is_none() && stays(&r.addr));
             // An affected shard must keep its primary or an in-sync replica, since only they are sure to
             // have every acknowledged write. A replica only counts as in sync if its primary has replied.
             untouched || keeps_primary || (shard.primary_addr.is_some() && keeps_replica)

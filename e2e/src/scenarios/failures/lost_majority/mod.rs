@@ -23,7 +23,7 @@ use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 use crate::scenarios::failures::workers::{primary_on, wait_for_worker, workers_without_leader};
 use crate::scenarios::scenario::Scenario;
-use round::{Outcome, Round, Shape, spec_on, wait_for_fences};
+use round::{ClusterConfig, Outcome, Round, spec_on, wait_for_fences};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
@@ -32,8 +32,13 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// Cluster sizes (shards, replicas) that Valkey cannot repair on its own when running on two workers.
-pub(crate) const SHAPES: [Shape; 5] =
-    [Shape::fast(1, 1), Shape::fast(1, 2), Shape::fast(2, 1), Shape::fast(4, 1), Shape::fast(3, 1)];
+pub(crate) const SHAPES: [ClusterConfig; 5] = [
+    ClusterConfig::fast(1, 1),
+    ClusterConfig::fast(1, 2),
+    ClusterConfig::fast(2, 1),
+    ClusterConfig::fast(4, 1),
+    ClusterConfig::fast(3, 1),
+];
 
 /// The maximum write gap if the operator leader survives.
 pub(crate) const MAX_WRITE_GAP: Duration = Duration::from_secs(5);
@@ -52,15 +57,24 @@ const GIVE_UP_AFTER: Duration = Duration::from_secs(8);
 const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 
 async fn run(context: &TestContext) -> Result<()> {
-    let base_round =
-        Round { loss: WorkerLoss::Network, with_leader: false, with_most_primaries: true, is_loaded: false };
-    check_round(context, base_round, &[Shape::safe(1, 1), Shape::fast(1, 1), Shape::fast(3, 1)]).await?;
+    let base_round = Round {
+        loss: WorkerLoss::Network,
+        with_leader: false,
+        with_most_primaries: true,
+        is_full_and_busy: false,
+    };
+    check_round(
+        context,
+        base_round,
+        &[ClusterConfig::safe(1, 1), ClusterConfig::fast(1, 1), ClusterConfig::fast(3, 1)],
+    )
+    .await?;
     check_unreplicated_shards(context).await?;
     if context.suite != Suite::Full {
         return Ok(());
     }
     frozen_operator_and_dead_replica(context).await?;
-    let shapes = [&SHAPES[..], &[Shape::safe(1, 2), Shape::safe(2, 1)]].concat();
+    let shapes = [&SHAPES[..], &[ClusterConfig::safe(1, 2), ClusterConfig::safe(2, 1)]].concat();
     for (with_leader, with_most_primaries) in [(false, false), (true, false), (false, true), (true, true)] {
         for loss in [WorkerLoss::Network, WorkerLoss::Power] {
             check_round(context, Round { loss, with_leader, with_most_primaries, ..base_round }, &shapes)
@@ -71,7 +85,7 @@ async fn run(context: &TestContext) -> Result<()> {
 }
 
 /// Creates one cluster per shape (size and write safety), loses a worker as `round` describes, and checks each.
-async fn check_round(context: &TestContext, round: Round, shapes: &[Shape]) -> Result<()> {
+async fn check_round(context: &TestContext, round: Round, shapes: &[ClusterConfig]) -> Result<()> {
     let outcomes = round.run(context, shapes).await.with_context(|| round.to_string())?;
     for Outcome { shape, gap, findings, .. } in &outcomes {
         context.say(format_args!("{shape}, {round}: gap {gap:.1?}, {findings:.1?}"));

@@ -11,9 +11,9 @@ use valkey_cluster_operator::api::ValkeyCluster;
 use valkey_cluster_operator::api::status::DataLoss;
 
 use crate::harness::context::TestContext;
-use crate::harness::failovers::Failovers;
+use crate::harness::failovers::FailoverBaseline;
 use crate::harness::fault_guard::WorkerLoss;
-use crate::harness::load::bulk_data::{BulkData, Level, Values};
+use crate::harness::load::bulk_data::{BulkData, FillLevel, Values};
 use crate::harness::load::outage_report::LIMIT;
 use crate::harness::load::overwrites::Overwrites;
 use crate::harness::load::split_brain::{SplitBrainChecker, SplitBrainReport};
@@ -31,14 +31,14 @@ const MIN_OUTAGE: Duration = Duration::from_secs(10);
 
 /// The size and failover mode of a cluster under test.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Shape {
+pub(crate) struct ClusterConfig {
     pub(crate) shards: u16,
     pub(crate) replicas: u16,
     /// Whether `failoverPolicy.mode` is `Safe` rather than `Fast`.
     pub(crate) is_safe: bool,
 }
 
-impl Shape {
+impl ClusterConfig {
     pub(crate) const fn fast(shards: u16, replicas: u16) -> Self {
         Self { shards, replicas, is_safe: false }
     }
@@ -48,7 +48,7 @@ impl Shape {
     }
 }
 
-impl fmt::Display for Shape {
+impl fmt::Display for ClusterConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}×{}{}", self.shards, self.replicas, if self.is_safe { " Safe" } else { "" })
     }
@@ -63,7 +63,7 @@ pub(crate) struct Round {
     /// Whether the lost worker hosts at least half of the primaries. Otherwise it hosts at most half.
     pub(crate) with_most_primaries: bool,
     /// Whether the nodes are 90 % full while a client overwrites their keys at full speed.
-    pub(crate) is_loaded: bool,
+    pub(crate) is_full_and_busy: bool,
 }
 
 impl fmt::Display for Round {
@@ -78,7 +78,7 @@ impl fmt::Display for Round {
 /// The impact of the outage on one cluster.
 #[derive(Clone, Debug)]
 pub(crate) struct Outcome {
-    pub(crate) shape: Shape,
+    pub(crate) shape: ClusterConfig,
     /// The longest time without an acknowledged write, for a cluster client on the API server's side of
     /// the partition.
     pub(crate) gap: Duration,
@@ -120,7 +120,7 @@ pub(super) async fn wait_for_fences(cluster: &Cluster) -> Result<()> {
 impl Round {
     /// Creates the clusters, takes the worker down until they all accept writes again, then restores
     /// the worker and deletes the clusters.
-    pub(crate) async fn run(self, context: &TestContext, shapes: &[Shape]) -> Result<Vec<Outcome>> {
+    pub(crate) async fn run(self, context: &TestContext, shapes: &[ClusterConfig]) -> Result<Vec<Outcome>> {
         let sandbox = context.require_sandbox("powers off and partitions workers")?;
         let mut others = workers_without_leader(context).await?;
         let surviving_worker = others.pop().context("at least two workers are needed")?;
@@ -140,13 +140,13 @@ impl Round {
         // the operator must force the failover.
         for (cluster, _) in clusters.iter().filter(|_| self.with_most_primaries) {
             let (_, primary, _) = primary_on(cluster, |worker| worker == lost_worker).await?;
-            expected_failovers.push((Failovers::snapshot(cluster).await?, primary));
+            expected_failovers.push((FailoverBaseline::snapshot(cluster).await?, primary));
         }
 
         let (fault, lost_at) = (self.loss.cause(sandbox, &lost_worker)?, Instant::now());
-        try_join_all(loads.iter().map(|load| load.checker.wait_flowing_within(LIMIT))).await?;
+        try_join_all(loads.iter().map(|load| load.checker.wait_for_acks_within(LIMIT))).await?;
         tokio::time::sleep_until((lost_at + MIN_OUTAGE).into()).await;
-        try_join_all(loads.iter().map(|load| load.checker.wait_flowing_within(LIMIT))).await?;
+        try_join_all(loads.iter().map(|load| load.checker.wait_for_acks_within(LIMIT))).await?;
         let mut gaps_and_clients = Vec::new();
         for load in loads {
             drop(load.overwrites);
@@ -178,12 +178,12 @@ impl Round {
         Ok(outcomes)
     }
 
-    /// Creates one cluster and places its primaries as the round requires. If `is_loaded` is set, also fills it
+    /// Creates one cluster and places its primaries as the round requires. If `is_full_and_busy` is set, also fills it
     /// and returns the data.
     async fn prepare(
         self,
         context: &TestContext,
-        shape: Shape,
+        shape: ClusterConfig,
         lost_worker: &str,
         surviving_worker: &str,
     ) -> Result<(Cluster, Option<BulkData>)> {
@@ -199,10 +199,10 @@ impl Round {
             if self.with_most_primaries { lost_worker } else { surviving_worker },
         )
         .await?;
-        if !self.is_loaded {
+        if !self.is_full_and_busy {
             return Ok((cluster, None));
         }
-        let data = BulkData::of(Values::Strings(1000)).fill(&cluster, Level::Percent(90)).await?;
+        let data = BulkData::of(Values::Strings(1000)).fill(&cluster, FillLevel::Percent(90)).await?;
         Ok((cluster, Some(data)))
     }
 }
@@ -212,7 +212,7 @@ impl Round {
 async fn move_most_primaries(
     context: &TestContext,
     cluster: &Cluster,
-    shape: Shape,
+    shape: ClusterConfig,
     target: &str,
 ) -> Result<()> {
     let workers = cluster.workers().await?;
@@ -246,7 +246,7 @@ impl Clients {
     async fn start(context: &TestContext, cluster: &Cluster, data: Option<&BulkData>) -> Result<Self> {
         let split_brain = Box::pin(SplitBrainChecker::start(context, cluster)).await?;
         let checker = WriteChecker::start(light_options(cluster, 0).await?).await?;
-        checker.wait_flowing().await?;
+        checker.wait_for_acks().await?;
         let overwrites = match data {
             Some(data) => Some(Overwrites::start(cluster, data).await?),
             None => None,

@@ -13,7 +13,7 @@ use crate::harness::load::outage_report::{LIMIT, median};
 use crate::harness::load::write_load::MAX_WRITE_GAP;
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::failures::workers::{
-    formed_cluster, primary_on, wait_for_worker, workers_without_leader,
+    create_healthy_cluster, primary_on, wait_for_worker, workers_without_leader,
 };
 use ledger::WriteReport;
 use sandbox::Sandbox;
@@ -47,7 +47,7 @@ pub(crate) fn gap_since_return(report: &WriteReport) -> Result<Duration> {
 /// Takes at least `times` measurements of the write gap after a worker returns, and checks the longest.
 pub(crate) async fn check_returns(context: &TestContext, sandbox: &Sandbox, times: usize) -> Result<()> {
     let clusters =
-        try_join_all((0..times.min(CONCURRENT_CLUSTERS)).map(|_| formed_cluster(context, 1))).await?;
+        try_join_all((0..times.min(CONCURRENT_CLUSTERS)).map(|_| create_healthy_cluster(context, 1))).await?;
     let mut gaps = Vec::new();
     while gaps.len() < times {
         gaps.extend(measure_return(context, sandbox, &clusters).await?);
@@ -82,7 +82,7 @@ async fn measure_return(
         let nodes: Vec<_> = cluster.addresses().await?.into_values().collect();
         checkers.push(context.kubernetes().start_write_checker(cluster.application(), &nodes, 0).await?);
     }
-    try_join_all(checkers.iter().map(|checker| checker.flowing())).await?;
+    try_join_all(checkers.iter().map(|checker| checker.wait_for_writes())).await?;
     let partition = partition_worker(sandbox, &worker)?;
     tokio::time::sleep(PARTITION_DURATION).await;
     partition.repair()?;

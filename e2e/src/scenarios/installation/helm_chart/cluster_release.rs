@@ -65,7 +65,8 @@ pub(super) fn check_presets(helm: &Helm, sandbox: &Sandbox, namespace: &str) -> 
     let unprotected = format!("{store},spec.deletionProtection=false");
     helm.expect_failure(&upgrade("preset=store"), "Set spec.backup.storage")?;
     helm.run(&upgrade("preset=cache,spec.users[0].name=reader"))?;
-    let users = sandbox.kubectl(["get", CLUSTER_RESOURCE, "-n", namespace, "-ojsonpath={.spec.users[*].name}"])?;
+    let users =
+        sandbox.kubectl(["get", CLUSTER_RESOURCE, "-n", namespace, "-ojsonpath={.spec.users[*].name}"])?;
     ensure!(users.trim() == "reader app admin default", "the users are {users}");
     for (values, is_kept) in [(store, true), (&unprotected, false)] {
         helm.run(&upgrade(values))?;

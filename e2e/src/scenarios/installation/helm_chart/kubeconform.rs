@@ -16,7 +16,8 @@ use crate::harness::load::outage_report::LIMIT;
 /// Prometheus Operator kinds, whose CRDs the sandbox does not have.
 const SKIPPED_KINDS: &str = "ServiceMonitor,PrometheusRule";
 /// An invalid manifest, used to verify that the schemas catch errors.
-const MISSPELLED_MANIFEST: &str = "apiVersion: v1\nkind: Service\nmetadata: {name: a}\nspec: {clusterIp: None}\n";
+const MISSPELLED_MANIFEST: &str =
+    "apiVersion: v1\nkind: Service\nmetadata: {name: a}\nspec: {clusterIp: None}\n";
 
 /// Validates manifests, and returns the summary.
 ///

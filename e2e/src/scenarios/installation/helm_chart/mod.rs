@@ -124,7 +124,7 @@ async fn check_releases(
         upgrade_and_roll_back(context, sandbox, helm, &earlier).await?;
         check_foreign_crd(sandbox, helm)?;
         uninstall(context, helm).await?;
-        load.flowing().await.context("without an operator")?;
+        load.wait_for_writes().await.context("without an operator")?;
         cluster_release::check_cluster_release(helm, sandbox, &cluster.namespace)?;
     }
     install_under_another_name(context, newest, &package_chart(newest, folder)?).await?;
@@ -180,7 +180,8 @@ async fn upgrade_and_roll_back(
 ) -> Result<()> {
     let run =
         |arguments: &[&str]| helm.run(&helm.with_force(&[arguments, &["--namespace", NAMESPACE]].concat()));
-    run(&["install", RELEASE, earlier_chart_path, "--take-ownership", "--wait"]).context("over install.yaml")?;
+    run(&["install", RELEASE, earlier_chart_path, "--take-ownership", "--wait"])
+        .context("over install.yaml")?;
     operator_install::scale_operator(&context.client, 2).await?;
     let had_current_crd = has_current_crd(context).await?;
     ensure!(had_current_crd == (earlier_chart_path == OPERATOR_CHART), "the earlier CRD was not installed");

@@ -213,7 +213,17 @@ impl RestrictedUser {
         ];
         context.kubectl(&role).await?;
         context
-            .kubectl(&["create", "rolebinding", USER_NAME, "--role", USER_NAME, "--user", USER_NAME, "-n", namespace])
+            .kubectl(&[
+                "create",
+                "rolebinding",
+                USER_NAME,
+                "--role",
+                USER_NAME,
+                "--user",
+                USER_NAME,
+                "-n",
+                namespace,
+            ])
             .await?;
         let mut config = Config::from_custom_kubeconfig(
             Kubeconfig::read_from(sandbox.kubeconfig())?,

@@ -30,7 +30,10 @@ fn migration_requires_mutually_known_primaries() {
     assert_eq!(check(&source_view(), &target_view()), Ok(Some(migrating_slots.clone())));
     assert_eq!(check(&source_view(), &facts(5, &["b2 master 0-2", "a1 master 3-9"])), Ok(Some(slots("3-4"))));
     assert_eq!(check(&source_view(), &facts(5, &["b2 master 0-4", "a1 master 5-9"])), Ok(None));
-    assert_rejected(check(&facts(5, &["a1 slave:b", "b2 master 0-9"]), &target_view()), "it has become a replica");
+    assert_rejected(
+        check(&facts(5, &["a1 slave:b", "b2 master 0-9"]), &target_view()),
+        "it has become a replica",
+    );
     assert_rejected(
         check(&source_view(), &facts(5, &["b2 slave:a", "a1 master 0-9"])),
         "its target has become a replica",
@@ -92,11 +95,19 @@ fn atomic_migration_rejects_open_slots() {
         Ok(Some(migrating_slots.clone()))
     );
     assert_rejected(
-        check_migrate_slots(&facts(5, &["a1 master 0-9 [5->-b]", "b2 master"]), &target_view(), &migrating_slots),
+        check_migrate_slots(
+            &facts(5, &["a1 master 0-9 [5->-b]", "b2 master"]),
+            &target_view(),
+            &migrating_slots,
+        ),
         "has open slots",
     );
     assert_rejected(
-        check_migrate_slots(&source_view(), &facts(5, &["b2 master [5-<-a]", "a1 master 0-9"]), &migrating_slots),
+        check_migrate_slots(
+            &source_view(),
+            &facts(5, &["b2 master [5-<-a]", "a1 master 0-9"]),
+            &migrating_slots,
+        ),
         "has open slots",
     );
     assert_rejected(

@@ -41,11 +41,11 @@ impl World {
 
     /// Requires an operator process that exits cleanly to reset the fences that it can. They are marked as
     /// overdue, so `needless_outage` fails as soon as one that was left tripped rejects writes.
-    pub(crate) fn note_clean_exit(&mut self, process_index: usize) {
+    pub(crate) fn require_fence_resets_on_exit(&mut self, process_index: usize) {
         for id in self.tripped_primaries() {
             let node = &self.valkey.nodes[&id];
             if self.can_reset_fence(process_index, node)
-                && self.sees_all_following(process_index, node)
+                && self.sees_all_members_replicating(process_index, node)
                 && !node.lacks_replicas(self.now)
             {
                 self.checks.partitions.resettable_for.insert(id, FENCE_RESET_TICKS + 1);
@@ -97,12 +97,12 @@ impl World {
         let controls_takeovers = is_leader && is_undisputed && self.valkey.reaches_majority(&primary.id);
         self.resource.desired.failover.is_unfenced
             || controls_takeovers
-            || self.sees_all_following(process_index, primary)
+            || self.sees_all_members_replicating(process_index, primary)
     }
 
     /// Whether the operator process knows and can reach every other member of the shard, and all of
     /// them replicate from this primary.
-    fn sees_all_following(&self, process_index: usize, primary: &Node) -> bool {
+    fn sees_all_members_replicating(&self, process_index: usize, primary: &Node) -> bool {
         let process = &self.processes[process_index];
         let Some(shard) = self.kube.by_uid(&primary.uid).map(|object| object.pod.shard) else { return false };
         let follows = |node: &Node| {

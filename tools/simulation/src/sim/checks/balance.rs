@@ -24,13 +24,13 @@ impl World {
     /// Returns how many ticks it takes until the load measurement window holds only samples taken after a
     /// change. That is seven sampling intervals: the window's five, the one in which the change happens,
     /// and one that still uses the previous pass's node addresses.
-    pub(crate) fn measuring_ticks(&self) -> i64 {
+    pub(crate) fn ticks_to_refresh_load(&self) -> i64 {
         self.resource.desired.balance.map_or(0, |settings| ticks(settings.window_ms * 7 / 5))
     }
 
     /// Returns an error if slot statistics are enabled on a Valkey version that crashes with them, unless
     /// `spec.config` sets them explicitly.
-    pub(crate) fn harmful_statistics(&self) -> Option<String> {
+    pub(crate) fn unsafe_slot_statistics(&self) -> Option<String> {
         let node = self.valkey.nodes.values().find(|n| n.crashes_with_statistics() && n.has_statistics())?;
         (!self.resource.desired.config.contains_key(SLOT_STATISTICS))
             .then(|| format!("{} has statistics, which crash Valkey {}", node.id, node.version))
@@ -115,14 +115,18 @@ impl World {
 
     /// Returns an error if the status of a cluster with `spec.balance` changes although the cluster has
     /// been idle for a whole window.
-    pub(crate) fn needless_write(&mut self, status: &ValkeyClusterStatus, is_idle: bool) -> Option<String> {
+    pub(crate) fn needless_status_write(
+        &mut self,
+        status: &ValkeyClusterStatus,
+        is_idle: bool,
+    ) -> Option<String> {
         let rounds = &mut self.checks.rounds;
         if !is_idle {
             rounds.busy_at = self.now;
         }
         let since = rounds.busy_at.max(rounds.impaired_at).max(self.checks.invalidated_at);
         let before = self.resource.status.as_ref().filter(|_| self.resource.desired.balance.is_some())?;
-        (self.now - since > self.measuring_ticks() + World::pass_interval(true) && before != status)
+        (self.now - since > self.ticks_to_refresh_load() + World::pass_interval(true) && before != status)
             .then(|| format!("a settled cluster writes its status: {before:?} becomes {status:?}"))
     }
 

@@ -18,7 +18,7 @@ const REACTION_TICKS: i64 = 30;
 impl World {
     /// Returns an error if an in-sync replica's data differs from its primary's. The caller uses `is_exempt`
     /// to skip replicas that are leaving.
-    pub(crate) fn unequal_copy(&self, is_exempt: impl Fn(&Node) -> bool) -> Option<String> {
+    pub(crate) fn diverged_replica(&self, is_exempt: impl Fn(&Node) -> bool) -> Option<String> {
         self.valkey.nodes.values().filter(|n| n.repl.up && !is_exempt(n)).find_map(|replica| {
             let primary = self.valkey.nodes.get(replica.repl.partner.as_ref()?)?;
             let differs = replica.stream.unreplicated_write != primary.stream.unreplicated_write;

@@ -147,7 +147,8 @@ impl World {
                     branch.served_until = self.now;
                 }
             } else if self.lacks_write(owner, *slot, write) {
-                let Some(since) = owner.elected_at.or_else(|| self.unrecorded_promotion_tick(&owner.id)) else {
+                let Some(since) = owner.elected_at.or_else(|| self.unrecorded_promotion_tick(&owner.id))
+                else {
                     return Some(format!(
                         "WAITAOF: {} serves slot {slot} without the confirmed write {}",
                         owner.id, write.value
@@ -213,7 +214,7 @@ impl World {
 
     /// Records a write that `WAITAOF` has confirmed, and returns whether it is newly confirmed. It is a
     /// violation to confirm a write in a replication stream that lacks earlier confirmed writes.
-    pub(crate) fn note_confirmed(&mut self, slot: u16, value: u64, position: StreamPosition) -> bool {
+    pub(crate) fn record_confirmed_write(&mut self, slot: u16, value: u64, position: StreamPosition) -> bool {
         let guarantees = &mut self.checks.guarantees;
         if guarantees.missing.get(&slot).is_some_and(|branch| branch.streams.contains(&position.id)) {
             let why =

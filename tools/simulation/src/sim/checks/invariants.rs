@@ -10,7 +10,7 @@ use valkey_cluster_operator::model::writes::{MAX_LAG, MIN_REPLICAS};
 use valkey_cluster_operator::model::{
     BlockReason, Blocked, NodeId, Phase, Plan, PodName, Shard, Slots, SpreadMode, WorkerName,
 };
-use valkey_cluster_operator::plan::placement::relocate::PAUSE_MS;
+use valkey_cluster_operator::plan::placement::relocate::STABLE_BEFORE_RELOCATION_MS;
 
 use crate::sim::TICK_MS;
 use crate::sim::checks::status::reports_ready;
@@ -24,7 +24,7 @@ const PROPAGATION_TICKS: i64 = 30;
 
 impl World {
     /// Checks the invariants. Called after each tick.
-    pub(crate) fn check(&mut self) {
+    pub(crate) fn check_invariants(&mut self) {
         self.track_copies();
         if let Some(why) = self.violation() {
             self.checks.record_violation(self.now, why);
@@ -61,7 +61,7 @@ impl World {
         }
         if let Some(why) = self
             .low_timeout_violation()
-            .or_else(|| self.harmful_statistics())
+            .or_else(|| self.unsafe_slot_statistics())
             .or_else(|| self.overfilled_shard())
         {
             return Some(why);
@@ -90,7 +90,9 @@ impl World {
             self.valkey.partitioned.contains(w) || self.valkey.hidden_from_operator.contains(w)
         };
         let out_of_reach = |n: &Node| {
-            is_unreachable(&n.worker) || n.is_blocked() || self.now - self.valkey.healed_at < PROPAGATION_TICKS
+            is_unreachable(&n.worker)
+                || n.is_blocked()
+                || self.now - self.valkey.healed_at < PROPAGATION_TICKS
         };
         let is_harmless =
             |n: &Node| self.resource.formation_complete && (is_empty_primary(n) || out_of_reach(n));
@@ -133,11 +135,11 @@ impl World {
         let knows_no_owner = |n: &Node| n.slots.is_empty() && n.peers.values().all(|e| e.slots.is_empty());
         if self.cluster_nodes().all(knows_no_owner) {
             // Every node that knew of a slot owner has exited.
-            self.checks.abandoned = missing.clone();
+            self.checks.abandoned_slots = missing.clone();
         }
-        self.checks.abandoned = self.checks.abandoned.and(&missing);
+        self.checks.abandoned_slots = self.checks.abandoned_slots.and(&missing);
         self.checks.manually_unassigned = self.checks.manually_unassigned.and(&missing);
-        let missing = missing.minus(&self.checks.abandoned).minus(&self.checks.manually_unassigned);
+        let missing = missing.minus(&self.checks.abandoned_slots).minus(&self.checks.manually_unassigned);
         if !missing.is_empty() {
             let listed = self.cluster_nodes().flat_map(|n| n.peers.values()).map(|e| &e.slots);
             let unlisted = listed.fold(missing, |left, s| if s.is_empty() { left } else { left.minus(s) });
@@ -218,7 +220,7 @@ impl World {
         }
         let is_exempt =
             |n: &Node| allow_leaving && self.kube.by_uid(&n.uid).is_none_or(PodObject::is_leaving);
-        if let Some(why) = self.unequal_copy(is_exempt) {
+        if let Some(why) = self.diverged_replica(is_exempt) {
             return Some(why);
         }
         let ids: BTreeSet<NodeId> =
@@ -369,8 +371,11 @@ impl World {
         let workers: BTreeSet<_> = pods.iter().map(|o| &o.pod.worker).collect();
         let strict = desired.template.scheduling.node.shard == SpreadMode::Required;
         // A member that shares a worker with another copy is moved only after a quiet period.
-        let has_recent_pod =
-            self.kube.pods.values().any(|o| self.moment().since(o.pod.created) < 2 * PAUSE_MS);
+        let has_recent_pod = self
+            .kube
+            .pods
+            .values()
+            .any(|o| self.moment().since(o.pod.created) < 2 * STABLE_BEFORE_RELOCATION_MS);
         if strict && workers.len() != pods.len() && !has_recent_pod {
             return Some(format!("two copies of shard {shard} share a worker"));
         }

@@ -77,7 +77,7 @@ impl World {
 
     /// Checks that a prestarted Pod joins only as the single replacement of its shard, and within
     /// the disruption budget.
-    pub(crate) fn check_join(&mut self, name: &PodName) {
+    pub(crate) fn check_prestarted_join(&mut self, name: &PodName) {
         let Some(StepContext { has_current_snapshot: true, why, .. }) = self.checks.operations.current_step
         else {
             return;
@@ -228,7 +228,7 @@ impl World {
             return;
         }
         let removal = (self.now, operator, shard);
-        if self.checks.operations.removed.replace(removal) == Some(removal) {
+        if self.checks.operations.last_removal.replace(removal) == Some(removal) {
             let why = format!("{uid} is the second copy of shard {shard} that is removed at one moment");
             self.checks.record_violation(self.now, why);
         }

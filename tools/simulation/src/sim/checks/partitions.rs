@@ -67,9 +67,13 @@ impl World {
         let FailoverBasis::WithoutMajority(evidence) = basis else { return };
         self.tally.increment(tally::TAKEOVERS);
         let overlap_ms = match evidence {
-            StopEvidence::Fence if self.is_fence_ineffective(primary) => return self.record_unfenced(primary),
+            StopEvidence::Fence if self.is_fence_ineffective(primary) => {
+                return self.record_unfenced(primary);
+            }
             StopEvidence::Fence if !self.resource.desired.failover.is_safe => FAST_SPLIT_BRAIN_MS,
-            StopEvidence::Minority if self.is_presumed_dead_primary_running() => return self.record_unfenced(primary),
+            StopEvidence::Minority if self.is_presumed_dead_primary_running() => {
+                return self.record_unfenced(primary);
+            }
             StopEvidence::Fence | StopEvidence::Minority => 0,
             StopEvidence::WorkerNotReady => return self.record_unfenced(primary),
         };
@@ -107,12 +111,12 @@ impl World {
     /// Whether a primary that the operator may give up on is still running, and so can still vote on its
     /// side of the partition.
     fn is_presumed_dead_primary_running(&self) -> bool {
-        self.valkey.nodes.values().any(|node| node.owns_slots() && self.may_give_up(node))
+        self.valkey.nodes.values().any(|node| node.owns_slots() && self.may_presume_dead(node))
     }
 
     /// Whether the spec allows giving up on this node, which requires all copies of its data to be
     /// unreachable.
-    pub(crate) fn may_give_up(&self, node: &Node) -> bool {
+    pub(crate) fn may_presume_dead(&self, node: &Node) -> bool {
         let is_copy = |other: &&Node| {
             other.lineage == node.lineage && !other.data.is_empty() && other.stale_since.is_none()
         };
@@ -122,13 +126,13 @@ impl World {
     }
 
     /// Accepts the loss of a given-up node's data.
-    pub(crate) fn record_given_up(&mut self, id: &NodeId) {
+    pub(crate) fn record_presumed_dead(&mut self, id: &NodeId) {
         let Some(lineage) = self.valkey.nodes.get(id).map(|node| node.lineage) else { return };
         self.record_unfenced(id);
         let copies = self.valkey.nodes.values().filter(|node| node.lineage == lineage);
-        self.checks.partitions.given_up.extend(copies.map(|node| node.id.clone()));
-        self.clients.accept_losses(&self.valkey, &self.checks.partitions.given_up);
-        self.clients.doomed_nodes.extend(self.checks.partitions.given_up.iter().cloned());
+        self.checks.partitions.presumed_dead.extend(copies.map(|node| node.id.clone()));
+        self.clients.accept_losses(&self.valkey, &self.checks.partitions.presumed_dead);
+        self.clients.doomed_nodes.extend(self.checks.partitions.presumed_dead.iter().cloned());
     }
 
     /// Records that `Fast` is replacing a running primary because a firewall rejects connections to it.
@@ -149,7 +153,7 @@ impl World {
     /// allows.
     pub(crate) fn record_unfenced(&mut self, primary: &NodeId) {
         let slots = self.valkey.nodes.get(primary).map(|node| node.slots.clone()).unwrap_or_default();
-        self.checks.partitions.unfenced = self.checks.partitions.unfenced.or(&slots);
+        self.checks.partitions.unfenced_slots = self.checks.partitions.unfenced_slots.or(&slots);
     }
 
     /// If a Pod is deleted during formation, before it is Ready, its node may still accept writes. This
@@ -158,7 +162,8 @@ impl World {
         let deleted =
             self.kube.pods.values().filter(|object| object.pod.terminating && object.pod.gate != Some(true));
         for node in deleted.filter_map(|object| self.valkey.nodes.get(object.process.as_ref()?)) {
-            self.checks.partitions.unfenced = self.checks.partitions.unfenced.or(&node.slots.and(slots));
+            self.checks.partitions.unfenced_slots =
+                self.checks.partitions.unfenced_slots.or(&node.slots.and(slots));
         }
     }
 
@@ -203,7 +208,7 @@ impl World {
         if contested.is_empty() {
             partitions.overlap_since = None;
         }
-        if contested.is_empty() || !partitions.unfenced.is_empty() {
+        if contested.is_empty() || !partitions.unfenced_slots.is_empty() {
             return None;
         }
         let lasted_ms = (self.now - *partitions.overlap_since.get_or_insert(self.now)) * TICK_MS;
@@ -267,14 +272,14 @@ impl World {
             && self.now - lost_at.max(partitions.impaired_at) <= ticks(1000);
         let knows_of_loss = |operator: &Operator| {
             let losses = &operator.history.observations.losses;
-            losses.absent.contains_key(id) || !losses.found.is_empty()
+            losses.absent.contains_key(id) || !losses.recent_losses.is_empty()
         };
         let operators = self.operators.iter().zip(&self.processes);
         let mut leaders = operators.filter(|(_, process)| !process.is_standby && self.has_power(process));
         let has_lost_process =
             partitions.restarted_at > 0 || !self.processes.iter().all(|p| self.has_power(p));
         let is_forgotten = has_lost_process && !leaders.any(|(operator, _)| knows_of_loss(operator));
-        has_exited || is_forgotten || !partitions.unfenced.is_empty()
+        has_exited || is_forgotten || !partitions.unfenced_slots.is_empty()
     }
 
     /// Returns an error if a fence stops a primary although the operator and the network are healthy.

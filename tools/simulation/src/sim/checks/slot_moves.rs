@@ -11,7 +11,7 @@ impl World {
     /// Returns an error if a plan starts a migration that contradicts the stored layout. If `spec.balance`
     /// only reports imbalances (mode `Report`), slots may also move without a layout, to even out the slot
     /// counts.
-    pub(crate) fn unrecorded_move(&self, snapshot: &Snapshot, plan: &Plan) -> Option<String> {
+    pub(crate) fn migration_outside_layout(&self, snapshot: &Snapshot, plan: &Plan) -> Option<String> {
         if let Some(restore) = &snapshot.recorded.restore {
             let step = move_outside_layout(Some(&restore.layout), snapshot, plan)?;
             return Some(format!("{step} does not follow the layout of the restore"));

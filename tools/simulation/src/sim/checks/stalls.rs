@@ -13,8 +13,9 @@ impl World {
         let slot = self.valkey.large_key.filter(|_| !self.valkey.has_large_slots)?;
         let is_open =
             self.valkey.nodes.values().any(|node| node.owns_slots() && node.open_slots.contains_key(&slot));
-        self.checks.open_since = is_open.then(|| self.checks.open_since.unwrap_or(self.now));
-        let open_for = self.now - self.checks.open_since?;
+        self.checks.half_migrated_since =
+            is_open.then(|| self.checks.half_migrated_since.unwrap_or(self.now));
+        let open_for = self.now - self.checks.half_migrated_since?;
         (open_for > ticks(MAX_STALL_S * 1000)).then(|| format!("slot {slot} cannot move, and stays open"))
     }
 

@@ -37,7 +37,12 @@ const MAX_LISTED_PROBLEMS: usize = 3;
 
 impl World {
     /// Writes a pass's status, as the real operator does, and checks it.
-    pub(crate) fn publish(&mut self, snapshot: &Snapshot, pass: &Pass, has_current_snapshot: bool) {
+    pub(crate) fn write_and_check_status(
+        &mut self,
+        snapshot: &Snapshot,
+        pass: &Pass,
+        has_current_snapshot: bool,
+    ) {
         let step_results = &pass.results;
         let Report { status, events, problems, refusal_remedies, .. } =
             report(snapshot, &pass.plan, step_results, self.resource.status.as_ref());
@@ -45,7 +50,7 @@ impl World {
         let is_problem_list_full = problems.len() >= MAX_LISTED_PROBLEMS;
         let was_ready = self.resource.status.as_ref().is_some_and(reports_ready);
         let is_idle = pass.fresh && pass.plan.quiet() && pass.plan.blocked.is_empty();
-        let needless_write = self.needless_write(&status, is_idle);
+        let needless_status_write = self.needless_status_write(&status, is_idle);
         if self.fault_rejects_balance_update(&status) {
             return;
         }
@@ -76,7 +81,7 @@ impl World {
         if let Some(why) = unreported
             .or(wrongly_ready)
             .or(wrongly_unready)
-            .or(needless_write)
+            .or(needless_status_write)
             .or_else(|| Self::unreported_loss(pass, &events))
         {
             self.checks.record_violation(self.now, why);
@@ -86,9 +91,9 @@ impl World {
     /// Whether an injected fault rejects this status write because it changes `status.balance`.
     fn fault_rejects_balance_update(&mut self, status: &ValkeyClusterStatus) -> bool {
         let before = self.resource.status.as_ref().and_then(|status| status.balance.as_ref());
-        let refuses = self.operator_faults.refuse_layouts > 0 && before != status.balance.as_ref();
+        let refuses = self.operator_faults.balance_updates_to_reject > 0 && before != status.balance.as_ref();
         if refuses {
-            self.operator_faults.refuse_layouts -= 1;
+            self.operator_faults.balance_updates_to_reject -= 1;
             self.tally.increment(tally::LAYOUT_REFUSED);
             self.note("the API server refuses the status");
         }
@@ -142,12 +147,16 @@ impl World {
         };
         // If the status already reports a problem (`Degraded`), it need not mention these steps too.
         let unmentioned = if degraded { Vec::new() } else { unmentioned };
-        let first_seen = std::mem::take(&mut self.checks.unreported.refused);
+        let first_seen = std::mem::take(&mut self.checks.unreported.blocked_since);
         let since = |step_key: &BlockedStepKey| first_seen.get(step_key).copied().unwrap_or(now);
-        self.checks.unreported.refused =
+        self.checks.unreported.blocked_since =
             unmentioned.iter().map(step_key).map(|key| (key.clone(), since(&key))).collect();
-        let (step_key, _) =
-            self.checks.unreported.refused.iter().find(|(_, since)| now - **since > MAX_UNREPORTED_TICKS)?;
+        let (step_key, _) = self
+            .checks
+            .unreported
+            .blocked_since
+            .iter()
+            .find(|(_, since)| now - **since > MAX_UNREPORTED_TICKS)?;
         Some(format!(
             "{step_key:?} is refused for {} s, and the status says nothing of it",
             MAX_UNREPORTED_TICKS / 10
@@ -157,16 +166,16 @@ impl World {
     /// Returns an error if the status message and the Pods have not changed for longer than any stage
     /// may take, yet no problem is reported.
     fn unreported_stall(&mut self, status: &ValkeyClusterStatus, snapshot: &Snapshot) -> Option<String> {
-        let unchanged = &mut self.checks.unreported.unchanged;
+        let last_progress = &mut self.checks.unreported.last_progress;
         if reports_ready(status) || degraded(status) || snapshot.desired.paused {
-            *unchanged = None;
+            *last_progress = None;
             return None;
         }
         let pods: Vec<_> = snapshot.kubernetes.pods.values().map(|pod| pod.uid.as_str()).collect();
         let progress = format!("{} {:?} {pods:?}", status.message, status.operation.as_ref().map(|o| o.done));
         let since =
-            unchanged.take().filter(|(last, _)| *last == progress).map_or(self.now, |(_, since)| since);
-        *unchanged = Some((progress, since));
+            last_progress.take().filter(|(last, _)| *last == progress).map_or(self.now, |(_, since)| since);
+        *last_progress = Some((progress, since));
         let transfer_ticks =
             self.valkey.load.map_or(0, |load| ticks((load.limit() / MIN_TRANSFER_RATE).cast_signed() * 1000));
         let has_terminating_pod = snapshot.kubernetes.pods.values().any(|pod| pod.terminating);

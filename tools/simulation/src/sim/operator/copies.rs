@@ -10,7 +10,7 @@ use valkey_cluster_operator::model::node::{PRIMARY_USER, STALE_USER};
 use valkey_cluster_operator::model::{NodeId, Target};
 use valkey_cluster_operator::resources::system_users::REPLICATION_USER;
 
-use crate::sim::operator::guard::{Stale, read_facts};
+use crate::sim::operator::guard::{SkipReason, read_facts};
 use crate::sim::state::checks::StaleCopyState;
 use crate::sim::valkey::ExitCause;
 use crate::sim::world::World;
@@ -21,7 +21,7 @@ impl World {
         target: &Target,
         primary: &Target,
         deposed: bool,
-    ) -> Result<(), Stale> {
+    ) -> Result<(), SkipReason> {
         let facts = self.verified_facts(target)?;
         self.verified_facts(primary)?;
         let awaits_full_sync =
@@ -38,7 +38,7 @@ impl World {
         Ok(())
     }
 
-    pub(crate) fn accept_stale(&mut self, target: &Target) -> Result<(), Stale> {
+    pub(crate) fn accept_stale(&mut self, target: &Target) -> Result<(), SkipReason> {
         if self.verified_facts(target)?.own.slots.is_empty() {
             return Err("it owns no slots".to_owned());
         }
@@ -46,7 +46,7 @@ impl World {
         self.set_staleness_settings(&target.node, REPLICATION_USER, "no")
     }
 
-    pub(crate) fn shut_down(&mut self, id: &NodeId, ip: IpAddr) -> Result<(), Stale> {
+    pub(crate) fn shut_down(&mut self, id: &NodeId, ip: IpAddr) -> Result<(), SkipReason> {
         let node = self
             .reachable_node(ip)
             .filter(|n| n.cluster == 0)
@@ -58,7 +58,12 @@ impl World {
 
     /// Stores whether a node is stale in its settings: the user that it replicates as, and whether it is
     /// barred from automatic failover.
-    fn set_staleness_settings(&mut self, target: &NodeId, user: &str, no_failover: &str) -> Result<(), Stale> {
+    fn set_staleness_settings(
+        &mut self,
+        target: &NodeId,
+        user: &str,
+        no_failover: &str,
+    ) -> Result<(), SkipReason> {
         self.valkey.config_set(target, PRIMARY_USER, user)?;
         self.valkey.config_set(target, "cluster-replica-no-failover", no_failover)
     }

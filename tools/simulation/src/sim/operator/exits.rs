@@ -59,7 +59,7 @@ impl World {
     }
 
     fn exit(&mut self, index: usize) {
-        self.note_clean_exit(index);
+        self.require_fence_resets_on_exit(index);
         let mut old_operator = std::mem::take(&mut self.operators[index]);
         if self.is_running(&self.processes[index]) && !old_operator.has_empty_caches {
             self.last_pass(index, &mut old_operator);

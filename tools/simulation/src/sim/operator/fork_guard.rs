@@ -14,11 +14,11 @@ use valkey_cluster_operator::model::fork_guard::{
 use valkey_cluster_operator::model::full_sync::{GuardState, SyncPermission};
 use valkey_cluster_operator::model::pacing::{ASSUMED_SPEED, ForkLimits, GuardFailure};
 use valkey_cluster_operator::model::valkey_config::{
-    COMPRESSION, GUARD_MARK, GUARDED, POSTPONE_SYNCS, SYNC_DELAY, is_marked_by_guard,
+    COMPRESSION, GUARD_MARKER_SETTING, GUARD_MARKER_VALUE, POSTPONE_SYNCS, SYNC_DELAY, is_marked_by_guard,
 };
 use valkey_cluster_operator::model::{NodeId, PodUid, Target};
 
-use crate::sim::operator::mutant::{FAIL_SAFE, Mutant, PACING};
+use crate::sim::operator::mutant::{FORK_FAIL_SAFE, Mutant, WRITE_THROTTLING};
 use crate::sim::state::fork_guard::GuardTask;
 use crate::sim::world::World;
 
@@ -43,15 +43,15 @@ impl World {
         sync: SyncPermission,
     ) -> Result<(), GuardFailure> {
         let key = (self.checks.operations.current_step.map_or(0, |acting| acting.operator), on.uid.clone());
-        if self.mutant == Mutant::Protection(PACING) {
-            (limits.memory, limits.replica_buffer, limits.cautious) = (1 << 60, 1 << 60, false);
+        if self.mutant == Mutant::Protection(WRITE_THROTTLING) {
+            (limits.memory, limits.replica_buffer, limits.after_fork_failure) = (1 << 60, 1 << 60, false);
         }
         let request = GuardRequest { limits, sync };
         if let Some(task) = self.guards.get_mut(&key).filter(|task| task.state.is_running) {
             if let Some(failure) = task.guard.failure() {
                 return Err(failure);
             }
-            task.guard.renew(request);
+            task.guard.replace_request(request);
             return Ok(());
         }
         let failure = self.guards.get(&key).and_then(|task| task.state.failure);
@@ -69,7 +69,7 @@ impl World {
             actions: VecDeque::new(),
             acts_at: self.valkey.clock_ms,
             frozen_until: 0,
-            admission: None,
+            write_window: None,
             dead_man_switch_at: None,
         };
         self.run_task(&mut task);
@@ -132,7 +132,7 @@ impl World {
     /// frozen.
     fn run_queued_commands(&mut self, task: &mut GuardTask) {
         let now = self.valkey.clock_ms;
-        if let Some((_, pause_ms)) = task.admission.take_if(|(ends_at, _)| now >= *ends_at) {
+        if let Some((_, pause_ms)) = task.write_window.take_if(|(ends_at, _)| now >= *ends_at) {
             self.pause_writers(&task.node, pause_ms);
         }
         if task.dead_man_switch_at.take_if(|at| now >= *at).is_some() {
@@ -163,7 +163,7 @@ impl World {
             Action::Admit { admit_ms, pause_ms } => {
                 self.valkey.get_mut(id).paused_until_ms = 0;
                 task.acts_at = now + admit_ms.cast_signed() + ADMIT_OVERRUN_MS;
-                task.admission = Some((task.acts_at, pause_ms));
+                task.write_window = Some((task.acts_at, pause_ms));
             }
             // One millisecond of writes approximates the batch that queued up during the pause.
             Action::AdmitBatch(pause_ms) => {
@@ -174,14 +174,14 @@ impl World {
                 self.pause_writers(id, pause_ms);
             }
             Action::Mark(is_guarded) => {
-                let value = if is_guarded { GUARDED } else { "0" };
-                self.valkey.get_mut(id).config.insert(GUARD_MARK.to_owned(), value.to_owned());
+                let value = if is_guarded { GUARD_MARKER_VALUE } else { "0" };
+                self.valkey.get_mut(id).config.insert(GUARD_MARKER_SETTING.to_owned(), value.to_owned());
             }
             Action::AllowSync(allows) => {
                 self.allow_sync(id, allows);
                 task.state.allows_sync = allows;
             }
-            Action::Arm if self.mutant != Mutant::Protection(FAIL_SAFE) => {
+            Action::Arm if self.mutant != Mutant::Protection(FORK_FAIL_SAFE) => {
                 task.dead_man_switch_at = Some(now + Owner::Operator.switch_timeout_s().cast_signed() * 1000);
             }
             Action::Arm | Action::Disarm => task.dead_man_switch_at = None,
@@ -190,10 +190,10 @@ impl World {
         }
     }
 
-    /// Simulates `CLIENT PAUSE`. If the `FAIL_SAFE` protection is disabled for a mutation test, the pause
+    /// Simulates `CLIENT PAUSE`. If the `FORK_FAIL_SAFE` protection is disabled for a mutation test, the pause
     /// lasts only about as long as a fast sync.
     fn pause_writers(&mut self, id: &NodeId, ms: u64) {
-        let is_short = self.mutant == Mutant::Protection(FAIL_SAFE);
+        let is_short = self.mutant == Mutant::Protection(FORK_FAIL_SAFE);
         let now = self.valkey.clock_ms;
         let node = self.valkey.get_mut(id);
         let ms = if is_short { ms.min(node.memory.data / ASSUMED_SPEED + 2000) } else { ms };

@@ -14,11 +14,11 @@ use crate::sim::valkey::{Entry, Node};
 use crate::sim::world::World;
 
 /// Explains which precondition of a skipped step no longer holds.
-pub(crate) type Stale = String;
+pub(crate) type SkipReason = String;
 
 impl World {
     /// Returns the target node's state, if it responds with the expected node ID.
-    pub(crate) fn verified_facts(&self, on: &Target) -> Result<NodeFacts, Stale> {
+    pub(crate) fn verified_facts(&self, on: &Target) -> Result<NodeFacts, SkipReason> {
         let node = self.reachable_node(on.ip).filter(|n| n.cluster == 0);
         let facts = read_facts(node.ok_or_else(|| format!("{} does not answer", on.pod))?);
         self.mutant.guarded("identity", guard::check_identity(&facts, on), || ())?;
@@ -27,13 +27,13 @@ impl World {
 
     /// Returns the addresses that a node may `CLUSTER MEET`, and the reason why the first rejected peer
     /// was skipped.
-    pub(crate) fn may_meet(
+    pub(crate) fn meetable_addresses(
         &self,
         on: &Target,
         peers: &[Target],
-    ) -> Result<(Vec<IpAddr>, Option<Stale>), Stale> {
+    ) -> Result<(Vec<IpAddr>, Option<SkipReason>), SkipReason> {
         let own = self.verified_facts(on)?;
-        let peer_facts: Vec<(&Target, Result<NodeFacts, Stale>)> =
+        let peer_facts: Vec<(&Target, Result<NodeFacts, SkipReason>)> =
             peers.iter().map(|t| (t, self.verified_facts(t))).collect();
         let verified_ips: BTreeSet<IpAddr> =
             peer_facts.iter().filter(|(_, f)| f.is_ok()).map(|(t, _)| t.ip).chain([on.ip]).collect();
@@ -58,7 +58,7 @@ impl World {
         witnesses: &[Target],
         dead_ip: Option<IpAddr>,
         dead: &NodeId,
-    ) -> Result<FailoverFacts, Stale> {
+    ) -> Result<FailoverFacts, SkipReason> {
         let candidate = self.verified_facts(on)?;
         let link = |id: &NodeId| {
             self.valkey
@@ -79,8 +79,13 @@ impl World {
     }
 
     /// Returns the nodes that may forget `id`. Any single node's state can veto the whole step.
-    pub(crate) fn may_forget(&self, id: &NodeId, on: &[Target]) -> Result<Vec<NodeId>, Stale> {
-        let node_facts: Vec<Result<NodeFacts, Stale>> = on.iter().map(|t| self.verified_facts(t)).collect();
+    pub(crate) fn nodes_that_may_forget(
+        &self,
+        id: &NodeId,
+        on: &[Target],
+    ) -> Result<Vec<NodeId>, SkipReason> {
+        let node_facts: Vec<Result<NodeFacts, SkipReason>> =
+            on.iter().map(|t| self.verified_facts(t)).collect();
         let all_empty = node_facts.iter().all(|f| f.as_ref().is_ok_and(|f| f.keys == 0));
         let mut forgetting = Vec::new();
         for facts in node_facts.into_iter().flatten() {
@@ -96,12 +101,12 @@ impl World {
         Ok(forgetting)
     }
 
-    pub(crate) fn may_delete(
+    pub(crate) fn check_delete_precondition(
         &self,
         name: &PodName,
         uid: &PodUid,
         only_if: DeletionPrecondition,
-    ) -> Result<(), Stale> {
+    ) -> Result<(), SkipReason> {
         let allows_terminating = only_if == DeletionPrecondition::Unreachable;
         let object = self
             .kube
@@ -143,7 +148,7 @@ impl World {
         &self,
         only_if: DeletionPrecondition,
         facts: &NodeFacts,
-    ) -> Result<(), Stale> {
+    ) -> Result<(), SkipReason> {
         match only_if {
             DeletionPrecondition::NotRunning
             | DeletionPrecondition::Unreachable

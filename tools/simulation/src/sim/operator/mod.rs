@@ -72,11 +72,11 @@ impl World {
         operator.history.record_observation(&snapshot);
         let plan = self.mutant.plan(&snapshot, &operator.history.failures);
         self.check_determinism(&snapshot, &operator.history.failures, &plan);
-        if let Some(why) = self.unrecorded_move(&snapshot, &plan) {
+        if let Some(why) = self.migration_outside_layout(&snapshot, &plan) {
             self.checks.record_violation(self.now, why);
         }
         self.processes[index].fence_orders.clone_from(&plan.fences);
-        self.processes[index].known_lost.clone_from(&snapshot.history.unacknowledged);
+        self.processes[index].pods_known_lost.clone_from(&snapshot.history.unacknowledged);
         self.processes[index].planned_without_lease_at = (!may_renew_fences(&snapshot)).then_some(self.now);
         self.disarm_unrequested_fences(index);
         let has_current_snapshot = fresh && self.operator_faults.slow_passes == 0;
@@ -89,14 +89,14 @@ impl World {
             operator.history.record_plan(&snapshot, &plan, &results);
             let is_held_back = plan.blocked.iter().any(|blocked| blocked.code == BlockReason::WouldNotFit);
             let is_spec_met = plan.quiet() && fresh && !self.resource.desired.paused && !is_held_back;
-            self.checks.purgeable &= !is_spec_met;
+            self.checks.may_purge_keys &= !is_spec_met;
             self.checks.is_replacing_purged_pods &= !is_spec_met;
             operator.next_pass = self.now + World::pass_interval(plan.quiet());
         }
         self.operators[index] = operator;
         let pass = Pass { plan, results, crashed, fresh };
         if !crashed && self.outage_caches().is_none() && snapshot.leadership == LeadershipState::Leader {
-            self.publish(&snapshot, &pass, has_current_snapshot);
+            self.write_and_check_status(&snapshot, &pass, has_current_snapshot);
         }
         self.tally.increment(tally::PASSES);
         self.tally.increment_by(tally::STEPS, pass.results.len() as u64);

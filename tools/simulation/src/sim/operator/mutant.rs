@@ -33,14 +33,14 @@ const SPEC_PAUSED: &str = "the pause";
 const UPGRADE_WARNING: &str = "the warning before an upgrade";
 
 /// The protection that throttles writes during a fork.
-pub const PACING: &str = "the pacing of writers";
+pub const WRITE_THROTTLING: &str = "the pacing of writers";
 /// The protections in case the task that throttles writes during a fork stops running: the node aborts the
 /// fork by itself, and the write pause lasts longer than the sync.
-pub const FAIL_SAFE: &str = "the guard that fails safe";
+pub const FORK_FAIL_SAFE: &str = "the guard that fails safe";
 /// The protection that blocks the eviction of a shard's last copy.
-pub const EVICTIONS: &str = "the disruption budgets";
+pub const EVICTION_BUDGETS: &str = "the disruption budgets";
 /// The protection that replaces a primary that was deposed while still running.
-pub const DEPOSED: &str = "the memory of deposed primaries";
+pub const REPLACE_DEPOSED: &str = "the memory of deposed primaries";
 /// The protection that uses measured slot sizes, instead of the average size, to check that a new slot
 /// assignment fits in memory.
 pub const MEASURED_SIZES: &str = "the measured sizes of slots";
@@ -48,7 +48,8 @@ pub const MEASURED_SIZES: &str = "the measured sizes of slots";
 pub const ROLLBACK: &str = "the rollback of stalled migrations";
 
 /// The limits that can be disabled.
-pub const LIMITS: &[&str] = &[DISRUPTION_BUDGET, PENDING_ROLE_CHANGES, BACK_OFF, SPEC_PAUSED, UPGRADE_WARNING];
+pub const LIMITS: &[&str] =
+    &[DISRUPTION_BUDGET, PENDING_ROLE_CHANGES, BACK_OFF, SPEC_PAUSED, UPGRADE_WARNING];
 
 /// The executor guards that the simulation runs.
 pub const GUARDS: &[&str] = &[
@@ -124,7 +125,7 @@ impl Mutant {
                 let edited_history = ObservationHistory { stalls: Stalls::default(), ..cloned().history };
                 plan_for(Snapshot { history: edited_history, ..cloned() })
             }
-            Mutant::Protection(DEPOSED) => {
+            Mutant::Protection(REPLACE_DEPOSED) => {
                 let mut without_deposed = cloned();
                 without_deposed.history.copies.unresponsive_owners.clear();
                 plan_for(without_deposed)

@@ -23,7 +23,7 @@ use valkey_cluster_operator::resources::rollout::add_rollout;
 use valkey_cluster_operator::state::history::PassHistory;
 use valkey_cluster_operator::state::sampling::{ReportSampler, Sampling, ShardMembership};
 use valkey_cluster_operator::view::ClusterView;
-use valkey_cluster_operator::view::history::returned_nodes;
+use valkey_cluster_operator::view::history::nodes_on_returned_workers;
 
 use crate::sim::TICK_MS;
 use crate::sim::evictions::desired_budgets;
@@ -53,7 +53,7 @@ impl World {
         let certificates = self.observed_certificates(&pods);
         let valkey = ValkeyState { nodes, podless_nodes, applied: applied.clone(), ..ValkeyState::default() };
         let recorded = self.recorded_state();
-        let desired = self.effective_spec(self.chosen_spec(observations), &pods, &valkey, &recorded);
+        let desired = self.effective_spec(self.spec_with_fallback(observations), &pods, &valkey, &recorded);
         let mut snapshot = Snapshot {
             now: self.moment(),
             revision: Self::revision(&desired),
@@ -73,7 +73,7 @@ impl World {
             secrets: SecretState {
                 credentials_known: true,
                 certificates,
-                system_users: Some(self.system_secret.accounts()),
+                system_users: Some(self.system_secret.password_hashes()),
                 backup_keys_version: Some(self.transfers.key_secret_version.to_string()),
                 ..self.generated_secrets()
             },
@@ -103,7 +103,7 @@ impl World {
         if snapshot
             .desired
             .template
-            .at_start
+            .startup_config
             .as_ref()
             .is_some_and(|new| *new != self.start_settings_in_file())
         {
@@ -111,7 +111,7 @@ impl World {
         }
         if !observations.departed.is_empty() {
             let view = ClusterView::new(&snapshot);
-            let returned: Vec<_> = returned_nodes(&view)
+            let returned: Vec<_> = nodes_on_returned_workers(&view)
                 .map(|(id, ip)| (id.clone(), self.probe_by_id(id, ip, &addresses)))
                 .collect();
             snapshot.valkey.podless_nodes.extend(returned);
@@ -190,9 +190,9 @@ impl World {
     fn probe(&self, ip: IpAddr, addresses: &PodAddresses) -> Observed<NodeReport> {
         match self.valkey.nodes.values().find(|n| n.ip == ip) {
             _ if self.is_hidden(ip) => Observed::Unreachable(ProbeFailure::Timeout),
-            None if !self.valkey.refuses(ip) => Observed::Unreachable(ProbeFailure::Timeout),
+            None if !self.valkey.refuses_connections(ip) => Observed::Unreachable(ProbeFailure::Timeout),
             None => Observed::Unreachable(ProbeFailure::Refused),
-            Some(n) if self.valkey.resets(&n.worker, self.acting_process().worker.as_ref()) => {
+            Some(n) if self.valkey.firewall_resets(&n.worker, self.acting_process().worker.as_ref()) => {
                 Observed::Unreachable(ProbeFailure::Refused)
             }
             Some(n)
@@ -210,7 +210,7 @@ impl World {
             }
             Some(n) => {
                 let mut report = self.report(n);
-                addresses.locate_peers(&mut report.peers);
+                addresses.restore_pod_ips(&mut report.peers);
                 Observed::Reported(report)
             }
         }
@@ -290,7 +290,7 @@ impl World {
 /// Returns the state of a replica's link to its primary. The replication offset is approximated by the sum
 /// of the counters that clients have written, which only increases.
 pub(crate) fn replication_link(node: &Node) -> ReplicationLink {
-    let offset = if node.repl.synced { 1 + node.dropped + node.data.values().sum::<u64>() } else { 0 };
+    let offset = if node.repl.synced { 1 + node.dropped_writes + node.data.values().sum::<u64>() } else { 0 };
     ReplicationLink { up: node.repl.up, syncing: node.repl.sync_until.is_some(), offset, idle_seconds: 0 }
 }
 

@@ -136,17 +136,18 @@ impl World {
     }
 
     /// Whether a process gets no response from a worker, not even a TCP reset.
-    pub(crate) fn is_silent_to(&self, process: &Process, worker: &WorkerName) -> bool {
-        let is_reset =
-            self.valkey.resets(worker, process.worker.as_ref()) && !self.kube.workers[worker].powered_off;
+    pub(crate) fn gets_no_response_from(&self, process: &Process, worker: &WorkerName) -> bool {
+        let is_reset = self.valkey.firewall_resets(worker, process.worker.as_ref())
+            && !self.kube.workers[worker].powered_off;
         !is_reset && !self.reaches_worker(process, worker)
     }
 
     /// Disarms the fences whose connections a firewall has closed.
     fn disarm_on_tcp_reset(&mut self, index: usize) {
         let (valkey, Process { fences, worker, .. }) = (&self.valkey, &mut self.processes[index]);
-        fences
-            .retain(|id, _| valkey.nodes.get(id).is_none_or(|n| !valkey.resets(&n.worker, worker.as_ref())));
+        fences.retain(|id, _| {
+            valkey.nodes.get(id).is_none_or(|n| !valkey.firewall_resets(&n.worker, worker.as_ref()))
+        });
     }
 
     /// Whether a process's packets reach a worker.
@@ -187,7 +188,7 @@ impl World {
             !process.is_standby && (self.now - permitted_at) * TICK_MS <= RENEW_WITHOUT_LEASE_MS;
         if process.fence_orders.is_empty()
             || !is_permitted
-            || !self.lost_hosts(process).is_subset(&process.known_lost)
+            || !self.lost_hosts(process).is_subset(&process.pods_known_lost)
         {
             return;
         }
@@ -270,7 +271,8 @@ impl World {
     /// packets.
     pub(crate) fn lost_hosts(&self, process: &Process) -> BTreeSet<PodUid> {
         let pods = self.kube.pods.values().map(|object| &object.pod);
-        let lost = pods.filter(|pod| pod.worker.as_ref().is_some_and(|w| self.is_silent_to(process, w)));
+        let lost =
+            pods.filter(|pod| pod.worker.as_ref().is_some_and(|w| self.gets_no_response_from(process, w)));
         lost.map(|pod| pod.uid.clone()).filter(|uid| process.contacts.contains_key(uid)).collect()
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use valkey_cluster_operator::model::node::{NODENAME, RELEASED};
+use valkey_cluster_operator::model::node::{NODENAME, RELEASED_PREFIX};
 use valkey_cluster_operator::model::{ExecutionLane, NodeReport, Observed, Plan, Pod, PodUid, Snapshot};
 
 /// Returns the snapshot with its Pod UIDs reassigned in reverse, so that iterating by UID visits the
@@ -53,9 +53,9 @@ fn unshare_peer_list(node: &mut NodeReport) {
 /// preStop hook finish.
 fn remap_release_marker(node: &mut NodeReport, remap: impl Fn(&PodUid) -> PodUid) {
     if let Some(mark) = node.config.get_mut(NODENAME)
-        && let Some(uid) = mark.strip_prefix(RELEASED)
+        && let Some(uid) = mark.strip_prefix(RELEASED_PREFIX)
     {
-        *mark = format!("{RELEASED}{}", remap(&PodUid::new(uid)));
+        *mark = format!("{RELEASED_PREFIX}{}", remap(&PodUid::new(uid)));
     }
 }
 

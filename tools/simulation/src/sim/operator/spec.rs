@@ -33,7 +33,7 @@ impl World {
 
     /// Returns the current spec, but with the last working image if the operator has fallen back from a
     /// broken Pod template. The image is the only part of a simulated template that can be broken.
-    pub(super) fn chosen_spec(&self, history: &ObservationHistory) -> Desired {
+    pub(super) fn spec_with_fallback(&self, history: &ObservationHistory) -> Desired {
         let mut desired = self.resource.desired.clone();
         let access = &mut desired.access;
         access.has_primary_service = desired.shards == 1 && access.addresses != Some(Addresses::Pod);

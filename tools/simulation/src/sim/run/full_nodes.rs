@@ -10,7 +10,7 @@ use crate::sim::state::load::Load;
 use crate::sim::state::start::Start;
 
 /// The tick by which clients have filled a new cluster's nodes.
-pub(super) const FULL_AT: i64 = 120;
+pub(super) const NODES_FULL_TICK: i64 = 120;
 
 /// Value sizes in bytes, each with the overwrites per second that an unthrottled client achieves.
 const VALUE_SIZES: [(u64, u64); 3] = [(300, 30_000), (10_000, 1500), (100_000, 200)];

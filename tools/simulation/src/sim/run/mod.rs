@@ -78,7 +78,7 @@ fn continue_with(mut world: World, script: &Script) -> RunResult {
         + script.start.load.map_or(0, |load| EXTRA_FULL_SYNCS * ticks(load.copy_ms(load.limit())));
     loop {
         // The operator also looks idle while it measures the load, so allow time for that.
-        let is_quiet = world.now - quiet_since >= QUIET_TICKS + world.measuring_ticks();
+        let is_quiet = world.now - quiet_since >= QUIET_TICKS + world.ticks_to_refresh_load();
         while let Some((when, action)) = events.peek() {
             let due = match when {
                 When::At(tick) => *tick <= world.now,
@@ -113,7 +113,9 @@ fn continue_with(mut world: World, script: &Script) -> RunResult {
         if let Some((_, why)) = world.checks.first_violation.clone() {
             return finish_run(world, Some(why));
         }
-        if events.peek().is_none() && world.now - quiet_since >= 2 * QUIET_TICKS + world.measuring_ticks() {
+        if events.peek().is_none()
+            && world.now - quiet_since >= 2 * QUIET_TICKS + world.ticks_to_refresh_load()
+        {
             let pass = world.pass(0);
             // Keep waiting if this pass found work or more is coming. The operator relocates members only
             // after a quiet minute, and a retry backoff or the rebalancing cooldown can also last longer

@@ -175,10 +175,12 @@ pub struct PairRunner {
 impl PairRunner {
     /// Runs a pair until the cluster has recovered or an invariant is violated.
     pub fn run(&mut self, pair: &Pair, trace: Trace) -> RunResult {
-        let mut world = self.settled.entry(pair.cluster).or_insert_with(|| settled_world(pair.cluster)).clone();
+        let mut world =
+            self.settled.entry(pair.cluster).or_insert_with(|| settled_world(pair.cluster)).clone();
         world.trace = trace;
         let (mut events, second_at) = (Vec::new(), world.now + pair.gap);
-        let first_seconds = if pair.gap == GAP_AFTER_FIRST_PASS { BRIEF_FAULT_SECONDS } else { FAULT_SECONDS };
+        let first_seconds =
+            if pair.gap == GAP_AFTER_FIRST_PASS { BRIEF_FAULT_SECONDS } else { FAULT_SECONDS };
         let times = [(world.now, first_seconds), (second_at, FAULT_SECONDS)];
         for ((_, fault, target_pod), (at, seconds)) in pair.faults.into_iter().zip(times) {
             let worker = worker_of(&world, target_pod).expect("the target Pod should be running");

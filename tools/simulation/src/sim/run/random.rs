@@ -6,7 +6,7 @@ use valkey_cluster_operator::model::Version;
 use valkey_cluster_operator::model::addresses::Addresses;
 use valkey_cluster_operator::model::valkey_config::SLOT_MIGRATION_SINCE;
 
-use crate::sim::run::full_nodes::{self, FULL_AT};
+use crate::sim::run::full_nodes::{self, NODES_FULL_TICK};
 use crate::sim::run::hindered_evictions;
 use crate::sim::run::random_partitions;
 use crate::sim::run::random_rollouts;
@@ -74,8 +74,10 @@ pub fn random_script(seed: u64) -> Script {
         events = loaded_run_events(&mut load_rng, &start, events, span);
     } else if load_rng.random_bool(0.1) {
         let primary = TargetPod::Primary(load_rng.random_range(0..shards));
-        events
-            .push((When::At(FULL_AT + load_rng.random_range(0..span)), Action::BlockWithScript(primary, 9)));
+        events.push((
+            When::At(NODES_FULL_TICK + load_rng.random_range(0..span)),
+            Action::BlockWithScript(primary, 9),
+        ));
     }
     events.extend(random_rollouts::random_events(&start, span));
     events.sort_by_key(|(when, _)| match when {
@@ -120,7 +122,7 @@ fn loaded_run_events(
     span: i64,
 ) -> Vec<(When, Action)> {
     let delay = |(when, action)| match when {
-        When::At(tick) => (When::At(FULL_AT + tick), action),
+        When::At(tick) => (When::At(NODES_FULL_TICK + tick), action),
         When::Quiet | When::Round(_) => (when, action),
     };
     let mut events = if rng.random_bool(0.5) { base_events } else { Vec::new() };

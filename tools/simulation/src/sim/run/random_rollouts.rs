@@ -5,7 +5,7 @@ use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
 use crate::sim::kubernetes::ResizeOutcome;
-use crate::sim::run::full_nodes::FULL_AT;
+use crate::sim::run::full_nodes::NODES_FULL_TICK;
 use crate::sim::run::script::{Action, When};
 use crate::sim::state::start::Start;
 
@@ -13,7 +13,7 @@ use crate::sim::state::start::Start;
 /// a load.
 pub(super) fn random_events(start: &Start, span: i64) -> Vec<(When, Action)> {
     let rng = &mut StdRng::seed_from_u64(start.seed ^ 0xCA7A);
-    let earliest = if start.load.is_some() { FULL_AT } else { 0 };
+    let earliest = if start.load.is_some() { NODES_FULL_TICK } else { 0 };
     let mut events = Vec::new();
     if rng.random_ratio(1, 8) {
         let at = earliest + rng.random_range(0..span);

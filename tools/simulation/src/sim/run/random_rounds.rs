@@ -9,9 +9,9 @@ use valkey_cluster_operator::model::Version;
 use valkey_cluster_operator::model::balance::{BalanceSettings, Measure};
 
 use crate::sim::clients::written_slots;
-use crate::sim::run::full_nodes::{FULL_AT, random_load};
+use crate::sim::run::full_nodes::{NODES_FULL_TICK, random_load};
 use crate::sim::run::random::{cleanup, fault, operator_network_faults};
-use crate::sim::run::script::{Action, Script, TargetPod, When, short_window};
+use crate::sim::run::script::{Action, Script, TargetPod, When, balance_with_short_window};
 use crate::sim::state::demand::Demand;
 use crate::sim::state::load::Load;
 use crate::sim::state::start::Start;
@@ -32,10 +32,10 @@ pub fn script_with_rounds(seed: u64) -> Script {
     }
     let mut events = vec![
         (When::At(0), Action::Demand(random_demand(rng))),
-        (When::At(rng.random_range(0..FULL_AT)), Action::Balance(Some(random_settings(rng, &start)))),
+        (When::At(rng.random_range(0..NODES_FULL_TICK)), Action::Balance(Some(random_settings(rng, &start)))),
     ];
     if rng.random_bool(0.2) {
-        events.push((When::At(FULL_AT), Action::RefuseLayouts(rng.random_range(1..=5))));
+        events.push((When::At(NODES_FULL_TICK), Action::RefuseLayouts(rng.random_range(1..=5))));
     }
     // The number of ticks over which the faults are spread. Short spans fit into one rebalancing round,
     // which takes a few seconds.
@@ -66,7 +66,7 @@ pub fn script_with_rounds(seed: u64) -> Script {
     faults.extend(cleanup_events.into_iter().map(|action| (When::At(last_tick + 100), action)));
     let follows_round = span < 100 || rng.random_bool(0.3);
     let to_run_time =
-        |when| if follows_round { When::Round(tick(when)) } else { When::At(FULL_AT + tick(when)) };
+        |when| if follows_round { When::Round(tick(when)) } else { When::At(NODES_FULL_TICK + tick(when)) };
     events.extend(faults.into_iter().map(|(when, action)| (to_run_time(when), action)));
     Script { start, events, survivable_only: rng.random_bool(0.8), cleanup }
 }
@@ -86,9 +86,9 @@ fn script_removing_balance(rng: &mut StdRng, start: &Start) -> Script {
         ..random_load(rng)
     };
     let start = Start { load: Some(Load { copy_mib: load.limit_mib, ..load }), ..*start };
-    let balance = Action::Balance(Some(short_window(Measure::Memory, true)));
+    let balance = Action::Balance(Some(balance_with_short_window(Measure::Memory, true)));
     let mut events = vec![
-        (When::At(FULL_AT), balance.clone()),
+        (When::At(NODES_FULL_TICK), balance.clone()),
         (When::Round(300), Action::Fill(rng.random_range(initial_fill..=70))),
         (When::Round(400), Action::Balance(None)),
     ];
@@ -135,7 +135,10 @@ fn random_start(rng: &mut StdRng, seed: u64) -> Start {
 fn random_settings(rng: &mut StdRng, start: &Start) -> BalanceSettings {
     let is_skewed = start.load.is_some_and(|load| load.skew_percent > 0);
     let by = *[Measure::Cpu, Measure::Traffic].choose(rng).expect("the list should not be empty");
-    short_window(if is_skewed && rng.random_bool(0.6) { Measure::Memory } else { by }, rng.random_bool(0.95))
+    balance_with_short_window(
+        if is_skewed && rng.random_bool(0.6) { Measure::Memory } else { by },
+        rng.random_bool(0.95),
+    )
 }
 
 /// Returns a few hot hash tags or one hot key, in slots whose writes are checked.

@@ -33,7 +33,12 @@ pub struct SearchResult {
 type FaultGenerator = fn(&World) -> Vec<Action>;
 
 /// Searches all states reachable with up to `max_faults` faults, stopping after `max_states` states.
-pub fn search_states(start: &Start, max_faults: usize, max_states: usize, faults: FaultGenerator) -> SearchResult {
+pub fn search_states(
+    start: &Start,
+    max_faults: usize,
+    max_states: usize,
+    faults: FaultGenerator,
+) -> SearchResult {
     let mut search = Search {
         converging_states: HashSet::new(),
         seen: vec![HashSet::new(); max_faults + 1],

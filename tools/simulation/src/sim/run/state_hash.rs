@@ -89,11 +89,11 @@ impl<'w> Canonicalizer<'w> {
         }
         for t in &self.w.valkey.migrations {
             let endpoints = (self.id(&t.source), self.id(&t.target));
-            let times = (self.capped_age(t.ends_at), self.capped_age(t.moved_at));
+            let times = (self.capped_age(t.ends_at), self.capped_age(t.state_changed_at));
             let _ = write!(self.out, "job {endpoints:?} {} {:?} {times:?};", t.slots, t.state);
         }
         self.operators();
-        let other_state = (&self.w.checks.abandoned, self.w.clients.writing, &self.w.operator_faults);
+        let other_state = (&self.w.checks.abandoned_slots, self.w.clients.writing, &self.w.operator_faults);
         let _ = write!(self.out, "{other_state:?}");
         self.out
     }
@@ -119,18 +119,19 @@ impl<'w> Canonicalizer<'w> {
     fn write_machines(&mut self) {
         let (now, kube) = (self.w.now, &self.w.kube);
         for w in kube.workers.values() {
-            let unreachable_for = w.worker.unreachable_since.map(|m| self.capped_age(m.0 / crate::sim::TICK_MS));
+            let unreachable_for =
+                w.worker.unreachable_since.map(|m| self.capped_age(m.0 / crate::sim::TICK_MS));
             let offline_for = w.offline_since.map(|t| self.capped_age(t));
             let fields =
                 (w.worker.schedulable, w.worker.draining, w.worker.out_of_service, w.capacity, w.powered_off);
-            let shutdown_state = w.shutdown.map(|s| ((s.off_at - now).max(0), s.boots));
+            let shutdown_state = w.shutdown.map(|s| ((s.power_off_at - now).max(0), s.boots_afterwards));
             let _ = write!(self.out, "{fields:?}{unreachable_for:?}{offline_for:?}{shutdown_state:?}|");
         }
         for o in kube.pods.values() {
             let p = &o.pod;
-            let due_in = [o.starts_at, o.stops_at, o.gone_at].map(|t| t.map(|t| (t - now).max(0)));
-            let ages =
-                [Some(p.created.0 / crate::sim::TICK_MS), o.started_at].map(|t| t.map(|t| self.capped_age(t)));
+            let due_in = [o.starts_at, o.stops_at, o.remove_at].map(|t| t.map(|t| (t - now).max(0)));
+            let ages = [Some(p.created.0 / crate::sim::TICK_MS), o.started_at]
+                .map(|t| t.map(|t| self.capped_age(t)));
             let ip = p.ip.and_then(|ip| self.ips.get(&ip).copied());
             let process = o.process.as_ref().map(|id| self.id(id));
             let ended = matches!(p.phase, valkey_cluster_operator::model::Phase::Finished { .. });
@@ -193,7 +194,12 @@ impl<'w> Canonicalizer<'w> {
         let partner = r.partner.as_ref().map(|id| self.id(id));
         let link = (partner, r.up, r.sync_until.map(|t| t - now), r.loading, r.synced, r.is_full);
         let down_for = if r.up { 0 } else { self.capped_age(r.down_since) };
-        let times = (self.capped_age(n.started).min(30), self.capped_age(n.minority_at).min(60), down_for, election_in);
+        let times = (
+            self.capped_age(n.started).min(30),
+            self.capped_age(n.last_in_minority_at).min(60),
+            down_for,
+            election_in,
+        );
         let dies_in = n.dies_at.map(|(t, cause)| ((t - now).min(MAX_AGE_TICKS), cause));
         let same_lineage: Vec<usize> = self
             .w
@@ -223,7 +229,8 @@ impl<'w> Canonicalizer<'w> {
             self.capped_age(e.last_heard_at),
             if e.failed { self.capped_age(e.failed_at).min(60) } else { 0 },
         );
-        let reports: Vec<_> = e.reports.iter().map(|(by, t)| (self.id(by), self.capped_age(*t).min(60))).collect();
+        let reports: Vec<_> =
+            e.reports.iter().map(|(by, t)| (self.id(by), self.capped_age(*t).min(60))).collect();
         let primary = e.replica_of.as_ref().map(|id| self.id(id));
         format!(
             "{}{ip:?}{primary:?}{}{:?}{flags:?}{times:?}{reports:?}",

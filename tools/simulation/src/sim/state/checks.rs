@@ -14,12 +14,12 @@ pub(crate) struct CheckState {
     pub first_violation: Option<(i64, String)>,
     /// Slots whose dead owner the other nodes have forgotten, so that no node lists them until they are
     /// assigned again.
-    pub abandoned: Slots,
+    pub abandoned_slots: Slots,
     /// Slots that an administrator has unassigned and that have no new owner yet.
     pub manually_unassigned: Slots,
     /// Whether the operator may drop all keys: the shard count or Pod template has changed, and since then
     /// the keys have not been purged, nor has the spec been met.
-    pub purgeable: bool,
+    pub may_purge_keys: bool,
     /// Whether the rolling update that triggered the purge is still in progress.
     pub is_replacing_purged_pods: bool,
     /// The nodes of other Valkey clusters.
@@ -37,7 +37,7 @@ pub(crate) struct CheckState {
     /// cause this, and the next pass corrects it.
     pub low_timeout_since: Option<i64>,
     /// When the slot with the oversized key became half-migrated.
-    pub open_since: Option<i64>,
+    pub half_migrated_since: Option<i64>,
     /// Operations that must not run at the same time.
     pub operations: PlannedOperations,
     /// Problems that the status does not mention.
@@ -50,7 +50,7 @@ pub(crate) struct CheckState {
     pub evicted: BTreeMap<PodUid, i64>,
     /// The stale copies that the operator has had time to detect.
     pub stale: BTreeMap<NodeId, StaleCopyState>,
-    pub rounds: Rounds,
+    pub rounds: RebalancingTicks,
     pub partitions: Partitions,
     pub guarantees: Guarantees,
 }
@@ -64,9 +64,9 @@ pub(crate) struct Partitions {
     pub must_refuse_from: BTreeMap<NodeId, i64>,
     /// The slots of primaries that were replaced without a fence (split-brain protection), and so may still
     /// accept writes.
-    pub unfenced: Slots,
+    pub unfenced_slots: Slots,
     /// The unreachable nodes that the operator treats as dead, as the spec allows.
-    pub given_up: BTreeSet<NodeId>,
+    pub presumed_dead: BTreeSet<NodeId>,
     /// When each replica last had a dead primary, or a `Safe` fence that would reject writes. If promoted, it
     /// may reject writes for a short time after that.
     pub fenced_as_replica_at: BTreeMap<NodeId, i64>,
@@ -97,7 +97,7 @@ pub(crate) struct PartitionedWrite {
 
 /// Timestamps for the rebalancing checks, in ticks.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub(crate) struct Rounds {
+pub(crate) struct RebalancingTicks {
     /// When the latest rebalancing round began, by storing its target slot layout in the status.
     pub last_start: Option<i64>,
     /// When the status last recorded that the slots match the target layout.
@@ -170,7 +170,7 @@ pub(crate) struct PlannedOperations {
     pub current_step: Option<StepContext>,
     pub failovers: Vec<InFlightFailover>,
     /// The tick, operator and shard of the last replica removal.
-    pub removed: Option<(i64, usize, Shard)>,
+    pub last_removal: Option<(i64, usize, Shard)>,
 }
 
 impl PlannedOperations {
@@ -187,10 +187,10 @@ pub(crate) type BlockedStepKey = (BlockReason, Option<Shard>, String);
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Unreported {
     /// The unreported blocked steps, each with the tick at which it was first seen.
-    pub refused: BTreeMap<BlockedStepKey, i64>,
+    pub blocked_since: BTreeMap<BlockedStepKey, i64>,
     /// When the status started wrongly reporting Ready.
     pub wrongly_ready_since: Option<i64>,
     /// The current progress message and the tick at which it appeared, while the cluster is neither
     /// Ready nor Degraded.
-    pub unchanged: Option<(String, i64)>,
+    pub last_progress: Option<(String, i64)>,
 }

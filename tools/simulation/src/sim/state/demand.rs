@@ -78,7 +78,7 @@ pub(crate) struct Counters {
 
 impl Counters {
     /// Drops the counters of slots that are no longer owned, and starts counters for new slots.
-    pub(crate) fn follow(&mut self, owned: &Slots) {
+    pub(crate) fn set_owned_slots(&mut self, owned: &Slots) {
         if self.owned == *owned {
             return;
         }
@@ -90,7 +90,7 @@ impl Counters {
     }
 
     /// Counts one tick of work. Per-slot counters only advance if slot statistics are enabled.
-    pub(crate) fn count(&mut self, demand: &Demand, has_statistics: bool) {
+    pub(crate) fn count_work(&mut self, demand: &Demand, has_statistics: bool) {
         self.busy += demand.work_in(&self.owned);
         if has_statistics {
             self.baseline += demand.work_per_slot();

@@ -23,7 +23,7 @@ pub(crate) struct GuardTask {
     pub frozen_until: i64,
     /// While the guard briefly lets writes through: when that ends, and the duration of the write pause
     /// that follows.
-    pub admission: Option<(i64, u64)>,
+    pub write_window: Option<(i64, u64)>,
     /// When the node runs the commands that the guard has queued in case it stops responding. They abort
     /// the fork.
     pub dead_man_switch_at: Option<i64>,

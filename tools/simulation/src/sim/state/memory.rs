@@ -41,7 +41,7 @@ pub(crate) struct Stream {
     /// The node's current position.
     pub at: Position,
     /// Where the stream of the previous primary ended on this node.
-    pub branched: Position,
+    pub previous_end: Position,
     pub replica_links: BTreeMap<NodeId, ReplicaLink>,
     /// The tick of a write that was applied locally but never replicated, or 0 if there is none. Only a full
     /// sync removes or propagates it.
@@ -57,7 +57,7 @@ pub(crate) struct Stream {
 impl Stream {
     /// Starts a new replication history on promotion.
     pub(crate) fn branch(&mut self, epoch: u64) {
-        self.branched = self.at;
+        self.previous_end = self.at;
         self.at.id = epoch;
     }
 

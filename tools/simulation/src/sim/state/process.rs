@@ -32,7 +32,7 @@ pub(crate) struct Process {
     /// The tick of the latest plan, if it was made without holding the Lease.
     pub planned_without_lease_at: Option<i64>,
     /// The Pods that were known to be on lost workers when the latest plan was made.
-    pub known_lost: BTreeSet<PodUid>,
+    pub pods_known_lost: BTreeSet<PodUid>,
     /// The fences armed on this process's connections.
     pub fences: BTreeMap<NodeId, ArmedFence>,
     /// The Pods to which the process's monitors are connected.

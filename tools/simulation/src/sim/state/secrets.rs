@@ -25,7 +25,7 @@ fn digest(user: &str, generation: u64) -> String {
 
 impl SystemSecret {
     /// Returns the password hashes as the operator observes them.
-    pub(crate) fn accounts(&self) -> SystemUserHashes {
+    pub(crate) fn password_hashes(&self) -> SystemUserHashes {
         SystemUserHashes {
             operator: digest("operator", self.current),
             former: self.former.is_some(),
@@ -67,9 +67,9 @@ pub(crate) struct Secrets {
     /// The certificate files mounted in each Pod.
     pub mounted: BTreeMap<PodUid, PublishedCertificates>,
     /// When the kubelet next refreshes each Pod's files.
-    pub due: BTreeMap<PodUid, i64>,
+    pub refresh_at: BTreeMap<PodUid, i64>,
     /// All certificates that the operator has published so far.
-    pub known: Vec<CertificateSet>,
+    pub ever_published: Vec<CertificateSet>,
     /// The generated Secrets, by user name.
     pub generated: BTreeMap<String, Secret>,
 }

@@ -44,7 +44,7 @@ pub(crate) struct Service {
     /// The resource version.
     pub version: u32,
     /// The Pod that the Service selected before its last update.
-    pub former: Option<(Shard, u16)>,
+    pub previous_pod: Option<(Shard, u16)>,
     /// The tick of the last update.
     pub changed_at: i64,
 }
@@ -54,6 +54,6 @@ impl Service {
     /// propagate.
     pub(crate) fn selected(&self, now: i64) -> Option<(Shard, u16)> {
         let has_propagated = now > self.changed_at + i64::from(self.version % 4);
-        if has_propagated { self.route.as_ref().map(|route| route.to) } else { self.former }
+        if has_propagated { self.route.as_ref().map(|route| route.to) } else { self.previous_pod }
     }
 }

@@ -14,7 +14,7 @@ pub struct Trace {
     /// The parts of the summary that are complete.
     pub summary: String,
     /// The part of the summary that is in progress.
-    pub(crate) part: Part,
+    pub(crate) part: SummaryPart,
     /// The state that was logged last, kept so that repeats can be omitted.
     pub(crate) last_state: String,
     /// The pass that was logged last, kept so that repeats can be omitted.
@@ -23,7 +23,7 @@ pub struct Trace {
 
 /// One part of the summary, covering everything since the cluster last settled.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub(crate) struct Part {
+pub(crate) struct SummaryPart {
     /// The number of completed steps of each kind.
     pub steps: BTreeMap<StepKind, u32>,
     /// The reasons why steps were blocked.

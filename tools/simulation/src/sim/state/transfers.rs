@@ -33,7 +33,7 @@ pub(crate) struct Journal {
     /// The counters after each change, keyed by replication ID and offset.
     pub streams: BTreeMap<String, BTreeMap<u64, Counters>>,
     /// The history of each primary's replication offset, keyed by replication ID and then by time.
-    pub ends: BTreeMap<String, BTreeMap<Moment, u64>>,
+    pub offset_history: BTreeMap<String, BTreeMap<Moment, u64>>,
     /// The in-memory state of the running journal Pods.
     pub processes: BTreeMap<PodUid, JournalProcess>,
     /// The tick at which the grace period of each deleted Pod ends.
@@ -89,13 +89,13 @@ pub(crate) struct TransferWorld {
     /// The transfer Pods as the operator observes them.
     pub pods: Transfers,
     /// The tick of each Pod's next state change: when it starts if it is pending, or ends if it is running.
-    pub due: BTreeMap<TransferKind, i64>,
+    pub next_change_at: BTreeMap<TransferKind, i64>,
     /// The number of Pods that were created.
     pub created: u64,
     /// The contents of each storage location, keyed by path.
     pub folders: BTreeMap<String, Folder>,
     /// How often the storage path has changed.
-    pub moves: u32,
+    pub storage_moves: u32,
     /// The version of the current encryption key.
     pub key: u32,
     /// The oldest key version that the encryption Secret still contains.
@@ -114,7 +114,7 @@ pub(crate) struct TransferWorld {
     /// The value of the annotation that requests a rewind (an in-place restore to an earlier time).
     pub rewind: Option<String>,
     /// The acknowledged counter values that the last rewind discarded.
-    pub discarded: Counters,
+    pub discarded_by_rewind: Counters,
     /// The counters loaded by the last restore. A higher value means that a client has written since.
     pub loaded: BTreeMap<u16, u64>,
     /// Whether the cluster was created from a backup that is not loaded yet.

@@ -29,7 +29,7 @@ impl World {
 
     /// Confirms a stream's writes up to the offset `until`. Returns whether any write was newly
     /// confirmed.
-    pub(super) fn confirm(&mut self, id: &str, until: u64) -> bool {
+    pub(super) fn confirm_writes(&mut self, id: &str, until: u64) -> bool {
         let mut nodes = self.valkey.nodes.values();
         let Some(primary) = nodes.find(|n| n.replica_of.is_none() && n.write_history.end.id == id) else {
             return false;
@@ -50,7 +50,7 @@ impl World {
         }
         let mut has_new = false;
         for (slot, value, position) in writes {
-            has_new |= self.note_confirmed(slot, value, position);
+            has_new |= self.record_confirmed_write(slot, value, position);
         }
         has_new
     }

@@ -3,7 +3,7 @@
 //! A lineage is a series of backups with no data loss between them.
 
 use valkey_cluster_operator::model::ClusterKey;
-use valkey_cluster_operator::model::transfer::catalog::{self, Clocks, Lineage};
+use valkey_cluster_operator::model::transfer::catalog::{self, ClockReadings, Lineage};
 use valkey_cluster_operator::model::transfer::{
     BackedUp, BackupChoice, LATEST, Retention, Storage, Task, Verified,
 };
@@ -66,7 +66,9 @@ impl World {
         let (lineage, _) = folder.catalog.add(backup, &task.origin, false, &keep.released);
         folder.data.insert(name.clone(), data);
         folder.backup_history.push((name, now));
-        for name in folder.catalog.expired(&cluster, keep, Clocks { pod: now, operator: now, storage: now }) {
+        for name in
+            folder.catalog.expired(&cluster, keep, ClockReadings { pod: now, operator: now, storage: now })
+        {
             folder.catalog.remove(&name);
             folder.data.remove(&name);
         }

@@ -10,7 +10,7 @@ use valkey_cluster_operator::model::acl::is_on;
 use valkey_cluster_operator::model::lost_writes::StreamPosition;
 use valkey_cluster_operator::model::transfer::Task;
 use valkey_cluster_operator::model::transfer::journal::{
-    Base, Bookmark, Chunk, JournalReport, NeededSegments, Primary, Routes, SegmentId, Snapshot, Start,
+    BaseSnapshot, Bookmark, Chunk, JournalReport, NeededSegments, Primary, Routes, SegmentId, Snapshot, Start,
 };
 use valkey_cluster_operator::model::valkey_config::MAXMEMORY;
 use valkey_cluster_operator::model::{Moment, NodeId, Slots};
@@ -27,13 +27,13 @@ const SEGMENT_INTERVAL_MS: i64 = 1_000;
 impl World {
     /// Advances the journal by one tick.
     pub(super) fn run_journal(&mut self) {
-        self.note_stream_ends();
+        self.record_stream_offsets();
         let mut processes = std::mem::take(&mut self.transfers.journal.processes);
         for process in processes.values_mut() {
             self.read_streams(process);
         }
         self.transfers.journal.processes = processes;
-        self.contact_journal();
+        self.poll_journal_pod();
     }
 
     /// Reads the new writes of every reachable primary, and stores a segment if one is due.
@@ -116,7 +116,7 @@ impl World {
                 .iter()
                 .map(|snapshot| snapshot.position.clone())
                 .collect();
-            Some(Base { start: backup.journal.clone()?, shards })
+            Some(BaseSnapshot { start: backup.journal.clone()?, shards })
         }));
         process.recorder.note_key_use(&process.key.to_string(), at);
         process.recorder.check_keys(|id| id.parse().is_ok_and(|key: u32| key >= process.oldest_key));
@@ -144,7 +144,7 @@ impl World {
         let needs_unknown_key = newest.is_some_and(|backup| self.needs_unknown_key(folder, &backup.name));
         self.transfers.folder_mut(&process.storage).segments.push(Segment { header, key: process.key });
         for (id, stored) in confirmations.iter().filter(|(id, _)| process.linked.contains(*id)) {
-            if self.confirm(id, *stored) && needs_unknown_key {
+            if self.confirm_writes(id, *stored) && needs_unknown_key {
                 self.check_confirmation_with_old_key();
             }
         }
@@ -241,12 +241,13 @@ impl World {
 
     /// Returns an error if a settled cluster's journal does not match the spec, or would restore an
     /// inconsistent state.
-    pub(super) fn unfinished_journal(&self) -> Option<&'static str> {
+    pub(super) fn journal_violation(&self) -> Option<&'static str> {
         let is_enabled = self.resource.desired.backup.as_ref()?.journal_interval_ms.is_some();
         let report = self.transfers.pods.contact.as_ref().and_then(|contact| contact.report.as_ref());
         if is_enabled != report.is_some_and(|report| report.is_whole) {
             return Some("the journal is not as the spec wants it");
         }
-        self.has_torn_restore().then_some("a restore to a point in time mixes the states of different times")
+        self.has_inconsistent_restore()
+            .then_some("a restore to a point in time mixes the states of different times")
     }
 }

@@ -54,11 +54,11 @@ impl World {
             match pod.state {
                 _ if !has_kubelet => {}
                 _ if pod.terminating && (!is_running || journal.grace_ends[&pod.uid] <= self.now) => {
-                    self.transfers.due.remove(&kind);
+                    self.transfers.next_change_at.remove(&kind);
                     self.wake();
                     continue;
                 }
-                TransferState::Pending(_) if self.transfers.due[&kind] <= self.now => {
+                TransferState::Pending(_) if self.transfers.next_change_at[&kind] <= self.now => {
                     self.start_journal(&mut pod);
                 }
                 TransferState::Running(_) if !is_running => {
@@ -107,7 +107,7 @@ impl World {
     }
 
     /// Simulates the operator polling the active journal Pod for its report.
-    pub(super) fn contact_journal(&mut self) {
+    pub(super) fn poll_journal_pod(&mut self) {
         let previous = self.transfers.pods.contact.take().unwrap_or_default();
         let Some((_, pod)) = self.transfers.pods.active_journal() else { return };
         if !matches!(pod.state, TransferState::Running(_)) {
@@ -118,7 +118,7 @@ impl World {
         self.transfers.pods.contact = Some(match self.transfers.journal.processes.get(&pod.uid) {
             // Only dropped packets block the poll: a firewall that rejects connections does so only on
             // Valkey's ports.
-            Some(process) if !self.is_silent_to(leader, &process.worker) => {
+            Some(process) if !self.gets_no_response_from(leader, &process.worker) => {
                 JournalContact { report: process.report.clone(), silent_ms: 0 }
             }
             _ => JournalContact { silent_ms: previous.silent_ms + TICK_MS.unsigned_abs(), ..previous },

@@ -56,7 +56,7 @@ impl World {
             terminating: false,
             state: TransferState::Pending(None),
         });
-        self.transfers.due.insert(kind, self.now + STARTUP_TICKS);
+        self.transfers.next_change_at.insert(kind, self.now + STARTUP_TICKS);
         Ok(())
     }
 
@@ -67,7 +67,7 @@ impl World {
             return;
         }
         if self.transfers.pod_mut(kind).take_if(|pod| pod.uid == *uid).is_some() {
-            self.transfers.due.remove(&kind);
+            self.transfers.next_change_at.remove(&kind);
         }
     }
 
@@ -86,7 +86,12 @@ impl World {
             // A running transfer changes the status even if the planner is idle, so the cluster does not
             // count as settled.
             self.checks.rounds.busy_at = self.now;
-            if self.transfers.due.get(&kind).is_none_or(|due| *due > self.now) {
+            if self
+                .transfers
+                .next_change_at
+                .get(&kind)
+                .is_none_or(|next_change_at| *next_change_at > self.now)
+            {
                 continue;
             }
             if kind == TransferKind::Restore && self.keep_import_following() {
@@ -110,10 +115,10 @@ impl World {
             } else if let Some(pod) = self.transfers.pod_mut(kind) {
                 pod.state = TransferState::Running(TransferProgress::default());
                 let is_slow = kind == TransferKind::Backup
-                    && self.transfers.moves > 0
+                    && self.transfers.storage_moves > 0
                     && self.transfers.folder(&self.storage()).data.is_empty();
                 self.transfers
-                    .due
+                    .next_change_at
                     .insert(kind, self.now + if is_slow { SLOW_BACKUP_TICKS } else { RUN_TICKS });
             }
         }
@@ -121,7 +126,7 @@ impl World {
 
     /// Finishes the Pod of this kind with `result`, unless it is missing or has already finished.
     fn end_transfer(&mut self, kind: TransferKind, result: TransferResult) {
-        if self.transfers.due.remove(&kind).is_none() {
+        if self.transfers.next_change_at.remove(&kind).is_none() {
             return;
         }
         self.note(&format!("the {kind} Pod ends: {result:?}"));
@@ -135,7 +140,7 @@ impl World {
     /// change is then still in progress, even if the operator is idle.
     pub(crate) fn is_storage_moving(&self) -> bool {
         let pods = &self.transfers.pods;
-        self.transfers.moves > 0 && (pods.is_backing_up() || pods.all().any(|pod| pod.terminating))
+        self.transfers.storage_moves > 0 && (pods.is_backing_up() || pods.all().any(|pod| pod.terminating))
     }
 
     fn has_verified(&self, request: &str) -> bool {
@@ -157,7 +162,7 @@ impl World {
         } else if self.valkey.nodes.values().any(|node| node.owns_slots() && node.is_closed()) {
             "a shard is closed to users"
         } else {
-            self.unfinished_journal()?
+            self.journal_violation()?
         };
         Some(why.to_owned())
     }

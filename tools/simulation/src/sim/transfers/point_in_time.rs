@@ -1,6 +1,6 @@
 //! Checks that a point-in-time restore brings all shards to the same moment.
 
-use valkey_cluster_operator::model::transfer::journal::{Leg, Routes};
+use valkey_cluster_operator::model::transfer::journal::{Routes, SlotRoute};
 use valkey_cluster_operator::model::{Moment, Slots};
 
 use crate::sim::world::World;
@@ -10,7 +10,7 @@ const SAMPLES: i64 = 6;
 
 impl World {
     /// Records each primary's actual stream offset, whether or not the journal can reach the primary.
-    pub(super) fn note_stream_ends(&mut self) {
+    pub(super) fn record_stream_offsets(&mut self) {
         if !self.resource.desired.has_journal() {
             return;
         }
@@ -18,12 +18,12 @@ impl World {
         for end in
             self.valkey.nodes.values().filter(|node| node.owns_slots()).map(|node| &node.write_history.end)
         {
-            self.transfers.journal.ends.entry(end.id.clone()).or_default().insert(now, end.offset);
+            self.transfers.journal.offset_history.entry(end.id.clone()).or_default().insert(now, end.offset);
         }
     }
 
     /// Whether restoring to any of the sampled times would give some shard data from a different time.
-    pub(super) fn has_torn_restore(&self) -> bool {
+    pub(super) fn has_inconsistent_restore(&self) -> bool {
         let Some(settings) = &self.resource.desired.backup else { return false };
         let (cluster, folder) = (self.cluster_key(), self.transfers.folder(&settings.storage));
         let (Some(backup), Some(last)) = (folder.catalog.made_by(&cluster).next(), folder.segments.last())
@@ -53,13 +53,17 @@ impl World {
 
     /// Whether the replayed data differs from the primary's actual data at `time`. Primaries that have
     /// since been replaced are exempt, because their last writes may have been lost.
-    fn differs_from_actual(&self, leg: &Leg, time: Moment) -> bool {
+    fn differs_from_actual(&self, leg: &SlotRoute, time: Moment) -> bool {
         let (journal, last) =
             (&self.transfers.journal, leg.route.pieces.last().expect("a route should not be empty"));
-        let Some(ends) = journal.ends.get(&last.id).filter(|ends| ends.contains_key(&self.moment())) else {
+        let Some(offset_history) = journal
+            .offset_history
+            .get(&last.id)
+            .filter(|offset_history| offset_history.contains_key(&self.moment()))
+        else {
             return false;
         };
-        let Some((_, actual)) = ends.range(..=time).next_back() else { return false };
+        let Some((_, actual)) = offset_history.range(..=time).next_back() else { return false };
         let counters = |offset| {
             let state = journal.state_at(&last.id, offset).into_iter().flatten();
             state.filter(|(slot, _)| leg.slots.contains(**slot)).collect::<Vec<_>>()

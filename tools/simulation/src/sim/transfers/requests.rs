@@ -13,16 +13,16 @@ use crate::sim::world::World;
 impl World {
     /// Returns the currently configured backup storage.
     pub(super) fn storage(&self) -> Storage {
-        let path = match self.transfers.moves {
+        let path = match self.transfers.storage_moves {
             0 => "default/c".to_owned(),
-            moves => format!("moved-{moves}/c"),
+            storage_moves => format!("moved-{storage_moves}/c"),
         };
         Storage { key_secret: Some("backup-key".to_owned()), ..Storage::on_volume("backups", &path) }
     }
 
     /// Points `spec.backup` at a new, empty storage path.
     fn move_storage(&mut self) {
-        self.transfers.moves += 1;
+        self.transfers.storage_moves += 1;
         let storage = self.storage();
         if let Some(backup) = &mut self.resource.desired.backup {
             backup.storage = storage;
@@ -112,14 +112,15 @@ impl World {
         self.resource.desired = old.resource.desired;
         self.resource.desired.shards = shards;
         self.resource.desired.restore = Some(RestoreSettings { work, follow, pod: PodSettings::default() });
-        let TransferWorld { mut folders, moves, key, oldest_key, deleted_clusters, .. } = old.transfers;
+        let TransferWorld { mut folders, storage_moves, key, oldest_key, deleted_clusters, .. } =
+            old.transfers;
         for folder in folders.values_mut() {
             folder.backup_history.clear();
             folder.segments.clear();
         }
         self.transfers = TransferWorld {
             folders,
-            moves,
+            storage_moves,
             key,
             oldest_key,
             deleted_clusters: deleted_clusters + 1,

@@ -62,7 +62,7 @@ impl World {
         let was_loading = self.rewind_status().is_some_and(|last| last.phase == RewindState::Loading);
         let is_loading = next.phase == RewindState::Loading;
         if is_loading && !was_loading {
-            self.transfers.discarded = std::mem::take(&mut self.clients.acknowledged);
+            self.transfers.discarded_by_rewind = std::mem::take(&mut self.clients.acknowledged);
             self.checks.guarantees.confirmed.clear();
             self.checks.guarantees.missing.clear();
         }
@@ -88,8 +88,11 @@ impl World {
             Ok(restored) => restored,
             Err(why) => return Some(format!("it cannot be undone, because {why}")),
         };
-        let (slot, value) =
-            self.transfers.discarded.iter().find(|(slot, value)| restored.get(slot) < Some(value))?;
+        let (slot, value) = self
+            .transfers
+            .discarded_by_rewind
+            .iter()
+            .find(|(slot, value)| restored.get(slot) < Some(value))?;
         Some(format!("undoing it would lose write {value} to slot {slot}"))
     }
 

@@ -30,7 +30,7 @@ impl Secrets {
             let wanted = secret::certificate_settings(t);
             [CA_FILE, CERT_FILE].iter().all(|k| wanted.get(*k) == node.config.get(*k))
         };
-        self.known.iter().find(matches_config)
+        self.ever_published.iter().find(matches_config)
     }
 }
 
@@ -54,7 +54,7 @@ impl World {
         if before != self.tls_state() {
             self.resource.desired.generation += 1;
             self.checks.invalidated_at = self.now;
-            self.checks.purgeable = true;
+            self.checks.may_purge_keys = true;
         }
     }
 
@@ -77,7 +77,7 @@ impl World {
                     uncovered_names: None,
                     uncovered_external_names: None,
                     published: None,
-                    missing: false,
+                    needs_rewrite: false,
                     expires: None,
                 });
             }
@@ -94,11 +94,11 @@ impl World {
     pub(crate) fn publish_certificates(&mut self, bundle: &PublishedCertificates) {
         let Some(certificates) = &mut self.kube.secrets.certificates else { return };
         certificates.published = Some(bundle.clone());
-        self.kube.secrets.known.extend([bundle.current.clone()]);
+        self.kube.secrets.ever_published.extend([bundle.current.clone()]);
         let pods: Vec<PodUid> = self.kube.secrets.mounted.keys().cloned().collect();
         for uid in pods {
             let at = self.now + self.rng.random_range(PERIODIC_SYNC_TICKS);
-            self.kube.secrets.due.insert(uid, at);
+            self.kube.secrets.refresh_at.insert(uid, at);
         }
     }
 
@@ -107,7 +107,7 @@ impl World {
         let at = self.now + self.rng.random_range(POD_UPDATE_SYNC_TICKS);
         if let Some(object) = self.kube.pods.get_mut(name) {
             object.pod.notified_certificates = Some(fingerprint.clone());
-            self.kube.secrets.due.insert(object.pod.uid.clone(), at);
+            self.kube.secrets.refresh_at.insert(object.pod.uid.clone(), at);
         }
     }
 
@@ -116,10 +116,10 @@ impl World {
             return;
         };
         let (secrets, now) = (&mut self.kube.secrets, self.now);
-        let due: Vec<PodUid> =
-            secrets.due.iter().filter(|(_, at)| **at <= now).map(|(u, _)| u.clone()).collect();
-        for uid in due {
-            secrets.due.remove(&uid);
+        let refresh_at: Vec<PodUid> =
+            secrets.refresh_at.iter().filter(|(_, at)| **at <= now).map(|(u, _)| u.clone()).collect();
+        for uid in refresh_at {
+            secrets.refresh_at.remove(&uid);
             secrets.mounted.insert(uid, bundle.clone());
         }
     }

@@ -127,8 +127,8 @@ impl Valkey {
             let listener = e.ip.and_then(|ip| self.node_at(ip, Some(&node.worker)));
             let is_open = match listener {
                 Some(listener) => listener.id == *peer && listener.uses_tls() == node.uses_tls(),
-                None if e.ip.is_some_and(|ip| self.resets_at(ip, Some(&node.worker))) => false,
-                None => e.ip.is_some_and(|ip| !self.refuses(ip)) && !e.suspected && !e.failed,
+                None if e.ip.is_some_and(|ip| self.firewall_resets_at(ip, Some(&node.worker))) => false,
+                None => e.ip.is_some_and(|ip| !self.refuses_connections(ip)) && !e.suspected && !e.failed,
             };
             (is_open, if listener.is_some() { 0 } else { e.silent_ticks + 1 })
         };
@@ -139,7 +139,7 @@ impl Valkey {
     }
 
     /// Whether connections to the address are refused because no process listens there.
-    pub(crate) fn refuses(&self, ip: std::net::IpAddr) -> bool {
+    pub(crate) fn refuses_connections(&self, ip: std::net::IpAddr) -> bool {
         !self.powered_off_ips.contains(&ip) && self.nodes.values().all(|n| n.ip != ip)
     }
 
@@ -336,12 +336,12 @@ impl Valkey {
         let alive = node.peers.values().filter(|e| !e.slots.is_empty() && !e.failed && !e.suspected).count();
         let reachable = alive + usize::from(node.owns_slots());
         if reachable < node.voters() / 2 + 1 {
-            node.minority_at = now;
+            node.last_in_minority_at = now;
             node.state_ok = false;
             return;
         }
         let rejoin_delay = ticks(node.timeout_ms().clamp(500, 5000));
-        if !node.state_ok && is_primary && now - node.minority_at < rejoin_delay {
+        if !node.state_ok && is_primary && now - node.last_in_minority_at < rejoin_delay {
             return;
         }
         node.state_ok = true;

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use rand::rngs::StdRng;
 use valkey_cluster_operator::model::{NodeId, Slots};
 
-use crate::sim::valkey::{Entry, Refusal, Valkey};
+use crate::sim::valkey::{Entry, ErrorReply, Valkey};
 
 impl Valkey {
     /// `CLUSTER MEET`: starts a handshake with `ip`, under a placeholder ID. As in all commands here, `on` is
@@ -20,7 +20,7 @@ impl Valkey {
         node.peers.insert(NodeId::new(format!("?{placeholder}")), entry);
     }
 
-    pub(crate) fn add_slots(&mut self, on: &NodeId, slots: &Slots) -> Result<(), Refusal> {
+    pub(crate) fn add_slots(&mut self, on: &NodeId, slots: &Slots) -> Result<(), ErrorReply> {
         let node = self.get_mut(on);
         let busy = node.peers.values().fold(node.slots.clone(), |all, e| all.or(&e.slots)).and(slots);
         if !busy.is_empty() {
@@ -33,7 +33,7 @@ impl Valkey {
         Ok(())
     }
 
-    pub(crate) fn set_config_epoch(&mut self, on: &NodeId, epoch: u64) -> Result<(), Refusal> {
+    pub(crate) fn set_config_epoch(&mut self, on: &NodeId, epoch: u64) -> Result<(), ErrorReply> {
         let node = self.get_mut(on);
         if !node.peers.is_empty() {
             return Err(
@@ -48,7 +48,7 @@ impl Valkey {
         Ok(())
     }
 
-    pub(crate) fn replicate(&mut self, on: &NodeId, primary: &NodeId, now: i64) -> Result<(), Refusal> {
+    pub(crate) fn replicate(&mut self, on: &NodeId, primary: &NodeId, now: i64) -> Result<(), ErrorReply> {
         let node = self.get_mut(on);
         let Some(entry) = node.peers.get(primary).filter(|e| !e.handshake) else {
             return Err(format!("Unknown node {primary}"));
@@ -65,7 +65,7 @@ impl Valkey {
         Ok(())
     }
 
-    pub(crate) fn forget(&mut self, on: &NodeId, id: &NodeId, now: i64) -> Result<(), Refusal> {
+    pub(crate) fn forget(&mut self, on: &NodeId, id: &NodeId, now: i64) -> Result<(), ErrorReply> {
         let node = self.get_mut(on);
         if node.id == *id {
             return Err("I tried hard but I can't forget myself...".into());
@@ -104,7 +104,7 @@ impl Valkey {
     }
 
     /// `CONFIG SET`. The value "nonsense" stands for any invalid value.
-    pub(crate) fn config_set(&mut self, on: &NodeId, key: &str, value: &str) -> Result<(), Refusal> {
+    pub(crate) fn config_set(&mut self, on: &NodeId, key: &str, value: &str) -> Result<(), ErrorReply> {
         let node = self.get_mut(on);
         if !node.config.contains_key(key) {
             return Err(format!("Unknown option or number of arguments for CONFIG SET - '{key}'"));

@@ -4,7 +4,7 @@
 //! Forks are only modelled in runs with a `Load` (a memory limit and bulk data). In other runs, a sync or
 //! migration takes a random time.
 
-use valkey_cluster_operator::model::node::DIRECTORY;
+use valkey_cluster_operator::model::node::WORKING_DIRECTORY;
 use valkey_cluster_operator::model::valkey_config::{COMPRESSION, SYNC_DELAY, SYNC_LOAD};
 use valkey_cluster_operator::model::{FullSyncs, MigrationState, NodeId};
 
@@ -14,7 +14,7 @@ use crate::sim::valkey::{Migration, Node, Valkey};
 use crate::sim::{TICK_MS, ticks};
 
 /// The `ends_at` value of a slot migration that is still waiting for its fork.
-pub(crate) const QUEUED: i64 = i64::MAX;
+pub(crate) const AWAITING_FORK: i64 = i64::MAX;
 
 /// The size of `/dev/shm` in a container, in bytes.
 const SHM_BYTES: u64 = 64 * MIB;
@@ -42,12 +42,17 @@ impl Valkey {
         let node = &self.nodes[id];
         let delay = node.numeric_setting(SYNC_DELAY).cast_signed() * 1000 / TICK_MS;
         let has_compression_overhead =
-            node.is_set(COMPRESSION, "yes") && COMPRESSION_OVERHEAD_SIZES.contains(&load.value_bytes);
-        let is_queued =
-            |t: &&mut Migration| t.source == *id && t.state == MigrationState::Running && t.ends_at == QUEUED;
+            node.has_setting(COMPRESSION, "yes") && COMPRESSION_OVERHEAD_SIZES.contains(&load.value_bytes);
+        let is_queued = |t: &&mut Migration| {
+            t.source == *id && t.state == MigrationState::Running && t.ends_at == AWAITING_FORK
+        };
         let finish_tick = |size| now + ticks(load.copy_ms(size));
         let mut size = node.memory.data;
-        if self.replicas_awaiting_fork(id).filter_map(|n| n.repl.waits_since).any(|since| now - since >= delay) {
+        if self
+            .replicas_awaiting_fork(id)
+            .filter_map(|n| n.repl.waits_since)
+            .any(|since| now - since >= delay)
+        {
             self.begin_full_sync(id, finish_tick(size), now);
         } else if let Some(migration) = self.migrations.iter_mut().rev().find(is_queued) {
             size = node.bytes_in(&migration.slots, load);
@@ -64,7 +69,11 @@ impl Valkey {
     /// Returns what a node reports about the full syncs that it serves.
     pub(crate) fn full_syncs(&self, node: &Node) -> FullSyncs {
         FullSyncs {
-            receivers: self.linked_replicas(&node.id).filter(|n| n.repl.is_full).map(|n| Some(n.ip)).collect(),
+            receivers: self
+                .linked_replicas(&node.id)
+                .filter(|n| n.repl.is_full)
+                .map(|n| Some(n.ip))
+                .collect(),
             is_forked: node.fork.is_some() || self.replicas_in_full_sync(&node.id).next().is_some(),
             forks: node.stream.forks,
             requested: node.stream.full_syncs,
@@ -89,7 +98,7 @@ impl Valkey {
         for t in
             self.migrations.iter_mut().filter(|t| t.source == *source && t.state == MigrationState::Running)
         {
-            (t.state, t.moved_at) = (MigrationState::Failed, now);
+            (t.state, t.state_changed_at) = (MigrationState::Failed, now);
         }
     }
 
@@ -132,8 +141,9 @@ impl Valkey {
                 self.disconnect(source, &id, now);
             }
         }
-        let is_sending =
-            |t: &Migration| t.source == *source && t.state == MigrationState::Running && t.ends_at != QUEUED;
+        let is_sending = |t: &Migration| {
+            t.source == *source && t.state == MigrationState::Running && t.ends_at != AWAITING_FORK
+        };
         if self.replicas_in_full_sync(source).next().is_none() && !self.migrations.iter().any(is_sending) {
             self.get_mut(source).fork = None;
         }
@@ -146,7 +156,7 @@ impl Node {
     /// to a file, which only works if its `dir` is `/dev/shm` and they fit there.
     fn receive_sync_data(&mut self, bytes: u64) -> bool {
         self.repl.received = bytes;
-        let needs_file = !self.data.is_empty() && !self.is_set(SYNC_LOAD, "swapdb");
-        !needs_file || (self.is_set(DIRECTORY, "/dev/shm") && bytes <= SHM_BYTES)
+        let needs_file = !self.data.is_empty() && !self.has_setting(SYNC_LOAD, "swapdb");
+        !needs_file || (self.has_setting(WORKING_DIRECTORY, "/dev/shm") && bytes <= SHM_BYTES)
     }
 }

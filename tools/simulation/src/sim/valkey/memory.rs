@@ -3,7 +3,7 @@
 use std::fmt;
 
 use valkey_cluster_operator::model::balance::mul_div;
-use valkey_cluster_operator::model::node::DIRECTORY;
+use valkey_cluster_operator::model::node::WORKING_DIRECTORY;
 use valkey_cluster_operator::model::pacing::{Child, ForkSample};
 use valkey_cluster_operator::model::valkey_config::{
     BACKLOG, BUFFER_LIMITS, CLIENT_MEMORY, COMPRESSION, MAXMEMORY, SYNC_DELAY, SYNC_LOAD,
@@ -15,13 +15,13 @@ use crate::sim::valkey::{Node, Valkey};
 
 /// The memory-related settings that earlier operator releases wrote to `valkey.conf`, used to simulate their
 /// Pods. Settings derived from the memory limit have not changed, and so are not listed.
-pub(crate) const EARLIER_SETTINGS: [(&str, &str); 8] = [
+pub(crate) const EARLIER_RELEASE_SETTINGS: [(&str, &str); 8] = [
     (BUFFER_LIMITS, "replica 512mb 256mb 60"),
     (CLIENT_MEMORY, "0"),
     (COMPRESSION, "yes"),
     ("appendonly", "no"),
     ("save", ""),
-    (DIRECTORY, "/dev/shm"),
+    (WORKING_DIRECTORY, "/dev/shm"),
     (SYNC_LOAD, "on-empty-db"),
     (SYNC_DELAY, "0"),
 ];
@@ -95,7 +95,7 @@ impl Valkey {
             at_ms: self.clock_ms.unsigned_abs(),
             resident: parent_bytes + CODE_BYTES,
             allocated: parent_bytes - PROCESS_BYTES,
-            unread: if footprint.replica_buffers > 0 { node.stream.unsent_bytes() } else { 0 },
+            replica_lag_bytes: if footprint.replica_buffers > 0 { node.stream.unsent_bytes() } else { 0 },
             written: node.stream.at.offset,
             changes: self.load.map_or(0, |load| node.stream.at.offset / load.value_bytes),
             cpu_us: None,
@@ -162,7 +162,7 @@ impl Node {
 
     /// Whether the node evicts keys when it is full.
     pub(crate) fn evicts(&self) -> bool {
-        !self.is_set("maxmemory-policy", "noeviction")
+        !self.has_setting("maxmemory-policy", "noeviction")
     }
 
     /// Returns the hard limit on a replica's output buffer, which is at least the backlog size.
@@ -184,7 +184,7 @@ impl Node {
     }
 
     /// Whether a setting has this value.
-    pub(crate) fn is_set(&self, key: &str, value: &str) -> bool {
+    pub(crate) fn has_setting(&self, key: &str, value: &str) -> bool {
         self.config.get(key).is_some_and(|set| set == value)
     }
 }

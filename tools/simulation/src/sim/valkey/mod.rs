@@ -161,7 +161,7 @@ pub struct Node {
     /// Whether `cluster_state` is `ok`.
     pub(crate) state_ok: bool,
     /// The last tick at which the node could not reach a majority of the slot owners.
-    pub(crate) minority_at: i64,
+    pub(crate) last_in_minority_at: i64,
     /// The node's settings, keyed by their `CONFIG GET` names.
     pub config: BTreeMap<String, String>,
     /// Whether the node's replication user is enabled, so that replicas can sync from it.
@@ -173,7 +173,7 @@ pub struct Node {
     /// The simulated data: one counter per slot, which clients increment.
     pub(crate) data: BTreeMap<u16, u64>,
     /// Number of writes to keys that were dropped. The replication offset includes them.
-    pub(crate) dropped: u64,
+    pub(crate) dropped_writes: u64,
     /// Identifies the data's replication history. Nodes with the same history can continue without a full
     /// sync.
     pub(crate) lineage: u64,
@@ -223,7 +223,7 @@ impl Node {
 
     /// Whether the operator has marked the node as stale, so that no primary accepts it.
     pub(crate) fn is_marked_stale(&self) -> bool {
-        self.is_set(PRIMARY_USER, STALE_USER)
+        self.has_setting(PRIMARY_USER, STALE_USER)
     }
 
     /// Whether the cluster bus and replication use TLS. Nodes with different modes cannot
@@ -288,7 +288,7 @@ pub struct Valkey {
 }
 
 /// A command's error reply.
-pub(crate) type Refusal = String;
+pub(crate) type ErrorReply = String;
 
 /// A migration started by `CLUSTER MIGRATESLOTS`.
 #[derive(Clone, PartialEq, Debug)]
@@ -296,10 +296,10 @@ pub(crate) struct Migration {
     pub source: NodeId,
     pub target: NodeId,
     pub slots: Slots,
-    /// The tick at which the migration completes, or `QUEUED` while it waits for a fork.
+    /// The tick at which the migration completes, or `AWAITING_FORK` while it waits for a fork.
     pub ends_at: i64,
     /// The tick at which `state` last changed.
-    pub moved_at: i64,
+    pub state_changed_at: i64,
     pub state: MigrationState,
     pub message: String,
 }
@@ -346,7 +346,7 @@ impl Valkey {
     }
 
     /// Whether a firewall resets the connections between two workers.
-    pub(crate) fn resets(&self, to: &WorkerName, from: Option<&WorkerName>) -> bool {
+    pub(crate) fn firewall_resets(&self, to: &WorkerName, from: Option<&WorkerName>) -> bool {
         if self.rejecting.is_empty() || from == Some(to) {
             return false;
         }
@@ -357,8 +357,9 @@ impl Valkey {
     }
 
     /// Whether a firewall resets the connections from a worker to the process at an address.
-    pub(crate) fn resets_at(&self, ip: IpAddr, from: Option<&WorkerName>) -> bool {
-        !self.rejecting.is_empty() && self.nodes.values().any(|n| n.ip == ip && self.resets(&n.worker, from))
+    pub(crate) fn firewall_resets_at(&self, ip: IpAddr, from: Option<&WorkerName>) -> bool {
+        !self.rejecting.is_empty()
+            && self.nodes.values().any(|n| n.ip == ip && self.firewall_resets(&n.worker, from))
     }
 
     /// Whether a node can reach the majority of the slot owners that it knows.
@@ -388,7 +389,7 @@ impl Node {
     }
 
     /// Marks a slot as migrating (`true`) to or importing from a peer. `None` marks it stable.
-    pub(crate) fn set_open(&mut self, slot: u16, state: Option<&(bool, NodeId)>) {
+    pub(crate) fn set_migration_state(&mut self, slot: u16, state: Option<&(bool, NodeId)>) {
         match state {
             Some(state) => drop(self.open_slots.insert(slot, state.clone())),
             None => drop(self.open_slots.remove(&slot)),

@@ -107,10 +107,10 @@ impl Node {
         if self.data != source.data {
             self.data.clone_from(&source.data);
         }
-        self.dropped = source.dropped;
+        self.dropped_writes = source.dropped_writes;
         self.follow_history(source);
         self.memory.data = source.memory.data;
-        (self.stream.at, self.stream.branched) = (source.stream.at, source.stream.branched);
+        (self.stream.at, self.stream.previous_end) = (source.stream.at, source.stream.previous_end);
         self.stale_since = None;
     }
 

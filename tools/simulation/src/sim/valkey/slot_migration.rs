@@ -10,8 +10,8 @@ use valkey_cluster_operator::model::valkey_config::{MAXMEMORY, SLOT_MIGRATION_SI
 use valkey_cluster_operator::model::{MigrationState, NodeId, OpenSlots, SlotMigration, SlotRange, Slots};
 
 use crate::sim::TICK_MS;
-use crate::sim::valkey::forks::QUEUED;
-use crate::sim::valkey::{Migration, Node, Refusal, Valkey};
+use crate::sim::valkey::forks::AWAITING_FORK;
+use crate::sim::valkey::{ErrorReply, Migration, Node, Valkey};
 
 /// Maximum number of slots that one call migrates.
 const MAX_SLOTS_PER_CALL: usize = 1500;
@@ -26,7 +26,7 @@ impl Valkey {
         slots: &Slots,
         now: i64,
         rng: &mut StdRng,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ErrorReply> {
         let (node, target) = (&self.nodes[on], &self.nodes[to]);
         if node.version < SLOT_MIGRATION_SINCE || target.version < SLOT_MIGRATION_SINCE {
             return Err("unknown subcommand 'MIGRATESLOTS'. Try CLUSTER HELP.".into());
@@ -43,11 +43,11 @@ impl Valkey {
         }
         // The server takes one snapshot at a time; further migrations wait.
         let starts_at = self.migrations.iter().filter(running).map(|t| t.ends_at).fold(now, i64::max);
-        let ends_at = if self.load.is_some() { QUEUED } else { starts_at + rng.random_range(1..=20) };
+        let ends_at = if self.load.is_some() { AWAITING_FORK } else { starts_at + rng.random_range(1..=20) };
         let (source, target, slots, message) = (on.clone(), to.clone(), slots.clone(), String::new());
         let state = MigrationState::Running;
         self.migrations
-            .insert(0, Migration { source, target, slots, ends_at, moved_at: now, state, message });
+            .insert(0, Migration { source, target, slots, ends_at, state_changed_at: now, state, message });
         Ok(())
     }
 
@@ -65,11 +65,11 @@ impl Valkey {
                 .or_else(|| rng.random_bool(failure_probability).then_some("the connection was lost"));
             if let Some(why) = failure_reason {
                 let t = &mut self.migrations[i];
-                (t.state, t.moved_at, t.message) = (MigrationState::Failed, now, why.to_owned());
+                (t.state, t.state_changed_at, t.message) = (MigrationState::Failed, now, why.to_owned());
             } else if t.ends_at <= now {
                 self.hand_over_slots(&t, now, rng);
                 let t = &mut self.migrations[i];
-                (t.state, t.moved_at) = (MigrationState::Done, now);
+                (t.state, t.state_changed_at) = (MigrationState::Done, now);
             }
         }
         self.migrations.truncate(64);
@@ -120,14 +120,14 @@ impl Valkey {
     pub(crate) fn drop_keys(&mut self, id: &NodeId, now: i64) -> Slots {
         for t in self.migrations.iter_mut().filter(|t| t.state == MigrationState::Running) {
             if t.source == *id || t.target == *id {
-                (t.state, t.moved_at, t.message) =
+                (t.state, t.state_changed_at, t.message) =
                     (MigrationState::Failed, now, "the data was flushed".to_owned());
             }
         }
         let node = self.get_mut(id);
         let slots_with_keys = node.data.keys().map(|s| SlotRange { first: *s, last: *s });
         let slots = node.slots.or(&Slots::from_ranges(slots_with_keys));
-        node.dropped += node.data.values().sum::<u64>();
+        node.dropped_writes += node.data.values().sum::<u64>();
         node.data.clear();
         slots
     }
@@ -161,7 +161,7 @@ impl Valkey {
         may_time_out: bool,
         now: i64,
         rng: &mut StdRng,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ErrorReply> {
         // Older versions reject the newer payload format (measured with `MIGRATE` from 9.1.2 to 8.1.1).
         let rejects_payload =
             self.nodes[on].version >= SLOT_MIGRATION_SINCE && self.nodes[to].version < SLOT_MIGRATION_SINCE;
@@ -236,7 +236,7 @@ impl Valkey {
 
     /// Moves the keys of half-migrated slots back to the source, and marks the slots stable. Like the
     /// operator, it deletes the keys from the target only once the source's replicas have them.
-    pub(crate) fn roll_back(&mut self, on: &NodeId, to: &NodeId, slots: &Slots) -> Result<(), Refusal> {
+    pub(crate) fn roll_back(&mut self, on: &NodeId, to: &NodeId, slots: &Slots) -> Result<(), ErrorReply> {
         if self.has_large_slots {
             return Err("the target has too many keys of the slot already".into());
         }
@@ -258,7 +258,7 @@ impl Valkey {
     /// for `MIGRATING`, `(false, source)` for `IMPORTING`, or `None` for `STABLE`.
     pub(crate) fn set_slot(&mut self, id: &NodeId, slot: u16, state: Option<&(bool, NodeId)>) {
         self.set_slot_on_replicas(id, slot, state);
-        self.get_mut(id).set_open(slot, state);
+        self.get_mut(id).set_migration_state(slot, state);
     }
 
     /// `CLUSTER SETSLOT … NODE` on an importing node, whose shard takes ownership of the slots with a
@@ -285,7 +285,7 @@ impl Valkey {
 
     fn set_slot_on_replicas(&mut self, id: &NodeId, slot: u16, state: Option<&(bool, NodeId)>) {
         for replica in self.nodes.values_mut().filter(|n| n.replica_of.as_ref() == Some(id) && n.repl.up) {
-            replica.set_open(slot, state);
+            replica.set_migration_state(slot, state);
         }
     }
 
@@ -322,7 +322,7 @@ pub(crate) fn reported_migrations(valkey: &Valkey, node: &Node, now: i64) -> Vec
                 other: Some(if incoming { t.source.clone() } else { t.target.clone() }),
                 state: t.state,
                 message: t.message.clone(),
-                age_ms: (now - t.moved_at) * TICK_MS,
+                age_ms: (now - t.state_changed_at) * TICK_MS,
             }
         })
         .collect()

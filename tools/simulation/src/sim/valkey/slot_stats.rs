@@ -21,10 +21,10 @@ impl Valkey {
     pub(crate) fn serve_demand(&mut self) {
         let Some(demand) = &self.demand else { return };
         for node in self.nodes.values_mut() {
-            node.counters.follow(&node.slots);
+            node.counters.set_owned_slots(&node.slots);
             if node.owns_slots() && node.state_ok && !node.is_blocked() {
                 let has_statistics = node.has_statistics();
-                node.counters.count(demand, has_statistics);
+                node.counters.count_work(demand, has_statistics);
             }
         }
     }
@@ -60,7 +60,7 @@ impl Valkey {
 impl Node {
     /// Whether slot statistics are enabled.
     pub(crate) fn has_statistics(&self) -> bool {
-        self.is_set(SLOT_STATISTICS, "yes")
+        self.has_setting(SLOT_STATISTICS, "yes")
     }
 
     /// Whether this Valkey version crashes after a failover if slot statistics are enabled.

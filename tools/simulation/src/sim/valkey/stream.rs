@@ -19,7 +19,7 @@ impl Node {
     pub(crate) fn can_partial_sync(&self, replica: &Node) -> bool {
         let (own, requested) = (&self.stream, replica.stream.at);
         let is_prefix = requested.id == own.at.id
-            || (requested.id == own.branched.id && requested.offset <= own.branched.offset);
+            || (requested.id == own.previous_end.id && requested.offset <= own.previous_end.offset);
         let is_buffered = requested.offset + self.numeric_setting(BACKLOG) >= own.at.offset
             || own.replica_links.get(&replica.id).is_some_and(|link| link.sent <= requested.offset);
         requested.offset.max(own.at.offset) == 0 || (is_prefix && is_buffered)

@@ -88,15 +88,15 @@ impl World {
     /// Returns an error if the users of a node differ from the spec, or if the node accepts or uses
     /// an old password.
     pub(crate) fn user_mismatch(&self, node: &Node) -> Option<String> {
-        let accounts = self.system_secret.accounts();
+        let password_hashes = self.system_secret.password_hashes();
         let has_only_password = |user: &str, password: &String| {
             node.users.get(user).is_some_and(|line| password_digests(line).eq([password.as_str()]))
         };
-        if accounts.former || !has_only_password(OPERATOR_USER, &accounts.operator) {
+        if password_hashes.former || !has_only_password(OPERATOR_USER, &password_hashes.operator) {
             return Some(format!("{} takes a former password", node.id));
         }
-        if node.primary_password != accounts.replication
-            || !has_only_password(REPLICATION_USER, &accounts.replication)
+        if node.primary_password != password_hashes.replication
+            || !has_only_password(REPLICATION_USER, &password_hashes.replication)
         {
             return Some(format!("{} replicates with a former password", node.id));
         }

@@ -17,7 +17,7 @@ const LAG_DETECTION_MS: i64 = 1_900;
 impl Valkey {
     /// Records replica acknowledgements. A primary detects a closed link immediately, but detects a
     /// partition only through the growing lag.
-    pub(crate) fn acknowledge(&mut self, now: i64) {
+    pub(crate) fn record_replica_acks(&mut self, now: i64) {
         let linked = self.nodes.values().filter(|n| n.repl.up);
         let ack_from = |n: &Node| Acknowledgement { ip: n.ip, at: now, offset: n.write_history.end.offset };
         let linked: Vec<_> =
@@ -28,7 +28,7 @@ impl Valkey {
             }
         }
         let would_notice_close = |primary: &Node, replica: &NodeId, ip| match self.nodes.get(replica) {
-            Some(replica) if self.resets(&replica.worker, Some(&primary.worker)) => true,
+            Some(replica) if self.firewall_resets(&replica.worker, Some(&primary.worker)) => true,
             Some(replica) => self.can_reach(&primary.worker, Some(&replica.worker)) && !replica.is_blocked(),
             None => !self.powered_off_ips.contains(ip) && !self.partitioned.contains(&primary.worker),
         };

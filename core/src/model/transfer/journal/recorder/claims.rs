@@ -41,7 +41,7 @@ impl Recorder {
             let later = importers.iter().find(|later| later.node == first.node && later.outgoing.is_empty());
             let mut observation = self.observation_of(later.unwrap_or(first), importers, at);
             if !observation.primary.incoming.is_empty() {
-                observation.covered = previous_offsets.get(&first.end.id).copied().unwrap_or(0);
+                observation.covered_offset = previous_offsets.get(&first.end.id).copied().unwrap_or(0);
             }
             if self.pending.len() < MAX_PENDING {
                 self.pending.push(observation);
@@ -84,7 +84,7 @@ impl Recorder {
             at,
             primary: primary.clone(),
             claims,
-            covered: primary.end.offset,
+            covered_offset: primary.end.offset,
             is_superseded,
         }
     }
@@ -119,7 +119,7 @@ impl Recorder {
     }
 
     fn is_in_closed_segment(&self, position: &StreamPosition) -> bool {
-        self.streams.get(&position.id).is_some_and(|stream| stream.closed >= Some(position.offset))
+        self.streams.get(&position.id).is_some_and(|stream| stream.closed_offset >= Some(position.offset))
     }
 
     /// Whether an observation's stream data can still arrive. It cannot if the reader disconnected
@@ -127,7 +127,7 @@ impl Recorder {
     fn may_be_emitted(&self, observation: &Observation) -> bool {
         let may_arrive = |position: &StreamPosition| {
             let stream = self.streams.get(&position.id);
-            stream.is_some_and(|stream| stream.primary.is_some() || stream.read >= position.offset)
+            stream.is_some_and(|stream| stream.primary.is_some() || stream.read_offset >= position.offset)
         };
         let mut importers = observation.claims.iter().filter_map(|claim| claim.importer.as_ref());
         may_arrive(&observation.primary.end) && importers.all(|importer| may_arrive(&importer.end))

@@ -56,7 +56,7 @@ impl Recorder {
             Some(branch) => !primary.slots.is_subset(&branch.slots),
             None => !is_first,
         };
-        let offset = observation.covered.min(primary.confirmable);
+        let offset = observation.covered_offset.min(primary.confirmable);
         // Keys that migrated here were already confirmed on their source, even if this primary's replicas lack
         // them. So after receiving slots, record the primary's whole stream as confirmed.
         let required_offset =
@@ -68,7 +68,7 @@ impl Recorder {
             // Stop at the last write, so that a replica that only lacks later heartbeats does not count as stale.
             let end = StreamPosition {
                 id: id.to_owned(),
-                offset: required_offset.min(stream.last_write.max(stream.inherited)),
+                offset: required_offset.min(stream.last_write.max(stream.inherited_offset)),
             };
             self.confirmed.extend(ConfirmedBranch {
                 end,

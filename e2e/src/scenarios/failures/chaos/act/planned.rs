@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use kube::api::EvictParams;
-use sandbox::{Container, Running};
+use sandbox::{Container, RunningContainer};
 use serde_json::json;
 use valkey_cluster_operator::model::transfer::TransferKind;
 use valkey_cluster_operator::resources::labels;
@@ -76,7 +76,7 @@ impl FaultInjector<'_> {
     }
 
     /// Requests a backup, and returns its process.
-    async fn start_backup(&self) -> Result<Running> {
+    async fn start_backup(&self) -> Result<RunningContainer> {
         request_backup(self.cluster).await?;
         let pod = labels::transfer_pod_name(&self.cluster.name, TransferKind::Backup);
         eventually("the backup to run", BACKUP_START_TIMEOUT, async || {
@@ -87,7 +87,7 @@ impl FaultInjector<'_> {
         .await
     }
 
-    async fn operator_leader(&self) -> Result<Running> {
+    async fn operator_leader(&self) -> Result<RunningContainer> {
         let pod = &operator_install::leader_pod(&self.context.client).await?;
         let (namespace, name) = (operator_install::NAMESPACE, operator_install::CONTAINER);
         self.sandbox.find(&Container { namespace, pod, name }).await

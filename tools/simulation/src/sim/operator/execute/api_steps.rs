@@ -45,7 +45,7 @@ impl World {
             ApiStep::ResizePod { pod, from } => self.request_resize(pod, from, snapshot).map_err(stale)?,
             ApiStep::CompleteResize { pod } => self.complete_resize(pod, snapshot).map_err(stale)?,
             ApiStep::DeletePod { pod: PodRef { name, uid, shard }, only_if } => {
-                self.may_delete(name, uid, *only_if).map_err(stale)?;
+                self.check_delete_precondition(name, uid, *only_if).map_err(stale)?;
                 self.check_deletion(name, uid, (*shard, *only_if), desired);
                 if matches!(only_if, DeletionPrecondition::Retired { .. }) {
                     self.check_single_removal(uid, *shard);

@@ -31,7 +31,8 @@ impl World {
             // The real executor relaxes the nodes' settings only after the API server has confirmed the
             // write, so a lost response skips this.
             if self.operator_faults.responses_to_lose == 0 {
-                result = result.and(self.apply_settings(&change.relax).map_err(StepError::Stale));
+                result =
+                    result.and(self.apply_settings(&change.settings_after_write).map_err(StepError::Stale));
             }
         }
         self.resource.status.get_or_insert_default().in_sync = in_sync_status(&sets);
@@ -40,7 +41,7 @@ impl World {
 
     /// Applies the stricter settings that must precede a change, and checks that the joining members are in sync.
     fn prepare_set_change(&mut self, change: &SetChange) -> Result<(), String> {
-        self.apply_settings(&change.tighten)?;
+        self.apply_settings(&change.settings_before_write)?;
         let Some(primary) = &change.primary else { return Ok(()) };
         if self.verified_facts(primary)?.own.slots.is_empty() {
             return Err("it is no longer a primary".to_owned());

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use valkey_cluster_operator::execute::valkey::failover_guard::{self, FailoverRequest};
 use valkey_cluster_operator::execute::valkey::guard;
-use valkey_cluster_operator::model::node::{NODENAME, RELEASED};
+use valkey_cluster_operator::model::node::{NODENAME, RELEASED_PREFIX};
 use valkey_cluster_operator::model::step::{DeathEvidence, FailoverBasis};
 use valkey_cluster_operator::model::{NodeId, NodeStep, Slots, Target};
 
@@ -36,7 +36,7 @@ impl World {
         // violation here. Failover mode `Fast` accepts that risk, and `checks::guarantees` checks mode
         // `Safe`.
         let is_rejected =
-            at.is_some_and(|ip| self.valkey.resets_at(ip, self.acting_process().worker.as_ref()));
+            at.is_some_and(|ip| self.valkey.firewall_resets_at(ip, self.acting_process().worker.as_ref()));
         if is_rejected && by == &FailoverBasis::WithoutVotes(DeathEvidence::Refused) {
             self.record_firewall_failover(dead, &on.node);
         }
@@ -58,7 +58,7 @@ impl World {
             self.valkey.take_over(&on.node, self.now, &mut self.rng)
         };
         let is_released = |n: &crate::sim::valkey::Node| {
-            n.config.get(NODENAME).is_some_and(|mark| mark.starts_with(RELEASED))
+            n.config.get(NODENAME).is_some_and(|mark| mark.starts_with(RELEASED_PREFIX))
         };
         if result.is_ok() && self.valkey.nodes.get(&on.node).is_some_and(is_released) {
             self.clients.doomed_nodes.insert(on.node.clone());
@@ -87,12 +87,13 @@ impl World {
         let alive = dead_ip.and_then(|ip| self.reachable_node(ip)).is_some_and(|n| n.id == *id);
         let verdict = if alive { Err(format!("node {id} is alive")) } else { Ok(()) };
         self.apply_guard("abandon: it answers", verdict, || ())?;
-        if self.valkey.nodes.get(id).is_some_and(|node| !self.may_give_up(node)) {
+        if self.valkey.nodes.get(id).is_some_and(|node| !self.may_presume_dead(node)) {
             self.checks.record_violation(self.now, format!("{id} is alive and given up with its slots"));
         }
-        self.record_given_up(id);
+        self.record_presumed_dead(id);
         let listed = self.valkey.nodes.values().filter_map(|n| n.peers.get(id));
-        self.checks.abandoned = listed.fold(self.checks.abandoned.clone(), |all, e| all.or(&e.slots));
+        self.checks.abandoned_slots =
+            listed.fold(self.checks.abandoned_slots.clone(), |all, e| all.or(&e.slots));
         for node in pending {
             if self.valkey.nodes[&node].peers.contains_key(id) {
                 self.valkey.forget(&node, id, self.now).map_err(StepError::Failed)?;

@@ -8,7 +8,7 @@ mod lost_primary;
 use rand::Rng;
 use valkey_cluster_operator::execute::valkey::{failover_guard, guard};
 use valkey_cluster_operator::model::acl::encode_refusal;
-use valkey_cluster_operator::model::node::{NODENAME, RELEASED};
+use valkey_cluster_operator::model::node::{NODENAME, RELEASED_PREFIX};
 use valkey_cluster_operator::model::step::DeletionPrecondition;
 use valkey_cluster_operator::model::valkey_config::SERVE_STALE_DATA;
 use valkey_cluster_operator::model::{
@@ -145,7 +145,7 @@ impl World {
             }
             NodeStep::EnableReplication { on } => {
                 self.verified_facts(on).map_err(stale)?;
-                self.check_join(&on.pod);
+                self.check_prestarted_join(&on.pod);
                 self.valkey.get_mut(&on.node).enable_replication();
             }
             NodeStep::SetUser { on, user, rules } => {
@@ -160,7 +160,7 @@ impl World {
             NodeStep::Library { on, .. } => drop(self.verified_facts(on).map_err(stale)?),
             NodeStep::UpdateReplicationPassword { on } => {
                 self.verified_facts(on).map_err(stale)?;
-                let password = self.system_secret.accounts().replication;
+                let password = self.system_secret.password_hashes().replication;
                 self.valkey.get_mut(&on.node).primary_password = password;
             }
             NodeStep::AssignSlots { on, slots } => self.assign_slots(on, slots)?,
@@ -231,7 +231,7 @@ impl World {
                 self.valkey.bump_epoch(&on.node);
             }
             NodeStep::Forget { id, on } => {
-                for node in self.may_forget(id, on).map_err(stale)? {
+                for node in self.nodes_that_may_forget(id, on).map_err(stale)? {
                     if self.valkey.nodes[&node].peers.contains_key(id) {
                         self.valkey.forget(&node, id, self.now).map_err(StepError::Failed)?;
                     }
@@ -271,7 +271,7 @@ impl World {
             let verdict = guard::check_purge_keys(&self.verified_facts(target).map_err(StepError::Stale)?);
             self.apply_guard("drop_keys", verdict, || ())?;
         }
-        if !self.checks.purgeable {
+        if !self.checks.may_purge_keys {
             self.checks
                 .record_violation(self.now, format!("keys are dropped for {shape}, and nothing has changed"));
         }
@@ -286,7 +286,7 @@ impl World {
         let before = self.resource.shape.replace(shape.clone());
         self.checks.is_replacing_purged_pods |=
             before.is_some_and(|before| before.revision != shape.revision);
-        self.checks.purgeable = false;
+        self.checks.may_purge_keys = false;
         Ok(())
     }
 
@@ -301,7 +301,7 @@ impl World {
     }
 
     fn meet_peers(&mut self, on: &Target, peers: &[Target]) -> Result<(), StepError> {
-        let (addresses, refused) = self.may_meet(on, peers).map_err(StepError::Stale)?;
+        let (addresses, refused) = self.meetable_addresses(on, peers).map_err(StepError::Stale)?;
         for ip in &addresses {
             self.valkey.meet(&on.node, *ip, self.now, &mut self.rng);
         }
@@ -363,7 +363,7 @@ impl World {
             self.check_removal(only_if, &facts).map_err(StepError::Stale)?;
             self.check_deletion(&on.pod, &on.uid, (on.shard, only_if), desired);
         }
-        let mark = format!("{RELEASED}{}", on.uid);
+        let mark = format!("{RELEASED_PREFIX}{}", on.uid);
         self.valkey.config_set(&on.node, NODENAME, &mark).map_err(StepError::Failed)
     }
 
@@ -378,10 +378,10 @@ impl World {
         let (shard, only_if) = deletion;
         self.checks.record_operator_deletion(uid.clone());
         let Some(node) = self.process(name) else { return };
-        if only_if == DeletionPrecondition::Unresponsive && self.may_give_up(node) {
-            return self.record_given_up(&node.id.clone());
+        if only_if == DeletionPrecondition::Unresponsive && self.may_presume_dead(node) {
+            return self.record_presumed_dead(&node.id.clone());
         }
-        if self.checks.partitions.given_up.contains(&node.id) && self.valkey.is_out_of_contact(node) {
+        if self.checks.partitions.presumed_dead.contains(&node.id) && self.valkey.is_out_of_contact(node) {
             return;
         }
         // An unreachable or isolated node may still claim slots that other nodes have taken over. Such a

@@ -81,7 +81,7 @@ const MEASURES: [(&str, Measure); 3] =
     [("cpu", Measure::Cpu), ("traffic", Measure::Traffic), ("memory", Measure::Memory)];
 
 /// Returns `spec.balance` with the default tolerance and the shortest window.
-pub(crate) fn short_window(by: Measure, is_automatic: bool) -> BalanceSettings {
+pub(crate) fn balance_with_short_window(by: Measure, is_automatic: bool) -> BalanceSettings {
     BalanceSettings { by, is_automatic, tolerance_percent: 25, window_ms: 10_000 }
 }
 

@@ -6,7 +6,7 @@ use valkey_cluster_operator::model::Version;
 use valkey_cluster_operator::model::addresses::Addresses;
 use valkey_cluster_operator::model::failover_settings::FailoverSettings;
 
-use super::{Action, Command, MEASURES, Script, TargetPod, TransferAction, When, short_window};
+use super::{Action, Command, MEASURES, Script, TargetPod, TransferAction, When, balance_with_short_window};
 use crate::sim::kubernetes::ResizeOutcome;
 use crate::sim::state::start::Start;
 
@@ -252,5 +252,5 @@ fn parse_command(words: &[&str]) -> Result<Command, String> {
 fn parse_balance(by: &str, is_automatic: bool) -> Result<Action, String> {
     let entry = MEASURES.iter().find(|(word, _)| *word == by);
     let (_, by) = entry.ok_or_else(|| format!("expected cpu, traffic, memory or off, not {by:?}"))?;
-    Ok(Action::Balance(Some(short_window(*by, is_automatic))))
+    Ok(Action::Balance(Some(balance_with_short_window(*by, is_automatic))))
 }
