@@ -196,12 +196,8 @@ async fn switches_to_tls_and_back() {
             })
             .await;
         }
-        assert_eq!(
-            cluster.owners_and_full_syncs().await,
-            before,
-            "{}: unexpected failover or full sync",
-            root.version
-        );
+        let after = cluster.owners_and_full_syncs().await;
+        assert_eq!(after, before, "{}: unexpected failover or full sync", root.version);
 
         cluster.switch(&all_nodes, TlsMode::Plain).await;
         wait_until("the cluster to be healthy in plaintext again", async || cluster.is_healthy().await).await;
@@ -210,12 +206,8 @@ async fn switches_to_tls_and_back() {
             "{}: plaintext should be accepted again",
             root.version
         );
-        assert_eq!(
-            cluster.owners_and_full_syncs().await,
-            before,
-            "{}: unexpected failover or full sync",
-            root.version
-        );
+        let after = cluster.owners_and_full_syncs().await;
+        assert_eq!(after, before, "{}: unexpected failover or full sync", root.version);
         drop(servers);
         std::fs::remove_dir_all(&dir).unwrap();
     }

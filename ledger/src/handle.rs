@@ -16,7 +16,7 @@ use crate::options::{Lane, LaneKind, Options};
 use crate::progress_counters::{Counters, LaneCounters, LiveLane, Recorder};
 use crate::report::{EndedLane, LaneReport, Mark, WriteReport, lane_totals};
 use crate::scheduling_delay;
-use crate::scheduling_delay::Control;
+use crate::scheduling_delay::SchedulingDelays;
 use crate::topology::{Resolver, Topology};
 use crate::writers::library_writer::{ClientFactory, ClientLane};
 use crate::writers::plain_writer::{PlainLane, read_counters, remove_key};
@@ -48,7 +48,7 @@ pub struct WriteCheckerHandle {
     plain_tasks: Vec<JoinHandle<PlainLane>>,
     client: Vec<JoinHandle<ClientLane>>,
     /// Measures this process's own scheduling delays, which lengthen gaps but are not caused by the cluster.
-    delay_task: Option<JoinHandle<Control>>,
+    delay_task: Option<JoinHandle<SchedulingDelays>>,
     marks: Mutex<Vec<Mark>>,
     stop: CancellationToken,
     /// Stops the slot map refresh. Separate from `stop`, because the read-back still needs the slot map.
@@ -229,7 +229,7 @@ impl WriteCheckerHandle {
         let duration_ms = as_milliseconds(self.start_time.elapsed());
         let control = match self.delay_task.take() {
             Some(delay_task) => delay_task.await.context("the write checker's stall monitor died")?,
-            None => Control::default(),
+            None => SchedulingDelays::default(),
         };
         let mut ended = Vec::new();
         for task in std::mem::take(&mut self.plain_tasks) {

@@ -46,5 +46,5 @@ pub use crate::progress_counters::{Counters, LaneCounters};
 pub use crate::report::{
     GapReport, LaneReport, Latency, Mark, RegressionReport, Totals, Window, WriteReport,
 };
-pub use crate::scheduling_delay::{Control, Stall};
+pub use crate::scheduling_delay::{SchedulingDelays, Stall};
 pub use crate::topology::AddressMap;

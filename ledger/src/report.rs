@@ -10,7 +10,7 @@ use crate::errors::Errors;
 use crate::lane_result::{Gap, LaneRecord, LaneSums, Regression};
 use crate::milliseconds::{as_milliseconds, from_ms};
 use crate::options::{Lane, LaneKind, Limits};
-use crate::scheduling_delay::Control;
+use crate::scheduling_delay::SchedulingDelays;
 
 /// The report for one run. Times are in milliseconds, and timestamps are relative to the start of the
 /// run.
@@ -31,7 +31,7 @@ pub struct WriteReport {
     pub client: Option<Totals>,
     /// The write checker's own scheduling delays, which lengthen gaps but are not caused by the
     /// cluster.
-    pub control: Control,
+    pub control: SchedulingDelays,
     /// The results of every lane.
     pub lanes: Vec<LaneReport>,
 }
@@ -342,7 +342,7 @@ pub(crate) mod tests {
             marks: vec![Mark { name: "cut".into(), at_ms: 100.0 }],
             judged: lane_totals(&ended, LaneKind::Plain),
             client: None,
-            control: Control::default(),
+            control: SchedulingDelays::default(),
             lanes: ended.iter().map(LaneReport::from).collect(),
         }
     }

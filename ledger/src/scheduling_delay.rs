@@ -15,7 +15,7 @@ const MAX_STALLS: usize = 1000;
 
 /// A run's scheduling delays. They serve as the experiment's control, because no Valkey node is involved.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Control {
+pub struct SchedulingDelays {
     /// The longest time that the process did not run, minus the write interval.
     pub longest_stall_ms: f64,
     /// The first 1,000 stalls that reached the minimum length.
@@ -31,7 +31,7 @@ pub struct Stall {
     pub length_ms: f64,
 }
 
-impl Control {
+impl SchedulingDelays {
     fn record(&mut self, start: Duration, delay: Duration, min_stall: Duration) {
         self.longest_stall_ms = self.longest_stall_ms.max(as_milliseconds(delay));
         if delay >= min_stall && self.stalls.len() < MAX_STALLS {
@@ -47,8 +47,8 @@ pub(crate) async fn measure_delay(
     period: Duration,
     min_stall: Duration,
     stop: CancellationToken,
-) -> Control {
-    let mut control = Control::default();
+) -> SchedulingDelays {
+    let mut control = SchedulingDelays::default();
     let mut ticks = interval_at(start_time + period, period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut last = start_time;

@@ -33,7 +33,7 @@ mod verify;
 
 pub use backup::back_up;
 pub use error::{Error, Result};
-pub use import::{Following, ImportedServer, import};
+pub use import::{FollowState, ImportedServer, import};
 pub use journal::{Environment, record_journal};
 pub use mounts::Mounts;
 pub use node::{Access, Connection, Login, Tls, Value};

@@ -13,7 +13,7 @@ use valkey_cluster_core::resources::system_users::{
 use crate::archive::Archive;
 use crate::backup::back_up;
 use crate::error::{Error, Result};
-use crate::import::{Following, import};
+use crate::import::{FollowState, import};
 use crate::journal::{Environment, record_journal};
 use crate::mounts::Mounts;
 use crate::node::{Access, Login, Tls};
@@ -70,7 +70,8 @@ pub fn run_task(
         }
         Work::Import(server) => {
             let (server, follow_setting) = (mounts.imported_server(server)?, || mounts.follow_setting());
-            let following = task.following.clone().map(|findings| Following::new(&follow_setting, findings));
+            let following =
+                task.following.clone().map(|findings| FollowState::new(&follow_setting, findings));
             to_transfer_result(import(task, &access(RESTORE_USER)?, &server, following.as_ref(), progress))
         }
         Work::Journal { storage, interval_ms, .. } => {

@@ -125,8 +125,8 @@ pub fn redacted_yaml(object: impl serde::Serialize) -> Result<String> {
 }
 
 /// Redacts environment variable and HTTP header values. Removes `managedFields` and the copies of the spec in
-/// `LAST_APPLIED_ANNOTATION` and `lastWorkingSpec`. Also redacts commands and arguments, except in the server container, where
-/// the operator generates them.
+/// `LAST_APPLIED_ANNOTATION` and `lastWorkingSpec`. Also redacts commands and arguments, except in the server
+/// container, where the operator generates them.
 fn redact_secrets(value: &mut Value, in_server_container: bool) {
     match value {
         Value::Object(fields) => {

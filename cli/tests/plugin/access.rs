@@ -50,7 +50,7 @@ fn kubeconfig_proxy_overrides_no_proxy() {
     let env = TestEnv::new();
     for (scheme, (proxy, proxied)) in [("http", http_proxy(env.port)), ("socks5", socks_proxy(env.port))] {
         env.write_kubeconfig(|c| {
-            c["clusters"][0]["cluster"]["proxy-url"] = json!(format!("{scheme}://{proxy}"))
+            c["clusters"][0]["cluster"]["proxy-url"] = json!(format!("{scheme}://{proxy}"));
         });
         env.first_request(env.command(STATUS_COMMAND).env("NO_PROXY", "*"));
         assert!(proxied.take()[0].contains(&format!("0.0.0.0:{}", env.port)), "{scheme}");

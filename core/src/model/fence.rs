@@ -119,8 +119,8 @@ fn numeric_setting(config: &BTreeMap<String, String>, key: &str) -> Option<u64> 
 /// Parameters for the fence commands queued on a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Fence {
-    /// The condition from the spec, which applies while the fence is *open*, meaning not tripped.
-    pub open: WriteCondition,
+    /// The condition from the spec, which applies until the fence trips.
+    pub untripped: WriteCondition,
     /// The condition that is set when the fence trips.
     pub tripped: WriteCondition,
     /// How long until a tripped fence resets by itself, in milliseconds; `None` if only an operator

@@ -24,15 +24,15 @@ pub fn arm(fence: &Fence) -> Pipeline {
     commands.extend(set_write_condition(fence.tripped));
     if let Some(ms) = fence.expires_after_ms {
         commands.extend(wait(ms, key));
-        commands.extend(open(fence));
+        commands.extend(reset(fence));
     }
     commands
 }
 
-/// Returns the command that *opens* (resets) the fence, by restoring the `min-replicas-*` settings that apply while
+/// Returns the command that resets the fence, by restoring the `min-replicas-*` settings that apply while
 /// it is not tripped.
-pub fn open(fence: &Fence) -> Pipeline {
-    set_write_condition(fence.open)
+pub fn reset(fence: &Fence) -> Pipeline {
+    set_write_condition(fence.untripped)
 }
 
 fn set_write_condition(condition: WriteCondition) -> Pipeline {

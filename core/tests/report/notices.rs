@@ -35,7 +35,7 @@ fn briefly_busy_primary_is_not_lost() {
     }
     let mut lost_by_peer = unresponsive(ProbeFailure::Timeout, 5_000);
     change_node(&mut lost_by_peer, 0, 0, |n| {
-        n.peers.entries_mut().get_mut(&id(1, 0)).unwrap().answers = false
+        n.peers.entries_mut().get_mut(&id(1, 0)).unwrap().answers = false;
     });
     assert_eq!(report(&lost_by_peer).status.reason, "PrimaryLost");
     for (failure, reason) in [

@@ -248,7 +248,7 @@ fn reports_full_memory() {
     let mut s = formed(1);
     let fill = |s: &mut Snapshot, used: u64, evicts: bool| {
         change_node(s, 1, 0, |n| {
-            n.memory = Some(Memory { used, limit: 43_620_761, evicts, ..Memory::default() })
+            n.memory = Some(Memory { used, limit: 43_620_761, evicts, ..Memory::default() });
         });
     };
     fill(&mut s, 43_700_000, false);
@@ -461,7 +461,7 @@ fn reports_verdict_per_declared_dead_node() {
     s.valkey.podless_nodes.insert(id(1, 0), Observed::Unreachable(ProbeFailure::Timeout));
     for (shard, index) in member_positions(1).filter(|at| *at != (1, 0)) {
         change_node(&mut s, shard, index, |n| {
-            n.peers.entries_mut().get_mut(&id(1, 0)).unwrap().suspected = true
+            n.peers.entries_mut().get_mut(&id(1, 0)).unwrap().suspected = true;
         });
     }
     let first = report_for(&s, None);

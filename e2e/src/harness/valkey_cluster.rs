@@ -295,7 +295,9 @@ impl Cluster {
     /// # Errors
     /// If the cluster's Secret cannot be read.
     pub(crate) async fn check_nodes_once(&self, nodes: &[SocketAddr]) -> Result<ClusterCheck> {
-        Ok(ClusterCheck { seen: Prober::new(self.access().await?, DEFAULT_TIMEOUT).query_all(nodes).await })
+        Ok(ClusterCheck {
+            answer_by_node: Prober::new(self.access().await?, DEFAULT_TIMEOUT).query_all(nodes).await,
+        })
     }
 
     /// Queries the given nodes over cached connections.
@@ -318,7 +320,7 @@ impl Cluster {
                 prober: Prober::with_default_timeout(access),
             },
         };
-        let check = ClusterCheck { seen: connections.prober.query_all(nodes).await };
+        let check = ClusterCheck { answer_by_node: connections.prober.query_all(nodes).await };
         *cached = Some(connections);
         Ok(check)
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::outcome::{NodeResult, refusal_error, stale_error};
 use super::{Target, ValkeyExecutor, guard};
-use crate::model::acl::encode_refusal as not_taken;
+use crate::model::acl::encode_refusal;
 use crate::model::addresses::announcement::{BY_NAME, ENDPOINT_TYPE};
 use crate::util::mutex::lock;
 use crate::valkey::commands;
@@ -25,9 +25,8 @@ impl ValkeyExecutor {
             guard::check_hostname_redirects(&facts).map_err(|why| stale_error(target, &why))?;
         }
         if let Err(error) = commands::config_set(node.as_ref(), settings).await {
-            // `not_taken` turns the error into a marker that is recorded in place of the node's value.
             if let (ValkeyError::Server(why), 1) = (&error, settings.len()) {
-                self.record_applied(target, settings, |_| Some(not_taken(why)));
+                self.record_applied(target, settings, |_| Some(encode_refusal(why)));
             }
             return Err(refusal_error(target, &error));
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::outcome::{NodeResult, StepError, refusal_error};
 use super::{Target, ValkeyExecutor};
-use crate::model::acl::{self, applied_key, encode_refusal as not_taken, rules_text};
+use crate::model::acl::{self, applied_key, encode_refusal, rules_text};
 use crate::resources::system_users::REPLICATION_USER;
 use crate::util::mutex::lock;
 use crate::valkey::commands;
@@ -19,8 +19,7 @@ impl ValkeyExecutor {
         match commands::acl_setuser(node.as_ref(), user, &rule_args).await {
             Ok(()) => {}
             Err(ValkeyError::Server(why)) => {
-                // `not_taken` turns the error into a marker that is recorded in place of the node's rules.
-                self.record_applied_user(target, user, rules, not_taken(&why));
+                self.record_applied_user(target, user, rules, encode_refusal(&why));
                 return Err(StepError::Failed(format!("the node rejected user {user}: {why}")));
             }
             Err(other) => return Err(refusal_error(target, &other)),

@@ -99,7 +99,7 @@ impl FenceConnection {
         // be seconds away and clients would be blocked until then.
         let is_late =
             self.armed_session.as_ref().is_some_and(|old| old.opened_at.elapsed() >= LATE_RENEWAL_AGE);
-        let reset_commands = if is_late { fence_commands::open(&renewal.fence) } else { Pipeline::new() };
+        let reset_commands = if is_late { fence_commands::reset(&renewal.fence) } else { Pipeline::new() };
         let mut packet = encode(disarm_commands.iter().chain(&reset_commands));
         packet.extend(&arm_commands);
         self.cached_commands = Some((renewal.fence, arm_commands));

@@ -81,7 +81,7 @@ fn pod() -> PodUid {
 
 /// Returns a fence that requires one replica once it has tripped, and does not reset by itself.
 fn fence() -> Fence {
-    Fence { open: UNFENCED, tripped: UNFENCED.tripped(1), expires_after_ms: None, replicated_slot: None }
+    Fence { untripped: UNFENCED, tripped: UNFENCED.tripped(1), expires_after_ms: None, replicated_slot: None }
 }
 
 fn always_permitted() -> RenewalPermit {

@@ -199,7 +199,7 @@ impl GuardTask {
             }
             Action::AdmitBatch(pause_ms) => self.admit_batch(pause_ms).await?,
             Action::Mark(is_guarded) => {
-                pause::send(node, &guard_commands::set_pause_marker(is_guarded)).await?
+                pause::send(node, &guard_commands::set_pause_marker(is_guarded)).await?;
             }
             Action::AllowSync(allows) => {
                 pause::send(node, &guard_commands::allow_sync(allows && self.is_switch_renewed)).await?;

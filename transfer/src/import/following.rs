@@ -14,7 +14,7 @@ use crate::progress::Progress;
 const DEFAULT_IDLE_TIME: Duration = Duration::from_secs(5);
 
 /// Settings and state for following a source until the cutover.
-pub struct Following<'a> {
+pub struct FollowState<'a> {
     /// Returns whether to keep following or to cut over.
     pub(super) follow: &'a dyn Fn() -> Follow,
     /// How long the source must go without writes before the cutover.
@@ -27,7 +27,7 @@ pub struct Following<'a> {
     copied_at: Mutex<Option<Instant>>,
 }
 
-impl<'a> Following<'a> {
+impl<'a> FollowState<'a> {
     /// Creates the state, carrying over what the previous Pod learned about the source (`findings`).
     pub fn new(follow: &'a dyn Fn() -> Follow, findings: Findings) -> Self {
         Self {

@@ -23,7 +23,7 @@ use valkey_cluster_core::model::lost_writes::StreamPosition;
 use valkey_cluster_core::model::transfer::journal::REPLAY_SINCE;
 use valkey_cluster_core::model::transfer::{Findings, Loaded, Task, TransferPhase};
 
-pub use self::following::Following;
+pub use self::following::FollowState;
 use self::group_counters::GroupCounters;
 use self::lane::StreamState;
 use self::readiness::ReadinessCounter;
@@ -58,7 +58,7 @@ pub fn import(
     task: &Task,
     access: &Access,
     server: &ImportedServer,
-    following: Option<&Following<'_>>,
+    following: Option<&FollowState<'_>>,
     progress: &Progress,
 ) -> Result<Loaded> {
     loop {
@@ -84,7 +84,7 @@ fn attempt(
     task: &Task,
     access: &Access,
     server: &ImportedServer,
-    following: Option<&Following<'_>>,
+    following: Option<&FollowState<'_>>,
     progress: &Progress,
 ) -> Result<Loaded> {
     let (sources, targets) = (Sources::find(server)?, Targets::find(task, access, &task.slots)?);
@@ -113,7 +113,7 @@ fn attempt(
     let supervisor = Supervisor {
         sources: &sources,
         targets: &targets,
-        screen: &validator,
+        validator: &validator,
         stream_states: &stream_states,
         progress,
     };
@@ -177,7 +177,7 @@ fn open_links(sources: &Sources<'_>, is_following: bool) -> Result<Vec<ForkedSou
 /// Loads one source's snapshot. In follow mode (`findings` is `Some`), it then replays the source's writes
 /// until the stream is stopped.
 fn run_stream(
-    Supervisor { sources, targets, screen: validator, progress, .. }: Supervisor<'_>,
+    Supervisor { sources, targets, validator, progress, .. }: Supervisor<'_>,
     (source, stream_state, (mut link, position)): (&Source, &StreamState, ForkedSource),
     findings: Option<&Mutex<Findings>>,
     stop: &Stop,
@@ -189,7 +189,7 @@ fn run_stream(
         libraries: source.slots.contains(0),
         modules: &sources.modules,
         protected_keys: None,
-        screen: Some(validator),
+        validator: Some(validator),
     };
     let mut writer = Writer::new(targets, sources.all.len(), findings.is_some());
     let version = source.info.get("valkey_version").and_then(|text| text.parse().ok());

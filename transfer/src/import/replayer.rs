@@ -138,7 +138,7 @@ impl Replayer<'_> {
     fn check_databases(&self, name: &[u8], args: &[&[u8]]) -> Result<()> {
         let (selection, selected) = (&self.router.selection, Some(self.router.database));
         // Without a database filter, each database has the same number on the source and the target.
-        let keeps_numbers = selection.screen.is_none_or(|validator| validator.filter.databases.is_empty());
+        let keeps_numbers = selection.validator.is_none_or(|validator| validator.filter.databases.is_empty());
         // `first` and `second` are the source databases that the command touches.
         let (first, second, can_replay) = match (name, args) {
             (b"RESTORE-ASKING", _) => (selected, selected, false),

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use valkey_cluster_core::model::transfer::Follow;
 
 use super::cut_over::{CheckResults, CutOver, CutOverDecision};
-use super::following::Following;
+use super::following::FollowState;
 use super::lane::StreamState;
 use super::sources::Sources;
 use super::watch::{ObservedSource, SourceMonitor};
@@ -32,7 +32,7 @@ pub(super) struct Supervisor<'a> {
     pub(super) sources: &'a Sources<'a>,
     pub(super) targets: &'a Targets<'a>,
     /// Filters the keys, and collects those that the cluster cannot load.
-    pub(super) screen: &'a KeyValidator<'a>,
+    pub(super) validator: &'a KeyValidator<'a>,
     pub(super) stream_states: &'a [StreamState],
     pub(super) progress: &'a Progress,
 }
@@ -67,7 +67,7 @@ impl Supervisor<'_> {
     /// Supervises an import until the cutover. Returns `None` if the streams end first.
     pub(super) fn follow(
         self,
-        following: &Following<'_>,
+        following: &FollowState<'_>,
         have_ended: impl Fn() -> bool,
     ) -> Result<Option<CheckResults>> {
         let (mut monitor, mut last_check, mut cut_over) =
@@ -120,7 +120,7 @@ impl Supervisor<'_> {
             stream_state.set_stay_disconnected(must_disconnect(stream_state, observed));
         }
         if has_snapshots {
-            self.screen.check()?;
+            self.validator.check()?;
         }
         Ok(observations)
     }

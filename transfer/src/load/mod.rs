@@ -1,9 +1,9 @@
 //! Loads keys from a backup, RDB files or a server into shards that are closed to clients.
 
 mod command_keys;
+mod key_validator;
 mod modules;
 mod router;
-mod screen;
 mod selection;
 mod slot_keys;
 mod stream_entries;
@@ -15,9 +15,9 @@ use std::io::{BufRead, Write};
 use valkey_cluster_core::protocol::rdb::{Entry, Reader};
 
 pub(crate) use command_keys::CommandKeys;
+pub(crate) use key_validator::KeyValidator;
 pub(crate) use modules::SourceModules;
 pub(crate) use router::{Routed, Router};
-pub(crate) use screen::KeyValidator;
 pub(crate) use selection::Selection;
 pub(crate) use stream_entries::count_entries_after;
 pub(crate) use targets::{LoadedShard, Requirements, Targets, summarize_load};
@@ -63,7 +63,7 @@ pub(crate) fn load_snapshot<R: BufRead, W: Write>(
             }
         };
         let Some(slot) = selection.slot_if_selected(key.database, &key.name) else { continue };
-        let database = if let Some(validator) = selection.screen {
+        let database = if let Some(validator) = selection.validator {
             let Some(database) = validator.read_if_loadable(&key, reader, &mut payload, writer.targets)?
             else {
                 continue;
@@ -78,10 +78,10 @@ pub(crate) fn load_snapshot<R: BufRead, W: Write>(
         let expiry = expiry.format(key.expires_ms.map_or(0, |ms| ms.max(1))).as_bytes();
         let mut args = Vec::with_capacity(MAX_RESTORE_ARGS);
         args.extend_from_slice(&[&b"RESTORE"[..], &key.name, expiry, &payload, b"ABSTTL"]);
-        // Overwrite keys only when loading a backup (the only source without a `screen`, or key validator),
+        // Overwrite keys only when loading a backup (the only source without a key validator),
         // because the snapshots of a migrating slot's source and target can both contain a key. In RDB files
         // and imports, a duplicate is an error that the node must report.
-        if selection.screen.is_none() {
+        if selection.validator.is_none() {
             args.push(b"REPLACE");
         }
         match (key.idle_seconds, key.frequency) {

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use valkey_cluster_core::model::Slots;
 use valkey_cluster_core::model::slots::slot_of;
 
+use super::key_validator::KeyValidator;
 use super::modules::SourceModules;
-use super::screen::KeyValidator;
 
 /// The names of keys, by database.
 pub(crate) type KeySet = BTreeMap<u64, BTreeSet<Vec<u8>>>;
@@ -24,11 +24,11 @@ pub(crate) struct Selection<'a> {
     pub(crate) protected_keys: Option<&'a KeySet>,
     /// The validator that screens each key: it skips excluded keys and collects unloadable ones. `None` if
     /// the source is a backup.
-    pub(crate) screen: Option<&'a KeyValidator<'a>>,
+    pub(crate) validator: Option<&'a KeyValidator<'a>>,
 }
 
 impl Selection<'_> {
-    /// Returns the key's slot if that slot is being loaded and the key is not protected. `screen` may still
+    /// Returns the key's slot if that slot is being loaded and the key is not protected. `validator` may still
     /// exclude the key.
     pub(super) fn slot_if_selected(&self, database: u64, key: &[u8]) -> Option<u16> {
         let is_protected = self
@@ -40,13 +40,13 @@ impl Selection<'_> {
 
     /// Maps a source database to its target database, or to `None` if it is excluded.
     pub(crate) fn target_of(&self, database: u64) -> Option<u64> {
-        self.screen.map_or(Some(database), |validator| validator.filter.target_of(database))
+        self.validator.map_or(Some(database), |validator| validator.filter.target_of(database))
     }
 
     /// Returns a key's target slot and database, or `None` if it is excluded.
     pub(crate) fn destination_of(&self, database: u64, key: &[u8]) -> Option<(u16, u64)> {
         let slot = self.slot_if_selected(database, key)?;
-        match self.screen {
+        match self.validator {
             Some(validator) => Some((slot, validator.filter.target_of_key(database, key)?)),
             None => Some((slot, database)),
         }

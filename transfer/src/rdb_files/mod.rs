@@ -55,7 +55,7 @@ pub fn load_rdb_files(
             libraries: true,
             modules: &modules,
             protected_keys: None,
-            screen: Some(&validator),
+            validator: Some(&validator),
         };
         let loaded = map_parallel(&files, streams, |file, stop| {
             read_file(&storage, file, |reader| {

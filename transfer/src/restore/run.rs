@@ -210,7 +210,7 @@ impl RestoreRun<'_> {
     }
 
     fn selection<'s>(&'s self, slots: &'s Slots, libraries: bool) -> Selection<'s> {
-        Selection { slots, libraries, modules: &self.modules, protected_keys: None, screen: None }
+        Selection { slots, libraries, modules: &self.modules, protected_keys: None, validator: None }
     }
 
     /// Loads the selected part of each file. Returns the database that each file's replication stream

@@ -150,7 +150,7 @@ fn decide<'a>(
         Spread::Halved | Spread::Concentrated => None,
     };
     FenceDecision::Hold(Fence {
-        open: baseline,
+        untripped: baseline,
         tripped: baseline.tripped(needed_replicas + copies.joining),
         expires_after_ms,
         replicated_slot: if is_primary { None } else { primary.slots().iter().next() },

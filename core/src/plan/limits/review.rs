@@ -48,10 +48,10 @@ impl<'a> Review<'a> {
                     continue;
                 }
                 Verdict::Wait(waiting) if is_rejection_reported(&proposal.step) => {
-                    self.plan.waiting.push(waiting)
+                    self.plan.waiting.push(waiting);
                 }
                 Verdict::Block(blocked) if is_rejection_reported(&proposal.step) => {
-                    self.plan.blocked.push(blocked)
+                    self.plan.blocked.push(blocked);
                 }
                 Verdict::Postpone | Verdict::Wait(_) | Verdict::Block(_) => {}
             }

@@ -9,7 +9,7 @@ use valkey_cluster_core::model::transfer::{
     self, Findings, Follow, ImportReport, KeyFilter, Loaded, Task, TransferPhase,
 };
 use valkey_cluster_core::resources::system_users::RESTORE_USER;
-use valkey_cluster_transfer::{Following, ImportedServer, Progress, Result, import};
+use valkey_cluster_transfer::{FollowState, ImportedServer, Progress, Result, import};
 
 use super::{Cluster, valkey, wait_until, with_background};
 
@@ -65,7 +65,7 @@ pub(crate) fn follow_with_idle_time(
     let run = |keep_running: &dyn Fn() -> bool| {
         // Force the cutover if the test has panicked, so that this thread exits.
         let follow = || if keep_running() { *running.follow.lock().unwrap() } else { Follow::ForcedOff };
-        let following = Following::new(&follow, Findings::default()).with_idle_time(idle);
+        let following = FollowState::new(&follow, Findings::default()).with_idle_time(idle);
         let result =
             import(task, &Cluster::access(RESTORE_USER), source, Some(&following), &running.progress);
         running.has_ended.store(true, SeqCst);

@@ -70,7 +70,7 @@ mod tests {
             };
             (addr(*n), answer)
         });
-        ClusterCheck { seen: seen.collect::<BTreeMap<_, _>>() }
+        ClusterCheck { answer_by_node: seen.collect::<BTreeMap<_, _>>() }
     }
 
     /// Returns what the node `viewer` reports in a cluster of these nodes.

@@ -206,7 +206,7 @@ impl World {
             self.valkey.get_mut(&id).fence_renewed_at = Some(self.now);
             let old = self.processes[index].fences.insert(id.clone(), armed);
             if old.is_some_and(|old| self.now - old.renewed_at >= ticks(TRIPS_AFTER_MS.cast_signed())) {
-                self.valkey.get_mut(&id).config.extend(armed.fence.open.settings());
+                self.valkey.get_mut(&id).config.extend(armed.fence.untripped.settings());
             }
         }
     }
@@ -228,7 +228,7 @@ impl World {
                 .expires_after_ms
                 .is_some_and(|ms| self.now == trips_at + ticks(ms.cast_signed()))
             {
-                node.config.extend(armed.fence.open.settings());
+                node.config.extend(armed.fence.untripped.settings());
             }
         }
     }
