@@ -81,8 +81,8 @@ pub struct SystemUserHashes {
     /// When the exporter's password was last changed. Exporters in older Pods still use a previous
     /// password.
     pub exporter_since: Moment,
-    /// Why the Secret must be rewritten: a rotation was requested, a password is missing, or one of its files is
-    /// outdated. `None` if it is up to date.
+    /// Why the Secret must be rewritten: a rotation was requested, a password is missing, or a file that the Secret
+    /// provides to the Pods is outdated. `None` if it is up to date.
     pub renew: Option<String>,
 }
 
@@ -232,8 +232,8 @@ impl Patterns {
         Self { all: true, list: Vec::new() }
     }
 
-    /// Adds a pattern. Returns `None` if it follows `*`, which Valkey rejects, or is a duplicate, which
-    /// Valkey merges in ways that are not modeled here.
+    /// Adds a pattern. Returns `None` if it follows `*`, which Valkey rejects, or if an earlier entry ends with it.
+    /// It may then be a duplicate, which Valkey merges in ways that are not modeled here.
     fn add(&mut self, prefix: &str, pattern: &str) -> Option<()> {
         let is_repeated = |existing: &String| existing.ends_with(pattern);
         if self.all || self.list.iter().any(is_repeated) {

@@ -66,7 +66,8 @@ pub struct CertificateSet {
 pub struct PublishedCertificates {
     /// The certificates that every node must load.
     pub current: CertificateSet,
-    /// The certificates that some node may still use. Their files are kept until no node uses them.
+    /// The previously published certificates, which some nodes may still use. Their files are kept until no node
+    /// uses them.
     pub previous: Option<CertificateSet>,
 }
 

@@ -290,7 +290,7 @@ impl Desired {
         (0..self.shards).map(Shard)
     }
 
-    /// Whether the status records which members may be promoted.
+    /// Whether the status records which members may be promoted, as `Safe` failover and continuous backup require.
     pub fn records_in_sync_sets(&self) -> bool {
         self.failover.is_safe || self.has_journal()
     }

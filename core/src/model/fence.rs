@@ -1,12 +1,11 @@
 //! Fencing: a primary that loses contact with both the operator and its replicas rejects writes.
 //!
-//! With `Safe`, the fence is a permanent `min-replicas-to-write` setting, recorded in the [in-sync
+//! In `Safe` failover mode, the fence is a permanent `min-replicas-to-write` setting, recorded in the [in-sync
 //! set](super::in_sync).
 //!
-//! With `Fast`, the operator's leader *arms* the fence by queueing commands that set
-//! `min-replicas-to-write` on a blocked connection, and keeps replacing them before they run. If they
-//! do run, the fence *trips*, which stops writes only if the replicas are unreachable too. See
-//! `docs/contribute/design/fencing.md`.
+//! In `Fast` mode, the operator's leader *arms* the fence by queueing commands that set `min-replicas-to-write` on
+//! a blocked connection, and keeps replacing them before they run. If they do run, the fence *trips*, which stops
+//! writes only if the replicas are unreachable too. See `docs/contribute/design/fencing.md`.
 
 use std::collections::BTreeMap;
 
@@ -21,8 +20,9 @@ pub const RENEWAL_MS: u64 = 1_500;
 /// How long after its last renewal a fence trips, in milliseconds.
 pub const TRIPS_AFTER_MS: u64 = 3_000;
 
-/// The second of two waits that make up [`TRIPS_AFTER_MS`], in milliseconds. If a node stalls throughout the first
-/// wait, the second lets it read the pending renewal and its replicas' acknowledgements before the fence trips.
+/// The fence's connection blocks twice in a row, for [`TRIPS_AFTER_MS`] in total. This is the second wait, in
+/// milliseconds. If a node stalls throughout the first wait, the second lets it read the pending renewal and its
+/// replicas' acknowledgements before the fence trips.
 pub const LAST_WAIT_MS: u64 = 500;
 
 /// A tripped fence stops counting a replica after this many seconds without an acknowledgement.
@@ -39,8 +39,9 @@ pub const FENCED_AFTER_MS: i64 = (LAG_S.cast_signed() + 2) * 1000;
 pub const JOURNAL_DELAY_MS: i64 = 2_000;
 
 /// The longest write pause on a lost primary's replicas, in milliseconds. It keeps a newly elected replica from
-/// accepting writes before the old primary detects that it is in a minority and stops serving. The pause starts
-/// only this long before that deadline, because it also delays replication if the primary returns.
+/// accepting writes before the old primary detects that it is in a minority and stops serving. The pause starts no
+/// earlier than this long before the old primary must have stopped, because a pause also delays replication if the
+/// primary returns.
 pub const MAX_REPLICA_PAUSE_MS: i64 = 4_500;
 
 /// How long the leader keeps renewing fences after it last renewed its Lease, in milliseconds. This

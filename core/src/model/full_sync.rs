@@ -25,7 +25,7 @@ pub struct FullSyncs {
 }
 
 impl FullSyncs {
-    /// Whether the node at this address is waiting for a fork to start.
+    /// Whether the node at this address is waiting for a full sync, and the primary has not forked yet.
     pub fn is_due_for(&self, ip: IpAddr) -> bool {
         !self.is_forked && self.receivers.contains(&Some(ip))
     }

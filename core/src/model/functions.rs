@@ -91,8 +91,8 @@ impl Functions {
         states.all(|state| Some(state) == first)
     }
 
-    /// Returns the one change that nodes made to the library since `last_common`, or the agreed version if there is
-    /// none. Conflicting changes give `Unclear`.
+    /// Returns the one change that nodes made to the library since `last_common`, or the version in `last_common`
+    /// if no node changed it. Conflicting changes give `Unclear`.
     fn newest(&self, name: &str) -> NewestLibrary<'_> {
         let before = self.last_common.get(name);
         let states = self.by_node.values().map(|node| (node.libraries.get(name), node.deleted));

@@ -117,7 +117,7 @@ pub struct ObservationHistory {
     pub clients: ClientHistory,
     /// Key-by-key migrations that keep failing.
     pub stalls: Stalls,
-    /// Each Pod's running or recently finished fork guard.
+    /// Each Pod's running or recently finished fork guard, which throttles writes while the node forks.
     pub guards: BTreeMap<PodUid, GuardState>,
     /// Nodes whose worker was lost, kept until they are known to have exited.
     pub departed: BTreeMap<NodeId, DepartedNode>,
@@ -206,7 +206,7 @@ impl QuotaRefusals {
 }
 
 impl ObservationHistory {
-    /// Records whether the API server rejected a member Pod.
+    /// Records whether the API server rejected the creation of a member Pod, and tracks quota rejections.
     fn record_creation(&mut self, outcome: &Outcome, now: Moment) {
         self.template_fallback.was_rejected = matches!(outcome, Outcome::Failed(_));
         match outcome {
@@ -262,8 +262,8 @@ impl ObservationHistory {
             | NodeStep::ForceFailover { on, by: FailoverBasis::WithoutData(_), .. },
         ) = step
         {
-            // The whole shard is reported as lost. Suppress the lost-writes report, which would obscure
-            // that.
+            // All of the shard's data is reported as lost. Mark its absent members as already compared, so that a
+            // member that returns does not cause a second, misleading report of a few lost writes.
             let members = self.losses.absent.values_mut().filter(|absence| absence.shard == on.shard);
             members.for_each(|absence| absence.is_compared = true);
         }

@@ -1,9 +1,9 @@
 //! The in-sync set of a shard: the members that may be promoted, as recorded in `status.inSync`.
 //!
 //! A *fence* is a node's `min-replicas-to-write` setting. The nodes' actual fences must always be at least as
-//! strict as the recorded ones. A change therefore first raises fences, then updates the status if it is unchanged
-//! since it was read, and finally lowers fences. It can safely be interrupted after any step. See
-//! `docs/contribute/design/in-sync.md`.
+//! strict as the recorded ones. A change therefore first raises fences, then updates the status (unless someone
+//! else has written it since it was read), and finally lowers fences. The change can safely be interrupted after
+//! any step. See `docs/contribute/design/in-sync.md`.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -25,7 +25,8 @@ pub struct InSyncSet {
     pub since: Moment,
     /// The primary and its in-sync replicas.
     pub members: BTreeMap<NodeId, InSyncMember>,
-    /// The replica that is taking over. No fence in the shard is lowered until the outcome is known.
+    /// The replica that is taking over as primary. No fence in the shard is lowered until it is known whether that
+    /// failover succeeded.
     pub successor: Option<NodeId>,
     /// The most recent case of missing writes in this shard.
     pub loss: Option<MissingWrites>,

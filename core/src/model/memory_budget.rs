@@ -44,7 +44,8 @@ pub struct MemoryBudget {
     /// `maxmemory-clients`: the total for all client buffers. When it is exceeded, the clients with the
     /// largest buffers are disconnected.
     pub client_buffers: u64,
-    /// The amount of data per slot migration. It passes through the target's replica buffer.
+    /// The amount of data per slot migration. The receiving primary forwards it to its replicas, so it must fit in
+    /// that primary's replica buffer.
     pub migration: u64,
 }
 

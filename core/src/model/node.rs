@@ -92,7 +92,7 @@ pub struct NodeReport {
     pub role: Role,
     /// Slots in a key-by-key migration.
     pub open_slots: OpenSlots,
-    /// Running and recently finished slot migrations, newest first.
+    /// Running and recently finished atomic slot migrations, newest first.
     pub slot_migrations: Vec<SlotMigration>,
     /// Memory usage and data size, if the node reports them.
     pub memory: Option<Memory>,
@@ -219,8 +219,10 @@ impl NodeReport {
 
     /// Whether slots are migrating away from this node.
     ///
-    /// A primary's outgoing slots only count while it owns them. If it does not, a replica took over during a
-    /// partition and has finished the migration. A replica reports its primary's outgoing slots.
+    /// A primary's outgoing slots only count while it owns them. If it no longer does, the entries are left over:
+    /// one of its replicas took over during a partition and finished the migration. On a replica, any outgoing
+    /// slots count, because it reports those of its primary. So does a running atomic migration in either
+    /// direction.
     pub fn is_exporting_slots(&self) -> bool {
         let mut outgoing_slots = self.open_slots.outgoing.values();
         let is_source = match &self.role {
@@ -230,7 +232,7 @@ impl NodeReport {
         is_source || self.runs_slot_migration()
     }
 
-    /// Whether a slot migration to or from this node is running.
+    /// Whether an atomic slot migration (`CLUSTER MIGRATESLOTS`) to or from this node is running.
     pub fn runs_slot_migration(&self) -> bool {
         self.slot_migrations.iter().any(|j| j.state == MigrationState::Running)
     }

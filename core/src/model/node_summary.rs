@@ -64,8 +64,8 @@ pub enum ProbeResult {
 }
 
 impl NodeSummary {
-    /// Infers a full report, using `entries` as the node list. Returns `None` if the summary contradicts
-    /// the list or the node is not settled.
+    /// Infers a full report, using `entries` as the node list. Returns `None` if the summary contradicts the list,
+    /// or if the node is changing and so needs a full report (see `is_summary_sufficient`).
     ///
     /// `last` is the node's last full report, taken `elapsed_ms` milliseconds ago.
     pub fn infer_report(
@@ -138,8 +138,8 @@ pub fn is_summary_sufficient(node: &NodeReport) -> bool {
         && node.syncs.receivers.is_empty()
 }
 
-/// Returns the intersection of two node lists. Nodes that appear in only one list are dropped, and
-/// conflicting values are treated as unknown.
+/// Returns the intersection of two node lists. Nodes that appear in only one list are dropped, and conflicting
+/// primaries, slots and endpoints are treated as unknown.
 pub fn common_entries(a: &PeerEntries, b: &PeerEntries) -> PeerEntries {
     if a == b {
         return Arc::clone(a);

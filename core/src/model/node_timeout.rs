@@ -8,8 +8,8 @@ use super::desired::Desired;
 /// without the operator.
 pub const NODE_TIMEOUT_MS: u32 = 6000;
 
-/// Lowest default timeout for migrating a large key, in milliseconds. A failover in another shard has
-/// to wait for the migration, and a key that takes longer would not fit on a small node.
+/// Lowest default timeout for migrating a large key, in milliseconds. It is low because a failover in another shard
+/// has to wait for the migration. It is enough because a key that takes longer would not fit on a small node.
 const LARGE_KEY_MS: u32 = 2000;
 
 /// Highest default `cluster-node-timeout` in milliseconds. It equals Valkey's own default.
@@ -37,8 +37,8 @@ pub fn min_node_timeout_ms(spec: &Desired) -> u32 {
     node_timeout_ms(spec, 0)
 }
 
-/// Returns how many milliseconds the migration of a large key may block its source and target. This is
-/// the node timeout without the allowance for busy primaries.
+/// Returns how many milliseconds the migration of a large key may block its source and target. It is computed like
+/// the node timeout, but the default may be as low as `LARGE_KEY_MS` instead of `NODE_TIMEOUT_MS`.
 pub fn large_key_ms(spec: &Desired, node_size: u64) -> u32 {
     configured_or_default_ms(spec, node_size, LARGE_KEY_MS)
 }

@@ -40,8 +40,8 @@ const MIN_AFFORDABLE_MS: u64 = 2;
 /// An admission is sized to use at most the headroom divided by this, which leaves most of it for the
 /// rest of the fork.
 const ADMISSION_DIVISOR: u64 = 4;
-/// Replicas are far behind once their unread writes exceed the replica buffer divided by this. The
-/// node disconnects them when it is full.
+/// Replicas are far behind once their unread writes exceed the replica buffer divided by this. The node disconnects
+/// them when the buffer is full.
 const FAR_BEHIND_DIVISOR: u64 = 3;
 /// Longest pause between two admissions while memory is left, in milliseconds.
 const LONGEST_WAIT_MS: u64 = ABORT_AFTER_PAUSE_MS / 2;
@@ -94,7 +94,7 @@ pub struct ForkSample {
     pub changes: u64,
     /// CPU time of the server process so far, in microseconds, if it is known.
     pub cpu_us: Option<u64>,
-    /// Whether no fork is running or can start, so that only the replica buffer is at risk.
+    /// Whether no fork is running and none can start, so that only the replica buffer is at risk.
     pub is_replication_only: bool,
     /// The running child process, if any.
     pub child: Option<Child>,
@@ -124,7 +124,7 @@ pub struct Child {
     pub number: u64,
     /// Memory that the child no longer shares with the server, in bytes (`current_cow_size`).
     pub copied: u64,
-    /// The maximum age of `copied`, in milliseconds.
+    /// An upper bound on how long ago the child reported `copied`, in milliseconds.
     pub copied_age_ms: u64,
     /// The percentage of keys sent so far.
     pub percent_done: u64,
@@ -256,7 +256,7 @@ struct Headroom {
 }
 
 impl Headroom {
-    /// Returns the longest admission in which even the fastest writers leave most of this memory.
+    /// Returns the longest admission in which even the fastest writers leave most of this memory unused.
     fn max_safe_admission_ms(self) -> u64 {
         (self.memory / ADMISSION_DIVISOR / FASTEST_GROWTH).clamp(1, LONGEST_ADMISSION_MS)
     }

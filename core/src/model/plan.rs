@@ -317,7 +317,8 @@ impl Plan {
     }
 
     /// Whether the plan is *quiet*: there is nothing to do or wait for. Blocked actions are ignored because waiting
-    /// does not resolve them. Backups, stable address steps and fence resets are ignored too.
+    /// does not resolve them. Steps for backups and stable addresses are ignored too, as are steps that only
+    /// control when a node accepts writes.
     pub fn quiet(&self) -> bool {
         self.is_complete() && self.waiting.is_empty()
     }

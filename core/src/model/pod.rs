@@ -39,7 +39,7 @@ pub struct Pod {
     /// Whether the worker is shutting down or the `DisruptionTarget` condition is true. The Pod will
     /// terminate soon, possibly without a `deletionTimestamp`.
     pub disrupted: bool,
-    /// Value of the readiness gate; `None` if it was never written.
+    /// Value of the readiness gate, which the operator sets; `None` if it was never written.
     pub gate: Option<bool>,
     /// Value of each setting before `spec.config` first changed it on the running node
     /// (`before.valkey.io/KEY`).
@@ -49,7 +49,7 @@ pub struct Pod {
     /// Whether the Pod has a DNS name. Pods created by earlier releases do not.
     pub has_host_name: bool,
     /// Whether the Pod's hostname equals its Pod name. If so, the DNS name built from the Pod name resolves to the
-    /// Pod IP. If not, it can point at a Service IP (a stable address) instead.
+    /// Pod IP. If not, the operator can point that DNS name at a Service IP (a stable address) instead.
     pub hostname_is_pod_name: bool,
     /// Whether the Pod has an exporter. The exporter keeps using the password that was current when the
     /// Pod was created.
@@ -61,7 +61,8 @@ pub struct Pod {
     pub role_label: Option<RoleLabel>,
     /// The placement requested when the Pod was created.
     pub placement: PodPlacement,
-    /// A record of the labels and annotations applied from the spec.
+    /// The Pod annotation that records which labels and annotations were applied from the spec; empty if it is
+    /// absent.
     pub applied_metadata: String,
     /// Whether the Pod's traffic goes through Istio's ambient mesh.
     pub in_ambient_mesh: bool,
@@ -151,7 +152,8 @@ impl Pod {
         self.worker.is_none() && self.problem.as_ref().is_some_and(|t| t.reason == "Unschedulable")
     }
 
-    /// Whether the Pod was created to move a member, but has exited or is taking too long to start.
+    /// Whether the Pod was created to move a member, but is taking too long to start, or exited before the operator
+    /// first wrote its readiness gate.
     pub fn is_failed_move(&self, now: Moment) -> bool {
         let has_failed = match self.phase {
             Phase::Pending => now.since(self.created) >= MOVE_START_TIMEOUT_MS,

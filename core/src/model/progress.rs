@@ -68,7 +68,8 @@ mod tests {
     use super::*;
     use crate::model::Stage;
 
-    /// Records one plan per second, each with one of these waits. Returns the final stall duration.
+    /// Records one plan per second, each with one of these waits, or with none for an empty string. Returns how
+    /// many seconds the last plan has been stalled.
     fn stall_s(waits: &[&str]) -> Option<i64> {
         let mut progress = Progress::default();
         let mut last = None;

@@ -1,4 +1,6 @@
-//! The exceptions to a rolling update: shards that a canary holds back, and Pods that are resized in place.
+//! The exceptions to a rolling update: shards that keep the earlier image during a canary update
+//! (`spec.canaryShards`), and Pods that are resized in place. A *revision* is a hash of the template that a Pod was
+//! created from or resized to.
 
 use std::collections::BTreeMap;
 

@@ -57,11 +57,12 @@ pub struct Snapshot {
     pub history: ObservationHistory,
     /// This process's leader election state at the end of the observation.
     pub leadership: LeadershipState,
-    /// Milliseconds between the last Lease request that the API server answered (a renewal, for the
-    /// leader) and `now`. Negative if the request was sent during the observation.
+    /// Milliseconds from the last Lease request that the API server answered until `now`. On the leader, that
+    /// request is a renewal. Negative if the request was sent during the observation.
     pub api_silence_ms: i64,
-    /// A low node timeout speeds up formation but causes more pings. A new cluster only uses the lowest timeout if
-    /// it has at most this many members. The operator shares one such budget among all clusters.
+    /// How many of this cluster's nodes may use the lowest node timeout, which speeds up formation but causes more
+    /// pings. A forming cluster with more members uses a higher timeout. The number is reserved from a budget that
+    /// all clusters share.
     pub low_timeout_budget: usize,
 }
 
@@ -99,8 +100,8 @@ pub struct FailedRead {
 }
 
 impl KubernetesState {
-    /// Whether the cluster had ready members, but now has none: each is terminating, has a failing
-    /// container, or is on an unreachable worker.
+    /// Whether there are running Pods whose readiness gate the operator has written, but none of them is ready.
+    /// Each has a false gate, has a failing container, is terminating, or is on an unreachable worker.
     pub fn has_lost_all_ready_members(&self) -> bool {
         let worker_of = |p: &Pod| self.workers.get(p.worker.as_ref()?);
         let is_reachable = |p: &Pod| worker_of(p).is_none_or(|w| w.unreachable_since.is_none());

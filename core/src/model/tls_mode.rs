@@ -20,8 +20,8 @@ const PORT: &str = "port";
 const TLS_PORT: &str = "tls-port";
 const TLS_CLUSTER: &str = "tls-cluster";
 const TLS_REPLICATION: &str = "tls-replication";
-/// Announced ports. Before Valkey 9.0, a node keeps announcing its earlier port until one of these
-/// settings changes (measured on 8.0.1 and 8.1.1).
+/// Announced ports. Before Valkey 9.0, a node whose listening port has changed keeps announcing the old one until
+/// one of these two settings changes (measured on 8.0.1 and 8.1.1).
 const ANNOUNCED_PORT: &str = "cluster-announce-port";
 const ANNOUNCED_TLS_PORT: &str = "cluster-announce-tls-port";
 

@@ -26,9 +26,9 @@ pub struct ClientSample {
 pub struct Activity {
     /// When the operator started monitoring the node.
     pub since: Moment,
-    /// The node's last rejection of a client came after this time.
+    /// The time of the sample just before the node last rejected a client; `None` if no rejection was seen.
     pub rejected_after: Option<Moment>,
-    /// The node's last rejection or new connection came after this time.
+    /// Like `rejected_after`, but new connections count too. Only advanced while connections are being listed.
     pub used_after: Option<Moment>,
     last: Option<(Moment, ClientSample)>,
 }

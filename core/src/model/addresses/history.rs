@@ -43,8 +43,8 @@ pub struct ClientHistory {
     pub last_used: Option<Moment>,
     /// Current and former slot owners.
     pub primaries: BTreeMap<NodeId, PrimaryRecord>,
-    /// For each node, the Services that have routed to it (its *visits*), and whether each still may. Established
-    /// connections survive a route change.
+    /// For each node, the Services that have routed to it, and whether each may still send it new connections.
+    /// Former routes matter because established connections survive a route change.
     pub visits: BTreeMap<NodeId, BTreeMap<ServiceTarget, RouteUse>>,
     /// When each node last closed its client connections.
     pub closed_at: BTreeMap<NodeId, Moment>,
@@ -55,7 +55,7 @@ pub struct ClientHistory {
 pub enum RouteUse {
     /// The Service last selected the node at this time, and no new route has been verified since.
     Open(Moment),
-    /// The operator verified the Service's new route at this time.
+    /// At this time, the operator verified the Service's new route, or gave up after `SERVICE_TIMEOUT_MS`.
     Ended(Moment),
 }
 

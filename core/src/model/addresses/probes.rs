@@ -108,8 +108,9 @@ impl Probes {
         }
     }
 
-    /// Returns a probe's verdict. An untracked probe counts as working. So does a DNS probe if the
-    /// operator cannot reach DNS, which a `NetworkPolicy` may block.
+    /// Returns a probe's verdict. An untracked probe counts as working. So does a DNS probe that has had no
+    /// conclusive result for its first `BROKEN_AFTER_MS`, because a `NetworkPolicy` may keep the operator from
+    /// reaching DNS.
     pub fn verdict(&self, probe: &Probe) -> Verdict {
         let Some(record) = self.0.get(probe) else { return Verdict::Works };
         match (record.result, probe) {

@@ -32,8 +32,9 @@ pub struct SizeSurvey {
 }
 
 impl SizeSurvey {
-    /// Whether sizes must be measured: the cluster has data, and some slots are migrating or do not
-    /// match the spec or the recorded layout. An unresponsive primary does not trigger a measurement.
+    /// Whether sizes must be measured. The cluster must be formed, not be restoring, and have more than negligible
+    /// data. In addition, some slots must be migrating, or be distributed differently than the spec or the layout
+    /// in `status.balance` requires. An unresponsive primary does not trigger a measurement.
     pub fn is_needed(s: &Snapshot) -> bool {
         let shards = s.desired.shards.max(1);
         let layout = s.desired.balance.and(s.recorded.balance.as_ref()).map(|record| &record.layout);

@@ -102,8 +102,8 @@ impl LoadWindow {
     }
 
     /// Whether this sample should also measure key sizes, which costs five commands per slot. They are refreshed
-    /// once per window when balancing by memory or when the load is uneven. Otherwise the interval is the longer
-    /// pause between rebalancing rounds.
+    /// once per window when balancing by memory or when the load is uneven. Otherwise they are refreshed less
+    /// often, once per `BalanceSettings::pause_ms`.
     pub fn needs_key_sizes(&self, settings: &BalanceSettings, now: Moment) -> bool {
         let is_uneven = |load: &Arc<Load>| {
             load.owners.keys().any(|shard| load.samples_above(*shard, settings.tolerance_percent) > 0)

@@ -14,8 +14,8 @@ pub enum Owner {
 }
 
 impl Owner {
-    /// Returns the timeout of the dead man's switch, in seconds. The switch aborts the fork unless it
-    /// is renewed in time.
+    /// Returns the timeout of the dead man's switch, in seconds. The switch is a blocked connection with queued
+    /// commands that abort the fork, unless the guard replaces it in time.
     pub fn switch_timeout_s(self) -> u64 {
         match self {
             Self::Operator => 5,

@@ -257,7 +257,8 @@ impl ForkGuard {
         self.writers.delayed_ms()
     }
 
-    /// Whether the total write delay is several seconds over its budget, which grows as the fork progresses.
+    /// Whether writes were delayed for several seconds longer than the slowest supported storage would need for the
+    /// data copied so far.
     pub fn has_excess_delay(&self) -> bool {
         self.writers.has_excess_delay()
     }

@@ -2,9 +2,9 @@
 //! operator and backup Pods both run guards. Writes are throttled by pausing them and letting them through in short
 //! *admissions*. An admission either lasts a set time or is a *batch*, which runs only the queued writes.
 //!
-//! A guard normally lifts or renews each pause long before it expires, so the length is chosen to
-//! protect the node if the guard dies. The exception is a backup that yields to one of the operator's
-//! forks. It lets its pause expire, because lifting it would lift the operator's too (see
+//! A guard normally lifts or renews each pause long before it expires, so the length is chosen to protect the node
+//! if the guard dies. There is one exception: when a backup gives way to a fork that the operator guards, the
+//! backup lets its pause expire. A node has only one write pause, so lifting it would end the operator's too (see
 //! `transfer/src/backup/guarded_nodes.rs`).
 
 use super::action::{Action, Owner, Reading};
@@ -247,8 +247,8 @@ impl WriteThrottle {
         self.justified_delay_ms = self.justified_delay_ms.max(copied.max(sent) / SLOWEST_STORAGE);
     }
 
-    /// Attributes a pause to someone else if it is longer than both this guard's own pause and a normal
-    /// guard pause.
+    /// Attributes a pause to someone else if it is longer than both this guard's current pause and the longest
+    /// pause that such a guard sets without marking the node.
     fn detect_foreign_pause(&mut self, reading: &Reading, limits: &ForkLimits) {
         let own_ms = self.pause.map_or(0, |pause| pause.ms);
         let usual_ms = match self.owner {
@@ -301,7 +301,7 @@ impl WriteThrottle {
     /// Whether clients have waited so long that their queued writes must be measured before an admission.
     fn must_check_queues(&self) -> bool {
         let threshold_ms = match self.owner {
-            // Batches follow each other too closely to list all clients before each.
+            // Measuring the queues means listing all clients, which is too slow to do before every batch.
             Owner::Operator => POLL_MS,
             Owner::Backup => 5,
         };

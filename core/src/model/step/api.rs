@@ -120,7 +120,7 @@ pub enum ApiStep {
     NotifyKubelet {
         /// The Pod.
         pod: PodRef,
-        /// The new certificates.
+        /// The fingerprint of the new certificates.
         of: Fingerprint,
     },
     /// Sets or removes the role label of a Pod.
@@ -142,7 +142,7 @@ pub enum ApiStep {
     SetMetadata {
         /// The Pod.
         pod: PodRef,
-        /// Record of the labels and annotations that are set.
+        /// The value of the Pod annotation that records which labels and annotations were applied.
         added: String,
     },
     /// Deletes all keys in the cluster, as the spec requests, and records the new `shape`.

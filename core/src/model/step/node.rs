@@ -62,9 +62,9 @@ pub enum NodeStep {
         /// The slots.
         slots: Slots,
     },
-    /// Clears key-by-key migration state that exists only on replicas, or on a primary that inherited
-    /// it as a replica. If the client disconnects, a primary can replicate `CLUSTER SETSLOT` without
-    /// executing it itself (measured on Valkey 8.0.1, 8.1.1 and 9.1.2).
+    /// Clears key-by-key migration state that exists only on replicas, or on a primary that inherited it as a
+    /// replica. Such state arises when the sender of a `CLUSTER SETSLOT` disconnects: the primary may then have
+    /// replicated the command without executing it itself (measured on Valkey 8.0.1, 8.1.1 and 9.1.2).
     ClearMigrationState {
         /// The primary.
         on: Target,
@@ -198,8 +198,8 @@ pub enum NodeStep {
         on: Target,
         /// The replica's primary, which disconnects the replica if it is waiting for a fork.
         primary: Target,
-        /// Whether the replica is a deposed primary, which is stale regardless of its link state. Any
-        /// other replica is only marked if it is still waiting for a fork.
+        /// Whether the replica is a former primary that was replaced while unresponsive. Such a node is stale
+        /// regardless of its link state. Any other replica is only marked if it is still waiting for a fork.
         deposed: bool,
     },
     /// Removes the stale mark from a copy that has become a primary, accepting the loss of its missing
@@ -240,8 +240,8 @@ pub enum NodeStep {
         /// Which connections to close.
         which: Clients,
     },
-    /// Re-enables the users that a planned failover temporarily disabled. It does so for standalone clients, which
-    /// are not cluster-aware.
+    /// Re-enables the users that a planned failover temporarily disabled. A failover disables them if the clients
+    /// are standalone, meaning not cluster-aware.
     AdmitClients {
         /// The node.
         on: Target,
@@ -280,7 +280,7 @@ pub enum NodeStep {
         /// The nodes that must forget it.
         on: Vec<Target>,
     },
-    /// Assigns orphaned slots to a member, and makes all other nodes accept it as the owner.
+    /// Assigns the slots of a lost shard to a member, and makes all other nodes accept it as the owner.
     ReassignLostSlots {
         /// The node.
         on: Target,

@@ -72,7 +72,8 @@ pub enum DeletionPrecondition {
     Empty,
     /// The node has no peers or keys, and any slots that it claims have another owner.
     Isolated,
-    /// The node neither owns slots nor replicates a slot owner. Its keys belong to other nodes.
+    /// The node neither owns slots nor replicates a slot owner. Any keys that it still has are in slots that it
+    /// does not own.
     Obsolete,
     /// Its worker has been unreachable for a long time or is tainted as out of service. Its node is
     /// unreachable and owns no slots according to all other nodes.

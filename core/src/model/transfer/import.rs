@@ -70,7 +70,7 @@ pub struct Readiness {
     pub cross_slot_transactions: u64,
     /// The commands that Valkey does not support, or that use an unsupported option.
     pub unsupported_commands: u64,
-    /// The first example of each kind, with keys quoted and values omitted.
+    /// Examples of such writes, with keys quoted and values omitted. See `add_example` for which are kept.
     pub examples: Vec<String>,
 }
 

@@ -89,8 +89,9 @@ impl Catalog {
     }
 }
 
-/// Whether the unreadable backup `name` might be a better choice for `latest` than `newest`. Names sort by time, so
-/// this is the case if it is newer, or if it predates a data loss that started the lineage of `newest`.
+/// Whether the unreadable backup `name` might be a better choice for `latest` than `newest`. This is the case if it
+/// is newer, or if it is older than the lineage of `newest` and a data loss may have started that lineage. Names
+/// sort by time, and a lineage's ID is the name of its first backup.
 fn may_take_precedence(name: &str, newest: &Backup) -> bool {
     let may_follow_loss = !matches!(newest.lineage.cause, LineageCause::Restored | LineageCause::Unknown);
     name > newest.name.as_str() || (may_follow_loss && name < newest.lineage.id.as_str())

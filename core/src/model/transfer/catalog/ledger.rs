@@ -16,7 +16,8 @@ pub struct Lineage {
     pub id: String,
     /// The event that started the lineage.
     pub cause: LineageCause,
-    /// The fingerprint of the data's [`Origin`](crate::model::transfer::Origin).
+    /// The fingerprint of the data's [`Origin`](crate::model::transfer::Origin), which changes with every data loss
+    /// or restore.
     pub origin: Fingerprint,
     /// One more than the highest sequence number in the directory when the backup was made. Unlike the
     /// backup name, it does not depend on a clock.

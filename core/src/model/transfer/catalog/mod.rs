@@ -158,8 +158,9 @@ impl Catalog {
             .collect()
     }
 
-    /// Returns why a backup is held. `OtherCluster` means that its cluster has a different name, or has the same
-    /// name but made it after `cluster` had begun making backups. Otherwise, it precedes the start of a new lineage.
+    /// Returns why a backup is held. The reason is `OtherCluster` if a cluster with a different name made the
+    /// backup, or if another cluster with the same name made it after `cluster` had begun making backups. Otherwise
+    /// the reason is `Before`, with the event that started the next lineage.
     fn hold_reason(&self, lineage_end: &Backup, cluster: &ClusterKey) -> HoldReason {
         let predates_end = |own: &Backup| {
             own.position() < lineage_end.position()
@@ -175,7 +176,8 @@ impl Catalog {
 
     /// Returns the event that started the next lineage of a cluster with the same name, if any.
     fn cause_after(&self, lineage_end: &Backup) -> Option<LineageCause> {
-        // Skip backups that were running during a data loss, because their manifests do not record that loss.
+        // Skip backups that were running during a data loss, because their manifests do not record that loss. They
+        // are recognizable because the ledger has reassigned them to another lineage.
         let overlapped_loss = |backup: &Backup| {
             backup.has_recorded_lineage() && self.ledger.assigned.contains_key(&backup.name)
         };

@@ -25,8 +25,8 @@ pub struct ContentSummary {
 impl ContentSummary {
     /// Whether any shard's slots have lost more than 90% of their data since an earlier backup.
     ///
-    /// This catches losses that the operator does not know about, such as a `FLUSHALL` or a loss that
-    /// it had no time to record. The key count must drop too, so that deleting one large key does not
+    /// This catches losses that the operator does not know about, such as a `FLUSHALL` or a loss that it had no
+    /// time to record. More than half of the shard's keys must be gone too, so that deleting one large key does not
     /// count.
     pub fn has_lost_keys_of(&self, before: &Self) -> bool {
         before.shards.iter().filter(|(_, keys)| *keys >= MIN_KEYS_FOR_LOSS_DETECTION).any(|(slots, keys)| {
@@ -106,8 +106,9 @@ impl Catalog {
         (lineage, self.ledger.clone())
     }
 
-    /// Moves backups that may already be affected by a newly recorded loss into their own lineage.
-    /// These backups were either running during the loss or made by an earlier release.
+    /// Moves backups that may already be affected by a newly recorded loss into their own lineage. These backups
+    /// were either running during the loss, or made after it by an earlier operator release, which recorded no
+    /// lineages.
     fn split_at_loss(&mut self, cluster: &ClusterKey, origin: &Origin) {
         let Some(newest) = self.newest_made_by(cluster) else { return };
         if newest.has_recorded_lineage() && newest.lineage.origin == origin.mark {
