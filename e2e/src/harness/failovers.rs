@@ -86,7 +86,7 @@ impl<'a> FailoverBaseline<'a> {
         let replicas = self.nodes.values().filter(|node| node.shard == *shard && !node.is_primary);
         let checks: Vec<_> = replicas.map(|replica| ensure_requested(replica).boxed_local()).collect();
         ensure!(!checks.is_empty(), "{primary} had no replica");
-        // One successful check is enough, because a replica that was lost with the primary does not reply.
+        // It is enough that one replica received the request. Others may have been lost along with the primary.
         select_ok(checks).await.map(drop).with_context(|| format!("no forced failover replaced {primary}"))
     }
 

@@ -26,13 +26,13 @@ impl KubectlWatch {
         let lines = std::env::temp_dir().join(format!("valkey-watching-{:016x}", rand::random::<u64>()));
         let mut command = context.kubernetes().kubectl_command();
         command.args(["get", "vkc", &cluster.name, "-n", &cluster.namespace, "-w"]);
-        let output = File::create(&lines)?;
-        let child = command.stdin(Stdio::null()).stdout(output).stderr(Stdio::null()).spawn();
+        let file = File::create(&lines)?;
+        let child = command.stdin(Stdio::null()).stdout(file).stderr(Stdio::null()).spawn();
         Ok(Self { child: child.context("start kubectl")?, lines })
     }
 
-    /// Stops kubectl and returns its output, including the header. Consecutive duplicate lines are
-    /// removed.
+    /// Stops kubectl and returns its output, including the header. A line is dropped if it differs from
+    /// the previous one only in the age column.
     ///
     /// # Errors
     /// If the output cannot be read.

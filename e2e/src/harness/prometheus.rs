@@ -30,8 +30,8 @@ const TARGETS_FILE: &str = "operator.json";
 /// The scrape interval, which is also the scrape timeout. It must exceed one second, which is how long
 /// the operator waits for a dead node during a scrape.
 const SCRAPE_INTERVAL: &str = "2s";
-/// Minimum for a shortened duration in an expression or `for` clause, in milliseconds. Like the one-minute minimum
-/// in production, it spans three scrapes, so that no alert or range depends on a single sample.
+/// Minimum for a shortened duration in an expression or `for` clause, in milliseconds. It spans three scrapes, as
+/// one minute (the shortest duration) does in production. So no alert or range depends on a single sample.
 const MIN_DURATION_MS: u32 = 5000;
 /// The rule evaluation interval.
 const EVALUATION_INTERVAL: &str = "1s";

@@ -90,7 +90,7 @@ async fn probe_error(client: &Client, cluster: &Cluster) -> Option<anyhow::Error
     healthy().await.map(|_| error)
 }
 
-/// Returns the cluster's spec if an active operator reports it as healthy.
+/// Returns the cluster's spec if an active operator reports the cluster as healthy and it is not being deleted.
 async fn healthy_spec(client: &Client, cluster: &Cluster) -> Option<Desired> {
     let object = cluster.get().await.ok()?;
     object.status.as_ref().filter(|status| status.reason == "ClusterHealthy")?;

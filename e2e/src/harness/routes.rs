@@ -55,15 +55,16 @@ impl Routes {
     pub(crate) fn pod_behind(&self, host: &str) -> Option<IpAddr> {
         let ip = self.resolve(host)?;
         match self.services.find(|service| cluster_ip(service) == Some(ip)) {
-            Some(service) => holder(&service),
+            Some(service) => assigned_ip(&service),
             None => Some(ip),
         }
     }
 
-    /// Returns the name of the stable address Service assigned to the Pod with the given IP.
+    /// Returns the name of the stable address Service assigned to the Pod with the given IP. Ignores the
+    /// `-primary` Service, which follows whichever Pod is the primary.
     pub(crate) fn service_of(&self, pod: IpAddr) -> Option<String> {
         let is_node_service = |service: &Service| !service.name_any().ends_with("-primary");
-        self.services.find(|s| is_node_service(s) && holder(s) == Some(pod)).map(|service| service.name_any())
+        self.services.find(|s| is_node_service(s) && assigned_ip(s) == Some(pod)).map(|service| service.name_any())
     }
 }
 
@@ -77,11 +78,12 @@ where
     store
 }
 
+/// Whether the Service is a stable address, recognised by the annotation that records its selected Pod.
 fn is_stable(service: &Service) -> bool {
     service.annotations().contains_key(labels::SELECTED_POD)
 }
 
 /// Returns the IP of the Pod that the Service is assigned to, as recorded on the Service.
-fn holder(service: &Service) -> Option<IpAddr> {
+fn assigned_ip(service: &Service) -> Option<IpAddr> {
     Some(recorded_route(service)?.holder?.pod_ip)
 }

@@ -33,7 +33,7 @@ struct Installation {
     client: Client,
 }
 
-/// Installs the operator on each target and cleans up after any killed runs.
+/// Installs the operator on each target and removes the namespaces that killed test runs left behind.
 ///
 /// # Errors
 /// If Kubernetes or the operator does not start.
@@ -72,8 +72,8 @@ pub(crate) async fn prepare_sandbox(name: &str, progress: &Progress) -> Result<T
     Ok(context)
 }
 
-/// Waits until the sandbox's Services are reachable. After startup this takes 30 s, which the control
-/// plane's kube-proxy spends looking for its Node object.
+/// Waits until the sandbox's Services are reachable. That takes 30 s after the sandbox starts, because the
+/// control plane's kube-proxy first spends that long looking for its Node object.
 async fn wait_for_services(context: &TestContext) -> Result<()> {
     let Some(sandbox) = context.kubernetes().sandbox() else { return Ok(()) };
     let api_server = SocketAddr::new(sandbox.configuration().ip_family.primary().api_service, 443);

@@ -238,7 +238,7 @@ impl Cluster {
         self.encrypted(self.plain_access()).with_login(self.login.clone())
     }
 
-    /// Returns the connection settings for a write load.
+    /// Returns the settings with which a write checker connects to the cluster.
     pub(crate) fn application(&self) -> Application {
         Application {
             namespace: self.namespace.clone(),

@@ -23,8 +23,8 @@ const HOST_NAME_ANNOTATION: &str = "external-dns.kubernetes.io/hostname";
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A fake load balancer controller for one namespace. It stops on drop.
-/// `quota` is the maximum number of Services that get an address.
 pub(crate) struct Balancers {
+    /// The maximum number of Services that get an address.
     quota: Arc<AtomicUsize>,
     _task: JoinSet<()>,
 }
@@ -33,7 +33,7 @@ impl Balancers {
     /// Starts the controller. Each Service gets its address `delay` after it is first seen.
     pub(crate) fn start(client: &Client, namespace: &str, zone: &Zone, delay: Duration) -> Self {
         let quota = Arc::new(AtomicUsize::new(usize::MAX));
-        let mut cloud = Controller {
+        let mut controller = Controller {
             client: client.clone(),
             namespace: namespace.to_owned(),
             zone: zone.clone(),
@@ -44,7 +44,7 @@ impl Balancers {
         let mut task = JoinSet::new();
         task.spawn(async move {
             loop {
-                if let Err(error) = cloud.assign_addresses().await {
+                if let Err(error) = controller.assign_addresses().await {
                     eprintln!("the fake load balancer controller failed and will retry: {error:#}");
                 }
                 tokio::time::sleep(POLL_INTERVAL).await;
@@ -72,7 +72,7 @@ struct Controller {
 
 impl Controller {
     async fn assign_addresses(&mut self) -> Result<()> {
-        // The Services of an earlier scenario keep their addresses until its namespace is gone.
+        // List all namespaces, because an earlier scenario's Services keep their addresses until they are deleted.
         let all = Api::<Service>::all(self.client.clone()).list(&ListParams::default()).await?.items;
         let taken: BTreeSet<Ipv4Addr> = all.iter().filter_map(address_of).collect();
         let mut free = (1..255)

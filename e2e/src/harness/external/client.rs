@@ -17,10 +17,10 @@ use crate::harness::external::zone::Zone;
 
 /// A placeholder IP that is never connected to. The write checker identifies nodes by socket address,
 /// but all nodes behind a gateway share the same address. Each endpoint is therefore represented by
-/// this IP, with the endpoint's index as the port.
+/// this IP with a port number of its own, which `ExternalClient::connect` maps back to the endpoint.
 const PLACEHOLDER_IP: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 200, 0, 1));
-/// Connection and reply timeout for operations that are retried. It allows for a handshake and the
-/// gateway's lookup.
+/// Connection and reply timeout for operations that are retried. It leaves time for a TLS handshake and for
+/// a gateway to look up the node.
 pub(crate) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The external client. Clones share the known endpoints and the verification failures.
@@ -74,10 +74,10 @@ impl ExternalClient {
         Connection::open(&access, placeholder, limit).await.with_context(|| format!("connect to {endpoint}"))
     }
 
-    /// Starts a write checker with `first` as its only seed, at `rate` writes per second per
+    /// Starts a write checker with `seed_node` as its only seed, at `rate` writes per second per
     /// connection.
-    pub(crate) async fn start_writing(&self, first: &Endpoint, rate: f64) -> Result<WriteCheckerHandle> {
-        let seed = self.placeholder_for(first).context("there are too many endpoints")?;
+    pub(crate) async fn start_writing(&self, seed_node: &Endpoint, rate: f64) -> Result<WriteCheckerHandle> {
+        let seed = self.placeholder_for(seed_node).context("there are too many endpoints")?;
         let client = self.clone();
         let options = Options {
             access: Access::through(self.connector()).with_login(self.login.clone()),
@@ -88,7 +88,7 @@ impl ExternalClient {
             counts_startup_gap: false,
             ..Options::new(vec![seed.to_string()])
         };
-        let checker = WriteChecker::start(options).await.with_context(|| format!("write to {first}"))?;
+        let checker = WriteChecker::start(options).await.with_context(|| format!("write to {seed_node}"))?;
         checker.wait_started().await?;
         Ok(checker)
     }
@@ -111,6 +111,7 @@ impl ExternalClient {
         Arc::new(move |placeholder| Box::pin(client.clone().connect(placeholder)))
     }
 
+    /// Connects to the endpoint that `placeholder` stands for, and records a failed certificate verification.
     async fn connect(self, placeholder: SocketAddr) -> io::Result<Socket> {
         let index = usize::from(placeholder.port()).wrapping_sub(1);
         let endpoint = lock(&self.endpoints).get(index).cloned();

@@ -24,6 +24,7 @@ pub(crate) struct Zone(Arc<Mutex<State>>);
 #[derive(Default)]
 struct State {
     records: Records,
+    /// The number of lookups so far, which selects the next address in the round robin.
     lookup_count: usize,
 }
 
@@ -73,9 +74,11 @@ impl Zone {
         // Five bytes remain: the name's terminator, the type and the class.
         let question = query.get(HEADER_BYTES..offset + 5)?;
         let known = self.address(&labels.join(".").to_lowercase());
+        // Only a question of type A and class IN gets an address.
         let address = known.filter(|_| question.ends_with(&[0, 1, 0, 1]));
         // An authoritative answer, with response code NOERROR or NXDOMAIN.
         let flags = [0x85, if known.is_some() { 0x80 } else { 0x83 }];
+        // The 16-bit section counts: one question, at most one answer, and no other records.
         let counts = [0, 1, 0, u8::from(address.is_some()), 0, 0, 0, 0];
         let mut answer = [query.get(..2)?, flags.as_slice(), counts.as_slice(), question].concat();
         if let Some(address) = address {

@@ -23,7 +23,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 const FIELD_BYTES: usize = 100;
 /// A TTL, in seconds, that outlasts every scenario.
 const TTL: &str = "86400";
-/// A fill level too large for the 64 MiB of `/dev/shm`, the only place where a server could write an RDB file.
+/// More data than fits in the 64 MiB of `/dev/shm`, the only place where a server could write an RDB file.
 const BEYOND_SHARED_MEMORY: FillLevel = FillLevel::Bytes(70_000_000);
 
 /// The field names used in every hash.

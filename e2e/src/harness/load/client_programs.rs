@@ -73,7 +73,8 @@ impl ClientStats {
     }
 }
 
-/// A running program, which is killed on drop.
+/// A running program, which is killed on drop. It answers each line on its stdin with a report: one line
+/// of JSON with its `ClientStats`. When its stdin is closed, it sends a final report and exits.
 pub(crate) struct Application {
     /// The name of the client library.
     pub(crate) name: &'static str,

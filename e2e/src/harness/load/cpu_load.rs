@@ -1,8 +1,9 @@
 //! Generates CPU load by running busy-loop scripts on every primary. To an autoscaler this looks like
 //! real traffic, because each new shard takes a share of the load.
 //!
-//! The scripts are adjusted every second, so that the primaries' measured CPU usage adds up to the target. A fixed
-//! amount of work would not do that: each new primary brings its own overhead, and shared cores vary in speed.
+//! The number of loop iterations is adjusted every second, so that the primaries' measured CPU usage adds up to the
+//! target. A fixed number would miss the target: each new primary brings its own overhead, and shared cores vary in
+//! speed.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -96,6 +97,8 @@ async fn run_script(connection: &mut Connection, steps: u64) -> Result<()> {
     Ok(())
 }
 
+/// Runs the scripts forever. After every ten runs, compares the primaries' CPU usage with the target in
+/// `millicores` and adjusts the work. The adjustment is skipped if a connection failed meanwhile.
 async fn generate_load(
     cluster: Cluster,
     access: Access,

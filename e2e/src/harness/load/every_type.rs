@@ -34,7 +34,7 @@ pub(crate) async fn write_every_type(pipelines: &mut Pipelines) -> Result<()> {
     Ok(())
 }
 
-/// Writes a single list of the given size.
+/// Appends `megabytes` elements of 1 MB each to the list `large`.
 pub(crate) async fn write_large_key(pipelines: &mut Pipelines, megabytes: usize) -> Result<()> {
     for _ in 0..megabytes {
         let push = Command { slot: key_slot("large"), argv: vec!["RPUSH", "large", random_text(1_000_000)] };

@@ -79,8 +79,8 @@ pub(crate) async fn keys_in_other_database(cluster: &Cluster) -> Result<i64> {
     Ok(keys)
 }
 
-/// Runs `PFADD` and `PFCOUNT` on many slots forever. `PFCOUNT` also writes, because it caches its
-/// result in the key.
+/// Runs `PFADD` and `PFCOUNT` on many slots forever. Although `PFCOUNT` looks like a read, it modifies
+/// the key by caching its result there.
 pub(crate) async fn run_pfcount_forever(cluster: &Cluster) -> Result<()> {
     let reply_timeout = REPLY_TIMEOUT + cluster.client_access().extra_latency;
     for number in 0_u64.. {

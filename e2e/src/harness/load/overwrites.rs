@@ -61,6 +61,8 @@ async fn overwrite(cluster: Cluster, data: BulkData, counter: watch::Sender<usiz
     }
 }
 
+/// Overwrites keys until the client is stopped. Fails on a connection error or an unexpected error reply,
+/// typically because a slot has moved, so that the caller can retry with a new slot map.
 async fn write_until_slots_move(
     cluster: &Cluster,
     data: &BulkData,
@@ -73,8 +75,8 @@ async fn write_until_slots_move(
         let errors: Vec<&str> = replies.iter().filter_map(Reply::error).collect();
         counter.send_modify(|count| *count += replies.len() - errors.len());
         // `OOM` and `ASK` errors affect individual keys and do not mean that the slot has a new owner.
-        let moved = errors.iter().find(|error| !error.starts_with("OOM") && !error.starts_with("ASK"));
-        ensure!(moved.is_none(), "{moved:?}");
+        let unexpected = errors.iter().find(|error| !error.starts_with("OOM") && !error.starts_with("ASK"));
+        ensure!(unexpected.is_none(), "{unexpected:?}");
     }
     Ok(())
 }

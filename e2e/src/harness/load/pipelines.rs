@@ -48,7 +48,8 @@ impl Pipelines {
         Ok(Self { access, reply_timeout, owners, connections: BTreeMap::new() })
     }
 
-    /// Creates a client for primaries that own equal slot ranges, in the given order.
+    /// Creates a client without fetching a slot map. It assumes that the slots are split into equal
+    /// ranges, which `primaries` own in the given order.
     pub(crate) fn to_servers(access: Access, primaries: &[SocketAddr], reply_timeout: Duration) -> Self {
         let slots = usize::from(SLOTS);
         let owners = (0..slots).map(|slot| primaries.get(slot * primaries.len() / slots).copied()).collect();
@@ -80,7 +81,7 @@ impl Pipelines {
         Ok(replies)
     }
 
-    /// Waits until `replicas` replicas of each owner have acknowledged all writes sent so far.
+    /// Waits until, on each primary that this client has used, `replicas` replicas have acknowledged its writes.
     pub(crate) async fn wait_for_replicas(&mut self, replicas: u64) -> Result<()> {
         let wait = ["WAIT", &replicas.to_string(), "0"];
         for (owner, connection) in &mut self.connections {

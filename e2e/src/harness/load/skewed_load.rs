@@ -18,7 +18,7 @@ use crate::harness::wait::TICK;
 
 /// Number of requests per pipeline.
 const PIPELINE_SIZE: usize = 60;
-/// Distance between the slots that receive the remaining, cold requests.
+/// Distance between the *cold* slots, which share the requests that do not go to the hot slots.
 const COLD_SLOT_STRIDE: u16 = 32;
 /// Reply timeout, after which the client refreshes its slot map.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -128,8 +128,8 @@ fn key_in(slot: u16) -> &'static str {
     KEYS.get(&slot).map_or("", String::as_str)
 }
 
-/// Builds one request. For values, the first 20 pipelines populate the keys, and after that every tenth
-/// pipeline writes.
+/// Builds one request. With `Requests::Values`, the first 20 pipelines write, to populate the keys.
+/// After that, every tenth pipeline writes and the others read.
 fn command(requests: Requests, slot: u16, pipelines_sent: usize) -> Command<'static> {
     let key = key_in(slot);
     let argv = match requests {

@@ -1,6 +1,6 @@
-//! A split-brain checker with clients on both sides of a network partition. Each member has two clients
-//! on its own worker, which keep trying to write. One of the two waits for all replicas to confirm each
-//! write.
+//! A split-brain checker with clients on both sides of a network partition. For each member, a client on
+//! the member's worker keeps trying to write to it. If the cluster has replicas, a second client does the
+//! same, but uses `WAIT` to have all replicas confirm each write.
 //!
 //! It measures how long two nodes accepted writes for the same slot, and how many writes were lost.
 
@@ -44,9 +44,9 @@ pub(crate) struct SplitBrainReport {
     pub(crate) acknowledged: usize,
     /// The number of acknowledged writes that were lost.
     pub(crate) lost: usize,
-    /// The number of lost writes that all replicas had confirmed.
+    /// The number of lost writes that `WAIT` had reported as received by all replicas.
     pub(crate) lost_although_confirmed: usize,
-    /// The number of writes that were rejected with `NOREPLICAS`.
+    /// The number of writes that a fence rejected, with the error `NOREPLICAS`.
     pub(crate) fenced: usize,
 }
 
@@ -61,6 +61,7 @@ struct Client {
     writes: Vec<Write>,
     /// The periods during which the node accepted writes without interruption.
     periods: Vec<(Instant, Instant)>,
+    /// The number of writes that were rejected with `NOREPLICAS`.
     fenced: usize,
 }
 

@@ -57,7 +57,7 @@ async fn slot_owners(cluster: &Cluster) -> Result<Vec<(SocketAddr, Vec<u16>)>> {
     Ok(owned.collect())
 }
 
-/// Writes those of the keys `0..count` that hash to one of `slots` to the primary at `addr`.
+/// Writes to the primary at `addr`, which owns `slots`. Of the keys `0..count`, skips those in other slots.
 async fn write(access: &Access, addr: SocketAddr, slots: &[u16], count: usize, value: &str) -> Result<()> {
     let mut connection = Connection::open(access, addr, REPLY_TIMEOUT).await.map_err(anyhow::Error::msg)?;
     let slots: BTreeSet<u16> = slots.iter().copied().collect();

@@ -29,9 +29,9 @@ pub(crate) const MAX_WRITE_GAP: Duration = Duration::from_millis(250);
 /// reconnects with a partial sync (15 to 103 ms, measured on 8.0.1, 8.1.1 and 9.1.2). It has all the
 /// data, but a sample taken meanwhile shows it as out of sync.
 const RESYNC_GRACE: Duration = Duration::from_millis(250);
-/// Like `RESYNC_GRACE`, for a machine that may be busy (1.6 s measured while two cores started nine
-/// Pods). A copy that is really missing is still detected: on such a machine, the Pod start, sync and
-/// round of gossip that replace it take longer than this.
+/// Like `RESYNC_GRACE`, for a machine that may be busy. The partial sync took 1.6 s on two cores that were
+/// starting nine Pods. A copy that is really missing is still detected, because replacing it on such a
+/// machine (a Pod start, a sync and a round of gossip) takes longer than this.
 const BUSY_RESYNC_GRACE: Duration = Duration::from_secs(2);
 
 /// Writes per second per connection when scenarios run concurrently. The load does not back off under
@@ -41,8 +41,8 @@ pub(crate) const CONCURRENT_WRITE_RATE: f64 = 25.0;
 const CONCURRENT_SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 /// Writes per second per connection for `light_options`. At this rate, gaps are measured to within 20 ms.
 const LIGHT_RATE: f64 = 50.0;
-/// Added to the sampler's reply timeout when scenarios run concurrently. The sampler reconnects after a
-/// timeout, and with TLS that also delays subsequent replies.
+/// Added to the sampler's reply timeout when scenarios run concurrently. A timeout is costly: the sampler
+/// reconnects, and with TLS the new handshake delays the next replies too.
 const CONCURRENT_EXTRA_LATENCY: Duration = Duration::from_millis(500);
 
 /// A write checker that writes across the slots like an application, plus a redundancy sampler.
@@ -83,7 +83,8 @@ impl Load {
         Self::start_with(context, cluster, cluster.access().await?, 0, true).await
     }
 
-    /// A write counts once `copies` replicas also have it. `is_light` selects the concurrent-run settings.
+    /// A write counts once `copies` replicas also have it. With `is_light`, the load writes and samples less
+    /// often and gives the sampler a longer timeout (the `CONCURRENT_*` constants).
     async fn start_with(
         context: &TestContext,
         cluster: &Cluster,
@@ -151,8 +152,7 @@ impl Load {
         Ok(())
     }
 
-    /// Like [`Load::stop_and_check`], but does not check the gap, for callers that do not assert on a single
-    /// run's timing.
+    /// Like [`Load::stop_and_check`], but returns the report instead of checking the gap.
     ///
     /// # Errors
     /// If a write was lost, or a shard had too few copies.
@@ -189,8 +189,8 @@ impl Load {
     }
 }
 
-/// Maps an endpoint from `CLUSTER NODES` to its Pod address. The listed endpoint may be a stable
-/// address or use an external port, if the node announces them.
+/// Maps an endpoint from `CLUSTER NODES` to its Pod address. They differ if the node announces a
+/// stable address or a port for external clients.
 fn address_of_pod(routes: &Routes, listed: &Endpoint) -> Option<SocketAddr> {
     let port = if listed.port == SEPARATE_TLS_PORT { SEPARATE_TLS_PORT } else { CLIENT_PORT };
     Some(SocketAddr::new(routes.pod_behind(&listed.host)?, port))
@@ -223,7 +223,8 @@ pub(crate) fn longest_gap_outside(report: &WriteReport, slots: &Slots) -> Durati
     Duration::from_secs_f64(other_lanes.map(|l| l.longest_gap_ms).fold(0.0, f64::max) / 1000.0)
 }
 
-/// Checks that every shard kept `copies` copies in sync during a planned change.
+/// Checks that every shard kept `copies` copies in sync during a planned change, apart from dips of up to
+/// `RESYNC_GRACE` in the full suite or `BUSY_RESYNC_GRACE` in CI.
 ///
 /// # Errors
 /// If a shard had too few copies. The error gives the longest such period.

@@ -89,8 +89,8 @@ pub(crate) async fn install_on(external: &ExternalCluster, progress: &Progress) 
     Ok(is_new)
 }
 
-/// Whether the client is connected to a sandbox, detected by its custom pause image. Returns false
-/// without permission to list the workers.
+/// Whether the client is connected to a sandbox (the local test cluster), which is recognised by the custom
+/// pause image on its workers. Returns false if the workers cannot be listed.
 async fn is_sandbox(client: &Client) -> bool {
     let workers = Api::<Node>::all(client.clone()).list(&ListParams::default().limit(1)).await;
     let images = workers.into_iter().flatten().filter_map(|worker| worker.status?.images).flatten();
@@ -119,8 +119,8 @@ async fn wait_until_available(external: &ExternalCluster, api: &Api<Deployment>)
         let live = api.get(DEPLOYMENT).await?;
         let (desired, status) =
             (live.spec.as_ref().and_then(|s| s.replicas), live.status.clone().unwrap_or_default());
-        let observed = status.observed_generation == live.metadata.generation;
-        if observed && status.updated_replicas == desired && status.available_replicas == desired {
+        let is_current = status.observed_generation == live.metadata.generation;
+        if is_current && status.updated_replicas == desired && status.available_replicas == desired {
             return Ok(());
         }
         let pods = operator_pods(&external.client()).await?;

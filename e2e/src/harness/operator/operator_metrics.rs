@@ -45,7 +45,8 @@ async fn counts_by_pod(context: &TestContext, patterns: &[&str]) -> Result<BTree
     Ok(pages_by_pod(context, "/metrics").await?.into_iter().map(|(pod, page)| (pod, sum(&page))).collect())
 }
 
-/// Waits until the leader and the standby have observed the current state of their only cluster.
+/// Waits until the leader and the standby have both read the cluster's current state, changing an annotation to
+/// trigger reconciliations. No other cluster may exist, because the metric counts the observations of all clusters.
 pub(crate) async fn wait_until_observed(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let series = ["valkey_operator_reconcile_part_duration_seconds_count", r#"part="observe""#];
     let counts = async || counts_by_pod(context, &series).await;
@@ -80,8 +81,9 @@ impl FailureCounts {
         Ok(Self(counts))
     }
 
-    /// Checks that there were no failures since these counts were read. Series that contain the text `except`
-    /// count expected failures and are ignored.
+    /// Checks that there were no failures since these counts were read. Failures are expected, and ignored,
+    /// in series that contain the text `except`. The check is skipped unless the operator is dedicated to the
+    /// tests, because the counters cover all clusters.
     ///
     /// # Errors
     /// If there were unexpected failures. The error lists their series.

@@ -53,7 +53,8 @@ impl<'a> RestartingOperator<'a> {
 }
 
 /// Runs a scenario with a killable local operator in place of the Deployment, which is restored
-/// afterwards. `why` completes the sentence "needs the sandbox: it …".
+/// afterwards. Outside the sandbox, the scenario is skipped with the message "needs the sandbox: it",
+/// followed by `why`.
 ///
 /// # Errors
 /// If the scenario fails, or [`crate::harness::results::Skipped`] outside the sandbox.

@@ -57,7 +57,7 @@ pub(crate) fn upgrade_sources(suite: Suite) -> impl Iterator<Item = EarlierBuild
 }
 
 /// Prebuilds the earlier versions that a suite needs, so that the compiler does not compete with
-/// scenarios for CPU.
+/// scenarios for CPU. If `background` is given, the compiler runs in that low-priority cgroup.
 ///
 /// # Errors
 /// If a build fails. Missing Git history is left for the scenario to report.
@@ -121,7 +121,7 @@ fn build(
     let unpacked =
         Command::new("tar").args(["-x", "--touch"]).current_dir(&source).stdin(tar_stream).status()?;
     ensure!(archive.wait()?.success() && unpacked.success(), "the sources of {commit} cannot be unpacked");
-    // The optimised profile of `cargo ci` would take minutes longer.
+    // `false` turns off the optimised profile that `cargo ci` uses, which would take minutes longer to build.
     let mut compile = sandbox::cargo_for(false);
     compile.args(["build", "--locked", "--package", NAME, "--bin", NAME]);
     if is_release {

@@ -20,8 +20,8 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// The size of each half of the data: one half has hash tags, and the other is spread over all slots.
-/// This fills the tagged shard to 90 % of `maxmemory`.
+/// The size of each half of the data. One half uses a few hash tags that all belong to shard 0, and the
+/// other is spread over all slots. Together they fill shard 0 to 90 % of `maxmemory`.
 const HALF_OF_DATA: FillLevel = FillLevel::Bytes(108_000_000);
 /// The number of hash tags.
 const TAGS: usize = 16;
@@ -43,8 +43,9 @@ async fn create_nearly_full(context: &TestContext) -> Result<(BalancedCluster<'_
     Ok((balanced, tagged))
 }
 
-/// Rebalances while a client overwrites keys at full speed. While a node has forked, its fork guard
-/// pauses such writers to avoid an OOM kill. So the write gap is printed but not checked.
+/// Rebalances while a client overwrites keys at full speed. A node forks to migrate slots, and heavy writes
+/// then add copy-on-write memory. Its *fork guard* prevents an OOM kill by pausing writes. So the longest time
+/// without an acknowledged write is printed but not checked.
 async fn balance_under_heavy_writes(context: &TestContext) -> Result<()> {
     let (balanced, tagged) = create_nearly_full(context).await?;
     let cluster = &balanced.cluster;

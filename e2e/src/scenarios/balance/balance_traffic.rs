@@ -75,7 +75,7 @@ async fn check_hot_key_reported(balanced: &BalancedCluster<'_>, plugin: &Plugin)
     Ok(())
 }
 
-/// Checks that bursts on the hot tags, lasting a third of each window, do not trigger rebalancing.
+/// Checks that bursts on the hot tags, lasting a third of each measurement window, move no slots.
 async fn check_bursts_ignored(balanced: &BalancedCluster<'_>, client: &SkewedLoad) -> Result<()> {
     client.set(EVEN_LOAD);
     balanced

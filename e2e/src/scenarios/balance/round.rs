@@ -57,7 +57,8 @@ impl<'c> BalancedCluster<'c> {
         self.cluster.ready(Instant::now(), LIMIT).await.map(drop)
     }
 
-    /// Waits for the `Unbalanced` condition to have `reason`, and checks that no slot has moved.
+    /// Waits for the `Unbalanced` condition to have `reason`, and checks that no slot has moved,
+    /// which would have set `status.balance`.
     /// Returns the condition's message.
     pub(super) async fn wait_for_unbalanced(&self, reason: &str) -> Result<String> {
         let has_reason = |cr: &ValkeyCluster| condition(cr, "Unbalanced").is_some_and(|c| c.reason == reason);
@@ -95,21 +96,21 @@ impl<'c> BalancedCluster<'c> {
     async fn approve_round(&self) -> Result<(Duration, Duration)> {
         let load = Load::start(self.context, &self.cluster).await?;
         self.set(3, Some("Automatic")).await?;
-        let is_reached = |cr: &ValkeyCluster| {
+        let has_round_ended = |cr: &ValkeyCluster| {
             cr.status
                 .as_ref()
                 .and_then(|status| status.balance.as_ref())
                 .is_some_and(|b| b.reached_at.is_some())
         };
-        let took = self.cluster.wait_for_status("the end of the round", LIMIT, is_reached).await?;
+        let took = self.cluster.wait_for_status("the end of the round", LIMIT, has_round_ended).await?;
         Ok((took, load.stop_and_check_data(self.context, "round", 2).await?.longest_gap()))
     }
 
     /// Watches the cluster, and returns the reason and the message once it is not Ready.
     ///
-    /// Concurrent scenarios can make a node briefly unresponsive, regardless of the round. Such periods
-    /// are ignored here; the write checker still verifies the write gaps and the number of in-sync
-    /// copies.
+    /// Concurrent scenarios can make a node briefly unresponsive, regardless of the round. If `Ready` reports
+    /// such a node, that reason and any that follow are ignored until the cluster is Ready again. The write
+    /// load still measures the write gaps and the number of in-sync copies meanwhile.
     async fn until_not_ready(&self) -> String {
         let mut changes = pin!(self.changes());
         let mut saw_slow_node = false;
@@ -136,7 +137,8 @@ impl<'c> BalancedCluster<'c> {
     /// Checks that the operator no longer sees an imbalance and stops updating the status. The full
     /// suite waits long enough for a second round to start.
     pub(super) async fn check_settled(&self) -> Result<()> {
-        // The fork guard, which throttles writes during a fork, stays active for a while afterwards.
+        // A node's writes may be throttled while it forks to migrate slots, and `WritesSlowed` stays for a while
+        // afterwards. Wait for it to clear, or its removal would count as a status change.
         self.cluster
             .wait_for_status("write throttling to end", LIMIT, |cr| condition(cr, "WritesSlowed").is_none())
             .await?;
@@ -180,7 +182,8 @@ impl<'c> BalancedCluster<'c> {
         self.context.shares_machine && UNRESPONSIVE_REASONS.contains(&ready.reason.as_str())
     }
 
-    /// Returns the busiest primary's load over half a window, as a percentage of the mean.
+    /// Returns the busiest primary's load as a percentage of the mean. Memory is read once, and CPU time and
+    /// traffic are measured over half of `WINDOW`.
     async fn busiest_percent(&self) -> Result<u64> {
         let mut loads = self.counters().await?;
         if self.measure != Measure::Memory {

@@ -37,7 +37,8 @@ const WRITE_INTERVAL: Duration = Duration::from_millis(200);
 const START_TIMEOUT: Duration = Duration::from_mins(3);
 /// Timeout for a publisher to reach a node.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(1);
-/// The value of the read-only keys, and also their name prefix.
+/// The value and name prefix of the read-only keys. They are written once, and the busy client keeps
+/// reading them to detect wrong values.
 const READ_ONLY_TEXT: &str = "constant";
 
 /// A value or an error message.
@@ -86,6 +87,7 @@ struct State {
     waiting: BTreeMap<u64, oneshot::Sender<Reply>>,
     /// When each lane of the busy client last completed a write and a read.
     last_success: BTreeMap<u16, Instant>,
+    /// When the subscriber last received a message.
     last_message: Option<Instant>,
     impact: Impact,
 }
@@ -206,6 +208,7 @@ async fn publish(access: Access, address: SocketAddr, channel: String) {
     }
 }
 
+/// Returns the slot in the middle of the lane's share of the slot range.
 fn slot(lane: u16) -> u16 {
     SLOTS / LANES * lane + SLOTS / LANES / 2
 }

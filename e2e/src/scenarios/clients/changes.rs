@@ -25,7 +25,8 @@ const ROUTE_DELAY: Duration = Duration::from_secs(3);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Change {
     Failover,
-    /// A planned failover in which kube-proxy updates the applications' route [`ROUTE_DELAY`] late.
+    /// A planned failover while kube-proxy is suspended on the applications' worker. Services there keep
+    /// routing to the old primary for [`ROUTE_DELAY`] after the failover.
     LateRoute,
     Restart,
     Drain,

@@ -38,10 +38,10 @@ const TARGET_GAP: Duration = Duration::from_secs(2);
 const MAX_GAP: Duration = Duration::from_secs(20);
 /// Timeout for a client to recover from a change. Lettuce's command timeout is one minute.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
-/// Maximum number of times to start a program to get its subscriber onto a node on a given worker. Each
-/// start has a one-in-three chance.
+/// How often a program may be started until its subscriber happens to connect to a node on the worker that
+/// will be powered off. With three workers, each start has a one-in-three chance.
 const MAX_STARTS: usize = 40;
-/// Idle connections that `crowd_other_workers` opens per node: more than all the programs together open to one.
+/// Idle connections that `crowd_other_workers` opens per node: more than all the programs open to any node.
 const IDLE_CONNECTIONS: usize = 150;
 
 /// A library with its built program.
@@ -124,8 +124,8 @@ async fn run(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-/// Waits for Pods to move back to the uncordoned worker. That starts after a minute and must not
-/// overlap with a later change.
+/// Waits until the operator has moved Pods back to the uncordoned worker, so that no worker has more than
+/// two of the six. The moves start after a minute, and must not overlap with the next change under test.
 async fn wait_for_even_spread(cluster: &Cluster) -> Result<()> {
     eventually("Pods to return to the drained worker", LIMIT, async || {
         let workers = cluster.workers().await?;

@@ -50,6 +50,7 @@ pub(crate) struct Framework {
     pub(crate) name: &'static str,
     jobs: Arc<Mutex<Jobs>>,
     process: Child,
+    /// Keeps the program's stdin open.
     _input: ChildStdin,
 }
 

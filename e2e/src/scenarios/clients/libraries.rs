@@ -7,7 +7,7 @@ use crate::harness::load::client_library::{
 };
 
 /// The libraries, each with the changes that it cannot survive on default settings, whatever the server
-/// does. For those changes it uses the settings that the manual recommends. CI runs the first two
+/// does. For those changes, its program uses the settings that the manual recommends. CI runs the first two
 /// libraries.
 pub(super) const LIBRARIES: [(&Library, &[Change]); 9] = [
     (&SPRING_BOOT_3, &[Change::LostWorker, Change::ScaleOut]),

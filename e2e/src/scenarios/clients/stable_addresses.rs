@@ -49,7 +49,7 @@ async fn run(context: &TestContext) -> Result<()> {
 }
 
 /// Deletes a primary, and checks that this causes exactly one planned failover and replaces no other
-/// Pod.
+/// Pod. The primaries must end up on different workers, or another failover would follow to spread them.
 async fn delete_primary(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let (pods, before) = (cluster.uids().await?, count_planned_failovers(context, cluster).await?);
     Change::DeletedPrimary.make(context, cluster).await?;
@@ -76,7 +76,8 @@ async fn count_planned_failovers(context: &TestContext, cluster: &Cluster) -> Re
         .count())
 }
 
-/// Deletes the node Services while the API server is slow to release the first Service's cluster IP.
+/// Deletes the Services that provide the stable addresses, and checks that the same addresses come back.
+/// The first Service's cluster IP is kept allocated for a while, so the operator's first attempt to reuse it fails.
 async fn delete_services(context: &TestContext, cluster: &Cluster, hosts: &BTreeSet<String>) -> Result<()> {
     let name = |index| format!("valkey-{}-0-{index}", cluster.name);
     let delayed_ip = service_address(context, cluster, &name(0)).await?.ip().to_string();
@@ -86,7 +87,7 @@ async fn delete_services(context: &TestContext, cluster: &Cluster, hosts: &BTree
     if let Err(why) = &finalizer_result {
         context.skip_part("an address that is released late (needs Kubernetes 1.33)", why);
     }
-    let deleted = async {
+    let recreation_result = async {
         let selector = "--selector=app.kubernetes.io/component=node-service";
         context.kubectl(&["delete", "services", "-n", &cluster.namespace, selector, "--wait=false"]).await?;
         // The operator creates Services in order, so once the second exists, it has tried to create the first.
@@ -97,9 +98,10 @@ async fn delete_services(context: &TestContext, cluster: &Cluster, hosts: &BTree
     if finalizer_result.is_ok() {
         context.set_finalizers(&["ipaddress", &delayed_ip], Value::Null).await?;
     }
-    deleted?;
+    recreation_result?;
     wait_until_all_route(cluster, hosts).await?;
-    // Retry, because a node may have announced its shard's spare address while its own Service was missing.
+    // Retry: while its own Service was missing, a node may have announced its shard's spare address (the
+    // extra one for joining members).
     let check_announced = async || ensure_announces(cluster, hosts, "after its Services were deleted").await;
     eventually("the nodes to announce their addresses", LIMIT, check_announced).await?;
     wait_until_settled(cluster).await?;

@@ -50,16 +50,17 @@ async fn check_with_ip_addresses(context: &TestContext) -> Result<()> {
 
     quota::remove_limit(context, &cluster.namespace).await?;
     switch(&cluster, "Service").await?;
-    let stable = announced_hosts(&cluster).await?;
-    ensure!(stable.is_disjoint(&pods), "the cluster announces {stable:?}, and its Pods have {pods:?}");
+    let stable_ips = announced_hosts(&cluster).await?;
+    ensure!(stable_ips.is_disjoint(&pods), "the cluster announces {stable_ips:?}, and its Pods have {pods:?}");
     switch(&cluster, "Pod").await?;
     ensure_announces(&cluster, &pods, "after the switch back").await?;
     ensure!(cluster.uids().await? == uids, "Pods were replaced");
     load.stop_and_check(context, "switching addresses and back", 2, MAX_WRITE_GAP).await
 }
 
-/// Tests the switch on a cluster that announces hostnames. The Pods start with per-Pod hostnames, and
-/// their replacements after the switch no longer have them.
+/// Tests the switch on a cluster that announces hostnames. With `addresses: Pod`, each Pod has a hostname
+/// of its own. Pods that are created after the switch to `Service` have none, but switching back must still
+/// replace no Pod.
 async fn check_with_host_names(context: &TestContext) -> Result<()> {
     let mut cluster =
         context.apply_tls(&context.namespace().await?, "demo", json!({ "shards": 2, "replicas": 1 })).await?;

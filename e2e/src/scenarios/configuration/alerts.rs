@@ -159,8 +159,8 @@ async fn wait_for_alerts(prometheus: &Prometheus, cluster: &str, alerts: &[&str]
     .await
 }
 
-/// Tests an unschedulable Pod, then kills a primary that has no replica. Its replacement is also
-/// unschedulable, so the shard is down until the spec is corrected, and then restarts empty.
+/// Requests more CPU than any worker has, so that new Pods stay Pending. Then kills a primary that has no
+/// replica. Its shard is down until the spec is corrected, and then comes back empty.
 async fn check_unschedulable_pod(
     context: &TestContext,
     prometheus: &Prometheus,
@@ -173,7 +173,8 @@ async fn check_unschedulable_pod(
     kill_server(context, cluster, &primary).await?;
     wait_for_alerts(prometheus, PENDING_CLUSTER, &["ValkeyShardDown"]).await?;
     cluster.change(json!({ "shards": 3 })).await?;
-    // This alert resolves on its own, possibly before the shard is back.
+    // `ValkeyShardDataLost` resolves on its own, possibly before the shard is back. So look for it among all
+    // alerts that have fired, not only those that are firing now.
     eventually("the alert about lost data", ALERT_TIMEOUT, async || {
         let fired = prometheus.fired().await?;
         ensure!(fired.iter().any(|(alert, _)| alert == "ValkeyShardDataLost"), "only {fired:?} have fired");

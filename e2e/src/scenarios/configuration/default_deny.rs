@@ -66,12 +66,14 @@ async fn under_default_deny(context: &TestContext, sandbox: &Sandbox) -> Result<
         "backup": { "storage": volume.spec }, "networking": { "egress": { "enabled": true } } });
     let cluster = context.apply(&namespace, "demo", spec).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
+    // Wait until both Pods are running.
     allowed_pod.address().await?;
     impostor.address().await?;
     check_ports(&allowed_pod, &cluster, [true, true, false])
         .await
         .context("without default allowedClients")?;
 
+    // From here on, the test machine cannot reach the cluster, so turn off the harness's own checks of it.
     context.forget_clusters();
     set_operator_variable(context, &format!("{DEFAULT_CLIENTS_ENV_VAR}=[]")).await?;
     for outsider in [&allowed_pod, &impostor] {
@@ -86,7 +88,8 @@ async fn under_default_deny(context: &TestContext, sandbox: &Sandbox) -> Result<
     check_egress_blocked(context, &cluster, &allowed_pod).await
 }
 
-/// Checks whether the client, metrics and cluster bus ports are reachable, in that order.
+/// Checks which of the cluster's ports the Pod `from` can reach. `expected` has one entry each for the
+/// client, metrics and cluster bus ports, in that order.
 async fn check_ports(from: &Outsider<'_>, cluster: &Cluster, expected: [bool; 3]) -> Result<()> {
     for (port, expected) in [CLIENT_PORT, METRICS_PORT, BUS_PORT].into_iter().zip(expected) {
         wait_for_reachability(from, cluster, port, expected).await?;
@@ -120,6 +123,7 @@ async fn check_egress_blocked(
     let ip = listening.address().await?;
     ensure!(listening.reaches(ip, CLIENT_PORT).await?, "the non-member Pod is not listening");
     for name in cluster.addresses().await?.keys() {
+        // `Outsider` is only used here to connect from inside the member's Pod.
         let member = Outsider::new(context, &cluster.namespace, name);
         ensure!(!member.reaches(ip, CLIENT_PORT).await?, "{name} reached a Pod in another namespace");
     }

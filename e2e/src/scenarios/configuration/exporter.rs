@@ -46,9 +46,9 @@ const COMMANDS: [(&str, &str); 7] = [
     ("GET key", PERMISSION_ERROR),
 ];
 
-/// Returns a minimal exporter that uses the tools of Valkey's own image. Each scrape queries the
-/// server as the published exporter does, with the address, the user and the password that the
-/// operator provides.
+/// Returns the `spec.exporter` of the *test exporter*, a shell script that needs only Valkey's own image. On
+/// each scrape, it sends `COMMANDS` to the server and returns the raw replies. Like a real exporter, it takes
+/// the user, the password and whether to use TLS from the environment variables that the operator sets.
 fn exporter(image: &str) -> Value {
     let script_line = |(command, _): &(&str, &str)| format!("echo '# {command}'; $ask {command} 2>&1;");
     let script = format!(
@@ -77,6 +77,7 @@ async fn run(context: &TestContext) -> Result<()> {
         cluster.ready(cluster.applied, LIMIT).await?;
         let took =
             check_every_exporter(cluster).await.with_context(|| format!("cluster {}", cluster.name))?;
+        // The test exporter's denied commands are intended, so hide them from the end-of-scenario check.
         denied_commands::clear_acl_logs(cluster).await?;
         context.say(format_args!("{}: four servers scraped in {:.2} s", cluster.name, took.as_secs_f64()));
     }
@@ -154,7 +155,7 @@ async fn check_suspended_replica(context: &TestContext, cluster: &Cluster) -> Re
     wait_for_node_metrics(context, cluster, None).await
 }
 
-/// Checks that the exporter of every server returns what the server reports.
+/// Checks that every test exporter got the expected reply to each of `COMMANDS`. Returns how long the check took.
 async fn check_every_exporter(cluster: &Cluster) -> Result<Duration> {
     let began = Instant::now();
     for (pod, address) in cluster.addresses().await? {
