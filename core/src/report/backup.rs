@@ -38,9 +38,9 @@ pub(super) fn backup_status(
     Some(status)
 }
 
-/// Returns a new `status.backup.refillFrom`, from which lost shards are refilled: the spec's storage and its
-/// newest backup. Returns `None` if that storage has no backup yet or, during a change of storage, if its
-/// journal cannot yet replay the latest writes of all slots.
+/// Returns a new `status.backup.refillFrom`, from which lost shards are refilled: the spec's storage and its newest
+/// backup. Returns `None`, which keeps the old value, if that storage has no backup yet. It also does so during a
+/// change of storage, until the new storage's journal can replay the latest writes of all slots.
 fn new_refill_source(s: &Snapshot, status: &BackupStatus) -> Option<RefillFrom> {
     let storage = &s.desired.backup.as_ref()?.storage;
     let task = s.kubernetes.transfers.active_journal().and_then(|(_, pod)| pod.task.as_ref());
@@ -92,7 +92,8 @@ fn ended_backup<'a>(s: &'a Snapshot, step_results: &'a [StepResult]) -> Option<E
     ended_run(s, step_results, is_backup, s.recorded.backup.as_ref().map(|last| &last.run))
 }
 
-/// Whether a backup has just completed that was started after the last data loss or restore.
+/// Whether a backup has just completed that was started after the last data loss or restore. Each of those changes
+/// `origin.mark`.
 pub(super) fn has_backed_up_current_data(s: &Snapshot, step_results: &[StepResult]) -> bool {
     ended_backup(s, step_results).is_some_and(|ended| {
         matches!(ended.result, TransferResult::BackedUp(_))
@@ -221,11 +222,11 @@ pub(super) fn backup_events(
 pub(super) fn backup_gauges(s: &Snapshot, status: Option<&BackupStatus>) -> Option<BackupGauges> {
     let status = status?;
     let (is_ready, ..) = backup_readiness(s, status);
-    // No backup is due while data is loading. An import may follow its source for days, and the source
-    // still has the data.
-    let is_open = s.recorded.restore.is_none();
+    // No backup is due while shards are closed for loading, even if that takes days, as when an import follows its
+    // source. The source still has the data then.
+    let has_no_closed_shards = s.recorded.restore.is_none();
     Some(BackupGauges {
         last_success: status.recent.first().map(|newest| newest.finished_at.0.as_second()),
-        is_due: is_open && (!is_ready || next_backup(s).is_some_and(|(due, _)| due <= s.now)),
+        is_due: has_no_closed_shards && (!is_ready || next_backup(s).is_some_and(|(due, _)| due <= s.now)),
     })
 }

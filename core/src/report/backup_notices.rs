@@ -34,10 +34,10 @@ pub(super) fn backup_notices(
     let held_notice = held(false).map(|text| format!("{text}. It is held until you release it, {effect}"));
     let shared_path_notice = held(true)
         .map(|text| format!("{text}, which uses the same path. This would block restoring from latest"));
-    let damage = verification.filter(|last| {
+    let failed_verification = verification.filter(|last| {
         last.result == VerificationResult::Damaged && is_restore_candidate(status, &last.backup)
     });
-    let warnings = damage.map(|last| last.message.clone()).into_iter().chain(unknown_version_warning(v));
+    let warnings = failed_verification.map(|last| last.message.clone()).into_iter().chain(unknown_version_warning(v));
     let all = [
         (StatusReason::BackupHeld, held_notice),
         (StatusReason::BackupFolderShared, shared_path_notice),

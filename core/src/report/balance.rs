@@ -90,10 +90,11 @@ pub(super) fn unbalanced(
         previous.and_then(unbalanced_condition).filter(|c| c.observed_generation == generation);
     let reported = last_condition.and(previous).map(|status| &status.reported);
     let (last_shard, last_slot) = reported.map_or((None, None), |last| (last.busiest_shard, last.hot_slot));
+    // If no imbalance is detected now, keep the previous condition until the load is clearly even or low.
     let Some(Imbalance { shard, remedy }) = imbalance(facts) else {
-        let still_valid = last_condition
+        let persisting_condition = last_condition
             .filter(|c| c.reason != condition_reason::NO_STATISTICS && imbalance_persists(facts));
-        return still_valid.map(|c| Unbalanced {
+        return persisting_condition.map(|c| Unbalanced {
             reason: c.reason.clone(),
             message: c.message.clone(),
             shard: last_shard,
@@ -134,8 +135,9 @@ pub(super) fn unbalanced(
     })
 }
 
-/// Returns the remedy to report. If the condition already reports that rebalancing cannot help (`HotSlot` or
-/// `NoRoom`), that is kept until rebalancing would clearly help, so that the status does not flap.
+/// Returns the remedy to report, normally `computed`. To keep the status from flapping, a reported `HotSlot` or
+/// `NoRoom` (both mean that moving slots cannot help) is kept while a stricter calculation, which demands a clear
+/// gain from moving slots, still gives that remedy.
 fn sticky_remedy(
     facts: &LoadFacts,
     computed: BalanceRemedy,

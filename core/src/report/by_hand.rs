@@ -48,9 +48,9 @@ fn allows_any_password(rules: &[String]) -> bool {
     rules.iter().any(|rule| rule == "nopass")
 }
 
-/// Whether applying `rules` removes a manually added password. A removed password counts as manually added if
-/// the rules contain `nopass`, or if the same rules were already applied to this node, so that it cannot be the
-/// old value of a changed Secret.
+/// Whether applying `rules` removes a manually added password from `user`. A removed password could also be the old
+/// value of a changed Secret. So it only counts as manually added if the rules contain `nopass`, or if the operator
+/// has already applied the same rules to this node.
 fn removes_manual_password(s: &Snapshot, on: &Target, user: &str, rules: &[String]) -> bool {
     let acl_line =
         s.valkey.nodes.get(&on.uid).and_then(|observed| observed.reported()?.users.as_ref()?.get(user));
@@ -99,8 +99,9 @@ fn moved_slots_warning(
     Some(Problem::new(StatusReason::SlotsMovedByHand, message))
 }
 
-/// Whether a node reports a slot migration, or owns slots that the status assigns to another shard. A
-/// `MovingSlots` wait is not proof, because the plan also waits while primaries are unresponsive.
+/// Whether a node reports a slot migration, or owns slots that the status assigns to another shard. `MovingSlots`
+/// in `status.waiting` does not prove that slots have moved, because it also appears while primaries are
+/// unresponsive.
 fn have_slots_changed_shards(v: &ClusterView<'_>) -> bool {
     let listed = &v.snapshot.recorded.slots;
     v.responding().any(|(member, node)| {

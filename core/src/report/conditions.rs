@@ -225,6 +225,7 @@ fn progressing_condition(health: &Health<'_, '_>) -> ConditionDraft {
     if is_healthy(health) && health.plan.blocked.is_empty() && !health.is_rebalancing() {
         return draft(false, condition_reason::RECONCILE_COMPLETE, "No changes needed".to_owned());
     }
+    // If there is nothing to do or wait for, a remaining problem is what prevents progress.
     if health.plan.quiet()
         && let Some(problem) = health.problems.first()
     {

@@ -14,7 +14,7 @@ use crate::model::{BlockReason, Blocked, Plan, Shard, Stage, StepFailure, Waitin
 /// Maximum number of entries in each of the two lists.
 const MAX_ENTRIES: usize = 8;
 
-/// Returns what the plan is waiting for, in execution order.
+/// Returns what the plan is waiting for: elections first, then the rest in execution order.
 pub(super) fn waiting_steps(plan: &Plan) -> Vec<DelayedStep> {
     let mut all: Vec<&Waiting> = plan.waiting.iter().collect();
     all.sort_by_key(|w| (w.stage != Stage::Electing, w.stage));
@@ -40,7 +40,7 @@ pub(super) fn waiting_steps(plan: &Plan) -> Vec<DelayedStep> {
 pub(super) fn refused_steps(health: &Health<'_, '_>) -> (Vec<DelayedStep>, Vec<Remedy>) {
     let scheduling = &health.view.snapshot.desired.template.scheduling;
     let failed = failures_in_this_pass(health.step_results).map(backoff_entry);
-    // The flag means "only a temporary delay", so entries that need user action (`false`) sort first.
+    // Each tuple starts with a sort key: `false` if the entry needs user action, `true` if it is only delayed.
     let all = health.plan.blocked.iter().cloned().chain(failed).map(|b| {
         if let Some(problem) = persistent_problem(scheduling, &b) {
             return (

@@ -88,8 +88,8 @@ fn hand_over_request_event(
     }
 }
 
-/// Returns an event when a user's declaration that a node is dead is accepted or rejected. Unknown IDs
-/// are skipped, because forgetting the node already emitted an event.
+/// Returns an event when a user's declaration that a node is dead is accepted or rejected. An unknown node ID gets
+/// none: an accepted ID becomes unknown once the node is forgotten, and that step has its own event.
 fn declared_dead_events(
     status: &ValkeyClusterStatus,
     previous: Option<&ValkeyClusterStatus>,
@@ -110,7 +110,7 @@ fn declared_dead_events(
     })
 }
 
-/// Whether `pod` was a replica in the previous pass, while its shard had no primary.
+/// Whether the shard's previous topology (`last`) had no primary and listed `pod` as a replica.
 fn is_promoted_replica(last: &crate::api::ShardTopology, pod: &str) -> bool {
     last.primary.is_none() && last.replicas.iter().any(|r| r.pod == pod)
 }

@@ -36,9 +36,9 @@ fn has_tripped(health: &Health<'_, '_>, member: &Member<'_>, node: &NodeReport) 
     if !is_tripped(v, node) {
         return false;
     }
-    // With the `Safe` failover policy, a fence (recorded in `status.inSync`) permanently requires replicas,
-    // so it always looks tripped. It also rejects writes briefly after a planned failover. So only report it
-    // if it rejects writes while a member is unresponsive.
+    // A fence of the `Safe` failover policy (recorded in `status.inSync`) requires replicas at all times, so it
+    // always looks tripped. It even rejects writes briefly after a planned failover, which is normal. So only
+    // report it if it rejects writes while another member that the Service includes is unresponsive.
     if v.snapshot.desired.failover.is_safe || recorded_fence(v.snapshot, member) > 0 {
         return matches!(node.write_refusal(), Some(WriteRefusal::TooFewReplicas { .. }))
             && v.members(member.pod.shard)

@@ -27,7 +27,7 @@ pub(super) struct Health<'v, 'a> {
     pub(super) without_primary: Vec<Shard>,
     /// Desired shards that have no slots yet.
     pub(super) without_slots: Vec<Shard>,
-    /// Number of shards that own slots, including shards that are being removed.
+    /// Number of shards with a responsive primary that owns slots, including shards that are being removed.
     pub(super) serving_shards: usize,
     /// Number of slots with a known owner, as reported by the owner itself or by its peers.
     pub(super) known_slots: u16,
@@ -85,7 +85,9 @@ impl<'v, 'a> Health<'v, 'a> {
         self.view.snapshot.recorded.formation_complete || self.is_topology_agreed
     }
 
-    /// Whether a rebalancing round starts, continues or ends in this pass.
+    /// Whether a rebalancing round (one planned set of slot moves to even out the load) starts, continues or ends
+    /// in this pass. False while a scale-in is refused because the data would not fit, or while a new shard count
+    /// awaits its slot layout.
     pub(super) fn is_rebalancing(&self) -> bool {
         let mut records = self.plan.balance_record.iter().chain(shards::balance_record(self.view));
         records.any(BalanceRecord::is_running_round)

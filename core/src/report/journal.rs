@@ -42,7 +42,8 @@ pub(super) fn continuous_status(
     {
         (status.last_error, status.last_run) = (Some(why), Some(run));
     } else if let Some(report) = journal_report(s).filter(|report| report.has_begun) {
-        // Keep the last failure in the status while the failed Pod exists, or it would be counted again.
+        // Clear the last failure only once no finished journal Pod exists. Otherwise the next pass would count that
+        // Pod's failure again.
         if s.kubernetes.transfers.journals.iter().flatten().all(|pod| pod.result().is_none()) {
             (status.last_error, status.last_run) = (None, None);
         }
@@ -55,11 +56,13 @@ pub(super) fn continuous_status(
     Some(status)
 }
 
-/// Updates `status.last_segment`. A run is the series of segments written by one journal Pod.
+/// Updates `status.last_segment`, the newest journal segment known to be stored. A run is the series of segments
+/// written by one journal Pod.
 ///
-/// While all slots are being recorded and can be replayed (`is_whole`), it is updated when the restorable time
-/// or the run changes. Otherwise, as when a shard may be lost, it tracks every segment of the run that it already
-/// names. It does not switch to a new run then, because that would hide that the previous run was truncated.
+/// While all slots are being recorded and can be replayed (`is_whole`), the field is only updated when the last
+/// restorable time or the run changes. Otherwise, as when a shard may be lost, it is updated for every new segment,
+/// but only within the run that it already names. Switching to a new run then would erase the evidence if the
+/// previous run's last segments are missing.
 fn record_last_segment(status: &mut ContinuousStatus, report: &JournalReport, before: &JournalRecord) {
     let Some(last) = &report.last_segment else { return };
     let is_same_run = before.last_segment.as_ref().is_some_and(|known| known.run == last.run);
@@ -94,6 +97,7 @@ fn rounded_windows(report: &JournalReport) -> Vec<(Time, Time)> {
 /// restorable time has advanced, that is deferred until it has advanced by `MIN_STATUS_ADVANCE_MS`.
 fn update_windows(status: &mut ContinuousStatus, report: &JournalReport) {
     let windows = rounded_windows(report);
+    // If rounding to whole seconds leaves no window, report one exact time instead.
     status.only_restorable_time =
         report.windows.last().filter(|_| windows.is_empty()).map(|window| window.until.rfc_3339());
     if windows.is_empty() && (report.wants_backup.is_some() || !report.windows.is_empty()) {

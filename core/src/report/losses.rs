@@ -15,8 +15,8 @@ use crate::view::{ClusterView, Member};
 /// recovered over several passes.
 const MERGE_WINDOW_S: i64 = 60;
 
-/// Lost writes detected up to this many seconds after the same slots were reported count as the same loss,
-/// which another operator Pod saw first.
+/// If lost writes are detected at most this many seconds after `status.lastLoss` reported lost writes in the same
+/// slots, they count as the same loss. Another operator Pod saw it first.
 const DUPLICATE_WINDOW_S: i64 = 5;
 
 /// A loss that this pass reports.

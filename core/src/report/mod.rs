@@ -148,8 +148,9 @@ pub fn report(
     Report { status, events, gauges, unwanted_losses, load: health.load, problems, refusal_remedies }
 }
 
-/// Whether it is safe to write the status after these steps. False after a failed `PurgeKeys` step, which may
-/// already have recorded the purge in the status. A write could erase that before the next pass reads it.
+/// Whether it is safe to write the status after these steps. False after a failed `PurgeKeys` step (which deletes
+/// all keys), because it may have recorded the purge in the status before failing. Writing this pass's status could
+/// erase that record before the next pass reads it.
 pub fn can_write_status(step_results: &[StepResult]) -> bool {
     !step_results.iter().any(|result| {
         matches!(

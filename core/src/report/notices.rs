@@ -66,8 +66,9 @@ fn conflicting_functions_message(v: &ClusterView<'_>) -> Option<String> {
     })
 }
 
-/// Returns a message if a shard holds more data than its smallest member is sized for. Outdated Pods are
-/// skipped, because a rolling update to a lower limit is checked separately.
+/// Returns a message if a shard holds more data than its smallest member is sized for, and that data is on a Pod
+/// with a higher memory limit or none. Does not apply if the spec sets `maxmemory`. Outdated Pods are skipped,
+/// because a rolling update to a lower limit is checked separately.
 fn replica_too_small(v: &ClusterView<'_>) -> Option<String> {
     let overfull = v.shards().filter_map(|(shard, _)| overfull_member(v, shard));
     for pod in overfull.map(|member| member.pod).filter(|pod| !v.snapshot.is_outdated(pod)) {

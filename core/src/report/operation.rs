@@ -38,11 +38,14 @@ pub(super) fn current_operation(
     let before = previous.and_then(|p| p.operation.as_ref());
     let kind = operation_kind(health, stage, previous);
     let stage_name = format!("{stage:?}");
+    // `misplaced` is a member that should move to a better worker, which means replacing it.
     let is_relocating = kind == OperationKind::Rebalancing && health.view.misplaced.is_some();
     let replacing = is_relocating || matches!(kind, OperationKind::Upgrading | OperationKind::Evacuating);
     let (remaining, current_total, unit) =
         if replacing { replacement_counts(health.view) } else { stage_counts(health, stage) };
     let same_kind = before.filter(|b| b.kind == kind);
+    // Continue the previous counter if it counts the same work. Replacements are counted across stages, and any
+    // other work per stage.
     let same_counter = same_kind.filter(|b| (replacing || b.stage == stage_name) && b.unit == unit);
     let total = same_counter.map_or(current_total, |b| b.total.max(current_total));
     let done = (total - remaining).max(same_counter.map_or(0, |b| b.done)).clamp(0, total);
@@ -99,7 +102,8 @@ fn operation_kind(
     }
     let v = health.view;
     let previous_kind = previous.and_then(|p| p.operation.as_ref()).map(|o| o.kind);
-    // An operation that began with a purge stays `Purging` until it completes.
+    // An operation that began with a purge (deleting all keys) stays `Purging` until it completes, unless a shard
+    // has no primary.
     if purge::is_purge_pending(v)
         || (previous_kind == Some(OperationKind::Purging) && health.without_primary.is_empty())
     {
@@ -136,8 +140,8 @@ fn operation_kind(
     // were lost, so this is a repair.
     match previous_kind {
         _ if !health.without_primary.is_empty() => OperationKind::Repairing,
-        // The last slots of the removed shards have moved; the remaining shards still have to be
-        // balanced.
+        // Slot moves continue a scale-in or a rebalancing. After a scale-in has emptied the removed shards, the
+        // remaining shards may still have to be balanced.
         Some(kind @ (OperationKind::ScalingIn | OperationKind::Rebalancing))
             if stage == Stage::MovingSlots =>
         {
@@ -176,8 +180,8 @@ fn replacement_kind(
         return Some(most_urgent);
     }
     let previous_kind = previous.and_then(|p| p.operation.as_ref()).map(|o| o.kind);
-    // A stopping member normally indicates an eviction, but not if the operator itself is removing it: its
-    // shard is being scaled in, or it is retired.
+    // A stopping member normally indicates an eviction, but not if the operator itself is removing it: its shard is
+    // being scaled in, or it is retired (barred from elections ahead of its deletion).
     let is_scaled_in_or_retired = |m: &Member<'_>| {
         !v.snapshot.desired.wants(m.pod.shard) || m.node().is_some_and(crate::model::NodeReport::is_retiring)
     };
@@ -199,11 +203,11 @@ fn replacement_kind(
 /// Returns the number of members left to replace or resize, the total member count, and the unit.
 fn replacement_counts(v: &ClusterView<'_>) -> (i64, i64, &'static str) {
     let count = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);
-    let is_pending = |m: &&Member<'_>| {
+    let awaits_update = |m: &&Member<'_>| {
         m.node().is_some()
             && (m.is_stopping() || v.replacement_reason(m).is_some() || v.snapshot.is_resizing(m.pod))
     };
-    (count(v.all_members().filter(is_pending).count()), count(v.snapshot.desired.members()), "pods")
+    (count(v.all_members().filter(awaits_update).count()), count(v.snapshot.desired.members()), "pods")
 }
 
 /// Returns the stage's remaining work, its total work, and the unit.

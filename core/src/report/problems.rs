@@ -52,7 +52,8 @@ pub(crate) fn allows_ready(view: &ClusterView<'_>, blocked: &Blocked) -> bool {
             .is_some_and(|t| t.keeps_clients_served(view))
 }
 
-/// Whether the cluster matches its spec, with no work left except possibly a rebalancing round.
+/// Whether the cluster matches its spec, with no work left except possibly a rebalancing round (one planned set of
+/// slot moves to even out the load).
 pub(super) fn is_healthy(health: &Health<'_, '_>) -> bool {
     let is_settled = health.has_unique_slot_owners
         && health.is_topology_agreed
@@ -61,13 +62,13 @@ pub(super) fn is_healthy(health: &Health<'_, '_>) -> bool {
     health.ready.len() == usize::from(health.view.snapshot.desired.shards)
         && health.view.snapshot.recorded.restore.is_none()
         && health.problems.iter().all(|t| t.keeps_clients_served(health.view))
-        && !health.step_results.iter().any(failed_to_keep_serving)
+        && !health.step_results.iter().any(is_failed_write_control)
         && (is_settled || is_only_rebalancing(health))
 }
 
 /// Whether a step that controls when a node accepts writes, such as resetting a fence or changing the node
 /// timeout, failed or was skipped. Such steps are routine, and otherwise do not affect health.
-fn failed_to_keep_serving(result: &StepResult) -> bool {
+fn is_failed_write_control(result: &StepResult) -> bool {
     result.proposal.step.only_controls_writes() && result.outcome != Outcome::Done
 }
 
@@ -332,8 +333,8 @@ fn stuck_pods(view: &ClusterView<'_>) -> Vec<Problem> {
     let has_sidecar_problem = |p: &Pod| p.phase == Phase::Running && p.problem.is_some();
     let waiting = view
         .all_members()
-        // An unschedulable prestarted Pod is simply deleted, and the rolling update continues without
-        // it.
+        // Skip an unschedulable Pod that was created ahead of its turn in a rolling update (prestarted). The
+        // operator deletes it, and the update continues without it.
         .filter(|m| !(m.is_prestarted() && m.pod.is_unschedulable()))
         .filter(|m| !is_for_optional_move(view, m.pod))
         .map(|m| m.pod)

@@ -73,8 +73,10 @@ pub(super) fn refused_writes(v: &ClusterView<'_>) -> Vec<Problem> {
     problems.chain(memory_full(v)).collect()
 }
 
-/// Whether the operator itself caused the rejection: through a fence, or transiently during formation,
-/// a failover, or a fork for which it throttles writes.
+/// Whether the operator itself caused the rejection: through a fence, or transiently during formation, a failover,
+/// or a fork. During a fork, the operator's fork guard pauses writes to keep the node within its memory limit. The
+/// guard marks its long pauses in the node's settings. An unmarked pause is attributed to the operator if it is no
+/// longer than one that the operator could have set.
 fn is_caused_by_operator(
     v: &ClusterView<'_>,
     member: &Member<'_>,

@@ -36,6 +36,7 @@ pub(super) fn restore_status(
         return (Some(status), last);
     }
     let closed = closed_shards(v);
+    // Drop the record if no shard is closed, or if the spec stopped asking for a load before formation began.
     if closed.is_empty() || (desired_load(v).is_none() && !s.recorded.formation_started) {
         return (None, last);
     }
@@ -91,8 +92,8 @@ fn first_record(health: &Health<'_, '_>) -> Option<RestoreStatus> {
     (!shards.is_empty()).then(|| new_record(reason, &shards, s.now))
 }
 
-/// Returns a record that closes all shards, if a rewind starts loading or changes its target time in
-/// this pass.
+/// Returns a record that closes all shards, if a rewind (restoring the running cluster to an earlier time) starts
+/// loading or is replaced by a new request in this pass.
 pub(super) fn closed_for_rewind(v: &ClusterView<'_>, rewind: Option<&RewindStatus>) -> Option<RestoreStatus> {
     let s = v.snapshot;
     let rewind =
@@ -121,8 +122,8 @@ fn shard_indexes(shards: &BTreeSet<Shard>) -> Vec<i32> {
     shards.iter().map(|shard| shard.0.into()).collect()
 }
 
-/// Returns the restore result if the shards can be opened. Otherwise records any finished run, so that
-/// the next attempt can start.
+/// Returns the load's result if the shards can be opened, which includes a load that a spec change has cancelled.
+/// Otherwise records any finished run (one attempt, in its own Pod) in `status`, so that the next one can start.
 fn record_end_of_run(health: &Health<'_, '_>, status: &mut RestoreStatus) -> Option<Loaded> {
     let (v, s) = (health.view, health.view.snapshot);
     let Some(load) = desired_load(v) else {
@@ -140,9 +141,12 @@ fn record_end_of_run(health: &Health<'_, '_>, status: &mut RestoreStatus) -> Opt
     let mut layout = Vec::new();
     status.last_error = match result {
         TransferResult::Loaded(loaded) => {
-            // A briefly unresponsive primary has not lost its keys, so wait for it.
+            // While a closed shard's primary is unresponsive, return without recording the run: the primary may
+            // still have the loaded keys. The load only counts if the slots and their primaries are still those
+            // that were loaded, and no import is meant to keep following its source.
             let (slots, owners) = closed_owners(v)?;
             if slots == task.slots && owners == loaded.owners && load.follow != Follow::On {
+                // After a rewind, a replica that is not in sync could still serve the discarded data.
                 let must_wait =
                     s.is_loading_rewind() && v.all_members().any(|member| is_detached_replica(v, member));
                 return (!must_wait).then_some(loaded);

@@ -1,5 +1,7 @@
-//! Advances the state machine in `status.rewind`, which restores a running cluster to an earlier point
-//! in time. The operator only acts on a phase after it has been persisted.
+//! Advances the state machine in `status.rewind`, which restores a running cluster to an earlier point in time. A
+//! rewind goes through `Checking` (a Pod checks that the time can be restored), `Closing` (clients are locked out
+//! and the journal stores their last writes), `Loading` and `Done`. Before `Loading`, it can be `Refused`. The
+//! operator only acts on a phase after it has been persisted.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +22,8 @@ use crate::plan::analysis::rewind::{
 const CHECK_TIMEOUT_MS: i64 = 300_000;
 /// How often a long-running check or backup resets the [`CHECK_TIMEOUT_MS`] timeout, in milliseconds.
 const TIMEOUT_RESET_INTERVAL_MS: i64 = 60_000;
-/// How long clients may be locked out without progress, in milliseconds.
+/// How long the `Closing` phase may lock clients out without progress before the rewind is refused, in
+/// milliseconds.
 const CLOSE_TIMEOUT_MS: i64 = 120_000;
 /// How far the requested time may be ahead of the operator's clock, in milliseconds.
 const CLOCK_SKEW_MS: i64 = 5_000;
@@ -176,14 +179,15 @@ fn advance_closing(health: &Health<'_, '_>, record: &mut RewindRecord, recorded:
         return;
     }
     let obstacle = current_obstacle(health, record);
-    let offsets = offsets_after_lockout(health.view).filter(|_| obstacle.is_none()).unwrap_or_default();
+    let current_offsets = offsets_after_lockout(health.view).filter(|_| obstacle.is_none()).unwrap_or_default();
     if s.now.since(record.since) > CLOSE_TIMEOUT_MS {
         record.phase =
             RewindPhase::Refused(obstacle.unwrap_or("the last writes were not stored in time").to_owned());
-    } else if !offsets.keys().eq(recorded.keys()) {
-        // Record the primaries' replication offsets, which the journal must reach before loading starts. They
-        // are new if the nodes have just been closed, or if a write may have slipped through since.
-        record.phase = RewindPhase::Closing(offsets);
+    } else if !current_offsets.keys().eq(recorded.keys()) {
+        // Record the primaries' replication offsets (by replication ID), which the journal must reach before
+        // loading starts. `current_offsets` is empty unless clients are locked out and nothing blocks the rewind.
+        // So the recorded offsets are cleared if a write may have slipped through, and taken again afterwards.
+        record.phase = RewindPhase::Closing(current_offsets);
     } else if let Some(time) = restore_time_covering(s, recorded).filter(|_| !recorded.is_empty()) {
         record.phase = RewindPhase::Loading;
         record.undo_to = Some(time);

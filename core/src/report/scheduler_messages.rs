@@ -50,8 +50,8 @@ fn related_fields(text: &str, scheduling: &Scheduling) -> Vec<&'static str> {
     candidates.into_iter().filter(|(applies, _)| *applies).map(|(_, field)| field).collect()
 }
 
-/// Returns the first sentence of the scheduler's message about a transfer Pod, followed by the fix. The
-/// remaining sentences are only about preemption.
+/// Returns the first sentence of the scheduler's message about a backup, journal or restore Pod, followed by the
+/// fix. The remaining sentences are only about preemption.
 pub fn explain_unscheduled_transfer(message: &str) -> String {
     let first_sentence = message.split(". ").next().unwrap_or_default().trim_end_matches('.');
     let mentions = |text: &str| first_sentence.to_lowercase().contains(text);

@@ -123,8 +123,8 @@ fn describe_repeated_step(health: &Health<'_, '_>) -> Option<String> {
     Some(format!("{activity} has no lasting effect; stop the tool or client that is reverting it"))
 }
 
-/// Lists the Pods that are not in service, within `shard` if given. If all are in service, lists them
-/// all.
+/// Lists the Pods that are terminating or whose readiness gate is not true, within `shard` if given. If there are
+/// none, lists all the Pods instead.
 fn affected_pods(v: &ClusterView<'_>, shard: Option<Shard>) -> String {
     let candidates =
         || v.all_members().map(|m| m.pod).filter(|pod| shard.is_none_or(|shard| pod.shard == shard));

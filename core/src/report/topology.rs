@@ -64,7 +64,7 @@ fn shard_topology(
     let primary = health.view.primary(shard);
     ShardTopology {
         shard: ordinal,
-        // A lost shard keeps its slots in the list.
+        // A shard without a responsive primary keeps its last known slots, until other shards own them all.
         slots: match primary {
             Some((_, node)) => node.slots().to_string(),
             None if are_all_slots_owned(health) => String::new(),

@@ -19,8 +19,9 @@ pub(super) struct EndedRun<'a> {
     pub(super) run: TransferRun,
 }
 
-/// Returns a matching run that has ended since `last`: either a finished Pod or a failed attempt to
-/// create one. A deleted Pod does not count as a failure, and is simply recreated.
+/// Returns a matching run that has ended since `last`: either a finished Pod or a failed attempt to create one,
+/// which is recorded with an empty Pod UID. A Pod that fails while it is being deleted does not count, and is
+/// simply recreated.
 pub(super) fn ended_run<'a>(
     s: &'a Snapshot,
     step_results: &'a [StepResult],

@@ -20,7 +20,7 @@ pub struct Report {
     pub events: Vec<EventNote>,
     /// Values for the metrics.
     pub gauges: Gauges,
-    /// The number of data losses in this pass, excluding purges.
+    /// The number of data losses in this pass, excluding deliberate ones (`spec.purgeKeysOnRebalance`).
     pub unwanted_losses: usize,
     /// The cluster's measured load, for the metrics and for `kubectl valkey`; `None` while it is unknown.
     pub load: Option<LoadFacts>,

@@ -29,7 +29,7 @@ pub fn protected_shards(s: &Snapshot) -> Vec<Shard> {
     (1..shard_count(s)).chain([0]).map(Shard).collect()
 }
 
-/// Returns how many Ready Pods an eviction must leave in a shard: all but one, and never less than
+/// Returns how many Ready Pods an eviction must leave in a shard: all but one of its desired copies, and at least
 /// one. A shard that is being removed gets no new replicas, so only its last copy is protected.
 pub fn min_available(desired: &Desired, shard: Shard) -> u16 {
     if desired.wants(shard) { desired.replicas.max(1) } else { 1 }

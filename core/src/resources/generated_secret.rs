@@ -75,8 +75,9 @@ impl Binding<'_> {
         }
     }
 
-    /// Returns the Secret with `change` applied, or `None` if the change is not applicable. `request`
-    /// is the value of the annotation that requests a rotation, and `password` is a new random password.
+    /// Returns the Secret with `change` applied, or `None` if the change is not applicable. `request` is the value
+    /// of the annotation that requests a rotation. The Secret records it in its `ROTATED` annotation, so that each
+    /// value causes only one rotation. `password` is a new random password.
     pub fn changed(
         &self,
         live: Option<&Secret>,

@@ -99,9 +99,9 @@ pub fn build_password_secret(desired: &EffectiveSpec, credentials: &Credentials)
     }
 }
 
-/// Whether nodes start with a passwordless `default` user. If the spec defines that user, it starts disabled
-/// and is configured along with the other users. It also stays disabled while `desired.hold` is set, that is, while
-/// passwordless access would expose the cluster to clients outside Kubernetes.
+/// Whether nodes start with a passwordless `default` user. If the spec defines that user, it starts disabled and is
+/// configured along with the other users. It also stays disabled while `desired.open_user_hold` is set, that is,
+/// while passwordless access would expose the cluster to clients outside Kubernetes.
 pub fn is_default_user_open(desired: &EffectiveSpec) -> bool {
     !desired.users.contains_key("default") && desired.open_user_hold.is_none()
 }

@@ -44,7 +44,8 @@ pub enum Effect<'a> {
     FlushAll,
     /// Equivalent to these single-key commands, each with the key as its first argument.
     PerKey(Vec<Args<'a>>),
-    /// Creates a key from a payload, which may need conversion.
+    /// Creates a key from a serialized value (`RESTORE`), which may need converting to a format that the cluster
+    /// accepts.
     Restore {
         /// The key.
         key: &'a [u8],

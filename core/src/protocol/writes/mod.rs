@@ -70,7 +70,8 @@ fn set_each<'a>(pairs: &[&'a [u8]], options: &[&'a [u8]]) -> Effect<'a> {
     Effect::PerKey(pairs.as_chunks::<2>().0.iter().map(set).collect())
 }
 
-/// Removes the compare-and-set condition from a `SET`. Valkey only supports `IFEQ`.
+/// Removes the compare-and-set condition from a `SET`, since it already held on the source. Any condition other
+/// than `IFEQ` is also reported as unsupported by Valkey.
 fn set_without_comparison<'a>(args: &'a [&'a [u8]]) -> Write<'a> {
     let is_comparison = |arg: &[u8]| is_one_of(arg, &["IFEQ", "IFNE", "IFDEQ", "IFDNE"]);
     let Some((at, option)) = args.iter().enumerate().skip(3).find(|(_, arg)| is_comparison(arg)) else {

@@ -66,12 +66,15 @@ pub fn keep_auth_while_exposed(
     } else {
         None
     };
+    // Keep TLS on, even if the spec removes it, while a node uses it and all Pods have certificates.
     if nodes.iter().any(|node| TlsMode::of(node) == Some(TlsMode::Tls))
         && running.pods.values().all(|pod| pod.has_certificates)
     {
         let client_auth = ClientAuth::default();
         desired.template.tls.get_or_insert(TlsSettings { secret: None, client_auth });
     }
+    // Keep requiring client certificates while a node that requires them may have a passwordless user, or such a
+    // user may still appear.
     let may_allow_passwordless =
         is_spec_open || system_secret.is_some_and(enables_default_user) || has_unobserved_pod(running);
     let needs_certificates = |node: &&NodeReport| {
@@ -111,6 +114,7 @@ pub fn has_external_services(kubernetes: &KubernetesState) -> bool {
 /// Whether any node that redirects clients by hostname reports an external hostname for itself or a
 /// peer.
 fn has_external_names(key: &ClusterKey, nodes: &[&NodeReport]) -> bool {
+    // Nodes can share one peer list in memory, so scan each distinct list only once.
     let mut checked_lists = BTreeSet::new();
     nodes.iter().filter(|node| node.redirects_by_hostname()).any(|node| {
         let mut peer_endpoints = node.peers.lines().values().filter_map(|peer| peer.endpoint.as_deref());

@@ -42,6 +42,7 @@ pub(crate) fn host_names(s: &Snapshot) -> BTreeMap<Shard, BTreeMap<u16, IpAddr>>
     {
         by_shard.entry(pod.shard).or_default().extend(pod.ip.map(|ip| (pod.index, ip)));
     }
+    // No records are needed unless the spec asks for hostnames or a node still announces one.
     let mut nodes = s.valkey.nodes.values().filter_map(|report| report.reported());
     if s.desired.host_names.is_none() && !nodes.any(|node| node.endpoint().is_some()) {
         return BTreeMap::new();
@@ -51,6 +52,8 @@ pub(crate) fn host_names(s: &Snapshot) -> BTreeMap<Shard, BTreeMap<u16, IpAddr>>
             continue;
         };
         let Some(route) = &service.route else { continue };
+        // After stable addresses are turned off, keep the record while a node (the holder) may still announce the
+        // Service's IP.
         if s.desired.access.has_stable_addresses() || route.holder.is_some() {
             by_shard.entry(*shard).or_default().extend(service.ip.map(|ip| (*index, ip)));
         }

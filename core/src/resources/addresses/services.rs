@@ -80,7 +80,8 @@ pub(crate) fn baseline_targets(
 ///
 /// It must not be set for a Ready Pod, or the Service would keep routing to the Pod's IP address after a crash.
 /// Kubernetes updates the endpoints when the Pod turns unready, but not when it later fails and releases that
-/// address (`podEndpointsChanged`).
+/// address (`podEndpointsChanged`). The seed Service selects all members, and only needs the setting once none of
+/// them is ready any more.
 pub fn publishes_unready(
     cluster: &str,
     state: &KubernetesState,
@@ -126,8 +127,8 @@ pub fn build_node_service(
     // `ADDED_METADATA` lists the custom annotations. Set it even if empty, so that removing the last one from
     // the spec is detected as drift.
     all_annotations.entry(ADDED_METADATA.to_owned()).or_default();
-    let records = route_annotations(desired, route).into_iter();
-    all_annotations.extend(records.filter_map(|(key, value)| Some((key.to_owned(), value?))));
+    let route_entries = route_annotations(desired, route).into_iter();
+    all_annotations.extend(route_entries.filter_map(|(key, value)| Some((key.to_owned(), value?))));
     let ports = PORTS.into_iter().take(if route.is_some() && !kind.is_external() { PORTS.len() } else { 1 });
     let spec = ServiceSpec {
         type_: Some(kind.to_string()),

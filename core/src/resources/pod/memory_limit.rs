@@ -44,8 +44,8 @@ pub fn with_sufficient_limit(
     let Some((pod, memory, minimum)) = too_large.max_by_key(|(_, _, minimum)| *minimum) else {
         return (desired, None);
     };
-    let target = pod_revision(&desired);
-    if pods.values().any(|p| p.revision == target && !matches!(p.phase, Phase::Finished { .. })) {
+    let desired_revision = pod_revision(&desired);
+    if pods.values().any(|p| p.revision == desired_revision && !matches!(p.phase, Phase::Finished { .. })) {
         return (desired, None);
     }
     let alternative =
@@ -58,8 +58,9 @@ pub fn with_sufficient_limit(
         memory.used >> 20,
         minimum.div_ceil(1 << 20),
     );
-    // If the Pod's revision matches a spec without a limit, its limit came from a LimitRange. Then leave the
-    // limit unset, because copying it into the spec would change the revision.
+    // The Pod's revision is a hash of the spec that it was created from. If it matches a spec without a limit, any
+    // limit on the Pod came from a LimitRange. Then leave the limit unset, because copying it into the spec would
+    // change the revision and make the Pod outdated.
     let unlimited = Some(with_limit(&desired, None)).filter(|d| pod_revision(d) == pod.revision);
     (unlimited.unwrap_or_else(|| with_pod_limit(&desired, pod)), Some(message))
 }
@@ -85,8 +86,8 @@ fn lowest_sufficient_limit(desired: &Desired, memory: Memory) -> u64 {
     needed_for_data.max(needed_for_writes)
 }
 
-/// Returns the desired state with this Pod's memory limit. Also sets the memory request to that limit if this
-/// reproduces the Pod's revision, because users usually lower both together.
+/// Returns the desired state with this Pod's memory limit. Users usually lower the request along with the limit, so
+/// this also sets the request to the Pod's limit if the result is the spec that the Pod was created from.
 fn with_pod_limit(desired: &Desired, pod: &Pod) -> Desired {
     let limited = with_limit(desired, pod.memory_limit);
     let mut with_equal_request = limited.clone();

@@ -73,9 +73,9 @@ while read -r now _ < /proc/uptime && [ "${now%.*}" -lt "$end" ]; do
 done
 "#;
 
-/// The rest of the hook, which runs if no operator has released the node in time. A primary asks its replicas in turn
-/// for a planned failover, which loses no write. `shutdown-on-sigterm failover` is no substitute, because the
-/// exiting node may be needed as a voter.
+/// The rest of the hook, which runs if no operator has released the node in time. On a primary, the script sends
+/// `CLUSTER FAILOVER` to one replica after another until one takes over, which loses no write. `shutdown-on-sigterm
+/// failover` is no substitute, because the election it starts may need the vote of the exiting node.
 ///
 /// `ROLE` lists the address, port and offset of each connected replica. The journal Pod also appears there, but
 /// is skipped because it has no port. A Pod with certificates only sends the password over TLS.

@@ -35,10 +35,10 @@ const CHOSEN_WORKER_WEIGHT: i32 = 100;
 const WORKER_SPREAD_WEIGHT: i32 = 50;
 /// Anti-affinity weight for keeping a shard's copies in separate zones.
 const ZONE_SPREAD_WEIGHT: i32 = 25;
-/// Replaces [`ZONE_SPREAD_WEIGHT`] for a Pod with no preferred worker, for which Karpenter may provision one.
-/// When Karpenter cannot satisfy all preferences, it drops the one with the highest weight first
-/// (`removePreferredPodAntiAffinityTerm`). With too few zones, that must be the zone term, so that copies still
-/// get separate workers.
+/// Replaces [`ZONE_SPREAD_WEIGHT`] for a Pod with no preferred worker, for which Karpenter may provision one. When
+/// Karpenter cannot satisfy all preferences, it drops the one with the highest weight first
+/// (`removePreferredPodAntiAffinityTerm`). This weight makes it drop the zone term first, so that copies still get
+/// separate workers when there are too few zones.
 const KARPENTER_ZONE_WEIGHT: i32 = WORKER_SPREAD_WEIGHT + 1;
 
 /// Returns the Pod's node selector.

@@ -173,8 +173,9 @@ fn avoid_unresponsive_workers(task: &Task) -> Option<PreferredSchedulingTerm> {
     })
 }
 
-/// Returns an affinity that co-locates the cluster's transfer Pods. The journal Pod keeps the backup
-/// volume mounted, and most volumes can only be attached to one worker.
+/// Returns a preference for the worker that runs the cluster's other transfer Pods, if there is a journal and the
+/// storage is a volume. The journal Pod keeps that volume mounted, and most volumes can only be attached to one
+/// worker.
 fn colocation_affinity(task: &Task) -> Option<PodAffinity> {
     task.journal
         .as_ref()
