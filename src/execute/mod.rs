@@ -1,5 +1,5 @@
-//! Executes plans. Each step rechecks its preconditions (its guard) and then applies one change. Steps
-//! are grouped into lanes, which run concurrently, while the steps within a lane run in order.
+//! Executes plans. Each step first checks that its preconditions still hold, and then applies one change. Steps
+//! are grouped into lanes: different lanes run concurrently, and the steps within a lane run in order.
 //!
 //! Steps do not wait for their changes to take effect. The next pass observes the result.
 
@@ -79,10 +79,10 @@ struct Executor<'a> {
     api_wait: ApiWait<'a>,
     /// Behind a mutex, because concurrent lanes share it.
     memory: Mutex<&'a mut ClusterMemory>,
-    /// Runs the steps on Valkey nodes. `None` until the passwords and certificates are known.
+    /// The executor for the steps that act on Valkey nodes. `None` until the passwords and certificates are known.
     nodes: Option<ValkeyExecutor>,
-    /// Whether the `ValkeyCluster` exists. Read once per pass, and only if the pass creates an
-    /// object.
+    /// Caches whether the `ValkeyCluster`, the owner of the objects that steps create, still exists. The first
+    /// step that creates an object asks the API server, and later steps of the plan reuse the answer.
     owner: OnceCell<bool>,
 }
 

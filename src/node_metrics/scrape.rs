@@ -25,7 +25,7 @@ const CONCURRENCY: usize = 64;
 /// A node to scrape.
 #[derive(Clone, Debug)]
 pub struct Node {
-    /// The node's metric labels.
+    /// The labels that identify this member on each of its metrics.
     pub member: NodeLabels,
     /// The node's client address, or `None` if its Pod is not running.
     pub address: Option<SocketAddr>,
@@ -45,7 +45,7 @@ pub struct Cluster {
 }
 
 enum ScrapeResult {
-    /// `INFO` and `CLUSTER INFO`.
+    /// The replies to `INFO` and `CLUSTER INFO`, in that order.
     Replies(String, String),
     Unresponsive,
     /// The overall deadline cut the query short, so the node may be up or down.
@@ -68,8 +68,8 @@ pub async fn scrape_nodes(clusters: &[Cluster], connector: &dyn Connector, detai
             let result = cluster.query(node, connector, detail, deadline).await;
             // Render each reply as it arrives, to avoid buffering them all.
             match &result {
-                ScrapeResult::Replies(info, cluster) => {
-                    lock(page).add_node(Some(&node.member), info, cluster);
+                ScrapeResult::Replies(info, cluster_info) => {
+                    lock(page).add_node(Some(&node.member), info, cluster_info);
                 }
                 ScrapeResult::Unresponsive => lock(page).add_unresponsive(Some(&node.member)),
                 ScrapeResult::Unknown => {}
@@ -116,7 +116,7 @@ impl Cluster {
             }
         };
         match timeout(time_left, replies).await {
-            Ok(Ok((info, cluster))) => ScrapeResult::Replies(info, cluster),
+            Ok(Ok((info, cluster_info))) => ScrapeResult::Replies(info, cluster_info),
             Ok(Err(why)) => {
                 tracing::debug!(%address, %why, "failed to scrape a node");
                 ScrapeResult::Unresponsive
@@ -131,8 +131,8 @@ impl Cluster {
         connector: &dyn Connector,
         detail: Detail,
     ) -> Result<(String, String), ValkeyError> {
-        // Use the same timeouts as observation, because a pooled connection is only reused if its
-        // timeouts match.
+        // Use the same timeouts as reconciliation does when it queries nodes, because a pooled connection is
+        // only reused if its timeouts match.
         let access = ConnectOptions { limits: CommandTimeouts::brief(), ..self.access.clone() };
         let node = self.pool.connector(connector).connect(address, &access).await?;
         let pipeline = [[&["INFO"], detail.sections()].concat(), vec!["CLUSTER", "INFO"]];

@@ -26,6 +26,7 @@ const MAX_REPLY_BYTES: usize = 1 << 20;
 pub struct ProgressPoll<T> {
     /// The Pod's UID.
     pub uid: PodUid,
+    /// The last reply, and how long polls have been failing since then.
     latest: watch::Receiver<(Option<T>, Duration)>,
 }
 

@@ -1,8 +1,8 @@
 //! Falls back to a health monitor's open connection when a node rejects new connections, because it has
 //! reached `maxclients`, its certificate has expired, or the passwords no longer match.
 //!
-//! The monitor verified the node when it connected, and is never idle long enough to hit the node's
-//! `timeout`.
+//! A health monitor is a background task that keeps polling one node. It verified the node when it connected,
+//! and its connection is never idle long enough to hit the node's `timeout` setting.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

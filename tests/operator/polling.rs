@@ -16,10 +16,10 @@ async fn polls_faster_once_pods_run() {
     let server = ApiServer::default();
     server.put(&worker("w1"));
     server.use_real_timestamps();
-    let new = Arc::new(server.put(&cluster("ns", "a")));
+    let new_cluster = Arc::new(server.put(&cluster("ns", "a")));
     let ctx = start_watches(&server, &Namespaces::All).await;
     let reconcile_once = async || {
-        let action = Box::pin(reconcile(Arc::clone(&new), Arc::clone(&ctx))).await.unwrap();
+        let action = Box::pin(reconcile(Arc::clone(&new_cluster), Arc::clone(&ctx))).await.unwrap();
         wait_until_idle().await;
         action
     };

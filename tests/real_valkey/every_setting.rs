@@ -1,5 +1,5 @@
 //! Applies every setting that `spec.config` accepts, including aliases. The operator must then stop
-//! sending commands, and each setting must either take effect or be reported as rejected.
+//! reconfiguring the nodes, and each setting must either take effect or be reported as rejected.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -93,12 +93,12 @@ async fn apply_and_check(world: &mut World, config: &Settings) {
     world.restart_operator();
     world.settle(Instant::now()).await;
 
-    let steps =
+    let step_counts =
         |world: &World| ["Configure", "KeepServing", "SetUser", "Note"].map(|step| world.steps_done(step));
-    let (before, triggered_at) = (steps(world), Instant::now());
+    let (before, triggered_at) = (step_counts(world), Instant::now());
     world.user.patch(json!({"metadata": {"annotations": {"poked": format!("{triggered_at:?}")}}})).await;
     world.settle(triggered_at).await;
-    assert_eq!(steps(world), before, "{}", world.plan_log());
+    assert_eq!(step_counts(world), before, "{}", world.plan_log());
     let status = world.status();
     assert!(["ClusterHealthy", "SettingRefused"].contains(&status.reason.as_str()), "{}", status.message);
 

@@ -47,8 +47,8 @@ pub(super) struct CredentialPlugin {
 }
 
 impl CredentialPlugin {
-    /// Removes the exec plugin from `user` and runs it, unless the user has other credentials. Stores
-    /// any client certificate in `user`. Returns the plugin if it issues tokens.
+    /// Removes the exec plugin from `user`, so that `kube` does not run it. Unless the user has other credentials,
+    /// runs the plugin and stores any client certificate in `user`. Returns the plugin if it issues tokens.
     ///
     /// # Errors
     /// If the plugin fails.
@@ -91,8 +91,8 @@ impl CredentialPlugin {
     }
 }
 
-/// Runs a plugin. It inherits stdin only if stdin is a terminal, because a pipe carries a manifest or
-/// Valkey commands.
+/// Runs a plugin. It inherits stdin only if stdin is a terminal, because piped input is a manifest or
+/// Valkey commands, which the plugin must not consume.
 async fn run_plugin(exec: &ExecConfig) -> Result<Credential> {
     let program = exec.command.as_deref().context("the kubeconfig's credential plugin has no command")?;
     let is_interactive =

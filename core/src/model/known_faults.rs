@@ -3,6 +3,8 @@
 //!
 //! Whether a cluster is affected depends on its data and clients, which the operator cannot know. These
 //! bugs therefore only produce warnings and never block a change.
+//!
+//! "Fault" in a name here always means such a bug in Valkey, not a failure in the cluster.
 
 use super::advice::Warning;
 use super::ids::Version;
@@ -11,7 +13,7 @@ use super::modules::BUNDLE;
 /// A bug that can occur when a cluster changes from one version to another.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Fault {
-    /// A stable name for `status.reported`.
+    /// A stable name, recorded in `status.reported` once the warning has been issued.
     pub id: &'static str,
     /// The affected source versions.
     from: VersionRange,
@@ -26,15 +28,15 @@ type VersionRange = (Version, Version);
 
 const MIN_VERSION: Version = Version::new(0, 0, 0);
 const MAX_VERSION: Version = Version::new(u16::MAX, u16::MAX, u16::MAX);
-/// The first version that encodes the lengths 16383, 2097151 and 268435455 with one byte fewer. Stream keys with an
-/// entry of such a length are incompatible between this version and earlier ones.
+/// The first version that encodes the lengths 16383, 2097151 and 268435455 with one byte fewer. A stream with an
+/// entry of such a length cannot be copied safely between this version and earlier ones.
 const LENGTH_ENCODING_CHANGED: Version = Version::new(9, 1, 0);
 /// The first version that fixes the length encoding incompatibility, according to its release notes.
 const LENGTH_ENCODING_FIXED: Version = Version::new(9, 1, 3);
 
 /// A bug in a running version.
-struct RunningVersionBug {
-    /// A stable name for `status.reported`.
+struct RunningVersionFault {
+    /// A stable name, used in the warning's ID in `status.reported`.
     id: &'static str,
     /// The first fixed release in each affected release line.
     fixed: &'static [Version],
@@ -45,8 +47,8 @@ struct RunningVersionBug {
 }
 
 /// Bugs in running versions, taken from the release notes of their fixes.
-const RUNNING_FAULTS: [RunningVersionBug; 3] = [
-    RunningVersionBug {
+const RUNNING_FAULTS: [RunningVersionFault; 3] = [
+    RunningVersionFault {
         id: "publish",
         fixed: &[
             Version::new(8, 0, 12),
@@ -57,7 +59,7 @@ const RUNNING_FAULTS: [RunningVersionBug; 3] = [
         trigger_setting: None,
         effect: "has a heap overflow that any client with PUBLISH can trigger (GHSA-f4q9-j22m-xqq9)",
     },
-    RunningVersionBug {
+    RunningVersionFault {
         id: "maxmemory-clients",
         fixed: &[
             Version::new(8, 0, 13),
@@ -73,14 +75,14 @@ const RUNNING_FAULTS: [RunningVersionBug; 3] = [
 ];
 
 /// A crash caused by per-slot statistics, reproduced with Valkey 8.0.1.
-const STATISTICS_CRASH: RunningVersionBug = RunningVersionBug {
+const STATISTICS_CRASH: RunningVersionFault = RunningVersionFault {
     id: "slot-stats",
     fixed: &[Version::new(8, 0, 3), Version::new(8, 1, 1)],
     trigger_setting: Some(("cluster-slot-stats-enabled", "no")),
     effect: "crashes on the first write after a failover while cluster-slot-stats-enabled is yes",
 };
 
-impl RunningVersionBug {
+impl RunningVersionFault {
     /// Returns the release with the fix if `version` is affected.
     fn fixed_in(&self, version: Version) -> Option<Version> {
         self.fixed.iter().copied().find(|fixed| fixed.line() == version.line() && version < *fixed)
@@ -98,8 +100,8 @@ pub fn running_version_warning<'a>(
     version: Version,
     setting: impl Fn(&str) -> Option<&'a str>,
 ) -> Option<Warning> {
-    let fixed = |fault: &RunningVersionBug| fault.fixed_in(version);
-    let is_enabled = |fault: &&RunningVersionBug| {
+    let fixed = |fault: &RunningVersionFault| fault.fixed_in(version);
+    let is_enabled = |fault: &&RunningVersionFault| {
         fault.trigger_setting.is_none_or(|(key, off)| setting(key).is_some_and(|v| v != off))
     };
     let applicable = RUNNING_FAULTS.iter().filter(is_enabled).filter(|fault| fixed(fault).is_some());
@@ -158,7 +160,8 @@ pub fn upgrade_faults_between(from: Version, to: Version) -> impl Iterator<Item 
 
 /// Parses the version from an image tag such as `9.1.2-alpine`. A tag like `9.1` means the newest patch
 /// release. So does any `valkey-bundle` tag, because the bundle numbers its patch releases
-/// independently (bundle 9.0.3 contains Valkey 9.0.4). Returns `None` for a digest or any other tag.
+/// independently (bundle 9.0.3 contains Valkey 9.0.4). Returns `None` if the image has only a digest, or a
+/// tag that is not a version.
 pub fn parse_image_version(image: &str) -> Option<Version> {
     parse_tag_version(image, u16::MAX - 1)
 }

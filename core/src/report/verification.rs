@@ -8,7 +8,7 @@ use crate::model::event::EventNote;
 use crate::model::transfer::{LATEST, TransferResult, VerificationRecord, Verified, Work};
 use crate::model::{Snapshot, StepResult};
 
-/// Returns `status.lastVerification` after this pass.
+/// Returns the new `status.lastVerification`: the verification that has just ended, or else the previous value.
 pub(super) fn last_verification(
     s: &Snapshot,
     step_results: &[StepResult],
@@ -34,6 +34,7 @@ pub(super) fn record_failed_verification(
     }
 }
 
+/// Returns the result of a verification whose Pod has ended or could not be created.
 fn ended_verification(s: &Snapshot, step_results: &[StepResult]) -> Option<LastVerification> {
     let is_verification = |work: &Work| matches!(work, Work::Verify { .. });
     let ended =

@@ -1,4 +1,5 @@
-//! Tests the gauges that alerts depend on.
+//! Tests the gauges that alerts depend on. A shard is counted as `lost` if it has no primary, and as `short` if
+//! it has too few replicas.
 
 use valkey_cluster_core::model::{Observed, ProbeFailure, Snapshot};
 

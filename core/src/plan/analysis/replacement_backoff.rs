@@ -6,8 +6,8 @@
 //! than the previous one, whether it restores a missing copy or replaces a serving member. The
 //! [`crate::resources::labels::FAILURES`] annotation carries the count from Pod to Pod.
 //!
-//! The most recently failed Pod is kept until the next one exists or, after repeated failures, is in service.
-//! It holds its node's last log messages, and the delay is measured from its exit.
+//! The shard's most recently failed Pod is not deleted right away, because it holds its node's last log messages
+//! and the delay is measured from its exit time. See `is_kept_for_diagnosis` for how long it stays.
 
 use crate::model::backoff::doubled_delay;
 use crate::model::{Phase, Shard};
@@ -15,19 +15,22 @@ use crate::plan::analysis::members;
 use crate::plan::analysis::modules::missing_module_problem;
 use crate::view::{ClusterView, Member};
 
-/// A node that was in service counts as failed if it exits within this many milliseconds of its start.
-const QUICK_EXIT_MS: i64 = 10_000;
+/// A node that was in service (its Pod's readiness gate was true) and was not killed counts as failed if it ran
+/// for less than this many milliseconds.
+const MIN_RUNTIME_MS: i64 = 10_000;
 
-/// Like [`QUICK_EXIT_MS`], for a node that was killed or never entered service. The cause is then its data
-/// or load, and the next Pod inherits both.
-const EARLY_EXIT_MS: i64 = 600_000;
+/// A node that was killed (evicted or out of memory) or was not in service counts as failed if it ran for less
+/// than this many milliseconds. This limit is longer because the likely cause is the node's data or load, which
+/// the next Pod will have too.
+const MIN_RUNTIME_IF_KILLED_OR_UNREADY_MS: i64 = 600_000;
 
 /// The delay after the second consecutive failure, in milliseconds. It doubles with each further
 /// failure. There is no delay after the first failure.
 const INITIAL_BACKOFF_MS: i64 = 1_000;
 
-/// Replaces [`INITIAL_BACKOFF_MS`] if no copy is missing or each attempt costs the primary a full sync, in
-/// milliseconds. It matches the kubelet's initial backoff.
+/// The initial delay in milliseconds, instead of [`INITIAL_BACKOFF_MS`], when a retry is not urgent (the shard
+/// has all its members) or is expensive (each attempt costs the primary a full sync). It matches the kubelet's
+/// initial backoff.
 const SLOW_INITIAL_BACKOFF_MS: i64 = 10_000;
 
 /// The maximum delay, in milliseconds. It matches the kubelet's maximum container backoff.
@@ -37,17 +40,17 @@ const MAX_BACKOFF_MS: i64 = 300_000;
 pub(crate) fn failure_description(m: &Member<'_>) -> &'static str {
     match m.pod.phase {
         _ if m.pod.killed => "was killed shortly after starting",
-        Phase::Finished { ran_ms: ..QUICK_EXIT_MS, .. } => "exited immediately after starting",
+        Phase::Finished { ran_ms: ..MIN_RUNTIME_MS, .. } => "exited immediately after starting",
         _ => "exited before it was in service",
     }
 }
 
-/// Returns the number of consecutive failures including this Pod's, or 0 if it did not fail. Pods from
-/// an earlier revision are ignored, since they say nothing about the current spec.
+/// Returns the number of consecutive failures including this Pod's, or 0 if it did not fail. A Pod created
+/// from an earlier revision of the spec does not count, since it says nothing about the current one.
 pub(crate) fn failures_in_a_row(v: &ClusterView<'_>, m: &Member<'_>) -> u16 {
     let Phase::Finished { ran_ms, .. } = m.pod.phase else { return 0 };
-    let min_runtime_ms = if m.is_in_service() && !m.pod.killed { QUICK_EXIT_MS } else { EARLY_EXIT_MS };
-    let failed = m.pod.revision == *v.snapshot.revision_of(m.pod.shard) && ran_ms < min_runtime_ms;
+    let required_ms = if m.is_in_service() && !m.pod.killed { MIN_RUNTIME_MS } else { MIN_RUNTIME_IF_KILLED_OR_UNREADY_MS };
+    let failed = m.pod.revision == *v.snapshot.revision_of(m.pod.shard) && ran_ms < required_ms;
     if failed { m.pod.failures.saturating_add(1) } else { 0 }
 }
 
@@ -75,7 +78,8 @@ pub(crate) fn delays_next_pod(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     v.snapshot.now.since(at) < backoff_ms(v, m)
 }
 
-/// Returns the shard's newest up-to-date member that is no older than this exited Pod.
+/// Returns the member that took this exited Pod's place: the shard's newest member that does not need
+/// replacing itself and was created no earlier than this Pod.
 pub(crate) fn replacement_of<'v, 'a>(v: &'v ClusterView<'a>, m: &Member<'_>) -> Option<&'v Member<'a>> {
     v.staying(m.pod.shard)
         .filter(|next| v.replacement_reason(next).is_none() && next.pod.created >= m.pod.created)
@@ -88,8 +92,10 @@ pub(crate) fn is_last_failure(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     v.members(m.pod.shard).iter().all(|other| rank(other) <= rank(m))
 }
 
-/// Whether the Pod is kept for diagnosis: it is the shard's most recent failure and has no replacement
-/// yet. After repeated failures or a missing module, it is kept until the replacement is in service.
+/// Whether the Pod is kept for diagnosis. Only the shard's most recent failure is kept, in two cases:
+///
+/// - It has no replacement yet, and one of the shard's remaining members still needs replacing.
+/// - Its replacement is not in service yet, and the failure was a repeat or was caused by a missing module.
 pub(crate) fn is_kept_for_diagnosis(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let failures = failures_in_a_row(v, m);
     if failures == 0 || !is_last_failure(v, m) {

@@ -1,12 +1,12 @@
-//! Podless primaries: a primary whose Pod was force-deleted hands over if it still responds.
+//! Plans a failover away from a podless primary: one whose Pod was force-deleted but whose node still responds.
 //!
 //! Deleting the Pod object does not stop the process: it keeps serving for a few seconds, or for minutes in
 //! its preStop hook (both measured). A planned failover in that window loses nothing, whereas letting the
 //! process exit would look like a crash to its clients. The failover is never forced, because the primary is
 //! alive.
 //!
-//! The node then runs as a replica until it exits, and is forgotten afterwards. This also applies during
-//! formation.
+//! The node then runs as a replica until it exits, and is forgotten afterwards. Podless primaries also
+//! hand over during formation.
 
 use crate::model::ids::short_id;
 use crate::model::{NodeReport, NodeStep, Observed, Plan, PodName, PodUid, Proposal, Reason, Stage, Target};

@@ -1,4 +1,8 @@
-//! Finishes or rolls back partly migrated slots, or clears their state from replicas.
+//! Handles the open slots that a key-by-key migration leaves behind when it is interrupted.
+//!
+//! A slot is *open* while a node marks it as `MIGRATING` (outgoing) or `IMPORTING` (incoming). Its keys may then
+//! be split between the source and the target. The operator finishes the migration, or rolls it back by moving
+//! the keys back to the source. If the migration is already over, it only clears the leftover marks.
 
 use std::collections::BTreeMap;
 
@@ -20,8 +24,10 @@ const ROLLBACK_LIMIT_DIVISOR: u64 = 8;
 /// over, they go to its new primary. Migrations that cannot finish are rolled back.
 pub(crate) fn resume_key_migration(v: &ClusterView<'_>, plan: &mut Plan) {
     for ((on, to), slots) in open_slots_by_pair(v) {
+        // `on` is the source and `to` the target. `stall` is the latest error, if the migration keeps failing.
         let stall = v.snapshot.history.stalls.stalled_failure(on.shard, to.shard);
-        // A backup reads the keys from both nodes, so they must not move while it runs.
+        // A backup may run while a migration is stalled. It reads the slots' keys from both nodes, so they must
+        // not move until it ends.
         if let Some(failure) = stall.filter(|_| v.snapshot.kubernetes.transfers.is_backing_up()) {
             plan.block(BlockReason::SlotsStuck, Some(on.shard), failure.to_string());
             continue;
@@ -40,7 +46,8 @@ pub(crate) fn resume_key_migration(v: &ClusterView<'_>, plan: &mut Plan) {
             plan.waiting.push(waiting_for_newer_target(v, &on, &to));
         }
         let has_stalled = !can_finish || stall.is_some();
-        // A rollback lifts the target's write pause, which a running fork guard relies on.
+        // A rollback ends by unpausing writes on the target. It must not run while the target has a fork guard,
+        // the task that pauses a forked node's writes to keep it within its memory limit.
         let can_roll_back = nodes.is_some_and(|(source, target)| can_read_all_keys(source, target))
             && target.is_some_and(|target| running_guard(v, target).is_none());
         if has_stalled && can_roll_back {
@@ -54,20 +61,21 @@ pub(crate) fn resume_key_migration(v: &ClusterView<'_>, plan: &mut Plan) {
 
 /// Returns the partly migrated slots by their source and their target.
 fn open_slots_by_pair(v: &ClusterView<'_>) -> BTreeMap<(Target, Target), Slots> {
-    let mut reported = Vec::new();
-    // Skip replicas, which mirror their primary's migration state.
+    let mut migrations = Vec::new();
+    // Skip replicas (members with a replication link), which mirror their primary's migration state.
     for (m, n) in v.responding().filter(|(m, _)| m.link().is_none()) {
         for (id, slots) in &n.open_slots.outgoing {
-            reported.push((m.target(), current_target(v, id), slots.and(n.slots())));
+            migrations.push((m.target(), current_target(v, id), slots.and(n.slots())));
         }
-        // Only the target reports these slots. Their owner is the source.
+        // The source may no longer mark a slot that `m` is importing. So `m` is taken as the target, and
+        // whichever node owns the slot as the source.
         for slots in n.open_slots.incoming.values().filter(|_| may_be_primary(v, m)) {
             let owned = v.responding().map(|(owner, node)| (owner, slots.and(node.slots())));
-            reported.extend(owned.map(|(owner, slots)| (owner.target(), m.target(), slots)));
+            migrations.extend(owned.map(|(owner, slots)| (owner.target(), m.target(), slots)));
         }
     }
     let mut pairs: BTreeMap<(Target, Target), Slots> = BTreeMap::new();
-    for (on, to, slots) in reported {
+    for (on, to, slots) in migrations {
         if let (Some(on), Some(to)) = (on, to)
             && !slots.is_empty()
             && on.node != to.node
@@ -107,6 +115,7 @@ pub(super) fn slots_with_stale_state(v: &ClusterView<'_>) -> BTreeMap<Target, Sl
     let in_progress = primaries.fold(Slots::none(), |all, (_, n)| all.or(&unfinished_open_slots(v, n)));
     let mut by_primary = BTreeMap::new();
     for (m, n) in v.responding().filter(|(_, n)| !n.open_slots.is_empty()) {
+        // `m` itself if it is a primary. Otherwise the node that it replicates, unless that is a replica too.
         let primary = m.link().map_or(Some(m), |(of, _)| v.by_id(of)).filter(|p| p.link().is_none());
         let slots = n.open_slots.all().minus(&in_progress);
         if let Some(on) = primary.and_then(Member::target).filter(|_| !slots.is_empty()) {

@@ -33,7 +33,7 @@ pub(crate) fn forget_removed_nodes(v: &ClusterView<'_>) -> Plan {
             Some(reason) => Some(reason),
         };
         match obstacle {
-            // Only departing members list this ID, so it disappears with them.
+            // Nothing to do: the ID is listed only by members that are leaving or cannot forget it yet.
             _ if !has_member_to_forget_it(v, id) => {}
             None if is_tied_with_successor(v, id) => {
                 let (at, on) = (v.peer_lists().address(id), targets.of(v, id).to_vec());
@@ -111,6 +111,7 @@ fn reason_to_keep_listed<'a>(v: &ClusterView<'a>, id: &'a NodeId) -> Option<Stri
         }
         None => {}
     }
+    // Forgetting a slot owner would leave its slots unassigned, and its replicas could not be elected.
     if !v.listed_slots(id).is_empty() && !has_nothing_to_lose(v) && !is_tied_with_successor(v, id) {
         return Some("it owns slots until a replica is promoted".to_owned());
     }
@@ -120,9 +121,14 @@ fn reason_to_keep_listed<'a>(v: &ClusterView<'a>, id: &'a NodeId) -> Option<Stri
     if let Some(owner) = primary_if_last_copy(v, id) {
         return Some(format!("it may hold the last copy of the slots owned by node {}", short_id(owner)));
     }
-    // Avoid a deadlock: a replacement that owns the slots is not introduced to nodes that list the dead
-    // owner, and the dead owner's replica cannot be attached to a node that it does not know. If no
-    // data can be lost, the other nodes therefore forget the owner first.
+    // A node normally stays listed while it has a replica (see the last line). That could deadlock if a slot
+    // owner dies during formation and a new node is given its slots:
+    //
+    // - The operator does not introduce the new owner (`CLUSTER MEET`) to nodes that still list the dead owner,
+    //   because both claim the same slots.
+    // - The dead owner's replica cannot be attached to the new owner (`CLUSTER REPLICATE`) until it knows it.
+    //
+    // So if no data can be lost, all nodes except that replica forget the dead owner without waiting.
     let is_listed_by_others =
         || v.responding().any(|(_, n)| n.peers.contains_key(id) && !is_replica_of(n, id));
     if has_nothing_to_lose(v) && is_listed_by_others() {
@@ -131,9 +137,11 @@ fn reason_to_keep_listed<'a>(v: &ClusterView<'a>, id: &'a NodeId) -> Option<Stri
     v.replicas_of(id).first().map(|m| format!("{} still replicates from it", m.pod.name))
 }
 
-/// Whether no slot owner responds, and the responsive nodes do not know who owns some slots although an
-/// unreachable node may. Forgetting a node is then unsafe: it may be that owner, and gossip would pass the
-/// `CLUSTER FORGET` on to the unreachable nodes.
+/// Whether some slots may have an owner that the operator cannot see: no slot owner responds, some slots have
+/// no known owner, and an unreachable member may still be running.
+///
+/// The node to be forgotten could be that owner. Gossip would also pass the `CLUSTER FORGET` on to the
+/// unreachable nodes, so they would forget it too.
 fn has_unknown_owners(v: &ClusterView<'_>) -> bool {
     v.snapshot.recorded.formation_complete
         && v.responding_owners().next().is_none()
@@ -173,8 +181,8 @@ fn has_nothing_to_lose(v: &ClusterView<'_>) -> bool {
     !v.snapshot.recorded.formation_complete && v.responding().all(|(_, n)| n.keys == 0)
 }
 
-/// Returns the unresponsive Pod at the node's listed address. It may still be running that node,
-/// because a missing reply does not prove that a node has exited.
+/// Returns the name of an unresponsive Pod whose IP is the address that peers list for node `id`. That Pod may
+/// still be running the node, because a missing reply does not prove that it has exited.
 fn pod_at_its_address<'a>(v: &ClusterView<'a>, id: &NodeId) -> Option<&'a str> {
     let ip = v.peer_lists().address(id)?;
     v.members_at(ip)

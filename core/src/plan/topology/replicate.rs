@@ -1,8 +1,11 @@
-//! Replication: makes all other members of a shard replicate from its slot owner.
+//! Attaches each member of a shard to the shard's primary with `CLUSTER REPLICATE`. In a shard that has no slots
+//! yet, the primary is the node chosen to receive them.
 //!
-//! A node whose current primary still owns slots is never attached to another primary, because it may be the
-//! last good copy and about to be elected (found by simulation). An empty node has nothing to lose and is
-//! exempt. Otherwise, a replica whose primary died during formation would follow the dead node forever.
+//! A replica is not moved to another primary while its current primary still owns slots. If that primary has
+//! failed, the replica may be the last good copy and about to be elected (found by simulation).
+//!
+//! A replica without keys has nothing to lose, so it is moved anyway. Without this exception, a replica whose
+//! primary died during formation would follow the dead node forever.
 
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason, Role, Shard, Slots, Stage, Waiting};
 use crate::plan::analysis::addresses::host_names;
@@ -18,13 +21,13 @@ pub(crate) fn attach_replicas(v: &ClusterView<'_>) -> Plan {
     for (shard, members) in v.shards() {
         let has_slots = shards::has_slots(v, shard);
         match shards::primary_or_designated(v, shard) {
-            Some((source, primary)) => {
+            Some((primary_member, primary)) => {
                 let replicate_steps: Vec<Proposal> =
                     members.iter().filter_map(|m| replicate_step(v, m, primary, uses_host_names)).collect();
-                // Approve the full sync before attaching the replicas. The primary then forks immediately,
-                // instead of up to a second later.
+                // Allow the full sync before attaching the replicas. The primary then forks as soon as they
+                // connect, instead of up to a second later.
                 plan.steps.extend(
-                    replicate_steps.first().and_then(|p| fork_guard::allow_sync_step(v, source, p.why)),
+                    replicate_steps.first().and_then(|p| fork_guard::allow_sync_step(v, primary_member, p.why)),
                 );
                 plan.steps.extend(replicate_steps);
                 plan.waiting.extend(waiting_for_sync(v, shard, primary));
@@ -67,25 +70,26 @@ fn replicate_step(
         })
 }
 
-/// The uptime after which a new node stops waiting to learn the slots of all primaries (the voters in an
-/// election), in milliseconds. It applies only with the `Fast` failover policy, and only if the shard has no
+/// The uptime in milliseconds after which a new node replicates even if it has not learned every primary's
+/// slots (see `awaits_slot_owners`). Applies only with the `Fast` failover policy, and only if the shard has no
 /// in-sync replica.
 const SLOT_OWNERS_TIMEOUT_MS: i64 = 15_000;
 
 /// Whether a new node must wait before it replicates, because it has yet to learn the slots of a responding
 /// primary.
 ///
-/// Valkey derives the election quorum from the slot owners that the candidate knows. After a network
-/// partition, such a replica could win with half of the votes and give its side a second majority. That
-/// cannot happen with a quorum of two, so there is no need to wait then.
+/// A replica that stands for election computes the quorum from the slot-owning primaries that it knows. If it
+/// knows too few, its quorum is too small. In a network partition it could then win with only half of the
+/// votes, and both sides would act as the majority. That cannot happen if the true quorum is at most two, so
+/// the node does not wait then.
 fn awaits_slot_owners(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> bool {
     if !v.snapshot.recorded.formation_complete || election_quorum(v) <= 2 {
         return false;
     }
-    // Redundancy takes priority if the only copy is about to stop.
-    let is_stopping = v.primary(m.pod.shard).is_some_and(|(primary, _)| !primary.is_staying());
+    // If the primary is the only copy, stop waiting once it is about to stop or the wait has timed out.
+    let primary_is_stopping = v.primary(m.pod.shard).is_some_and(|(primary, _)| !primary.is_staying());
     let is_overdue = node.uptime_ms > SLOT_OWNERS_TIMEOUT_MS && !v.snapshot.desired.failover.is_safe;
-    if (is_stopping || is_overdue) && v.synced_replicas(m.pod.shard).is_empty() {
+    if (primary_is_stopping || is_overdue) && v.synced_replicas(m.pod.shard).is_empty() {
         return false;
     }
     let known_slots = Slots::from_ranges(node.peers.values().flat_map(|peer| peer.slots.ranges()).copied());
@@ -96,8 +100,8 @@ fn awaits_slot_owners(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) ->
 /// takes half a second, and redundancy matters more than the address.
 const ADDRESS_TIMEOUT_MS: i64 = 3_000;
 
-/// Whether the node is about to announce its assigned address. A node that has not been assigned one
-/// syncs without waiting.
+/// Whether the node is about to announce its stable address, and should do so before it replicates. A node
+/// that has not been assigned one does not wait.
 fn awaits_address(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> bool {
     v.snapshot.recorded.formation_complete
         && addresses::desired_for(v, m).is_some()
@@ -125,6 +129,8 @@ fn owns_nothing(v: &ClusterView<'_>, node: &NodeReport, id: &crate::model::NodeI
     is_listed_without_slots && reports_no_slots && v.listed_slots(id).is_empty()
 }
 
+/// Returns a status entry if replicas have yet to sync. Retiring replicas, which the operator is about to
+/// remove, are subtracted from the count.
 fn waiting_for_sync(v: &ClusterView<'_>, shard: Shard, primary: &NodeReport) -> Option<Waiting> {
     let members = v.staying(shard).filter(|m| m.node().is_some_and(|n| n.id != primary.id));
     let out_of_sync = members.filter(|m| !crate::view::member::is_in_sync_with(m, primary)).count();

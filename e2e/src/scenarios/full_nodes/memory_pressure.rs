@@ -1,4 +1,8 @@
-//! Individual cases that threaten a full node's memory limit or a shard's last copy.
+//! Tests situations that could push a full node over its container's memory limit or lose a shard's last copy:
+//! forks, slow readers, file writes, lost members and scale-ins. A node is full when its data is at or near
+//! `maxmemory`.
+//!
+//! This file only lists the cases, each with its name, its test suite and the function that runs it.
 
 use futures::FutureExt;
 

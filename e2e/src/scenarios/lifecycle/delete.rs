@@ -31,10 +31,11 @@ const DELETION_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_NAMESPACE_DELAY: Duration = Duration::from_secs(1);
 /// Like [`DELETION_TIMEOUT`], but for a server that has to be killed: a 15 s grace period plus Kubernetes overhead.
 const KILL_TIMEOUT: Duration = Duration::from_secs(20);
-/// How many clusters to delete during startup, in the CI suite and the full suite.
+/// How many clusters to delete while their Pods are starting: in the CI suite, and in the full suite.
 const STARTUP_DELETIONS: (usize, usize) = (2, 4);
-/// A short grace period, in seconds, for the test without an operator. Pods get the minimum of 30 s instead.
-/// A terminating Pod waits for the operator's permission to exit, but only until 15 s before the period ends.
+/// The grace period in seconds that the test without an operator requests. The operator raises it to its minimum
+/// of 30 s. A terminating Pod's preStop hook waits for the operator to let it exit. With no operator running,
+/// the hook gives up 15 s before the grace period ends.
 const SHORT_GRACE_SECS: i64 = 25;
 /// Extra time for the garbage collector. Without the operator, Pods can take their whole grace period
 /// to exit.
@@ -58,7 +59,7 @@ async fn run(context: &TestContext) -> Result<()> {
         context.skip_part("delete without an operator", &why);
         return Ok(());
     }
-    let result = without_operator(context).await.context("without an operator");
+    let result = check_without_operator(context).await.context("without an operator");
     operator_install::scale_operator(&context.client, 2).await?;
     result
 }
@@ -171,9 +172,10 @@ async fn check_starting_server(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
+/// Returns the node IDs in every responding node's `CLUSTER NODES` output, with duplicates.
 async fn node_ids(cluster: &Cluster) -> Result<Vec<String>> {
     let check = cluster.check().await?;
-    Ok(check.answered().flat_map(|(_, f, _)| f.view.lines.iter().map(|l| l.id.clone())).collect())
+    Ok(check.answered().flat_map(|(_, facts, _)| facts.view.lines.iter().map(|l| l.id.clone())).collect())
 }
 
 /// Checks that orphaned Pods keep running, and that a new cluster with the same name never joins them.
@@ -196,7 +198,7 @@ async fn check_orphaned_pods(context: &TestContext) -> Result<()> {
     let addresses = owned_pod_addresses(&next).await?;
     let check = next.check_nodes_once(&addresses).await?;
     ensure!(check.problems().is_empty(), "the new cluster is unhealthy: {}", check.problems().join("; "));
-    let known = check.answered().flat_map(|(_, f, _)| f.view.lines.iter().map(|l| l.id.clone()));
+    let known = check.answered().flat_map(|(_, facts, _)| facts.view.lines.iter().map(|l| l.id.clone()));
     let joined_orphans: Vec<String> = known.filter(|id| before.contains(id)).collect();
     ensure!(joined_orphans.is_empty(), "the new cluster joined orphaned nodes: {joined_orphans:?}");
     context.say(format_args!(
@@ -219,7 +221,7 @@ async fn owned_pod_addresses(cluster: &Cluster) -> Result<Vec<std::net::SocketAd
         .collect())
 }
 
-/// Checks that deleting the namespace removes the Pods immediately, and takes no longer than deleting
+/// Checks that deleting the namespace removes the Pods immediately, and takes about as long as deleting
 /// an empty namespace. Even that takes five seconds, because of a delay in the namespace controller.
 async fn check_deleted_namespace(context: &TestContext) -> Result<()> {
     let (cluster, empty) = (create_ready_cluster(context).await?, context.namespace().await?);
@@ -281,7 +283,9 @@ async fn check_hung_server(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-async fn without_operator(context: &TestContext) -> Result<()> {
+/// Checks that a deleted cluster's Pods exit even while the operator is scaled to zero, and that nothing is left
+/// once the operator is back.
+async fn check_without_operator(context: &TestContext) -> Result<()> {
     let spec = json!({ "shards": shards(context), "replicas": 1, "terminationGracePeriodSeconds": SHORT_GRACE_SECS });
     let cluster = context.cluster(spec).await?;
     cluster.ready(cluster.applied, LIMIT).await?;

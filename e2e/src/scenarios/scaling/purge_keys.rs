@@ -1,5 +1,5 @@
-//! Tests `purgeKeysOnRebalance`. A shard count or image change drops all keys exactly once, and
-//! completes as soon as the new Pods run. Nothing else drops keys.
+//! Tests `purgeKeysOnRebalance`. A shard count or image change drops all keys exactly once, so
+//! the change completes as soon as the new Pods run. Nothing else drops keys.
 
 use std::time::{Duration, Instant};
 
@@ -29,7 +29,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const OTHER_IMAGE: &str = "docker.io/valkey/valkey:9.1";
 /// Enough keys to distinguish an emptied cluster from one that was not emptied.
 const KEY_COUNT: usize = 3000;
-/// The number of changes that drop the keys.
+/// The number of changes in this test that drop the keys: a scale-out, a scale-in and an image change.
 const EXPECTED_PURGES: i32 = 3;
 /// The size of each value, in bytes.
 const VALUE_BYTES: usize = 100;
@@ -66,13 +66,13 @@ fn spec(shards: u16, purge: bool, image: Option<&str>) -> Value {
 
 /// Checks that the keys are gone and the cluster has the desired size.
 async fn ensure_purged(context: &TestContext, cluster: &Cluster, shards: u16, began: Instant) -> Result<()> {
-    let ready = cluster.ready(began, LIMIT).await?.as_secs_f64();
+    let ready_secs = cluster.ready(began, LIMIT).await?.as_secs_f64();
     cluster.wait_healthy(usize::from(shards), 1, LIMIT).await?;
     check_even_slots(cluster, shards).await?;
     check_scale_selector(cluster, shards).await?;
     let left = count_keys(cluster).await?;
     ensure!(left == 0, "{left} keys survived the purge");
-    context.say(format_args!("{shards} shards: Ready after {ready:.1} s, no key is left"));
+    context.say(format_args!("{shards} shards: Ready after {ready_secs:.1} s, no key is left"));
     Ok(())
 }
 

@@ -1,7 +1,9 @@
-//! Tests the admission policy that the `sharedCluster.enabled` chart value installs, as a user who may
-//! only write `ValkeyClusters`. Each spec field in turn gets a foreign value, which refers to another
-//! team's resource. Either the API server rejects it, or it must reach only harmless fields of the
-//! objects that the operator would create.
+//! Tests the admission policy that the `sharedCluster.enabled` chart value installs, as a restricted user who
+//! may only write `ValkeyClusters`.
+//!
+//! The test sets each spec field in turn to a foreign value, meaning one that refers to another team's resource.
+//! Either the API server must reject the spec, or the value must end up only in harmless fields of the objects
+//! that the operator would create.
 
 mod foreign_values;
 
@@ -37,7 +39,7 @@ const LIMIT: Duration = Duration::from_mins(1);
 const USER_NAME: &str = "author";
 /// The name of the policy and of its binding, for an operator in the namespace `shared`.
 const POLICY: &str = "valkey-shared-cluster.shared";
-/// Chart values that permit the specs from `testkit::every_field`.
+/// Chart values that permit the sample specs in `testkit::every_field`, which together set every spec field.
 const ALLOWLIST_VALUES: &str = "sharedCluster.sidecarImages={registry.example/sidecar:*},sharedCluster.serviceAccounts={valkey-*},\
     sharedCluster.serviceTypes={LoadBalancer},sharedCluster.priorityClasses={valkey-*},sharedCluster.taints={valkey},\
     sharedCluster.endpoints={https://storage.example,https://*.storage.example,http://proxy.example:3128,old.example:6379}";
@@ -57,7 +59,7 @@ async fn check_policy(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
     // Pod Security enforces the `restricted` level in the first namespace, and is turned off in the second.
     let (restricted, unlabelled) = (context.namespace().await?, context.namespace().await?);
     context.kubectl(&["label", "namespace", &unlabelled, "pod-security.kubernetes.io/enforce-"]).await?;
-    let (author, unlabelled_author) = (
+    let (user, unenforced_user) = (
         RestrictedUser::new(context, sandbox, &restricted).await?,
         RestrictedUser::new(context, sandbox, &unlabelled).await?,
     );
@@ -87,57 +89,57 @@ async fn check_policy(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
     install("")?;
     let spec_with_account = json!({ "shards": 1, "serviceAccountName": "valkey-member" });
     eventually("the policy to apply", LIMIT, async || {
-        author.ensure_rejected(&spec_with_account, "serviceAccounts").await
+        user.ensure_rejected(&spec_with_account, "serviceAccounts").await
     })
     .await?;
-    check_defaults(&author, &unlabelled_author).await?;
-    check_preexisting_cluster(&author).await?;
+    check_defaults(&user, &unenforced_user).await?;
+    check_preexisting_cluster(&user).await?;
 
     install(ALLOWLIST_VALUES)?;
     eventually("the new allowlists to apply", LIMIT, async || {
-        author.try_to_create(&spec_with_account).await?.map_err(anyhow::Error::msg)
+        user.try_to_create(&spec_with_account).await?.map_err(anyhow::Error::msg)
     })
     .await?;
-    every_field(context, &author).await?;
+    check_each_spec_field(context, &user).await?;
     let spec_with_endpoint = |endpoint| json!({ "shards": 1, "backup": { "storage": { "s3": { "bucket": "backups", "secretName": "valkey-a", "endpoint": endpoint } } } });
-    author
+    user
         .try_to_create(&spec_with_endpoint("https://eu.storage.example"))
         .await?
         .map_err(anyhow::Error::msg)?;
-    author
+    user
         .ensure_rejected(&spec_with_endpoint("https://other.example/.storage.example"), "endpoints")
         .await?;
     let sidecar =
         json!({ "shards": 1, "containers": [{ "name": "a", "image": "registry.example/sidecar:1" }] });
-    unlabelled_author.ensure_rejected(&sidecar, "enforce=restricted").await?;
+    unenforced_user.ensure_rejected(&sidecar, "enforce=restricted").await?;
     pod_security_refuses_privileges(context, &restricted).await
 }
 
 /// Checks the chart's defaults: an ordinary cluster is admitted, and every kind of extra permission is
 /// rejected.
-async fn check_defaults(author: &RestrictedUser, unlabelled_author: &RestrictedUser) -> Result<()> {
+async fn check_defaults(user: &RestrictedUser, unenforced_user: &RestrictedUser) -> Result<()> {
     let ordinary = json!({ "shards": 3, "replicas": 1, "exporter": { "enabled": true },
         "users": [{ "name": "default", "enabled": false }, { "name": "app", "passwordSecret": { "name": "valkey-users" } }],
         "backup": { "storage": { "s3": { "bucket": "backups", "secretName": "valkey-bucket" } } } });
-    for user in [author, unlabelled_author] {
-        user.try_to_create(&ordinary).await?.map_err(anyhow::Error::msg)?;
+    for each_user in [user, unenforced_user] {
+        each_user.try_to_create(&ordinary).await?.map_err(anyhow::Error::msg)?;
     }
     let cases: Vec<(String, Value)> = serde_saphyr::from_str(include_str!("refused.yaml"))?;
     for (expected, mut spec) in cases {
         json_patch::merge(&mut spec, &json!({ "shards": 1 }));
-        unlabelled_author.ensure_rejected(&spec, &expected).await?;
+        unenforced_user.ensure_rejected(&spec, &expected).await?;
     }
     for (spec, value) in open_network_specs().iter().zip(["egressRules", "egressRules", "foreignClients"]) {
-        author.ensure_rejected(spec, value).await?;
+        user.ensure_rejected(spec, value).await?;
     }
     Ok(())
 }
 
 /// Checks that a cluster that predates the policy can still be updated, but cannot gain new
 /// permissions.
-async fn check_preexisting_cluster(author: &RestrictedUser) -> Result<()> {
+async fn check_preexisting_cluster(user: &RestrictedUser) -> Result<()> {
     let change = async |spec: Value| {
-        author
+        user
             .clusters
             .patch("earlier", &PatchParams::default().dry_run(), &Patch::Merge(json!({ "spec": spec })))
             .await
@@ -158,13 +160,13 @@ async fn check_preexisting_cluster(author: &RestrictedUser) -> Result<()> {
 
 /// Puts a foreign value into each spec field in turn, and checks that it is rejected or reaches only harmless
 /// fields.
-async fn every_field(context: &TestContext, author: &RestrictedUser) -> Result<()> {
+async fn check_each_spec_field(context: &TestContext, user: &RestrictedUser) -> Result<()> {
     let (mut tried, mut refused) = (0, 0);
     for spec in permitted_specs() {
-        author.try_to_create(&spec).await?.map_err(anyhow::Error::msg).with_context(|| format!("{spec}"))?;
+        user.try_to_create(&spec).await?.map_err(anyhow::Error::msg).with_context(|| format!("{spec}"))?;
         for (field, changed) in with_foreign_values(&spec) {
             tried += 1;
-            match author.try_to_create(&changed).await? {
+            match user.try_to_create(&changed).await? {
                 Ok(admitted) => {
                     let reached = unsafe_paths_reached(&admitted)?;
                     ensure!(
@@ -232,13 +234,13 @@ impl RestrictedUser {
         .await?;
         config.auth_info.impersonate = Some(USER_NAME.to_owned());
         let kind = ApiResource::erase::<ValkeyCluster>(&());
-        let author = Self { clusters: Api::namespaced_with(Client::try_from(config)?, namespace, &kind) };
+        let user = Self { clusters: Api::namespaced_with(Client::try_from(config)?, namespace, &kind) };
         let smallest = json!({ "shards": 1 });
         eventually("the Role to apply", LIMIT, async || {
-            author.try_to_create(&smallest).await?.map_err(anyhow::Error::msg)
+            user.try_to_create(&smallest).await?.map_err(anyhow::Error::msg)
         })
         .await?;
-        Ok(author)
+        Ok(user)
     }
 
     /// Does a dry-run create, and returns the admitted object or the rejection message.

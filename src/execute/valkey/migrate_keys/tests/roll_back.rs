@@ -72,6 +72,7 @@ async fn start_half_migrated_cluster(program: &str) -> (TestCluster, Client) {
     (env, client)
 }
 
+/// Builds the step that moves the slot's keys from server 1 back to server 0.
 fn roll_back(env: &TestCluster, max_bytes: u64) -> NodeStep {
     NodeStep::RollBackSlots {
         on: env.target(0),
@@ -100,8 +101,8 @@ async fn run_workload(env: &TestCluster, client_id: usize, stop: &AtomicBool) ->
     rounds.unsigned_abs()
 }
 
-/// Rolls the slot back. The rollback uses optimistic locking, so on a busy machine a write can abort it.
-/// The planner then repeats the step, which must succeed.
+/// Rolls the slot back. The rollback aborts if a key changes while it is being read, which can happen on a busy
+/// machine. The test then repeats the step, as the planner would, and the second attempt must succeed.
 async fn roll_back_under_load(env: &TestCluster) {
     let step = roll_back(env, 64 << 20);
     match env.executor.run(&step).await {

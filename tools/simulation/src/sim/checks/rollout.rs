@@ -7,28 +7,34 @@ use valkey_cluster_operator::resources::valkey_conf::memory_limit;
 use crate::sim::world::World;
 
 impl World {
-    /// Checks that a new Pod's image respects the canary limit, given what the operator observed.
+    /// Checks the `image` of a Pod that is being created in `shard`, given what the operator observed.
+    ///
+    /// Once `spec.canaryShards` shards run only the new image, no further shard may get it. The limit does not
+    /// apply to the last image that was fully rolled out, or to an image that every shard already has.
     pub(crate) fn check_canary(&mut self, shard: Shard, image: &str, snapshot: &Snapshot) {
-        let (Some(limit), Some(stable)) = (snapshot.desired.canary_shards, &snapshot.recorded.image) else {
+        let (Some(limit), Some(rolled_out_image)) = (snapshot.desired.canary_shards, &snapshot.recorded.image) else {
             return;
         };
+        // The shard is held back on its old image, so this Pod cannot exceed the limit.
         if image != snapshot.desired.template.image {
             self.tally.increment("Pod created in a held shard");
             return;
         }
-        let has_image = |shard: Shard| {
+        // Returns, for each Pod of a shard, whether it has `image`. Pods whose readiness gate was never written
+        // have not been in service yet, and are left out.
+        let image_matches_per_pod = |shard: Shard| {
             let pods =
                 snapshot.kubernetes.pods.values().filter(move |pod| pod.shard == shard && pod.gate.is_some());
             pods.map(|pod| pod.image == image).collect::<Vec<_>>()
         };
-        let shards = snapshot.desired.shards().map(has_image);
+        let shards = snapshot.desired.shards().map(image_matches_per_pod);
         let updated_shards = shards.filter(|pods| !pods.is_empty() && !pods.contains(&false)).count();
         let is_in_every_shard =
-            snapshot.recorded.shards_with_slots.iter().all(|other| has_image(*other).contains(&true));
-        if image != stable
+            snapshot.recorded.shards_with_slots.iter().all(|other| image_matches_per_pod(*other).contains(&true));
+        if image != rolled_out_image
             && !is_in_every_shard
             && updated_shards >= usize::from(limit)
-            && !has_image(shard).contains(&true)
+            && !image_matches_per_pod(shard).contains(&true)
         {
             self.checks.record_violation(
                 self.now,
@@ -37,7 +43,8 @@ impl World {
         }
     }
 
-    /// Returns an error if a Pod lacks the desired image or memory limit, or is still being resized.
+    /// Returns an error if a Pod lacks the desired image or memory limit, or is still being resized. Any image is
+    /// accepted while `spec.canaryShards` is set.
     pub(crate) fn unfinished_rollout(&self) -> Option<String> {
         let desired = &self.resource.desired;
         let outdated = self.kube.pods.values().find(|object| {

@@ -1,4 +1,4 @@
-//! An operator process's placement and background task state.
+//! A simulated operator process: where it runs, and the state of its background tasks.
 //!
 //! A fence is split-brain protection: once tripped, a primary rejects writes unless it reaches replicas.
 
@@ -10,7 +10,7 @@ use valkey_cluster_operator::model::{NodeId, PodUid, WorkerName};
 use crate::sim::state::operator::WatchCaches;
 
 /// The state of the tasks that run independently of reconciliation: leader election, fences and
-/// monitors.
+/// monitors. A monitor keeps a connection to one node open and polls it. Times are in simulation ticks.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Process {
     /// The worker that the process runs on, or `None` for the control plane.
@@ -19,9 +19,10 @@ pub(crate) struct Process {
     pub is_standby: bool,
     /// The tick at which the process last reached the API server.
     pub api_contact_at: i64,
-    /// The frozen watch caches, while the process's worker is partitioned.
+    /// While the process's worker is partitioned, the Kubernetes objects as its watches last saw them.
     pub frozen_caches: Option<WatchCaches>,
-    /// The tick until which the process is frozen. Its connections stay open.
+    /// The tick until which the process does nothing, because it is suspended or restarting. Being suspended does
+    /// not close its connections.
     pub frozen_until: i64,
     /// Whether the operator is scaled to zero.
     pub is_stopped: bool,
@@ -35,9 +36,10 @@ pub(crate) struct Process {
     pub pods_known_lost: BTreeSet<PodUid>,
     /// The fences armed on this process's connections.
     pub fences: BTreeMap<NodeId, ArmedFence>,
-    /// The Pods to which the process's monitors are connected.
+    /// The Pods to whose nodes the process's monitors currently have an open connection.
     pub links: BTreeSet<PodUid>,
-    /// The latest monitor reading for each Pod.
+    /// What the monitor last saw on each Pod's node: whether its fence was armed, and its count of key changes.
+    /// An entry remains after the connection is lost.
     pub contacts: BTreeMap<PodUid, LastContact>,
 }
 
