@@ -1,7 +1,7 @@
 //! Valkey settings, and whether each is applied at runtime or through the configuration file.
 //!
-//! Immutable settings are written to `valkey.conf` and are part of the Pod revision. All other settings
-//! are changed at runtime, so no Pod has to be replaced.
+//! Immutable settings are written to `valkey.conf` and are part of the Pod revision, so changing one replaces the
+//! Pods. All other settings are changed at runtime, so no Pod has to be replaced.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -106,7 +106,7 @@ pub const UNCOUNTED_REPLIES: [&str; 3] = [
     "min-string-size-avoid-copy-reply-threaded",
 ];
 
-/// Setting that compresses values in a full sync. With values of 8 to 30 kB, it makes the child use as
+/// Setting that compresses values in a full sync. With values of 8 to 30 kB, it makes the forked process use as
 /// much memory as the dataset itself (Valkey 8.1.1 and 9.1.2) and doubles the sync time.
 pub const COMPRESSION: &str = "rdbcompression";
 
@@ -126,7 +126,7 @@ pub const GUARD_MARKER_SETTING: &str = "repl-diskless-sync-max-replicas";
 /// that it may lift the pause.
 pub const GUARD_MARKER_VALUE: &str = "2147483647";
 
-/// Whether a node's settings contain the fork guard's mark.
+/// Whether a node's settings contain `GUARD_MARKER_VALUE`, which marks a write pause as the operator's own.
 pub fn is_marked_by_guard(settings: &BTreeMap<String, String>) -> bool {
     settings.get(GUARD_MARKER_SETTING).is_some_and(|value| value == GUARD_MARKER_VALUE)
 }
@@ -137,14 +137,14 @@ pub const SYNC_LOAD: &str = "repl-diskless-load";
 /// Setting that streams new writes over a second connection during a full sync.
 pub const DUAL_CHANNEL: &str = "dual-channel-replication-enabled";
 
-/// Settings for a node whose modules do not support the `swapdb` load mode. An empty node can still sync without
-/// a file. A non-empty node needs a file, and blocks for 5 s each time it fails to open it. With
-/// dual-channel replication, it would retry immediately and never respond (measured on Valkey 8.0.1 to
+/// Settings for a node whose modules do not support the `swapdb` load mode. An empty node can still sync without a
+/// file. A non-empty node needs a file, and blocks for 5 s each time it fails to open it. Dual-channel replication
+/// is turned off, because with it the node would retry immediately and never respond (measured on Valkey 8.0.1 to
 /// 9.1.2).
 pub const SETTINGS_WITHOUT_SWAPDB: [(&str, &str); 2] = [(SYNC_LOAD, "on-empty-db"), (DUAL_CHANNEL, "no")];
 
-/// Setting that suspends key expiration, because an import replicates the source's deletions (Valkey
-/// 8.1 and later).
+/// Setting that suspends key expiration (Valkey 8.1 and later). It is used during an import, where the source
+/// decides when keys expire and sends the deletions.
 pub const IMPORT_MODE: &str = "import-mode";
 
 /// Setting that controls whether a disconnected replica serves reads. With `no`, it replies

@@ -15,7 +15,7 @@ pub const JOURNAL_TIMEOUT_MS: u64 = 10_000;
 /// A cluster's transfer Pods. They have fixed names, which prevents duplicates.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Transfers {
-    /// The Pod that makes or verifies a backup.
+    /// The Pod that makes or verifies a backup, or checks whether the cluster can be rewound to an earlier time.
     pub backup: Option<TransferPod>,
     /// The Pod that restores or imports data into shards that are closed to clients.
     pub restore: Option<TransferPod>,
@@ -28,7 +28,7 @@ pub struct Transfers {
 /// The journal Pod's last reply.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct JournalContact {
-    /// The report; `None` if the Pod has not replied to this process yet.
+    /// The report; `None` if the Pod has not replied to this operator process yet.
     pub report: Option<JournalReport>,
     /// How long requests have gone unanswered since the last reply, in milliseconds.
     pub silent_ms: u64,

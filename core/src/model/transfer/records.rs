@@ -71,7 +71,7 @@ pub struct JournalRecord {
     pub last_segment: Option<SegmentId>,
 }
 
-/// The storage that a refill reads: the last one that held a complete copy of the data.
+/// The storage that a refill tries first: the last one that held a complete copy of the data.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RefillSource {
     /// The storage settings, which may since have been removed from the spec.
@@ -101,7 +101,8 @@ pub struct RestoreRecord {
     pub run: Option<LastRun>,
     /// Why the last run failed.
     pub error: Option<String>,
-    /// The slot layout that the last run requested; empty if there was no request.
+    /// The slot layout that the last loading Pod asked the operator to set up before loading; empty if there was no
+    /// request.
     pub layout: Layout,
     /// What the import has learned about its source; `None` unless it has started following the source.
     pub findings: Option<Findings>,

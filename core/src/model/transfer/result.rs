@@ -23,7 +23,8 @@ pub enum TransferResult {
     BackedUp(BackedUp),
     /// A backup was read to the end, or until corruption was found.
     Verified(Verified),
-    /// The result of checking a rewind: `Ok` if it can go ahead, or the reason why it cannot.
+    /// The result of checking a rewind (an in-place restore to an earlier time): `Ok` if it can go ahead, or the
+    /// reason why it cannot.
     RewindChecked(Result<(), String>),
     /// The data is loaded.
     Loaded(Loaded),
@@ -63,7 +64,7 @@ impl TransferResult {
     }
 }
 
-/// A complete backup, and the state of its directory.
+/// A complete backup, and the state of the storage directory that holds the cluster's backups.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct BackedUp {
@@ -154,7 +155,8 @@ pub struct Loaded {
     pub source: String,
     /// The number of keys in the loaded shards.
     pub keys: u64,
-    /// The primaries that have the data; see [`owners_fingerprint`](super::owners_fingerprint).
+    /// A fingerprint of the primaries that the data was loaded into; see
+    /// [`owners_fingerprint`](super::owners_fingerprint).
     pub owners: Fingerprint,
     /// Why the loaded data may differ from what the user expects.
     pub warning: Option<String>,

@@ -63,8 +63,8 @@ pub struct RewindRecord {
     pub since: Moment,
     /// The point in time that would undo the last rewind if the cluster were rewound to it.
     pub undo_to: Option<Moment>,
-    /// The point in time to restore a lost shard to, so that the discarded writes do not come back. Set until the
-    /// rewound data has its own backup.
+    /// The rewind's target time, set until the rewound data has its own backup. A shard that is lost meanwhile is
+    /// restored to this time, because restoring the latest state would bring back the discarded writes.
     pub refill_to: Option<Moment>,
 }
 
@@ -73,8 +73,8 @@ pub struct RewindRecord {
 pub enum RewindPhase {
     /// A Pod reads the backups while the cluster serves clients.
     Checking,
-    /// Clients are being locked out. Once that is done, this holds each replication stream's final
-    /// offset, which the journal must reach.
+    /// Clients are being locked out. Once that is done, this holds each stream's final offset, by replication ID.
+    /// The journal must reach these offsets before loading starts.
     Closing(BTreeMap<String, u64>),
     /// All shards are emptied and refilled. This is the first phase that changes data.
     Loading,

@@ -49,7 +49,7 @@ pub struct RestoreSettings {
 /// The kinds of transfer Pods.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum TransferKind {
-    /// Creates or verifies a backup.
+    /// Creates or verifies a backup, or checks whether the cluster can be rewound to an earlier time.
     Backup,
     /// Loads data into closed shards from a backup, RDB files or a server.
     Restore,
@@ -128,7 +128,7 @@ pub enum Work {
         storage: Storage,
         /// Which backup to load.
         choice: BackupChoice,
-        /// Whether the shards open empty if there is no such backup.
+        /// Whether a missing backup is tolerated. The shards are then opened to clients without any data.
         may_be_missing: bool,
     },
     /// Loads RDB files.

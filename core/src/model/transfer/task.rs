@@ -30,8 +30,8 @@ pub struct Task {
     pub memory: Option<NodeMemory>,
     /// The slots to read or to load.
     pub slots: Slots,
-    /// The desired shard count, if the slots are not distributed over those shards yet. The Pod then
-    /// only computes a layout.
+    /// The number of shards to load the data into, if `slots` are not yet spread over exactly those shards. The Pod
+    /// then only computes a layout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reshard_to: Option<u16>,
     /// Where the cluster's current data came from.
@@ -97,8 +97,8 @@ pub struct Trigger {
     /// The workers that were not responding, which the Pod avoids.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub avoided_workers: BTreeSet<WorkerName>,
-    /// A backup that must exist in the storage. Set when a refill reads a different storage than the status
-    /// records.
+    /// A backup that must exist in the storage. Set when a refill reads a different storage than
+    /// `status.backup.refillFrom` names, because that storage might hold only outdated backups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub required_backup: Option<String>,
 }

@@ -67,6 +67,8 @@ fn address_step(
     if ip == node.announced_ip() {
         return None;
     }
+    // Announce a stable address only once it reaches this node and any DNS lookup of its name has finished. Stop
+    // announcing one at once if stable addresses are disabled, and otherwise after a grace period.
     let is_due = match desired {
         Some(address) => {
             let awaits_name = endpoints.uses_host_names()
@@ -82,7 +84,8 @@ fn address_step(
     let explanation = if ip.is_some() { "it has a stable address" } else { "it has no stable address" };
     let step = configure_step(v, member, node, endpoint.chain(address_settings(ip)), explanation)
         .filter(|_| is_due)?;
-    // A change is routine unless a member whose readiness gate is open gains or loses its stable address.
+    // A change is routine unless a member that is in service (its readiness gate is true) switches between its Pod
+    // address and a stable address.
     let is_routine = member.pod.gate != Some(true) || (ip.is_some() && node.announced_ip().is_some());
     Some(if is_routine { Proposal { why: Reason::Capacity, ..step } } else { step })
 }
@@ -97,6 +100,7 @@ fn switch_endpoint_type(v: &ClusterView<'_>, endpoints: &DesiredEndpoints<'_>, p
     if remaining == 0 {
         return;
     }
+    // A node switches to hostnames only once it knows its peers' names and announces the right name itself.
     for list in v.peer_lists().iter().filter(|list| !use_host_names || host_names::has_all_names(v, list)) {
         for (member, node) in
             list.reported_by.iter().filter(|(m, n)| host_names::needs_switch(v, use_host_names, m, n))

@@ -3,9 +3,9 @@
 //! A demoted primary disconnects its clients once, because its sharded subscriptions have silently
 //! stopped and it no longer publishes `expired` events.
 //!
-//! When a Service that should point to a primary is rerouted, its previous backend also disconnects its
-//! clients: first when the new route works for the operator, again after `minReachableSeconds` to catch
-//! idle clients, and then for as long as it keeps rejecting commands.
+//! When a Service that should point to a primary is rerouted, its previous backend also disconnects its clients:
+//! first when the new route works for the operator, again after `minReachableSeconds` to catch idle clients, and
+//! then repeatedly for as long as the previous backend keeps rejecting commands.
 
 use crate::model::addresses::external::ServiceTarget;
 use crate::model::addresses::history::{RouteUse, SERVICE_TIMEOUT_MS};
@@ -21,6 +21,7 @@ const MIN_BACKOFF_MS: i64 = 500;
 
 pub(crate) fn close_misrouted_connections(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
+    // Skip nodes that the operator has already allowed to exit ("released").
     for (member, node) in v.responding().filter(|(m, node)| !node.is_released(&m.pod.uid)) {
         let Some(on) = member.target() else { continue };
         let mut is_due = has_just_handed_over(v, member, node);
@@ -48,7 +49,8 @@ pub(crate) fn close_misrouted_connections(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Returns which clients to disconnect, if the node has rejected commands since the last disconnect.
+/// Returns which clients to disconnect, if a Service was routed away from the node and the node has rejected
+/// commands since the last disconnect.
 fn stuck_clients(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> Option<Clients> {
     let (now, history) = (v.snapshot.now, &v.snapshot.history.clients);
     let rejected_after = history.activity.get(&node.id)?.rejected_after?;
@@ -72,7 +74,8 @@ fn stuck_clients(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) ->
     Some(if has_cluster_clients { Clients::ReadersAndWriters } else { Clients::Writers })
 }
 
-/// Whether the node is a demoted primary that has not disconnected its clients since the demotion.
+/// Whether the node is a former primary that is now a replica (it has a replication link), and has not disconnected
+/// its clients since the demotion.
 fn has_just_handed_over(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
     let former_primary = v.snapshot.history.clients.primaries.get(&node.id);
     v.snapshot.recorded.formation_complete

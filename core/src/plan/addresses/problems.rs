@@ -78,6 +78,7 @@ fn report_members_awaiting_address(v: &ClusterView<'_>, plan: &mut Plan) {
         return;
     }
     let (mut switching, mut overdue) = (Vec::new(), Vec::new());
+    // `replication_enabled` shows that the operator has set up the node.
     for (member, node) in v.responding().filter(|(m, node)| m.is_staying() && node.replication_enabled) {
         let desired = addresses::desired_for(v, member).map(|address| address.ip);
         let has_desired = node.announced_ip() == desired && (desired.is_some() || !addresses::are_enabled(v));
@@ -94,6 +95,7 @@ fn report_members_awaiting_address(v: &ClusterView<'_>, plan: &mut Plan) {
         }
     }
     if let Some(first) = switching.first() {
+        // Distinguish a change of `spec.networking.addresses` from a new member that is getting its address.
         let is_mode_switch = !addresses::are_enabled(v)
             || (first.is_in_service() && first.node().is_some_and(|node| node.announced_ip().is_none()));
         let stage = if is_mode_switch { Stage::SwitchingEndpoints } else { Stage::Agreeing };

@@ -1,5 +1,6 @@
-//! Routes: gives each member a stable address, and points each stable address and the primary Service at a
-//! serving node. See docs/contribute/design/stable-addresses.md.
+//! Routes: gives each member a stable address, and points each stable address and the primary Service at a serving
+//! node. The *primary Service* leads to the primary of a single-shard cluster. See
+//! docs/contribute/design/stable-addresses.md.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -131,9 +132,9 @@ fn route_shard(v: &ClusterView<'_>, shard: Shard, listed: &BTreeSet<IpAddr>, pla
     }
 }
 
-/// Returns the address's holder (the node it is assigned to), unless that node has switched addresses or been
-/// forgotten. Two nodes must never be listed at the same address, so the holder is kept while any node lists
-/// the address.
+/// Returns the address's holder (the node it is assigned to), or `None` if the address can be reassigned. It can be
+/// once the holder should no longer announce it or has been forgotten, and no node lists the address any more. Two
+/// nodes must never be listed at the same address.
 fn remaining_holder(v: &ClusterView<'_>, address: &Address<'_>, listed: &BTreeSet<IpAddr>) -> Option<Holder> {
     let holder = address.holder()?;
     let is_needed = match v.by_id(&holder.node) {
@@ -153,6 +154,7 @@ fn members_that_may_claim<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Vec<&
         return Vec::new();
     }
     let may_claim = |m: &&Member<'_>| {
+        // The operator has set up the node, and has not excluded it from elections in order to remove it.
         let is_active = m.node().is_some_and(|node| node.replication_enabled) && !is_retired(m);
         is_active
             && m.takes_part()
@@ -184,6 +186,7 @@ fn better_address<'f, 'a>(
     let announced = member.node().and_then(NodeReport::announced_ip);
     let better = free.filter(|address| fit(address) < held.as_ref().map_or(Fit::Reserved, fit));
     better.min_by_key(|address| {
+        // A joining member prefers a temporary address, and any other member a permanent one.
         let is_wrong_kind = (fit(address) == Fit::Permanent) == is_joining;
         (Some(address.ip) != announced, is_wrong_kind, address.index != member.pod.index)
     })
@@ -208,7 +211,8 @@ fn can_serve(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     }
 }
 
-/// Returns the Pod that the address should route to: its holder's Pod, or else another serving Pod.
+/// Returns the shard and index of the Pod that the address should route to: its holder's Pod, or else another
+/// serving Pod. If there is none, the route stays as it is.
 fn destination(v: &ClusterView<'_>, address: &Address<'_>, holder: Option<&Holder>) -> (Shard, u16) {
     let current = address.route.map_or((address.shard, address.index), |route| route.to);
     let members = v.members(address.shard);

@@ -38,8 +38,8 @@ pub(crate) fn apply_node_services(v: &ClusterView<'_>) -> Plan {
     }
     if let Some(desired) = &desired {
         write_services(v, desired, &mut plan);
-        // Do not wait here for internal Services that provide stable addresses: that wait is separate and has
-        // a timeout.
+        // Do not wait here for internal Services that provide stable addresses. `report_address_problems` reports
+        // that wait, which has a timeout.
         if desired.kind.is_external() || !addresses::are_enabled(v) {
             wait_for_addresses(v, desired, &mut plan);
         }
@@ -131,7 +131,8 @@ fn initial_route(v: &ClusterView<'_>, target: ServiceTarget) -> Option<Route> {
     to.map(|to| Route { to, holder: None })
 }
 
-/// Returns the port that clients know for this target, so that a recreated Service can reuse it.
+/// Returns the port that clients know for this target, so that a recreated Service can reuse it. Returns `None` for
+/// the default client port.
 fn announced_port(v: &ClusterView<'_>, target: ServiceTarget, route: Option<&Route>) -> Option<u16> {
     let port = match target {
         ServiceTarget::AnyMember => v.snapshot.recorded.external_port,
@@ -169,8 +170,8 @@ fn wait_for_addresses(v: &ClusterView<'_>, desired: &DesiredServices, plan: &mut
     plan.wait(None, stage, format!("Waiting for an address to be assigned to Service {name}{others_suffix}"));
 }
 
-/// Deletes Services that are no longer needed. A stable address is kept, since it may be the only
-/// address that a client knows, but loses its node port and load balancer.
+/// Deletes Services that are no longer needed. While the operator routes stable addresses, a Service that provides
+/// one is kept, since a client may know no other address. It only loses its node port and load balancer.
 fn remove_unneeded_services(v: &ClusterView<'_>, plan: &mut Plan) {
     let (desired, are_routed) = (services::desired_targets(v), addresses::are_routed(v));
     for (target, state) in

@@ -1,5 +1,6 @@
-//! Evaluates a cluster's load and computes the slot layout for a new shard count or a balancing round
-//! (one batch of slot moves that evens out the load).
+//! Evaluates a cluster's load and computes the slot layout for a new shard count or a balancing round (one batch of
+//! slot moves that evens out the load). The *tolerance* is how far a shard's load may exceed the mean, and the
+//! *window* is the last `SAMPLES_PER_WINDOW` load samples.
 
 use std::collections::BTreeMap;
 
@@ -36,8 +37,8 @@ pub enum BalanceRemedy {
     HotSlot,
 }
 
-/// Returns the imbalance if the busiest shard's load is at least `facts.floor` and exceeded the tolerance in
-/// every sample of the window.
+/// Returns the imbalance if the busiest shard's load is at least `facts.floor` (the minimum worth balancing) and
+/// exceeded the tolerance in every sample of the window.
 pub fn imbalance(facts: &LoadFacts) -> Option<Imbalance> {
     let (shard, load) = facts.load.busiest(&facts.owners).filter(|_| facts.is_current())?;
     if load < facts.floor
@@ -72,6 +73,7 @@ fn remedy(facts: &LoadFacts, max_percent: u64) -> BalanceRemedy {
 /// neither a borderline load nor a failed sample causes status writes.
 pub fn imbalance_persists(facts: &LoadFacts) -> bool {
     let is_above = |shard| {
+        // `looks` holds the load samples. A failed sample clears them, which is no evidence of an even load.
         facts.load.looks.is_empty() || facts.load.samples_above(shard, facts.settings.tolerance_percent) > 0
     };
     facts.load.owners == facts.owners

@@ -131,6 +131,7 @@ impl<'c, 'a> Flow<'c, 'a> {
         }
     }
 
+    /// Returns the residual graph: an edge for each possible move of a shard, plus the load edges.
     fn edges(&self) -> Vec<Edge> {
         let mut edges = Vec::new();
         for (shard, locations) in self.choices {
@@ -139,6 +140,7 @@ impl<'c, 'a> Flow<'c, 'a> {
                 continue;
             };
             let initial = self.initial.get(shard);
+            // A shard costs 1 if it is not at its initial location, which minimizes the number of moves.
             let cost = |i: usize| i64::from(initial != Some(&i));
             let current_index = self.chosen.get(shard).copied().unwrap_or(0);
             for (i, candidate) in locations.iter().enumerate().filter(|(i, s)| {
@@ -192,15 +194,15 @@ impl<'c, 'a> Flow<'c, 'a> {
 fn predecessor_cycle(predecessors: &[Option<usize>], edges: &[Edge]) -> Option<Vec<Move>> {
     let incoming_edge =
         |vertex: usize| predecessors.get(vertex).copied().flatten().and_then(|e| edges.get(e));
-    let mut visited: Vec<Option<usize>> = vec![None; predecessors.len()];
+    let mut visited_from: Vec<Option<usize>> = vec![None; predecessors.len()];
     for start in 0..predecessors.len() {
         let mut vertex = start;
-        while visited.get(vertex).copied().flatten().is_none() {
-            *visited.get_mut(vertex)? = Some(start);
+        while visited_from.get(vertex).copied().flatten().is_none() {
+            *visited_from.get_mut(vertex)? = Some(start);
             let Some(edge) = incoming_edge(vertex) else { break };
             vertex = edge.from;
         }
-        if visited.get(vertex).copied().flatten() == Some(start) && incoming_edge(vertex).is_some() {
+        if visited_from.get(vertex).copied().flatten() == Some(start) && incoming_edge(vertex).is_some() {
             let (mut moves, end) = (Vec::new(), vertex);
             while let Some(edge) = incoming_edge(vertex) {
                 moves.extend(edge.shard_move);

@@ -54,7 +54,7 @@ pub struct Headroom {
     pub shards: u16,
     /// Whether the shard count decreases.
     pub is_scale_in: bool,
-    /// Whether slots move only because `spec.balance` was removed.
+    /// Whether slots move back to equal counts per shard only because `spec.balance` (load balancing) was removed.
     pub is_disabling_balance: bool,
 }
 
@@ -132,7 +132,8 @@ pub fn can_accept_bytes(target: &Memory, bytes: u64, source: &Memory) -> bool {
     free_bytes(target, true).is_none_or(|free| free >= unevictable_bytes(bytes, source, target))
 }
 
-/// Whether the target may have to evict keys to receive this many bytes.
+/// Whether the target may have to evict keys to receive this many bytes: it has an eviction policy, and the bytes
+/// plus the safety margin would take it above 90% of `maxmemory`.
 pub fn may_evict_for(target: &Memory, bytes: u64) -> bool {
     is_cache(target)
         && target.used.saturating_add(percent_of(bytes, HEADROOM_PERCENT)) > percent_of(target.limit, 90)

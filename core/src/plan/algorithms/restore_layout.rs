@@ -134,7 +134,8 @@ impl CapacityCheck<'_> {
     }
 
     /// Returns a layout for this shard count. Equal slot counts are preferred, because no slots have to move
-    /// afterwards. The second choice is the source's layout, whose sizes were measured.
+    /// afterwards. The second choice is the source's layout, whose sizes were measured. If neither is good enough,
+    /// the slots are spread by size.
     fn best_layout(&self, shard_count: usize) -> Vec<Slots> {
         let even = spread_by_count(self.slots, shard_count);
         if self.fits(&even, TARGET_FILL_PERCENT) {
@@ -158,8 +159,8 @@ impl CapacityCheck<'_> {
         let needed_maxmemory = needed.saturating_mul(100) / TARGET_FILL_PERCENT;
         let limit = MemoryBudget::limit_for(needed_maxmemory)
             .max(needed_maxmemory.saturating_add(self.loading_bytes()));
-        // Unless the spec sets `maxmemory`, the operator raises it above the default (`memory.data`) while
-        // the member is closed. So a value at or below the default comes from the spec.
+        // Unless the spec sets `maxmemory`, the operator raises it above the default (`memory.data`) while the
+        // shard is closed. So a value at or below the default comes from the spec.
         let is_from_spec =
             self.maxmemory > 0 && self.memory.is_none_or(|memory| self.maxmemory <= memory.data);
         TooLarge {

@@ -1,5 +1,6 @@
-//! Divides slots among empty shards by size. It evens out bytes first, then slot counts as far as empty slots
-//! allow. A slot's current owner is irrelevant, because moving an empty slot costs nothing.
+//! Divides slots among empty shards by size. It evens out the bytes that will be loaded into each shard, and then
+//! uses slots that will get no keys to even out the slot counts. A slot's current owner is irrelevant, because no
+//! data is loaded yet and moves cost nothing.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;

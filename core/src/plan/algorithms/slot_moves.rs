@@ -1,8 +1,8 @@
 //! Computes the slot moves that balance the shards: as few slots as possible, in as few ranges as
 //! possible.
 //!
-//! The final sizes differ by at most one. Shards that own more slots now keep the larger size, so
-//! that nothing moves because of a remainder. Every slot moves directly to its final owner.
+//! The final slot counts differ by at most one. If the slots do not divide evenly, the shards that own the most now
+//! get the extra slots, which avoids needless moves. Every slot moves directly to its final owner.
 
 use std::collections::BTreeMap;
 

@@ -11,9 +11,9 @@ use crate::model::balance::{Layout, LoadFacts, PerSlot, mul_div};
 use crate::model::memory_budget::percent_of;
 use crate::model::{SLOTS, Shard, SlotRange, Slots};
 
-/// The target load for a busy shard, as a percentage of the mean load or of the heaviest slot,
-/// whichever is higher. It is well below the lowest tolerance, because weights predict the load only
-/// roughly.
+/// The target load for a busy shard, as a percentage of the mean load or of the heaviest slot, whichever is higher.
+/// It is well below the lowest imbalance that `spec.balance` can be set to tolerate, because weights predict the
+/// load only roughly.
 const GOAL_PERCENT: u64 = 105;
 
 /// The minimum weight of a slot that is moved individually, as a percentage of the mean shard load.
@@ -109,8 +109,8 @@ impl<'f> LoadShifter<'f> {
         Self { facts, mean, total: load.mean(1), owners, states, by_load }
     }
 
-    /// Moves each isolated light slot back to the shard that owns both its neighbours. These slots used
-    /// to be hot, and leaving them would fragment the ranges further with each round.
+    /// Moves each isolated light slot back to the shard that owns both its neighbours. Such a slot was moved
+    /// individually when it was heavy. Leaving it would fragment the ranges further with each balancing round.
     fn return_isolated_slots(&mut self) {
         for slot in 1..SLOTS - 1 {
             let owner = |slot: u16| self.owners.get(usize::from(slot)).copied().flatten();

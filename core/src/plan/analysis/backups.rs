@@ -1,4 +1,4 @@
-//! Determines when the next backup is due and which storage is verified.
+//! Determines when the next backup is due and which storage a backup verification reads.
 
 use super::journal::journal_report;
 use crate::model::transfer::{BackupRecord, PodSettings, Storage, fingerprint_of, next_scheduled};
@@ -23,6 +23,7 @@ pub fn next_backup(s: &Snapshot) -> Option<(Moment, &'static str)> {
     if s.requests.backup.is_some() && s.requests.backup != last.request {
         return Some((s.now, "requested by the valkey.io/backup annotation"));
     }
+    // The cluster was rewound to an earlier time, and no backup has the rewound data yet.
     if last.run.failures == 0 && s.rewind_without_backup().is_some() {
         return Some((s.now, JOURNAL_REQUEST_REASON));
     }
@@ -44,8 +45,9 @@ pub fn next_backup(s: &Snapshot) -> Option<(Moment, &'static str)> {
     })
 }
 
-/// Returns when a backup requested by the journal is due. It is delayed by the duration of the previous
-/// backup. Otherwise, storage that cannot keep up with the writes would cause back-to-back forks.
+/// Returns when a backup requested by the journal is due. It is delayed by the duration of the previous backup, so
+/// that storage that cannot keep up with the writes does not cause back-to-back forks. If the journal has not
+/// noticed that backup yet, its request may be outdated, and the delay is `JOURNAL_NOTICE_MS` instead.
 fn next_for_journal(s: &Snapshot, last: &BackupRecord) -> Option<(Moment, &'static str)> {
     let report =
         journal_report(s).filter(|report| report.wants_backup.is_some() && last.run.failures == 0)?;

@@ -1,15 +1,15 @@
 //! Closed shards: clients cannot access any keys until a restore, import or refill has loaded the data.
 //!
-//! The status records which shards are closed. A restore starts by emptying its shards, so an outdated
-//! record must never close a shard that clients have since written to. The nodes are therefore
-//! authoritative. The restore user is disabled before any other user regains key access, so a shard is
-//! open if that user is disabled on any of its nodes. It is also open if it serves keys that did not
-//! come from a restore. Replacement Pods never had the restore user, but their readiness gate shows
-//! that a new cluster has been opened.
+//! The status records which shards are closed. A restore starts by emptying its shards, so an outdated record must
+//! never close a shard that clients have since written to. The nodes are therefore authoritative. The *restore
+//! user* is the ACL user that loads the data. It is disabled before any other user regains key access, so a shard
+//! is open if that user is disabled on any of its nodes. It is also open if it serves keys that did not come from a
+//! restore. Pods created after a restore never had the restore user, so a new cluster also counts as open once any
+//! Pod's readiness gate has been set.
 //!
-//! There are two exceptions, both recorded with conditional status writes. A shard that is missing confirmed
-//! writes counts as closed as soon as its entry in `status.inSync` says so, even before its nodes are closed.
-//! And while a rewind (an in-place restore to an earlier time) is loading, all shards count as closed.
+//! In two cases the status overrides the nodes. Both are recorded with conditional status writes. A shard that is
+//! missing confirmed writes counts as closed as soon as its entry in `status.inSync` says so, even before its nodes
+//! are closed. And while a rewind (an in-place restore to an earlier time) is loading, all shards count as closed.
 
 use std::collections::BTreeSet;
 
@@ -80,8 +80,9 @@ fn was_in_service(v: &ClusterView<'_>) -> bool {
 }
 
 /// Whether the shard holds keys that did not come from a restore: its slot owner has keys, and the restore user is
-/// not enabled there. The owner may be a primary that returned after being given up, or a node that was assigned
-/// the slots manually. If no primary responds, the in-service replicas are checked instead.
+/// not enabled there. The owner may be a primary that returned after the operator had treated its data as lost, or
+/// a node that was assigned the slots manually. If no primary responds, the in-service replicas are checked
+/// instead.
 fn has_user_keys(v: &ClusterView<'_>, shard: Shard) -> bool {
     let has_primary = v.primary(shard).is_some();
     let is_data_holder = |member: &&Member<'_>| {
@@ -119,7 +120,7 @@ pub struct DesiredLoad<'a> {
 /// longer requests a load.
 pub fn desired_load<'a>(v: &ClusterView<'a>) -> Option<DesiredLoad<'a>> {
     let (desired, record) = (&v.snapshot.desired, v.snapshot.recorded.restore.as_ref()?);
-    let (work, pod, target) = match record.reason {
+    let (work, pod, load_scope) = match record.reason {
         RestoreReason::Create => {
             let restore = desired.restore.as_ref()?;
             (restore.work.clone(), &restore.pod, desired_layout(v).to_string())
@@ -152,7 +153,7 @@ pub fn desired_load<'a>(v: &ClusterView<'a>) -> Option<DesiredLoad<'a>> {
             )
         }
     };
-    let settings = fingerprint_of(&(&work, pod, target));
+    let settings = fingerprint_of(&(&work, pod, load_scope));
     let import = desired.restore.as_ref().filter(|_| matches!(work, Work::Import(_)));
     let follow = import.map_or(Follow::Off, |restore| restore.follow);
     Some(DesiredLoad { work, follow, pod, settings })

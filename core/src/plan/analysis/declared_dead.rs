@@ -70,8 +70,9 @@ fn evidence_of_life(v: &ClusterView<'_>, id: &NodeId) -> Option<String> {
 /// Message fragment that warns about giving up a member that may be the last copy.
 pub(crate) const DATA_LOSS_WARNING: &str = " and lose any data that only it holds";
 
-/// Returns instructions for giving up an unresponsive member. `consequence` is a message fragment that says what
-/// would be lost. Tainting a Ready worker is never suggested, because the server on it may only be paused.
+/// Returns instructions for giving up an unresponsive member, so that the operator treats it as dead. `consequence`
+/// is a message fragment that says what would be lost. Tainting a Ready worker is never suggested, because the
+/// server on it may only be paused.
 pub(crate) fn give_up_advice(v: &ClusterView<'_>, member: &Member<'_>, consequence: &str) -> String {
     if let Some(worker) = v.snapshot.worker_of(member.pod).filter(|worker| worker.is_given_up()) {
         return taint_advice(&worker.name, consequence);
@@ -115,7 +116,7 @@ pub(crate) fn declare_dead_command(v: &ClusterView<'_>, ids: &[&NodeId]) -> Stri
     )
 }
 
-/// Returns the newest unresponsive member at this address.
+/// Returns the most recently created member at this address that failed its probe or whose Pod has exited.
 pub(crate) fn unresponsive_member_at<'v, 'a>(v: &'v ClusterView<'a>, ip: IpAddr) -> Option<&'v Member<'a>> {
     let unresponsive =
         v.members_at(ip).iter().filter(|m| m.node().is_none() && *m.observed != Observed::NotProbed);

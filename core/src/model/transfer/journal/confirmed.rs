@@ -61,7 +61,7 @@ impl ConfirmedBranch {
         None
     }
 
-    /// Whether the node is a copy of this shard but is missing confirmed writes.
+    /// Whether the node with this ancestry shares a stream with this branch but is missing confirmed writes.
     pub fn is_missing_from(&self, ancestry: &Ancestry) -> bool {
         self.shared_offset(ancestry).is_some_and(|offset| offset < self.end.offset)
     }
@@ -81,7 +81,7 @@ impl ConfirmedWrites {
         self.0.is_empty()
     }
 
-    /// Returns the branch of the shard that this node is a copy of.
+    /// Returns the branch of the node's shard: the one that shares a stream with the node's ancestry.
     pub fn branch_of(&self, ancestry: &Ancestry) -> Option<&ConfirmedBranch> {
         self.0.iter().find(|branch| branch.shared_offset(ancestry).is_some())
     }
@@ -91,7 +91,8 @@ impl ConfirmedWrites {
         self.branch_of(ancestry).filter(|branch| branch.is_missing_from(ancestry))
     }
 
-    /// Extends a shard's branch. Does nothing if `new` is missing writes that are already confirmed.
+    /// Replaces a shard's branch with `new`, and removes the slots of `new` from all other branches. Does nothing
+    /// if `new` is missing writes that are already confirmed.
     pub fn extend(&mut self, mut new: ConfirmedBranch) {
         let ancestry = new.ancestry();
         if self.missing_from(&ancestry).is_some() {
@@ -110,7 +111,8 @@ impl ConfirmedWrites {
         self.0.push(new);
     }
 
-    /// Merges in the writes that the previous journal Pod confirmed. A branch that lacks any of them is dropped.
+    /// Merges in the writes that the previous journal Pod confirmed. Where one of this Pod's branches lacks any of
+    /// those writes, the previous Pod's branch replaces it.
     pub(super) fn merge(&mut self, earlier: &Self) {
         for branch in std::mem::replace(self, earlier.clone()).0 {
             self.extend(branch);

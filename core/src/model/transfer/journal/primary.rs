@@ -43,7 +43,7 @@ pub struct Primary {
     pub used_memory: u64,
     /// The highest offset that may be reported to clients as durable. See [`Replicas::confirmable`].
     pub confirmable: u64,
-    /// The replication ID of a stream whose confirmed writes this node may lack. See
+    /// The replication ID of a stream whose confirmed writes this node is allowed to lack. See
     /// [`ConfirmationPolicy::waived`].
     pub waived: Option<String>,
 }
@@ -57,7 +57,8 @@ pub struct Replicas {
     pub listed: usize,
     /// The operator's confirmation policy, which names the replicas that may be promoted.
     pub confirm_policy: Option<ConfirmationPolicy>,
-    /// The replicas that the primary needs to accept writes, as set by `spec.config` or its fence.
+    /// How many replicas the primary needs to accept writes, and their maximum lag, as set by `spec.config` or its
+    /// fence.
     pub condition: WriteCondition,
 }
 
@@ -110,6 +111,7 @@ impl Replicas {
         self.promotable().map(|replica| replica.offset).min().unwrap_or(u64::MAX)
     }
 
+    /// Returns the online replicas that the policy allows to be promoted, or all of them if there is no policy.
     fn promotable(&self) -> impl Iterator<Item = &Replica> {
         let policy = self.confirm_policy.as_ref();
         self.online

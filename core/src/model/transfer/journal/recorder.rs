@@ -1,6 +1,6 @@
-//! Builds the journal's segment headers. It decides where to resume each stream, which claims to
-//! include, and which writes are durable once the segment is stored. The caller reads and buffers the
-//! streams.
+//! Builds the journal's segment headers. It decides where to resume each stream, which claims to include, and which
+//! writes are durable once the segment is stored. The caller buffers each primary's replication stream, which it
+//! receives over a connection called a *reader*.
 //!
 //! A *claim* states that replaying a stream up to an offset reproduces certain slots at a given time. To
 //! *close* a segment is to finalize its contents before it is stored.
@@ -45,7 +45,7 @@ pub struct Recorder {
     confirmed: ConfirmedWrites,
     /// The newest snapshot, from which a replay starts.
     base: Option<BaseSnapshot>,
-    /// When a key that this Pod no longer has was last used for encryption. Data up to then may be unreadable.
+    /// The last use of any encryption key that is no longer available. Data stored up to then may be unreadable.
     unreadable_until: Option<Moment>,
     /// Whether the previous Pod may still store data that this Pod missed.
     is_taking_over: bool,
@@ -86,8 +86,8 @@ struct Observation {
     /// the previous round's offset, because a key that arrived during this round would be restored from
     /// the source.
     covered_offset: u64,
-    /// Whether a primary with a higher epoch claims some of the same slots, so this primary may have
-    /// been replaced.
+    /// Whether a primary with a higher epoch reports some of the same slots, so this primary may have been
+    /// replaced.
     is_superseded: bool,
 }
 
@@ -190,8 +190,9 @@ impl Recorder {
         self.resumable_stream(primary).is_some()
     }
 
-    /// Whether a new reader for this primary must wait for the next segment. Otherwise the stream would
-    /// restart after a gap, and the writes still in memory would lose their claims.
+    /// Whether a new reader for this primary must wait for the next segment. This applies if the primary's backlog
+    /// no longer reaches back to where reading stopped, and some writes were read but are not claimed yet. Resuming
+    /// now would restart the recording after a gap, and discard the pending claims for those writes.
     pub fn has_claims_before_gap(&self, primary: &Primary) -> bool {
         let Some(stream) = self.streams.get(&primary.end.id) else { return false };
         let has_pending = self.pending.iter().any(|observation| observation.primary.end.id == primary.end.id);
@@ -336,8 +337,9 @@ impl Recorder {
             .map(|primary| &primary.node)
     }
 
-    /// Returns, by replication ID, the offset up to which a restore to the last complete time in this stored segment
-    /// has every write. Heartbeats after a stream's last write do not have to be stored.
+    /// Returns, by replication ID, the offset up to which a restore would have every write, if it restored to this
+    /// stored segment's `complete_until` time. If only heartbeats follow a stream's stored part, the offset
+    /// includes them.
     pub fn restorable_offsets(&self, stored: &Header) -> BTreeMap<String, u64> {
         let mut offsets = BTreeMap::new();
         for track in
@@ -377,8 +379,8 @@ impl Recorder {
             || self.serving_tracks().any(|track| track.is_settled && !self.is_replayable(&track.id))
     }
 
-    /// Returns why a lost shard could not be reloaded from the newest snapshot, regardless of the snapshot's
-    /// offsets.
+    /// Returns why a lost shard could not be reloaded from the newest snapshot. Does not check whether each
+    /// stream's recording reaches back to that snapshot; `is_replayable` does.
     pub fn base_problem(&self) -> Option<&'static str> {
         let base = self.base.as_ref()?;
         if !self.can_decrypt(&base.start) {

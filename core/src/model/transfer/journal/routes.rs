@@ -96,10 +96,10 @@ pub struct SlotRoute {
 /// What a restore has to replay.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Replay {
-    /// The slot owners' legs. Each slot is in exactly one leg.
+    /// The routes that rebuild the data of the slots' owners. Each slot is in exactly one entry.
     pub owners: Vec<SlotRoute>,
-    /// The migration targets' legs for partly migrated slots. They supply the keys that had already
-    /// left the owners.
+    /// The migration targets' routes for partly migrated slots. They supply the keys that had already left the
+    /// owners.
     pub importers: Vec<SlotRoute>,
     /// Slots with later writes that the journal cannot recover.
     pub unrecoverable_slots: Slots,
@@ -200,6 +200,7 @@ impl Routes {
         }
     }
 
+    /// Extends each stream's route with the segment's chunks that continue it without a gap.
     fn extend_routes(&mut self, header: &Header) {
         for chunk in &header.chunks {
             let track = header.tracks.iter().find(|track| track.id == chunk.id);
@@ -216,6 +217,7 @@ impl Routes {
     /// Returns a route for a promoted replica, if this chunk connects to its former primary's route and
     /// no other route reaches the chunk. Writes on the former primary after the promotion are excluded.
     fn branched_route(&self, track: &Track, chunk: &Chunk) -> Option<Route> {
+        // The stream's own route is enough if it starts from a snapshot or already reaches the chunk.
         let makes_branch_redundant = |own: &Route| own.shard.is_some() || chunk.from <= own.end();
         if self.longest_by_stream.get(&track.id).is_some_and(makes_branch_redundant) {
             return None;
@@ -228,8 +230,9 @@ impl Routes {
         Some(route)
     }
 
-    /// Advances the claim's slots to the claim, or marks them as `unrecoverable_slots` if a replay cannot reach it. `run`
-    /// identifies the journal Pod that recorded the claim.
+    /// Makes the claim the restore point of its slots, except for those that already have a later one. If a replay
+    /// cannot reach the claim, adds the slots to `unrecoverable_slots` instead. `run` identifies the journal Pod
+    /// that recorded the claim.
     fn apply(&mut self, claim: &Claim, run: &str) {
         if claim.is_stale && self.until.is_none() {
             return;
@@ -305,12 +308,12 @@ impl Routes {
             ..Replay::default()
         };
         for (group, state) in self.states.within(slots) {
-            add_leg(
+            add_slot_route(
                 &mut replay.owners,
                 SlotRoute { route: state.owner.clone(), slots: group.clone(), since: 0 },
             );
             if let Some((route, since)) = state.importer.clone() {
-                add_leg(&mut replay.importers, SlotRoute { route, slots: group, since });
+                add_slot_route(&mut replay.importers, SlotRoute { route, slots: group, since });
             }
             replay.last_write = replay.last_write.max(state.claim.as_ref().map(|(at, _)| *at));
         }
@@ -318,9 +321,10 @@ impl Routes {
     }
 }
 
-fn add_leg(legs: &mut Vec<SlotRoute>, new: SlotRoute) {
-    match legs.iter_mut().find(|leg| leg.route == new.route && leg.since == new.since) {
-        Some(leg) => leg.slots = leg.slots.or(&new.slots),
-        None => legs.push(new),
+/// Adds `new` to the list, merging its slots into an entry with the same route and `since` if there is one.
+fn add_slot_route(entries: &mut Vec<SlotRoute>, new: SlotRoute) {
+    match entries.iter_mut().find(|known| known.route == new.route && known.since == new.since) {
+        Some(known) => known.slots = known.slots.or(&new.slots),
+        None => entries.push(new),
     }
 }

@@ -15,7 +15,7 @@ use crate::model::slots::Slots;
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Header {
-    /// The segment's own position, used to detect renamed files.
+    /// The segment's own position in the journal, used to detect renamed files.
     #[serde(flatten)]
     pub bookmark: Bookmark,
     /// The ranges whose bytes follow the header, in this order.
@@ -32,7 +32,8 @@ pub struct Header {
 }
 
 impl Header {
-    /// Returns the replication ids of the streams that lack confirmed writes.
+    /// Returns the replication ids of the streams whose primaries are missing some of their shard's confirmed
+    /// writes.
     pub fn stale_streams(&self) -> impl Iterator<Item = &String> {
         let is_stale = |track: &&Track| {
             self.confirmed.missing_from(&Ancestry::of_primary(&track.ancestors, &track.id)).is_some()

@@ -69,7 +69,7 @@ pub struct Timeline {
     pub untimed: Vec<Span>,
     /// The most recent flushes.
     pub flushes: Vec<Flush>,
-    /// The slots that most recently restarted empty, and the time of the segment that recorded this.
+    /// The time of the last segment that recorded slots restarting empty after a data loss, and the affected slots.
     /// Their later writes cannot be replayed onto an earlier snapshot.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub started_over: Option<(Moment, Slots)>,

@@ -80,7 +80,8 @@ impl Track {
         Self { id, since: offset, end: offset, seen_at: now, ..Self::default() }
     }
 
-    /// Returns the track of a replica that was promoted at `branch`, and has the new id `id`.
+    /// Returns the track that continues this one after a failover. The replica was promoted at position `branch`,
+    /// and its new replication ID is `id`.
     pub(super) fn continued_as(&self, id: &str, branch: &StreamPosition) -> Self {
         let mut ancestors = self.ancestors.clone();
         ancestors.push(branch.clone());
@@ -116,7 +117,7 @@ impl Track {
         self.shrunk_at.is_some_and(|at| at > base.start.bookmark.at)
     }
 
-    /// Records the primary's `maxmemory`, and sets `shrunk_at` if the limit is new or lower.
+    /// Records the primary's `maxmemory`, and sets `shrunk_at` if it is lower than before or replaces "no limit".
     pub(super) fn note_maxmemory(&mut self, bytes: u64, at: Moment) {
         if let Some(before) = self.maxmemory.replace(bytes)
             && bytes > 0

@@ -12,7 +12,7 @@ use crate::plan::analysis::shards::{has_slots, primary_or_designated};
 use crate::view::{ClusterView, Member};
 
 /// How long a previous primary must go without redirecting a client before it may exit, in milliseconds.
-const QUIET_MS: i64 = 5_000;
+const NO_REDIRECTS_MS: i64 = 5_000;
 
 /// The maximum time that a previous primary is kept running to redirect clients, in milliseconds. The Lettuce
 /// client refreshes its topology at most every 30 s (`adaptiveRefreshTriggersTimeout`).
@@ -70,8 +70,8 @@ pub(crate) fn rerouted_services(
 ) -> Vec<(ServiceTarget, Moment)> {
     let mut rerouted = Vec::new();
     for (target, route_use) in visits(v, &node.id) {
-        // Also count a route that still looks open to the operator, because the clients' workers may have
-        // applied the change already.
+        // Also count a route whose replacement the operator has not verified yet (`Open`), because the clients'
+        // workers may have applied the change already.
         let (RouteUse::Open(at) | RouteUse::Ended(at)) = route_use;
         let has_ended = route_use == RouteUse::Ended(at);
         let is_recent = target == ServiceTarget::Primary || v.snapshot.now.since(at) < CLIENT_WATCH_MS;
@@ -84,7 +84,8 @@ pub(crate) fn rerouted_services(
     rerouted
 }
 
-/// Whether the member owns no slots and is about to exit.
+/// Whether the member owns no slots and is about to exit: its Pod is stopping, or it is retired (excluded from
+/// elections).
 pub fn is_departing(member: &Member<'_>) -> bool {
     (member.is_stopping() || is_retired(member)) && member.node().is_some_and(|node| node.slots().is_empty())
 }
@@ -142,7 +143,7 @@ pub(crate) fn is_still_redirecting(v: &ClusterView<'_>, node: &NodeReport) -> bo
     let Some(former_primary) = s.history.clients.primaries.get(&node.id) else { return false };
     let has_had_clients = node.keys > 0 || node.redirects > 0;
     let is_used =
-        node.redirects != former_primary.redirects || s.now.since(former_primary.redirected_at) < QUIET_MS;
+        node.redirects != former_primary.redirects || s.now.since(former_primary.redirected_at) < NO_REDIRECTS_MS;
     node.slots().is_empty()
         && node.announced_ip().is_none()
         && has_had_clients
@@ -150,7 +151,8 @@ pub(crate) fn is_still_redirecting(v: &ClusterView<'_>, node: &NodeReport) -> bo
         && s.now.since(former_primary.until) < MAX_REDIRECTING_MS
 }
 
-/// Whether a planned failover is about to demote this primary.
+/// Whether a planned failover may be about to demote this primary: one was recently started to promote another
+/// responsive node. That node's shard is not checked.
 pub(crate) fn is_being_demoted(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     v.snapshot.history.recent_planned_failovers(v.snapshot.now).any(|change| {
         let successor = v.by_id(&change.new_primary).and_then(Member::node);

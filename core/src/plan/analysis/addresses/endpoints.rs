@@ -23,8 +23,9 @@ pub(crate) struct DesiredEndpoints<'a> {
 enum InternalNames {
     /// Hostnames in this domain.
     InDomain(String),
-    /// Nodes stay in their current domain, because DNS or their certificates may not cover the one in the spec. A
-    /// node without a hostname gets one in this domain, which is already in use.
+    /// Each node keeps its current domain, because the domain in the spec may not resolve or be covered by the
+    /// certificates. A node without an internal hostname gets one in the given domain, which other nodes already
+    /// use.
     Kept(String),
     /// No hostnames.
     Disabled,

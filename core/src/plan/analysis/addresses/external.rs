@@ -102,7 +102,8 @@ fn is_too_old(v: &ClusterView<'_>, external: &External) -> bool {
     external.mode.remaps_ports() && versions.any(|version| version < CLIENT_PORTS_SINCE)
 }
 
-/// Returns an obstacle if a node allows unauthenticated access, regardless of the spec.
+/// Returns an obstacle if a running node may allow unauthenticated access, even if the spec requires
+/// authentication.
 pub(crate) fn unauthenticated_access_obstacle(v: &ClusterView<'_>) -> Option<Obstacle> {
     let (member, _) = v.responding().find(|(_, n)| may_have_nopass_user(n) && !requires_certificates(n))?;
     let name = &member.pod.name;
@@ -146,8 +147,8 @@ pub(crate) fn obstacle_to_exposing(v: &ClusterView<'_>, external: &External) -> 
     Some(Obstacle::Pending(format!("External access is on hold until {condition}")))
 }
 
-/// Whether nodes may start getting external names. A port must not be announced while any node redirects
-/// clients to IP addresses, because that node would combine the port with a Pod address.
+/// Whether nodes may start getting external names. An external port must not be announced while any node redirects
+/// clients to IP addresses, because that node would combine the external port with a Pod address.
 fn may_assign_names(v: &ClusterView<'_>, external: &External) -> bool {
     let targets = v.responding().filter_map(|(m, _)| service_target_of(v, m));
     host_names::are_in_use(v)
@@ -186,6 +187,7 @@ impl<'a> ExternalNames<'a> {
             let names = Self { external, domain, is_frozen: false, keeps_default_port: false };
             return may_assign_names(v, external).then_some(names);
         };
+        // Do not start moving to a new domain until the certificates cover it.
         let keeps_domain =
             !domains_in_use.any(|domain| domain == external.domain) && !certificates_cover_names(v);
         let is_too_old = is_too_old(v, external);

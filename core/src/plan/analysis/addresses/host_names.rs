@@ -13,7 +13,8 @@ use crate::view::{ClusterView, Member};
 /// Whether nodes should redirect clients to hostnames: the spec enables them, every member has a unique
 /// DNS name, and any TLS certificates cover the names.
 ///
-/// Once hostnames are in use, a certificate problem does not disable them.
+/// The domain must also resolve. Once hostnames are in use, they stay enabled despite a certificate problem, a
+/// domain that does not resolve or a name that is not unique.
 pub(crate) fn are_enabled(v: &ClusterView<'_>) -> bool {
     let has_name = |m: &Member<'_>| m.pod.has_host_name || matches!(m.pod.phase, Phase::Finished { .. });
     v.snapshot.desired.host_names.is_some()
@@ -36,7 +37,7 @@ pub(crate) fn domain_verdict(v: &ClusterView<'_>) -> Verdict {
         .verdict(&Probe::Domain(v.snapshot.desired.host_names.clone().unwrap_or_default()))
 }
 
-/// Returns whether the hostname of a stable address resolves.
+/// Returns whether the hostname of a stable address resolves. Other Services are not checked and count as working.
 pub(crate) fn name_verdict(v: &ClusterView<'_>, target: ServiceTarget) -> Verdict {
     let ServiceTarget::Member(shard, index) = target else { return Verdict::Works };
     v.snapshot.history.clients.probes.verdict(&Probe::Name(shard, index))

@@ -1,8 +1,9 @@
 //! A shard's stable addresses: which member holds each one, and which one suits a member best. See
 //! docs/contribute/design/stable-addresses.md.
 //!
-//! Indexes up to `replicas` are the regular addresses, which a shard announces in steady state. The
-//! next index is the spare, used by a member that is being added.
+//! Each address is a Service with an index within its shard. Indexes 0 to `spec.replicas` are the regular
+//! addresses, which a shard announces in steady state. The next index is the spare, used by a member that is being
+//! added.
 
 pub mod connections;
 pub(crate) mod endpoints;
@@ -67,8 +68,8 @@ pub(crate) fn are_enabled(v: &ClusterView<'_>) -> bool {
     v.snapshot.desired.access.has_stable_addresses()
 }
 
-/// Whether the operator routes the per-node Services. After a switch to Pod addresses, it continues for as
-/// long as a DNS cache may hold a stable address.
+/// Whether the operator routes the per-node Services. After the spec switches to Pod addresses, the operator keeps
+/// routing them for as long as a DNS cache may hold a stable address.
 pub(crate) fn are_routed(v: &ClusterView<'_>) -> bool {
     let s = v.snapshot;
     let is_recent = s.history.clients.last_used.is_none_or(|at| s.now.since(at) < DNS_CACHE_MS);

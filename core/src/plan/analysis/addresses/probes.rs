@@ -11,9 +11,9 @@ use crate::resources::addresses::name_slices;
 use crate::resources::labels;
 use crate::view::ClusterView;
 
-/// Updates the probes and nodes tracked in the snapshot's history, and returns the probes that are due.
-/// The observer then records the probe results in the history, plus a sample for each node in
-/// `activity`. Only the leader probes and samples.
+/// Records in the snapshot's history which probes to run and which nodes to sample, and returns the probes that are
+/// due. The caller then runs them and records the results in the history. It also samples the client activity of
+/// each node in `history.clients.activity`. Only the leader probes and samples.
 pub fn select_probes(s: &mut Snapshot) -> Vec<Probe> {
     let (mut probes, mut watched) = (BTreeSet::new(), BTreeSet::new());
     if s.leadership == LeadershipState::Leader {
@@ -37,7 +37,8 @@ pub fn probe_domain(v: &ClusterView<'_>) -> Option<String> {
     host_names::domain_in_use(v).map(str::to_owned)
 }
 
-/// Returns a probe for each Service route that is in use.
+/// Returns a probe for each Service route that leads to a responsive node. During formation, only routes whose
+/// address is assigned to a node (its holder) are probed.
 fn routes(v: &ClusterView<'_>) -> Vec<Probe> {
     let s = v.snapshot;
     let in_use =

@@ -21,7 +21,8 @@ pub(crate) fn is_address_overdue(v: &ClusterView<'_>, node: &NodeReport) -> bool
         && progress_at.is_none_or(|at| v.snapshot.now.since(at) >= SERVICE_TIMEOUT_MS)
 }
 
-/// Returns how long the node has been announcing its current address and endpoint, in milliseconds.
+/// Returns how long the node has been announcing its current address and endpoint, in milliseconds. Returns
+/// `i64::MAX` if the announcement is assumed to be old because the operator did not see it begin.
 fn announced_for_ms(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> i64 {
     match v.snapshot.history.clients.announced.get(&node.id) {
         Some(known) if known.ip == node.announced_ip() && known.endpoint == node.endpoint() => {
@@ -49,12 +50,14 @@ pub(crate) fn has_stable_address(v: &ClusterView<'_>, member: &Member<'_>) -> bo
     }
 }
 
-/// Whether the member is about to move from the spare address to a regular one. Some client libraries
-/// reject a redirect to an address that they have not seen before.
+/// Whether the member is about to move from the shard's spare address (the extra one for joining members) to a
+/// regular one. It should not take clients until then, because some client libraries reject a redirect to an
+/// address that they have not seen before.
 fn awaits_regular_address(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
     let is_becoming_free =
         |address: Address<'_>| match address.holder().and_then(|holder| v.by_id(&holder.node)) {
             Some(other) if other.pod.uid == member.pod.uid => true,
+            // The holder is a replica that is being removed.
             Some(other) => other.link().is_some() && (is_retired(other) || other.is_stopping()),
             None => true,
         };

@@ -28,9 +28,9 @@ pub struct DesiredServices {
 
 /// Returns the desired Services, or `None` if the cluster needs none.
 ///
-/// Services for replacement Pod names are created in advance, so a rolling update never waits for a load
-/// balancer. A Pod with any other name has a Service while it exists, unless a stable address can route to
-/// it.
+/// Each shard gets one Service per desired member, plus one for a replacement, so a rolling update never waits for
+/// a load balancer. A Pod with a higher index gets its own Service while it exists, unless it can use one of the
+/// shard's stable addresses instead.
 pub fn desired_services(v: &ClusterView<'_>) -> Option<DesiredServices> {
     let desired = &v.snapshot.desired;
     let is_frozen = external::is_in_use(v) && ExternalNames::desired(v).is_some_and(|names| names.is_frozen);
@@ -53,7 +53,8 @@ pub fn desired_targets(v: &ClusterView<'_>) -> BTreeSet<ServiceTarget> {
     desired_services(v).into_iter().flat_map(|services| services.targets).chain(primary).collect()
 }
 
-/// Returns the Service type that should currently expose the cluster.
+/// Returns the Service type that should currently expose the cluster. While the spec cannot be applied
+/// (`is_frozen`), this is the type of the existing external Services.
 fn external_kind(v: &ClusterView<'_>, is_frozen: bool) -> Option<ServiceKind> {
     let external = v.snapshot.desired.access.external.as_ref()?;
     if is_frozen {
@@ -73,7 +74,7 @@ pub(crate) fn carry_external_traffic(v: &ClusterView<'_>) -> bool {
         && external::is_in_use(v)
 }
 
-/// Whether the Service exists, and its clients can reach it.
+/// Whether the Service exists and has been assigned the address and port that its clients connect to.
 pub(crate) fn has_address(v: &ClusterView<'_>, target: ServiceTarget) -> bool {
     let service = v.snapshot.kubernetes.services.get(&target).and_then(ServiceState::present);
     service.is_some_and(|service| service.port.is_some())

@@ -35,8 +35,8 @@ impl Recorder {
             stream.track.note_incoming(&primary.incoming, before);
             stream.primary = Some(primary.clone());
         }
-        // Prefer an importer's second observation, unless it is also a migration source, which must be
-        // observed before its target.
+        // Prefer an importer's second observation, unless the importer is also migrating slots away. A source's
+        // observation must be older than its target's, so the first one is used then.
         for first in primaries {
             let later = importers.iter().find(|later| later.node == first.node && later.outgoing.is_empty());
             let mut observation = self.observation_of(later.unwrap_or(first), importers, at);
@@ -142,6 +142,7 @@ impl Recorder {
         }
         let (track, offset) = (&mut stream.track, observation.primary.end.offset);
         let has_writes = stream.last_write > track.end;
+        // A settled track without a last observation was recorded earlier, such as by the previous Pod.
         let has_missed_round = match &stream.last {
             Some(last) => observation.round > last.round + 1,
             None => track.is_settled,
@@ -202,9 +203,9 @@ impl Recorder {
         is_new.then_some(claim)
     }
 
-    /// Returns the part of a claim whose slots lost their data, and records the gap. These are slots that
-    /// reappeared on another shard well after their original shard vanished. After a migration, the original shard
-    /// would still exist.
+    /// Returns the part of a claim whose slots lost their data, and records the gap. A slot counts as lost if its
+    /// previous claim is over `UNOBSERVED_MS` old, and no current stream is related to the stream in that claim.
+    /// After a failover or migration, that stream or a descendant would still exist.
     fn record_lost_slots(&mut self, claim: &Claim, round: u64, closed_at: Moment) -> Claim {
         let owner = self.streams.get(&claim.owner.id).map(|stream| &stream.track);
         let has_vanished = |latest: &ClaimPosition| {

@@ -58,8 +58,9 @@ impl Recorder {
         };
         let offset = observation.covered_offset.min(primary.confirmable);
         // Keys that migrated here were already confirmed on their source, even if this primary's replicas lack
-        // them. So after receiving slots, record the primary's whole stream as confirmed.
-        let required_offset =
+        // them. So while or after receiving slots, record the primary's whole stream as confirmed. A replica that
+        // lacks those keys then counts as stale if it is promoted.
+        let offset_to_record =
             if has_new_slots || !primary.incoming.is_empty() { primary.end.offset } else { offset };
         let stream = self.streams.get_mut(id)?;
         stream.track.written_to = primary.slots.or(&primary.incoming);
@@ -68,7 +69,7 @@ impl Recorder {
             // Stop at the last write, so that a replica that only lacks later heartbeats does not count as stale.
             let end = StreamPosition {
                 id: id.to_owned(),
-                offset: required_offset.min(stream.last_write.max(stream.inherited_offset)),
+                offset: offset_to_record.min(stream.last_write.max(stream.inherited_offset)),
             };
             self.confirmed.extend(ConfirmedBranch {
                 end,
@@ -80,8 +81,8 @@ impl Recorder {
         Some(offset)
     }
 
-    /// Returns the ancestors of a primary's stream. A track that started after a gap has none, but the
-    /// primary still knows its immediate ancestor.
+    /// Returns the ancestors of a primary's stream. If the recording started after a gap, it lists none, so this
+    /// falls back to the immediate ancestor that the primary reports.
     fn ancestors_of<'a>(&'a self, primary: &'a Primary) -> &'a [StreamPosition] {
         match self.streams.get(&primary.end.id) {
             Some(stream) if !stream.track.ancestors.is_empty() => &stream.track.ancestors,
