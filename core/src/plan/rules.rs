@@ -66,8 +66,8 @@ const CONFIGURATION: &[Rule] = &[
 /// Connects the existing nodes, in the order that a new node requires: replication is enabled, the node
 /// meets its peers, and it replicates from its primary.
 ///
-/// This precedes the repairs because they build on it. A node can only take over or receive slots once
-/// the others know it.
+/// This precedes the repairs, which need connected nodes. A node can only take over or receive slots once the
+/// others know it.
 const TOPOLOGY: &[Rule] = &[
     ("forget removed nodes", topology::forget::forget_removed_nodes),
     ("enable replication", topology::enable_replication::enable_replication),

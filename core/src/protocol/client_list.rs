@@ -42,7 +42,7 @@ pub fn parse_applications(list: &str) -> impl Iterator<Item = ApplicationClient>
     })
 }
 
-/// Returns the value after `name=` in a line.
+/// Returns the value of a field in a line. `name` must include the `=`, as in `flags=`.
 pub fn client_field<'a>(line: &'a str, name: &str) -> Option<&'a str> {
     line.split(' ').find_map(|pair| pair.strip_prefix(name))
 }

@@ -18,15 +18,16 @@ pub const SECTIONS: [&str; 6] = ["clients", "cpu", "memory", "persistence", "rep
 pub const SENT_BYTES_FIELD: &str = "total_net_repl_output_bytes";
 
 /// The prefix of the nonexistent keys that a dead man's switch blocks on when it runs on a replica. The switch
-/// is a blocked connection with commands queued behind it, which abort the fork unless the guard closes the
-/// connection in time.
+/// protects the node if the guard dies: it is a connection that blocks for a while, with commands that abort the
+/// fork queued behind it. A working guard closes the connection before those commands run.
 const SWITCH_KEY_PREFIX: &str = "valkey-operator:switch:";
 
 /// A sleep on the node: append a timeout in milliseconds. It always blocks for the full timeout, because no node
 /// has a million replicas.
 const SLEEP_COMMAND: &str = "WAIT 1000000";
 
-/// Builds a reading for a fork that runs on the primary itself. `at_ms` is the time of the reply.
+/// Builds the guard's input from a primary's `INFO`, for a fork that runs on that primary rather than on a
+/// replica. `at_ms` is the time of the reply.
 pub fn reading_from_info(primary: &Info, at_ms: u64) -> Reading {
     Reading {
         sample: primary.fork_sample(at_ms),

@@ -71,6 +71,7 @@ pub(crate) fn set_role_labels(v: &ClusterView<'_>) -> Plan {
 fn is_deposed(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     match m.node() {
         Some(node) => v.snapshot.history.copies.unresponsive_owners.contains(&node.id),
+        // Without a reply, rely on the label: both `primary` and `deposed` mean that it was the primary.
         None => m.pod.role_label.is_some(),
     }
 }
@@ -79,11 +80,11 @@ fn is_deposed(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 /// labels if a user has changed them.
 pub(crate) fn set_spec_metadata(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
-    let desired = encode_added(&v.snapshot.desired.template.metadata);
+    let spec_metadata = encode_added(&v.snapshot.desired.template.metadata);
     for m in
-        v.all_members().filter(|m| m.is_staying() && (m.pod.applied_metadata != desired || m.pod.mislabelled))
+        v.all_members().filter(|m| m.is_staying() && (m.pod.applied_metadata != spec_metadata || m.pod.mislabelled))
     {
-        let step = ApiStep::SetMetadata { pod: m.pod.reference(), added: desired.clone() };
+        let step = ApiStep::SetMetadata { pod: m.pod.reference(), added: spec_metadata.clone() };
         let note = if m.pod.mislabelled {
             "its identifying labels were changed"
         } else {

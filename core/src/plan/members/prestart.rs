@@ -1,8 +1,8 @@
 //! Starts a rolling update's next replacement Pods ahead of their turn, and deletes any that get in the way.
 //! For small shards, starting a Pod takes longer than syncing it.
 //!
-//! A prestarted Pod disrupts nothing: no node knows it until the rule for outdated members lets it
-//! join. See docs/contribute/design/member-replacement.md.
+//! Such a Pod is called prestarted. It disrupts nothing, because no other node knows it until the rule in
+//! `upgrade_and_drain.rs` lets it join. See docs/contribute/design/member-replacement.md.
 
 use crate::model::step::DeletionPrecondition;
 use crate::model::{ApiStep, Observed, Phase, Plan, ProbeFailure, Proposal, Reason, Shard, Step};
@@ -83,9 +83,9 @@ fn proves_spec_starts(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 /// its Pod terminates.
 fn remaining_prestarts(v: &ClusterView<'_>) -> usize {
     let desired = &v.snapshot.desired;
-    let mut replacing = disrupted_shards(v);
-    replacing.extend(desired.shards().filter(|shard| v.staying(*shard).count() > desired.copies()));
-    let used_count = replacing.len() + v.all_members().filter(|m| m.is_prestarted()).count();
+    let mut busy_shards = disrupted_shards(v);
+    busy_shards.extend(desired.shards().filter(|shard| v.staying(*shard).count() > desired.copies()));
+    let used_count = busy_shards.len() + v.all_members().filter(|m| m.is_prestarted()).count();
     (usize::from(desired.max_disrupted_shards) + MAX_PRESTARTED).saturating_sub(used_count)
 }
 

@@ -5,8 +5,8 @@
 //! its network would remove every Pod from the Service. Replicas' gates also stay unchanged while their
 //! primary is unresponsive.
 //!
-//! No gate is written during formation, because some nodes still use the low node timeout. The normal timeout
-//! must be restored before the first client write.
+//! No gate is written during formation, because some nodes still use a lowered `cluster-node-timeout`, which
+//! speeds up gossip. The normal timeout must be restored before the first client write.
 
 use crate::model::{ApiStep, NodeReport, Plan, Proposal, Reason};
 use crate::plan::analysis::addresses::host_names;
@@ -55,7 +55,8 @@ impl<'a> ReadinessChecks<'_, 'a> {
     fn check(&self, member: &Member<'a>, node: &NodeReport) -> Result<(), &'static str> {
         let v = self.view;
         check_serving(v, &self.user_rules, member, node)?;
-        // A member that is already in service stays in service while its address changes.
+        // The address checks apply only until the gate is true: a Ready member stays Ready while its address
+        // changes.
         if member.pod.gate != Some(true) {
             if self.uses_host_names && host_names::needs_switch(v, self.uses_host_names, member, node) {
                 return Err("it does not redirect clients to hostnames yet");

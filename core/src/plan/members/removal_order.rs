@@ -211,10 +211,11 @@ fn is_primary_next(v: &ClusterView<'_>, shard: Shard, primary: &Member<'_>) -> b
     is_last_to_replace || primary_should_go_first(v, shard, primary)
 }
 
-/// Whether the primary should fail over early. Without stable addresses, a former primary must keep redirecting
-/// clients for a while before it exits. When capacity is short, the next Pod would have to wait for that exit.
-/// Failing over first lets the redirects overlap with the replacement of the replicas, but requires that the
-/// old members can replicate from the new primary.
+/// Whether the primary should fail over before its replicas are replaced. Without stable addresses, a former
+/// primary must keep redirecting clients for a while before it exits. If replacement Pods cannot currently be
+/// started ahead of their turn (prestarted), the next Pod would have to wait for that exit. Failing over first
+/// lets the redirects overlap with the replacement of the replicas. The old members must then replicate from the
+/// new primary, so all members need the same version, database count and memory limit, and no modules.
 fn should_redirect_early(v: &ClusterView<'_>, primary: &Member<'_>) -> bool {
     if addresses::are_enabled(v) || !prestarted::is_prestart_suspended(v) {
         return false;
@@ -228,8 +229,8 @@ fn should_redirect_early(v: &ClusterView<'_>, primary: &Member<'_>) -> bool {
     })
 }
 
-/// Returns the shard's copy count, excluding any replacement. A shard that is being removed does not
-/// regain lost copies, but members that need replacing are still replaced.
+/// Returns how many copies the shard should have, excluding any replacement. A shard that is being removed does
+/// not regain lost copies, so only its members that need replacing count (at least 1, at most the usual number).
 pub(crate) fn copies_without_replacement(v: &ClusterView<'_>, shard: Shard) -> usize {
     let desired = &v.snapshot.desired;
     if desired.wants(shard) {

@@ -31,8 +31,9 @@ pub(crate) fn remove_surplus_members(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Deletes the empty members of a removed shard that has no slots left. A replica of a slot owner or of an
-/// unresponsive primary is kept until responsive nodes own all slots.
+/// Deletes the empty members of a shard that the spec no longer has and that has no slots left. An empty replica
+/// may be about to receive data if its primary owns slots or is unresponsive, so it is kept until responsive
+/// nodes own all slots.
 fn remove_empty_shard(v: &ClusterView<'_>, shard: Shard, plan: &mut Plan) {
     let remaining_pods = v.staying(shard).count();
     if remaining_pods > 0 {
@@ -66,10 +67,10 @@ fn replicates_no_data(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 
 /// Whether the member holds a copy of another shard's data.
 ///
-/// A primary whose last slots move to a node without slots becomes that node's replica, because Valkey
-/// treats this as a failover. The same happens to a primary that returns after its slots have moved. It
-/// may be the last copy of that data, so it is removed like any other copy instead of being attached to
-/// another primary.
+/// A primary whose last slots move to a node without slots becomes that node's replica, because Valkey treats
+/// this as a failover. The same happens to a primary that returns after its slots have moved. Such a replica may
+/// be the last copy of that data, so it is removed like any other copy instead of being attached to another
+/// primary.
 fn replicates_other_shard(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let Some((primary_id, _)) = m.link() else { return false };
     let Some(primary) = v.by_id(primary_id) else { return false };
@@ -179,8 +180,8 @@ fn deletion_precondition(m: &Member<'_>) -> DeletionPrecondition {
     }
 }
 
-/// Returns the step that deletes the member. For a retired replica, `required_replicas` is the number of replicas
-/// that must remain in sync.
+/// Returns the step that deletes the member, or `None` if it may hold data and is not a retired replica. For a
+/// retired replica, `required_replicas` is the number of replicas that must remain in sync.
 fn delete_if_safe(m: &Member<'_>, required_replicas: u16, note: &str) -> Option<Proposal> {
     let retired = m.node().is_some_and(NodeReport::is_retiring) && m.link().is_some();
     // A terminating primary can hand over to a retired replica. The member is then no longer a replica, so

@@ -77,12 +77,13 @@ fn is_empty_and_unneeded(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeRe
     if !node.slots().is_empty() || node.keys > 0 {
         return false;
     }
-    // Until the cluster is formed, even a replica is released, because its primary may be missing.
+    // A member without a replication link is not a replica. Until the cluster is formed, even a replica may exit,
+    // because its primary may be missing.
     member.link().is_none() || !v.snapshot.recorded.formation_complete || !has_slots(v, member.pod.shard)
 }
 
-/// Whether the node was assigned slots during formation and then partitioned, and its slots have been
-/// reassigned.
+/// Whether the node knows no other node and has no keys, and other nodes own all the slots that it claims. This
+/// happens if it was partitioned during formation and its slots were assigned again.
 fn is_isolated_duplicate_owner(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     if !node.is_isolated() || node.keys > 0 {
         return false;

@@ -34,8 +34,8 @@ pub(crate) fn delete_unreachable_members(v: &ClusterView<'_>) -> Plan {
     }
     let mut missing_owner_ips: Vec<_> =
         missing_primaries(v).iter().filter_map(|primary| primary.address).collect();
-    // Keep the Pods of unreachable slot owners. That includes a replica that may have taken over, even though
-    // its former primary is back and still lists it as a replica.
+    // Keep the Pods of unreachable slot owners. That includes a replica that the operator told to take over: it
+    // may own the slots now, even if its former primary is back and still lists it as a replica.
     let successors = v.snapshot.history.unrecorded_successors.values();
     missing_owner_ips.extend(successors.filter_map(|id| v.peer_lists().address(id)));
     for member in v.all_members() {

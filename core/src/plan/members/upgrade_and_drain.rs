@@ -1,14 +1,15 @@
 //! Replaces members that are outdated or on a draining worker: each leaves after its replacement is
 //! in sync. Rolling updates and drains use the same process.
 //!
-//! The shard gets one member more than it needs: a new Pod, or one that was prestarted. Once that
-//! is in sync, the rule for surplus members removes a replica that needs replacement. The primary
-//! hands over at one of these moments:
+//! The shard gets one member more than it needs: a new Pod, or one that was started ahead of its turn
+//! (prestarted). Once that is in sync, the rule for surplus members removes a replica that needs replacement.
+//! The primary hands over at one of these moments:
 //!
 //! - when no other member needs replacement and the additional member still exists, because all
 //!   other members then have to reconnect to the new primary (see
 //!   docs/contribute/design/member-replacement.md);
-//! - earlier, if all copies would share a worker otherwise, or to redirect its clients in the meantime;
+//! - earlier, if all copies would share a worker otherwise, or so that it can redirect its clients to the new
+//!   primary while the replicas are being replaced;
 //! - immediately, if its worker is draining.
 
 use crate::model::{
@@ -177,8 +178,8 @@ fn is_ready_for_replacement(v: &ClusterView<'_>, shard: Shard) -> bool {
         && !v.members(shard).iter().any(|m| replacement_backoff::delays_next_pod(v, m))
 }
 
-/// Returns the members that are not being removed. This includes a retired member that no longer needs
-/// replacing because the spec change was reverted.
+/// Returns the members that are not being removed. A member that was retired (excluded from elections before its
+/// removal) still counts if it no longer needs replacing because the spec change was reverted.
 fn remaining_members<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> impl Iterator<Item = &'v Member<'a>> {
     members::expected_members(v, shard)
         .filter(|m| !members::is_leaving(m) || v.replacement_reason(m).is_none())
@@ -208,7 +209,8 @@ enum PrestartJoinTurn {
     HeldByEarlierShard,
 }
 
-/// Lets the shard's next prestarted Pod join like any new member, or holds the turn until it can.
+/// Lets the shard's next prestarted Pod join like any new member. If that Pod cannot join yet, sets `turn` so
+/// that later shards wait.
 fn join_prestarted(v: &ClusterView<'_>, shard: Shard, turn: &mut PrestartJoinTurn, plan: &mut Plan) {
     if *turn == PrestartJoinTurn::HeldByEarlierShard {
         return;

@@ -48,6 +48,7 @@ pub(crate) fn assign_workers(v: &ClusterView<'_>, plan: &mut Plan) {
                 continue;
             }
             occupancy.add(*shard, worker.as_ref(), constraints.zone.as_ref());
+            // This Pod relocates a misplaced member, so it goes to the worker already chosen for that move.
             if proposal.why == Reason::Placement {
                 let relocation = v.misplaced.as_ref();
                 constraints.replaces = relocation.map(|m| m.uid.clone());
@@ -62,8 +63,8 @@ pub(crate) fn assign_workers(v: &ClusterView<'_>, plan: &mut Plan) {
     plan.blocked.sort();
 }
 
-/// Excludes the prestarted Pods that this plan deletes from the counts. They would otherwise make their
-/// workers look occupied to a Pod that replaces a lost member.
+/// Subtracts from `occupancy` the prestarted Pods (replacements started ahead of their turn) that this plan
+/// deletes. They would otherwise make their workers look occupied to a Pod that replaces a lost member.
 fn leave_out_deleted_prestarts(v: &ClusterView<'_>, plan: &Plan, occupancy: &mut Occupancy<'_>) {
     let is_deleted = |m: &Member<'_>| {
         let mut steps = plan.steps.iter().map(|p| &p.step);

@@ -36,10 +36,11 @@ pub(crate) struct Score {
 
 /// Returns a new member's scheduling constraints, beyond those that the spec gives every Pod.
 ///
-/// While a member is leaving, the new one does not get the anti-affinity label, because the scheduler would
-/// also keep it off the leaving member's worker. It still avoids the remaining copies, which have the label.
-/// Zone spreading counts only labelled Pods, so the zones to avoid are listed explicitly. The new member also
-/// goes without the label if an existing copy does not have it yet.
+/// While a member is leaving, the new one does not get the anti-affinity label. With the label, the leaving
+/// member's anti-affinity would keep it off that member's worker. Its own anti-affinity still keeps it away from
+/// the remaining copies, which have the label. Zone spreading counts only labelled Pods, so the zones that it
+/// must avoid are listed in `excluded_zones`. The new member also goes without the label if an existing copy does
+/// not have it yet.
 pub(crate) fn placement_constraints(
     v: &ClusterView<'_>,
     occupancy: &Occupancy<'_>,
@@ -174,8 +175,9 @@ pub(crate) fn score_worker(
     }
 }
 
-/// Returns the shard's primary or, if it is stopping, its likely successor. Returns `None` if the new member
-/// itself may become the primary.
+/// Returns the shard's primary or, if it is stopping, its likely successor. A stopping primary without a
+/// successor is returned itself, unless its Pod was deleted from a healthy worker: the new member may then take
+/// over on that same worker, so the result is `None`.
 pub(crate) fn current_or_next_primary<'v, 'a>(
     v: &'v ClusterView<'a>,
     shard: Shard,

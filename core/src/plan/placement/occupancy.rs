@@ -122,7 +122,7 @@ fn increment_at(counts: &mut Vec<usize>, index: usize) {
 }
 
 impl<'a> Occupancy<'a> {
-    /// Counts the staying members and, separately, the members that are awaiting replacement.
+    /// Counts the members that will remain and, separately, those that are stopping or need replacing.
     pub(crate) fn new(v: &ClusterView<'a>) -> Self {
         let suspect_workers: Vec<&WorkerName> = members::workers_with_missing_members(v).collect();
         let listed = v.snapshot.kubernetes.workers.values();

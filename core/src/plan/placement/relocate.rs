@@ -33,9 +33,9 @@ pub(crate) fn misplaced_member(v: &ClusterView<'_>) -> Option<MisplacedMember> {
     relocation_in_progress(v).or_else(|| if may_begin() { best_relocation(v) } else { None })
 }
 
-/// Returns the relocation in progress, identified by a replacement that refers to its member. It is abandoned
-/// if the replacement does not start or lands on a worker that is no better. If the shard has since lost
-/// another member, the replacement takes that member's place.
+/// Returns the relocation in progress: a Pod whose `placement.replaces` names another member of its shard. It is
+/// abandoned if the replacement does not start or lands on a worker that is no better. It also ends if the shard
+/// has since lost another member: the new Pod then replaces the lost member instead.
 fn relocation_in_progress(v: &ClusterView<'_>) -> Option<MisplacedMember> {
     let can_start = |m: &&Member<'_>| !m.pod.is_unschedulable() && !m.pod.is_failed_move(v.snapshot.now);
     v.all_members().filter(|m| m.is_staying()).filter(can_start).find_map(|m| {
@@ -192,6 +192,7 @@ fn relocation_of(
         .filter(|w| *w != current_worker.name && has_been_ready_long_enough(v, w))?;
     let gain = spread_improvement(v, occupancy, shard, current_worker, &to);
     let misplaced = MisplacedMember { uid: m.pod.uid.clone(), to };
+    // Only replicas have a replication link.
     let moves_primary = m.link().is_none();
     (gain > SpreadImprovement::default()).then_some(Relocation { gain, moves_primary, misplaced })
 }

@@ -32,12 +32,14 @@ pub(crate) fn successor<'v, 'a>(v: &'v ClusterView<'a>, primary: &'v Member<'a>)
     let replacement =
         members::expected_members(v, shard).find(|m| !is_candidate(m) && !members::is_leaving(m));
     let is_missing = members::expected_members(v, shard).count() < v.snapshot.desired.copies();
+    // If the replacement has no Pod yet, assume that it will run on the same worker as the primary.
     let future_location = replacement.or(is_missing.then_some(primary));
     let future_location =
         future_location.and_then(actual_or_requested_worker).map(|worker| location_on(v, worker));
     let options: Vec<Location<'_>> =
         candidates.iter().map(|m| location_of(v, m)).chain(future_location).collect();
     let best = (0..options.len()).find(|chosen| is_balanced(v, shard, &options, *chosen)).unwrap_or(0);
+    // An index past the candidates means that the replacement's location is the best one.
     match candidates.get(best) {
         Some(candidate) => Some(candidate),
         None if can_wait_for_replacement(v, primary, replacement) => None,
@@ -50,7 +52,8 @@ fn location_on<'a>(v: &ClusterView<'a>, worker: &'a WorkerName) -> Location<'a> 
     Location { worker: worker.as_str(), zone: zone.map(crate::model::Zone::as_str) }
 }
 
-/// Whether primary balancing would change nothing if the shard's primary were at the chosen location.
+/// Whether primary balancing (spreading primaries evenly by planned failovers) would change nothing if the
+/// shard's primary were at `options[chosen]`.
 fn is_balanced(v: &ClusterView<'_>, shard: Shard, options: &[Location<'_>], chosen: usize) -> bool {
     let shard_locations = |(other, _): (Shard, _)| {
         let members = [v.primary(other)?.0].into_iter().chain(v.synced_replicas(other));

@@ -1,8 +1,8 @@
 //! Stale copies: a replica that can no longer converge with its primary is replaced by an empty member.
 //!
-//! A replica is stale if it needs a full sync that it cannot load alongside its existing keys, or if it may
-//! have skipped a module's writes. So is a primary that was deposed while still running: if a script
-//! continues after the demotion, its writes survive a partial sync (measured on Valkey 9.1.2).
+//! A replica is stale if it needs a full sync that it cannot load alongside its existing keys, or if it may have
+//! skipped a module's writes. A primary that a failover demoted while it was still running is stale too: if a
+//! script continues after the demotion, its writes survive a partial sync (measured on Valkey 9.1.2).
 //!
 //! The replica is marked as stale in its own configuration, which stops its sync attempts and excludes it
 //! from elections. It no longer counts as a copy, so the rule for missing members creates a replacement. The
@@ -95,7 +95,8 @@ fn remove_stale_member(v: &ClusterView<'_>, m: &Member<'_>, plan: &mut Plan) {
     ));
 }
 
-/// Whether a new member of the shard is unschedulable and could take this member's place.
+/// Whether a new member of the shard has been unschedulable for a while, and deleting this member would free
+/// capacity for it on a schedulable worker.
 fn blocks_replacement(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let s = v.snapshot;
     s.worker_of(m.pod).is_some_and(|worker| worker.schedulable)

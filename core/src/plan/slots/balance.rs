@@ -1,5 +1,6 @@
-//! Records the target slot layout under `spec.balance`: when the shard count changes, when a balancing round
-//! starts, and when the layout is reached. This rule does not move slots.
+//! Records the target slot layout under `spec.balance`: when the shard count changes, when a balancing round (a
+//! set of slot moves that evens out the load) starts, and when the layout is reached. This rule does not move
+//! slots.
 
 use crate::model::balance::{BalanceRecord, Layout, LayoutPurpose, covers_all_slots_once};
 use crate::model::{Plan, Shard, Stage};
@@ -33,7 +34,7 @@ pub(crate) fn record_layout(v: &ClusterView<'_>) -> Plan {
         let reached_layout = settled_owners(v).filter(|owners| owners.keys().eq(record.layout.keys()));
         reached_layout.map(|layout| BalanceRecord { layout, reached_at: Some(s.now), ..record.clone() })
     } else {
-        due_round_layout(v).map(|layout| new_record(layout, LayoutPurpose::Load))
+        layout_for_due_round(v).map(|layout| new_record(layout, LayoutPurpose::Load))
     };
     plan
 }
@@ -72,7 +73,7 @@ fn settled_owners(v: &ClusterView<'_>) -> Option<Layout> {
 
 /// Returns the target layout of a balancing round that is due. The planner's limits still postpone the round
 /// while there is any other work.
-fn due_round_layout(v: &ClusterView<'_>) -> Option<Layout> {
+fn layout_for_due_round(v: &ClusterView<'_>) -> Option<Layout> {
     let s = v.snapshot;
     let settings = s.desired.balance.filter(|settings| settings.is_automatic)?;
     let last_move = shards::balance_record(v).and_then(|record| record.reached_at);

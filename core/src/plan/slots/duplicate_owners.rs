@@ -31,8 +31,9 @@ pub(crate) fn merge_duplicate_owners(v: &ClusterView<'_>) -> Plan {
                 format!("{} and {} both own slots of shard {shard}", primary.pod.name, member.pod.name),
             );
             let idle = !node.is_moving_slots() && !primary_node.is_moving_slots();
-            // During a failover, both nodes briefly report being the primary. A disputed claim may be
-            // outdated, so that node must not receive more slots or overwrite the other node's keys.
+            // During a failover, both nodes briefly report being the primary. If another node also claims some of
+            // a node's slots, that node's claim may be outdated. It must then neither receive more slots nor send
+            // keys, which would overwrite the real owner's.
             let settled = !has_disputed_slots(v, node) && !primary_node.slots().overlaps(&disputed);
             if idle && settled && primary_node.state_ok && ClusterView::know_each_other(node, primary_node) {
                 let note = &format!("shard {shard} has two slot owners");

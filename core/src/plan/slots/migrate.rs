@@ -65,8 +65,9 @@ pub(crate) fn propose_moves(v: &ClusterView<'_>, desired_moves: &[SlotMove], not
 /// Returns the reason if a network partition prevents migrations from starting, worded to follow "Slot
 /// migration is on hold".
 fn migration_blocker(v: &ClusterView<'_>) -> Option<&'static str> {
-    // The unreachable majority may have replaced a source. A new shard would never learn of that, and
-    // would serve the same slots concurrently.
+    // The unreachable majority may have elected a replica in place of a source primary. A new shard that received
+    // slots from the old primary would never learn of that, and would serve them at the same time as the elected
+    // one.
     if FailureDomains::new(v).is_majority_missing() {
         return Some("while most primaries are unreachable");
     }

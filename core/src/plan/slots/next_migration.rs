@@ -25,8 +25,8 @@ const INITIAL_BACKOFF_MS: i64 = 500;
 /// The maximum backoff, in milliseconds.
 const MAX_BACKOFF_MS: i64 = 30_000;
 
-/// How long after the last failure a series of failures is still reported and slows down retries, in
-/// milliseconds.
+/// For how many milliseconds after its last failure a series of failed migrations is still reported and still
+/// slows down retries.
 const REPORT_WINDOW_MS: i64 = 120_000;
 
 /// The number of consecutive failures after which the user must intervene.
@@ -93,6 +93,7 @@ pub(crate) fn propose_migrations(
             plan.block(BlockReason::SlotsStuck, Some(on.shard), failure.to_string());
             return 0;
         }
+        // A target with `maxmemory` only gets the slots that were just checked to fit.
         let slots =
             if receiver.memory.is_some_and(|memory| memory.limit > 0) { next_slots } else { m.slots.clone() };
         plan.steps.push(Proposal::new(NodeStep::MigrateSlotsByKey { on, to, slots }, m.why, m.note));

@@ -60,10 +60,10 @@ pub(crate) fn in_sync_change_to(
     Some(SetChange { from: from.cloned(), to, ..change })
 }
 
-/// Returns the node settings that satisfy all the given sets: how many replicas the node needs to accept
-/// writes, and which replicas must have a write before the backup journal confirms it. Only the first set, the
-/// one in effect when the settings are applied, can excuse the node from having confirmed writes that were
-/// lost.
+/// Returns the node settings that satisfy all the given sets: how many replicas the node needs to accept writes,
+/// and which replicas must have a write before the backup journal confirms it. If confirmed writes were lost and
+/// the loss is resolved, the node is allowed to lack them (`waived`). That permission is taken only from the
+/// first set, which is the one in effect when the settings are applied.
 fn settings_for(
     s: &Snapshot,
     node: &NodeReport,

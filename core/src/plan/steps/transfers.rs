@@ -74,8 +74,8 @@ pub(crate) fn start_step(
 }
 
 /// Returns the backup named in `status.backup.refillFrom` if the restore reads a different storage than the one
-/// recorded there. The Pod must find this backup in its storage, which might otherwise supply an outdated
-/// backup of this cluster.
+/// recorded there. The Pod must find this backup in the storage that it reads. Without that check, it might load
+/// an outdated backup of this cluster from there.
 fn required_backup(s: &Snapshot, work: &Work) -> Option<String> {
     let (Work::Restore { storage, .. }, Some(refill_source)) = (work, &s.recorded.refill_from) else {
         return None;
@@ -87,6 +87,8 @@ fn owns_any_slot(v: &ClusterView<'_>, shard: Shard, slots: &Slots) -> bool {
     v.primary(shard).is_some_and(|(_, node)| node.slots().overlaps(slots))
 }
 
+/// Returns the nodes that the Pod contacts first: the responsive members of the shards that own these slots, or
+/// any responsive members if no slot owner responds.
 fn seed_addresses(v: &ClusterView<'_>, slots: &Slots, port: u16) -> Vec<SocketAddr> {
     let has_no_owner = v.responding_owners().next().is_none();
     let members =

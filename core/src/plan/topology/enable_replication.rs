@@ -1,8 +1,8 @@
 //! Enables the replication user on new nodes, which lets them act as a replica or a replication source.
 //!
-//! A node starts with this user disabled. While peers still map its IP to an old node ID, a replica
-//! could reconnect to that address and sync an empty dataset. With the user disabled, the replica keeps its
-//! data (measured on Valkey 8.0.1 and 9.1.2).
+//! A node starts with this user disabled. A new Pod may reuse the IP address of a dead primary that other nodes
+//! still list. That primary's replica could then reconnect to the address and sync the new node's empty dataset.
+//! With the user disabled, the replica keeps its data (measured on Valkey 8.0.1 and 9.1.2).
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -114,9 +114,9 @@ fn assign_slots(v: &ClusterView<'_>, unowned: &Slots) -> Vec<Proposal> {
 /// Assigns unique epochs while the nodes know no peers. Replicas get one, too; otherwise they all have epoch 0,
 /// and Valkey takes seconds to resolve the collisions.
 ///
-/// New epochs exceed all known epochs, so a dead node's replacement takes over its slots in every peer
-/// list. Primaries get the highest epochs, so that no node discards their replicas' messages as stale
-/// (see [`super::bump_epoch`]).
+/// New epochs exceed all known epochs, so a dead node's replacement takes over its slots in every peer list.
+/// Primaries get the highest epochs: a replica's messages carry its primary's epoch, and other nodes discard them
+/// as stale if the replica's own epoch was higher (see [`super::bump_epoch`]).
 fn assign_epochs(v: &ClusterView<'_>) -> Vec<Proposal> {
     let listed = v.peer_lists().lines().map(|(_, p)| p.epoch);
     let known = listed.chain(v.responding().map(|(_, n)| n.epoch));

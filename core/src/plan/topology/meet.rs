@@ -30,8 +30,8 @@ pub(crate) fn introduce_nodes(v: &ClusterView<'_>) -> Plan {
     let (members, in_other_tls_mode): (Vec<_>, Vec<_>) =
         all.into_iter().partition(|(m, n)| tls::can_talk_to_cluster(mode, m, n));
     plan.blocked.extend(members.iter().filter_map(|(m, n)| refuse_isolated_node_with_data(v, m, n)));
-    // If the only established node is isolated, new nodes must meet it before they meet each other.
-    // Otherwise the two groups would have no node in common.
+    // If only one node of a formed cluster is left, it knows no other node, and new nodes must meet it before
+    // they meet each other. Otherwise they would form a group that has no node in common with it.
     let has_isolated_survivor = v.snapshot.recorded.formation_complete
         && members.iter().any(|(m, n)| n.is_isolated() && !m.is_unused());
     let mut meetings: BTreeMap<&PodName, (&Member<'_>, Vec<Target>)> = BTreeMap::new();
@@ -39,8 +39,8 @@ pub(crate) fn introduce_nodes(v: &ClusterView<'_>) -> Plan {
     let pending = pairs.len() + in_other_tls_mode.iter().filter(|(m, _)| m.is_unused()).count();
     let handshakes = if pairs.is_empty() { BTreeSet::new() } else { open_handshakes(v) };
     for (a, b) in pairs {
-        let both_are_new = has_isolated_survivor && a.0.is_unused() && b.0.is_unused();
-        if both_are_new || is_handshake_in_progress(&handshakes, a, b) || !can_introduce(v, a, b) {
+        let must_meet_survivor_first = has_isolated_survivor && a.0.is_unused() && b.0.is_unused();
+        if must_meet_survivor_first || is_handshake_in_progress(&handshakes, a, b) || !can_introduce(v, a, b) {
             continue;
         }
         let (on, with) = if sends_meet_to_first(v, a.1, b.1) { (a, b) } else { (b, a) };
@@ -187,9 +187,9 @@ fn claims_listed_slots(a: &NodeReport, b: &NodeReport) -> bool {
 fn refuse_isolated_node_with_data(v: &ClusterView<'_>, m: &Member<'_>, n: &NodeReport) -> Option<Blocked> {
     let has_other_data =
         || v.responding().any(|(o, other)| o.pod.uid != m.pod.uid && !is_in_empty_group(v, other));
-    let is_established =
+    let must_not_join =
         v.snapshot.recorded.formation_complete && n.is_isolated() && !m.is_unused() && has_other_data();
-    is_established.then(|| Blocked::new(BlockReason::NotEmpty, Some(m.pod.shard), format!(
+    must_not_join.then(|| Blocked::new(BlockReason::NotEmpty, Some(m.pod.shard), format!(
             "{} is isolated but has {} slots and {} keys, so it cannot join the cluster; delete the Pod to \
              replace it",
             m.pod.name,

@@ -1,9 +1,9 @@
 //! Backups and backup verification: starts the Pod when a run is due, and deletes it once its result is in
 //! the status. Both use the same Pod, so a backup is never deleted while it is being verified.
 //!
-//! A backup waits until all slots are served and none are migrating. Migrations take priority: a backup is
-//! stopped when slots move, and only the retry of a stalled migration waits for it. A backup also yields to
-//! full syncs. Verification does not touch the nodes.
+//! A backup waits until all slots are served and none are migrating. Migrations take priority, so a running
+//! backup is stopped when slots move. The exception is the retry of a stalled migration, which waits for the
+//! backup. A backup also yields to full syncs. Verification does not touch the nodes.
 
 use crate::model::transfer::{BackupSettings, LATEST, TransferKind, TransferPod, Work, fingerprint_of};
 use crate::model::{Fingerprint, Plan, Proposal, Slots};
@@ -61,7 +61,8 @@ fn stop_backup(v: &ClusterView<'_>, pod: &TransferPod) -> Option<Proposal> {
         Some(settings) if has_different_settings(pod, &settings_fingerprint(settings)) => {
             Some("spec.backup has changed")
         }
-        // The backup would capture the damaged data but appear to predate the loss.
+        // The mark changes with every data loss or restore. The backup would capture the damaged data but appear
+        // to predate the loss.
         Some(_) if pod.task.as_ref().is_some_and(|task| task.origin.mark != s.recorded.origin.mark) => {
             Some("data was lost after it started")
         }

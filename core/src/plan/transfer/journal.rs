@@ -1,8 +1,8 @@
 //! Keeps one journal Pod running, which records the replication streams for continuous backup.
 //!
-//! Replacement works the same way no matter who deleted the Pod. The old Pod keeps recording while it
-//! terminates, the new one starts under the alternate name, and the old one exits once it sees in the backup
-//! storage that its successor is recording.
+//! The journal Pod alternates between two names (`JournalTurn`), so that an old and a new Pod can overlap. No
+//! matter who deleted the old Pod, it keeps recording while it terminates. The new Pod starts under the other
+//! name, and the old one exits once it sees in the backup storage that the new one is recording.
 
 use crate::model::backoff::doubled_delay;
 use crate::model::transfer::{
@@ -82,8 +82,8 @@ fn has_stopped_responding(v: &ClusterView<'_>) -> bool {
     contact.is_some_and(JournalContact::has_stopped_responding)
 }
 
-/// Whether the Pod has lagged for longer than `DISCOVERY_TIMEOUT_MS` without reporting a problem, and is not
-/// reading from a primary that would accept it.
+/// Whether the Pod has lagged for longer than `DISCOVERY_TIMEOUT_MS` without reporting a problem, and there is a
+/// primary that it does not read from although the journal user is enabled there.
 fn cannot_find_primaries(v: &ClusterView<'_>, pod: &TransferPod) -> bool {
     let s = v.snapshot;
     let Some((report, task)) = journal_report(s).zip(pod.task.as_ref()) else { return false };

@@ -1,9 +1,9 @@
 //! Restore, import and refill: starts the Pod that loads the closed shards, and retries until it succeeds.
 //!
-//! Each Pod starts with empty shards, so there is never anything to resume. The shards are closed to clients
-//! until the status report opens them, which it does once a Pod has loaded the data into the nodes that are
-//! still their primaries. A Pod may instead request a different slot layout, in which case the next Pod
-//! starts after the slots have moved.
+//! Each Pod starts with empty shards, so there is never anything to resume. The shards stay closed to clients
+//! until a Pod has loaded the data and the nodes that it loaded are still the shards' primaries. The operator
+//! then opens them by updating the status. A Pod may instead request a different slot layout, in which case the
+//! next Pod starts after the slots have moved.
 
 use std::collections::BTreeSet;
 
@@ -81,7 +81,8 @@ fn step_for_existing_pod(
         return None;
     }
     let follow = match load.follow {
-        // A Pod without cutover checks does not understand `ForcedOff`.
+        // A Pod that does not check the data at cutover, such as one from an earlier release, does not understand
+        // `ForcedOff`.
         Follow::ForcedOff if !pod.checks_cut_over() => Follow::Off,
         follow => follow,
     };

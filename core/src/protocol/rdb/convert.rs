@@ -1,5 +1,5 @@
-//! Converts values that Valkey cannot load directly. Each function takes an encoded value and returns
-//! the new type byte followed by the converted value.
+//! Converts values that Valkey cannot load directly. `convert_hash` and `convert_stream` take an encoded value
+//! and return the new type byte followed by the converted value.
 
 use std::io::{self, Sink};
 

@@ -40,7 +40,8 @@ fn append_footer(payload: &mut Vec<u8>, version: u16) {
     payload.extend(crc_fast::checksum(Crc64Redis, payload).to_le_bytes());
 }
 
-/// Converts the payload of a `FUNCTION RESTORE` that another server has accepted. Only its version differs.
+/// Converts the payload of a `FUNCTION RESTORE` that another server has accepted. Only the RDB version and the
+/// checksum are rewritten.
 pub fn convert_libraries(foreign: &[u8]) -> Vec<u8> {
     let mut payload = foreign.get(..foreign.len().saturating_sub(FOOTER_BYTES)).unwrap_or_default().to_vec();
     append_footer(&mut payload, COMMON_VERSION);
