@@ -88,18 +88,21 @@ impl<'a> Running<'a> {
     ) -> Option<(String, String)> {
         let file_value = in_file.get(key).map(String::as_str);
         let nodes = || self.pods().filter_map(|p| self.node(p));
+        // `is_live` holds for every setting that is not on the operator's list of startup-only settings.
         if is_live(key)
             && file_value.is_none()
             && !nodes().any(|n| is_reported_immutable(n, key, self.applied))
         {
             return None;
         }
-        // Normally only Pods with the desired image matter. During a canary, new Pods with the old image also
-        // start from this file, so every running node must support the setting.
+        // Normally only Pods with the desired image matter. While `spec.canaryShards` keeps some shards on the old
+        // image, their new Pods also start from this file, so every responding node must support the setting.
         let relevant_pods =
             || self.pods().filter(|p| p.image == desired.template.image || desired.canary_shards.is_some());
         let reports: Vec<&NodeReport> = relevant_pods().filter_map(|p| self.node(p)).collect();
         let is_supported = if reports.is_empty() {
+            // No node can confirm support. Keep a setting that is already in the file, but add a new one only if
+            // there is no running Pod to wait for.
             file_value.is_some() || relevant_pods().next().is_none()
         } else {
             // Valkey 8.1 and later accept this setting in the file but do not report it.
@@ -120,10 +123,10 @@ impl<'a> Running<'a> {
     /// keys. A node would exit when syncing those keys.
     fn database_count_to_keep(self, desired: &Desired) -> Option<String> {
         let nodes = || self.pods().filter_map(|p| self.node(p));
-        let in_use = nodes().filter_map(|n| Some(n.memory?.databases)).max()?;
+        let count_in_use = nodes().filter_map(|n| Some(n.memory?.databases)).max()?;
         let current = nodes().filter_map(|n| n.config.get(CLUSTER_DATABASES)?.parse::<u32>().ok()).max()?;
         let target = desired_databases(desired);
-        (in_use > target && current > target).then(|| current.to_string())
+        (count_in_use > target && current > target).then(|| current.to_string())
     }
 }
 

@@ -26,7 +26,7 @@ pub const BACKUP_USER: &str = "_backup";
 /// The restore or import Pod's user, which only exists on shards that are closed to clients while their data
 /// loads.
 pub const RESTORE_USER: &str = "_restore";
-/// The journal Pod's user, which exists on open shards if `spec.backup.continuous` is set.
+/// The journal Pod's user, which exists on shards that are open to clients if `spec.backup.continuous` is set.
 pub const JOURNAL_USER: &str = "_journal";
 
 /// Secret key for the operator's previous password, which nodes may still require. Outside a rotation,
@@ -63,8 +63,8 @@ const LIBRARY_PERMISSIONS: &str = "+function|list +function|load +function|delet
 /// commands such as `MULTI`, `EXEC` and `PUBLISH` are not forwarded, because a slot changes owner
 /// atomically.
 ///
-/// They are granted when replication is enabled on a 9.0 or newer node. Older nodes fail to start if
-/// their ACL file has an unknown subcommand.
+/// The operator grants these permissions when it enables the replication user on a 9.0 or newer node. They are not in
+/// the ACL file, because older nodes fail to start if it has an unknown subcommand.
 pub const IMPORT_PERMISSIONS: [&str; 5] = [IMPORT_PERMISSION, "+select", "+@write", "+pfcount", "~*"];
 /// The first of [`IMPORT_PERMISSIONS`]. A node that has it has all of them.
 pub const IMPORT_PERMISSION: &str = "+cluster|syncslots";
@@ -82,8 +82,8 @@ pub const ROLE_PERMISSION: &str = "+role";
 const EXPORTER_PERMISSIONS: &str = "resetchannels -@all +ping +info +client|setname +cluster|info +slowlog|len +latency|latest \
                                +latency|histogram";
 
-/// Permissions to read a snapshot and, as the operator does, protect the node's memory during the fork: approve
-/// the sync by changing a setting, and throttle writes.
+/// Permissions to read a snapshot and to protect the node's memory during the fork. Like the operator, the backup Pod
+/// allows the sync by changing a setting, and throttles writes.
 const BACKUP_PERMISSIONS: &str = "resetchannels -@all +psync +replconf +info +cluster|nodes +config|set";
 /// Permissions to check, before a rewind (an in-place point-in-time restore), whether its data would fit on the nodes.
 const REWIND_CHECK_PERMISSIONS: &str = "+select +scan +config|get";
@@ -255,9 +255,9 @@ impl Credentials {
     }
 }
 
-/// Derives the password for [`BACKUP_USER`] and [`RESTORE_USER`] from two existing passwords, so that
-/// the Secret needs no extra key. Neither is secret enough alone: `CONFIG GET` reveals the replication
-/// password, and the exporter knows its own.
+/// Derives the password for the transfer users ([`BACKUP_USER`], [`RESTORE_USER`] and `JOURNAL_USER`) from two
+/// existing passwords, so that the Secret needs no extra key. Neither is secret enough alone: `CONFIG GET` reveals
+/// the replication password, and the exporter knows its own.
 pub fn transfer_password(replication: &str, exporter: &str) -> String {
     [replication, exporter].concat()
 }

@@ -1,8 +1,8 @@
 //! Renders `valkey.conf`, which every node reads at startup.
 //!
-//! It only contains settings that Valkey 8.0, 8.1 and 9.x all support, because an unknown setting stops
-//! a node from starting. Newer settings and the user's runtime settings are applied live when
-//! replication is enabled on a node.
+//! The operator's own settings in the file are supported by Valkey 8.0, 8.1 and 9.x, because an unknown setting stops
+//! a node from starting. The startup settings from `spec.config` follow at the end. The operator applies newer
+//! settings and the user's runtime settings with `CONFIG SET` when it enables replication on a node.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;

@@ -1,4 +1,8 @@
 //! Updates the history of addresses and client connections.
+//!
+//! A Service's *route* is the member that it selects. The *primary Service* selects the primary of a single-shard
+//! cluster. Established connections survive a route change, so the history also tracks which nodes may still have
+//! such clients.
 
 use std::collections::BTreeMap;
 
@@ -18,10 +22,12 @@ fn responding_members(s: &Snapshot) -> impl Iterator<Item = (&Pod, &NodeReport)>
     s.kubernetes.pods.values().filter_map(|pod| Some((pod, s.valkey.nodes.get(&pod.uid)?.reported()?)))
 }
 
-/// Initializes the history for nodes seen for the first time, assuming that a previous operator process left
-/// work unfinished. A node whose Pod has a role label is or was a primary, so it may still have clients that
-/// expect one. That node, or one that has redirected or is refusing clients, may also still have clients from
-/// the primary Service.
+/// Initializes the history for nodes seen for the first time, assuming that a previous operator process did not
+/// finish disconnecting their clients.
+///
+/// Only the Pods of current and former primaries have a role label. Such a node may still have clients that expect a
+/// primary. It may also still have clients that connected through the primary Service, and so may a node that has
+/// redirected clients or is refusing them.
 fn record_new_nodes(history: &mut ClientHistory, s: &Snapshot) {
     for (pod, node) in responding_members(s).filter(|(_, node)| !history.announced.contains_key(&node.id)) {
         let was_primary = pod.role_label.is_some();
@@ -105,8 +111,8 @@ fn record_announcements(history: &mut ClientHistory, s: &Snapshot) {
         if known.is_some_and(|known| known.ip == ip && known.endpoint == endpoint) {
             continue;
         }
-        // If a node is already in service when this process first sees it, assume that its address is not
-        // new.
+        // If a node is already in service (its readiness gate is true) when this process first sees it, assume that
+        // its address is not new.
         let is_unchanged = known.is_none() && pod.gate == Some(true);
         let since = (s.recorded.formation_complete && !is_unchanged).then_some(s.now);
         history.announced.insert(node.id.clone(), Announcement { ip, endpoint, since });
@@ -117,7 +123,8 @@ fn record_announcements(history: &mut ClientHistory, s: &Snapshot) {
     }
 }
 
-/// Records each Service's IP and route or since when it is missing, and when stable addresses were last in use.
+/// Records each Service's IP and route, or since when the Service has been missing. Also records when stable
+/// addresses were last in use.
 fn record_services(history: &mut ClientHistory, s: &Snapshot) {
     history.pod_addresses = history.pod_addresses.with_holders(s.kubernetes.routes().map(|(_, route)| route));
     if !s.desired.access.has_stable_addresses() {
@@ -145,8 +152,8 @@ fn record_services(history: &mut ClientHistory, s: &Snapshot) {
     }
 }
 
-/// Records in `visits` which node each Service routes to. A previous route counts as ended once a probe confirms the
-/// new one, the Service is gone, or `SERVICE_TIMEOUT_MS` has passed.
+/// Records in `history.visits` which node each Service routes to. A previous route counts as ended once a probe
+/// confirms the new one, the Service is gone, or `SERVICE_TIMEOUT_MS` has passed.
 fn record_route_uses(history: &mut ClientHistory, s: &Snapshot) {
     if !s.recorded.formation_complete {
         return;
@@ -180,16 +187,17 @@ fn record_unsettled_nodes(history: &mut ClientHistory, s: &Snapshot) {
     if !s.desired.access.has_stable_addresses() {
         return;
     }
-    let mut held: BTreeMap<&NodeId, Vec<_>> = BTreeMap::new();
+    // The Service IPs assigned to each node. A route's `holder` is the node that may announce the Service's IP.
+    let mut assigned_ips: BTreeMap<&NodeId, Vec<_>> = BTreeMap::new();
     for (_, state) in s.kubernetes.services.iter().filter(|(target, _)| **target != ServiceTarget::Primary) {
         let Some(service) = state.present() else { continue };
         if let Some(holder) = service.route.as_ref().and_then(|route| route.holder.as_ref()) {
-            held.entry(&holder.node).or_default().push(service.ip);
+            assigned_ips.entry(&holder.node).or_default().push(service.ip);
         }
     }
     for (_, node) in responding_members(s).filter(|(_, node)| node.replication_enabled) {
         let announced = node.announced_ip();
-        if announced.is_none() || held.get(&node.id).is_none_or(|held| *held != [announced]) {
+        if announced.is_none() || assigned_ips.get(&node.id).is_none_or(|assigned_ips| *assigned_ips != [announced]) {
             let since = match before.get(&node.id) {
                 Some(since) => *since,
                 // The timeout does not start until reconciliation resumes.

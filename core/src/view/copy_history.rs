@@ -1,5 +1,8 @@
-//! Updates the replication history: sync failures and durations, deposed primaries, and replicas that
-//! are missing writes.
+//! Updates the replication history: sync failures and durations, deposed primaries, and replicas that are missing
+//! writes.
+//!
+//! A primary is *deposed* if a failover replaces it while it is unresponsive but still running. It may then have
+//! writes that its successor lacks. A *hand-over* is a planned failover, which loses no writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,9 +35,9 @@ pub(super) fn record_copies(history: &mut ObservationHistory, s: &Snapshot) {
     record_sync_durations(&mut history.copies, &nodes, s.now);
 }
 
-/// Records the replicas whose Pods are labelled as primaries when the operator starts. It cannot tell whether
-/// they were demoted in a planned failover or deposed (replaced while unresponsive), so it assumes that they
-/// were deposed and may have diverged.
+/// Records the replicas whose Pods are labelled as primaries when the operator starts. The operator cannot tell
+/// whether they were demoted in a planned failover or deposed, so it assumes that they were deposed and may have
+/// diverged.
 pub(super) fn record_former_primaries(history: &mut CopyHistory, s: &Snapshot) {
     let labelled = s.kubernetes.pods.values().filter(|pod| pod.is_labelled_primary());
     let nodes = labelled.filter_map(|pod| s.valkey.nodes.get(&pod.uid)?.reported());
@@ -67,32 +70,36 @@ fn primary_of<'a>(node: &NodeReport, nodes: &Nodes<'a>) -> Option<&'a NodeReport
     nodes.get(of).map(|(_, primary)| *primary)
 }
 
-/// Counts each primary's failed full syncs. Each member should need only one, so any further sync request
-/// means that an earlier one failed. The exception is a request from a backup or export, which is assumed if
-/// every member is in sync and none was disconnected for lagging.
+/// Counts each primary's failed full syncs. Each member should need only one, so any further sync request means that
+/// an earlier one failed.
+///
+/// Requests from a backup or export are not failures. A request is attributed to one if all joined replicas are in
+/// sync, and either a backup Pod exists, or the primary is not sending a sync to a member and has closed no
+/// connection for exceeding its output buffer limit.
 fn record_sync_attempts(history: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot) {
     let (now, has_backup) = (s.now, s.kubernetes.transfers.backup.is_some());
     let mut shards: BTreeMap<Shard, Vec<&NodeReport>> = BTreeMap::new();
     for (pod, node) in nodes.values() {
         if node.slots().is_empty() {
             history.attempts.remove(&node.id);
-            // A prestarted node does not request a sync until it joins.
+            // Skip nodes that have not joined yet, such as replacements created ahead of their turn. They cannot
+            // request a sync.
             shards.entry(pod.shard).or_default().extend(node.replication_enabled.then_some(*node));
         }
     }
     for (pod, primary) in nodes.values().filter(|(_, node)| !node.slots().is_empty()) {
-        let others = shards.get(&pod.shard).map_or(&[][..], Vec::as_slice);
+        let replicas = shards.get(&pod.shard).map_or(&[][..], Vec::as_slice);
         let syncs = &primary.syncs;
         let initial = || SyncAttempts { requested: syncs.requested, ..SyncAttempts::default() };
         let attempts = history.attempts.entry(primary.id.clone()).or_insert_with(initial);
-        for node in others {
+        for node in replicas {
             attempts.expected += u64::from(attempts.members.insert(node.id.clone()));
         }
         let requests = syncs.requested.saturating_sub(attempts.requested);
         let is_for_member =
             || s.kubernetes.pods.values().any(|pod| pod.ip.is_some() && syncs.receivers.contains(&pod.ip));
         let is_backup_or_export = || {
-            others.iter().all(|node| is_synced_replica(node))
+            replicas.iter().all(|node| is_synced_replica(node))
                 && (has_backup || (syncs.overflows == attempts.overflows && !is_for_member()))
         };
         // After the first failure, a request only counts as another if the primary has forked since.
@@ -104,7 +111,7 @@ fn record_sync_attempts(history: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapsh
         if has_failed {
             attempts.failures = attempts.failures.saturating_add(1);
             (attempts.failed_at, attempts.forks) = (now, syncs.forks);
-        } else if others.iter().all(|node| is_synced_replica(node)) {
+        } else if replicas.iter().all(|node| is_synced_replica(node)) {
             attempts.expected = 0;
             attempts.members.retain(|id| nodes.contains_key(id));
             if attempts.failures == 0 || now.since(attempts.failed_at) >= FAILURE_RESET_MS {
@@ -122,6 +129,7 @@ fn record_unseen_failovers(history: &mut CopyHistory, nodes: &Nodes<'_>) {
             continue;
         };
         let has_handed_over = before.hand_overs != node.hand_overs || before.requested_at.is_some();
+        // `branch` names the replication stream that the successor was following when it was promoted.
         let branch = successor.write_history.branch.as_ref();
         let was_replaced = branch.is_some_and(|branch| branch.id == before.replication_id);
         if was_replaced && !has_handed_over && !pod.terminating {

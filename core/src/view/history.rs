@@ -23,10 +23,11 @@ pub fn record_snapshot(history: &mut ObservationHistory, s: &Snapshot) {
         .chain(s.valkey.podless_nodes.values())
         .filter_map(Observed::reported)
         .collect();
-    // If no node replied, nothing is known about any of them: keep the history as it is.
+    // If no node replied, there is no way to tell which nodes are gone, so keep all entries.
     if !reports.is_empty() {
         drop_unlisted_nodes(history, &reports);
     }
+    // No member is known yet, so this operator process has just started observing the cluster.
     if history.node_workers.is_empty() {
         copy_history::record_former_primaries(&mut history.copies, s);
     }
@@ -105,9 +106,11 @@ fn record_replication(history: &mut ObservationHistory, s: &Snapshot, reports: &
     history.version_behind_primary_since = older_replicas;
 }
 
-/// Remembers the nodes on lost workers, so that they can still be probed after their Pods are deleted. An
-/// entry is dropped when its address refuses connections, or its worker is removed or has been back for some
-/// time.
+/// Remembers the nodes on lost workers (unreachable or out of service), so that they can still be probed after their
+/// Pods are deleted.
+///
+/// An entry is dropped when the node responds as a member again, its address refuses connections, or its worker is
+/// removed. It is also dropped if the node is still unresponsive `PROBE_AFTER_RETURN_MS` after its worker returned.
 fn record_departed_nodes(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     let is_lost = |worker: &WorkerName| s.kubernetes.workers.get(worker).is_some_and(Worker::is_given_up);
     for (id, worker) in history.node_workers.iter().filter(|(_, worker)| is_lost(worker)) {
@@ -139,9 +142,12 @@ const PROBE_AFTER_RETURN_MS: i64 = 60_000;
 /// pass had to wait for unreachable nodes.
 const MAX_LOSS_DETECTION_MS: i64 = 10_000;
 
-/// Records the highest epoch at the time a primary is lost, and whether a slot migration may have been running. An
-/// operator that missed the loss uses the epoch from when it first sees the unresponsive Pod, which cannot be lower.
+/// Records the highest epoch at the time a primary is lost, and whether a slot migration may have been running.
+///
+/// If this process did not observe the loss, it records the epoch when it first sees the primary's Pod unresponsive.
+/// Epochs only grow, so that value is never too low.
 fn record_epoch_before_loss(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
+    // Only the Pods of current and former primaries have a role label.
     let is_unresponsive_primary =
         |pod: &Pod| pod.role_label.is_some() && history.unreachable_since.contains_key(&pod.uid);
     if reports.iter().any(|node| node.runs_slot_migration()) {
@@ -225,7 +231,7 @@ fn record_unowned_slots(history: &mut ObservationHistory, s: &Snapshot, reports:
     history.slots_unowned_since = is_unowned.then(|| history.slots_unowned_since.unwrap_or(s.now));
 }
 
-/// Records the workers on which a relocated member failed to be scheduled or to start.
+/// Records the workers on which a Pod that was created to move a member failed to be scheduled or to start.
 fn record_refused_workers(history: &mut ObservationHistory, s: &Snapshot) {
     for pod in s.kubernetes.pods.values().filter(|p| p.missed_its_worker() || p.is_failed_move(s.now)) {
         if let Some(worker) = &pod.placement.requested_worker {
@@ -238,13 +244,14 @@ fn record_refused_workers(history: &mut ObservationHistory, s: &Snapshot) {
 /// Records the time if a prestarted Pod (a replacement created ahead of its turn) is unschedulable or terminating
 /// without having entered service.
 fn record_given_up_prestarts(history: &mut ObservationHistory, s: &Snapshot) {
+    // A Pod's readiness gate is first written when the Pod enters service.
     let mut unused = s.kubernetes.pods.values().filter(|pod| pod.placement.prestarted && pod.gate.is_none());
     if unused.any(|pod| pod.terminating || pod.is_unschedulable()) {
         history.prestart_failed_at = Some(s.now);
     }
 }
 
-/// Records recently used Pod names, which clients may have in their DNS caches. This only matters with
+/// Records recently used Pod names, which clients may have in their DNS caches. This only matters if nodes announce
 /// hostnames.
 fn record_pod_names(history: &mut ObservationHistory, s: &Snapshot) {
     history.pod_names.retain(|_, last| s.now.since(*last) < DNS_CACHE_MS);
@@ -259,8 +266,8 @@ fn vote_cooldown_ms(s: &Snapshot) -> i64 {
     2 * i64::from(s.desired.node_timeout_ms())
 }
 
-/// Returns the IDs and addresses of podless nodes whose lost worker has returned, and which may
-/// therefore be running.
+/// Returns the IDs and addresses of nodes whose Pod is gone and whose lost worker has returned. Such a node may still
+/// be running. Addresses that now belong to a member are skipped.
 pub fn nodes_on_returned_workers<'a>(v: &ClusterView<'a>) -> impl Iterator<Item = (&'a NodeId, IpAddr)> {
     let s = v.snapshot;
     let is_back = |node: &DepartedNode| {
@@ -275,6 +282,7 @@ pub fn nodes_on_returned_workers<'a>(v: &ClusterView<'a>) -> impl Iterator<Item 
 /// not vote in another.
 pub fn shards_in_vote_cooldown(v: &ClusterView<'_>) -> BTreeSet<Shard> {
     let has_old_version = v.responding().any(|(_, n)| n.version < Version::new(8, 1, 0));
+    // A role change without a `dead` primary is a planned failover.
     let recent = v.snapshot.history.role_changes.iter().filter(|c| has_old_version && c.dead.is_none());
     recent.filter(|c| v.snapshot.now < c.at.plus_ms(vote_cooldown_ms(v.snapshot))).map(|c| c.shard).collect()
 }

@@ -20,16 +20,18 @@ pub(super) fn record_isolation(history: &mut ObservationHistory, s: &Snapshot, r
     drop_settled_takeovers(history, s, reports);
 }
 
-/// Records when each slot owner was lost: its worker does not acknowledge the operator's packets or is
-/// unreachable according to Kubernetes, and no responsive node can reach the owner. With the `Safe` failover
-/// policy, refused connections also count, and the time starts when a replica last received data.
+/// Records when each slot owner was lost. An owner is lost if no responsive node can reach it, and its worker does
+/// not acknowledge the operator's packets, is unreachable according to Kubernetes, or is out of service.
+///
+/// With the `Safe` failover policy, a refused connection counts like a lost worker. The recorded time is then also
+/// moved forward to when a connected replica last received data from the owner.
 fn record_lost_primaries(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     if history.primary_missing_since.is_none() {
         history.lost_primaries.clear();
         return;
     }
-    // Skip peer lists that were inferred rather than read from the node, because they show every peer as
-    // reachable.
+    // Skip peer lists that the operator inferred instead of reading them from the node in this pass, because they
+    // show every peer as reachable.
     let direct_reports = || reports.iter().copied().filter(|node| !node.peers.is_inferred());
     let peers = || one_per_peer_list(direct_reports()).flat_map(|node| node.peers.lines());
     let mut lost = BTreeMap::new();
@@ -58,11 +60,14 @@ fn record_lost_primaries(history: &mut ObservationHistory, s: &Snapshot, reports
     history.lost_primaries = lost;
 }
 
-/// With the `Safe` failover policy, records since when each primary has been contested (a majority of the
-/// slot owners may have lost contact with it) or outnumbered (at least half are known to have).
+/// With the `Safe` failover policy, records since when each primary has been *outnumbered*: at least half of the slot
+/// owners report that they cannot reach it.
+///
+/// Also records since when it *may* have been outnumbered: the owners that cannot reach it, together with the other
+/// owners that do not respond, form a majority.
 fn record_outnumbered_primaries(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
-    let contested = std::mem::take(&mut history.maybe_outnumbered_since);
-    let outnumbered = std::mem::take(&mut history.outnumbered_since);
+    let earlier_suspected = std::mem::take(&mut history.maybe_outnumbered_since);
+    let earlier_confirmed = std::mem::take(&mut history.outnumbered_since);
     if !s.desired.failover.is_safe {
         return;
     }
@@ -80,15 +85,16 @@ fn record_outnumbered_primaries(history: &mut ObservationHistory, s: &Snapshot, 
         let responding = reports.iter().filter(|node| !node.slots().is_empty() && node.id != *id).count();
         let unknown = (voters - 1).saturating_sub(responding);
         if 2 * (witnesses.len() + unknown) > voters {
-            history.maybe_outnumbered_since.insert(id.clone(), contested.get(id).copied().unwrap_or(s.now));
+            history.maybe_outnumbered_since.insert(id.clone(), earlier_suspected.get(id).copied().unwrap_or(s.now));
         }
         if 2 * witnesses.len() >= voters {
-            history.outnumbered_since.insert(id.clone(), outnumbered.get(id).copied().unwrap_or(s.now));
+            history.outnumbered_since.insert(id.clone(), earlier_confirmed.get(id).copied().unwrap_or(s.now));
         }
     }
 }
 
-/// Records the last time at which no node was serving each shard's slots.
+/// Records when each shard was last seen with no node serving the slots of its recorded primary. Skips shards whose
+/// data may still be replaced from the journal.
 fn record_unserved_shards(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     if history.primary_missing_since.is_none() {
         return;
@@ -107,8 +113,9 @@ fn record_unserved_shards(history: &mut ObservationHistory, s: &Snapshot, report
     }
 }
 
-/// Stops tracking a successor (a replica that was told to take over) once it reports owning no slots, or the in-sync
-/// set names it as primary or omits it. Without an in-sync set, it is enough that a peer lists it with slots.
+/// Stops tracking a successor (a replica that the operator told to take over) once the outcome is known. That is when
+/// the successor reports owning no slots, or when the shard's in-sync set names it as primary or no longer contains
+/// it. If the shard has no in-sync set, it is enough that a peer lists the successor with slots.
 fn drop_settled_takeovers(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     history.unrecorded_successors.retain(|shard, id| {
         let is_replica = reports.iter().any(|node| node.id == *id && node.slots().is_empty());
@@ -131,6 +138,7 @@ fn record_unresponsive_workers(history: &mut ObservationHistory, s: &Snapshot) {
         .filter(|_| is_journal_unresponsive)
         .and_then(|(_, pod)| pod.worker.clone());
     let members = s.kubernetes.pods.values().filter(|pod| {
+        // A Pod's readiness gate is first written when the Pod enters service.
         let was_serving = pod.gate.is_some() && !pod.terminating;
         was_serving
             && matches!(

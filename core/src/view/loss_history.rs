@@ -1,5 +1,8 @@
-//! Detects lost writes: tracks members that become unresponsive and, when they return, compares their
-//! writes with the current primary's.
+//! Detects lost writes: tracks members that become unresponsive and, when they return, compares their writes with the
+//! current primary's.
+//!
+//! A primary is *deposed* if a failover replaces it while it is unresponsive but still running. Only the Pods of
+//! current and former primaries have a role label.
 
 use crate::model::history::ObservationHistory;
 use crate::model::lost_writes::{Absence, LossExtent, LossHistory, LostWrites, WriteHistory};
@@ -70,9 +73,9 @@ fn record_absences(history: &mut ObservationHistory, s: &Snapshot, reports: &[&N
     }
 }
 
-/// Records the former primaries that return without a Pod, and were replaced before this process started.
-/// Without a Pod, their shard and their lost writes can only be found by comparing their replication history
-/// with each current primary's.
+/// Starts tracking former primaries that respond although their Pod is gone, and that were replaced before this
+/// operator process started. No Pod names their shard, so it is found by comparing their replication history with
+/// each current primary's.
 fn record_untracked_podless_primaries(losses: &mut LossHistory, s: &Snapshot) {
     let podless: Vec<_> = s.valkey.podless_nodes.values().filter_map(Observed::reported).collect();
     if podless.is_empty() {
@@ -116,11 +119,12 @@ fn has_unseen_failover(history: &ObservationHistory, pod: &Pod, node: &NodeRepor
     is_labelled || history.copies.unresponsive_owners.contains(&node.id)
 }
 
-/// Compares a node that has returned with the primary of its shard. A node that still claims slots
-/// may go on accepting writes, and is compared again.
+/// Compares the writes of a node that has returned with those of its shard's primary. A node that still claims slots
+/// may go on accepting writes, so it is compared again in later passes.
 fn compare_returning_node(losses: &mut LossHistory, s: &Snapshot, node: &NodeReport) {
     let Some(absence) = losses.absent.get_mut(&node.id) else { return };
     let Some((primary, all_respond)) = primary_and_all_respond(s, absence.shard) else {
+        // There is no primary to compare with yet. Save the node's history for `run_deferred_comparisons`.
         absence.uncompared = absence.was_primary.then(|| node.write_history.clone());
         return;
     };
@@ -186,8 +190,8 @@ fn run_deferred_comparisons(losses: &mut LossHistory, s: &Snapshot) {
     }
 }
 
-/// Returns the writes that the shard's labelled primary lost to `winner`, a replica that was elected on
-/// the other side of a partition and kept the slots after it healed.
+/// Returns the writes that were lost when `winner` displaced the node that is labelled as the shard's primary. This
+/// happens if `winner` was elected on the other side of a partition, and kept the slots after the partition healed.
 fn writes_lost_to_returning_node(s: &Snapshot, shard: Shard, winner: &NodeReport) -> Option<LostWrites> {
     let pod = s.kubernetes.pods.values().find(|pod| pod.shard == shard && pod.is_labelled_primary())?;
     let loser = s.valkey.nodes.get(&pod.uid)?.reported().filter(|node| node.id != winner.id)?;

@@ -40,7 +40,8 @@ impl<'a> Member<'a> {
     /// does not count as a copy. False for a node that may have joined, such as one whose probe timed
     /// out.
     ///
-    /// A prestarted node may still list peers, which contact it if it reuses a removed node's address.
+    /// Having peers does not mean that the node has joined: other nodes contact it if it reuses a removed node's
+    /// address.
     pub fn is_prestarted(&self) -> bool {
         let is_waiting_to_join = || match self.observed {
             Observed::Reported(node) => {
@@ -52,6 +53,7 @@ impl<'a> Member<'a> {
             Observed::NotProbed | Observed::Unreachable(ProbeFailure::Refused) => true,
             Observed::Unreachable(_) => self.pod.phase == Phase::Pending,
         };
+        // The readiness gate is `None` until the Pod first enters service.
         self.pod.placement.prestarted && self.pod.gate.is_none() && self.is_staying() && is_waiting_to_join()
     }
 
@@ -109,7 +111,7 @@ impl<'a> Member<'a> {
         self.node().is_some_and(|n| n.is_isolated() && n.slots().is_empty() && n.keys == 0)
     }
 
-    /// Returns the primary and the replication link, if the node is a replica.
+    /// Returns the primary and the replication link, if the node responded and is a replica.
     pub fn link(&self) -> Option<(&'a NodeId, ReplicationLink)> {
         match &self.node()?.role {
             Role::Replica { of, link } => Some((of, *link)),
@@ -127,8 +129,8 @@ pub struct MisplacedMember {
     pub to: WorkerName,
 }
 
-/// Whether the replica would skip writes because it is missing one of this primary's modules. Its link
-/// status and offset do not reveal that.
+/// Whether the replica may skip writes: it lacks one of this primary's modules, and is not set to exit when a
+/// replicated write fails. Its link status and offset do not reveal skipped writes.
 pub(crate) fn may_skip_writes(replica: &NodeReport, primary: &NodeReport) -> bool {
     replica.modules.first_missing(&primary.modules).is_some() && !replica.exits_on_write_error()
 }

@@ -1,4 +1,4 @@
-//! Combines Pods and Valkey nodes into shards, and answers the questions that rules ask about them.
+//! Combines Pods and Valkey nodes into shards, and answers the questions that the planner's rules ask about them.
 //!
 //! This is the only module that correlates Kubernetes state with Valkey state.
 
@@ -33,10 +33,12 @@ pub struct ClusterView<'a> {
     pub snapshot: &'a Snapshot,
     shards: BTreeMap<Shard, Vec<Member<'a>>>,
     primaries: BTreeMap<Shard, (Member<'a>, &'a NodeReport)>,
+    /// Each shard's in-sync replicas, as observed in this pass.
     in_sync: BTreeMap<Shard, Vec<Member<'a>>>,
     /// The responsive members, by node ID.
     ids: BTreeMap<&'a NodeId, Member<'a>>,
-    /// The member that should move to a better worker, if there is one. Computed once per pass.
+    /// The member that should move to a better worker, if there is one. `new` leaves it unset, and it is filled in
+    /// once per pass.
     pub misplaced: Option<MisplacedMember>,
     addresses: BTreeMap<IpAddr, Vec<Member<'a>>>,
     /// The responsive replicas, by their primary's node ID.
@@ -47,7 +49,9 @@ pub struct ClusterView<'a> {
     /// The names of the modules that any responsive node has loaded.
     modules: BTreeSet<&'a str>,
     primaries_by_worker: BTreeMap<&'a WorkerName, usize>,
+    /// The node IDs in peer lists that belong to no responsive member.
     ids_without_reply: BTreeSet<&'a NodeId>,
+    /// Those of `ids_without_reply` that are listed with slots that no responsive node claims, and those slots.
     missing_owners: Vec<(&'a NodeId, Slots)>,
     /// The unresponsive nodes listed as replicas, by primary.
     unresponsive_copies: BTreeMap<&'a NodeId, BTreeSet<&'a NodeId>>,
@@ -186,8 +190,8 @@ impl<'a> ClusterView<'a> {
         member.own_replacement_reason.or_else(|| is_misplaced().then_some(Reason::Placement))
     }
 
-    /// Returns the members that count towards a shard's copies, excluding stopping, exited and
-    /// prestarted Pods.
+    /// Returns the members that count towards a shard's copies. Excludes stopping and exited Pods, and replacements
+    /// that were created ahead of their turn and have not joined yet.
     pub fn staying(&self, shard: Shard) -> impl Iterator<Item = &Member<'a>> {
         self.members(shard).iter().filter(|m| m.is_staying() && !m.is_prestarted())
     }
@@ -214,9 +218,9 @@ impl<'a> ClusterView<'a> {
         lacks_any(node, &self.modules)
     }
 
-    /// Whether a member without a report is known to be running: it replies with an error, or every
-    /// peer that lists it can reach it. Always false on a lost worker, because another server may have
-    /// reused its address.
+    /// Whether a member without a report is known to be running: it replies with an error, or its probe timed out but
+    /// every peer that lists it can reach it. Always false on a lost worker, because another server may have reused
+    /// the member's address.
     pub fn is_alive(&self, member: &Member<'_>) -> bool {
         let mut entries =
             self.lists.lines().filter(|(_, peer)| peer.ip.is_some() && peer.ip == member.pod.ip).peekable();
@@ -281,8 +285,9 @@ pub(crate) fn outdated_reason(s: &Snapshot, pod: &Pod) -> Option<Reason> {
     s.is_outdated(pod).then_some(Reason::Upgrade)
 }
 
-/// Whether the node is a replica that is marked as stale, was deposed while running, or may have
-/// skipped writes. `modules` contains every module loaded by any member.
+/// Whether the node is a replica whose data cannot be trusted: it is marked as stale, it may have diverged because a
+/// failover replaced it as primary while it was running, or it may have skipped writes for lack of a module.
+/// `modules` contains every module loaded by any member.
 fn is_stale(s: &Snapshot, pod: &Pod, node: &NodeReport, modules: &BTreeSet<&str>) -> bool {
     let Role::Replica { of, .. } = &node.role else { return false };
     let primary = || s.valkey.nodes.values().filter_map(Observed::reported).find(|other| other.id == *of);

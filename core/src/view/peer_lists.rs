@@ -1,7 +1,9 @@
 //! Peer lists: each node's view of the cluster from `CLUSTER NODES`, with one line per peer.
 //!
-//! Identical lists are shared between nodes and scanned only once. Queries about "all other nodes"
-//! therefore take linear rather than quadratic time.
+//! Identical lists are shared between nodes and scanned only once. Queries about "all other nodes" therefore take
+//! linear rather than quadratic time.
+//!
+//! A list is *inferred* if the operator assumed it for a node instead of reading it from that node in this pass.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -193,12 +195,12 @@ impl<'a> PeerLists<'a> {
         self.all.iter().enumerate().map(other_owners).filter(|(count, _)| *count > 0)
     }
 
-    /// Returns how many nodes with slots this node lists.
+    /// Returns how many other nodes with slots this node lists.
     pub fn listed_owners(&self, node: &NodeReport) -> usize {
         self.count_peers(node, |list| list.listed_owners, is_owner)
     }
 
-    /// Returns how many nodes with slots this node can reach.
+    /// Returns how many other nodes with slots this node can reach.
     pub fn reached_owners(&self, node: &NodeReport) -> usize {
         self.count_peers(node, |list| list.reached_owners, is_reached_owner)
     }

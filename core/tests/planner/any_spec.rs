@@ -1,4 +1,4 @@
-//! A property test: no spec that the CRD accepts, valid or not, changes the outcome of a primary's crash.
+//! A property test: a crashed primary is failed over whatever the spec says, valid or not, unless it sets `paused`.
 //!
 //! The generated specs follow the CRD's schema but not its validation rules, so admission would reject
 //! some of them.
@@ -23,7 +23,8 @@ fn cluster(spec: &Value) -> ValkeyCluster {
         .0
 }
 
-/// Returns the serialized spec that the operator would store as the last working one.
+/// Returns the serialized spec that the operator would store as the last working one. It falls back to that spec when
+/// the current one is invalid.
 fn stored_working_spec(spec: &Value) -> Option<String> {
     working_spec::to_store(&cluster(spec), None, &SpecSource::Current, ProvenTemplate::All)
 }
@@ -33,6 +34,7 @@ fn cluster_with_crashed_primary(shards: u16) -> Snapshot {
         .unwrap()
 }
 
+/// Returns the steps that the planner proposes for the snapshot under this spec.
 fn steps_with(mut snapshot: Snapshot, desired: Desired) -> Vec<Step> {
     snapshot.revision = pod_revision(&desired);
     snapshot.desired.spec = desired;
@@ -74,6 +76,7 @@ fn crash_fails_over_with_any_spec() {
                 "{spec}"
             );
         } else {
+            // `shards: 0` is invalid, which forces a fallback to the stored spec.
             let restored = working_spec::choose(
                 &cluster(&json!({"shards": 0})),
                 stored_working_spec(&spec).as_deref(),
@@ -107,6 +110,7 @@ fn invalid_spec_without_fallback_only_fails_over() {
 
 #[test]
 fn stores_only_proven_pod_templates() {
+    // `ProvenTemplate` says how much of the new Pod template is known to work. The rest keeps its stored value.
     let stored = stored_working_spec(&json!({"shards": 1, "image": "old"}));
     let changed = cluster(&json!({"shards": 2, "image": "new"}));
     let source = working_spec::choose(&changed, stored.as_deref(), false).unwrap().source;

@@ -1,9 +1,9 @@
 //! Simulates two clusters sharing a backup directory, with random backups, data losses, restores,
 //! releases and clock jumps.
 //!
-//! A backup's *lineage* is what its manifest records about where its data came from. The test separately tracks the
-//! true ancestry, and checks retention and the choice of `latest` against it. Like a real backup Pod, it rebuilds the
-//! catalog from the manifests for each decision.
+//! Each backup's manifest records where its data came from. The test separately tracks the true ancestry, and checks
+//! against it which backups expire and which one a restore of `latest` selects. Like a real backup Pod, the test
+//! rebuilds the catalog from the manifests for each decision.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,6 +22,7 @@ const YEAR_MS: i64 = 365 * 24 * HOUR_MS;
 struct Cluster {
     key: ClusterKey,
     keep: Retention,
+    /// The operator's record of how the cluster's current lineage began, such as by a restore or a shard loss.
     origin: Origin,
     /// The backup that the cluster's data descends from, unless data was lost since.
     parent: Option<String>,
@@ -36,8 +37,10 @@ struct World {
     now: Moment,
     /// The clock skews of the Pod, the operator and the storage. Only one clock is ever wrong.
     clock_skews_ms: [i64; 3],
+    /// The index of that clock in `clock_skews_ms`.
     skewed_clock: usize,
     clusters: Vec<Cluster>,
+    /// The stored backups by name, each with what its manifest records about the directory's lineages.
     manifests: BTreeMap<String, (Backup, Ledger)>,
     /// The parent and the true time of each backup that was ever made.
     true_history: BTreeMap<String, (Option<String>, Moment)>,
@@ -205,6 +208,7 @@ impl World {
         self.clusters[index] = cluster;
     }
 
+    /// Releases all of the cluster's held backups, and checks that none is held after the next backup.
     fn release_all(&mut self, index: usize, counts: &mut OutcomeCounts) {
         self.back_up(index, counts);
         let held = self.catalog().held(&self.clusters[index].key).into_iter().map(|held| held.backup.name);

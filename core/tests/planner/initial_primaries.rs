@@ -30,7 +30,7 @@ fn all_assignments(candidates: &Candidates) -> impl Iterator<Item = Assignment> 
     })
 }
 
-/// Counts the primaries on each worker or in each zone that could host one.
+/// Counts the primaries on each worker or in each zone that could host one. `domain_of` is `worker` or `zone`.
 fn primary_counts(
     candidates: &Candidates,
     chosen: &Assignment,

@@ -24,6 +24,7 @@ type Command = (u16, Option<u64>);
 
 #[derive(Default)]
 struct Shard {
+    /// The current primary's replication ID.
     id: String,
     /// The previous primary's replication ID, and the offset at which the last failover continued from it.
     branch: Option<StreamPosition>,
@@ -207,6 +208,7 @@ impl History {
         }
         let targets: BTreeSet<&NodeId> =
             observed.iter().flat_map(|(_, primary)| primary.outgoing.keys()).collect();
+        // Poll the migration targets a second time, after their sources.
         let rechecked = (0..SHARDS)
             .map(|shard_index| self.primary(shard_index))
             .filter(|primary| targets.contains(&primary.node));
@@ -285,14 +287,15 @@ impl History {
             Some((base, snapshots, self.shards.iter().map(|shard| counters_after(&shard.stream)).collect()));
     }
 
+    /// Replaces the journal Pod with a new one, which only knows the last stored segment.
     fn crash_pod(&mut self) {
         let last = self.segments.last().map(|(header, _)| header);
         self.pod = Pod { recorder: Recorder::after(last, self.now), ..Pod::default() };
         self.pod.recorder.end_takeover(last);
     }
 
-    /// Replays a [`SlotRoute`] (the part of one shard's replication history that a restore needs for some slots) using only
-    /// the backup and the segments.
+    /// Replays `leg`, a [`SlotRoute`]: the part of one shard's replication history that a restore needs for some
+    /// slots. Uses only the backup and the segments.
     fn replay_leg(&self, leg: &SlotRoute, snapshots: &[Counters], first_segment: usize) -> Counters {
         let snapshot = leg.route.shard.filter(|_| leg.since <= leg.route.start());
         let (mut counters, mut next) =
@@ -381,7 +384,8 @@ impl History {
     }
 
     /// Acts as the operator, and accepts the lost writes of each primary that the journal reports as stale. Such a
-    /// primary took over from a migration target without having its last writes, which may have been migrated keys.
+    /// primary replaced the target of a slot migration, but lacks that node's last writes, which may have been
+    /// migrated keys.
     fn accept_stale_primaries(&mut self) {
         for (node, branch) in self.pod.recorder.stale_primaries() {
             let shard = &mut self.shards[node.to_string().parse::<usize>().unwrap()];

@@ -43,6 +43,7 @@ const PATTERNS: [LoadPattern; 7] = [
     LoadPattern::Huge,
 ];
 
+/// Returns a random load for each slot that follows the pattern.
 fn weights(pattern: LoadPattern, rng: &mut StdRng) -> PerSlot {
     let base_weight = |slot: u16| match pattern {
         LoadPattern::Tenants | LoadPattern::HotKey => rng.random_range(500..1500),
@@ -84,7 +85,7 @@ fn facts(owners: Layout, weights: PerSlot) -> LoadFacts {
     }
 }
 
-/// Limits the shards' free memory and makes some slots large.
+/// Limits the shards' free memory (`room`) and makes some slots large.
 fn limit_memory(facts: &mut LoadFacts, rng: &mut StdRng) {
     let mut size = |max_size: u64| {
         if rng.random_bool(0.05) { max_size + 1 } else { rng.random_range(0..max_size / 500) }
@@ -96,7 +97,7 @@ fn limit_memory(facts: &mut LoadFacts, rng: &mut StdRng) {
     }
 }
 
-/// Returns clusters of all sizes under all kinds of load, with and without limits.
+/// Returns labelled clusters of all sizes under all kinds of load, with and without memory limits.
 fn generate_clusters(seed: u64) -> Vec<(String, LoadFacts)> {
     let (mut rng, mut clusters) = (StdRng::seed_from_u64(seed), Vec::new());
     for (shards, pattern) in
@@ -205,10 +206,10 @@ fn scaling_respects_load_and_memory() {
         assert!(covers_all_slots_once(&layout) && layout.keys().eq(even_layout(desired).keys()), "{name}");
         assert!(busiest(&facts, &layout) <= busiest(&facts, &by_slot_count), "{name}");
         // A shard may exceed its headroom, but by no more than it would if slots were balanced by count.
-        let forced = incoming_bytes(&facts, &by_slot_count);
+        let bytes_by_slot_count = incoming_bytes(&facts, &by_slot_count);
         for (shard, bytes) in incoming_bytes(&facts, &layout) {
             let headroom = facts.room.get(&shard).copied().unwrap_or(facts.room_of_new_shard);
-            assert!(bytes <= headroom.max(forced[&shard]), "{name}: shard {shard}");
+            assert!(bytes <= headroom.max(bytes_by_slot_count[&shard]), "{name}: shard {shard}");
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Simulates hours of `spec.balance` rebalancing rounds: load counters feed the sampling window, the planner and the
-//! status, and slots move as planned.
+//! Simulates hours of load-based rebalancing (`spec.balance`). Load counters feed the sampling window, the planner
+//! and the status, and slots move as planned. A *round* is one rebalancing run, which moves slots to a new layout.
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};

@@ -69,6 +69,7 @@ fn is_harmless(step: &Step, snapshot: &Snapshot) -> bool {
             true
         }
         Step::Node(NodeStep::Forget { id, .. }) => {
+            // In the cases, the node `n0-1` belongs to the Pod with the UID `u0-1`.
             let pod_uid = PodUid::new(id.as_str().replacen('n', "u", 1));
             snapshot
                 .valkey

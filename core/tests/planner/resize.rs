@@ -28,8 +28,8 @@ fn set_spec(s: &mut Snapshot, text: &str) {
     s.revision = pod_revision(&s.desired);
 }
 
-/// Returns a cluster with one shard and one replica whose `spec.resources` has just changed. Like Pods
-/// from release 0.3.0, its Pods have no recorded resources.
+/// Returns a cluster with one shard and one replica whose `spec.resources` has just changed. Like Pods from release
+/// 0.3.0, its Pods lack the annotation that records their original `spec.resources`.
 fn with_changed_resources(before: &str, after: &str) -> Snapshot {
     let mut s = parse_world(&["cluster 1x1 healthy"]).unwrap();
     set_spec(&mut s, before);

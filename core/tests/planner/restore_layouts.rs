@@ -1,5 +1,5 @@
-//! Tests the slot layout that a restore chooses: the data fits, a second restore Pod accepts the same layout, and each
-//! remedy suggested for oversized data works.
+//! Tests the slot layout that a restore chooses: the data fits, a second restore Pod (started after the slots have
+//! moved) accepts the same layout, and each remedy suggested for oversized data works.
 
 use std::collections::BTreeMap;
 
@@ -16,6 +16,7 @@ const MIB: u64 = 1 << 20;
 #[derive(Clone, Copy, Debug)]
 struct TargetCluster {
     shards: u16,
+    /// The memory limit of each node's container.
     limit: u64,
     /// The `maxmemory` set in `spec.config`, if any.
     maxmemory: Option<u64>,

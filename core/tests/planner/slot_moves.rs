@@ -23,7 +23,8 @@ fn apply_moves(owners: &BTreeMap<Shard, Slots>, moves: &[SlotMove]) -> BTreeMap<
     layout
 }
 
-/// Checks that the moves lead to complete, balanced shards, and that only surplus slots move.
+/// Plans the moves to `desired` shards and returns the resulting layout. Checks that no slot is lost, that the shards
+/// end up balanced, and that as few slots as possible move.
 fn assert_balanced(owners: &BTreeMap<Shard, Slots>, desired: u16) -> BTreeMap<Shard, Slots> {
     let moves = balancing_moves(owners, desired);
     let layout = apply_moves(owners, &moves);

@@ -320,8 +320,8 @@ fn transfer_pods(desired: &Desired) -> Vec<Pod> {
     backup.into_iter().chain(restore).map(pod).collect()
 }
 
-/// Returns three clusters: one that matches the base spec, one with outdated members, and one with
-/// fewer shards.
+/// Returns three clusters to plan this spec for: one with three up-to-date shards, one with outdated members, and one
+/// with only two shards.
 fn sample_clusters(desired: &Desired) -> Vec<Snapshot> {
     let baseline = || Snapshot {
         desired: EffectiveSpec::unadjusted(desired.clone()),

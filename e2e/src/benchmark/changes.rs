@@ -32,7 +32,7 @@ pub(super) const MEASUREMENT: Measurement = Measurement {
 const ROUNDS: usize = 3;
 const KEYS: usize = 20_000;
 const VALUE_BYTES: usize = 200;
-/// Writes per second on each connection of the write checker.
+/// Writes per second on each connection of the write checker, the test client that detects lost writes.
 const WRITES_PER_SECOND: f64 = 50.0;
 /// Two tags of the same image, so that switching replaces all Pods without changing the version.
 const IMAGES: [&str; 2] = ["docker.io/valkey/valkey:9.1.2", "docker.io/valkey/valkey:9.1"];
@@ -104,6 +104,7 @@ async fn measure(context: &TestContext, networking: &Value) -> Result<Times> {
         times.creations.push(cluster.ready(cluster.applied, LIMIT).await?);
         write_keys(context, &cluster, KEYS, VALUE_BYTES).await?;
         times.add(Change::Update, time_change_under_load(context, &cluster, Change::Update).await?);
+        // The cluster's six members, plus one extra Pod.
         quota::limit_pods(context, &cluster.namespace, 7).await?;
         times.add(
             Change::UpdateWithinQuota,

@@ -1,6 +1,6 @@
-//! Measures the cost of the durability guarantees. Compares crashes in `Fast` mode and `WAITAOF`
-//! latency with the latest release, and measures write stalls in `Safe` mode. Both operators are
-//! development builds.
+//! Measures the cost of the durability guarantees. In the `Fast` failover mode, compares the gap after a crash and
+//! the `WAITAOF` latency with those of the latest release. In the `Safe` mode, measures write stalls. Both the
+//! current and the released operator run as development builds.
 //!
 //! A *gap* or *stall* is the time without an acknowledged write. "3×1" means three shards with one replica each.
 

@@ -98,8 +98,8 @@ impl BenchmarkOptions {
     }
 }
 
-/// Runs the measurements and adds their rows to the table, continuing after failures. Starts the
-/// sandbox `name` if a measurement needs it, and leaves it running.
+/// Runs the measurements and adds their rows to the table, continuing after failures. If a measurement needs a
+/// sandbox (a local Kubernetes cluster), starts the one called `name` and leaves it running.
 ///
 /// # Errors
 /// If a name is unknown, or if the operator or the sandbox cannot be prepared.

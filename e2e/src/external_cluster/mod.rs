@@ -37,7 +37,7 @@ const MIN_MINOR_VERSION: u32 = 29;
 /// Timeout for `kubectl version --client`.
 const VERSION_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// An existing Kubernetes cluster that is not the sandbox.
+/// An existing Kubernetes cluster, as opposed to the sandbox (the local one that the tests start themselves).
 #[derive(Clone)]
 pub struct ExternalCluster {
     options: ClusterOptions,

@@ -1,8 +1,8 @@
-//! Runs the write checker as a Pod next to the nodes, so that it measures what a client in the
-//! cluster sees.
+//! Runs the write checker (a test client that detects lost writes and outages) as a Pod next to the nodes, so that it
+//! measures what a client in the Kubernetes cluster sees.
 //!
-//! Creates and deletes its own Pod, writes to its standard input, and reads its report from its output.
-//! The write checker's binary is called `ledger`, and each of its sequential writers is a *lane*.
+//! This module creates and deletes the Pod, sends commands to its standard input, and reads the report from its
+//! output. The write checker's binary is called `ledger`, and each of its sequential writers is a *lane*.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -206,8 +206,8 @@ impl WriteCheckerPod {
         );
         // Prefer the attached stdout. The container log splits long lines into 16 KiB chunks and may
         // interleave stderr between them, so it is only a fallback in case the connection closed early.
-        let stdout_lines = timeout(EXIT_TIMEOUT, self.stdout_lines.recv()).await.ok().flatten();
-        if let Some(Ok(report)) = stdout_lines.as_deref().map(serde_json::from_str) {
+        let report_line = timeout(EXIT_TIMEOUT, self.stdout_lines.recv()).await.ok().flatten();
+        if let Some(Ok(report)) = report_line.as_deref().map(serde_json::from_str) {
             return Ok(report);
         }
         let line = log.lines().rev().find(|line| line.starts_with('{'));

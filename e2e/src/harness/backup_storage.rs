@@ -34,7 +34,8 @@ pub(crate) struct BackupStorage {
 }
 
 impl BackupStorage {
-    /// Starts `rclone serve s3` with TLS. Its backups are encrypted.
+    /// Starts an S3 server (`rclone serve s3`) with TLS, and returns storage in its bucket. Backups stored there are
+    /// encrypted.
     ///
     /// # Errors
     /// [`Skipped`], on a host that cannot download rclone.

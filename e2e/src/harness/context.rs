@@ -45,7 +45,7 @@ pub struct TestContext {
     /// Reports progress on operations that take longer than a second.
     pub progress: Progress,
     namespaces: Mutex<Vec<String>>,
-    /// The running scenario's clusters, as last registered.
+    /// The running scenario's clusters, as last passed to `register_cluster`.
     pub(crate) clusters: Arc<Mutex<Vec<Cluster>>>,
     skipped_parts: Mutex<Vec<String>>,
     captures: Mutex<Vec<Capture>>,
@@ -85,8 +85,8 @@ impl TestContext {
         &self.kubernetes
     }
 
-    /// Returns the sandbox, for scenarios that cannot run elsewhere. `why` completes the sentence
-    /// "needs the sandbox: it …".
+    /// Returns the sandbox (the local Kubernetes cluster that the tests start themselves), for scenarios that cannot
+    /// run elsewhere. `why` completes the sentence "needs the sandbox: it …".
     ///
     /// # Errors
     /// [`Skipped`], on an external cluster.
@@ -324,8 +324,8 @@ impl TestContext {
         denial_check
     }
 
-    /// Deletes the namespaces that a killed run left in the sandbox, which would otherwise keep
-    /// generating load.
+    /// Deletes the namespaces that a killed run left in the sandbox, whose Pods would otherwise keep generating load.
+    /// Does nothing on an external cluster.
     ///
     /// # Errors
     /// If a namespace cannot be deleted, or Pods remain after two minutes.

@@ -1,5 +1,7 @@
-//! Gives scenarios access to a Kubernetes cluster and its nodes: the sandbox, or an existing
-//! cluster.
+//! Gives scenarios access to a Kubernetes cluster and the Valkey nodes in it. That is either the *sandbox*, which the
+//! tests start locally, or an existing cluster.
+//!
+//! The *write checker* is a test client that writes continuously, and reports lost writes and outages.
 
 use std::net::SocketAddr;
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! Applies `spec.canaryShards`: decides which shards keep their image.
+//! Applies `spec.canaryShards`, which limits a new image to that many shards (the *canary*).
 //!
 //! A shard outside the canary is "held": it keeps the image that it currently runs, so lowering `canaryShards`
 //! never downgrades a shard.
@@ -12,27 +12,29 @@ use crate::resources::pod_revision;
 /// The image of each shard that has had a Pod in service.
 pub type ShardImages<'a> = BTreeMap<Shard, &'a str>;
 
-/// Returns the image of each shard that must not get `spec.image`. `stable` is the last image that reached
-/// every shard (`status.image`), and is used for shards that have no Pods. If `spec.image` equals it, as in a
-/// rollback, no shard is held.
+/// Returns the image of each shard that must not get `spec.image`.
+///
+/// `last_rolled_out` is the last image that reached every shard (`status.image`). It is used for shards that are
+/// missing from `running`. If `spec.image` equals it, as in a rollback, no shard is held.
 pub fn held_images<'a>(
     desired: &Desired,
     running: &ShardImages<'a>,
-    stable: Option<&'a str>,
+    last_rolled_out: Option<&'a str>,
 ) -> ShardImages<'a> {
     let new_image = desired.template.image.as_str();
-    let Some(limit) = desired.canary_shards.filter(|_| stable != Some(new_image)) else {
+    let Some(limit) = desired.canary_shards.filter(|_| last_rolled_out != Some(new_image)) else {
         return ShardImages::new();
     };
     let mut held = running.clone();
-    if let Some(stable) = stable {
+    if let Some(last_rolled_out) = last_rolled_out {
         for shard in desired.shards() {
-            held.entry(shard).or_insert(stable);
+            held.entry(shard).or_insert(last_rolled_out);
         }
     }
     held.retain(|_, image| *image != new_image);
-    let updated = desired.shards().filter(|shard| running.get(shard) == Some(&new_image)).count();
-    for _ in updated..usize::from(limit) {
+    let updated_count = desired.shards().filter(|shard| running.get(shard) == Some(&new_image)).count();
+    // Fill the remaining places in the canary with the lowest-numbered shards.
+    for _ in updated_count..usize::from(limit) {
         held.pop_first();
     }
     held
@@ -67,6 +69,7 @@ pub fn stable_image(s: &Snapshot) -> Option<&str> {
 /// Returns each shard's image, taken from its newest Pod that has been in service. So once one Pod with the new
 /// image has been in service, the shard counts as updated and its other Pods are replaced too.
 fn running_images(s: &Snapshot) -> ShardImages<'_> {
+    // A Pod's readiness gate is first written when the Pod enters service.
     let mut pods: Vec<&Pod> =
         s.kubernetes.pods.values().filter(|pod| pod.gate.is_some() && !pod.image.is_empty()).collect();
     // Creation times are in whole seconds. On a tie, the Pod with the desired image counts as newer.

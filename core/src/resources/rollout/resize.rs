@@ -7,8 +7,8 @@ use crate::model::rollout::{PodResources, Resize, Resources};
 use crate::model::{Moment, Phase, Pod, PodUid, Snapshot};
 use crate::resources::pod_revision;
 
-/// How long a kubelet may take to apply a resize before the Pod is replaced instead, in seconds. `Deferred` can
-/// last forever, because the kubelet does not evict other Pods to make room.
+/// How long a kubelet may take to apply a resize before the Pod is replaced instead, in seconds. A resize can stay
+/// `Deferred` forever, because the kubelet does not evict other Pods to make room.
 pub const DEADLINE_SECONDS: i64 = 30;
 
 /// Returns the resize state of each running Pod that can be brought up to date in place.
@@ -19,8 +19,8 @@ pub(super) fn resizes(s: &Snapshot) -> BTreeMap<PodUid, Resize> {
     let mut earlier_resources = BTreeMap::new();
     for pod in s.kubernetes.pods.values().filter(|pod| pod.phase == Phase::Running) {
         let revision = s.revision_of(pod.shard);
-        // Skip up-to-date Pods, unless they have a resize attempt: the spec was then reverted during the
-        // resize, so the resize request has to be withdrawn.
+        // Skip up-to-date Pods, unless they have an unfinished resize (`attempt`). In that case, the spec was
+        // reverted during the resize, and the operator has to withdraw its request.
         if pod.revision == *revision && pod.resources.attempt.is_none() {
             continue;
         }
@@ -71,6 +71,7 @@ fn possible_spec_resources(requested: &Resources) -> Vec<Resources> {
 /// Returns the state of a resize to the desired resources. `from` is the `spec.resources` that the Pod's
 /// revision was computed from.
 pub fn resize_state(pod: &PodResources, from: &Resources, desired: &Resources, now: Moment) -> Resize {
+    // `applied` is what the container status reports. It is `None` if the kubelet cannot resize Pods.
     let applied = pod.applied.as_ref().unwrap_or(&pod.requested);
     // The attempt was accepted if the Pod spec has its values, even if the kubelet has not applied them yet.
     let accepted = pod.attempt.as_ref().filter(|attempt| pod.requested.satisfies(&attempt.to));

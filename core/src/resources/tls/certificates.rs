@@ -93,8 +93,8 @@ impl CertificateStore {
         self.leaves.get(leaf).map(|l| (l.pem.as_str(), l.key_pem.as_str()))
     }
 
-    /// Returns when the set stops being valid: when any certificate in the chain expires, or when all
-    /// its CAs have expired.
+    /// Returns when the set stops being valid: when any certificate in the chain expires, or when all of the set's
+    /// CAs have expired, whichever comes first.
     pub fn earliest_expiry(&self, cert_set: &CertificateSet) -> Option<Moment> {
         let chain = self.leaves.get(&cert_set.leaf)?.chain.iter().filter_map(|der| expiry_of(der));
         let authorities =

@@ -1,5 +1,5 @@
-//! Mirrors the scheduler's checks that do not depend on other Pods: required node affinity, and whether
-//! a member would fit on an empty worker.
+//! Mirrors the scheduler's checks that do not depend on other Pods: the node selector, required node affinity,
+//! taints, and whether a member would fit on an empty worker.
 
 use std::cmp::Ordering;
 

@@ -57,7 +57,8 @@ impl ClusterVariant {
     }
 }
 
-/// Starts a write checker that counts a write as acknowledged once `copies` replicas also have it.
+/// Starts a write checker (a test client that detects lost writes). It counts a write as acknowledged once `copies`
+/// replicas also have it.
 pub(super) async fn start_writes(cluster: &Cluster, copies: u16) -> Result<WriteCheckerHandle> {
     let checker = WriteChecker::start(light_options(cluster, copies).await?).await?;
     checker.wait_for_acks().await?;

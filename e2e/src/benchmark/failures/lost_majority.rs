@@ -1,6 +1,7 @@
-//! Measures the write gap when a cluster that spans two workers loses one of them, with its nodes full and
-//! under load. In the "with leader" variants, the lost worker also runs the leading operator Pod. There is no
-//! baseline, because Valkey on its own never recovers from losing half of its primaries.
+//! Measures the write gap (the time without an acknowledged write) when a cluster that spans two workers loses one of
+//! them. Its nodes are full of data and under load. In the "with leader" variants, the lost worker also runs the
+//! leading operator Pod. There is no baseline, because Valkey on its own never recovers from losing half of its
+//! primaries.
 
 use std::time::Duration;
 
@@ -32,7 +33,8 @@ pub(in crate::benchmark) const LOST_MINORITY: Measurement = Measurement {
     run: Run::OnSandbox(|context, table| measure_lost_minority(context, table).boxed_local()),
 };
 
-/// The number of clusters that share one worker outage, or round. Each has a client that writes at full speed.
+/// The number of clusters that go through one worker outage (a *round*) together. Each has a client that writes at
+/// full speed.
 const CLUSTERS_PER_ROUND: usize = 3;
 
 /// The topologies with more primaries on one worker than on the other, where it matters which worker is

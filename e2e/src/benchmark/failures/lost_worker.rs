@@ -1,9 +1,9 @@
 //! Measures the loss of a worker that hosts a primary and a replica, but not the active operator. The
 //! baseline is a second cluster on the same workers that relies on Valkey's own election.
 //!
-//! A gap is the time without an acknowledged write. The write checker adds a few milliseconds to each: while
-//! one of its lanes (write loops) is waiting, it polls the other nodes for the slot map every 4 ms, and
-//! switches as soon as they report a new owner.
+//! A gap is the time without an acknowledged write, as seen by the write checker (the test client). The checker adds
+//! a few milliseconds to each gap: while one of its lanes (write loops) is waiting, it polls the other nodes for the
+//! slot map every 4 ms, and switches as soon as they report a new owner.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};

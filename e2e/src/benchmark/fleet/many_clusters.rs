@@ -180,7 +180,8 @@ async fn wait_for_ready_shard(
     .await
 }
 
-/// Grows the fleet to `total` clusters, starts an operator, and waits until it is idle.
+/// Grows the fleet to `total` clusters, starts an operator, and waits until it has found nothing to do for each of
+/// them.
 async fn start_with_more_clusters(program: &Path, api: &ApiServer, total: usize) -> Result<OperatorProcess> {
     let existing = api.names::<ValkeyCluster>().len();
     let namespaces: Vec<String> = (existing..total).map(|number| format!("copy-{number}")).collect();
