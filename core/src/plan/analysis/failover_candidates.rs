@@ -76,7 +76,7 @@ struct CandidateRank {
     /// The replica's search indexes are incomplete.
     is_indexing: bool,
     needs_replacement: bool,
-    /// The replica is not at an address that clients already know.
+    /// The replica announces an address that it cannot keep, and that most clients do not know.
     is_at_spare_address: bool,
     primaries_on_worker: usize,
     index: u16,
@@ -118,7 +118,8 @@ fn can_win_election(v: &ClusterView<'_>, candidate: &NodeReport, primary: &NodeR
     };
     let voters = 1 + lists.listed_owners(primary);
     let majority = voters / 2 + 1;
-    // A primary whose Pod is gone but whose node still runs also votes, so count it separately.
+    // The primary votes too. If its Pod is gone but its node still runs, the peer lists do not count its vote, so
+    // add it here.
     let podless_vote = usize::from(v.by_id(&primary.id).is_none());
     let reachable_voters = lists.reached_owners(candidate);
     let deliverable_votes = lists.count_owners_if(id, |entry| is_reached_replica_of(entry, primary));

@@ -1,9 +1,9 @@
 //! Failure domains: the parts of the Kubernetes cluster that fail as a unit, and how the primaries are spread
 //! across them.
 //!
-//! When too few primaries are left for an election, the operator forces takeovers, but only if all lost
-//! primaries are in a single domain. So it never replaces a majority that spans two domains, and such a
-//! majority can keep serving even if the operator loses its leader Lease.
+//! When too few primaries are left for an election, the operator forces takeovers, but only if all lost primaries
+//! are in a single domain. A majority of primaries that spans two domains is therefore never replaced this way, and
+//! can keep serving even if the operator loses its leader Lease.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,11 +38,13 @@ pub(crate) struct FailureDomains<'v, 'a> {
     /// side of a partition.
     dead_maybe_partitioned: usize,
     /// The number of primaries in each domain.
+    /// The key is `None` for primaries whose worker is unknown.
     primaries: BTreeMap<Option<Domain<'a>>, usize>,
 }
 
 impl<'v, 'a> FailureDomains<'v, 'a> {
     pub(crate) fn new(view: &'v ClusterView<'a>) -> Self {
+        // Ignore the workers that this cluster's Pods may not run on.
         let allowed = view.snapshot.kubernetes.workers.values().filter(|worker| worker.excluded_by.is_none());
         let mut zones = allowed.filter_map(|worker| worker.zone.as_ref());
         let has_zones = zones.next().is_some_and(|first| zones.any(|zone| zone != first));
@@ -141,8 +143,8 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
         v.shards().filter(|(_, members)| members.iter().any(|m| may_hold_copy(v, m))).count() >= quorum
     }
 
-    /// Returns the one domain that contains all missing primaries, provided that their workers are lost and they
-    /// cannot have elected a replica in another domain.
+    /// Returns the domain that the operator has lost. All missing primaries must be in that one domain, their
+    /// workers must be lost, and they must not have been able to elect a replica in another domain.
     pub(crate) fn lost_domain(&self) -> Option<Domain<'a>> {
         let domain = self.of_missing(self.missing.first()?)?;
         let lost = &self.view.snapshot.history.lost_primaries;

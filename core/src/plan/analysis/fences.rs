@@ -17,12 +17,13 @@ use crate::view::{ClusterView, Member};
 pub(crate) struct OtherCopies {
     /// The number of responsive, in-sync copies.
     pub synced: u64,
-    /// The number of unresponsive copies that may be promoted on the other side of a partition.
+    /// The number of unresponsive copies that may be promoted on the other side of a partition. It is 1 if the only
+    /// such nodes are replicas that peers list but that no longer count as copies.
     pub unresponsive: u64,
     /// The number of `synced` copies in the member's failure domain.
     synced_in_domain: u64,
-    /// For a replica, the number of members in its failure domain that are not in sync yet. They would
-    /// sync from it if it were elected on the other side of a partition.
+    /// For a replica, the number of members in its failure domain that are not in sync yet. They would sync from
+    /// this replica if it were elected on the other side of a partition.
     pub joining: u64,
     /// Whether any copy is on another worker, so that a partition could separate it from the member.
     spans_workers: bool,
@@ -73,8 +74,9 @@ impl OtherCopies {
 }
 
 /// Whether an unresponsive replica could be promoted even though it does not count as one of the shard's copies.
-/// This applies if it is not proven dead, and either it was seen in sync with this primary, or this process may
-/// have missed its Pod because it is not the leader or cannot reach the API server.
+/// That is the case if it is not proven dead and was seen in sync with this primary. A process that is not the
+/// leader or cannot reach the API server may not have seen the replica's Pod, so it assumes that the replica was in
+/// sync.
 fn may_be_promoted<'a>(v: &ClusterView<'a>, replica: &'a NodeId, primary: &NodeReport) -> bool {
     let was_in_sync = v.snapshot.history.synced_with(replica, &primary.id).is_some();
     (was_in_sync || !may_renew_fences(v.snapshot))
@@ -99,9 +101,9 @@ pub(crate) fn is_reached_by_all_replicas(v: &ClusterView<'_>, shard: Shard) -> b
         .all(|replica| replica.peers.get(&primary.id).is_some_and(Peer::is_reached))
 }
 
-/// Whether this process may renew (postpone the tripping of) the fence of a node whose other copies are
-/// unreachable. It must be the leader and have heard from the API server so recently that the renewed fence would
-/// trip before another process could acquire the Lease.
+/// Whether this process may renew the fence of a node whose other copies are unreachable. Renewing keeps a fence
+/// from tripping for a short time. That time must end before another process could acquire the Lease, so this
+/// process must be the leader and must have heard from the API server recently.
 pub fn may_renew_fences(s: &Snapshot) -> bool {
     s.leadership == LeadershipState::Leader && s.api_silence_ms <= RENEW_WITHOUT_LEASE_MS
 }
@@ -134,15 +136,16 @@ pub(crate) fn will_be_fenced<'a>(
     was_synced_copy_of(v, successor, primary.id) && has_effective_fence(v, domains, primary)
 }
 
-/// Whether a lost primary's fence was armed and accounts for every replica that may still be connected
-/// to it.
+/// Whether a lost primary's fence was armed, and requires more replicas than may still be connected to that
+/// primary.
 fn has_effective_fence<'a>(
     v: &ClusterView<'a>,
     domains: &FailureDomains<'_, 'a>,
     primary: &MissingPrimary<'_, 'a>,
 ) -> bool {
     let Some(member) = primary.pod.filter(|member| was_armed(v, member)) else { return false };
-    // The fence only accounts for replicas in the primary's failure domain.
+    // The fence requires one more replica than were in sync in the primary's failure domain. Any other replica that
+    // is still connected could therefore satisfy it.
     let mut accounted_for = Vec::new();
     for replica in possibly_alive_replicas(v, primary) {
         let unresponsive = evidence_about(v, replica, Slots::none());
@@ -174,9 +177,9 @@ fn was_synced_copy_of(v: &ClusterView<'_>, replica: &NodeId, primary: &NodeId) -
 /// Whether every node in an unreachable majority is fenced if it could accept writes concurrently with
 /// a reachable primary.
 ///
-/// A single takeover may restore the majority on the operator's side, after which Valkey replaces the
-/// other lost primaries automatically. Fences are briefly missing after a role change, and require too
-/// few replicas while a replica joins.
+/// All of them must be checked, because a single takeover may restore the majority on the operator's side, after
+/// which Valkey replaces the other lost primaries automatically. A node can be unprotected because its fence is
+/// briefly missing after a role change, or requires too few replicas while a replica joins.
 pub(crate) fn is_lost_majority_fenced<'a>(v: &ClusterView<'a>, domains: &FailureDomains<'_, 'a>) -> bool {
     for primary in domains.missing() {
         let has_successor = primary.replicas.iter().any(|replica| may_replace_primary(v, replica, primary));

@@ -11,8 +11,8 @@ pub(crate) fn member_budget(m: &Member<'_>, desired: &Desired) -> Option<MemoryB
     m.pod.memory_limit.map(|limit| MemoryBudget::new(limit, &desired.config))
 }
 
-/// Whether this member's full syncs wait for the operator's approval. They do not during formation,
-/// when there is no data to protect.
+/// Whether this member's full syncs wait for the operator's approval. They do if its Pod has a memory limit, except
+/// during formation, when there is no data to protect.
 pub(crate) fn are_syncs_gated(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     v.snapshot.recorded.formation_complete && m.pod.memory_limit.is_some()
 }
@@ -27,9 +27,9 @@ pub(crate) fn sync_delay_s(v: &ClusterView<'_>, primary: &NodeReport) -> u32 {
     v.snapshot.history.copies.attempts.get(&primary.id).map_or(0, SyncAttempts::delay_s)
 }
 
-/// Whether the replica cannot load a full sync alongside its existing keys, which it keeps until the sync
-/// completes: it has too little memory, or a module does not allow it. An unresponsive replica may hold as
-/// many keys as its primary.
+/// Whether the replica has keys and cannot load a full sync alongside them. A replica keeps its old keys until the
+/// sync completes, which needs memory for both data sets and support from every module. An unresponsive replica is
+/// assumed to hold as much data as its primary.
 pub(crate) fn cannot_sync_while_holding_keys(
     replica: &Member<'_>,
     primary: &NodeReport,

@@ -14,8 +14,8 @@ pub(crate) fn forming_nodes<'a, 'v>(
     v.responding().filter(|(m, _)| m.is_staying() && v.snapshot.desired.wants(m.pod.shard))
 }
 
-/// Whether every shard has all its Pods and at least one responsive node, and each Pod either responds
-/// or is known to be unable to start.
+/// Whether formation has the nodes that it needs: every shard has all its Pods and at least one responsive node,
+/// and each Pod either responds or has failed to start in time. Always false once formation is complete.
 pub(crate) fn all_nodes_respond(v: &ClusterView<'_>) -> bool {
     if v.snapshot.recorded.formation_complete {
         return false;

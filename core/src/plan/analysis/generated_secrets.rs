@@ -12,8 +12,8 @@ pub(crate) fn is_rotation_requested(s: &Snapshot, last_rotation: &str) -> bool {
     !s.requests.password_rotation.is_empty() && s.requests.password_rotation != last_rotation
 }
 
-/// Whether this user's missing Secret may be created: it never existed, or new passwords were requested
-/// since.
+/// Whether this user's missing Secret may be created: it never existed, or a password rotation was requested after
+/// the last one that the status records for it.
 pub(crate) fn may_create_secret(s: &Snapshot, user: &str) -> bool {
     let recorded = generated_secret_name(s, user).and_then(|name| s.recorded.generated_secrets.get(name));
     recorded.is_none_or(|last_rotation| is_rotation_requested(s, last_rotation))
@@ -45,7 +45,8 @@ pub(crate) fn problems(s: &Snapshot) -> Vec<String> {
     messages
 }
 
-/// Returns `status.generatedSecrets`. A rotation is recorded once it is complete.
+/// Returns `status.generatedSecrets`: for each Secret name, the value of the rotation annotation that was last
+/// applied to it. While a rotation is in progress or the Secret is missing, the recorded value is kept.
 pub(crate) fn rotations_to_record(s: &Snapshot) -> BTreeMap<String, String> {
     let mut rotations = BTreeMap::new();
     for user in s.desired.users.keys() {

@@ -31,14 +31,15 @@ pub(crate) fn may_promote(
     replica: &NodeReport,
 ) -> bool {
     let Some(set) = in_sync_set_for(v, primary) else { return true };
-    // A set is in doubt once the shard is known to lack confirmed writes. Every copy then lacks the same writes as
-    // its primary, so that does not disqualify the replica.
+    // A replica that lacks confirmed writes is normally excluded. The exception is a shard that is already known to
+    // lack them (`may_be_reloaded`), because all of its copies then lack the same writes.
     set.members.contains_key(&replica.id)
         && (set.may_be_reloaded() || missing_branch(v, set, replica).is_none())
 }
 
-/// Whether none of this primary's replicas may be promoted, although at least one has keys, was opened to clients
-/// after a restore, or is in a shard that lacks confirmed writes. Otherwise the lost-shard rules apply.
+/// Whether none of this primary's replicas may be promoted, although at least one may have been in use. A replica
+/// may have been in use if it has keys, was opened to clients after a restore, or is in a shard that lacks
+/// confirmed writes. If no replica was in use, the shard is handled as one that has lost all its data.
 pub(crate) fn has_only_excluded_replicas(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> bool {
     let replicas = || primary.replicas.iter().filter_map(|member| member.node());
     let lacks_confirmed_writes = in_sync_set_for(v, primary).is_some_and(InSyncSet::may_be_reloaded);
@@ -57,8 +58,8 @@ pub(crate) fn unseen_successor<'a>(v: &ClusterView<'a>, shard: Shard) -> Option<
     if let Some(successor) = successors.find(|id| is_unaccounted_for(v, set, id)) {
         return Some(successor);
     }
-    let is_older = primary.id != set.primary && primary.epoch <= set.epoch;
-    if is_older && is_unaccounted_for(v, set, &set.primary) { Some(&set.primary) } else { None }
+    let predates_recorded_primary = primary.id != set.primary && primary.epoch <= set.epoch;
+    if predates_recorded_primary && is_unaccounted_for(v, set, &set.primary) { Some(&set.primary) } else { None }
 }
 
 /// Returns the journal branch with confirmed writes that the node lacks, if any. A branch is ignored once the shard
@@ -102,10 +103,10 @@ pub(crate) fn has_unseen_successor<'a>(v: &ClusterView<'a>, set: &'a InSyncSet) 
     set.successor.as_ref().is_some_and(|successor| is_unaccounted_for(v, set, successor))
 }
 
-/// Returns the conditional status write that must succeed immediately before this step. A takeover
-/// without an election first records its replica as the successor. The write fails if the plan was
-/// based on an outdated record. It also stops any operator process from later letting the old primary
-/// continue without that replica.
+/// Returns the status write that must succeed immediately before this step, if any. Before a replica takes over
+/// without an election, the operator records it as the `successor` in the shard's in-sync set. That write fails if
+/// the set has changed since the plan was made. Once a successor is recorded, no operator process lets the old
+/// primary continue without that replica.
 ///
 /// The `Fast` failover policy skips this after a crash, so that the failover does not wait for the API
 /// server.

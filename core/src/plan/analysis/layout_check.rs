@@ -32,7 +32,7 @@ pub(crate) fn headroom_for(v: &ClusterView<'_>, shards: u16) -> Headroom {
     }
 }
 
-/// Returns the first shard that cannot hold its incoming slots.
+/// Returns the memory shortage of the first shard that cannot hold its incoming slots.
 pub(crate) fn shortage(v: &ClusterView<'_>, headroom: &Headroom, moves: &[SlotMove]) -> Option<Shortage> {
     headroom.shortage(moves, |m| v.primary(m.from).map_or(0, |(_, node)| max_bytes_in(v, node, &m.slots)))
 }

@@ -27,8 +27,8 @@ pub(crate) fn expected_members<'v, 'a>(
     v.staying(shard).filter(|m| !m.is_stale() && !is_missing(v, m))
 }
 
-/// Whether the member is stale, or retired without slots. It counts as already removed, so later steps
-/// need not wait for its deletion.
+/// Whether the member is stale or retired (see `is_retired`). It counts as already removed, so later steps need not
+/// wait for its deletion.
 pub(crate) fn is_leaving(m: &Member<'_>) -> bool {
     m.is_stale() || is_retired(m)
 }
@@ -80,13 +80,15 @@ pub(crate) fn is_missing(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     witnesses >= election_quorum(v)
 }
 
-/// Whether a quota or the scheduler recently rejected a new member. A backup then gives up its Pod.
-/// If that does not help in time, the backup was not the cause, and backups resume.
+/// Whether a quota or the scheduler recently rejected a new member. A running backup's Pod is then deleted to free
+/// capacity. If the member is still rejected after `BACKUP_YIELD_MS`, the backup was not the cause, and backups
+/// resume.
 pub(crate) fn recently_lacked_capacity(v: &ClusterView<'_>) -> bool {
     let s = v.snapshot;
     if s.history.quota_refusals.is_some_and(|refusals| s.now.since(refusals.first) < BACKUP_YIELD_MS) {
         return true;
     }
+    // Ignore optional Pods: those created ahead of their turn in a rolling update, or only to relocate a member.
     let mut required_members =
         v.all_members().filter(|m| !m.is_prestarted() && m.pod.placement.replaces.is_none());
     required_members.any(|m| m.pod.is_unschedulable() && s.now.since(m.pod.created) < BACKUP_YIELD_MS)
@@ -98,14 +100,15 @@ pub(crate) fn is_long_unresponsive(v: &ClusterView<'_>, m: &Member<'_>) -> bool 
         && v.snapshot.history.unreachable_for_ms(&m.pod.uid, v.snapshot.now) >= UNREACHABLE_MS
 }
 
-/// Whether slots may still be migrating to or from the member. A replica mirrors its primary's partly
-/// migrated slots, so they are ignored if that primary has no Pod.
+/// Whether slots may still be migrating to or from the member. A replica only mirrors its primary's partly migrated
+/// slots, so they are ignored if that primary is not a responsive member.
 pub(crate) fn has_migrating_slots(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let without_primary = m.link().is_some_and(|(of, _)| v.by_id(of).is_none());
     !without_primary && m.node().is_some_and(NodeReport::is_moving_slots)
 }
 
-/// Whether this is a disconnected replica whose primary has no Pod and, according to the peer lists, no slots.
+/// Whether this is a disconnected replica whose primary is not a responsive member and, according to the peer
+/// lists, has no slots.
 pub(crate) fn replicates_no_slot_owner(v: &ClusterView<'_>, role: &Role) -> bool {
     let Role::Replica { of: primary, link } = role else { return false };
     !link.up && !link.syncing && v.by_id(primary).is_none() && v.listed_slots(primary).is_empty()
@@ -129,8 +132,8 @@ pub(crate) fn holds_obsolete_data(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     is_leftover && v.owned_slots().is_all()
 }
 
-/// Whether a primary has no slots, and its shard has another owner or was removed. Otherwise it may
-/// hold the shard's only remaining data, or be about to get its first slots.
+/// Whether a primary has no slots, and its shard has another owner or was removed. Having no slots is not enough:
+/// such a primary may hold the shard's only remaining data, or be about to get its first slots.
 fn is_left_over_primary(v: &ClusterView<'_>, shard: Shard, node: &NodeReport) -> bool {
     // Ignore incoming migrations: those slots now go to the shard's current primary.
     if !node.slots().is_empty() || node.is_exporting_slots() {

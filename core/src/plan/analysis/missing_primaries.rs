@@ -29,7 +29,8 @@ pub(crate) enum Reachability {
     Unknown,
 }
 
-/// An unresponsive node that its peers list as a slot owner.
+/// An unresponsive node that its peers list as a slot owner. `evidence_about` also uses this type, with no slots,
+/// for other unresponsive nodes such as replicas.
 #[derive(Debug)]
 pub(crate) struct MissingPrimary<'v, 'a> {
     pub id: &'a NodeId,
@@ -116,8 +117,9 @@ fn reachability_of(
 }
 
 /// Whether a refused connection must be treated as a timeout because a firewall may have refused it. Only the
-/// `Safe` failover policy assumes that. A deleted Pod can never report an exit, so without a Pod the refusal is
-/// distrusted only until a partitioned primary would have stopped accepting writes.
+/// `Safe` failover policy assumes that, and it waits for the Pod to report an exit instead. A deleted Pod never
+/// reports one. So if the Pod is gone, the refusal is trusted once a partitioned primary would have stopped
+/// accepting writes.
 fn may_be_behind_firewall(v: &ClusterView<'_>, id: &NodeId, pod: Option<&Member<'_>>) -> bool {
     let s = v.snapshot;
     if !s.desired.failover.is_safe {
@@ -181,15 +183,15 @@ impl<'a> MissingPrimary<'_, 'a> {
         if let Some(proof) = self.external_proof(v) {
             return Some(proof);
         }
-        let lost = self.reachability == Reachability::Refused
+        let is_refused_and_lost = self.reachability == Reachability::Refused
             && !self.has_connected_replica()
             && self.is_lost_by_a_peer(v, None);
-        if lost { Some(DeathEvidence::Refused) } else { None }
+        if is_refused_and_lost { Some(DeathEvidence::Refused) } else { None }
     }
 
-    /// Returns proof that is strong enough to give up this primary's data. With a journal, refused
-    /// connections are not enough while its Pod exists: if it has no in-sync replica, its writes can
-    /// still be confirmed behind a firewall.
+    /// Returns proof that is strong enough to give up this primary's data. With a journal, refused connections are
+    /// not enough while its Pod exists. A firewall may be refusing them while the primary keeps running, and if it
+    /// has no in-sync replica to wait for, the journal can still confirm its writes.
     pub(crate) fn proof_of_loss(&self, v: &ClusterView<'_>) -> Option<DeathEvidence> {
         if v.snapshot.desired.has_journal() && self.pod.is_some() {
             self.external_proof(v)
@@ -198,7 +200,8 @@ impl<'a> MissingPrimary<'_, 'a> {
         }
     }
 
-    /// Returns the proof that comes from Kubernetes or from a user, not from a node.
+    /// Returns the proof that comes from Kubernetes, from a user or from `giveUpShardAfterSeconds`, not from a
+    /// node.
     fn external_proof(&self, v: &ClusterView<'_>) -> Option<DeathEvidence> {
         let proof = match self.pod {
             Some(m) => proof_for_member(v, m),
@@ -236,8 +239,8 @@ impl<'a> MissingPrimary<'_, 'a> {
     }
 }
 
-/// Returns evidence that this Pod's process is dead, from Kubernetes or from the spec's give-up
-/// timeout.
+/// Returns evidence that this Pod's process is dead, from Kubernetes or because `giveUpShardAfterSeconds` has
+/// elapsed.
 pub(crate) fn proof_for_member(v: &ClusterView<'_>, m: &Member<'_>) -> Option<DeathEvidence> {
     if matches!(m.pod.phase, Phase::Finished { .. }) {
         return Some(DeathEvidence::ContainerExited);
@@ -335,9 +338,9 @@ fn has_served(m: &Member<'_>) -> bool {
     m.is_in_service() || m.pod.is_labelled_primary()
 }
 
-/// Whether the member has been in service, is unresponsive and is not proven dead. It may hold a copy
-/// regardless of the peer lists, because nodes that joined after it stopped responding never learn its
-/// role or slots.
+/// Whether the member has been in service (its readiness gate is true, or it is labelled as primary), is
+/// unresponsive and is not proven dead. It may hold a copy regardless of the peer lists, because nodes that joined
+/// after it stopped responding never learn its role or slots.
 pub(crate) fn may_hold_copy(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     has_served(m) && may_still_be_running(v, m)
 }

@@ -12,8 +12,8 @@ use crate::model::transfer::journal::{Ancestry, ConfirmedBranch};
 use crate::model::{BlockReason, Blocked, Moment, NodeId, NodeReport, Shard, Slots, Snapshot};
 use crate::view::{ClusterView, Member};
 
-/// How long a stale primary may serve before discarding its writes requires the user's consent, in
-/// milliseconds.
+/// How long a stale primary (one that lacks confirmed writes) may have served and still be refilled automatically,
+/// in milliseconds. A refill discards the writes that it accepted meanwhile, so after this time the user decides.
 const MAX_STALE_SERVING_MS: i64 = 30_000;
 
 /// Truncates a time to whole seconds, the precision of the status.
@@ -143,9 +143,9 @@ fn was_elected_out_of_sync(v: &ClusterView<'_>, set: &InSyncSet, primary: &NodeR
     let podless = v.snapshot.valkey.podless_nodes.get(&set.primary);
     let can_be_compared =
         v.by_id(&set.primary).is_some() || podless.is_some_and(|observed| observed.reported().is_some());
-    let is_replica_with_data = primary.write_history.branch.is_some() && primary.keys > 0;
+    let was_replica_with_data = primary.write_history.branch.is_some() && primary.keys > 0;
     !set.members.contains_key(&primary.id)
-        && is_replica_with_data
+        && was_replica_with_data
         && !can_be_compared
         && restore_user_enabled(primary) != Some(true)
 }
@@ -157,8 +157,8 @@ fn is_closed_on_nodes(v: &ClusterView<'_>, shard: Shard) -> bool {
     users.closed.contains(&shard) && nodes.all(|node| has_closed_acl(&users, node))
 }
 
-/// Whether the node has the ACL rules of a closed shard. They also lock out the journal, which must not
-/// record a shard that is not loaded yet.
+/// Whether the node has the ACL rules of a closed shard. Only the restore user then has access to keys. The journal
+/// is locked out too, because it must not record a shard that is not loaded yet.
 pub(crate) fn has_closed_acl(users: &UserRules<'_, '_>, node: &NodeReport) -> bool {
     restore_user_enabled(node) == Some(true) && !journal_user_enabled(node) && users.has_all_users(node)
 }

@@ -1,5 +1,6 @@
-//! Determines whether the `spec.purgeKeysOnRebalance` purge is due or done, based on the data layout recorded
-//! in the status.
+//! With `spec.purgeKeysOnRebalance`, all keys are deleted (purged) before the shard count changes or Pods are
+//! replaced. This module determines whether a purge is due or done. It compares the spec with the data layout in
+//! the status (`recorded.shape`): the shard count and Pod revision that the current keys belong to.
 
 use super::shards::has_slots;
 use crate::model::{DataLayout, Phase};
@@ -11,7 +12,7 @@ pub fn is_purge_pending(v: &ClusterView<'_>) -> bool {
     let desired = &v.snapshot.desired;
     let has_layout_changed = v.snapshot.recorded.shape.as_ref().is_some_and(|recorded| {
         recorded.shards != desired.shards
-            || (recorded.revision != v.snapshot.revision && v.all_members().any(|m| needs_purge(v, m)))
+            || (recorded.revision != v.snapshot.revision && v.all_members().any(|m| must_be_replaced(v, m)))
     });
     desired.purge
         && v.snapshot.recorded.formation_complete
@@ -28,13 +29,14 @@ pub fn is_purge_pending(v: &ClusterView<'_>) -> bool {
 /// A matching recorded layout does not prove a purge, because it also matches in the steady state, in which
 /// Pods can be outdated for other reasons. So also require a member on an older revision.
 pub(crate) fn was_purged(v: &ClusterView<'_>) -> bool {
-    let has_earlier_revision = |m: &Member<'_>| needs_purge(v, m) && m.pod.revision != v.snapshot.revision;
+    let has_earlier_revision = |m: &Member<'_>| must_be_replaced(v, m) && m.pod.revision != v.snapshot.revision;
     v.snapshot.desired.purge
         && v.snapshot.recorded.shape.as_ref() == Some(&desired_layout(v))
         && v.all_members().any(has_earlier_revision)
 }
 
-/// Returns the layout to record after this pass, which is the layout that the data currently follows.
+/// Returns the layout to record after this pass: the desired one if the cluster has reached it, and otherwise the
+/// one already recorded.
 pub fn layout_to_record(v: &ClusterView<'_>) -> Option<DataLayout> {
     if v.snapshot.recorded.formation_complete && has_desired_layout(v) {
         Some(desired_layout(v))
@@ -51,13 +53,14 @@ pub(crate) fn desired_layout(v: &ClusterView<'_>) -> DataLayout {
 pub(crate) fn has_desired_layout(v: &ClusterView<'_>) -> bool {
     v.shards().all(|(shard, _)| has_slots(v, shard) == v.snapshot.desired.wants(shard))
         && v.snapshot.recorded.shards_with_slots.iter().all(|shard| v.snapshot.desired.wants(*shard))
+        // `spec.canaryShards` keeps no shard on an earlier image.
         && v.snapshot.rollout.held.is_empty()
-        && !v.all_members().any(|m| needs_purge(v, m))
+        && !v.all_members().any(|m| must_be_replaced(v, m))
 }
 
 /// Whether this running member is outdated and must be replaced rather than resized in place. A change that
 /// can be made in place never deletes keys, even if Kubernetes then refuses the resize.
-fn needs_purge(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+fn must_be_replaced(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     m.is_staying()
         && m.pod.phase == Phase::Running
         && v.snapshot.is_outdated(m.pod)

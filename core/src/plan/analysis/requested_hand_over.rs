@@ -21,7 +21,7 @@ pub enum HandOverProgress {
     Done(String),
 }
 
-/// Returns the shard whose primary the user has chosen with a valid failover request.
+/// Returns the shard that the failover request applies to, if there is a valid request.
 pub(crate) fn requested_shard(v: &ClusterView<'_>) -> Option<Shard> {
     requested_target(v, v.snapshot.requests.hand_over.as_ref()?).ok().map(|(shard, _)| shard)
 }
@@ -50,6 +50,7 @@ fn progress_of(v: &ClusterView<'_>, request: &HandOverRequest) -> HandOverProgre
     if is_request_fulfilled(request, primary, to) {
         return done;
     }
+    // `from` is the primary at the time of the request, and is only set once the status records the request.
     if request.from.is_none() {
         return HandOverProgress::New { current_primary: primary.pod.name.clone() };
     }

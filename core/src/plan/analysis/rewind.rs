@@ -89,8 +89,8 @@ pub(crate) fn blocks_backups(s: &Snapshot) -> bool {
     s.is_closed_for_rewind() || (feasibility_check(s).is_some() && !needs_backup)
 }
 
-/// Returns the offset of each primary's replication stream, keyed by replication ID. Returns `None` until
-/// clients are locked out of every responsive node.
+/// Returns the offset of each primary's replication stream, keyed by replication ID. Returns `None` until every
+/// responsive node has the desired ACL rules, which during a rewind lock all clients out.
 pub(crate) fn offsets_after_lockout(v: &ClusterView<'_>) -> Option<BTreeMap<String, u64>> {
     let users = UserRules::new(v);
     if !v.responding().all(|(_, node)| users.has_only_desired_users(node)) {
@@ -107,9 +107,9 @@ pub(crate) fn restore_time_covering(s: &Snapshot, offsets: &BTreeMap<String, u64
     report.windows.last().filter(|_| is_stored).map(|window| window.until)
 }
 
-/// Whether every node has the ACL of a closed shard, and every primary only accepts write confirmations for
-/// the currently valid storage. The journal then cannot record half-loaded shards, or confirm writes as soon
-/// as the shards reopen.
+/// Whether the journal can neither record half-loaded shards nor confirm writes as soon as the shards reopen. For
+/// the former, every node must have the ACL of a closed shard. For the latter, every primary's confirmation policy
+/// must name `confirming_storage`, which matches no journal Pod between a rewind and the next backup.
 pub(crate) fn is_journal_locked_out(v: &ClusterView<'_>) -> bool {
     let (users, storage) = (UserRules::new(v), confirming_storage(v.snapshot));
     v.responding().all(|(_, node)| has_closed_acl(&users, node))
@@ -118,8 +118,8 @@ pub(crate) fn is_journal_locked_out(v: &ClusterView<'_>) -> bool {
             .all(|policy| policy.storage == storage)
 }
 
-/// Whether this is a closed node with keys that is not replicating from its primary during a rewind. It may
-/// have missed the restored data, and would serve the discarded data if reopened.
+/// During a rewind, whether this node has keys and is closed to clients, but is neither its shard's primary nor in
+/// sync with it. It may have missed the restored data, and would serve the discarded data if reopened.
 pub(crate) fn is_detached_replica(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     let Some(node) = member.node().filter(|_| v.snapshot.rewind().is_some()) else { return false };
     node.keys > 0

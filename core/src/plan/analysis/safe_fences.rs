@@ -92,8 +92,8 @@ pub(crate) fn stop_evidence<'a>(
     if is_fenced { Some((StopEvidence::Fence, FENCED_AFTER_MS + delay_ms)) } else { None }
 }
 
-/// Returns how much longer a primary that is partitioned from the majority may accept writes, in
-/// milliseconds.
+/// Returns how much longer a primary that is partitioned from the majority may accept writes, in milliseconds. The
+/// result is 0 or less once it has stopped, and `None` if it is not known to have lost the majority.
 pub(crate) fn minority_write_window_ms(s: &Snapshot, primary: &NodeId) -> Option<i64> {
     Some(s.desired.minority_stops_after_ms() - s.now.since(*s.history.outnumbered_since.get(primary)?))
 }
@@ -144,9 +144,9 @@ pub(crate) fn may_have_rival_majority<'a>(v: &ClusterView<'a>, domains: &Failure
         && !is_lost_majority_fenced(v, domains)
 }
 
-/// Whether no node in an unreachable majority can accept writes concurrently with a reachable primary.
-/// A single takeover may restore the majority on the operator's side, after which Valkey replaces the
-/// other lost primaries automatically.
+/// Whether no node in an unreachable majority can accept writes concurrently with a reachable primary. All of them
+/// must be checked, because a single takeover may restore the majority on the operator's side, after which Valkey
+/// replaces the other lost primaries automatically.
 fn is_lost_majority_fenced<'a>(v: &ClusterView<'a>, domains: &FailureDomains<'_, 'a>) -> bool {
     if domains
         .missing()

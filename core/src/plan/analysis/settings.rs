@@ -25,7 +25,7 @@ use crate::view::{ClusterView, Member};
 
 /// The action needed to apply a setting from the spec to a node.
 pub(crate) enum SettingChange {
-    /// The setting is already in effect.
+    /// There is nothing to set at runtime: the setting is in effect, or only takes effect when a node starts.
     InEffect,
     /// The setting must be set to this value.
     Set(String),
@@ -161,6 +161,8 @@ pub(crate) fn memory_settings(
             values.insert(key.to_owned(), value);
         }
     }
+    // A fork guard throttles writes during a fork to limit memory use, and controls the sync delay while it runs.
+    // It marks its write pauses in `GUARD_MARKER_SETTING`, so any other value of that setting is reset.
     if forks::running_guard(v, member).is_some() {
         values.remove(SYNC_DELAY);
     } else if is_gated && !is_marked_by_guard(&node.config) {
@@ -183,12 +185,12 @@ pub(crate) fn restore_settings(
     let (desired, recorded) = (&v.snapshot.desired, &v.snapshot.recorded);
     let mut values = BTreeMap::new();
     if recorded.restore.is_some() || recorded.was_restored || restore_user_enabled(node).is_some() {
-        let imports = is_closed
+        let is_importing = is_closed
             && recorded.restore.as_ref().is_some_and(|record| record.reason == RestoreReason::Create)
             && desired.restore.as_ref().is_some_and(|restore| matches!(restore.work, Work::Import(_)));
         // A restore Pod enables import mode itself if it finds a journal to replay.
-        if imports || !is_closed {
-            values.insert(IMPORT_MODE.to_owned(), if imports { "yes" } else { "no" }.to_owned());
+        if is_importing || !is_closed {
+            values.insert(IMPORT_MODE.to_owned(), if is_importing { "yes" } else { "no" }.to_owned());
         }
     }
     if let Some(budget) = forks::member_budget(member, desired)
@@ -242,9 +244,9 @@ pub(crate) fn is_overridden(v: &ClusterView<'_>, member: &Member<'_>, key: &str)
     }
 }
 
-/// Whether `maxmemory` is derived from the memory limit: the spec sets none, or its value does not fit another
-/// member yet. If the spec's value is rejected, the current value is kept unless it is unlimited or above
-/// `limit`.
+/// Whether `maxmemory` is derived from the memory limit: the spec sets none, or the spec's value exceeds the memory
+/// limit of another member of the shard. If the spec's value is rejected, the current value is kept unless it is
+/// unlimited or above `limit`.
 fn maxmemory_follows_limit(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport, limit: u64) -> bool {
     let Some(requested) =
         v.snapshot.desired.config.get(MAXMEMORY).map(|value| setting_values::without_quotes(value))

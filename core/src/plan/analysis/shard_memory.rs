@@ -18,7 +18,8 @@ pub(crate) fn smallest_limit(v: &ClusterView<'_>, shard: Shard) -> Option<u64> {
     v.members(shard).iter().filter(holds_data).filter_map(|member| member.pod.memory_limit).min()
 }
 
-/// Whether this terminating member still replicates, and has a lower memory limit than its primary.
+/// Whether this member keeps its shard's `maxmemory` down: it is a replica with a lower memory limit than its
+/// primary. Used for terminating members, which count for as long as they replicate.
 pub(crate) fn caps_maxmemory(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     let Some((primary, _)) = v.primary(member.pod.shard) else { return false };
     let limits = member.pod.memory_limit.zip(primary.pod.memory_limit);

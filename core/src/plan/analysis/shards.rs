@@ -57,7 +57,8 @@ pub(crate) fn recorded_layout<'a>(v: &ClusterView<'a>, shards: u16) -> Option<&'
     balance_record(v).map(|record| &record.layout).filter(|layout| layout.len() == usize::from(shards))
 }
 
-/// Whether slot migration must wait until the status has a layout for this shard count.
+/// Whether slot migration must wait until the status has a layout for this shard count. This only applies with
+/// `spec.balance`, if balancing is automatic or `status.balance` already exists.
 pub(crate) fn awaits_layout_for(v: &ClusterView<'_>, shards: u16) -> bool {
     let keeps_layout = |is_automatic| is_automatic || balance_record(v).is_some();
     v.snapshot.desired.balance.is_some_and(|settings| keeps_layout(settings.is_automatic))
@@ -97,8 +98,8 @@ pub(crate) fn primary_or_designated<'v, 'a>(
     })
 }
 
-/// Whether this shard came too late for cluster formation, which has already assigned all slots. It gets its
-/// slots once formation completes.
+/// For a shard without a primary, whether it came too late for cluster formation, which is still running but has
+/// already assigned all slots. It gets its slots once formation completes.
 ///
 /// Its members are still attached to a primary in the meantime, because a replica of a dead primary
 /// would prevent the nodes from ever agreeing on the topology.

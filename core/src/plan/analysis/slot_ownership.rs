@@ -149,9 +149,10 @@ pub(crate) fn desired_moves(v: &ClusterView<'_>) -> Vec<SlotMove> {
 /// Returns the moves to the desired layout. Shards with two slot owners are skipped until the owners
 /// are merged. Returns no moves while a purge is pending or shards are closed.
 ///
-/// If the desired layout is the one recorded in `status.balance`, moves that no longer fit are skipped,
-/// unless they empty a shard that is being removed or give a shard its first slots. Until a layout is
-/// recorded and the sizes are measured, nothing is checked and [`next_moves`] returns no moves.
+/// If the desired layout is the one recorded in `status.balance`, moves that no longer fit are skipped, unless they
+/// empty a shard that is being removed or give a shard its first slots. While the operator is still waiting for a
+/// layout to be recorded or for slot sizes to be measured, memory is not checked, and [`next_moves`] starts none of
+/// the moves.
 ///
 /// # Errors
 /// If a shard could not hold its slots.

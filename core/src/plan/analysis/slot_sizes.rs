@@ -13,8 +13,8 @@ use crate::view::{ClusterView, Member};
 /// stays well under a second.
 const BYTES_PER_MIGRATION: u64 = 256 << 20;
 
-/// A large node forks slowly, so each of its migrations moves its data size divided by this number. Forking
-/// blocks the source for 30 to 45 µs per MB of data, so at this size the fork takes as long as the deletion.
+/// A large node forks slowly, so it uses larger migrations: its data size divided by this number. Forking blocks
+/// the source for 30 to 45 µs per MB of data, so at this size the fork takes as long as the deletion.
 const DATA_SIZE_DIVISOR: u64 = 20;
 
 /// The maximum number of keys per [`KEY_LIMIT_UNIT_BYTES`] in a migration, because deletion also has a

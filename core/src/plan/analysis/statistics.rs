@@ -10,7 +10,7 @@ use crate::view::ClusterView;
 /// The first version that reports main thread time without the busy-waiting caused by `io-threads`.
 const ACTIVE_TIME_SINCE: Version = Version::new(9, 1, 0);
 
-/// How long moves wait for the first measurements (three samples), in milliseconds.
+/// How long slot migrations wait for the first measurements (three samples), in milliseconds.
 const MEASUREMENT_TIMEOUT_MS: i64 = 30_000;
 
 /// Whether `spec.balance` enables statistics on this node. A value in `spec.config` takes precedence.

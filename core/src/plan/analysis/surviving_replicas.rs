@@ -23,8 +23,9 @@ pub(crate) struct Candidate<'v, 'a> {
 impl Candidate<'_, '_> {
     /// Whether the replica was in sync, and is not known to have fallen behind.
     ///
-    /// An operator that has just started does not know which replicas were in sync. It relies on their
-    /// readiness gates, which do not change while the primary is missing.
+    /// An operator that has just started does not know which replicas were in sync. It relies on their readiness
+    /// gates (`is_in_service`), which are only set for in-sync replicas and do not change while the primary is
+    /// missing.
     pub(crate) fn has_complete_copy(&self, v: &ClusterView<'_>) -> bool {
         if v.snapshot.history.copies.behind.contains(&self.node.id) {
             return false;
@@ -67,8 +68,8 @@ struct PromotionRank {
     is_not_stale: bool,
     /// The operator has not yet allowed the replica's process to exit.
     keeps_running: bool,
-    /// The most data wins even if that member is about to leave: it may be the only one with a write
-    /// that two nodes acknowledged.
+    /// The replication offset. The replica with the most data wins even if it is about to leave, because it may be
+    /// the only one left with a write that both it and the primary acknowledged.
     offset: u64,
     is_staying: bool,
     /// The replica is not retired (excluded from elections ahead of its removal).

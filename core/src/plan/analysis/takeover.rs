@@ -53,8 +53,8 @@ pub(crate) fn decide_takeover<'a>(
             "a lost node had no fence; waiting until Kubernetes reports its worker as NotReady",
         );
     };
-    // With `Safe`, the timeout must have expired for all lost primaries, because one takeover lets
-    // Valkey replace the rest.
+    // With `Safe`, all lost primaries must have stopped accepting writes, so count from the latest loss. One
+    // takeover may restore the majority, which lets Valkey replace the rest.
     let latest_loss =
         domains.missing().iter().filter_map(|other| s.history.lost_primaries.get(other.id)).max();
     let since = latest_loss.copied().filter(|_| s.desired.failover.is_safe).unwrap_or(since);

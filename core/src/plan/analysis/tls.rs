@@ -6,7 +6,8 @@ use crate::model::{CertificateSet, NodeReport, Observed, Phase, TlsMode, valkey_
 use crate::resources::tls::secret;
 use crate::view::{ClusterView, Member};
 
-/// Counts the nodes that are not confirmed to be using the published certificates.
+/// Counts the nodes that are not confirmed to be using the published certificates, which are those that the
+/// operator has written to the Secret that the Pods mount.
 pub fn nodes_with_old_certificates(v: &ClusterView<'_>) -> usize {
     let Some(published) = v.snapshot.secrets.certificates.as_ref().and_then(|c| c.published.as_ref()) else {
         return 0;
@@ -53,8 +54,8 @@ pub(crate) fn certificate_settings_to_set(
     if is_current { BTreeMap::new() } else { desired }
 }
 
-/// Returns the mode to switch to: TLS if the spec asks for it and every responsive member in use has
-/// certificates, otherwise plain text.
+/// Returns the mode to switch to: TLS if the spec asks for it and every responsive member has certificates,
+/// otherwise plain text. Unused members (no peers, slots or keys) are ignored.
 pub(crate) fn target_tls_mode(v: &ClusterView<'_>) -> TlsMode {
     let lacks_certificates = v.responding().any(|(m, _)| !m.pod.has_certificates && !m.is_unused());
     if v.snapshot.desired.template.tls.is_some() && !lacks_certificates {
@@ -72,9 +73,9 @@ pub(crate) fn current_tls_mode(v: &ClusterView<'_>) -> TlsMode {
         .filter(|(m, _)| !m.is_unused())
         .map(|(_, n)| TlsMode::of(n) == Some(goal))
         .peekable();
-    let has_started = switched_flags.peek().is_none() || switched_flags.any(|has_switched| has_switched);
+    let switch_has_started = switched_flags.peek().is_none() || switched_flags.any(|has_switched| has_switched);
     match goal {
-        _ if has_started || switch_obstacle(v, goal).is_none() => goal,
+        _ if switch_has_started || switch_obstacle(v, goal).is_none() => goal,
         TlsMode::Tls => TlsMode::Plain,
         TlsMode::Plain => TlsMode::Tls,
     }

@@ -33,7 +33,8 @@ const DENY_KEY_LISTING: [&str; 4] = ["-scan", "-keys", "-randomkey", "-dbsize"];
 /// The ACL rules for the users in the spec and for the `default` user.
 pub struct UserRules<'v, 'a> {
     v: &'v ClusterView<'a>,
-    /// The rules by username; `None` while a user's passwords are missing.
+    /// The rules by username; `None` while a user's passwords are missing, or while it would allow unauthenticated
+    /// access to a cluster that is exposed outside Kubernetes.
     pub(crate) rules: BTreeMap<&'v str, Option<AclRules>>,
     /// The same rules plus [`DENY_FILE_WRITES`], for nodes that can write files.
     rules_denying_files: BTreeMap<&'v str, Option<AclRules>>,
@@ -150,6 +151,8 @@ impl<'v, 'a> UserRules<'v, 'a> {
             return UserChange::InEffect;
         }
         let holders = self.v.responding().filter_map(|(m, n)| Some((m, n, n.users.as_ref()?.get(user)?)));
+        // In an exposed cluster, do not copy a user without a password unless the node requires client
+        // certificates.
         let requires_password =
             self.v.snapshot.desired.open_user_hold.is_some() && !requires_certificates(node);
         let donor = holders
@@ -167,8 +170,9 @@ impl<'v, 'a> UserRules<'v, 'a> {
     }
 }
 
-/// Returns the existing users to keep while the spec is rejected for leaving an exposed cluster
-/// unauthenticated. Without them, no client could log in.
+/// Returns the password-protected users on the nodes, if they must be kept. That is the case while the spec would
+/// allow unauthenticated access from outside Kubernetes. The operator does not apply such users, so without the
+/// existing ones no client could log in.
 fn existing_users_to_keep<'a>(v: &ClusterView<'a>) -> BTreeSet<&'a str> {
     let desired = &v.snapshot.desired;
     if desired.open_user_hold != Some(OpenUserHold::SpecIsOpen) || desired.access.external.is_none() {

@@ -1,11 +1,12 @@
-//! Certificates: publishes one certificate set at a time and waits until every node has loaded it.
+//! Certificates: publishes one certificate set at a time, by writing it to the Secret that the Pods mount, and
+//! waits until every node has loaded it.
 //!
 //! The next set is published only when every node reports that it uses the current one (see
 //! `model::certificates`). Nodes report file names, which are sufficient proof because each name is derived
 //! from the file's contents.
 //!
-//! An unreachable node delays the next set. So does a podless node while it owns slots: it cannot receive new
-//! files, and the replica that takes over from it must still trust it.
+//! An unreachable node delays the next set. So does a slot owner that still runs although its Pod is gone: it
+//! cannot receive new files, and the replica that takes over from it must still trust it.
 
 use crate::model::{
     ApiStep, BlockReason, Blocked, Plan, Proposal, PublishedCertificates, Reason, Stage, Waiting,

@@ -98,8 +98,8 @@ pub(super) fn password_hash_of<'a>(accounts: &'a SystemUserHashes, user: &str) -
     }
 }
 
-/// Whether every running member responds, and no node is still responding without a Pod. Such a node would not
-/// get a new password.
+/// Whether every running member responds, and no node is still responding without a Pod. A node without a Pod would
+/// not get a new password.
 fn all_nodes_reply(v: &ClusterView<'_>) -> bool {
     v.snapshot.valkey.podless_nodes.values().all(|g| g.reported().is_none())
         && v.all_members()

@@ -1,11 +1,11 @@
 //! Runtime settings: every pass corrects drift and, most importantly, restores the node timeout after
 //! formation.
 //!
-//! A low node timeout speeds up gossip. A node uses it only while an empty cluster is forming, or while the
-//! node is empty and waiting for its first slots. The timeout is restored when the node reports the cluster as
-//! ok and, in a new cluster, its peers list its current state (see
-//! docs/contribute/design/member-replacement.md). A lost `CONFIG SET` is also repaired here: the configuration
-//! file has the final value.
+//! A low node timeout speeds up gossip. A node uses it only while an empty cluster is forming, or while the node is
+//! empty and waiting for its first slots. The regular (final) timeout is restored when the node reports the cluster
+//! as ok and, in a new cluster, its peers list its current state (see
+//! docs/contribute/design/member-replacement.md). The configuration file has the final value, so the low one is
+//! only ever set at runtime. If a `CONFIG SET` is lost, the next pass repeats it.
 //!
 //! Before a `spec.config` key is first set on a node, its original value is recorded on the Pod. Removing the
 //! key from `spec.config` restores that value, even after an operator restart, because the Pod lives as long
@@ -77,8 +77,8 @@ fn is_new_shard_primary(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeRep
 /// If more shards than this are added at once, their primaries do not get the low node timeout.
 const MAX_LOW_TIMEOUT_SHARDS: usize = 10;
 
-/// Returns the node timeout that this node should currently use, in milliseconds. `allows_low_timeout` says whether it may
-/// use the low timeout.
+/// Returns the node timeout that this node should currently use, in milliseconds. `allows_low_timeout` is true if
+/// the cluster is still forming, or the node is waiting for its first slots.
 pub(crate) fn node_timeout(v: &ClusterView<'_>, node: &NodeReport, allows_low_timeout: bool) -> u32 {
     let final_timeout = v.snapshot.desired.node_timeout_ms();
     if !allows_low_timeout || (node.state_ok && !peers_have_old_state(v, node)) {

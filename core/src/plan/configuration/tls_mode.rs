@@ -20,6 +20,7 @@ use crate::view::ClusterView;
 pub(crate) fn switch_tls_mode(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     let (goal, current) = (target_tls_mode(v), current_tls_mode(v));
+    // Switch each new node that has not joined yet to the cluster's current mode.
     for on in members_not_in_mode(v, current).filter(|(m, _)| m.is_unused()).filter_map(|(m, _)| m.target()) {
         let note = format!("the cluster uses {current}");
         plan.steps.push(Proposal::new(
@@ -56,13 +57,13 @@ pub(crate) fn switch_tls_mode(v: &ClusterView<'_>) -> Plan {
 /// Reports a wait while the last members without certificates are stopping. Otherwise the plan could
 /// look finished even though the nodes have not switched to TLS.
 fn wait_for_members_without_tls(v: &ClusterView<'_>) -> Option<Waiting> {
-    let usable = v.snapshot.secrets.certificates.as_ref().is_some_and(|c| c.wanted.is_ok());
+    let is_certificate_valid = v.snapshot.secrets.certificates.as_ref().is_some_and(|c| c.wanted.is_ok());
     let without_certificates: Vec<_> =
         v.responding().filter(|(m, _)| !m.pod.has_certificates && !m.is_unused()).collect();
     let are_all_stopping = without_certificates.iter().all(|(m, _)| m.is_stopping());
     let (m, _) = without_certificates
         .first()
-        .filter(|_| are_all_stopping && usable && v.snapshot.desired.template.tls.is_some())?;
+        .filter(|_| are_all_stopping && is_certificate_valid && v.snapshot.desired.template.tls.is_some())?;
     let message = format!("TLS change is waiting for {} to terminate: it has no certificates", m.pod.name);
     Some(Waiting { shard: None, stage: Stage::SwitchingTls, message })
 }

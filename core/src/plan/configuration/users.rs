@@ -89,9 +89,10 @@ fn apply_transfer_users(
         return;
     };
     let has_backups = v.snapshot.desired.backup.is_some() && !is_closed;
-    // An erased status makes the cluster look new, with no shard recorded as closed. If a restore may be
-    // running, leave its user enabled so that the shards stay closed until they are recorded again.
-    let may_be_new = v.snapshot.desired.restore.is_some() && !v.snapshot.recorded.formation_started;
+    // If the status was erased, the cluster looks new and no shard is recorded as closed. A restore may still be
+    // running, so disable none of these users. An enabled restore user keeps its node closed until the status
+    // records the shard as closed again.
+    let may_be_restoring = v.snapshot.desired.restore.is_some() && !v.snapshot.recorded.formation_started;
     let pods = &v.snapshot.kubernetes.transfers;
     let has_journal = has_backups && journal_settings(v.snapshot).is_some();
     // After a rotation, the previous password stays valid until the Pods that use it have exited.
@@ -112,7 +113,7 @@ fn apply_transfer_users(
             if !is_in_effect(&node.id, user, node_users.get(user), &rules, &v.snapshot.valkey.applied) {
                 set_user(member, user, rules.words, "operator system user", plan);
             }
-        } else if !may_be_new && node_users.get(user).is_some_and(|acl_line| is_on(acl_line)) {
+        } else if !may_be_restoring && node_users.get(user).is_some_and(|acl_line| is_on(acl_line)) {
             set_user(member, user, vec!["reset".to_owned()], "it is no longer needed", plan);
         }
     }

@@ -4,9 +4,9 @@
 //! This rule arms a fence on every primary that a replica could replace during a network partition, and
 //! resets a tripped fence once its node may accept writes again.
 //!
-//! A node may accept writes if the operator sees all of its shard's replicas following the primary, if the node
-//! reaches a majority of primaries that spans failure domains, or if this process has just renewed the Lease.
-//! Only the last case depends on the API server.
+//! A node may accept writes in three cases: if the operator sees all of the shard's replicas following the primary,
+//! if the node reaches a majority of primaries that spans failure domains, or if this process has just renewed the
+//! Lease. Only the last case depends on the API server.
 
 use crate::model::fence::{Fence, FenceOrder, WriteCondition};
 use crate::model::{LeadershipState, NodeReport, NodeStep, Plan, Proposal, Reason};
@@ -96,6 +96,7 @@ fn decide<'a>(
         // election.
         return if member.link().is_some() { FenceDecision::LetTrip } else { FenceDecision::Remove };
     };
+    // A node that is now unresponsive may already have replaced this shard's primary.
     if unseen_successor(v, member.pod.shard).is_some() {
         return FenceDecision::LetTrip;
     }
@@ -105,8 +106,8 @@ fn decide<'a>(
         // slots.
         return if has_disputed_slots(v, node) { FenceDecision::LetTrip } else { FenceDecision::Remove };
     }
-    // If one domain hosts most primaries, they can still elect a replica after the operator has
-    // replaced them.
+    // If one failure domain hosts most primaries and is cut off, they can still elect a replica on their side, even
+    // after the operator has replaced them on its own side. In-sync replicas then need a fence too.
     let is_electable_in_partition = spread == Spread::Concentrated && v.peer_lists().voters() >= 3;
     let needs_fence = is_primary || (is_electable_in_partition && is_synced_copy_of(member, primary));
     if !needs_fence {
@@ -128,6 +129,8 @@ fn decide<'a>(
             return FenceDecision::Remove;
         }
     }
+    // A tripped fence would block this node's writes. It needs none, because the operator never replaces a majority
+    // that spans failure domains.
     if lacks_replicas && domains.reaches_multi_domain_majority(node) {
         return FenceDecision::Remove;
     }

@@ -4,13 +4,13 @@
 //! A failover is forced only if the primary cannot be both alive and reachable:
 //!
 //! - its address refuses connections, and every replica and one other node have lost contact with it; or
-//! - its host does not acknowledge packets, and its replicas and a majority of slot owners are awaiting
-//!   a reply; or
+//! - its host does not acknowledge packets, and it has not answered the pings of its replicas and a majority of
+//!   slot owners; or
 //! - it does not respond, and a majority of slot owners suspect it.
 //!
-//! The replica must have been observed in sync with this same primary. Without that record or a second
-//! witness, the decision is left to Valkey's own election. If no node is left to elect a replica, or the
-//! others withhold their votes, a replica takes over without an election once its primary is proven dead or
+//! The replica must have been observed in sync with this same primary. If it was not, or if no other node confirms
+//! the failure, the decision is left to Valkey's own election. If no node is left to elect a replica, or the others
+//! withhold their votes, a replica takes over without an election once its primary is proven dead or
 //! [can no longer accept writes](crate::plan::analysis::takeover).
 //!
 //! A stale replica is the last resort: it takes over only when the primary and all other copies are
@@ -243,9 +243,9 @@ fn lost_by_majority(
     if possibly_alive_replicas(v, primary).next().is_some() || may_have_unreplicated_imports(v, primary) {
         return None;
     }
-    // If the responding majority is within one failure domain, it may be the side that is cut off, and
-    // another operator process may be replacing it. So require that it spans domains, or that this process
-    // has reached the API server since the loss.
+    // If the responding majority is within one failure domain, it may be the side that is cut off, and another
+    // operator process may be replacing its primaries. So require that the majority spans domains, or that this
+    // process has reached the API server since the loss.
     let majority_spans_domains =
         v.responding_owners().next().is_some_and(|voter| domains.reaches_multi_domain_majority(voter));
     let has_reached_api =
@@ -305,8 +305,9 @@ fn decide_without_synced_replica(
     }
     let is_electable = !only_stale
         && replicas.iter().filter_map(|m| m.node()).any(|node| has_enough_voters(v, node, primary));
-    // Do not wait forever. If a new primary dies before its predecessor has synced from it, Valkey never elects
-    // the predecessor: it has the data, but counts as never having replicated.
+    // Do not wait forever. After a failover, the old primary becomes a replica. If the new primary dies before that
+    // replica has synced from it, Valkey never elects the replica: it has the data, but counts as never having
+    // replicated.
     if is_electable && !is_election_overdue(v) {
         return Decision::Wait("waiting for the replicas to elect a new primary");
     }
@@ -337,7 +338,8 @@ fn is_election_overdue(v: &ClusterView<'_>) -> bool {
     v.snapshot.history.primary_missing_since.is_some_and(|since| v.snapshot.now.since(since) > timeout_ms)
 }
 
-/// Whether the slot owners have repeatedly withheld their votes.
+/// Whether the operator has been forcing elections for longer than `MIN_ELECTION_TIMEOUT_MS` without replacing this
+/// primary. The slot owners are then assumed to be withholding their votes.
 fn votes_refused_repeatedly(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> bool {
     v.snapshot
         .history

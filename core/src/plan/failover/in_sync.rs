@@ -119,7 +119,8 @@ fn set_with_primary<'a>(
         set.members
             .insert((*id).clone(), InSyncMember { pod: member.pod.name.clone(), ip: member.pod.ip?, fence });
     }
-    // A primary that may have been replaced without knowing it must stay fenced.
+    // This primary may have been replaced without knowing it. Leave the record unchanged, because removing a member
+    // could lower its fence and let it accept writes again.
     if recorded != Some(&set) && (unseen_successor(v, shard).is_some() || is_outranked(v, primary)) {
         return None;
     }
@@ -192,7 +193,7 @@ fn set_with_last_replica(v: &ClusterView<'_>, shard: Shard, plan: &mut Plan) -> 
         return None;
     };
     let mut set = InSyncSet { loss: Some(loss), ..recorded.clone() };
-    // Until the recovery is settled, no responsive member may be promoted.
+    // While the user has yet to decide or the shard is still being closed, no responsive member may be promoted.
     if set.may_be_reloaded() {
         set.members.retain(|id, _| v.by_id(id).is_none());
     } else {

@@ -36,8 +36,9 @@ pub(crate) fn restart_lost_shards(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Forgets the dead owner of a shard that has no copy left, which orphans its slots. Partly migrated
-/// slots are first claimed by the nodes that received their keys.
+/// Forgets the dead owner of a shard that has no copy left, which leaves its slots without an owner (orphaned).
+/// Partly migrated slots are first claimed by the nodes that received their keys. `importers` are the targets of
+/// all unfinished key-by-key migrations.
 fn forget_lost_primary(
     v: &ClusterView<'_>,
     primary: &MissingPrimary<'_, '_>,
@@ -113,8 +114,8 @@ fn reassign_lost_slots(v: &ClusterView<'_>, missing: &[MissingPrimary<'_, '_>], 
     }
     let receivers: Vec<(Shard, Option<Target>)> =
         ownerless.iter().map(|s| (*s, slot_receiver(v, *s))).collect();
-    // If all slots were lost, introduce the new members to each other first, because a node with slots
-    // no longer counts as new.
+    // If all slots were lost, assign none until every shard has a receiver that the other nodes list. The operator
+    // only introduces new nodes to each other, and a node with slots no longer counts as new.
     if orphaned == Slots::all() && receivers.iter().any(|(_, receiver)| receiver.is_none()) {
         plan.wait(None, Stage::JoiningNodes, "All data was lost; forming the cluster again".to_owned());
         return;

@@ -2,8 +2,8 @@
 //! remaining nodes would return `CLUSTERDOWN` after the node timeout, and for up to 5 s after a takeover.
 //! Their node timeout is suspended until they regain a majority.
 //!
-//! That timeout also stops a partitioned primary that has been replaced. It is therefore suspended only
-//! on the API server's side of the partition, and only on nodes that are fenced or need no fence.
+//! That timeout also stops a partitioned primary that has been replaced. It is therefore suspended only on the side
+//! of the partition that can reach the API server, and only on nodes that are fenced or need no fence.
 
 use crate::model::fence::SUSPENDED_TIMEOUT_MS;
 use crate::model::pod::RoleLabel;
@@ -50,6 +50,7 @@ fn may_keep_serving<'a>(
     node: &NodeReport,
 ) -> bool {
     let s = v.snapshot;
+    // A deposed primary has been replaced, but still claims its slots.
     let is_deposed = member.pod.role_label == Some(RoleLabel::Deposed) && !node.slots().is_empty();
     if is_deposed || disconnected_from(v, node).next().is_some() {
         return false;
@@ -58,9 +59,12 @@ fn may_keep_serving<'a>(
         return false;
     }
     let has_unresponsive_copy = OtherCopies::of(v, domains, member).unresponsive > 0;
+    // If the primary and all its copies respond, no node on the other side can take over this shard.
     if v.primary(member.pod.shard).is_some() && !has_unresponsive_copy {
         return true;
     }
+    // Otherwise this process must have reached the API server since the loss, and a slot owner needs a fence that
+    // this process is renewing or that has already tripped.
     if !s.history.lost_primaries.values().all(|since| s.has_reached_api_since(*since)) {
         return false;
     }

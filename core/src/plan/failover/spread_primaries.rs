@@ -1,10 +1,9 @@
 //! Primary balancing: when there is no other work, uses planned failovers to spread the primaries evenly
 //! across workers and zones.
 //!
-//! Failovers leave some workers with more primaries than others, so losing one worker could cost the quorum
-//! for elections. Each planned failover disconnects clients, so they run one at a time, and only as many as
-//! the most even spread requires. The rule reports when the spec requires a spread that failovers cannot
-//! achieve.
+//! Failovers leave some workers with more primaries than others, so losing one worker could cost the quorum for
+//! elections. Each planned failover disconnects clients, so they run one at a time, and only as many as the most
+//! even spread requires. If the spec requires a spread that failovers cannot achieve, the rule reports a problem.
 
 use std::collections::BTreeMap;
 
@@ -53,8 +52,8 @@ fn has_replica(v: &ClusterView<'_>, predicate: impl Fn(&Member<'_>) -> bool) -> 
 /// The possible primaries of each shard that has slots, starting with the current primary.
 type PrimaryChoices<'v, 'a> = BTreeMap<Shard, Vec<&'v Member<'a>>>;
 
-/// Returns each shard's primary and the given replicas that need no replacement, or `None` while any
-/// shard has no responsive primary.
+/// Returns each shard's primary, followed by those of `replicas(shard)` that are not due to be replaced. Returns
+/// `None` while any shard with slots has no responsive primary.
 fn possible_primaries<'v, 'a>(
     v: &'v ClusterView<'a>,
     replicas: impl Fn(Shard) -> Vec<&'v Member<'a>>,

@@ -92,8 +92,8 @@ impl ClosedShards<'_, '_> {
     fn allows_formation(&self) -> bool {
         let v = self.view;
         if has_lost_its_status(v) {
-            // The cluster has already formed and has only lost its status. Withdraw any restore that
-            // was recorded for it first.
+            // The cluster has already formed and has only lost its status. If it was mistaken for a new cluster and
+            // a restore was recorded, wait until that record has been withdrawn.
             return v.snapshot.recorded.restore.is_none();
         }
         if v.snapshot.desired.restore.is_none() {
@@ -129,7 +129,8 @@ impl ClosedShards<'_, '_> {
         target_node.is_some_and(|node| has_closed_acl(&self.users, node))
     }
 
-    /// Whether a shard that must be refilled together with this dead node is still open.
+    /// Whether a shard that was migrating slots key by key with this dead node has yet to be closed for its refill.
+    /// Any shard that is being closed while its slots are migrating also counts.
     fn migration_peer_needs_closing(&self, dead: &NodeId) -> bool {
         let v = self.view;
         v.shards().any(|(shard, _)| {

@@ -39,8 +39,8 @@ impl Budget {
                 Step::Node(NodeStep::CancelRetirement { on }) => {
                     disrupted.insert(on.shard);
                 }
-                // The shard is no longer merely waiting: its replicas must reconnect to the new
-                // primary.
+                // The shard is no longer just waiting for a worker: after this planned failover, its replicas must
+                // reconnect to the new primary.
                 Step::Node(NodeStep::HandOver { on, .. }) => {
                     waiting_for_worker.remove(&on.shard);
                 }
@@ -99,7 +99,8 @@ fn shard_disrupted_by(proposal: &Proposal) -> Option<Shard> {
         return None;
     }
     match &proposal.step {
-        // A prestarted Pod only counts once it joins its shard, which starts with `EnableReplication`.
+        // A Pod that is created ahead of its turn (prestarted) only counts once it joins its shard, which starts
+        // with `EnableReplication`.
         step if step.is_prestart() => None,
         Step::Node(NodeStep::EnableReplication { on }) if proposal.why == Reason::Upgrade => Some(on.shard),
         Step::Api(ApiStep::CreatePod { shard, .. }) => Some(*shard),

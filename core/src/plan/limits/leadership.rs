@@ -8,8 +8,8 @@
 //! With the `Fast` failover policy, a crashed primary is also replaced when no voters are left, provided that
 //! every operator process would choose the same replica.
 //!
-//! A process that has never been the leader gives the leader a head start: two processes that ask
-//! different replicas at the same time could split the votes.
+//! A process that has never been the leader gives the leader a head start. If two processes told different replicas
+//! to start an election at the same time, the votes could be split.
 
 use super::review::Review;
 use crate::model::step::{DeathEvidence, FailoverBasis};

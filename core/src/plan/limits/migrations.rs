@@ -43,8 +43,9 @@ fn shards_about_to_migrate(review: &Review<'_>) -> BTreeSet<Shard> {
     shards
 }
 
-/// Returns the shards whose primary hands over because its Pod is stopping or gone. Only those planned
-/// failovers have the reason `Repair`. A failover for a drain can wait, and has the reason `Evacuate`.
+/// Returns the shards with a planned failover that cannot wait, because the primary's Pod is stopping or gone.
+/// These are the only planned failovers with the reason `Repair`. A failover for a drain can wait, and has the
+/// reason `Evacuate`.
 fn shards_losing_their_primary(review: &Review<'_>) -> BTreeSet<Shard> {
     let mut shards = BTreeSet::new();
     for proposal in review.all_proposals() {

@@ -1,7 +1,7 @@
 //! Postpones the steps that depend on a step that is backing off.
 //!
-//! When a step fails, the executor skips the steps that depend on it. In the following passes the
-//! failed step is not in the plan, so without this limit they would run after all.
+//! When a step fails, the executor skips the steps that depend on it. In the following passes, the failed step is
+//! left out of the plan until its retry is due. Without this limit, the dependent steps would then run without it.
 
 use std::collections::BTreeSet;
 
@@ -16,8 +16,8 @@ pub(super) fn wait_for_failed_prerequisites(_: &ClusterView<'_>, review: &mut Re
 
 #[derive(Default)]
 struct FailedPrerequisites {
-    /// The failed steps in the execution lane that runs first, such as writing the Secret that all Pods
-    /// mount.
+    /// The failed steps from the group (lane) that the executor runs before all others, such as writing the Secret
+    /// that all Pods mount.
     first_lane: Vec<Step>,
     /// The settings, by Pod, whose original value could not be saved.
     unsaved_settings: BTreeSet<(PodUid, String)>,

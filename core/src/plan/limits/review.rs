@@ -33,8 +33,9 @@ impl<'a> Review<'a> {
 
     /// Asks for a verdict on each remaining step, in the order of the rules, and applies it.
     ///
-    /// A step that only keeps a node serving or records in-sync sets is exempt unless it has just failed:
-    /// clients depend on it, even while reconciliation is paused.
+    /// Steps that only control when a node accepts writes, or that record in-sync sets, are allowed without a
+    /// verdict, because clients depend on them even while reconciliation is paused. This exemption ends while such
+    /// a step is backing off after a failure.
     pub(super) fn judge_steps(&mut self, mut verdict_on: impl FnMut(&Proposal) -> Verdict) {
         let mut allowed = Vec::with_capacity(self.plan.steps.len());
         for proposal in std::mem::take(&mut self.plan.steps) {

@@ -1,6 +1,7 @@
 //! Deletes Pods that hold no data: exited Pods, and empty ones that are outdated or blocking a drain.
 //!
-//! A failed Pod is kept as long as it explains why its replacements are delayed.
+//! An exited Pod is kept until it has a replacement, while it is needed as proof of its node's death, and while it
+//! shows why new Pods keep failing.
 
 use crate::model::step::DeletionPrecondition;
 use crate::model::{ApiStep, BlockReason, NodeId, Observed, Phase, Plan, Proposal, Reason, Shard, Stage};
@@ -55,9 +56,9 @@ fn recreate_if_empty(v: &ClusterView<'_>, m: &Member<'_>, plan: &mut Plan) {
 /// Returns a step that deletes a replica whose primary died during formation, since it cannot be
 /// assigned slots.
 ///
-/// If the shard has no primary, one replica is deleted once all its members are such replicas. If it has a new
-/// primary, a replica is deleted if it cannot be introduced to that primary because it still lists the dead
-/// one's slots.
+/// If the shard has no primary and all its members are such replicas, one is deleted, so that a new Pod can become
+/// the primary. If the shard already has a new primary, a replica that does not know it is deleted: the operator
+/// cannot introduce the two with `CLUSTER MEET` while the replica still lists the dead primary's slots.
 fn delete_unusable_replica_step(v: &ClusterView<'_>, shard: Shard) -> Option<Proposal> {
     let members: Vec<_> = v.staying(shard).collect();
     let mut orphans: Vec<_> = members.iter().filter(|m| follows_dead_primary(v, m)).collect();
@@ -81,8 +82,8 @@ fn follows_dead_primary(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     v.by_id(primary).is_none() && !runs_without_pod
 }
 
-/// Whether the member does not know its shard's slot owner, and its dead primary is listed only by that
-/// primary's replicas.
+/// Whether this replica of a dead primary is cut off from the cluster: it does not list `owner`, the shard's new
+/// primary, and the only nodes that still list the dead primary are its own replicas.
 fn is_isolated_from(v: &ClusterView<'_>, m: &Member<'_>, owner: &NodeId) -> bool {
     let (Some(node), Some((dead, _))) = (m.node(), m.link()) else { return false };
     if node.peers.contains_key(owner) {

@@ -34,9 +34,9 @@ pub(crate) fn create_missing_members(v: &ClusterView<'_>) -> Plan {
         let message = "Repairing with the previous Pod template, because Pods with the new one do not start";
         plan.wait(None, Stage::AddingPods, message.to_owned());
     }
-    let missing = plan.steps.len();
-    if missing > 0 {
-        let message = format!("Missing Pods: {missing}");
+    let missing_count = plan.steps.len();
+    if missing_count > 0 {
+        let message = format!("Missing Pods: {missing_count}");
         plan.wait(None, Stage::AddingPods, message);
     }
     if v.snapshot.recorded.formation_complete {
@@ -76,8 +76,8 @@ fn shards_that_get_pods(v: &ClusterView<'_>) -> u16 {
     }
 }
 
-/// Returns how many copies to maintain for the shard. A shard that is being removed only needs one
-/// member, to take its slots if all copies are lost.
+/// Returns how many copies to maintain for the shard. A shard that is being removed but still has slots needs only
+/// one member. If all its copies are lost, a new member is created to take over those slots.
 fn copies_to_maintain(v: &ClusterView<'_>, shard: Shard, target_shards: u16) -> usize {
     match shard {
         s if s.0 < target_shards => v.snapshot.desired.copies(),

@@ -33,8 +33,10 @@ pub(crate) fn create_step(
     Some(Proposal::new(step, reason, note))
 }
 
-/// Returns the index of the `nth` new member, or `None` if the member must wait. Lower indexes are preferred.
+/// Returns the Pod index (the last number in the Pod's name) of the `nth` new member, or `None` if the member must
+/// wait. Lower indexes are preferred.
 fn next_index(v: &ClusterView<'_>, shard: Shard, nth: usize, reason: Reason) -> Option<u16> {
+    // Do not roll out a Valkey version that would redirect clients without the ports that its peers announce.
     if reason == Reason::Upgrade
         && let Some(version) = known_faults::parse_image_version(&v.snapshot.desired.template.image)
         && external::ignores_ports(v, version)
@@ -68,9 +70,9 @@ impl Indexes<'_, '_> {
         (0..=u16::MAX).filter(|&index| self.is_free(index) && !self.may_be_in_dns_cache(index))
     }
 
-    /// Chooses an index when clients connect through Services that select Pods by name. The baseline indexes,
-    /// which get such Services in advance, are preferred. A planned replacement waits for an index whose
-    /// Service has an address, but a missing copy never waits.
+    /// Chooses an index when clients connect through Services that select Pods by name. The baseline indexes
+    /// (enough for the shard's copies plus one replacement) get such Services in advance, so they are preferred. A
+    /// planned replacement waits for an index whose Service has an address, but a missing copy never waits.
     fn nth_for_pod_services(&self, nth: usize, reason: Reason) -> Option<u16> {
         let v = self.view;
         let range = baseline_indexes(&v.snapshot.desired);
@@ -116,9 +118,9 @@ impl Indexes<'_, '_> {
             && s.history.may_be_in_dns_cache(&pod_name(&s.desired.key.name, self.shard, index), s.now)
     }
 
-    /// Whether a new Pod with this index would get another node's clients: either a stable address still routes
-    /// to this index, or the cluster is switching back to Pod addresses and a member still announces the
-    /// Service named after this Pod.
+    /// Whether a new Pod with this index would get another node's clients. That happens if a stable address still
+    /// routes to this index. It also happens while stable addresses are being disabled, if a member still announces
+    /// the Service that is named after this Pod.
     fn is_taken_by_address(&self, index: u16) -> bool {
         for address in addresses::of_shard(self.view, self.shard) {
             let Some(route) = address.route else { continue };
