@@ -65,8 +65,8 @@ impl Progress {
         self.keys_done.fetch_sub(keys, Relaxed);
     }
 
-    /// Records that an import has loaded its snapshots and is now replaying the source's writes.
-    /// `lag_bytes` is `None` if the source is unresponsive.
+    /// Records that an import has loaded its snapshots and is now replaying the source's writes. `lag_bytes` is
+    /// `None` if a source is unresponsive or its stream is disconnected.
     pub(crate) fn follow(&self, lag_bytes: Option<u64>) {
         *locked(&self.phase) = (TransferPhase::Following, self.keys_done.load(Relaxed));
         *locked(&self.lag) = lag_bytes.map(|bytes| (bytes, Instant::now()));

@@ -16,6 +16,7 @@ use crate::progress::Progress;
 /// The result of a journal scan.
 #[derive(Default)]
 pub(crate) struct JournalScan {
+    /// Which snapshot and which ranges of the replication streams restore each slot.
     pub(crate) replay: Replay,
     /// The intact segments that the replay reads.
     pub(crate) segment_ranges: Vec<SegmentRange>,
@@ -80,7 +81,8 @@ impl Archive {
     ) -> Result<JournalScan> {
         progress.begin(TransferPhase::Verifying, 0);
         let (journal, first) = (self.cluster_journal(&manifest.cluster), &start.bookmark.segment);
-        // Stop at the next trim marker: the start of a deleted backup, after which segments may be gone.
+        // Stop at the next trim marker. Deleting a backup can leave such a marker at the segment where that
+        // backup's replay started. The segments after it may have been deleted.
         let needed = NeededSegments { starts: Vec::new(), trims: journal.trims()? };
         let segment_ranges =
             journal.segment_ranges(first, needed.end_after(first).map(|trim| &trim.segment))?;

@@ -91,8 +91,10 @@ impl<'a> Folder<'a> {
         let mut trims = if has_journal { journal.trims()? } else { Vec::new() };
         for name in self.catalog.expired(cluster, self.retention, self.now) {
             let start = self.catalog.find(&name).and_then(|backup| backup.journal.clone());
-            // If an older, retained backup's replay passes this backup's start, end it there with a trim marker, so
-            // that later segments can be deleted. Backups that the journal requested (`is_extra`) leave no marker.
+            // An older backup that is kept needs all later segments, up to the next trim marker. If that range
+            // extends past `start`, where the expired backup's replay began, add a marker there so that the
+            // segments after it can be deleted. Unscheduled backups that the journal requested (`is_extra`) leave
+            // no marker.
             if let Some(start) = start.filter(|start| !start.is_extra)
                 && self.catalog.needed_segments(cluster, trims.clone()).needs_trim_at(&start.bookmark.segment)
             {
@@ -117,8 +119,8 @@ impl<'a> Folder<'a> {
         let cluster = &self.task.cluster;
         let is_own =
             |name: &String| BackupName::parse(name).is_some_and(|name| name.belongs_to(&cluster.uid));
-        let has_start = self.catalog.made_by(cluster).next().is_some_and(|newest| newest.journal.is_some());
-        !self.catalog.unreadable().keys().any(is_own) && (has_start || self.task.journal.is_none())
+        let newest_has_journal = self.catalog.made_by(cluster).next().is_some_and(|newest| newest.journal.is_some());
+        !self.catalog.unreadable().keys().any(is_own) && (newest_has_journal || self.task.journal.is_none())
     }
 
     fn missing_pin_warning(&self) -> Option<String> {

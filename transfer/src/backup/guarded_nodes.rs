@@ -63,7 +63,7 @@ pub(super) struct ShardDetails<'a> {
 }
 
 impl GuardedNodes {
-    /// Starts the guard, and returns when `stream` may request its snapshot.
+    /// Starts the guard, and blocks until the snapshot may be requested on `stream`.
     pub(super) fn prepare(
         primary: Connection,
         replica: Option<Connection>,
@@ -118,7 +118,7 @@ impl GuardedNodes {
         self.apply_actions(actions)
     }
 
-    /// Lifts the pause, unless the fork needs it.
+    /// Lifts the pause that `pause_for_snapshot` set, unless the guard still needs it to protect the fork.
     pub(super) fn end_snapshot_pause(&mut self) -> Result<()> {
         let actions = self.guard.end_snapshot_pause();
         self.apply_actions(actions)
@@ -142,7 +142,8 @@ impl GuardedNodes {
         Ok(())
     }
 
-    /// Samples the nodes. Fails if the backup would obstruct a full sync or slot migration.
+    /// Samples the nodes. Fails if the shard has failed over, if the node has already forked for another snapshot,
+    /// or if the backup would obstruct a full sync or slot migration.
     fn read(&mut self) -> Result<Reading> {
         let at_ms = self.elapsed_ms();
         let mut reading = guard_commands::reading_from_info(&self.primary.info(&SECTIONS)?, at_ms);
@@ -182,8 +183,9 @@ impl GuardedNodes {
     }
 
     fn apply_action(&mut self, action: Action) -> Result<()> {
-        // While the operator guards a competing fork on the primary, lifting the write pause would also lift
-        // the operator's. The backup lets its own pause expire instead.
+        // During a full sync or slot migration, the operator runs its own fork guard on the primary. A node has
+        // only one write pause, so lifting the backup's pause would also lift the operator's. The backup lets its
+        // pause expire instead.
         let operator_owns_pause = self.has_competing_fork && self.has_memory_limit;
         match action {
             Action::Sleep(ms) => sleep(Duration::from_millis(ms)),

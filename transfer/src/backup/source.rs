@@ -51,6 +51,7 @@ impl Source {
         let mut primary = Connection::open(&shard.nodes.primary, access)?;
         check_slots(&mut primary, &shard)?;
         let (modules, slots) = (primary.modules()?, shard.stable_slots());
+        // Compare node IDs, because a replica's stable address may currently lead to the primary or another node.
         let primary_id = Some(shard.nodes.id.clone());
         let mut replica = shard.nodes.replicas.iter().filter(|_| !slots.is_empty()).find_map(|address| {
             let mut replica = Connection::open(address, access).ok()?;

@@ -37,7 +37,7 @@ pub(super) enum CutOverDecision {
 /// The results of the cutover checks.
 #[derive(Default)]
 pub(super) struct CheckResults {
-    /// A summary of the comparison, or `None` if the source could not be queried.
+    /// A summary of the comparison, or `None` if the data could not be compared.
     pub(super) comparison: Option<String>,
     /// The check that failed, if any. A forced cutover proceeds regardless.
     pub(super) failed_check: Option<String>,
@@ -109,7 +109,7 @@ impl<'a> CutOver<'a> {
         if let Some(problem) = observations.iter().find_map(|observed| observed.problem.clone()) {
             return Ok(CutOverDecision::Refused(problem));
         }
-        if let Some(verdict) = self.wait_for_writers() {
+        if let Some(verdict) = self.decision_if_not_idle() {
             return Ok(verdict);
         }
         if let Some((why, _)) = self.failure.as_ref().filter(|(_, at)| at.elapsed() < RETRY_DELAY) {
@@ -117,7 +117,7 @@ impl<'a> CutOver<'a> {
         }
         let outcome = self.compare(monitor)?;
         // Check again, because the streams may have delivered a write while catching up.
-        let verdict = match (self.wait_for_writers(), outcome.failed_check.clone()) {
+        let verdict = match (self.decision_if_not_idle(), outcome.failed_check.clone()) {
             (None, None) => return Ok(CutOverDecision::Done(outcome)),
             (Some(verdict), _) => verdict,
             (None, Some(why)) => {
@@ -129,9 +129,9 @@ impl<'a> CutOver<'a> {
         Ok(verdict)
     }
 
-    /// Returns `None` once all sources have been idle for long enough, and otherwise the verdict to
-    /// report.
-    fn wait_for_writers(&self) -> Option<CutOverDecision> {
+    /// Checks, without blocking, whether the writers have stopped. Returns `None` if all sources have been idle for
+    /// `idle_time`, and otherwise the decision to report.
+    fn decision_if_not_idle(&self) -> Option<CutOverDecision> {
         if self.has_write_since_request() {
             return Some(CutOverDecision::Refused(
                 "the source is still being written to; stop its writers".to_owned(),
@@ -153,7 +153,8 @@ impl<'a> CutOver<'a> {
         })
     }
 
-    /// Compares the source and target, and leaves the streams paused at the offsets where the keys were counted.
+    /// Compares the key counts and a sample of keys between the source and target. Leaves the streams paused, so
+    /// the caller must resume or stop them.
     fn compare(&mut self, monitor: &mut SourceMonitor<'_>) -> Result<CheckResults> {
         let mut sampler = Sampler::new(self.sources, self.targets);
         let all_sources_reply = monitor.poll()?.iter().all(|observed| observed.state.is_some());
@@ -191,7 +192,8 @@ impl<'a> CutOver<'a> {
         Ok(CheckResults { comparison: Some(comparison), failed_check: problem.or(difference) })
     }
 
-    /// Advances each stream exactly to its source's current offset.
+    /// Lets each stream run up to its source's current offset and pauses it there. Stops waiting for a stream that
+    /// makes no progress. Returns the observations that the offsets came from.
     fn catch_up(&self, monitor: &mut SourceMonitor<'_>) -> Result<Vec<ObservedSource>> {
         // Pause the streams before reading the offsets, so that no stream overshoots.
         for stream_state in self.stream_states {

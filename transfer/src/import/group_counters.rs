@@ -17,7 +17,8 @@ use crate::node::Value;
 pub(super) struct GroupCounters(BTreeSet<(u64, Vec<u8>, Vec<u8>)>);
 
 impl GroupCounters {
-    /// Remembers a group when an `XCLAIM` stands for a read, and forgets it when its counter is set or it
+    /// Remembers a group when the source replicates an `XREADGROUP` for it, which arrives as an `XCLAIM` whose
+    /// `LASTID` is the claimed entry. Forgets the group on `XGROUP SETID` or `XGROUP DESTROY`, or when its stream
     /// is deleted. `name` is the uppercase command name.
     pub(super) fn record_command(&mut self, name: &[u8], args: &[&[u8]], database: u64) {
         match (name, args) {

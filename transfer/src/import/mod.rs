@@ -80,6 +80,7 @@ pub fn import(
     }
 }
 
+/// Runs the import once, starting from new snapshots.
 fn attempt(
     task: &Task,
     access: &Access,
@@ -94,8 +95,8 @@ fn attempt(
             "Valkey {version} cannot follow a server; set spec.image to 8.1 or newer, or spec.restore.server.follow to false"
         )));
     }
-    // Follow mode supports only one database. Spec validation enforces that only while `follow` is true, but
-    // an import stays in follow mode after `follow` is turned off, so check again here.
+    // Follow mode supports only one database. Spec validation enforces this only while `spec.restore.server.follow`
+    // is true. The import keeps following after that field is set to false, until the cutover, so check again here.
     if following.is_some() && sources.filter.databases.len() > 1 {
         let why = "an import that has followed its source supports only one database; list one in \
              spec.restore.sourceDatabases, or recreate the cluster without follow";
@@ -103,8 +104,8 @@ fn attempt(
     }
     sources.check_fit(task, &targets)?;
     let links = open_links(&sources, following.is_some())?;
-    // Only flush after the sources have forked. If a source is permanently lost, the data imported
-    // earlier is the only remaining copy.
+    // Flush the targets only after the sources have forked. If a source is permanently lost, the data from an
+    // earlier attempt is the only remaining copy.
     targets.flush_all(true)?;
     progress
         .begin(TransferPhase::Copying, sources.all.iter().map(|source| sources.keys_in(&source.info)).sum());

@@ -11,7 +11,7 @@ use crate::parallel::locked;
 
 /// Counts one stream's cross-slot and unsupported writes.
 pub(super) struct ReadinessCounter<'a> {
-    /// Holds the counts, in its `readiness` report.
+    /// The import's findings, whose `readiness` field holds the counts.
     findings: &'a Mutex<Findings>,
     transaction: Option<Transaction>,
 }

@@ -77,6 +77,7 @@ impl Supervisor<'_> {
             self.check_primaries(&mut last_check)?;
             let has_snapshots = self.has_snapshots();
             let follow = (following.follow)();
+            // Any value but `Follow::On` requests the cutover, which can only begin once the snapshots are loaded.
             if follow == Follow::On || !has_snapshots {
                 cut_over = None;
             } else if cut_over.is_none() {

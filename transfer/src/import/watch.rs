@@ -14,7 +14,8 @@ use crate::parallel::map_parallel;
 pub(super) struct ObservedSource {
     /// The source's replication offset and its key count at that offset, or `None` if it did not reply.
     pub(super) state: Option<SourceState>,
-    /// Why the source may be missing the latest writes, or may not be sending them.
+    /// Why a cutover is unsafe now: the source is unavailable or shutting down, or another server may have taken
+    /// over as the primary.
     pub(super) problem: Option<String>,
     /// How long the source's shutdown has been waiting for replicas (Redis 7.0 and later).
     pub(super) shutting_down_for: Option<Duration>,

@@ -46,15 +46,19 @@ struct Follower {
     is_connected: bool,
     /// The earliest time to start a new reader.
     retry_at: Instant,
+    /// When the primary last replied in a round.
     seen_at: Instant,
-    /// The end offset of the last write before the latest `REPLCONF GETACK`. Cleared once a round has decided
-    /// whether a `WAITAOF` client is waiting for it.
+    /// The end offset of the last write before the latest `REPLCONF GETACK`, which a primary sends when a client
+    /// blocks in `WAIT` or `WAITAOF`. The next round clears it, and adds it to `awaited` if the client seems to be
+    /// in `WAITAOF`.
     requested_offset: Option<u64>,
     /// Writes that clients may be waiting for and that are not in a closed segment yet.
     awaited: Option<AwaitedWrites>,
-    /// The offset that the in-sync replicas had reached in the last round.
+    /// The highest offset that may be acknowledged: the one that all in-sync replicas had reached in the last
+    /// round. It is 0 if that round could not establish this.
     confirmable: u64,
-    /// Whether the replicas' state in the last round allows an acknowledgement.
+    /// Whether the primary's replicas were responsive in the last round. Otherwise nothing is acknowledged, because
+    /// Valkey would count the reader as a healthy replica and keep an isolated primary writable.
     may_acknowledge: bool,
     /// The offset that can be acknowledged once the closed segments are stored. Writes up to it are in
     /// those segments, and had reached the in-sync replicas when the segments were closed.
@@ -152,8 +156,10 @@ impl Followers {
         let follower = self.all.entry(primary.end.id.clone()).or_insert_with(|| Follower::new(first_try));
         (follower.seen_at, follower.may_acknowledge) = (now, observed.replicas.allow_acknowledgement());
         follower.detector.note(observed.clients, now);
-        // Valkey counts the reader as a replica. It would make up for a missing real replica, and a server that
-        // is shutting down would keep waiting for it, because it never acknowledges a replication offset.
+        // Valkey counts the reader as a replica, so it must disconnect in two cases. If the primary has too few
+        // real replicas, the reader would count in place of a missing one. If the primary is shutting down, it
+        // would keep waiting for the reader, which never acknowledges a replication offset; the reader first reads
+        // the remaining writes.
         let must_disconnect =
             observed.replicas.are_too_few() || (observed.is_shutting_down && recorder.has_read(primary));
         match &follower.link {
@@ -222,6 +228,7 @@ impl Followers {
         self.all.values().any(|follower| follower.link.is_some() && !follower.is_connected)
     }
 
+    /// Records how much of each stream a newly closed segment contains.
     pub(super) fn note_closed(&mut self, header: &Header) {
         for track in &header.tracks {
             if let Some(follower) = self.all.get_mut(&track.id) {
@@ -230,6 +237,7 @@ impl Followers {
         }
     }
 
+    /// Records the offsets that may be acknowledged now that a segment is stored.
     pub(super) fn note_stored(&mut self, confirmations: &Confirmations) {
         for (id, follower) in &mut self.all {
             follower.stored_offset = confirmations.get(id).copied().unwrap_or(0).max(follower.stored_offset);

@@ -202,8 +202,8 @@ fn next_bytes(connection: &Mutex<Connection>, socket: &TcpStream) -> Result<Opti
     }
 }
 
-/// Connects as a replica without announcing a version, because `CLUSTER SETSLOT` waits for every
-/// replica that announces one.
+/// Connects as a replica, without sending `REPLCONF version`. `CLUSTER SETSLOT` waits for an acknowledgement from
+/// every replica that has sent it, and this reader only ever acknowledges offset 0.
 fn connect_as_replica(address: &str, environment: &dyn Environment) -> Result<Connection> {
     let mut server = Connection::open(address, &environment.access()?)?;
     server.call(&["REPLCONF", "capa", "eof", "capa", "psync2"])?;

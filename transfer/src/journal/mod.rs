@@ -58,8 +58,8 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(20);
 /// Minimum and maximum interval between an idle cluster's heartbeat segments, which prove that there
 /// were no writes. The interval grows with the time since the last write.
 const HEARTBEAT_BOUNDS: (Duration, Duration) = (Duration::from_secs(2), Duration::from_mins(1));
-/// How long to wait for all primaries before storing the first segment, which makes the previous Pod
-/// exit.
+/// How long a new Pod waits to be reading from all primaries before it stores its first segment anyway. The
+/// previous journal Pod exits when it sees that segment.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The Pod exits if no node replies for this long, so that its replacement starts with fresh addresses.
 const NO_REPLY_TIMEOUT: Duration = Duration::from_secs(8);
@@ -132,7 +132,8 @@ struct Times {
     segment: Instant,
     /// When the last write arrived. Initially the Pod's start time.
     write: Instant,
-    /// When a reader last stopped. Initially the Pod's start time.
+    /// When a reader last stopped, which starts the search for its primary's successor. Initially the Pod's start
+    /// time.
     search: Instant,
 }
 
@@ -357,7 +358,11 @@ impl JournalLoop {
         }
     }
 
+    /// Whether to close a segment now. The first segment normally waits until all primaries are being read. Later
+    /// ones are due for a state change, a shutdown, a full queue or a client in `WAITAOF`, after `interval` if
+    /// there were writes, and otherwise as a heartbeat.
     fn is_segment_due(&self) -> bool {
+        // `status.stored` is `None` until this Pod has stored its first segment.
         if self.status.stored.is_none() && self.shutdown.is_none() {
             let has_waited =
                 self.times.start.elapsed() > STARTUP_TIMEOUT && self.recorder.followed().next().is_some();
@@ -398,8 +403,9 @@ impl JournalLoop {
         let has_other_reader = observations
             .iter()
             .any(|observed| observed.readers > u64::from(followers.is_connected(observed)));
-        // Only clear the flag if all primaries replied, because an unresponsive primary may still have
-        // another reader.
+        // Another reader may be the previous or the next journal Pod, which the storage watcher then looks for.
+        // Only clear the flag if all primaries replied, because an unresponsive primary may still have another
+        // reader.
         if has_other_reader || observations.len() >= self.recorder.followed().count() {
             self.expectations.has_other_reader.store(has_other_reader, SeqCst);
         }
@@ -431,6 +437,7 @@ impl JournalLoop {
         self.recorder.check_keys(|id| archive.keys.as_ref().is_some_and(|keys| keys.has(id)));
     }
 
+    /// Waits briefly for the streams to reach the offsets in `primaries`, and then closes a segment.
     fn close_segment(&mut self, primaries: &[Primary]) {
         let deadline = Instant::now() + CATCH_UP_TIMEOUT;
         while !primaries.iter().all(|primary| self.recorder.has_read(primary)) {

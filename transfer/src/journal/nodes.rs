@@ -28,7 +28,8 @@ pub(super) struct Nodes {
     environment: Arc<dyn Environment>,
     events: Sender<Event>,
     all: BTreeMap<String, Node>,
-    /// The fingerprint of this Pod's storage location.
+    /// The fingerprint of this Pod's storage location. The Pod confirms no writes to a primary whose confirmation
+    /// policy, set by the operator, names a different location.
     storage: Fingerprint,
     /// When any node last replied.
     pub(super) last_reply_at: Instant,

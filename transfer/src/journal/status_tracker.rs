@@ -35,9 +35,11 @@ pub(super) struct StatusTracker {
 }
 
 impl StatusTracker {
-    /// Returns why a new backup is needed, if it is. A gap in the journal is only reported once a stored
-    /// segment records it. A replay starts at the last segment stored before its backup, so a backup taken
-    /// any sooner would still have the gap in its replay.
+    /// Returns why a new backup is needed, if it is. The *base* backup is the newest one, from which a replay of
+    /// the journal starts.
+    ///
+    /// A gap in the journal is only reported once a stored segment records it. A replay starts at the last segment
+    /// stored before its backup, so a backup taken any sooner would still have the gap in its replay.
     pub(super) fn backup_reason(&self, recorder: &Recorder) -> Option<&'static str> {
         let (stored, backup_summary) = self.stored.as_ref().zip(self.backup_summary.as_ref())?;
         if stored.needs_snapshot && recorder.needs_snapshot() {

@@ -136,7 +136,8 @@ impl StorageWatcher {
             let shards = manifest.snapshots().into_iter().map(|snapshot| snapshot.position).collect();
             Some(BaseSnapshot { start: manifest.journal?, shards })
         });
-        // These windows are informational, so an error must not block this cluster's journal.
+        // Read the time ranges that can be restored from an earlier cluster's journal in this directory. They are
+        // only informational, so an error must not block this cluster's journal.
         let earlier_windows = archive
             .predecessor_windows(&catalog, &self.cluster)
             .inspect_err(|error| tracing::warn!(%error, "failed to read the journal of an earlier cluster"))

@@ -35,6 +35,8 @@ pub(super) fn delete_entries(
 ) -> Result<()> {
     let EntryDeletion { key, group, references, ids } = *deletion;
     let mut call = |args: &[&[u8]]| writer.call(slot, database, args);
+    // `references` says how to treat the stream's consumer groups: ignore them (`Keep`), remove the entry from
+    // their pending lists (`Delete`), or else keep the entry while a group has not read and acknowledged it.
     let groups = if references == References::Keep { Value::Nil } else { call(&[b"XINFO", b"GROUPS", key])? };
     for id in ids {
         if let Some(group) = group

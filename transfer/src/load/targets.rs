@@ -124,8 +124,8 @@ impl<'a> Targets<'a> {
         }
     }
 
-    /// Rejects a replay that needs more memory than the primaries have, using `new_layout` if given and
-    /// the current slot layout otherwise.
+    /// Rejects a journal replay during which a shard's data would exceed `PEAK_PERCENT` of `maxmemory`. Assumes the
+    /// slots per shard in `new_layout` if given, and the current ones otherwise.
     pub(crate) fn check_peak(&self, peak: &PeakMemory, new_layout: Option<Vec<Slots>>) -> Result<()> {
         let layout = new_layout.unwrap_or_else(|| self.layout());
         let needed = layout.iter().map(|slots| peak.of(slots)).max().unwrap_or(0);

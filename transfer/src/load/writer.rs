@@ -46,13 +46,13 @@ impl<'a> Writer<'a> {
     /// Creates one of `streams` concurrent writers. With `is_import_source`, its connections use
     /// `CLIENT IMPORT-SOURCE`, which lets them access expired keys.
     pub(crate) fn new(targets: &'a Targets<'a>, streams: usize, is_import_source: bool) -> Self {
-        let max_lag = targets
+        let max_lag_bytes = targets
             .memory
             .map_or(MAX_UNREPLICATED_BYTES, |memory| (memory.replica_buffer / 2).min(MAX_UNREPLICATED_BYTES));
         let limits = Limits {
             batch: (TOTAL_BATCH_BYTES / targets.all.len().max(1))
                 .clamp(*BATCH_BYTES.start(), *BATCH_BYTES.end()),
-            unreplicated_bytes: max_lag / streams.max(1) as u64,
+            unreplicated_bytes: max_lag_bytes / streams.max(1) as u64,
         };
         let pipes = targets.all.iter().map(|_| None).collect();
         Self { targets, pipes, limits, is_import_source, last_keepalive: Instant::now() }
@@ -221,7 +221,7 @@ impl Pipeline {
         }
     }
 
-    /// Sends a command without copying it, and waits for its reply.
+    /// Flushes the queue, then sends a command without copying it into a batch, and waits for its reply.
     fn call(&mut self, args: &[impl AsRef<[u8]>]) -> Result<Value> {
         self.send_batch()?;
         self.read_replies()?;

@@ -15,7 +15,8 @@ pub(crate) struct ShardNodes {
     pub(crate) id: NodeId,
     /// The primary's address.
     pub(crate) primary: String,
-    /// The addresses of the replicas that are eligible for failover, which excludes stale replicas.
+    /// The addresses of the replicas that are not flagged `fail?`, `fail` or `nofailover`. This excludes stale
+    /// replicas.
     pub(crate) replicas: Vec<String>,
     pub(crate) slots: Slots,
 }

@@ -16,9 +16,9 @@ use crate::progress::Progress;
 
 /// Minimum memory overhead per key, in bytes.
 const KEY_OVERHEAD: u64 = 32;
-/// Caps the memory estimate at this multiple of the file size plus key overhead. The estimate comes from
-/// the memory usage recorded in the file, but that includes the server's buffers and backlog, which can far
-/// exceed its dataset.
+/// Caps the memory estimate at this multiple of the uncompressed file size plus key overhead. The estimate is the
+/// memory usage that the server recorded in the file. That figure includes the server's buffers and backlog, which
+/// can far exceed its dataset.
 const MAX_EXPANSION: u64 = 10;
 
 /// Statistics about the keys to load from one file.

@@ -146,14 +146,15 @@ fn refill_from<'a>(shards: ClosedShards<'_>, sources: Sources<'a>, backup: &'a B
         .damage(journal_state.stored_until)
         .or_else(|| source.missing_segment_error(journal_state.last_segment.as_ref()?));
     let damage = damage.map(|why| format!("the last writes were not replayed ({why})"));
-    let unjournaled = (task.journal.is_some() && (!is_own || source.scan.is_none())).then(|| {
+    let no_journal_warning = (task.journal.is_some() && (!is_own || source.scan.is_none())).then(|| {
         format!("the writes after backup {} are lost because the journal had no base backup", backup.name)
     });
-    Ok(incomplete_if(shards.load(&source)?, unjournaled.or(damage).or_else(|| source.gap_warning())))
+    Ok(incomplete_if(shards.load(&source)?, no_journal_warning.or(damage).or_else(|| source.gap_warning())))
 }
 
-/// Loads the cluster's newest intact backup. Only falls back to an older backup on damage, because a
-/// missing encryption key or an outage can be fixed without losing the newer data.
+/// Refills lost shards from the cluster's newest intact backup. Tries an older backup only if a newer one is
+/// damaged. Other errors, such as a missing encryption key or an outage, are returned, because they can be fixed
+/// without losing the newer data.
 fn refill(shards: ClosedShards<'_>, sources: Sources<'_>) -> Result<Option<Loaded>> {
     let catalog = sources.catalog;
     let (cluster, candidates) =

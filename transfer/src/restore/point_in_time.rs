@@ -86,19 +86,19 @@ impl<'a> Sources<'a> {
     /// Returns the newest intact backup no later than `newest`, and the latest restorable time.
     fn newest_intact(self, newest: &Backup) -> (Option<&'a str>, Option<Moment>) {
         let candidates = self.catalog.made_by(&newest.cluster).skip_while(|other| other.name != newest.name);
-        let mut name = None;
+        let mut intact_name = None;
         for backup in candidates.take(MAX_CANDIDATES) {
             let Ok(source) = self.open_or_fall_back(backup, ReplayExtent::LastWrite) else { break };
             if self.verify(&source).is_err() {
                 continue;
             }
-            name = name.or(Some(source.backup.name.as_str()));
+            intact_name = intact_name.or(Some(source.backup.name.as_str()));
             let time = source.last_restorable_time().filter(|_| source.gap_warning().is_none());
             if time.is_some() || source.scan.is_none() {
-                return (name, time);
+                return (intact_name, time);
             }
         }
-        (name, None)
+        (intact_name, None)
     }
 
     /// Reads and checks every file of the source's backup.

@@ -13,8 +13,8 @@ use crate::error::{Error, Result};
 use crate::load::{Routed, Router, Targets, Writer};
 use crate::progress::Progress;
 
-/// Replays one [`SlotRoute`]: the writes to a set of slots. The leg's route lists the consecutive ranges of
-/// replication streams that contain these writes.
+/// Replays one *leg* (a [`SlotRoute`]): the writes to one set of slots. The leg's `route` lists the ranges of
+/// replication streams that contain these writes, one for each successive primary.
 pub(super) struct LegReplayer<'a> {
     leg: &'a SlotRoute,
     router: Router<'a>,
@@ -46,6 +46,7 @@ pub(super) fn replay(
                 .try_for_each(|replayer| replayer.replay_chunk(chunk, bytes, targets, &mut writer))?;
         }
         writer.keep_alive()?;
+        // In this phase, the progress counts segments rather than keys.
         progress.add_keys(1);
         Ok(if replayers.iter().all(LegReplayer::has_ended) {
             ControlFlow::Break(())

@@ -95,8 +95,9 @@ struct RestoreRun<'a> {
 }
 
 impl RestoreRun<'_> {
-    /// Returns the snapshot files that have keys in these slots, or at which a replay of these slots starts.
-    /// A leg is one set of slots with the stream ranges that hold its writes.
+    /// Returns the snapshot files needed to restore these slots: those with keys in them, and those from which a
+    /// journal replay of them starts. A *leg* is a set of slots together with the ranges of the replication streams
+    /// that contain their writes.
     fn files_with(&self, slots: &Slots) -> Vec<&ShardFile> {
         let legs = self.scan.iter().flat_map(|scan| scan.replay.owners.iter().chain(&scan.replay.importers));
         let replayed_shards: Vec<usize> =
@@ -136,7 +137,8 @@ impl RestoreRun<'_> {
             targets.suspend_expiry()?;
             let owners = self.selection(slots, self.loads_libraries());
             keyless.extend(self.load_legs(&targets, (scan, &scan.replay.owners), owners)?);
-            // In a partially migrated slot, the owner's copy of a key wins, as it does for clients.
+            // Next, load the keys of partly migrated slots that had already moved to the migration target (the
+            // importer). If both have a key, keep the owner's copy, which is the one that clients see.
             let open_slots = scan
                 .replay
                 .importers
@@ -190,8 +192,8 @@ impl RestoreRun<'_> {
         }
         let no_slots = Slots::none();
         let files = chosen.iter().filter_map(|(leg, file, selection)| {
-            // If the leg's writes start after its snapshot was taken, load no keys from that snapshot. It
-            // is only read to learn which database the replication stream had selected.
+            // A leg skips everything before the offset `since`. If that includes its snapshot, load no keys from
+            // the snapshot, and only read it to learn which database the replication stream had selected.
             let slots = if leg.since <= leg.route.start() { selection.slots } else { &no_slots };
             Some(((*file)?, Selection { slots, ..*selection }))
         });

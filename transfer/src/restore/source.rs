@@ -27,6 +27,7 @@ pub(super) enum ReplayExtent {
 pub(super) struct Source<'a> {
     pub(super) backup: &'a Backup,
     pub(super) manifest: Manifest,
+    /// The scanned journal, or `None` if the backup has none or `extent` is `Snapshot`.
     pub(super) scan: Option<JournalScan>,
     pub(super) extent: ReplayExtent,
 }
@@ -41,9 +42,9 @@ pub(super) struct Sources<'a> {
 }
 
 impl<'a> Sources<'a> {
-    /// Opens this backup, or the previous one if only that can be replayed completely. This happens if a
-    /// snapshot came from a replica with writes that a later failover discarded: the journal then does not
-    /// continue from that snapshot.
+    /// Opens this backup, or the previous one in its lineage if only that one's journal can be replayed completely.
+    /// This happens if a snapshot came from a replica with writes that a later failover discarded: the journal then
+    /// does not continue from that snapshot.
     pub(super) fn open_or_fall_back(self, backup: &'a Backup, extent: ReplayExtent) -> Result<Source<'a>> {
         let source = self.open(backup, extent)?;
         // `unrecoverable_slots` holds the slots whose latest writes cannot be replayed from this backup.
@@ -168,8 +169,8 @@ impl<'a> Sources<'a> {
     }
 }
 
-/// Returns the phrase that introduces a suggested time in an error. A time is only combined with
-/// `LatestOwn` in a rewind (an in-place restore).
+/// Returns the phrase that introduces a suggested time in an error. Here, `LatestOwn` means a rewind (an in-place
+/// restore), because nothing else combines that choice with a time.
 pub(super) fn how_to_choose_time(choice: &BackupChoice) -> &'static str {
     match choice {
         BackupChoice::LatestOwn => "rewind to",
@@ -203,8 +204,9 @@ impl Source<'_> {
         (is_needed && !exists).then(|| format!("{stored} is missing"))
     }
 
-    /// Returns the period around `time` in which some primary was not polled, so that its writes have no
-    /// timestamps. Reads it from the first segment after `time`, because later segments merge old periods.
+    /// Returns the period around `time` in which the journal Pod did not poll some primary, so that this primary's
+    /// writes have no timestamps. Uses the header of the first segment after `time`, where the scan stopped,
+    /// because later headers merge old periods into longer ones.
     pub(super) fn untimed_around(&self, time: Moment) -> Option<Span> {
         self.scan.as_ref()?.last.as_ref()?.timeline.untimed_around(time)
     }

@@ -25,8 +25,9 @@ use super::retry::RetryPolicy;
 use crate::error::{Error, Result};
 use crate::secret::Secret;
 
-/// Request timeout. It exceeds the 20 s after which a node drops a stalled snapshot reader. A temporary
-/// storage hang therefore ends in a retried snapshot rather than in a storage error.
+/// Request timeout. If an upload hangs, the backup stops reading its snapshot, and the node disconnects it after 20
+/// s. This timeout is longer, so a temporary storage hang ends in a retried snapshot rather than in a storage
+/// error.
 const REQUEST_TIMEOUT: Duration = Duration::from_mins(2);
 /// Token services that are local to the worker, and must bypass the proxy.
 const LOCAL_HOSTS: &str = "169.254.0.0/16,fd00:ec2::23,metadata.google.internal";

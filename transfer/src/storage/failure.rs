@@ -121,7 +121,7 @@ impl Failure {
         }
     }
 
-    /// Whether only the file is missing, and not its bucket.
+    /// Whether the failure says that the file, rather than its bucket, does not exist.
     pub(super) fn is_missing_file(&self) -> bool {
         match self {
             Self::Refused(refusal) => {

@@ -212,8 +212,8 @@ impl Storage for ObjectStorage {
     }
 
     fn delete_folder(&self, path: &str) -> Result<()> {
-        // Delete directly, because `object_store` ignores the temporary files left by interrupted
-        // writes.
+        // On a volume, remove the directory through the file system, because `object_store` would not delete the
+        // temporary files left by interrupted writes.
         if let Some(root) = &self.local {
             return match std::fs::remove_dir_all(root.join(path)) {
                 Err(error) if error.kind() != std::io::ErrorKind::NotFound => {

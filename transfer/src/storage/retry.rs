@@ -8,7 +8,8 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::failure::Failure;
 
-/// Timeout for the first response. Including Pod startup, a wrong endpoint is reported within 15 s.
+/// Timeout for the storage's first response. It is short enough that a wrong endpoint is reported within 15 s,
+/// including the Pod's startup.
 const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_secs(9);
 /// How long to retry a request once the storage has responded.
 const RETRY_TIMEOUT: Duration = Duration::from_mins(5);
