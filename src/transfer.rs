@@ -95,9 +95,9 @@ impl Process for ThisProcess {
     }
 }
 
-/// Returns the TLS configuration for connecting to members. Like the operator, the transfer presents
-/// the nodes' own certificate. It trusts that certificate and, to survive a renewal, its issuer, but
-/// not client-only CAs.
+/// Returns the TLS configuration for connecting to members. Like the operator, the transfer presents the nodes'
+/// own certificate. It trusts that certificate, and also its issuer so that renewed node certificates are
+/// accepted. It does not trust CAs that only sign client certificates.
 fn members_tls(mounts: &Mounts) -> Result<Tls, Error> {
     let files =
         mounts.files(folders::CERTIFICATES).into_iter().map(|(name, bytes)| (name, ByteString(bytes)));

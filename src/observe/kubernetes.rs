@@ -115,6 +115,7 @@ fn pod_address(status: &PodStatus) -> Option<IpAddr> {
     status.pod_ip.as_deref().and_then(|ip| ip.parse().ok()).or_else(from_gate)
 }
 
+/// Whether the condition for the operator's readiness gate is `True`, or `None` if the Pod has no such condition.
 fn readiness_gate(status: &PodStatus) -> Option<bool> {
     let conditions = status.conditions.iter().flatten();
     conditions.into_iter().find(|c| c.type_ == labels::READINESS_GATE).map(|c| c.status == "True")

@@ -18,8 +18,9 @@ use crate::state::context::Ctx;
 /// but slow.
 const WATCH_LAG: Duration = Duration::from_secs(1);
 
-/// A namespace's Pods, from a single cache read. With one read per field, a member created in between would
-/// be missing from `pods` but listed in `other_names`, as if another cluster had taken its name.
+/// A namespace's Pods, from a single cache read. If `pods` and `other_names` were read separately, a member
+/// created in between would be missing from `pods` but listed in `other_names`, as if another cluster had taken
+/// its name.
 pub(super) struct CachedPods {
     /// This cluster's Pods.
     pub pods: BTreeMap<PodName, Pod>,
@@ -34,7 +35,7 @@ pub(super) struct CachedPods {
 pub(super) fn cached_pods(ctx: &Ctx, key: &ClusterKey) -> CachedPods {
     let namespace_pods = ctx.pods_in(&key.namespace);
     let owned = namespace_pods.iter().filter(|pod| owning_cluster(&***pod).is_some_and(|o| o.uid == key.uid));
-    // Only the metadata of an unreadable Pod is known.
+    // The cache holds only the metadata of a Pod that could not be parsed, so such a Pod has no `spec`.
     let mut unreadable = Vec::new();
     for pod in owned.clone().filter(|pod| pod.spec.is_none()) {
         let error = Error::Unreadable(pod.name_any());
@@ -50,7 +51,8 @@ pub(super) fn cached_pods(ctx: &Ctx, key: &ClusterKey) -> CachedPods {
     CachedPods { other_names: names.filter(|name| !pods.contains_key(name)).collect(), pods, unreadable }
 }
 
-/// Builds the snapshot's Kubernetes state: the Pods, the transfers, the Services and the workers that can run members.
+/// Builds the snapshot's Kubernetes state: the Pods, the transfers (backup, restore and journal Pods), the
+/// Services and the workers that can run members.
 pub(super) fn kubernetes_state(
     ctx: &Ctx,
     desired: &Desired,

@@ -91,7 +91,8 @@ pub async fn observe(
 /// A partial snapshot, taken after observing the Pods and their nodes.
 struct ObservedMembers {
     snapshot: Snapshot,
-    /// Whether a failover is urgent. If so, live API reads are deferred to a later pass.
+    /// Whether a failover is urgent or the process is exiting. If so, live API reads are deferred to a later
+    /// pass.
     is_urgent: bool,
 }
 
@@ -115,8 +116,8 @@ async fn observe_members(
     let history = history_with_monitors(ctx, &spec, memory);
     let mut recorded = records::last_recorded_state(cluster, &mut memory.published);
     let nodes = nodes::probe_members(ctx, &spec, &cached.pods, &recorded, now, memory).await;
-    // Read the system user Secret's "formed" annotation after the nodes. It is written before any node is
-    // assigned slots, so this order never shows slots without the annotation.
+    // Read the system user Secret's "formed" annotation after the nodes. The operator writes it before assigning
+    // slots to any node, so reading in this order never shows slots without the annotation.
     recorded.formation_started |= records::is_marked_as_formed(ctx, &spec.key);
 
     let is_urgent = memory.is_last_pass || nodes::is_failover_urgent(&spec, &nodes, &history, now);

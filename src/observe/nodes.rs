@@ -84,7 +84,8 @@ pub(super) async fn probe_members(
     reports
 }
 
-/// Whether a slot owner recently became unresponsive. If so, the pass handles only the failover.
+/// Whether some node lists a slot owner that did not reply, and this began less than the node timeout plus
+/// `URGENCY_MARGIN_MS` ago. If so, the pass handles only the failover.
 pub(super) fn is_failover_urgent(
     spec: &Desired,
     nodes: &Reports,

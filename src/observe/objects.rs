@@ -146,8 +146,9 @@ async fn compare_disruption_budgets(ctx: &Ctx, snapshot: &Snapshot) -> Compariso
     worst
 }
 
-/// Returns the names of surplus `PodDisruptionBudgets`, highest shard first. Deleting them in this order leaves
-/// no gaps, so the search can stop at the first missing budget beyond the shard count.
+/// Returns the names of surplus `PodDisruptionBudgets`: those beyond the shard count, or all if the spec disables
+/// budgets. The highest shard comes first. Deleting them in this order leaves no gaps, so the search can stop at
+/// the first missing budget beyond the shard count.
 pub(crate) fn surplus_budgets(ctx: &Ctx, snapshot: &Snapshot) -> Vec<String> {
     let (key, shard_count) = (&snapshot.desired.key, disruption_budgets::shard_count(snapshot));
     let first_surplus = if snapshot.desired.budget { shard_count } else { 0 };
@@ -180,6 +181,8 @@ pub(crate) fn endpoint_slice_changes(ctx: &Ctx, snapshot: &Snapshot) -> (Vec<End
     (expected, live.into_keys().collect())
 }
 
+/// The system user Secret is up to date if its passwords have been read and it is annotated with this cluster's
+/// UID.
 fn compare_system_secret(ctx: &Ctx, s: &Snapshot) -> Comparison {
     let (key, name) = (&s.desired.key, labels::secret_name(&s.desired.key.name));
     let secret = ctx.secret_meta(&key.namespace, &name);

@@ -60,8 +60,8 @@ async fn probe_podless_nodes(
 /// Adds members whose Pods are missing from the cache, for example because a user removed the label
 /// that the watch selects on. Each node reports its Pod name, so the Pod can be fetched directly.
 ///
-/// Skipped during an `urgent` failover if a podless node is unresponsive, to avoid waiting for the API
-/// server.
+/// Does nothing if the pass is `urgent` and any podless node is unresponsive, so that a failover does not wait
+/// for the API server.
 async fn add_unwatched_members(ctx: &Ctx, snapshot: &mut Snapshot, access: &ConnectOptions, urgent: bool) {
     let (responsive, silent): (Vec<_>, Vec<_>) =
         snapshot.valkey.podless_nodes.iter().partition(|(_, node)| node.reported().is_some());

@@ -12,7 +12,7 @@ use crate::resources::labels;
 use crate::state::LastPublished;
 use crate::state::context::Ctx;
 
-/// Maximum number of nodes in an annotation.
+/// Maximum number of node IDs read from one annotation.
 const MAX_LISTED_NODES: usize = 100;
 
 /// Maximum length of a request annotation, such as a backup or verification request. Longer values are
@@ -25,6 +25,7 @@ pub(super) fn last_recorded_state(cluster: &ValkeyCluster, published: &mut LastP
     let mut recorded = published.last_status(cluster).map(recorded_state).unwrap_or_default();
     let cached_status = cluster.status.as_ref();
     let cached_sets = cached_status.map(|status| recorded_in_sync(&status.in_sync)).unwrap_or_default();
+    // Prefer the in-sync sets that this process last read or wrote, and drop them once the cache has caught up.
     published.in_sync.take_if(|own| *own == cached_sets);
     recorded.in_sync = published.in_sync.clone().unwrap_or(cached_sets);
     // Use the last data loss that this process knows of, because backups must account for it even if writing

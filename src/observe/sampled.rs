@@ -1,5 +1,6 @@
-//! Observes a large cluster by fetching a summary from every node and full reports from a sample
-//! (chosen in `state::sampling`).
+//! Observes a large cluster by fetching a summary from every node and full reports from a sample (chosen in
+//! `state::sampling`). A summary describes only the node itself, while a full report also includes its peer list
+//! (`CLUSTER NODES`).
 //!
 //! Connections are pooled between observations, because connecting takes longer than the queries
 //! themselves.
@@ -142,7 +143,7 @@ impl ProbeOptions<'_> {
             match read_summary(node.as_ref(), self.settings, is_slot_owner).await {
                 Ok(summary) => return Ok(ProbeResult::Summary(Box::new(summary))),
                 Err(why) if why.is_connection_error() => return Err(why),
-                // The node does not support or permit these commands, so fall back to a full report.
+                // The node may not support or permit these commands, so fall back to a full report.
                 Err(_) => {}
             }
         }

@@ -24,8 +24,8 @@ use crate::state::user_secrets::{HashedPassword, UserSecret};
 /// Password digests, or an error message, for each user that has passwords.
 type UserPasswords = BTreeMap<String, Result<Vec<Digest>, String>>;
 
-/// Reads the system users' passwords, unless they are already cached or their Secret belongs to another
-/// cluster.
+/// Reads the passwords of the system users (the ACL users that the operator creates for its own purposes), unless
+/// they are already cached or their Secret belongs to another cluster.
 pub(super) async fn ensure_credentials(
     ctx: &Ctx,
     desired: &Desired,
@@ -124,7 +124,7 @@ fn system_user_hashes(desired: &EffectiveSpec, memory: &ClusterMemory) -> Option
         let missing_users: Vec<&str> = credentials.missing.iter().copied().collect();
         Some(format!("the Secret is missing a password for {}", missing_users.join(" and ")))
     } else if credentials.former.is_some() {
-        // Finish the current rotation first, because only one previous password is kept.
+        // A password rotation is in progress. Finish it first, because only one previous password is kept.
         None
     } else if is_rotation_requested {
         Some(format!("the annotation {} requests new passwords", annotations::ROTATE))

@@ -1,4 +1,4 @@
-//! Observes the backup, restore and journal Pods.
+//! Observes the transfer Pods: those that run a backup, a restore or import, or the journal.
 
 use std::time::Duration;
 

@@ -246,6 +246,7 @@ pub(super) fn primary_password(config: &mut BTreeMap<String, String>) -> Option<
     config.remove(PRIMARY_PASSWORD).map(|p| password_digest(p.as_bytes()))
 }
 
+/// Builds a report from parsed replies. The caller fills in `users` and `primary_password`.
 fn assemble_report(
     nodes: Vec<NodeLine>,
     cluster: ClusterInfo,
@@ -295,6 +296,7 @@ fn may_import(user: &AclUser, info: &Info) -> bool {
     info.version().is_ok_and(|v| v < SLOT_MIGRATION_SINCE) || user.commands.contains(IMPORT_PERMISSION)
 }
 
+/// Groups the slots that are being migrated key by key ("open" slots) by direction and by the other node.
 fn open_slots(open: &[OpenSlot]) -> OpenSlots {
     let by_direction = |direction| {
         let mut by_node: BTreeMap<NodeId, Vec<SlotRange>> = BTreeMap::new();

@@ -17,9 +17,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) struct ApiWait<'a> {
     ctx: &'a Ctx,
     key: ClusterKey,
-    /// Whether a node became unreachable so recently that it may still accept writes.
+    /// Whether a node became unreachable, or may have been cut off from the majority, so recently that it may
+    /// still accept writes.
     has_recent_loss: bool,
-    /// The number of connections that the monitors had lost when the pass began.
+    /// The number of connections to this cluster that the health monitors had lost when the pass began. A
+    /// different count later means that a node was lost during the pass.
     losses: u64,
 }
 
@@ -38,7 +40,8 @@ impl<'a> ApiWait<'a> {
         }
     }
 
-    /// Runs API requests. Returns `None` if they were abandoned, in which case they may still take effect.
+    /// Runs API requests. Abandons them and returns `None` if a node has been lost and the API server is
+    /// unresponsive. Abandoned requests may still take effect.
     pub(crate) async fn run<T>(&self, requests: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;

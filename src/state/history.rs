@@ -18,7 +18,8 @@ pub struct PassHistory {
     pub sampler: ReportSampler,
     /// The spec generation that `failures` applies to.
     generation: i64,
-    /// Whether `failures` was recorded while falling back to the previous Pod template.
+    /// Whether `failures` was recorded while the operator used the last Pod template that worked, rather than the
+    /// one in the spec.
     had_previous_template: bool,
     /// The number of Pods at the last observation, and how many of them had exited.
     pod_counts: (usize, usize),

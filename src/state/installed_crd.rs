@@ -4,7 +4,7 @@ use crate::api::ValkeyClusterStatus;
 use crate::api::reported_status::Reported;
 
 /// The installed CRD version, identified by the status fields it lacks. Ordered from oldest to newest: each
-/// variant also lacks the fields listed for the variants below it.
+/// variant also lacks the fields listed for the newer variants that follow it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum InstalledCrd {
     /// Lacks `waiting`, `refused` and `lastLoss`.

@@ -81,8 +81,8 @@ pub struct ClusterMemory {
     pub last_pass: Option<(Instant, u64)>,
     /// The settings and users applied to each node, with the values that it reported back.
     pub applied: AppliedSettings,
-    /// Whether the namespace is being deleted. The API server also reports this when it refuses to
-    /// create an object.
+    /// Whether the namespace is being deleted. Set when the cached namespace is terminating, or when the API
+    /// server refuses to create a Pod for that reason.
     pub is_namespace_deleted: bool,
     /// Whether the process is exiting and cannot wait for the API server.
     pub is_last_pass: bool,
@@ -130,7 +130,7 @@ pub struct LastPublished {
     pub status: Option<ValkeyClusterStatus>,
     /// The in-sync sets as this process last read or wrote them, kept until the watch cache catches up.
     pub in_sync: Option<InSyncSets>,
-    /// Whether `status` has yet to be written or queued.
+    /// Whether `status` has been neither written nor queued, so that a later pass must write it.
     pub is_deferred: bool,
     /// When the status was last written.
     pub written_at: Option<tokio::time::Instant>,
@@ -145,9 +145,9 @@ pub struct LastPublished {
 }
 
 impl LastPublished {
-    /// Returns the status that this process last wrote, falling back to the cached object's status. The
-    /// cached status also wins if it is further along in a rewind (an in-place restore), since repeating a
-    /// phase could discard new writes.
+    /// Returns the status that this process last wrote, falling back to the cached object's status. The cached
+    /// status is also preferred if it shows a later phase of a rewind (an in-place restore), because repeating an
+    /// earlier phase could discard new writes.
     pub fn last_status<'a>(&'a self, cluster: &'a ValkeyCluster) -> Option<&'a ValkeyClusterStatus> {
         let cached = cluster.status.as_ref();
         let Some(own) = &self.status else { return cached };
@@ -163,8 +163,8 @@ impl LastPublished {
         self.loss.iter().chain(written).max_by_key(|loss| loss.time.0)
     }
 
-    /// Carries the most recent data loss over into `status`. A loss detected in this pass always wins,
-    /// even if clock skew gave an earlier loss a later timestamp.
+    /// Carries the most recent data loss over into `status`. If `status` already has a loss that this pass
+    /// detected, that loss is kept, even if clock skew gave an earlier loss a later timestamp.
     pub fn keep_last_loss(&mut self, cluster: &ValkeyCluster, status: &mut ValkeyClusterStatus) {
         let previous = self.last_status(cluster).and_then(|previous| previous.last_loss.as_ref());
         if status.last_loss.as_ref() == previous || status.last_loss.is_none() {
@@ -232,6 +232,7 @@ pub struct OperatorMemory {
     clusters: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<ClusterMemory>>>>,
     shared: Mutex<BTreeMap<String, SharedAccess>>,
     loads: Mutex<BTreeMap<String, Arc<LoadFacts>>>,
+    /// How many of each cluster's nodes may use the minimum node timeout (see `MAX_LOW_TIMEOUT_NODES`).
     low_timeout_grants: Mutex<BTreeMap<String, usize>>,
 }
 

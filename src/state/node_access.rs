@@ -74,7 +74,8 @@ pub(crate) struct SourceSecret {
 }
 
 impl SourceSecret {
-    /// Returns a source that could not be read. It matches no spec, so the next pass tries again.
+    /// Returns a placeholder for a Secret that could not be read. Its empty name matches no spec, so the next
+    /// pass tries again.
     pub(crate) fn unreadable(why: String) -> Self {
         Self {
             at: Moment(0),
@@ -93,7 +94,8 @@ impl SourceSecret {
 pub(crate) struct NodeSecret {
     /// The resource version, or `None` if the Secret was deleted.
     pub(crate) version: Option<String>,
-    /// `None` if the Secret belongs to an earlier cluster with the same name.
+    /// The certificates that the Secret publishes. `None` if it belongs to an earlier cluster with the same name,
+    /// or has never been parsed successfully.
     published_certs: Option<PublishedCertificates>,
     cert_store: CertificateStore,
     /// Why the contents cannot be parsed, if the Secret was modified externally.
@@ -138,7 +140,7 @@ impl CertificateState {
                 parse_error: None,
                 has_old_metadata,
             },
-            // The nodes still have the previous certificates.
+            // The Secret cannot be parsed. Keep the previous certificates, which the nodes still have.
             Err(why) => {
                 let previous = self.node_secret.take();
                 let (published_certs, cert_store) =

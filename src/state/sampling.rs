@@ -189,8 +189,8 @@ impl ReportSampler {
         SecondRound { inferred, needs_full_report }
     }
 
-    /// Groups the sampled peer lists by cluster counters and returns the entries that each group agrees
-    /// on. Also includes recent lists, reduced to the entries that the sample still confirms.
+    /// Groups the sampled peer lists by their nodes' `CLUSTER INFO` counters and returns the entries that each
+    /// group agrees on. Also includes recent lists, reduced to the entries that the sample still confirms.
     fn merge_peer_lists(
         &mut self,
         sampled: &[(ClusterCounters, PeerEntries)],
@@ -220,17 +220,17 @@ impl ReportSampler {
         merged
     }
 
-    /// Returns the reports of the observation. `second_replies` contains the full reports of the second
-    /// round.
+    /// Combines the inferred reports with the replies of both rounds into one result per node, and remembers the
+    /// full reports for later observations.
     pub fn finish(
         &mut self,
         second: SecondRound,
-        first_round: BTreeMap<PodUid, ProbeResult>,
+        first_replies: BTreeMap<PodUid, ProbeResult>,
         second_replies: BTreeMap<PodUid, ProbeResult>,
     ) -> BTreeMap<PodUid, Observed<NodeReport>> {
         let mut reports: BTreeMap<PodUid, Observed<NodeReport>> =
             second.inferred.into_iter().map(|(uid, report)| (uid, Observed::Reported(report))).collect();
-        for (uid, reply) in first_round.into_iter().chain(second_replies) {
+        for (uid, reply) in first_replies.into_iter().chain(second_replies) {
             match reply {
                 ProbeResult::Full(report, _) => {
                     self.store_report(&uid, &report);
@@ -300,8 +300,9 @@ fn majority_of_owners(
     owners.map(|(uid, _)| uid.clone()).take(voters.len() / 2 + 1).collect()
 }
 
-/// Whether a node is unresponsive and the sample suggests that it may be dead. Decisions about such a node
-/// require actual, not inferred, peer lists from a majority of slot owners.
+/// Whether an unresponsive node may be dead. Either it owns slots and a sampled peer list shows it as
+/// unresponsive too, or it has been timing out for a long time and a sampled list omits it or marks it as failed.
+/// Decisions about such a node require actual, not inferred, peer lists from a majority of slot owners.
 fn must_prove_death(
     sampled: &[(ClusterCounters, PeerEntries)],
     replies: &BTreeMap<PodUid, ProbeResult>,

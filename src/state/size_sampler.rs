@@ -16,7 +16,7 @@ use crate::valkey::{ConnectOptions, Connector};
 /// Maximum number of primaries queried concurrently.
 const CONCURRENCY: usize = 8;
 
-/// A primary's counters, and the mean size in bytes of a few sampled keys per slot.
+/// A primary's counters, and pairs of a slot and the mean size in bytes of a few keys sampled from it.
 type Sample = (Reading, Vec<(u16, u64)>);
 
 /// Measures one cluster's slot sizes. Dropping it cancels any measurement in progress.

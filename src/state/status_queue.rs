@@ -54,9 +54,9 @@ impl StatusQueue {
         *lock(&self.version) = written.generation.zip(written.resource_version.clone());
     }
 
-    /// Returns the resource version for the next write: the one that the last write returned, unless the
-    /// cached object has a different generation. The cache often lags behind that write, so its version
-    /// would cause a conflict.
+    /// Returns the resource version for the next write: the one that the last write returned, unless the cached
+    /// object has a different generation. The cached version is only the fallback, because the cache often lags
+    /// behind that write and an outdated version causes a conflict.
     pub fn latest_version(&self, cached: &ObjectMeta) -> Option<String> {
         match &*lock(&self.version) {
             Some((generation, version)) if cached.generation == Some(*generation) => Some(version.clone()),

@@ -114,7 +114,8 @@ impl GaugeFamilies {
         all.map(|gauge| Box::new(gauge.clone()) as Box<dyn Collector>).chain(self.load.collectors())
     }
 
-    /// Returns the gauges that have no extra label and that `export` sets, in the order of its values.
+    /// Returns the gauges that have no extra label and that `export` sets, in the same order as its `values`
+    /// array.
     fn single_gauges(&self) -> [&IntGaugeVec; 5] {
         [&self.spread, &self.expires, &self.last_backup, &self.backup_due, &self.journal_lag]
     }

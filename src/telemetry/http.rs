@@ -1,7 +1,7 @@
 //! HTTP server for `/metrics`, `/livez` and `/readyz`, and for [`Pages`] that other modules register.
 //!
-//! Every replica serves these endpoints from startup. A standby reports live, and ready once its caches
-//! have synced.
+//! Every operator Pod serves these endpoints from startup. A standby reports live, and ready once its caches have
+//! synced.
 
 use std::convert::Infallible;
 use std::io;

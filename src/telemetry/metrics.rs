@@ -31,7 +31,7 @@ const STEPS_HELP: &str =
 pub enum PassPhase {
     /// Reads the Kubernetes caches and queries every Valkey node.
     Observe,
-    /// Evaluates the rules and limits, without I/O.
+    /// Decides which steps to take, without I/O.
     Plan,
     /// Rechecks each step's preconditions and executes it.
     Execute,
@@ -212,7 +212,7 @@ impl Metrics {
         self.forced_failovers.with_label_values(&cluster_labels(namespace, cluster, &[])).inc();
     }
 
-    /// Counts a data loss, in which slots restart without their keys.
+    /// Counts a data loss, in which a shard lost its keys or its latest writes.
     pub fn shard_lost(&self, namespace: &str, cluster: &str) {
         self.shards_lost.with_label_values(&cluster_labels(namespace, cluster, &[])).inc();
     }

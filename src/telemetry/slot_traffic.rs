@@ -11,7 +11,7 @@ use crate::model::slots::Slots;
 use crate::model::snapshot::Snapshot;
 use crate::model::step::{NodeStep, Step};
 
-/// Source, target and slots, which identify a slot migration.
+/// Source node, target node and slots, which identify a slot migration job (Valkey 9.0 and later).
 type MigrationKey = (NodeId, NodeId, Slots);
 
 /// Last known slots and slot migrations of one cluster.

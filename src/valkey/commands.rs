@@ -240,8 +240,8 @@ pub async fn client_line(node: &dyn Connection, id: &str) -> Result<String, Valk
     Ok(node.call(&["CLIENT", "LIST", "ID", id]).await?.lossy_text()?.into_owned())
 }
 
-/// Closes the replica connections whose address satisfies `should_disconnect`. A `None` address means
-/// the Unix socket.
+/// Closes the replica connections whose address satisfies `should_disconnect`. The address is `None` for a
+/// connection over the Unix socket.
 pub async fn disconnect_replicas(
     node: &dyn Connection,
     should_disconnect: impl Fn(Option<IpAddr>) -> bool + Send + Sync,
@@ -445,8 +445,8 @@ pub async fn migrate_keys(
     })
 }
 
-/// `FLUSHALL ASYNC`. The permission is granted only for this call, so the operator's user cannot drop
-/// keys at any other time.
+/// `FLUSHALL ASYNC`. Grants `user` the permission just before the command and revokes it afterwards, so the
+/// operator's user cannot drop keys at any other time.
 pub async fn flush_all(node: &dyn Connection, user: &str) -> Result<(), ValkeyError> {
     let pipeline = [
         vec!["ACL", "SETUSER", user, "+flushall"],
@@ -456,7 +456,7 @@ pub async fn flush_all(node: &dyn Connection, user: &str) -> Result<(), ValkeyEr
     node.call_many(&pipeline).await.into_iter().try_for_each(|response| response?.ok())
 }
 
-/// Shuts the node down immediately. The permission is granted only for this call.
+/// Shuts the node down immediately. First grants `user` the `SHUTDOWN` permission, which it otherwise lacks.
 pub async fn shut_down(node: &dyn Connection, user: &str) -> Result<(), ValkeyError> {
     acl_setuser(node, user, &["+shutdown"]).await?;
     match node.call(&["SHUTDOWN", "NOSAVE", "NOW", "FORCE"]).await {

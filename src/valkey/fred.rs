@@ -44,7 +44,8 @@ use super::session::Session;
 const TIMEOUT_MARGIN: Duration = Duration::from_millis(250);
 
 /// Pipelines with at least this many commands are followed by a separate `PING`. fred sends one packet per
-/// pipelined command unless another command is queued, so the `PING` makes it batch them.
+/// pipelined command unless another command is queued, so queueing the `PING` makes fred send the pipeline in
+/// batches.
 const LONG_PIPELINE: usize = 32;
 
 /// The capacity of each of fred's seven event channels. They are allocated for every connection, and only

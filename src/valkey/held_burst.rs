@@ -28,7 +28,8 @@ pub struct BurstConnection {
     connection: Box<dyn Connection>,
     /// The connection's `CLIENT ID`.
     id: String,
-    /// The connection's expected `tot-net-in` byte count once the latest burst has fully arrived.
+    /// The connection's expected `tot-net-in` byte count (in `CLIENT LIST`) once the latest burst has fully
+    /// arrived.
     expected_bytes: usize,
 }
 

@@ -16,7 +16,7 @@ const SAMPLED_KEYS: usize = 4;
 /// Slots sampled per pipeline, which takes the node about a millisecond.
 const SLOTS_PER_PIPELINE: usize = 128;
 
-/// Slots per request when measuring only sizes. This bounds memory use: a decoded reply takes 3 kB per
+/// Slots per `CLUSTER SLOT-STATS` request in `read_sizes`. This bounds memory use: a decoded reply takes 3 kB per
 /// slot, and many clusters may scale at once.
 const SLOTS_PER_REQUEST: u16 = 1024;
 

@@ -20,8 +20,7 @@ pub(super) trait Login: Sized + Send {
 
 /// Returns the first connection that the node accepts.
 ///
-/// # Errors
-/// The error from the port in `addr`, if every attempt fails.
+/// # Errors If every attempt fails, the error from `addr` itself rather than from the alternative TLS port.
 pub(super) async fn try_all<C: Login>(addr: SocketAddr, access: &ConnectOptions) -> Result<C, ValkeyError> {
     let (access, candidates) = access.for_address(addr);
     let mut failure = ValkeyError::Refused;

@@ -28,8 +28,9 @@ pub(super) struct Session {
     pub(super) shared: SharedConnection,
 }
 
-/// A handle through which a pass uses a monitor's connection. It does not keep the connection open. After a
-/// timeout, the monitor reads and discards a late reply, or closes the connection.
+/// A handle through which a pass uses a monitor's connection. It does not keep the connection open. If the pass
+/// stops waiting for a reply, the monitor still reads and discards it. If the reply does not arrive in time, the
+/// monitor closes the connection.
 #[derive(Clone)]
 pub struct SharedConnection {
     requests: mpsc::UnboundedSender<Request>,

@@ -38,8 +38,8 @@ pub struct Tls {
 }
 
 impl Tls {
-    /// Trusts `leaves`, plus any certificate that `authorities` signed for one of `names`. Presents
-    /// `client_identity` as the client certificate.
+    /// Trusts the node certificates in `leaves` (the pinned certificates), plus any certificate that
+    /// `authorities` signed for one of `names`. Presents `client_identity` as the client certificate.
     ///
     /// # Errors
     /// If a certificate or the key is invalid.

@@ -58,6 +58,7 @@ fn unthrottled_fork_causes_oom() {
     });
 }
 
+/// The fail-safe aborts a fork if its guard (the task that throttles writes during the fork) stops running.
 #[test]
 fn frozen_guard_without_fail_safe_causes_oom() {
     assert_mutant_fails(Protection(FORK_FAIL_SAFE), "OOMKilled: copy-on-write", |load, script| {
@@ -142,6 +143,8 @@ fn unmeasured_slot_sizes_cause_evictions() {
     assert_eq!(failure(&script, Mutant::None), None);
 }
 
+/// A slot is "open" while it is marked as migrating or importing. Here a large key keeps its migration from
+/// finishing.
 #[test]
 fn stuck_slot_stays_open_without_rollback() {
     let recoveries = (random_recoveries::FIRST_SEED..).map(script_with_recovery);

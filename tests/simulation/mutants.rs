@@ -1,5 +1,6 @@
-//! Mutation tests. A mutant is the operator with one rule, limit or guard disabled. Each mutant must
-//! change the plan in a planner test case, or make a scripted or random run fail.
+//! Mutation tests. A mutant is the operator with one part disabled: a planner rule (which proposes steps), a
+//! limit (which holds steps back) or a guard (which rechecks a step just before it runs). Each mutant must change
+//! the plan in a planner test case, or make a scripted or random run fail.
 //!
 //! `just mutants` (or `RUNS=<n> cargo test --test simulation mutants -- --ignored
 //! --nocapture`) prints the first test that detects each mutant. `MUTANT=guard` filters mutants by
@@ -136,14 +137,14 @@ fn every_mutant_is_noticed() {
     for mutant in mutants().filter(|m| m.to_string().contains(&name_filter)) {
         // Try the cheapest kind of test first, and stop once the mutant is detected.
         let cases = plan_cases.iter().filter(|case| case.detects(mutant)).count();
-        let run = if cases == 0 { failing_script(mutant, &scripts) } else { None };
-        let seed = if cases == 0 && run.is_none() { failing_seed(mutant, runs) } else { None };
-        let detected = cases > 0 || run.is_some() || seed.is_some();
+        let failed_script = if cases == 0 { failing_script(mutant, &scripts) } else { None };
+        let seed = if cases == 0 && failed_script.is_none() { failing_seed(mutant, runs) } else { None };
+        let detected = cases > 0 || failed_script.is_some() || seed.is_some();
         let none = || if detected { String::new() } else { format!("none of {runs}") };
         println!(
             "| {mutant} | {} | {} | {} |",
             if cases > 0 { cases.to_string() } else { String::new() },
-            run.unwrap_or_default(),
+            failed_script.unwrap_or_default(),
             seed.map_or_else(none, |seed| seed.to_string())
         );
         match ALLOWED_SURVIVORS.iter().find(|(name, _)| mutant.to_string().starts_with(name)) {

@@ -49,8 +49,8 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// connection must stay open until the fence has tripped.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_millis(2 * TRIPS_AFTER_MS);
 
-/// If the previous fence is at least this old, it may trip before the renewal arrives, so the renewal also
-/// resets it.
+/// If the fence was last armed at least this long ago, it may trip before the renewal reaches the node. Such a
+/// renewal therefore also sends the commands that reset the fence.
 const LATE_RENEWAL_AGE: Duration = Duration::from_millis(TRIPS_AFTER_MS - 500);
 
 /// Maximum reply size in bytes. All expected replies are short lines.

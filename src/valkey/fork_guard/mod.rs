@@ -23,8 +23,8 @@ use task::{Request, SharedGuardState};
 pub use crate::model::fork_guard::GuardRequest;
 pub use task::Primary;
 
-/// How long a guard's failure is remembered. This exceeds the maximum backoff for creating a
-/// Pod.
+/// How long a guard's failure is remembered. This exceeds the maximum backoff for creating a Pod, so the failure
+/// is still known at the next attempt.
 const FAILURE_RETENTION: Duration = Duration::from_mins(10);
 
 /// Why a guard rejected a request.

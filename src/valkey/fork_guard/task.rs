@@ -91,7 +91,8 @@ pub(super) async fn run_fork_guard(
     mut inbox: mpsc::UnboundedReceiver<Request>,
 ) {
     let settings = commands::config_get(primary.node.as_ref(), &[GUARD_MARKER_SETTING]).await;
-    // A guard marks the node while it pauses writes, so a mark here was left by an earlier guard.
+    // A guard sets a marker value in this setting to record that a write pause is its own. This guard has not
+    // paused yet, so any marker was left by an earlier guard.
     let is_marked = settings.as_ref().is_ok_and(is_marked_by_guard);
     let mut task = GuardTask {
         primary,
@@ -112,8 +113,8 @@ pub(super) async fn run_fork_guard(
         failure = Some(GuardFailure::SourceLost);
     }
     tracing::info!(%pod, delayed_ms = task.guard.delayed_ms(), ?failure, ?error, "fork guard ended");
-    // Clean up after an error, unless the forked child may still be running. In that case, the next
-    // guard inherits the pause.
+    // Clean up after an error, unless the forked child may still be running. In that case, writes stay paused,
+    // and the next guard takes over the pause.
     if error.is_some() && !task.guard.has_fork() {
         let actions = task.guard.end_now();
         if let Err(error) = task.execute_all(actions).await {
@@ -132,7 +133,8 @@ pub(super) async fn run_fork_guard(
     if let Some(failure) = failure {
         let _ = reply.send(Err(failure));
     } else if is_marked && error.is_none() && !task.reading.is_primary {
-        // A demoted primary only needed the previous guard's pause lifted.
+        // The node has become a replica. Report success, because all it needed was to have the previous guard's
+        // pause lifted.
         let _ = reply.send(Ok(()));
     }
 }
@@ -240,8 +242,8 @@ impl GuardTask {
 
     /// Arms a dead man's switch on a new connection. Returns `None` if connecting fails.
     ///
-    /// After such a failure, no sync may start. The previous switch stays armed, and aborts any running
-    /// fork unless a renewal succeeds in time.
+    /// After such a failure, the guard allows no new full sync. The previous switch stays armed, and aborts any
+    /// running fork unless a later call replaces that switch in time.
     async fn arm_switch(&self) -> Option<AbortOnDropHandle<()>> {
         let Primary { connector, addr, access, .. } = &self.primary;
         let mut access = access.clone();

@@ -41,8 +41,8 @@ pub struct MonitorSettings {
     pub ack_timeout: Duration,
     /// Timeout for connecting, and for each reply.
     pub timeout: Duration,
-    /// Replies that take at least this long count as slow. An `INFO` during a 500 ms command waits
-    /// 250 ms on average.
+    /// Replies that take at least this long count as slow. For comparison, an `INFO` that arrives while the node
+    /// runs a 500 ms command waits 250 ms on average.
     pub slow: Duration,
     /// Initial reconnect delay. It doubles after each attempt, up to `max_startup_retry_delay` or
     /// `max_retry_delay`.
@@ -105,8 +105,8 @@ pub enum Change {
     Lost(ValkeyError),
     /// The node became slow (`true`) or recovered (`false`).
     Slow(bool),
-    /// The node started a fork, lost its primary, was reconfigured, or has a full sync waiting for a
-    /// fork.
+    /// The node started a fork, lost its primary, was reconfigured, rejected connections, started or stopped
+    /// accepting writes, or has a full sync waiting for a fork.
     Unsettled,
 }
 
@@ -224,7 +224,7 @@ impl HealthMonitor {
     ) -> Result<Infallible, ValkeyError> {
         let mut latency = LatencyWindow::default();
         let mut previous = None;
-        let mut due = Instant::now();
+        let mut poll_due_at = Instant::now();
         loop {
             let next_poll = self.last_tick() + self.settings.interval;
             let reply = health_check(node, &INFO).await?;
@@ -234,15 +234,15 @@ impl HealthMonitor {
             if info.needs_pass(previous.as_ref()) {
                 report(Change::Unsettled);
             }
-            if let Some(slow) = latency.record(due.elapsed() >= self.settings.slow) {
+            if let Some(slow) = latency.record(poll_due_at.elapsed() >= self.settings.slow) {
                 report(Change::Slow(slow));
             }
-            due = next_poll.max(Instant::now());
+            poll_due_at = next_poll.max(Instant::now());
             if info.has_replica {
-                self.send_heartbeats(node, due).await?;
+                self.send_heartbeats(node, poll_due_at).await?;
             }
             previous = Some(info);
-            node.idle_until(due).await?;
+            node.idle_until(poll_due_at).await?;
         }
     }
 }

@@ -88,8 +88,9 @@ impl HealthInfo {
     /// Whether the node needs a pass, given its previous reply on this connection.
     pub(super) fn needs_pass(&self, previous: Option<&Self>) -> bool {
         let Some(previous) = previous else { return !self.alarms.is_empty() };
-        // Keep triggering while a sync awaits its fork: it may have queued behind the previous sync, or
-        // be waiting out a backoff.
+        // Trigger a pass on every poll while a full sync is waiting for a fork, not just on the first. An earlier
+        // pass may have been unable to allow the sync, because another sync was running or a backoff had not
+        // expired.
         let awaits_fork = self.has_no_fork && self.alarms.contains(&Alarm::SyncWaiting);
         let has_new_alarm = self.alarms.iter().any(|alarm| !previous.alarms.contains(alarm));
         awaits_fork || has_new_alarm || self.trigger_fields != previous.trigger_fields

@@ -113,9 +113,9 @@ where
         Self { settings, connect_permits, started: Instant::now(), events, handles, counts, losses }
     }
 
-    /// Reconciles the cluster's monitors with `members`: starts missing monitors, stops obsolete ones,
-    /// and restarts any whose address changed. New credentials only apply on the next reconnect,
-    /// because the node might reject a new connection.
+    /// Reconciles the cluster's monitors with `members`: starts missing monitors, stops obsolete ones, and
+    /// restarts any whose address changed. New credentials only apply on the next reconnect, so that a working
+    /// connection is not given up for one that the node might reject.
     pub fn set_members(&self, cluster: &C, members: &[(M, SocketAddr)], access: &ConnectOptions) {
         let mut clusters = lock(&self.handles);
         let links = clusters.entry(cluster.clone()).or_default();

@@ -10,9 +10,9 @@
 //! 3. The writers run.
 //! 4. The pauser pauses them.
 //!
-//! The pauser must go first. If the node read the unpause command from a socket, it could see the pauser's
-//! connection close at the same moment, and would discard the new pause (measured on Valkey 8.0.1, 8.1.1 and
-//! 9.1.2).
+//! The operator must start this sequence by unblocking the pauser. If it sent the unpause command directly and
+//! then crashed, the node could see that command and the pauser's closed connection at the same moment. It would
+//! then lift the old pause but discard the new one (measured on Valkey 8.0.1, 8.1.1 and 9.1.2).
 
 use std::net::SocketAddr;
 

@@ -62,7 +62,8 @@ async fn observes_dumping_and_loading_nodes_on_real_servers() {
         let socket_args = ["--unixsocket", "socket", "--repl-diskless-sync-delay", "60"];
         let dumping_server = start_server(&program, &mut subnet, &credentials(), &socket_args);
         wait_until(&dumping_server, "the server starts", |_| true).await;
-        // The first command of `valkey-cli -s SOCKET --rdb FILE`.
+        // Request a dump over the Unix socket, as `valkey-cli -s SOCKET --rdb FILE` does. The server lists this
+        // client as a replica, but the report must not count it as an online one.
         let mut dump_client = UnixStream::connect(dumping_server.dir().join("socket")).await.unwrap();
         dump_client.write_all(b"SYNC\r\n").await.unwrap();
         let admin = client(&dumping_server).await;
@@ -85,7 +86,7 @@ async fn observes_dumping_and_loading_nodes_on_real_servers() {
         let names: Vec<String> = (0..KEY_COUNT).map(|n| format!("k{n}")).collect();
         let pipeline: Vec<Vec<&str>> =
             names.iter().map(|n| vec!["SET", n, "a value of some length"]).collect();
-        // The reply timeout applies to a whole pipeline.
+        // Send the keys in batches, because the reply timeout applies to a whole pipeline.
         for batch in pipeline.chunks(500) {
             assert!(primary_client.call_many(batch).await.iter().all(Result::is_ok));
         }

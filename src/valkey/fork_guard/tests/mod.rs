@@ -35,7 +35,7 @@ struct Primary {
 }
 
 impl Primary {
-    /// Starts a primary that uses this much memory.
+    /// Starts a primary that reports `used_mib` MiB of memory in use, and adds `lines` to its `INFO` reply.
     async fn start(used_mib: u64, lines: &str) -> Self {
         let (info, commands) = (Arc::new(Mutex::new(lines.to_owned())), Arc::<Mutex<Vec<String>>>::default());
         let (lines, log) = (Arc::clone(&info), Arc::clone(&commands));
@@ -53,7 +53,8 @@ impl Primary {
             line if line.starts_with("CLIENT LIST") => {
                 Some(bulk("id=4 addr=10.0.0.2:9\nid=5 addr=10.0.0.3:9\n"))
             }
-            // The dead man's switch never fires.
+            // Never answer the `WAIT` of the dead man's switch (queued commands that abort the fork if the guard
+            // stops), so that the switch never fires.
             line if line == "WAIT 1000000 1000" => Some(SILENCE.to_owned()),
             line if ["CONFIG SET", "CLIENT P", UNPAUSE, "CLIENT K"]
                 .iter()
