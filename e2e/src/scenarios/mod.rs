@@ -196,8 +196,8 @@ const MOSTLY_IDLE: [&str; 33] = [
     "valkey_io_manifests",
     "worker_failure",
 ];
-/// The cores that one CPU-heavy scenario needs. If two have to share them, healthy nodes reply too slowly
-/// for the checks.
+/// The cores that one CPU-heavy scenario needs. If two such scenarios share this many cores, healthy nodes reply
+/// too slowly for the checks.
 const CORES_PER_SCENARIO: usize = 2;
 
 /// Whether a scenario is in `names` or, if no names are given, part of the suite.
@@ -274,8 +274,9 @@ const fn limit(suite: Suite, names: &[String]) -> Duration {
 
 /// Runs the named scenarios, or the whole suite if `names` is empty, and returns their results.
 ///
-/// Each context takes scenarios from a shared queue, one at a time. Scenarios drain workers and stop
-/// the operator, so they cannot share a Kubernetes cluster. This function blocks the calling thread.
+/// Each context has its own Kubernetes cluster, and takes scenarios from a shared queue one at a time. Scenarios
+/// drain workers and stop the operator, so two cannot run in one Kubernetes cluster at once. This function blocks
+/// the calling thread.
 pub fn run(names: &[String], contexts: &[TestContext]) -> Vec<TestResult> {
     let Some(first) = contexts.first() else { return Vec::new() };
     let selected =
@@ -292,9 +293,9 @@ pub fn run(names: &[String], contexts: &[TestContext]) -> Vec<TestResult> {
     results
 }
 
-/// Runs each scenario on a free context. As many contexts as the cores allow start with the CPU-heavy
-/// scenarios, and the rest run only `MOSTLY_IDLE` ones. Each context has its own thread, because scenarios
-/// block while running subprocesses.
+/// Runs each scenario on a free context. One context per [`CORES_PER_SCENARIO`] cores, and at least one, takes the
+/// CPU-heavy scenarios first and `MOSTLY_IDLE` ones afterwards. The other contexts take only `MOSTLY_IDLE` ones.
+/// Each context has its own thread, because scenarios block while running subprocesses.
 fn run_concurrently(scenarios: &[Scenario], contexts: &[TestContext], limit: Duration) -> Vec<TestResult> {
     let (mostly_idle, busy): (VecDeque<_>, VecDeque<_>) =
         scenarios.iter().partition(|scenario| MOSTLY_IDLE.contains(&scenario.name()));

@@ -87,7 +87,8 @@ async fn run_round(
     try_join_all(safe_clusters.iter_mut().map(|safe_cluster| safe_cluster.start_writers(context, sandbox)))
         .await?;
     let clusters: Vec<_> = safe_clusters.iter().map(|safe_cluster| safe_cluster.cluster.clone()).collect();
-    // Every attempt to choose targets uses the same seed, so that retries do not change the faults of later rounds.
+    // Choosing targets may take several attempts. Each starts a new generator from this seed instead of drawing
+    // from `random`, so that the number of attempts does not change the faults of later rounds.
     let seed = random.random();
     let choose = async || Targets::choose(context, bucket, &clusters, StdRng::seed_from_u64(seed)).await;
     let targets = eventually("the targets of the faults", LIMIT, choose).await?;

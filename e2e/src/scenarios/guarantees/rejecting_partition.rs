@@ -29,8 +29,8 @@ async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.require_sandbox("changes the firewall of a worker")?;
     let namespace = context.namespace().await?;
     let bucket = BackupStorage::bucket(context, &namespace).await?;
-    // Keep the members off the operator leader's worker. If it were behind the firewall too, it could
-    // still reach the primary and would not fail over.
+    // Keep the members off the worker of the operator's leader. If the leader shared the primary's worker, it could
+    // still reach the primary despite the firewall, and would not start a failover.
     let cordon = cordon_worker(context, &leader_worker(context).await?).await?;
     let mut safe_cluster = SafeCluster::apply(context, &namespace, &bucket, (1, 1)).await?;
     safe_cluster.start_writers(context, sandbox).await?;
@@ -47,14 +47,14 @@ async fn run(context: &TestContext) -> Result<()> {
     let firewall = reject_valkey_ports(sandbox, worker)?;
     let first_write =
         async || writers.history().first_write_on(&replica).context("the replica has accepted no writes");
-    let taken_over =
+    let first_write_at =
         eventually("the replica to take over", context.bound(FAILOVER_TIMEOUT), first_write).await?;
     tokio::time::sleep(WATCH_DURATION).await;
     firewall.repair()?;
 
     safe_cluster.wait_for_recovery(context).await?;
     let verdict = safe_cluster.verify().await?;
-    let took = taken_over.saturating_duration_since(began).as_secs_f64();
+    let took = first_write_at.saturating_duration_since(began).as_secs_f64();
     context.say(format_args!("the replica took over after {took:.1} s; {}", verdict.counts));
     ensure!(verdict.violations.is_empty(), "{}", verdict.violations.join("; "));
     Ok(())

@@ -24,8 +24,8 @@ use crate::scenarios::transfer::steps::{condition, patch};
 /// Timeout for recovery, which may include restoring a lost shard from the backup (a refill) and taking a
 /// new backup, on a busy machine.
 const RECOVERY_TIMEOUT: Duration = Duration::from_mins(5);
-/// The annotation by which a user consents to a refill, which restores the confirmed writes and discards a stale
-/// primary's data.
+/// The annotation by which a user consents to a refill. Its value is the node ID of a stale copy, whose data the
+/// operator then replaces with the confirmed writes from the backup.
 const REFILL_ANNOTATION: &str = "valkey.io/refill";
 
 /// The cluster under test, with all the writes that it has confirmed so far.

@@ -1,5 +1,5 @@
-//! Low-rate clients for one shard. Each worker runs two clients per member, one of which uses
-//! `WAITAOF`. A client ignores redirects and writes whenever its node accepts writes.
+//! Low-rate clients for one shard. Two clients connect to each member from each worker, and one of the two confirms
+//! its writes with `WAITAOF`. A client ignores redirects and writes whenever its node accepts writes.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -39,7 +39,8 @@ pub(super) struct Writers {
 }
 
 impl Writers {
-    /// Starts clients for current and future members. Confirmed values go into the set at `key`.
+    /// Starts clients for current and future members. The clients that use `WAITAOF` add their values to the Valkey
+    /// set at `key`.
     pub(super) fn start(sandbox: &Sandbox, cluster: &Cluster, shard: Shard, key: &str) -> Self {
         let (history, mut discovery) = (Arc::default(), JoinSet::new());
         let mut clients = Vec::new();
@@ -69,8 +70,8 @@ impl Writers {
     }
 }
 
-/// Runs a copy of `clients` against each member. They keep running after the Pod is deleted, because its
-/// server might still be running and accepting writes.
+/// Starts a clone of `clients` for each member as it appears. The clients keep running after the member's Pod is
+/// deleted, because its server might still be running and accepting writes.
 async fn follow_members(cluster: Cluster, shard: Shard, clients: Vec<Client>) {
     let (mut known, mut running) = (BTreeSet::new(), JoinSet::new());
     loop {

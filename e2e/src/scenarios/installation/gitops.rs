@@ -88,8 +88,8 @@ async fn labels_with_overlay(context: &TestContext, name: &str) -> Result<BTreeM
     Ok(serde_json::from_value(labels.context("there is no Deployment")?.clone())?)
 }
 
-/// Checks that a CPU request set in the spec reaches the Pods that the scale subresource selects. A
-/// `VerticalPodAutoscaler` with `updateMode: "Off"` measures those Pods, and the user copies its
+/// Checks that a CPU request set in the spec reaches the Pods that the scale subresource selects, which are the
+/// primaries. A `VerticalPodAutoscaler` with `updateMode: "Off"` measures those Pods, and the user copies its
 /// recommendation into the spec.
 async fn recommendation_applies(cluster: &Cluster) -> Result<()> {
     let scale = cluster.api().get_scale(&cluster.name).await?;

@@ -34,8 +34,8 @@ impl Helm {
         Ok(Self { version, program: version.program(&Cache::open()?, progress)?, kubeconfig })
     }
 
-    /// Appends `--force-conflicts`, which the manual recommends for fields that kubectl owns. Helm 3
-    /// neither has nor needs this flag.
+    /// Appends `--force-conflicts` for Helm 4, which needs it to change fields that kubectl owns. Helm 3 neither
+    /// has nor needs this flag.
     pub(super) fn with_force<'a>(&self, arguments: &[&'a str]) -> Vec<&'a str> {
         let option = (self.version == HelmVersion::V4).then_some("--force-conflicts");
         arguments.iter().copied().chain(option).collect()

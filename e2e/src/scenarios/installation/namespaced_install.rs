@@ -39,9 +39,9 @@ async fn run(context: &TestContext) -> Result<()> {
     // Stop the cluster-wide operator first, because the narrower permissions would deny its requests.
     operator_install::scale_operator(&context.client, 0).await?;
     let result = async {
-        let operators = start_operator(context, sandbox, &watched_namespace).await?;
+        let operator_uids = start_operator(context, sandbox, &watched_namespace).await?;
         check_lifecycle(context, &watched_namespace, &other_namespace).await?;
-        anyhow::Ok(operators)
+        anyhow::Ok(operator_uids)
     }
     .await;
     // Restore the cluster-wide operator for the next scenario, whatever the result.
@@ -67,8 +67,8 @@ async fn start_operator(
         .await
         .context("with permissions in one namespace")?;
     context.say(format_args!("installed for {watched_namespace} in {:.1} s", began.elapsed().as_secs_f64()));
-    let pods = operator_install::operator_pods(&context.client).await?;
-    Ok(pods.into_iter().filter_map(|pod| pod.metadata.uid).collect())
+    let operator_pods = operator_install::operator_pods(&context.client).await?;
+    Ok(operator_pods.into_iter().filter_map(|pod| pod.metadata.uid).collect())
 }
 
 /// Creates and deletes a cluster in the watched namespace, and checks that a cluster in another
@@ -84,6 +84,7 @@ async fn check_lifecycle(
     let ready = cluster.ready(cluster.applied, LIMIT).await?;
     cluster.wait_healthy(1, 1, LIMIT).await?;
     context.say(format_args!("Ready after {:.2} s", ready.as_secs_f64()));
+    // The CRD defaults `observedGeneration` to -1, which means that no operator has written the status.
     ensure!(
         ignored.get().await?.status.is_none_or(|s| s.observed_generation == Some(-1)),
         "the operator reconciled a cluster in {other_namespace}"

@@ -61,8 +61,8 @@ async fn run(context: &TestContext) -> Result<()> {
     result
 }
 
-/// Registers a large, empty Windows worker. No kubelet runs for it, since that would reset its OS label to `linux`.
-/// As a result, it only stays Ready for 40 s.
+/// Registers a large, empty Windows worker. It has no kubelet, because a kubelet would reset its OS label to
+/// `linux`. Without a kubelet's heartbeats, the worker only stays Ready for 40 s.
 async fn add_windows_worker(context: &TestContext) -> Result<()> {
     remove_windows_worker(context).await?;
     let capacity = json!({ "cpu": "64", "memory": "256Gi", "pods": "250" });

@@ -66,8 +66,8 @@ async fn run(context: &TestContext) -> Result<()> {
     )
 }
 
-/// Starts cert-manager and creates the TLS sample's CA issuer from the first three objects in that
-/// file.
+/// Starts cert-manager, and creates a CA issuer by applying the first three objects of
+/// `manifests/samples/tls.yaml`.
 async fn start_cert_manager(context: &TestContext, sandbox: &Sandbox, plugin: &Plugin) -> Result<HostServer> {
     let (program, crds) =
         block_in_place(|| sandbox::servers::cert_manager(&Cache::open()?, &context.progress))?;
@@ -112,6 +112,7 @@ async fn check_application(context: &TestContext, plugin: &Plugin) -> Result<()>
     plugin.run(&["rotate-passwords", "shop", "--generated"])?;
     ensure!(password()? != before, "the password is unchanged");
     let full_log = wait_for_lines(log()?.lines().count() + 3).await?;
+    // The application logs a counter after each write, so any other line is an error or a missed write.
     ensure!(full_log.lines().zip(1_u32..).all(|(line, count)| line == count.to_string()), "{full_log}");
     let anonymous = plugin.output(&["cli", "shop", "--", "get", "visits"])?;
     ensure!(String::from_utf8_lossy(&anonymous.stderr).contains("NOAUTH"), "{anonymous:?}");

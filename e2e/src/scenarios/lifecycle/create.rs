@@ -50,9 +50,9 @@ async fn run(context: &TestContext) -> Result<()> {
             );
         }
     }
-    // To form clusters faster, the operator lowers the node timeout and introduces nodes directly. Seeing
-    // each once is enough: on a busy machine, polling can miss the low timeout, and gossip can connect
-    // the nodes before the operator does.
+    // To form clusters faster, the operator lowers the node timeout and introduces nodes to each other with
+    // `CLUSTER MEET`. Each of the two only has to be seen in one cluster: on a busy machine, polling can miss the low
+    // timeout, and gossip can connect the nodes before the operator does.
     ensure!(formations.iter().any(|f| f.had_low_node_timeout), "no cluster formed with a low node timeout");
     ensure!(
         formations.iter().any(|f| f.met_directly),
@@ -191,11 +191,11 @@ async fn measure_formation(cluster: &Cluster, shards: usize, replicas: usize) ->
 
 /// Returns the total number of `CLUSTER MEET` commands that the nodes received.
 async fn count_meet_commands(cluster: &Cluster) -> Result<u64> {
-    let mut pairs = 0;
+    let mut total = 0;
     for address in cluster.addresses().await?.into_values() {
-        pairs += Server::at(cluster, address).await?.command_calls("cluster|meet").await?;
+        total += Server::at(cluster, address).await?.command_calls("cluster|meet").await?;
     }
-    Ok(pairs)
+    Ok(total)
 }
 
 /// Returns when the last server started, based on its uptime. Uptime is reported in whole seconds, so
@@ -238,7 +238,7 @@ async fn check_with_cli(context: &TestContext, cluster: &Cluster) -> Result<()> 
     Ok(())
 }
 
-/// Waits until both Services list all members as ready.
+/// Waits until the cluster's main Service and its all-nodes Service each list all members as ready.
 async fn wait_for_endpoints(context: &TestContext, cluster: &Cluster, members: usize) -> Result<()> {
     let ready = "-ojsonpath={.items[*].endpoints[?(@.conditions.ready==true)].addresses[0]}";
     for service in [labels::common_name(&cluster.name), labels::all_nodes_name(&cluster.name)] {
@@ -258,8 +258,8 @@ async fn wait_for_endpoints(context: &TestContext, cluster: &Cluster, members: u
     Ok(())
 }
 
-/// Removes the label that the operator's Pod watch selects on and changes the shard label, as a user
-/// might. The labels must be restored without replacing the member.
+/// On one Pod, removes the label that the operator's Pod watch selects on and changes the shard label, as a user
+/// might. The operator must restore both labels without replacing the member.
 async fn check_altered_labels(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let before = cluster.uids().await?;
     let pods = cluster.pods().await?;

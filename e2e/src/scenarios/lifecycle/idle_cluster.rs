@@ -36,8 +36,8 @@ const SETTLE_TIME: Duration = Duration::from_secs(3);
 /// The number of clusters with which `measure_many_clusters` measures the operator's CPU use.
 const CLUSTER_COUNT: u32 = 20;
 const SCRAPE_INTERVAL: Duration = Duration::from_secs(15);
-/// The CPU limit as a fraction of one core. It is doubled in CI, where machines can be slow. The
-/// sandbox runs an unoptimised operator build.
+/// The most CPU that an operator Pod may use, as a fraction of one core. It is doubled in CI, where machines can be
+/// slow. The sandbox runs an unoptimised operator build.
 const MAX_CPU_SHARE: f64 = 0.01;
 
 async fn run(context: &TestContext) -> Result<()> {

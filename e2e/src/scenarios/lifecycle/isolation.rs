@@ -30,10 +30,11 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 /// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(2);
-/// The maximum write gap while every replica of two clusters is replaced eight times.
+/// The longest time that writes may stall during `check_address_reuse`, which replaces every replica of two
+/// clusters eight times.
 const MAX_WRITE_GAP: Duration = Duration::from_millis(500);
-/// The pause between isolation checks, each of which lists the Pods and connects to twelve nodes. A
-/// foreign node would stay listed for much longer than this.
+/// The pause between isolation checks, each of which lists the Pods and connects to twelve nodes. No merge is
+/// missed, because a node of the other cluster would stay in `CLUSTER NODES` for much longer than this.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The write checker's user, and the Secret with its password.
 const USER: &str = "app";
@@ -246,8 +247,8 @@ async fn write_test_keys(cluster: &Cluster) -> Result<()> {
 /// Checks that every key on every node belongs to the cluster, and that each exists twice: on the
 /// primary and on its replica.
 ///
-/// Keys of the write checker run `run_id` are allowed but not counted. It deletes them when it stops, but
-/// replicas may lag behind.
+/// Keys of the write checker run `run_id` are allowed but not counted. The write checker deletes them when it
+/// stops, but a lagging replica may still have them.
 async fn ensure_only_own_keys(cluster: &Cluster, run_id: &str) -> Result<()> {
     let (own_prefix, checker_prefix) =
         (format!("{}:", cluster.namespace), format!("valkey-ledger:{run_id}:"));

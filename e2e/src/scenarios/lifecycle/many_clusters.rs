@@ -25,8 +25,8 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const FAULT_DURATION: Duration = Duration::from_secs(15);
 /// The maximum factor by which the healthy clusters may slow down.
 const MAX_SLOWDOWN: u32 = 2;
-/// A median time to apply a setting that is below this passes whatever the slowdown, because it is mostly
-/// noise.
+/// If the median time to apply a setting stays within this, the test passes whatever the slowdown, because such
+/// short times are mostly noise.
 const NOISE_FLOOR: Duration = Duration::from_millis(200);
 
 async fn run(context: &TestContext) -> Result<()> {

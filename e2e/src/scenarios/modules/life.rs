@@ -25,8 +25,8 @@ use crate::scenarios::transfer::steps::{back_up, delete_cluster, patch, restorin
 const SEARCH_PORT: u16 = 26673;
 /// The percentage of `maxmemory` to fill with notes if `is_full` is set. The write load needs the rest.
 const FILL_PERCENT: u64 = 70;
-/// How long to check that a new shard without indexes gets no slots. With indexes, it gets its first
-/// slots within 1 s.
+/// How long to check that a new shard gets no slots while it lacks the search indexes. A shard that has them gets
+/// its first slots within 1 s.
 const WATCH_DURATION: Duration = Duration::from_secs(3);
 
 /// The parameters of a lifecycle run.

@@ -84,8 +84,9 @@ impl<'a> ModuleCluster<'a> {
         self.run_and_verify(what, 0, async |cluster| cluster.change(spec).await).await
     }
 
-    /// Runs `act` while the write checker runs and notes are written, and waits for the cluster to fully
-    /// recover. No write that the primary and `copies` replicas acknowledged may be lost.
+    /// Runs `act` while the write checker runs and notes are written, and waits for the cluster to fully recover.
+    /// No acknowledged write may be lost. A write counts as acknowledged once the primary and `copies` replicas
+    /// have it, so with 0 the primary's reply is enough.
     pub(super) async fn run_and_verify(
         &mut self,
         what: &str,

@@ -1,5 +1,5 @@
-//! Tests modules on Valkey 8.1 and 9.1: every change on both empty and full nodes, plus edge cases. The
-//! test module's keys are called *notes*.
+//! Tests modules on Valkey 8.1 and 9.1: every kind of cluster change, on nodes whose memory is nearly empty or
+//! mostly full, plus edge cases. The test module's keys are called *notes*.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ const VERSIONS: [&str; 2] = ["8.1", "9.1"];
 enum CaseKind {
     /// Every kind of change, on nodes that are nearly empty or filled with notes.
     Lifecycle { is_full: bool },
-    /// Tries to remove a module that has keys from shards without replicas.
+    /// Tries to remove a module that still has keys, in a cluster without replicas.
     NoReplicas,
     /// Writes the module's first keys while it is being removed.
     LateKeys,

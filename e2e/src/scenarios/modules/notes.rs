@@ -113,15 +113,15 @@ impl ModuleKeys {
     pub(super) async fn ensure_on_all_copies(&self, cluster: &Cluster) -> Result<()> {
         let (owners, mut verified) = (Pipelines::new(cluster, REPLY_TIMEOUT).await?, 0);
         let routes = cluster.routes().await?;
-        let pod_of =
+        let owner_ip =
             |note: &ModuleKey| routes.pod_behind(&owners.owner(key_slot(&note.key()))?.ip().to_string());
         for shard in cluster.check().await?.shards() {
             let primary = shard.primary_addr.context("a primary does not reply")?;
-            let is_in_shard = |note: &ModuleKey| pod_of(note) == Some(primary.ip());
+            let is_in_shard = |note: &ModuleKey| owner_ip(note) == Some(primary.ip());
             let shard_notes: Vec<ModuleKey> = self.acknowledged.iter().copied().filter(is_in_shard).collect();
-            read_notes(cluster, primary, &shard_notes).await?;
+            ensure_node_has_notes(cluster, primary, &shard_notes).await?;
             for replica in &shard.replicas {
-                let has_all = async || read_notes(cluster, replica.addr, &shard_notes).await;
+                let has_all = async || ensure_node_has_notes(cluster, replica.addr, &shard_notes).await;
                 eventually("a replica to have all notes", REPLY_TIMEOUT, has_all).await?;
             }
             verified += shard_notes.len();
@@ -139,14 +139,14 @@ impl ModuleKeys {
             by_owner.entry(owner).or_default().push(*note);
         }
         for (owner, notes) in by_owner {
-            read_notes(cluster, owner, &notes).await?;
+            ensure_node_has_notes(cluster, owner, &notes).await?;
         }
         Ok(())
     }
 }
 
 /// Checks that a node has these notes.
-async fn read_notes(cluster: &Cluster, node: SocketAddr, notes: &[ModuleKey]) -> Result<()> {
+async fn ensure_node_has_notes(cluster: &Cluster, node: SocketAddr, notes: &[ModuleKey]) -> Result<()> {
     let mut connection = Connection::open(&cluster.client_access(), node, REPLY_TIMEOUT).await?;
     connection.call(&["READONLY"], REPLY_TIMEOUT).await?;
     for batch in notes.chunks(BATCH_SIZE) {

@@ -84,8 +84,9 @@ pub(super) async fn without_keys(trial: &CaseRun<'_>, version: &str) -> Result<(
     Ok(())
 }
 
-/// Writes the first notes while the only replica is in sync but lacks the module. Such a replica would
-/// acknowledge the writes without storing them.
+/// Removes the module while it has no keys, and stalls the rolling update once the only replica is in sync but
+/// lacks the module. Then writes the first notes, which such a replica would acknowledge without storing them. The
+/// operator must block the removal, and no note may be lost.
 pub(super) async fn with_late_keys(trial: &CaseRun<'_>, version: &str) -> Result<()> {
     let spec = Modules::Note.applied_to(&json!({ "shards": 1, "replicas": 1 }));
     let mut subject = ModuleCluster::create(trial, version, &spec).await?;
@@ -100,6 +101,7 @@ pub(super) async fn with_late_keys(trial: &CaseRun<'_>, version: &str) -> Result
         Ok(())
     })
     .await?;
+    // Allow no new Pods, or the next replacement would start as soon as the old replica is gone.
     quota::limit_pods(trial.context, &trial.namespace, 0).await?;
     eventually("the only replica to lack the module", limit, async || {
         ensure_only_primary_has_module(cluster).await

@@ -29,8 +29,9 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const KILL_WINDOW: Duration = Duration::from_secs(6);
 /// The size of each value, in bytes.
 const VALUE_BYTES: usize = 2000;
-/// How many acknowledged writes may be lost when a primary is killed before replicating them. Each write
-/// checker connection to it can lose one, so this generously allows about one per connection to any shard.
+/// How many acknowledged writes may be lost when a primary is killed before replicating them. The write checker can
+/// lose one write on each connection to that primary. This limit is generous: it is about the number of its
+/// connections to all shards.
 const MAX_LOST_WRITES: u64 = 12;
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -39,8 +40,8 @@ async fn run(context: &TestContext) -> Result<()> {
 }
 
 async fn scale_with_kills(context: &TestContext, operator: &mut RestartingOperator<'_>) -> Result<()> {
-    // Each change migrates 30 MB. The run with `OLD_IMAGE` below, which migrates key by key, has a fifteenth
-    // of the data.
+    // With 60,000 keys, each change migrates 30 MB. The cluster with `OLD_IMAGE` below gets only 4,000 keys,
+    // because it migrates key by key.
     let filled = FilledCluster::new(context, json!({ "shards": 3, "replicas": 1 }), 60_000).await?;
     for round in 0..context.times(3, 30) {
         let shards = if round % 2 == 0 { 4 } else { 3 };
@@ -103,7 +104,8 @@ impl FilledCluster {
         Ok(())
     }
 
-    /// Waits for scaling to finish and verifies the result.
+    /// Waits for scaling to finish, and stops `load`. The slots must be spread evenly, the keys written at the
+    /// start must remain, and at most `max_lost` acknowledged writes may be lost. `what` labels the messages.
     async fn verify_scaled(
         &self,
         context: &TestContext,

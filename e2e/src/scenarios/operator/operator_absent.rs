@@ -22,8 +22,8 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 /// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(2);
-/// A short grace period, in seconds. A terminating Pod waits for the operator's permission to exit, but
-/// only until 15 s before the period ends.
+/// A short grace period, in seconds, which the operator raises to its minimum of 30 s. A terminating Pod waits for
+/// the operator's permission to exit, but only until 15 s before the period ends.
 const SHORT_GRACE_SECS: u16 = 20;
 /// The node timeout in milliseconds.
 const NODE_TIMEOUT: &str = "2000";

@@ -60,8 +60,8 @@ async fn run(context: &TestContext) -> Result<()> {
         upgrade_with_full_cache(context, sandbox, &program).await.context("a full cache").context(what)?;
         has_upgraded = true;
     }
-    // Real old releases are built from the Git history. If none was available, test a simulated one in CI
-    // too.
+    // The full suite always tests a simulated old release too. CI only does so if no real one could be built from
+    // the Git history.
     if context.suite == Suite::Full || !has_upgraded {
         context.clean().await?;
         upgrade_from_simulated_release(context, sandbox)
@@ -79,11 +79,11 @@ async fn upgrade_from_simulated_release(context: &TestContext, sandbox: &Sandbox
     let before = cluster.uids().await?;
     let load = Load::start(context, &cluster).await?;
     operator_install::scale_operator(&context.client, 0).await?;
-    let written = simulate_old_release(context, &cluster).await;
+    let simulation_result = simulate_old_release(context, &cluster).await;
     let began = Instant::now();
     // Restart the operator, whatever the result.
     operator_install::scale_operator(&context.client, 2).await?;
-    written?;
+    simulation_result?;
     operator_install::restart_operator(sandbox, &context.client).await?;
     eventually("all resources to be migrated", LIMIT, async || assert_migrated(context, &cluster).await)
         .await?;
@@ -171,7 +171,8 @@ async fn upgrade_with_full_cache(
     Ok(())
 }
 
-/// Checks that the cluster is Ready and fully replicated, with the same Pods as before.
+/// Changes a harmless setting, then checks that the cluster is Ready and fully replicated, with the same Pods as
+/// before.
 async fn ensure_same_pods(cluster: &Cluster, before: &BTreeSet<String>, began: Instant) -> Result<()> {
     // Bump the generation, so that `Ready` comes from the new operator and not the old one.
     patch(cluster, json!({ "spec": { "config": { "acllog-max-len": "129" } } })).await?;

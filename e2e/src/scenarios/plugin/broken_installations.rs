@@ -189,6 +189,7 @@ async fn check_broken_installation(context: &TestContext, plugin: &Plugin) -> Re
     // denied requests.
     operator_install::scale_operator(&context.client, 0).await?;
     wait_for_finding(context, plugin, "it is scaled to 0").await?;
+    // The status still says Ready, but no operator is running to keep it up to date.
     let waited = plugin.output(&["status", "demo", "--until", "Ready", "--timeout", "2s"])?;
     ensure!(waited.status.code() == Some(1), "a stale status should not count as Ready: {waited:?}");
     for (change, text) in BREAKING_COMMANDS {

@@ -64,7 +64,8 @@ async fn run_all(context: &TestContext) -> Result<()> {
     check_kubectl_conventions(&plugin)?;
     probe_during_flush(context, &plugin)?;
     check_forecasts(context, &plugin, &cluster).await?;
-    // Keep the worker cordoned, so that no member is moving back to it when the operator stops.
+    // The drain below cordons this worker. It stays cordoned until the end, so that no member is moving back to it
+    // when the operator stops.
     let worker = cluster.workers().await?.into_values().min().context("no worker")?;
     let result = async {
         probe_during_drain(context, &plugin, &worker)?;
@@ -79,7 +80,8 @@ async fn run_all(context: &TestContext) -> Result<()> {
     result
 }
 
-/// Runs a command without permissions, and with exactly those that `kubectl valkey rights` prints for it.
+/// Runs a command without permissions, where it must fail with an explanation. Then runs it with exactly the
+/// permissions that `kubectl valkey rights` prints for it, where it must exit with `code`.
 async fn check_permissions(
     plugin: &Plugin,
     context: &TestContext,

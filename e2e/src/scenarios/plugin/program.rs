@@ -92,7 +92,7 @@ impl Plugin {
         command
     }
 
-    /// Runs a command as administrator, and returns its output.
+    /// Runs a command as administrator, and returns its stdout. Fails unless the command succeeds.
     pub(crate) fn run(&self, args: &[&str]) -> Result<String> {
         stdout_of_success(&self.command(args), &self.output(args)?)
     }

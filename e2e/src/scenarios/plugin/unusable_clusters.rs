@@ -113,8 +113,9 @@ async fn check_unreachable_storage(context: &TestContext, plugin: &Plugin) -> Re
     Ok(())
 }
 
-/// Checks that the plugin's test client connects over TLS through the Service addresses, as an
-/// application would.
+/// Checks that `check` connects over TLS through the stable addresses, as an application would. Then breaks one
+/// member's Service, and expects `check` to report that address. The cluster is paused meanwhile, so that the
+/// operator does not repair the Service.
 async fn check_stable_addresses_with_tls(
     context: &TestContext,
     sandbox: &Sandbox,
@@ -161,6 +162,7 @@ async fn check_hot_slots_as_tenant(context: &TestContext, plugin: &Plugin) -> Re
     eventually("the key's slot to be listed", LIMIT, async || {
         let output = plugin.run_restricted(&["top", "demo", "--slots"])?;
         let text = String::from_utf8_lossy(&output.stdout);
+        // 15495 is the slot of the hash tag `{a}`.
         ensure!(output.status.success() && text.contains("getkeysinslot 15495 10"), "{output:?}");
         Ok(())
     })

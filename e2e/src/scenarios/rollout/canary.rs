@@ -90,9 +90,9 @@ async fn ensure_images(cluster: &Cluster, expected: [&str; 3]) -> Result<()> {
     Ok(())
 }
 
-/// Deletes both of a shard's Pods while the cluster is paused, so that only the status still records their
-/// image. With the Pods gone, the operator has no proof that the nodes are dead, so this declares them dead
-/// with the `valkey.io/gone` annotation.
+/// Deletes both of a shard's Pods while the cluster is paused, so that only the status still records their image.
+/// With the Pods gone, the operator has no proof that the nodes are dead. This function therefore declares them
+/// dead with the `valkey.io/gone` annotation, then resumes the cluster and waits for it to settle.
 async fn lose_shard(context: &TestContext, cluster: &Cluster, shard: u16) -> Result<()> {
     patch(cluster, json!({ "paused": true })).await?;
     wait_until_settled(cluster).await?;

@@ -178,7 +178,8 @@ async fn check_with_zone_labels(context: &TestContext) -> Result<()> {
     result
 }
 
-/// Checks that copies are in the zones that they are pinned to, and return there after a loss.
+/// Checks that copies are in the zones that they are pinned to, and that a deleted Pod is replaced in the same
+/// zone.
 async fn check_zone_pinning(context: &TestContext, zones: &[String]) -> Result<()> {
     let pinning =
         json!({ "shards": 3, "replicas": 1, "scheduling": { "zone": { "pinning": { "zones": zones } } } });

@@ -35,8 +35,8 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A short grace period, in seconds, which the operator raises to its minimum of 30 s. A terminating member
 /// that cannot be replaced keeps serving until 15 s before the period ends.
 const SHORT_GRACE_SECS: u16 = 20;
-/// A lower bound on how long a terminating member without a replacement keeps serving: `SHORT_GRACE_SECS` minus 15
-/// s, minus 1 s because the preStop hook counts whole seconds.
+/// A loose lower bound on how long a terminating member without a replacement keeps serving. With the minimum grace
+/// period of 30 s, it can serve for about 15 s.
 const MIN_TERMINATION_WAIT: Duration = Duration::from_secs(4);
 
 fn spec(image: &str) -> Value {

@@ -54,7 +54,7 @@ async fn run(context: &TestContext) -> Result<()> {
 /// Checks that a removal candidate keeps its members, and gets no new members while other workers are
 /// available.
 async fn check_removal_candidate(context: &TestContext, cluster: &Cluster) -> Result<()> {
-    let placement = pods_by_worker(context, cluster).await?;
+    let placement = uids_by_worker(context, cluster).await?;
     // Without the taint, this worker would be the first to get a new member.
     let (worker, before) =
         placement.iter().min_by_key(|(_, pods)| pods.len()).context("there is no worker")?;
@@ -63,7 +63,7 @@ async fn check_removal_candidate(context: &TestContext, cluster: &Cluster) -> Re
     kubectl_scale(context, cluster, 3).await?;
     cluster.wait_healthy(3, 1, LIMIT).await?;
     cluster.ready(began, LIMIT).await?;
-    let after = pods_by_worker(context, cluster).await?;
+    let after = uids_by_worker(context, cluster).await?;
     ensure!(
         after.get(worker) == Some(before),
         "the members on {worker} should still be {before:?}: {after:?}"
@@ -84,7 +84,7 @@ async fn check_removal(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let began = Instant::now();
     let tainted = taint_worker(context, &worker, REMOVAL_TAINT).await?;
     eventually("the worker to be empty", LIMIT, async || {
-        let left = pods_by_worker(context, cluster).await?.remove(&worker).unwrap_or_default();
+        let left = uids_by_worker(context, cluster).await?.remove(&worker).unwrap_or_default();
         ensure!(left.is_empty(), "{left:?} are still on {worker}");
         Ok(())
     })
@@ -96,11 +96,11 @@ async fn check_removal(context: &TestContext, cluster: &Cluster) -> Result<()> {
     load.stop_and_check(context, "worker removal by an autoscaler", 2, MAX_WRITE_GAP).await
 }
 
-/// Removes the taint as soon as the first replacement exists. Members that have no replacement yet must
-/// stay.
+/// Sets Karpenter's taint on a worker, and removes it as soon as the first replacement Pod exists. Members that
+/// have no replacement yet must stay on that worker.
 async fn check_cancelled_removal(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let before = pods(cluster).await?;
-    let placement = pods_by_worker(context, cluster).await?;
+    let placement = uids_by_worker(context, cluster).await?;
     let (worker, original_members) =
         placement.iter().max_by_key(|(_, pods)| pods.len()).context("there is no worker")?;
     let load = Load::start(context, cluster).await?;
@@ -166,7 +166,7 @@ async fn pods(cluster: &Cluster) -> Result<BTreeSet<String>> {
 }
 
 /// Returns the UIDs of the cluster's Pods by worker, including terminating Pods.
-async fn pods_by_worker(
+async fn uids_by_worker(
     context: &TestContext,
     cluster: &Cluster,
 ) -> Result<BTreeMap<String, BTreeSet<String>>> {

@@ -84,9 +84,9 @@ fn check_monitoring(helm: &Helm) -> Result<()> {
     Ok(())
 }
 
-/// A case from `value_cases.yaml`. With the Helm values in `set` and `json`, the chart must render `count`
-/// objects (default 1) of this `kind` whose value at the JSON pointer `at` equals or contains `has`, or ends
-/// with `ends`.
+/// A case from `value_cases.yaml`. The chart is rendered with `set` as `--set` and `json` as `--set-json`, and
+/// `count` objects (default 1) of this `kind` must match. If the JSON pointer `at` is given, an object matches only
+/// if the value there equals `has`, is an array that contains `has`, or is a string that ends with `ends`.
 #[derive(Debug, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Case {

@@ -34,6 +34,7 @@ pub(super) fn check_cluster_release(helm: &Helm, sandbox: &Sandbox, namespace: &
     };
     helm.run(&upgrade_with("spec.shards=2"))?;
     scale("4")?;
+    // `spec.shards` is unchanged since the last release, so the chart keeps the count from `kubectl scale`.
     helm.run(&upgrade_with("spec.shards=2,spec.replicas=2"))?;
     ensure_size("4 shards, 2 replicas")?;
     helm.run(&helm.with_force(&upgrade_with("spec.shards=5")))?;
@@ -45,8 +46,9 @@ pub(super) fn check_cluster_release(helm: &Helm, sandbox: &Sandbox, namespace: &
     sandbox.kubectl(["delete", CLUSTER_RESOURCE, "-n", namespace]).map(drop)
 }
 
-/// Checks that the API server accepts both presets, that values override them, and that a protected cluster does not
-/// block an uninstall. The cluster is paused, so it has no Pods.
+/// Checks that the API server accepts the chart's `cache` and `store` presets, and that explicit values override
+/// them. An uninstall must succeed either way: it keeps a cluster that has `deletionProtection`, and deletes one
+/// that does not. The cluster is paused, so it has no Pods.
 pub(super) fn check_presets(helm: &Helm, sandbox: &Sandbox, namespace: &str) -> Result<()> {
     let upgrade = |values| {
         [

@@ -43,8 +43,8 @@ const RELEASE: &str = "valkey-cluster-operator";
 const NEW_CRD_FIELD: &str = "/properties/status/properties/functions";
 /// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(2);
-/// Timeout for reading a file from the Git history.
-const GIT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for copying the chart, and for reading a file from the Git history.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.require_sandbox("reinstalls the operator with Helm")?;
@@ -207,8 +207,8 @@ fn check_foreign_crd(sandbox: &Sandbox, helm: &Helm) -> Result<()> {
 
 /// Uninstalls the operator. The CRD, and therefore all clusters, must remain.
 async fn uninstall(context: &TestContext, helm: &Helm) -> Result<()> {
-    // Otherwise terminating Pods would send requests after losing their permissions, and the
-    // `permissions` scenario would find the denials in the audit log.
+    // Stop the operator first. Otherwise its terminating Pods would send requests after losing their permissions,
+    // and the `permissions` scenario would find the denials in the audit log.
     operator_install::scale_operator(&context.client, 0).await?;
     helm.run(&["uninstall", RELEASE, "--namespace", NAMESPACE, "--wait"])?;
     let deployments: Api<Deployment> = Api::namespaced(context.client.clone(), NAMESPACE);
@@ -241,7 +241,7 @@ fn copy_chart(folder: &Path) -> Result<()> {
     fs::create_dir_all(folder)?;
     run_program(
         Command::new("cp").arg("-rT").arg(crate::root().join(OPERATOR_CHART)).arg(folder),
-        GIT_TIMEOUT,
+        COMMAND_TIMEOUT,
     )
     .map(drop)
 }
@@ -255,7 +255,7 @@ fn earlier_chart(folder: &Path) -> Result<String> {
     let file = format!("{FIRST_RELEASE}:crds/{}.yaml", ValkeyCluster::crd_name());
     let mut show = Command::new("git");
     let crd =
-        run_program(show.args(["show", &file]).current_dir(crate::root()), GIT_TIMEOUT).map_err(|_| {
+        run_program(show.args(["show", &file]).current_dir(crate::root()), COMMAND_TIMEOUT).map_err(|_| {
             Skipped(format!("the history of this repository does not go back to {FIRST_RELEASE}"))
         })?;
     copy_chart(folder)?;

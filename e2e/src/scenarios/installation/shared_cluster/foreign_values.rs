@@ -94,8 +94,9 @@ fn foreign_like(text: &str) -> String {
     }
 }
 
-/// Returns the paths outside [`HARMLESS_PATHS`] that contain the foreign value. Covers the objects that the
-/// operator creates, and the names of objects that the operator or a Pod reads.
+/// Builds the objects that the operator would create for the ValkeyCluster `admitted`, and returns the paths
+/// outside [`HARMLESS_PATHS`] whose value contains [`FOREIGN_MARKER`]. Also searches the task annotation of backup
+/// and restore Pods, and the names of objects that the operator or a Pod reads.
 pub(super) fn unsafe_paths_reached(admitted: &DynamicObject) -> Result<BTreeSet<String>> {
     let cluster: ValkeyCluster = serde_json::from_value(serde_json::to_value(admitted)?)?;
     // The operator creates nothing for an invalid spec.
