@@ -1,4 +1,5 @@
-//! Encrypts snapshot parts with ChaCha20-Poly1305.
+//! Encrypts snapshot parts (the files that a snapshot is split into) with ChaCha20-Poly1305. A journal
+//! segment is encrypted like a snapshot with a single part.
 //!
 //! Each snapshot has its own key, derived with HKDF-SHA256 from the user's key and a random salt. The
 //! part number is the nonce and the part name is the associated data, so parts cannot be swapped.

@@ -5,9 +5,10 @@
 //! journal/<UID prefix>/trims/<run>_<sequence>_<time>
 //! ```
 //!
-//! A run is the series of segments written by one journal Pod. Segments are grouped into directories of
-//! 100, so that finding the last segment takes few requests, and old segments can be deleted in bulk.
-//! A trim is a marker file that records where the replay of a deleted backup started.
+//! A run is the series of segments written by one journal Pod. Segments are grouped into directories of 100,
+//! so that finding the last segment takes few requests, and old segments can be deleted in bulk. A trim is a
+//! marker file for a deleted backup. It names the segment at which replaying the journal onto that backup
+//! would have started, because the segments from there on may have been deleted too.
 
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::ops::{ControlFlow, RangeInclusive};
@@ -121,6 +122,8 @@ impl Journal<'_> {
             Err(error) => return Err(error),
         };
         let mut header = Header { tracks: Vec::new(), ..readable.unwrap_or_default() };
+        // Set `complete_until` even if no header was readable, because `None` means that the journal has not
+        // had its first snapshot yet.
         header.timeline.complete_until.get_or_insert_default();
         Ok(Some(header))
     }
@@ -285,8 +288,8 @@ impl Journal<'_> {
         format!("{}/trims/{}_{}_{}", self.root, segment.run, segment.sequence, at.0)
     }
 
-    /// Deletes the directories that contain no needed segments, oldest first. Then deletes the trim markers that
-    /// no retained backup precedes.
+    /// Deletes the directories that contain no needed segments, oldest first. Then deletes each trim marker
+    /// that no longer matters, because every retained backup starts its replay at or after the marker.
     pub(crate) fn delete_all_but(&self, needed: &NeededSegments) -> Result<()> {
         let storage = &self.archive.storage;
         for run in self.runs()? {

@@ -65,9 +65,9 @@ pub struct ShardFile {
     pub shard: usize,
     /// The slots that the shard owns.
     pub slots: Slots,
-    /// Other shards' slots that this shard was importing (format 2). If the owner has the same key, the
-    /// owner's copy wins. Keys in slots that are neither owned nor imported are leftovers and are
-    /// ignored.
+    /// Other shards' slots that were being migrated to this shard key by key (format 2). If the owner's
+    /// snapshot has the same key, the owner's copy wins. Keys in slots that are neither owned nor imported
+    /// are leftovers and are ignored.
     #[serde(default, skip_serializing_if = "Slots::is_empty")]
     pub imported_slots: Slots,
     /// The Valkey version that wrote the snapshot.
@@ -89,7 +89,7 @@ pub struct ShardFile {
     pub largest_value: u64,
     /// The dataset's memory usage on the node.
     pub dataset_bytes: u64,
-    /// The serialized size of the keys and values in each owned or imported slot.
+    /// The serialized size of the keys and values in each owned or imported slot, in slot order.
     pub slot_bytes: Vec<u64>,
     /// The modules loaded on the node.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
@@ -99,7 +99,7 @@ pub struct ShardFile {
     pub module_types: BTreeSet<String>,
 }
 
-/// The files of one snapshot.
+/// The files, called parts, that one snapshot is split into.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct StoredParts {
     /// The number of parts.

@@ -1,4 +1,5 @@
-//! Simulates the Services that the operator routes, and checks the addresses that clients are given.
+//! Simulates the Services behind the stable addresses, and checks the addresses that clients are given. The
+//! operator routes each Service by choosing the Pod that it selects.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -75,9 +76,9 @@ impl World {
         Ok(())
     }
 
-    /// Changes a Service's route (the Pod that it selects), unless the Service has changed since the snapshot
-    /// was taken. Routing it away from a responsive primary that announces its IP is a violation, if the
-    /// snapshot shows that node as a primary.
+    /// Changes a Service's route (the Pod that it selects). Fails if the Service has changed since the
+    /// operator took `snapshot`. Records a violation if the Service is routed away from a responsive primary
+    /// that announces the Service's IP, unless the snapshot lacks that node or shows it as a replica.
     pub(crate) fn route_service(
         &mut self,
         target: ServiceTarget,
@@ -97,6 +98,7 @@ impl World {
                 && announced_address_in(&node.config) == Some(ip)
                 && self.valkey.responds_to(node, None)
         };
+        // `link()` is `None` unless the node responded as a replica.
         let is_observed_as_primary =
             |node: &&Node| ClusterView::new(snapshot).by_id(&node.id).is_some_and(|m| m.link().is_none());
         if let Some(primary) = previous_node.filter(is_announcing_primary).filter(is_observed_as_primary) {
@@ -114,7 +116,8 @@ impl World {
         Ok(())
     }
 
-    /// Returns the node that a new connection to this Service IP would reach.
+    /// Returns the node that a new connection to this Service IP would reach. The selected Pod's readiness
+    /// gate must be true, unless the Service sets `publishNotReadyAddresses`.
     pub(crate) fn node_behind(&self, ip: IpAddr) -> Option<&Node> {
         let service = self.services.all.values().find(|service| service.ip == ip)?;
         let place = service.selected(self.now)?;

@@ -111,8 +111,9 @@ impl World {
         id
     }
 
-    /// Returns the settings in `valkey.conf`, including the post-formation node timeout. The spec's
-    /// other settings are applied when the node joins.
+    /// Returns the settings that a new node starts with, as in `valkey.conf`. The node timeout is the regular
+    /// one, not the lower one used during formation. The spec's other settings are applied when the node
+    /// joins.
     pub(crate) fn initial_config(&self) -> BTreeMap<String, String> {
         let desired = &self.resource.desired;
         let failover_timeout = MANUAL_FAILOVER_TIMEOUT_MS.to_string();
@@ -146,7 +147,8 @@ impl World {
     }
 
     /// Returns the memory settings from the operator's real `valkey.conf`. An earlier release's values are
-    /// used instead for the initial Pods with `has_old_pods`, and for a setting that a mutation test omits.
+    /// used instead in two cases: for Pods that start before formation completes if `load.has_old_pods` is
+    /// set, and for a setting that a mutation test removes from the operator.
     fn memory_settings(&self, spec: &EffectiveSpec, load: Load) -> BTreeMap<String, String> {
         let file = valkey_conf(spec);
         let in_file = |key: &str| {

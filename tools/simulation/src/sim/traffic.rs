@@ -26,8 +26,8 @@ impl World {
         };
         self.valkey.update_replica_links(self.now);
         let ids: Vec<NodeId> = self.valkey.nodes.keys().cloned().collect();
-        // A fork can exhaust free memory within one tick, so use 1 ms steps while a fork guard is
-        // running.
+        // A fork can exhaust free memory within one tick, so use 1 ms steps while a fork guard (the task that
+        // throttles writes during a fork) is running.
         let slice_ms = if self.has_running_guard() { 1 } else { TICK_MS };
         let end_ms = self.moment().0;
         self.valkey.clock_ms = end_ms - TICK_MS;
@@ -40,8 +40,9 @@ impl World {
         }
         for id in &ids {
             let node = self.valkey.get_mut(id);
-            // `data` holds one counter per slot, while `memory.data` is only the size of the load's keys.
-            // Flushes and syncs act on the counters, so a node without them has lost the other keys too.
+            // A node has two kinds of keys: the per-slot counters in `data`, and the load's bulk keys, of
+            // which `memory.data` only tracks the size. Flushes and syncs act on the counters, so a node that
+            // has no counters has lost its bulk keys too.
             if node.data.is_empty() {
                 node.memory.data = 0;
             }
@@ -72,9 +73,9 @@ impl World {
     }
 
     /// Kills a node that exceeds its memory limit. A correctly configured node survives every simulated
-    /// fault, so each kill is a violation. The exception is a former primary that rejoins without a Pod
-    /// and syncs from its successor before anything can stop it. That node is about to be killed
-    /// anyway.
+    /// fault, so each kill is a violation. The exception is a replica whose Pod no longer exists: a former
+    /// primary that rejoins after a partition may sync from its successor before anything can stop it, and
+    /// its kubelet is about to kill it anyway.
     fn kill_if_above_limit(&mut self, id: &NodeId, load: Load) {
         let footprint = self.valkey.nodes[id].footprint();
         let pod_limit = || self.kube.by_uid(&self.valkey.nodes[id].uid)?.pod.memory_limit;

@@ -48,7 +48,8 @@ pub struct Resource {
     pub(crate) shards_with_slots: BTreeSet<Shard>,
     /// The image in `status.lastWorkingSpec`.
     pub(crate) working_image: Option<String>,
-    /// The content of `status.shape`: the shard count and Pod revision that the current keys belong to.
+    /// The content of `status.shape`: the shard count and Pod revision under which the current keys were
+    /// written. With `spec.purgeKeysOnRebalance`, changing them drops the keys.
     pub(crate) shape: Option<DataLayout>,
     /// The content of `status.balance`.
     pub(crate) balance: Option<BalanceRecord>,
@@ -104,9 +105,10 @@ pub struct World {
     pub(crate) processes: Vec<Process>,
     /// The index of the operator that is reconciling, or that reconciled last.
     pub(crate) current_operator: usize,
-    /// The fork guards, keyed by operator index and Pod UID.
+    /// The fork guards (tasks that throttle a node's writes while it has forked), keyed by operator index and
+    /// Pod UID.
     pub(crate) guards: BTreeMap<(usize, PodUid), GuardTask>,
-    /// Set while the API server is unreachable.
+    /// While the API server is unreachable, the contents of the watch caches from when the outage began.
     pub(crate) api_outage: Option<WatchCaches>,
     pub(crate) operator_faults: OperatorFaults,
     pub(crate) system_secret: SystemSecret,
@@ -119,7 +121,8 @@ pub struct World {
     pub tally: Tally,
     /// The part of the operator that is disabled for mutation testing, if any.
     pub mutant: Mutant,
-    /// The cluster size from which the operator uses sampled observations.
+    /// The cluster size above which the operator observes only a sample of the nodes in full, and the sample's
+    /// size.
     pub(crate) sampling: Sampling,
     /// The tick at which each script event occurred.
     pub event_ticks: Vec<i64>,
@@ -220,7 +223,8 @@ impl World {
         Moment(self.now * TICK_MS)
     }
 
-    /// Returns a spec's Pod revision. The last result is cached, because every observation needs it.
+    /// Returns a spec's Pod revision, a hash of its Pod template. The last result is cached, because every
+    /// observation needs it.
     pub(crate) fn revision(requested: &Desired) -> Revision {
         thread_local!(static LAST: RefCell<(Desired, Revision)> = {
             let spec = Desired::default();
@@ -299,6 +303,7 @@ impl World {
         self.record_streams();
         // Check before the clients write, since a new write could mask a lost write.
         self.check_guarantees();
+        // A Pod is ready once the operator has set its readiness gate to true.
         let ready = self.kube.pods.values().filter(|o| o.pod.gate == Some(true));
         let ready: BTreeSet<&NodeId> = ready.filter_map(|o| o.process.as_ref()).collect();
         self.clients.writing |= !ready.is_empty();
@@ -458,11 +463,12 @@ impl World {
         self.checks.abandoned_slots = self.checks.abandoned_slots.or(&abandoned_slots);
     }
 
-    /// Accepts the loss of data that exists only on this node, or on other nodes that are about to
-    /// exit.
+    /// Tells the checks to tolerate losing the data that exists only on this node, or on other nodes that are
+    /// about to exit.
     fn accept_losses_from(&mut self, id: &NodeId) {
         (self.checks.invalidated_at, self.checks.last_fault_at) = (self.now, self.now);
-        // A released node is about to exit, because its preStop hook finishes at the next poll.
+        // The operator releases a node (allows it to exit) by setting a marker in its node name. The preStop
+        // hook then finishes at its next poll.
         let marked = |o: &PodObject| {
             let node = o.process.as_ref().and_then(|p| self.valkey.nodes.get(p));
             node.is_some_and(|n| n.config.get(NODENAME).is_some_and(|v| v.starts_with(RELEASED_PREFIX)))
@@ -475,7 +481,8 @@ impl World {
         let dying_or_podless = self.valkey.nodes.values().filter(|n| n.dies_at.is_some() || !has_pod(n));
         doomed.extend(dying_or_podless.map(|n| n.id.clone()));
         // A stale replica with `cluster-replica-no-failover` set is not elected, even if the other replicas
-        // are further behind. Its data is therefore lost if one of them survives.
+        // are further behind. If another replica survives to be elected, the data that only the stale one has
+        // is therefore lost too.
         let replicas =
             self.valkey.nodes.values().filter(|n| n.replica_of.as_ref() == Some(id) && !n.data.is_empty());
         let (marked, electable): (Vec<&Node>, Vec<&Node>) =

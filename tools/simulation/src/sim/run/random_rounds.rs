@@ -1,6 +1,6 @@
-//! Generates random runs with `spec.balance` and uneven demand. Restarts, failovers, scaling and
-//! `spec.balance` changes occur while the load is being measured, during a rebalancing round, or
-//! afterwards.
+//! Generates random runs with `spec.balance` and uneven demand. The operator measures the load, and then
+//! evens it out with a set of slot migrations, called a rebalancing round. Restarts, failovers, scaling and
+//! `spec.balance` changes occur during the measurement, during a round, or afterwards.
 
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -64,9 +64,10 @@ pub fn script_with_rounds(seed: u64) -> Script {
     }
     let (cleanup, last_tick) = (cleanup_events.len(), faults.last().map_or(0, |(when, _)| tick(*when)));
     faults.extend(cleanup_events.into_iter().map(|action| (When::At(last_tick + 100), action)));
-    let follows_round = span < 100 || rng.random_bool(0.3);
+    // Time the faults from the start of a rebalancing round, or else from when the nodes have been filled.
+    let is_timed_by_round = span < 100 || rng.random_bool(0.3);
     let to_run_time =
-        |when| if follows_round { When::Round(tick(when)) } else { When::At(NODES_FULL_TICK + tick(when)) };
+        |when| if is_timed_by_round { When::Round(tick(when)) } else { When::At(NODES_FULL_TICK + tick(when)) };
     events.extend(faults.into_iter().map(|(when, action)| (to_run_time(when), action)));
     Script { start, events, survivable_only: rng.random_bool(0.8), cleanup }
 }
@@ -141,7 +142,8 @@ fn random_settings(rng: &mut StdRng, start: &Start) -> BalanceSettings {
     )
 }
 
-/// Returns a few hot hash tags or one hot key, in slots whose writes are checked.
+/// Returns a demand that concentrates on a few slots (hot hash tags) or on one (a hot key). They are chosen
+/// from the slots in which the run checks for lost writes.
 fn random_demand(rng: &mut StdRng) -> Demand {
     let (count, hot_percent) = *[(4, 50), (4, 50), (3, 60), (1, 30), (1, 35), (1, 90)]
         .choose(rng)

@@ -60,8 +60,8 @@ pub fn search_states(
 struct Search {
     /// States that are known to converge if no further fault occurs.
     converging_states: HashSet<u64>,
-    /// The visited states, by fault depth. Every fault has been tried in each state, except at the
-    /// maximum depth.
+    /// The visited states, indexed by the number of faults injected on the way to them. Every fault is tried
+    /// in each state, unless the maximum number has already been injected.
     seen: Vec<HashSet<u64>>,
     max_states: usize,
     faults: FaultGenerator,
@@ -104,6 +104,7 @@ impl Search {
                 return fail(why);
             }
             if world.now - quiet_since >= 2 * QUIET_TICKS {
+                // The operator has been idle for long enough, so the cluster must now match the spec.
                 let pass = world.clone().pass(0);
                 match world.spec_mismatch(&pass.plan, false) {
                     Some(why) => return fail(format!("quiet, and yet: {why}")),

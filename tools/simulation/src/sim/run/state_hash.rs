@@ -108,7 +108,8 @@ impl<'w> Canonicalizer<'w> {
             "{fields:?}{}{}{:?}|",
             r.formation_started, r.formation_complete, r.shards_with_slots
         );
-        // The rebalancing cooldown is longer than any other timeout, so it needs its own cap.
+        // The cooldown after rebalancing (`pause_ms`) is longer than any other timeout, so the time since the
+        // slots reached their target layout is capped at the cooldown instead of `MAX_AGE_TICKS`.
         let pause_ms = d.balance.map_or(0, |settings| settings.pause_ms());
         let cooldown_elapsed = |at| self.w.moment().since(at).min(pause_ms);
         let record = r.balance.as_ref().map(|b| (&b.layout, b.purpose, b.reached_at.map(cooldown_elapsed)));
@@ -201,6 +202,7 @@ impl<'w> Canonicalizer<'w> {
             election_in,
         );
         let dies_in = n.dies_at.map(|(t, cause)| ((t - now).min(MAX_AGE_TICKS), cause));
+        // A lineage number identifies a replication history. Only which nodes share it matters.
         let same_lineage: Vec<usize> = self
             .w
             .valkey

@@ -100,7 +100,7 @@ impl World {
         state.chain(self.unbalanced_reason().map(|reason| format!("Unbalanced {reason}"))).collect()
     }
 
-    /// Returns each shard's share of the slots and its Pod count.
+    /// Returns each shard's share of the slots and its Pod count, such as `33% x2`.
     fn describe_shards(&self) -> Vec<String> {
         let mut shards: BTreeMap<Shard, (usize, u32)> = BTreeMap::new();
         for (name, object) in &self.kube.pods {

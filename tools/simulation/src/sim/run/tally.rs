@@ -5,7 +5,8 @@ use std::fmt;
 
 use crate::sim::run::script::{Action, Command, TargetPod, TransferAction};
 
-/// Counts by kind. Faults that had no target or were skipped as unsurvivable are not counted.
+/// Counts by kind. A fault is not counted if it had no target, or was skipped because a shard would not have
+/// survived it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Tally(BTreeMap<&'static str, u64>);
 

@@ -93,6 +93,8 @@ impl World {
         parts.join(" | ")
     }
 
+    /// Describes the role and ID of a Pod's node. Here, "fenced" means that its replication user is disabled,
+    /// and "retired" that it is excluded from elections ahead of its removal.
     fn node_text(&self, name: &valkey_cluster_operator::model::PodName) -> String {
         let Some(node) = self.process(name) else { return "gone".to_owned() };
         let mut text = match &node.replica_of {

@@ -33,10 +33,10 @@ pub(crate) struct CheckState {
     pub invalidated_at: i64,
     /// The number of planned failovers that succeeded, and the number that failed after pausing writes.
     pub hand_overs: (usize, usize),
-    /// When a node was first seen with the low formation node timeout. A pass with a stale snapshot can
-    /// cause this, and the next pass corrects it.
+    /// Since when a node has had the low node timeout that is only meant for formation. This is tolerated
+    /// briefly, because a pass with a stale snapshot can set it, and the next pass corrects it.
     pub low_timeout_since: Option<i64>,
-    /// When the slot with the oversized key became half-migrated.
+    /// When a key-by-key migration started on the slot that has a key too large to move.
     pub half_migrated_since: Option<i64>,
     /// Operations that must not run at the same time.
     pub operations: PlannedOperations,
@@ -48,7 +48,7 @@ pub(crate) struct CheckState {
     pub paused_at: i64,
     /// The evicted members, and when they were evicted.
     pub evicted: BTreeMap<PodUid, i64>,
-    /// The stale copies that the operator has had time to detect.
+    /// The stale copies (nodes that can no longer catch up) that the operator has had time to detect.
     pub stale: BTreeMap<NodeId, StaleCopyState>,
     pub rounds: RebalancingTicks,
     pub partitions: Partitions,
@@ -70,7 +70,8 @@ pub(crate) struct Partitions {
     /// When each replica last had a dead primary, or a `Safe` fence that would reject writes. If promoted, it
     /// may reject writes for a short time after that.
     pub fenced_as_replica_at: BTreeMap<NodeId, i64>,
-    /// For each primary with a tripped fence, how many ticks an operator has been able to reset the fence.
+    /// For each primary with a tripped fence, the number of ticks during which an operator could have reset
+    /// the fence but did not.
     pub resettable_for: BTreeMap<NodeId, i64>,
     /// When a server last exited because its grace period had expired.
     pub grace_expired_at: i64,
@@ -91,7 +92,8 @@ pub(crate) struct PartitionedWrite {
     /// The write's position in the replication stream.
     pub position: StreamPosition,
     pub at: i64,
-    /// When the primary rejoined, if the slot's new owner lacked the write.
+    /// When the write was lost: the tick at which the primary rejoined, if the slot's new owner lacked the
+    /// write.
     pub lost_at: Option<i64>,
 }
 
@@ -113,6 +115,7 @@ pub(crate) struct RebalancingTicks {
 /// The state of a known stale copy.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) enum StaleCopyState {
+    /// The operator has had time to detect the stale copy.
     Known,
     /// The stale copy became the primary at this tick.
     PrimarySince(i64),

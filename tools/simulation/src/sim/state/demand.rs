@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use valkey_cluster_operator::model::{SLOTS, Slots};
 
-/// Units of work that clients generate per tick, across all slots.
+/// Units of work that clients generate per tick, across all slots. With even demand, each slot gets 100.
 pub(crate) const WORK: u64 = 100 * SLOTS as u64;
 
 /// How client work is distributed across slots, written as `even` or `50% on 0 1365`.
@@ -69,7 +69,8 @@ pub(crate) struct Counters {
     /// The counter of a slot that was always owned and never hot. Other slots' counters are derived from
     /// it, so that a tick need not update every slot.
     baseline: u64,
-    /// The owned slots, with the value of `baseline` when they were acquired.
+    /// The owned slots, grouped by when they were acquired, each group with the value of `baseline` at that
+    /// time.
     acquisitions: Vec<(Slots, u64)>,
     /// The work above the baseline in slots that are or were hot.
     hot: BTreeMap<u16, u64>,

@@ -31,7 +31,8 @@ pub struct Load {
     pub grace_seconds: i64,
     /// Whether the nodes evict keys to make room.
     pub is_cache: bool,
-    /// Whether the initial Pods use an earlier release's `valkey.conf`, which has no memory budget.
+    /// Whether the initial Pods use the `valkey.conf` of an earlier operator release, whose buffer and sync
+    /// settings can take a node over its memory limit.
     pub has_old_pods: bool,
 }
 

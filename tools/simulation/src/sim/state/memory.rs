@@ -30,7 +30,8 @@ pub(crate) struct Position {
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct ReplicaLink {
     pub ip: IpAddr,
-    /// The offset from which the primary buffers writes for this replica.
+    /// The stream offset up to which the replica has been sent the writes. The primary buffers all later
+    /// ones.
     pub sent: u64,
     pub last_heard_at: i64,
 }
@@ -44,7 +45,7 @@ pub(crate) struct Stream {
     pub previous_end: Position,
     pub replica_links: BTreeMap<NodeId, ReplicaLink>,
     /// The tick of a write that was applied locally but never replicated, or 0 if there is none. Only a full
-    /// sync removes or propagates it.
+    /// sync makes the copies agree again, by giving the replica its primary's value of this field.
     pub unreplicated_write: i64,
     /// Number of full syncs that replicas have asked for (`sync_full`).
     pub full_syncs: u64,

@@ -19,6 +19,7 @@ pub(crate) struct SystemSecret {
     rotations_done: u64,
 }
 
+/// Returns a stand-in for the hash of a user's password after `generation` rotations.
 fn digest(user: &str, generation: u64) -> String {
     format!("{user}{generation}")
 }

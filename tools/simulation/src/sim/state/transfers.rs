@@ -38,7 +38,7 @@ pub(crate) struct Journal {
     pub processes: BTreeMap<PodUid, JournalProcess>,
     /// The tick at which the grace period of each deleted Pod ends.
     pub grace_ends: BTreeMap<PodUid, i64>,
-    /// The worker that the scheduler prefers.
+    /// The worker that the scheduler prefers for new journal Pods.
     pub preferred_worker: Option<WorkerName>,
 }
 
@@ -63,6 +63,7 @@ pub(crate) struct JournalProcess {
     pub storage_id: Fingerprint,
     /// The Pod's latest report for the operator.
     pub report: Option<JournalReport>,
+    /// The real journal code's state, which tracks the replication streams between segments.
     pub recorder: Recorder,
     /// The byte range read since the last segment, keyed by replication ID.
     pub chunks: BTreeMap<String, Chunk>,
@@ -88,7 +89,7 @@ pub(crate) struct Folder {
 pub(crate) struct TransferWorld {
     /// The transfer Pods as the operator observes them.
     pub pods: Transfers,
-    /// The tick of each Pod's next state change: when it starts if it is pending, or ends if it is running.
+    /// The tick of each Pod's next state change: its start if it is pending, or its end if it is running.
     pub next_change_at: BTreeMap<TransferKind, i64>,
     /// The number of Pods that were created.
     pub created: u64,

@@ -51,8 +51,8 @@ impl World {
         Ok(primaries)
     }
 
-    /// Returns the counters of half-migrated slots that have already reached the target. Fails if
-    /// source and target disagree about a migration.
+    /// For slots in a key-by-key migration, returns the counters that have already moved to the target. Fails
+    /// if source and target disagree about a migration.
     fn migrated_counters(&self, primaries: &[&Node]) -> Result<Vec<(u16, u64)>, String> {
         let mut counters = Vec::new();
         for node in primaries {
@@ -90,6 +90,9 @@ impl World {
         Ok(TransferResult::BackedUp(self.store_backup(task, keep, backup)))
     }
 
+    /// Flushes the task's primaries, and loads the chosen backup and the journal after it. With
+    /// `may_be_missing`, the shards start empty if there is no backup. If the data needs a different slot
+    /// layout, returns that layout without loading anything.
     pub(super) fn restore(
         &mut self,
         task: &Task,

@@ -17,8 +17,8 @@ impl World {
         ClusterKey { uid: self.transfers.deleted_clusters.to_string(), ..self.resource.desired.key.clone() }
     }
 
-    /// Returns a task's storage. An import has none, so the configured backup storage stands in for its
-    /// source.
+    /// Returns a task's storage. An import task has none, so it gets the configured backup storage, whose
+    /// newest backup stands in for the source server's data.
     fn storage_of(&self, task: &Task) -> Storage {
         task.work.storage().cloned().unwrap_or_else(|| self.storage())
     }

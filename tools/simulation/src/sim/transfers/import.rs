@@ -10,7 +10,7 @@ use crate::sim::world::World;
 
 impl World {
     /// Returns the initial value of a transfer Pod's follow annotation, which says whether an import keeps
-    /// replicating from its source after the initial load.
+    /// replicating from its source after the initial load. It is `Off` for tasks that do not follow a source.
     pub(super) fn initial_follow_mode(&self, task: &Task) -> Follow {
         let restore = self.resource.desired.restore.as_ref().filter(|_| task.following.is_some());
         restore.map_or(Follow::Off, |restore| restore.follow)
@@ -33,12 +33,12 @@ impl World {
         else {
             return false;
         };
-        let refusal = match pod.follow {
+        let cutover_refusal = match pod.follow {
             Follow::On => None,
             Follow::Off if has_writers => Some("the source is still being written to".to_owned()),
             Follow::Off | Follow::ForcedOff => return false,
         };
-        let import = Some(ImportReport { findings, refusal, ..ImportReport::default() });
+        let import = Some(ImportReport { findings, refusal: cutover_refusal, ..ImportReport::default() });
         let reported = TransferProgress {
             phase: TransferPhase::Following,
             lag_bytes: Some(0),

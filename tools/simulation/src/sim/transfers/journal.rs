@@ -1,5 +1,6 @@
-//! Simulates the journal Pod. The real `Recorder` and `Routes` decide what it reports, confirms and
-//! replays, based on the simulated nodes' replication IDs and offsets.
+//! Simulates the journal Pod. It feeds the simulated nodes' replication IDs and offsets to the real code:
+//! `Recorder` decides what the Pod reports and confirms, and `Routes` decides which parts of the recorded
+//! replication streams a restore replays.
 //!
 //! The journal is the log of writes that a continuous backup keeps. The simulated data is one counter per
 //! slot.
@@ -59,8 +60,9 @@ impl World {
         }
     }
 
+    /// Returns the primaries that this journal Pod can reach and log in to, as the `Recorder` sees them.
     fn primaries_for_journal(&self, process: &JournalProcess) -> Vec<Primary> {
-        let accepts_journal = |node: &&Node| {
+        let accepts_journal_pod = |node: &&Node| {
             let has_user = node.users.get(JOURNAL_USER).is_some_and(|line| is_on(line));
             let can_connect =
                 self.now >= node.no_connections_until || process.linked.contains(&node.write_history.end.id);
@@ -95,7 +97,7 @@ impl World {
                 waived: replicas.confirm_policy.and_then(|confirm_policy| confirm_policy.waived),
             })
         };
-        self.valkey.nodes.values().filter(accepts_journal).filter_map(primary).collect()
+        self.valkey.nodes.values().filter(accepts_journal_pod).filter_map(primary).collect()
     }
 
     /// Returns a primary's current stream position, if its stream is being recorded.
@@ -148,8 +150,8 @@ impl World {
                 self.check_confirmation_with_old_key();
             }
         }
-        // Count as activity, and wake the operator, if the journal cannot restore every slot or if the report
-        // has changed in a field other than those that advance with every segment.
+        // The cluster has not settled while the journal cannot restore every slot, or while the report keeps
+        // changing. Ignore the fields that advance with every segment.
         let previous_report = process.report.take().unwrap_or_default();
         let (windows, confirmed) = (report.windows.clone(), report.confirmed.clone());
         if report
@@ -227,6 +229,8 @@ impl World {
         }
         let replay = routes.replay(slots);
         let (mut counters, mut stream_by_slot) = (Counters::new(), BTreeMap::new());
+        // Each leg is a set of slots with the pieces of replication streams that rebuild them. Instead of
+        // replaying the pieces, look up the counters that the simulation recorded where the last piece ends.
         for leg in replay.owners.iter().chain(&replay.importers) {
             let last = leg.route.pieces.last().expect("a route should not be empty");
             let state =

@@ -71,8 +71,8 @@ impl World {
         }
     }
 
-    /// Chooses a worker like the scheduler, which keeps using a lost worker until it becomes
-    /// `NotReady`.
+    /// Chooses a worker for a journal Pod. Like the real scheduler, it may choose a worker that is down or
+    /// partitioned but not yet marked `NotReady`.
     fn worker_for_journal(&self, pod: &TransferPod) -> Option<WorkerName> {
         let preferred = self.transfers.journal.preferred_worker.as_ref();
         let schedulable =
@@ -81,8 +81,9 @@ impl World {
         schedulable.min_by_key(|name| (avoided_workers.contains(*name), Some(*name) != preferred)).cloned()
     }
 
-    /// Starts a journal Pod's process. Its predecessor on the same storage exits immediately, so the
-    /// new process always resumes from the replication backlogs.
+    /// Starts a journal Pod's process. Its predecessor on the same storage exits immediately, so the two
+    /// never overlap, and the new process reads the writes since the last segment from the primaries'
+    /// replication backlogs.
     fn start_journal(&mut self, pod: &mut TransferPod) {
         let task = pod.task.as_ref().expect("the Pod should have a task");
         let storage = task.work.storage().expect("a journal task should have storage");
@@ -113,6 +114,7 @@ impl World {
         if !matches!(pod.state, TransferState::Running(_)) {
             return;
         }
+        // Two operators can both believe that they lead. Use the one that reached the API server last.
         let leaders = self.processes.iter().filter(|process| !process.is_standby);
         let leader = leaders.max_by_key(|process| process.api_contact_at).unwrap_or(&self.processes[0]);
         self.transfers.pods.contact = Some(match self.transfers.journal.processes.get(&pod.uid) {

@@ -39,6 +39,7 @@ impl World {
     /// Creates the Pod for a task. Returns an error if the step's preconditions no longer hold.
     pub(crate) fn start_transfer(&mut self, task: &Task) -> Result<(), String> {
         let kind = task.work.kind();
+        // While `status.restore` is set, the shards being loaded are closed to clients.
         let has_closed_shards = self.resource.status.as_ref().is_some_and(|status| status.restore.is_some());
         if kind == TransferKind::Restore && !has_closed_shards {
             return Err("the shards are open".to_owned());

@@ -5,7 +5,7 @@ use valkey_cluster_operator::model::{Moment, Slots};
 
 use crate::sim::world::World;
 
-/// The number of points to test in the newest backup's recovery window.
+/// The number of times to test, spread evenly over the period that can be restored from the newest backup.
 const SAMPLES: i64 = 6;
 
 impl World {
@@ -34,6 +34,8 @@ impl World {
         let Some(window) = timeline.window_of(start, backup.finished_at, None) else { return false };
         for sample in 1..=SAMPLES {
             let requested = window.from.plus_ms(window.until.since(window.from) * sample / SAMPLES);
+            // Writes have no timestamps while the journal Pod cannot poll some primary. For a time in such a
+            // period, test the start of the period instead.
             let time = timeline.untimed_around(requested).map_or(requested, |period| period.from);
             if time <= window.from {
                 continue;
@@ -51,11 +53,13 @@ impl World {
         false
     }
 
-    /// Whether the replayed data differs from the primary's actual data at `time`. Primaries that have
-    /// since been replaced are exempt, because their last writes may have been lost.
+    /// Whether replaying `leg` (some slots, and the stream pieces that rebuild them) gives other data than
+    /// their primary had at `time`. Primaries that have since been replaced are exempt, because their last
+    /// writes may have been lost.
     fn differs_from_actual(&self, leg: &SlotRoute, time: Moment) -> bool {
         let (journal, last) =
             (&self.transfers.journal, leg.route.pieces.last().expect("a route should not be empty"));
+        // Only the streams of current primaries have an entry for the current time.
         let Some(offset_history) = journal
             .offset_history
             .get(&last.id)

@@ -48,6 +48,7 @@ impl World {
             TransferAction::BackUp | TransferAction::BackUpContinuously => {
                 let desired = &mut self.resource.desired;
                 let previous_interval = desired.backup.as_ref().map(|backup| backup.journal_interval_ms);
+                // A plain `BackUp` leaves an existing continuous backup enabled.
                 let journal_interval_ms = (action == TransferAction::BackUpContinuously)
                     .then_some(1000)
                     .or(previous_interval.flatten());

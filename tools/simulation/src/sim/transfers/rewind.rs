@@ -25,6 +25,7 @@ impl World {
         self.transfers.rewind = Some(request.to_string());
     }
 
+    /// Requests a rewind to the time that the status gives for undoing the last one, if there is such a time.
     pub(super) fn undo_rewind(&mut self) {
         if let Some(time) =
             self.rewind_status().and_then(|last| Moment::from_rfc_3339(last.undo_to.as_ref()?))
@@ -81,8 +82,8 @@ impl World {
         }
     }
 
-    /// Checks that undoing the rewind would restore every write that it discarded, even after expired
-    /// backups have been deleted.
+    /// Returns an error unless undoing the rewind would restore every write that it discarded. This must hold
+    /// even after expired backups have been deleted.
     fn unrestorable_write(&self, rewind: &RewindStatus) -> Option<String> {
         let restored = match self.counters_at(Moment::from_rfc_3339(rewind.undo_to.as_ref()?)?) {
             Ok(restored) => restored,
@@ -96,13 +97,14 @@ impl World {
         Some(format!("undoing it would lose write {value} to slot {slot}"))
     }
 
-    /// Checks that no node serves data while the shards are being loaded.
+    /// Returns an error if a node with data is open to clients, which none may be while the shards are being
+    /// loaded.
     fn node_open_to_clients(&self) -> Option<String> {
         let mut nodes = self.valkey.nodes.values().filter(|node| node.cluster == 0 && !node.data.is_empty());
         nodes.find(|node| !node.is_closed()).map(|node| format!("{} is open to clients", node.id))
     }
 
-    /// Checks that the shards reopen with exactly the data that they had at the target time.
+    /// Returns an error unless the shards reopen with exactly the data that they had at the target time.
     fn counter_mismatch(&self, rewind: &RewindStatus) -> Option<String> {
         let expected = self.counters_at(Moment::from_rfc_3339(&rewind.to)?).ok()?;
         let owners = self

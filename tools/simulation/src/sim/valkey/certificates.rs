@@ -90,7 +90,8 @@ impl World {
         (self.resource.desired.template.tls.is_some(), usable)
     }
 
-    /// Publishes certificates in the operator's own Secret. The kubelets update the files later.
+    /// Publishes certificates in the operator's own Secret, which the Pods mount. The kubelets update the
+    /// files later.
     pub(crate) fn publish_certificates(&mut self, bundle: &PublishedCertificates) {
         let Some(certificates) = &mut self.kube.secrets.certificates else { return };
         certificates.published = Some(bundle.clone());
@@ -116,9 +117,9 @@ impl World {
             return;
         };
         let (secrets, now) = (&mut self.kube.secrets, self.now);
-        let refresh_at: Vec<PodUid> =
+        let due_pods: Vec<PodUid> =
             secrets.refresh_at.iter().filter(|(_, at)| **at <= now).map(|(u, _)| u.clone()).collect();
-        for uid in refresh_at {
+        for uid in due_pods {
             secrets.refresh_at.remove(&uid);
             secrets.mounted.insert(uid, bundle.clone());
         }
@@ -139,7 +140,7 @@ impl World {
         config
     }
 
-    /// Whether the certificate that the spec names is valid.
+    /// Whether the certificate that the spec names, if any, is valid.
     pub(crate) fn has_usable_certificate(&self) -> bool {
         self.kube.secrets.certificates.as_ref().is_none_or(|certificates| certificates.wanted.is_ok())
     }
@@ -153,6 +154,7 @@ impl World {
         if no_pod_has_certificates(pods) {
             return None;
         }
+        // TLS is off in the spec, but some Pods still have certificates, so the published ones remain wanted.
         if let Some(published) = &certificates.published {
             certificates.wanted = Ok(published.current.clone());
         }
@@ -195,9 +197,9 @@ impl World {
         if has_files { Ok(()) } else { Err("Unable to update TLS configuration".to_owned()) }
     }
 
-    /// Returns an error if a TLS node does not trust another node's certificate, since any two nodes
-    /// may connect at any time. A node without a Pod is exempt if it has no slots, has been replaced,
-    /// or if neither node knows the other.
+    /// Returns an error if a TLS node does not trust another node's certificate, since any two nodes may
+    /// connect at any time. A node without a Pod is only checked if it owns slots that no other node has
+    /// taken over, and only against nodes that it knows or that know it.
     pub(crate) fn untrusted_certificate(&self) -> Option<String> {
         self.kube.secrets.certificates.as_ref()?;
         let has_pod = |n: &Node| self.kube.pods.values().any(|o| o.process.as_ref() == Some(&n.id));

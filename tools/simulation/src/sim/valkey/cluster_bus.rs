@@ -65,8 +65,8 @@ impl Valkey {
         }
     }
 
-    /// Completes a handshake with the node at the entry's address. Both nodes know each other within
-    /// one tick.
+    /// Completes a handshake with the node at the entry's address, and replaces the entry's `placeholder` ID
+    /// with that node's real ID. After a MEET, the other node starts a handshake of its own.
     fn complete_handshake(
         &mut self,
         id: &NodeId,
@@ -221,6 +221,7 @@ impl Valkey {
         if let Some(entry) = self.get_mut(id).peers.get_mut(peer) {
             entry.last_heard_at = now;
             entry.suspected = false;
+            // A slot owner stays marked as failed for twice the node timeout, even if it responds again.
             let stays_failed =
                 entry.failed && !entry.slots.is_empty() && now - entry.failed_at <= fail_undo_ticks;
             entry.failed = stays_failed;
@@ -325,8 +326,9 @@ impl Valkey {
         }
     }
 
-    /// Models `clusterUpdateState`. A primary becomes available no sooner than 2 s after startup, and
-    /// `clamp(timeout, 500, 5000)` ms after it was last in a minority.
+    /// Models `clusterUpdateState`, which sets `cluster_state`. A primary becomes `ok` no sooner than 2 s
+    /// after startup. After being in a minority, it also waits for the node timeout, clamped to between 0.5
+    /// and 5 s.
     fn update_state(&mut self, id: &NodeId, now: i64) {
         let node = self.get_mut(id);
         let is_primary = node.replica_of.is_none();
@@ -349,7 +351,8 @@ impl Valkey {
 }
 
 impl Node {
-    /// Applies another node's slot claim. It wins the slots whose current owner has a lower epoch.
+    /// Applies another node's slot claim to this node's view. The claimant wins each slot that has no owner,
+    /// or whose owner has a lower epoch or no longer claims it.
     pub(crate) fn claim(&mut self, claimant: &NodeId, epoch: u64, slots: &Slots, now: i64) {
         let mut gained = Slots::none();
         let mut lost_by_primary = Slots::none();
@@ -376,6 +379,8 @@ impl Node {
             entry.slots = entry.slots.or(&gained);
             entry.unclaimed = entry.slots.minus(slots);
         }
+        // If the claimant has taken all slots of this node or of its primary, and claims no others, it has
+        // replaced that node in a failover. Become its replica.
         if (loses_slots && self.slots.is_empty() && contested == *slots)
             || (!lost_by_primary.is_empty() && lost_by_primary == *slots)
         {

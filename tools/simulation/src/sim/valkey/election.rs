@@ -47,8 +47,8 @@ impl Valkey {
         primary.failed && !primary.slots.is_empty() && is_eligible
     }
 
-    /// Returns the replica's rank: the number of sibling replicas with more data, which start their
-    /// elections earlier.
+    /// Returns the replica's rank: the number of sibling replicas that start their elections earlier, because
+    /// they have more writes, or as many and a lower ID.
     fn rank(&self, id: &NodeId) -> usize {
         let node = &self.nodes[id];
         let write_count = |n: &Node| n.data.values().sum::<u64>();
@@ -86,6 +86,7 @@ impl Valkey {
         self.get_mut(id).elected_at = Some(now);
     }
 
+    /// Makes a replica the primary of `slots`, with this epoch.
     fn promote(&mut self, id: &NodeId, epoch: u64, slots: &Slots, now: i64, rng: &mut StdRng) {
         let node = self.get_mut(id);
         let old = node.replica_of.take();
@@ -187,8 +188,8 @@ impl Valkey {
         self.promote(&replica, epoch, &slots, now, rng);
     }
 
-    /// Simulates a preStop hook that times out before the operator has allowed the node to exit. The hook
-    /// then asks each connected replica in turn to take over.
+    /// Simulates a primary's preStop hook giving up on the operator, which has not allowed the node to exit
+    /// in time. The hook then asks each connected replica in turn to take over.
     pub(crate) fn hand_over_from_hook(&mut self, id: &NodeId, now: i64, rng: &mut StdRng) {
         let Some(primary) = self.nodes.get(id).filter(|node| !node.is_blocked()) else { return };
         let is_candidate = |node: &&Node| {

@@ -151,9 +151,9 @@ impl Valkey {
 }
 
 impl Node {
-    /// Records that `bytes` of a full sync have arrived, in addition to the node's existing keys. Returns
-    /// whether they can be stored. Unless `repl-diskless-load` is `swapdb`, a non-empty node must write them
-    /// to a file, which only works if its `dir` is `/dev/shm` and they fit there.
+    /// Records that `bytes` of a full sync have arrived so far. They use memory on top of the node's existing
+    /// keys. Returns whether they can be stored. Unless `repl-diskless-load` is `swapdb`, a non-empty node
+    /// must write them to a file, which only works if its `dir` is `/dev/shm` and they fit there.
     fn receive_sync_data(&mut self, bytes: u64) -> bool {
         self.repl.received = bytes;
         let needs_file = !self.data.is_empty() && !self.has_setting(SYNC_LOAD, "swapdb");

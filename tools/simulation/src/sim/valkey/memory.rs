@@ -151,7 +151,8 @@ impl Node {
         keys.max(u64::from(self.stream.unreplicated_write != 0))
     }
 
-    /// Returns the size of the data in a subset of the node's slots, in bytes.
+    /// Returns the size of the data in a subset of the node's slots, in bytes. The divisor is at least one
+    /// slot's share, in case the node has no slots.
     pub(crate) fn bytes_in(&self, slots: &Slots, load: Load) -> u64 {
         mul_div(
             self.memory.data,

@@ -28,8 +28,8 @@ use crate::sim::state::demand::{Counters, Demand};
 use crate::sim::state::load::Load;
 use crate::sim::state::memory::{Fork, MemoryUsage, Stream};
 
-/// Who terminated a process. Data loss is tolerated if the environment did, but not if the operator
-/// did.
+/// Who is responsible for a process's exit. The checks tolerate data loss after an exit caused by the
+/// environment (an injected fault), but not after one that the operator caused or should have made safe.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ExitCause {
     Environment,
@@ -94,8 +94,8 @@ impl Entry {
         }
     }
 
-    /// Whether the peer has no overdue ping. A ping is sent within 0.3 s and becomes overdue 0.25 s
-    /// later.
+    /// Whether the peer has no overdue ping. A ping is sent within 0.3 s and becomes overdue 0.25 s later,
+    /// which rounds up to 0.6 s of silence.
     pub(crate) fn answers(&self) -> bool {
         self.silent_ticks < crate::sim::ticks(600)
     }
@@ -148,7 +148,8 @@ pub struct Node {
     pub replica_of: Option<NodeId>,
     /// The slots that the node owns.
     pub slots: Slots,
-    /// Half-migrated slots: whether they are outgoing, and the node at the other end.
+    /// The slots in a key-by-key migration, also called open or half-migrated slots. The value is `(true,
+    /// target)` for `MIGRATING`, or `(false, source)` for `IMPORTING`.
     pub(crate) open_slots: BTreeMap<u16, (bool, NodeId)>,
     pub(crate) epoch: u64,
     pub(crate) current_epoch: u64,
@@ -172,13 +173,15 @@ pub struct Node {
     pub(crate) primary_password: String,
     /// The simulated data: one counter per slot, which clients increment.
     pub(crate) data: BTreeMap<u16, u64>,
-    /// Number of writes to keys that were dropped. The replication offset includes them.
+    /// The sum of the counters in `data` that `FLUSHALL` has dropped. The replication offset still includes
+    /// their writes.
     pub(crate) dropped_writes: u64,
     /// Identifies the data's replication history. Nodes with the same history can continue without a full
     /// sync.
     pub(crate) lineage: u64,
     /// The replication link to the node's primary.
     pub repl: Replication,
+    /// The replication stream of the bulk writes in runs with a `Load`, which determines buffer sizes.
     pub(crate) stream: Stream,
     /// The replication position and history for the clients' counter writes.
     pub(crate) write_history: WriteHistory,
@@ -221,7 +224,8 @@ impl Node {
         self.config.get("cluster-replica-no-failover").is_some_and(|v| v == "yes")
     }
 
-    /// Whether the operator has marked the node as stale, so that no primary accepts it.
+    /// Whether the operator has marked the node as stale, by changing the user that it replicates as. No
+    /// primary accepts that user.
     pub(crate) fn is_marked_stale(&self) -> bool {
         self.has_setting(PRIMARY_USER, STALE_USER)
     }
@@ -333,6 +337,8 @@ impl Valkey {
         self.clock_ms < node.paused_until_ms
     }
 
+    /// Whether the network lets the worker `from` connect to the worker `to`. `None` stands for a client
+    /// outside every partition.
     pub(crate) fn can_reach(&self, to: &WorkerName, from: Option<&WorkerName>) -> bool {
         let Some(from) = from else { return !self.partitioned.contains(to) };
         let is_on_same_side = (!self.partitioned.contains(from) && !self.partitioned.contains(to))

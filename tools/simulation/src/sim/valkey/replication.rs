@@ -61,8 +61,9 @@ impl Valkey {
         let has_load = self.load.is_some();
         let source = self.get_mut(source);
         node.repl.partner = Some(source.id.clone());
-        // Without a load, forks cost nothing, so simplify: a node that has never synced, such as a shard's
-        // original primary, gets a full sync, unless it has an unreplicated write.
+        // A node that has never synced, such as a shard's original primary, can get a partial sync in Valkey.
+        // Runs without a load give it a full sync for simplicity, since their forks cost nothing. The
+        // exception is a node with an unreplicated write, which a full sync would erase.
         let may_partial_sync = node.repl.synced || has_load || node.stream.unreplicated_write != 0;
         if may_partial_sync && node.lineage == source.lineage && source.can_partial_sync(node) {
             node.repl.sync_until = Some(now);

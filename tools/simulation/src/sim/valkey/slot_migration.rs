@@ -1,4 +1,5 @@
-//! Simulates atomic and key-by-key slot migrations of live data.
+//! Simulates atomic and key-by-key slot migrations of live data. During a key-by-key migration, a slot is
+//! open (half-migrated): marked `MIGRATING` on the source and `IMPORTING` on the target.
 //!
 //! Measured on 9.1.2: if either end of an atomic migration is lost or fails over, the slots stay on the
 //! source and the target keeps nothing. Measured on 8.0.1: a half-migrated slot survives a failover,
@@ -13,7 +14,7 @@ use crate::sim::TICK_MS;
 use crate::sim::valkey::forks::AWAITING_FORK;
 use crate::sim::valkey::{ErrorReply, Migration, Node, Valkey};
 
-/// Maximum number of slots that one call migrates.
+/// Maximum number of slots that one call of `migrate_by_key` migrates.
 const MAX_SLOTS_PER_CALL: usize = 1500;
 /// Maximum number of slots that are marked as migrating in one batch.
 const BATCH_SIZE: usize = 64;
@@ -37,12 +38,12 @@ impl Valkey {
         if !node.open_slots.is_empty() || !target.open_slots.is_empty() {
             return Err("Slots are being manually migrated".into());
         }
-        let running = |t: &&Migration| t.state == MigrationState::Running && t.source == *on;
-        if self.migrations.iter().filter(running).any(|t| t.slots.overlaps(slots)) {
+        let is_running = |t: &&Migration| t.state == MigrationState::Running && t.source == *on;
+        if self.migrations.iter().filter(is_running).any(|t| t.slots.overlaps(slots)) {
             return Err("I am already migrating slot".into());
         }
         // The server takes one snapshot at a time; further migrations wait.
-        let starts_at = self.migrations.iter().filter(running).map(|t| t.ends_at).fold(now, i64::max);
+        let starts_at = self.migrations.iter().filter(is_running).map(|t| t.ends_at).fold(now, i64::max);
         let ends_at = if self.load.is_some() { AWAITING_FORK } else { starts_at + rng.random_range(1..=20) };
         let (source, target, slots, message) = (on.clone(), to.clone(), slots.clone(), String::new());
         let state = MigrationState::Running;
@@ -101,8 +102,8 @@ impl Valkey {
     /// Atomically moves the slots and their data to the target, which gets the highest epoch.
     fn hand_over_slots(&mut self, t: &Migration, now: i64, rng: &mut StdRng) {
         let epoch = self.nodes.values().map(|n| n.current_epoch.max(n.epoch)).max().unwrap_or(0) + 1;
-        // An overfilled target evicts keys without replicating that during an import (before 9.0.7 and
-        // 9.1.3), so its data diverges from its replicas'.
+        // A target that exceeds `maxmemory` during an import evicts keys. Before 9.0.7 and 9.1.3, it does not
+        // replicate those evictions, so its data diverges from its replicas'.
         if self.overfills_target(t) {
             self.get_mut(&t.target).stream.unreplicated_write = now;
         }
@@ -110,7 +111,7 @@ impl Valkey {
         let mut data = source.data.clone();
         data.retain(|slot, _| t.slots.contains(*slot));
         source.data.retain(|slot, _| !t.slots.contains(*slot));
-        self.take(&t.target, &t.slots, epoch);
+        self.assign_slots(&t.target, &t.slots, epoch);
         self.get_mut(&t.target).data.extend(data);
         self.announce_slots(&t.target, now, rng);
     }
@@ -133,7 +134,7 @@ impl Valkey {
     }
 
     /// Assigns slots to the target of a migration.
-    fn take(&mut self, target: &NodeId, slots: &Slots, epoch: u64) {
+    fn assign_slots(&mut self, target: &NodeId, slots: &Slots, epoch: u64) {
         let node = self.get_mut(target);
         (node.epoch, node.current_epoch) = (epoch, epoch);
         node.slots = node.slots.or(slots);
@@ -150,9 +151,9 @@ impl Valkey {
         }
     }
 
-    /// Runs one step of a key-by-key migration. Slots are marked as migrating in batches, and a slot
-    /// with keys needs several calls. With `may_time_out`, the caller occasionally disconnects before
-    /// the reply.
+    /// Runs one step of a key-by-key migration from `on` to `to`. Slots are marked as migrating in batches,
+    /// and a slot with keys needs several calls. With `may_time_out`, the operator occasionally disconnects
+    /// before `SETSLOT` replies.
     pub(crate) fn migrate_by_key(
         &mut self,
         on: &NodeId,
@@ -216,7 +217,7 @@ impl Valkey {
             return result;
         }
         let epoch = self.nodes.values().map(|n| n.current_epoch.max(n.epoch)).max().unwrap_or(0) + 1;
-        self.take(to, &finished, epoch);
+        self.assign_slots(to, &finished, epoch);
         let (source, id) = (self.get_mut(on), to.clone());
         source.slots = source.slots.minus(&finished);
         if let Some(entry) = source.peers.get_mut(&id) {
@@ -234,8 +235,9 @@ impl Valkey {
         }
     }
 
-    /// Moves the keys of half-migrated slots back to the source, and marks the slots stable. Like the
-    /// operator, it deletes the keys from the target only once the source's replicas have them.
+    /// Moves the keys of half-migrated slots from the target `to` back to the source `on`, and marks the
+    /// slots stable. The source's connected replicas get the keys at once, because the real operator waits
+    /// for them before it deletes the keys from the target.
     pub(crate) fn roll_back(&mut self, on: &NodeId, to: &NodeId, slots: &Slots) -> Result<(), ErrorReply> {
         if self.has_large_slots {
             return Err("the target has too many keys of the slot already".into());

@@ -34,6 +34,8 @@ impl Valkey {
         let (has_statistics, load) = (node.has_statistics(), self.load.unwrap_or_default());
         let value_count = self.load.map_or(0, |load| node.memory.data / load.value_bytes);
         let (total_share, mut cumulative_share, mut cumulative_keys) = (load.data_share(&node.slots), 0, 0);
+        // Spread the load's keys over the slots by data share. Differences of running totals avoid losing
+        // keys to rounding.
         let slot_stats = |slot| {
             cumulative_share += load.data_share_of_slot(slot);
             let previous_keys =

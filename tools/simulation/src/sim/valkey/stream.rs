@@ -38,6 +38,8 @@ impl Valkey {
                 source.stream.replica_links.insert(replica, link);
             }
         }
+        // A primary notices at once that a replica follows another node or has exited. If the replica has
+        // only stalled or its worker has lost power, the link stays open until the timeout.
         self.close_links(|valkey, source, id, link| match valkey.nodes.get(id) {
             Some(replica) if replica.repl.partner.as_ref() == Some(&source.id) => false,
             _ if now - link.last_heard_at > ticks(TIMEOUT_MS) => true,

@@ -35,8 +35,8 @@ impl Node {
 }
 
 impl World {
-    /// Sets or removes a user in the spec. The user has no password unless it is named `generated`. The
-    /// server may reject the rule.
+    /// Sets a user in the spec, or removes it if `rule` is `None`. A user named `generated` gets a generated
+    /// password, and any other has none. The rule is not validated, so the server may reject it.
     pub(crate) fn set_spec_user(&mut self, name: &str, rule: Option<&str>) {
         let desired = &mut self.resource.desired;
         match rule {
@@ -103,6 +103,7 @@ impl World {
         if refused_users(&node.users).next().is_some() {
             return Some(format!("{} still refuses clients", node.id));
         }
+        // The names of the operator's own users start with `_`.
         let names = |users: &AclList| -> Vec<String> {
             users.keys().filter(|n| !n.starts_with('_') && *n != "default").cloned().collect()
         };

@@ -10,8 +10,8 @@ use crate::sim::valkey::{Acknowledgement, Node, Valkey};
 /// Bytes of one write in the replication stream.
 const WRITE_BYTES: u64 = 50;
 
-/// Valkey stops counting a silent replica at most this many milliseconds after its last acknowledgement has
-/// become older than `min-replicas-max-lag`.
+/// How many milliseconds Valkey may take to notice that a replica's lag exceeds `min-replicas-max-lag`. Until
+/// then, the replica still counts towards `min-replicas-to-write`.
 const LAG_DETECTION_MS: i64 = 1_900;
 
 impl Valkey {

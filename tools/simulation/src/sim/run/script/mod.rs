@@ -123,7 +123,7 @@ pub enum Action {
     Demand(Demand),
     /// Changes how much data the clients write, like `filled` in the `load` line.
     Fill(u64),
-    /// Restarts the first operator between two passes, which loses its in-memory state.
+    /// Restarts the first operator between two passes. The operator loses its in-memory state.
     RestartOperator,
     /// Freezes the operator's fork guards (the tasks that throttle writes while a node has forked) for this
     /// many seconds. Their connections stay open.
@@ -131,7 +131,7 @@ pub enum Action {
     /// Makes this slot's migration stall, because one of its keys grows too large to move whenever the
     /// migration starts. `None` deletes the key.
     LargeKey(Option<u16>),
-    /// Makes half-migrated slots too large to roll back.
+    /// Makes rollbacks of key-by-key migrations fail, as if too many of the slot's keys had already moved.
     LargeSlots,
     /// Makes the API server reject this many changes to `status.balance`.
     RefuseLayouts(usize),
@@ -214,16 +214,16 @@ pub enum Action {
     PlaceOperators(u16, u16),
     /// Freezes the first operator for this many seconds. Its connections stay open.
     FreezeOperator(i64),
-    /// Crashes the operator after this many steps of a pass, which loses its in-memory state.
+    /// Crashes the operator after this many steps of a pass. The operator loses its in-memory state.
     CrashOperator(usize),
-    /// Serves stale snapshots. The fields are the age in observations and the number of affected
-    /// passes.
+    /// Gives the operator an outdated view of the cluster. The first field is how many observations old the
+    /// view is, and the second is how many passes get such a view.
     StaleSnapshots(usize, usize),
     /// Like [`Action::StaleSnapshots`], but only the Pod cache is stale.
     StalePods(usize, usize),
-    /// Rejects this many steps.
+    /// Makes this many of the operator's next steps fail without taking effect.
     RejectSteps(usize),
-    /// Executes this many steps but loses their responses.
+    /// Lets this many of the operator's next steps take effect, but loses their responses.
     LoseResponses(usize),
     /// Makes this many passes take a tick for each step.
     SlowPasses(usize),
@@ -258,7 +258,7 @@ impl Script {
 }
 
 impl Action {
-    /// Whether a rebalancing cluster must stay Ready after this action.
+    /// Whether a cluster that is rebalancing its slots must stay Ready despite this action.
     pub(crate) fn keeps_ready(&self) -> bool {
         matches!(
             self,
@@ -317,7 +317,8 @@ impl Action {
 pub enum When {
     /// At this tick.
     At(i64),
-    /// This many ticks after the latest rebalancing round began, by storing its slot layout in the status.
+    /// This many ticks after the latest rebalancing round began. A round begins when the operator stores its
+    /// target slot layout in the status.
     Round(i64),
     /// Once the cluster has settled.
     Quiet,
@@ -332,7 +333,8 @@ pub struct Script {
     pub events: Vec<(When, Action)>,
     /// Whether to skip kills that a shard would not survive (`gentle` in a script).
     pub survivable_only: bool,
-    /// The number of trailing cleanup events, which clear all faults. Shrinking never removes them.
+    /// The number of trailing cleanup events, which clear all faults. They are kept when a failing script is
+    /// shrunk to fewer events.
     pub(crate) cleanup: usize,
 }
 

@@ -19,13 +19,13 @@ pub enum TransferAction {
     Import(u16),
     /// Stops the writes to the import source.
     StopWriters,
-    /// Turns off `spec.restore.server.follow`.
+    /// Asks the import to finish, by turning off `spec.restore.server.follow`.
     CutOver,
     /// Sets a new `spec.backup.storage.path`. The first backup there is slow.
     MoveStorage,
     /// Replaces the encryption key in its Secret, without keeping the old one.
     ReplaceKey,
-    /// Adds all previous encryption keys back to the Secret.
+    /// Puts the encryption keys that `ReplaceKey` removed back into the Secret.
     ReturnKeys,
     /// Makes the scheduler prefer this worker for new journal Pods.
     PlaceJournal(u16),
