@@ -7,17 +7,18 @@
 /// * Too demanding: `client_libraries` needs three more language toolchains, `secure_start` compiles
 ///   cert-manager, and `many_at_once` needs the whole machine. `many_clusters` compares timings, which
 ///   are unreliable on a busy machine.
-/// * Covered by the simulation: `required_spread`, `purge_keys` and `canary`. Together with scripted
-///   tests on real processes, it also covers `chaos`, `scale_under_load` and `killed_during_scaling`.
+/// * Covered by the simulation (`tools/simulation`): `required_spread`, `purge_keys` and `canary`.
+/// * Covered by the simulation together with scripted tests on real processes: `chaos`,
+///   `scale_under_load` and `killed_during_scaling`.
 /// * Covered by planner tests and tests on real processes: backup lineages, failed backups, restores,
-///   refills, point-in-time recovery, a frozen fork guard, a stuck slot, removing `spec.balance`, and
-///   switching addresses.
+///   refills, point-in-time recovery, `frozen_guard`, `stuck_slot`, `balance_removed` and
+///   `switched_addresses`.
 /// * Covered by other tests: `alerts` by `promtool`, `tls_on_and_off` by `tls_switch` on real servers,
 ///   `taints` by planner tests, and `pod_template` by planner tests and golden files.
 /// * Covered by other scenarios: CPU and memory balancing by `balance_traffic`, `host_names` and the
 ///   other external access modes by `external_gateway`, `worker_replacement` by `drain`, and
 ///   `scale_large_data` by `changes_when_full`. `manual` repeats changes that other scenarios make.
-/// * Variants of a scenario that CI runs: `lost_member` and `degraded_servers` of `process_crash`,
+/// * Variants of a CI scenario: `lost_member` and `degraded_servers` are variants of `process_crash`,
 ///   `busy_api_server` of `control_plane_outage`, `memory_pressure` of `changes_when_full`,
 ///   `killed_during_creation` of `leader_failover`, `durable_writes` of `power_cut`, `job_queues` of
 ///   `one_shard`, `external_cluster` of `create`, and `stable_addresses` and `platforms` of

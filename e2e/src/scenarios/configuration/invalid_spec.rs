@@ -77,7 +77,7 @@ async fn check_schedules(context: &TestContext, namespace: &str) -> Result<()> {
     Ok(())
 }
 
-/// Returns specs that admission rejects, each with a substring of the expected message.
+/// Returns specs that admission rejects, as (description, spec, substring of the expected message).
 fn refused_specs() -> Vec<(&'static str, Value, &'static str)> {
     let config = |key: &str, value: &str| json!({ "shards": 3, "config": { key: value } });
     vec![
@@ -124,8 +124,8 @@ fn refused_specs() -> Vec<(&'static str, Value, &'static str)> {
     ]
 }
 
-/// Returns specs that pass admission but fail at runtime, each with keywords. The status must contain
-/// at least one keyword.
+/// Returns specs that pass admission but fail at runtime, as (description, spec, keywords). The status must contain
+/// at least one of the keywords.
 fn accepted_specs() -> Vec<(&'static str, Value, Vec<&'static str>)> {
     let image = "docker.io/valkey/valkey:no-such-version";
     let excessive = json!({ "requests": { "cpu": "1000" } });

@@ -144,7 +144,7 @@ async fn overfill(context: &TestContext, namespace: &str) -> Result<()> {
     let error =
         write_keys(context, &cluster, 8_000, 10_000).await.err().context("80 MB should not fit in 64 MiB")?;
     ensure!(format!("{error:#}").contains("OOM command not allowed"), "{error:#}");
-    // A settled cluster is only observed every 30 s, so change the spec to trigger an observation now.
+    // The operator checks an idle cluster only every 30 s, so change the spec to make it check now.
     cluster
         .change(json!({ "shards": 1, "replicas": 1, "podMetadata": { "labels": { "scenario": "live" } } }))
         .await?;

@@ -32,8 +32,8 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const CLUSTER_NAME: &str = "sample";
 /// The page that removes this cluster and the operator. It runs after all others.
 const UNINSTALL_PAGE: &str = "docs/operate/uninstall.md";
-/// Line prefixes that indicate a failure even though the script succeeds: `valkey-cli` exits with 0
-/// after an error reply, and the manual prints the exit code of commands that are meant to fail.
+/// Prefixes of output lines that show a failed command in a script that exits with 0. `valkey-cli` exits with 0
+/// even after an error reply, and where a command is meant to fail, the script prints its exit code and continues.
 const FAILURE_PREFIXES: [&str; 6] = ["ERR", "MOVED", "CLUSTERDOWN", "NOAUTH", "NOPERM", "exit code"];
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -91,8 +91,8 @@ impl ManualRunner<'_> {
     /// Runs a block and checks that it prints the same failures as `documented`, the output shown in the manual.
     async fn run_script(&self, script: &str, documented: &str) -> Result<()> {
         if script.contains("delete -f manifests/uninstall.yaml") {
-            // Otherwise terminating Pods would send requests after losing their permissions, and the
-            // `permissions` scenario would find the denials in the audit log.
+            // Stop the operator first. Otherwise its terminating Pods would send requests after losing their
+            // permissions, and the `permissions` scenario would find the denials in the audit log.
             operator_install::scale_operator(&self.context.client, 0).await?;
         }
         let printed = self.plugin.shell(&self.fill_in_names(script).await?)?;

@@ -37,8 +37,8 @@ async fn run(context: &TestContext) -> Result<()> {
         Outsider::new(context, &other_namespace, "friend"),
         Outsider::new(context, &other_namespace, "stranger"),
     );
-    // Create the policy before its Pod, so that a network that enforces it never admits a
-    // connection.
+    // `is_enforced` probes the network by connecting to `friend`, which has a deny-all policy. Create that policy
+    // before the Pod, so that the Pod is never briefly reachable.
     deny_ingress(context, &other_namespace, "friend").await?;
     allowed_pod.create(json!({ ALLOWED_LABEL.0: ALLOWED_LABEL.1 })).await?;
     denied_pod.create(json!({})).await?;
@@ -46,8 +46,8 @@ async fn run(context: &TestContext) -> Result<()> {
     cluster.ready(cluster.applied, LIMIT).await?;
     cluster.wait_healthy(1, 1, LIMIT).await?;
     wait_for_policies(context, &cluster).await.context("with all clients allowed")?;
-    // If the network does not enforce policies, forbidden connections must succeed. This shows that a failed
-    // connection is really caused by the policy.
+    // `is_unenforced` is the expected reachability of forbidden ports below. Without enforcement those connections
+    // must succeed, which shows that nothing but the policy blocks them.
     let is_unenforced = !is_enforced(context, &allowed_pod, &denied_pod).await?;
     wait_for_reachability(&denied_pod, &cluster, CLIENT_PORT, true).await?;
     wait_for_reachability(&denied_pod, &cluster, BUS_PORT, is_unenforced).await?;
@@ -100,9 +100,9 @@ async fn deny_ingress(context: &TestContext, namespace: &str, pod: &str) -> Resu
     Ok(())
 }
 
-/// Whether the network blocks connections to a Pod with a deny-all policy. The sandbox enforces policies
-/// only in the `default_deny` scenario. On other networks without enforcement, the remaining checks count
-/// as skipped.
+/// Whether the network blocks connections to a Pod with a deny-all policy. In the sandbox, the result is always
+/// false, because it enforces policies only in the `default_deny` scenario. If any other network does not enforce
+/// them, the connectivity checks are reported as skipped.
 async fn is_enforced(context: &TestContext, restricted: &Outsider<'_>, from: &Outsider<'_>) -> Result<bool> {
     let ip = restricted.address().await?;
     from.address().await?;

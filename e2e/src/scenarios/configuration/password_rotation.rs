@@ -75,7 +75,8 @@ async fn credentials(cluster: &Cluster) -> Result<Credentials> {
     Credentials::from_secret(&cluster.secret().await?).map_err(anyhow::Error::msg)
 }
 
-/// Triggers a password rotation, and checks that no replica login failed during it.
+/// Runs `trigger` to start a password rotation, checks that no replica login failed during it, and returns the new
+/// passwords.
 ///
 /// Failed operator logins are ignored, because the operator can only learn which password a node
 /// accepts by trying.
@@ -111,8 +112,8 @@ async fn delete_key(context: &TestContext, cluster: &Cluster, key: &str) -> Resu
     Ok(())
 }
 
-/// Waits until every node accepts the Secret's new password and the old password is gone from the
-/// Secret.
+/// Waits until the Secret holds a new password for the operator's user and no longer the previous one, and every
+/// node accepts the new one. Returns all passwords in the Secret.
 async fn wait_for_new_password(
     context: &TestContext,
     cluster: &Cluster,
@@ -156,7 +157,8 @@ async fn check_old_passwords_refused(cluster: &Cluster, old: &Credentials) -> Re
     Ok(())
 }
 
-/// Returns each node's full and partial sync counters. An increase means that a replica reconnected.
+/// Returns each node's `INFO` lines that count full syncs, partial syncs and connected replicas. A change means
+/// that a replication link broke.
 async fn sync_counts(cluster: &Cluster) -> Result<BTreeMap<String, Vec<String>>> {
     let counters = ["sync_full", "sync_partial_ok", "sync_partial_err", "connected_slaves"];
     let access = cluster.client_access();

@@ -112,8 +112,9 @@ async fn check_users_under_load(context: &TestContext) -> Result<()> {
     .await
 }
 
-/// Restricts a user to database 1, and then to database 0, the default for new connections. Valkey 9.1
-/// enforces the restriction. On older versions, the user is denied all commands instead.
+/// Adds a user to the spec `before`, and restricts it first to database 1 and then to database 0. New connections
+/// use database 0, so `DBSIZE` must be denied at first and then succeed. Versions before Valkey 9.1 cannot restrict
+/// databases, so there the user with database 1 is denied all commands instead. Finally restores `before`.
 async fn check_databases(cluster: &Cluster, before: Value) -> Result<()> {
     let access = cluster.access_as("limited", "any");
     for (id, is_allowed) in [(1, false), (0, true)] {
@@ -197,6 +198,7 @@ async fn check_without_anonymous_access(context: &TestContext) -> Result<()> {
     cluster.wait_healthy(2, 1, LIMIT).await?;
     cluster.ready(began, LIMIT).await?;
     let keys: i64 = count_keys_on_all_nodes(&cluster).await?;
+    // Each key is counted twice: on its primary and on the replica.
     ensure!(keys == 2 * KEY_COUNT, "{keys} keys instead of {} are left", 2 * KEY_COUNT);
     context
         .say(format_args!("default user disabled: {KEY_COUNT} keys survived scaling and a deleted primary"));
@@ -224,7 +226,8 @@ async fn count_keys_on_all_nodes(cluster: &Cluster) -> Result<i64> {
     Ok(replies.values().filter_map(|text| text.parse::<i64>().ok()).sum())
 }
 
-/// Waits until every node accepts this password, or until none does.
+/// Waits until every node accepts this password for `app`, or until none does if `should_accept` is false. Returns
+/// the time that this took.
 async fn wait_for_password(
     context: &TestContext,
     cluster: &Cluster,
@@ -248,8 +251,8 @@ async fn wait_for_password(
     .await
 }
 
-/// Checks whether the user may read `key`. Every node can answer for any key, because permissions are
-/// checked before redirecting.
+/// Checks that `app` may read `key` if and only if `is_readable`. Every node can answer for any key, because
+/// permissions are checked before redirecting.
 async fn check_key_access(cluster: &Cluster, password: &str, key: &str, is_readable: bool) -> Result<()> {
     for (pod, answer) in call_every_node(cluster, &cluster.access_as("app", password), &["GET", key]).await? {
         ensure!(answer.contains("NOPERM") != is_readable, "{pod} answers {answer:?} to GET {key}");

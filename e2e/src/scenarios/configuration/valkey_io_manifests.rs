@@ -1,5 +1,5 @@
-//! Tests that manifests written for the valkey-io operator work, and that reapplying a manifest changes
-//! nothing.
+//! Tests that manifests written for the valkey-io operator (the Valkey project's own) also work with this one, and
+//! that reapplying a manifest changes nothing.
 
 use std::path::PathBuf;
 use std::time::Duration;

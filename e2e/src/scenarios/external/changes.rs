@@ -13,8 +13,8 @@ use crate::scenarios::rollout::pod_template::run_planned_failover;
 
 /// The last Valkey release series that cannot announce a separate client port.
 pub(super) const VALKEY_8: &str = "docker.io/valkey/valkey:8.1.1";
-/// The image to upgrade to. Its tag differs from the default image's, so Pods on the default image are
-/// replaced too.
+/// The image to upgrade to. Its tag differs from the default image's, so the change replaces all Pods whether they
+/// run `VALKEY_8` or the default image.
 const UPGRADE_IMAGE: &str = "docker.io/valkey/valkey:9.1";
 
 /// A planned change to a cluster that is exposed to external clients.

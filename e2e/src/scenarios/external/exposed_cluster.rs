@@ -112,7 +112,7 @@ impl<'a> ExposedCluster<'a> {
         Ok(endpoint)
     }
 
-    /// Returns the per-node Services and the seed Service, keyed by name.
+    /// Returns the per-node Services and the seed Service (the one behind the seed endpoint), keyed by name.
     pub(super) async fn services(&self) -> Result<BTreeMap<String, Service>> {
         let api: Api<Service> = Api::namespaced(self.context.client.clone(), &self.cluster.namespace);
         let selector =

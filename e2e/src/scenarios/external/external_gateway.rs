@@ -35,6 +35,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let mut exposed = ExposedCluster::prepare(context).await?;
     let namespace = exposed.cluster.namespace.clone();
     let _balancers = apply_gateway(context, &namespace, &exposed.zone).await?;
+    // This first certificate does not cover the external hostnames.
     exposed.pki.issue(&context.client, exposed.pki.first()).await?;
     exposed.apply(json!({ "image": VALKEY_8, "networking": { "external": null } })).await?;
     ensure_authentication_required(context, &namespace).await?;
@@ -56,8 +57,8 @@ async fn run(context: &TestContext) -> Result<()> {
     load.verify(&exposed, "external access disabled").await
 }
 
-/// Checks that exposing a cluster without authentication is rejected: at admission if the spec has no
-/// TLS, and by the operator if it has.
+/// Checks that a cluster without authentication cannot be exposed. Without TLS, admission rejects the spec. With
+/// TLS, the spec is admitted, but the operator refuses to expose the cluster.
 async fn ensure_authentication_required(context: &TestContext, namespace: &str) -> Result<()> {
     let mut insecure = Cluster::existing(context.kubernetes(), &context.client, namespace, "open");
     let mut networking = serde_json::Map::new();

@@ -59,7 +59,8 @@ async fn run(context: &TestContext) -> Result<()> {
     load.verify(&exposed, "external access disabled").await
 }
 
-/// Enables external access with enough quota for only half of the Services, then raises the quota.
+/// Enables external access while the fake controller has addresses for only half of the Services. The cluster must
+/// keep announcing internal endpoints until the quota is raised and every Service has an address.
 async fn enable_external_access(exposed: &mut ExposedCluster<'_>, balancers: &Balancers) -> Result<()> {
     let load = InternalLoad::start(exposed).await?;
     balancers.set_quota(SERVICE_COUNT / 2);
@@ -127,6 +128,7 @@ async fn wait_for_addresses(exposed: &ExposedCluster<'_>, addresses: usize, serv
     .await
 }
 
+/// Checks that the cluster is not Ready, and that its status says it is waiting for a load balancer address.
 async fn ensure_reports_waiting(exposed: &ExposedCluster<'_>) -> Result<()> {
     let status = exposed.status().await?;
     let is_ready = status.conditions.iter().any(|c| c.type_ == "Ready" && c.status == "True");

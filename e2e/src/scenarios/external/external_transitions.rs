@@ -88,8 +88,9 @@ async fn request_uncertified_domain(exposed: &mut ExposedCluster<'_>) -> Result<
     exposed.change(external_patch(DOMAIN)).await
 }
 
-/// Checks that nodes require a login until the last external Service is gone. A finalizer delays one
-/// Service's deletion, as load balancer controllers do for minutes.
+/// Removes the `default` user from the spec, which would allow anonymous access, and then removes external access.
+/// Nodes must require a login until the last external Service is gone. A finalizer delays one Service's deletion,
+/// as load balancer controllers do for minutes.
 async fn remove_access_and_password(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     let seed_service = format!("valkey-{NAME}-external");
     let namespace = exposed.cluster.namespace.clone();

@@ -86,7 +86,8 @@ pub(super) struct InternalLoad {
     load: Load,
     /// The Pod UIDs when the load started, for detecting replacements.
     pods: BTreeSet<String>,
-    /// Invalid announced endpoints that combine an internal host with an external port.
+    /// Endpoints that nodes have announced with an internal host but an external port. Nothing listens there, so
+    /// this set must stay empty.
     invalid_endpoints: Arc<Mutex<BTreeSet<String>>>,
 }
 

@@ -28,8 +28,8 @@ const ONE_SEAT_LEVEL: &str = "scenario-one-seat";
 const HEAVY_LEVEL: &str = "scenario-others";
 /// The API server's counter of rejected requests.
 const REJECTED_METRIC: &str = "apiserver_flowcontrol_rejected_requests_total";
-/// Timeout for each wait. It is longer than the Lease duration, so the Lease would expire if renewals had no
-/// priority.
+/// Timeout for each wait. It exceeds the Lease duration, which leaves time for the Lease to expire if the API
+/// server also rejects its renewals.
 const LIMIT: Duration = Duration::from_mins(2);
 
 async fn run(context: &TestContext) -> Result<()> {

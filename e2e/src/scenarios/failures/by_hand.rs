@@ -72,6 +72,7 @@ async fn check_client_pause(cluster: &Cluster) -> Result<()> {
 async fn check_too_many_clients(cluster: &Cluster) -> Result<()> {
     let mut server = Server::primary(cluster, 0).await?;
     server.call(&["CONFIG", "SET", "maxclients", "1"]).await?;
+    // Disconnect the operator, so that it runs into the limit when it reconnects.
     server.call(&["CLIENT", "KILL", "USER", "_operator"]).await?;
     wait_for_reason(cluster, "TooManyClients", "max number of clients").await?;
     server.call(&["CONFIG", "SET", "maxclients", "10000"]).await?;
@@ -125,7 +126,8 @@ async fn check_data_loss(cluster: &Cluster) -> Result<()> {
     cluster.wait_for_status("a healthy status that records the loss", LIMIT, records_loss).await.map(drop)
 }
 
-/// Replaces all members while the `default` user's password Secret is missing.
+/// Deletes the `default` user's password Secret and replaces all members. The new members must still accept the
+/// password.
 async fn check_missing_secret(context: &TestContext) -> Result<()> {
     let namespace = context.namespace().await?;
     context

@@ -29,8 +29,8 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 /// The maximum write gap, the same as for any crash.
 const MAX_WRITE_GAP: Duration = Duration::from_millis(250);
-/// The maximum write gap if the standby operator has to promote the replica. It first waits 0.3 s for the leader to
-/// do so.
+/// The maximum write gap if the standby operator has to promote the replica. The standby first gives the leader 0.3
+/// s to promote it.
 const MAX_STANDBY_GAP: Duration = Duration::from_millis(700);
 /// The maximum write gap with Valkey's own election, which starts after the node timeout.
 const MAX_ELECTION_GAP: Duration = Duration::from_millis(NODE_TIMEOUT_MS as u64 + 3000);

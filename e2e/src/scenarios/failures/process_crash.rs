@@ -202,8 +202,8 @@ async fn crash(
     .await
 }
 
-/// Fills the volume that holds `nodes.conf`. The server exits cleanly the next time it fails to save
-/// the file, whatever state the file is left in.
+/// Fills the volume that holds `nodes.conf`, then changes an epoch so that the server has to save that file. The
+/// save fails, and the server exits cleanly, whatever state the file is left in.
 async fn fill_disk(context: &TestContext, cluster: &Cluster, (shard, name): (u16, &str)) -> Result<()> {
     // Fill the remaining space, then check that one more byte does not fit.
     let fill = "cat /dev/zero > /dev/shm/fill || true; echo >> /dev/shm/fill && exit 1 || true";

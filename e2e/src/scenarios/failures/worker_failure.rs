@@ -42,8 +42,8 @@ const MAX_WRITE_GAP: Duration = Duration::from_secs(3);
 /// The maximum time until every shard is fully replicated again. The operator waits 2 s before replacing an
 /// unreachable member of a small shard, and new Pods get 15 s to start and sync.
 ///
-/// The lost nodes may still be running, so their IDs stay listed until Kubernetes gives up on the
-/// worker or it returns.
+/// This time does not include forgetting the lost nodes. They may still be running, so the other nodes keep listing
+/// them until Kubernetes gives up on the worker or the worker returns.
 const MAX_DEGRADED_TIME: Duration = Duration::from_secs(17);
 /// Like `MAX_DEGRADED_TIME`, but when the operator leader is lost too. The 15 s Lease must expire first,
 /// and the standby tries to acquire it every 2 s. The 2 s wait does not apply again, because the standby
@@ -58,8 +58,8 @@ const WATCH_DURATION: Duration = Duration::from_secs(10);
 
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.require_sandbox("powers off and partitions workers")?;
-    if let Some(times) = returns::requested_count()? {
-        return returns::check_returns(context, sandbox, times).await;
+    if let Some(gap_count) = returns::requested_count()? {
+        return returns::check_returns(context, sandbox, gap_count).await;
     }
     let (gap, degraded_time) = lose_worker(context, sandbox, 1, (WorkerLoss::Power, true))
         .await
@@ -156,9 +156,9 @@ async fn cluster_with_late_election(context: &TestContext, replicas: usize) -> R
 /// Partitions the two workers that do not host the operator leader, and checks that no Pod is created
 /// or deleted in the meantime.
 ///
-/// The workers return one at a time, so the last may briefly count as lost. Valkey may then also
-/// replace the remaining primary, which kept acknowledging writes for one node timeout. Any writes lost
-/// this way are reported but do not fail the test.
+/// The workers return one at a time, so the operator may briefly consider the last one lost. The partitioned
+/// majority may also elect a replacement for the primary on the leader's worker, which keeps acknowledging writes
+/// for one node timeout. Any writes lost this way are printed but do not fail the test.
 async fn partition_majority(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
     let what = "most workers are partitioned";
     let cluster = create_healthy_cluster(context, 1).await?;

@@ -20,7 +20,8 @@ pub(super) async fn create_healthy_cluster(context: &TestContext, replicas: usiz
     Ok(cluster)
 }
 
-/// Finds a primary on a worker that matches `predicate`. Returns the shard, the Pod and the worker.
+/// Finds a primary, in shards 0 to 2, on a worker that matches `predicate`. Returns the shard, the Pod and the
+/// worker.
 pub(crate) async fn primary_on(
     cluster: &Cluster,
     predicate: impl Fn(&str) -> bool,

@@ -20,7 +20,7 @@ const PAYLOAD_COUNT: usize = 1500;
 /// Valkey buffers up to 32 MB per subscriber, so this many subscribers can exceed the memory limit.
 const SUBSCRIBERS: usize = 6;
 
-/// Suspends the replica while the primary receives writes.
+/// Suspends the replica while the primary receives writes. The writes add one key, `flood`.
 pub(super) async fn slow_replica(trial: &CaseRun<'_>) -> Result<()> {
     let (cluster, before) = create_partly_filled(trial, spec_with_memory_limit(1, 1, MEMORY_LIMIT)).await?;
     let name = cluster.primary_of(0).await?;
@@ -48,6 +48,7 @@ pub(super) async fn slow_subscribers(trial: &CaseRun<'_>, version: &str) -> Resu
     }
     let mut publisher = Server::primary(&cluster, 0).await?;
     flood(&mut publisher, "PUBLISH").await?;
+    // `PUBLISH` returns the number of subscribers that received the message.
     let left = publisher.number(&["PUBLISH", "flood", "last"]).await?;
     ensure!(left == 0, "{left} of {} subscribers are still connected", subscribers.len());
     trial.ensure_recovers_with_keys(&cluster, before).await

@@ -93,8 +93,8 @@ fn spec(row: &Row) -> Value {
     with_field(&spec, "image", format!("docker.io/valkey/valkey:{}", row.version))
 }
 
-/// Whether only keys with a TTL are evicted. Cases that check for lost writes need this to protect the
-/// write checker's keys, which have no TTL.
+/// Whether the row's cache may evict only keys with a TTL. Planned changes are checked for lost writes, so their
+/// cache must not evict the write checker's keys, which have no TTL.
 fn evicts_by_ttl(row: &Row) -> bool {
     row.usage == Usage::Cache && row.change.is_planned()
 }
@@ -125,7 +125,7 @@ struct FillData {
     keys: i64,
 }
 
-/// Fills one shard, or both for a scale-in.
+/// Fills `shard`, or both shards of the cluster if the row tests a scale-in.
 async fn fill_cluster(trial: &CaseRun<'_>, cluster: &Cluster, row: &Row, shard: u16) -> Result<FillData> {
     let began = Instant::now();
     let mut bulk = BulkData::of(row.values).with_ttl(evicts_by_ttl(row));

@@ -11,7 +11,7 @@ use crate::harness::load::test_data::count_keys;
 use crate::harness::server::Server;
 use crate::harness::wait::eventually;
 
-/// Persistence settings: the name, a value that enables it, and the operator's value.
+/// Persistence settings, as [name, a value that enables it, the value with which the operator disables it].
 const PERSISTENCE: [[&str; 3]; 2] = [["appendonly", "yes", "no"], ["save", "1 1", ""]];
 /// Timeout for a setting to be reverted. The operator observes an idle cluster every 30 s.
 const REVERT_TIMEOUT: Duration = Duration::from_mins(1);
@@ -61,6 +61,6 @@ pub(super) async fn append_only_by_hand(trial: &CaseRun<'_>) -> Result<()> {
     .await?;
     overwrites.stop().await?;
     trial.ensure_recovers_with_keys(&cluster, before).await?;
-    // Write more data than would fit in a persistence file.
+    // Write more data than a persistence file has room for. This would fail if persistence were still on.
     data.fill(&cluster, FillLevel::Bytes(90_000_000)).await.map(drop)
 }

@@ -41,6 +41,7 @@ pub(super) async fn replica_for_busy_cache(trial: &CaseRun<'_>) -> Result<()> {
 /// Forces a second full sync of a replica that holds 100 MB, by disconnecting it and overflowing the
 /// backlog before it can reconnect.
 pub(super) async fn second_full_sync(trial: &CaseRun<'_>) -> Result<()> {
+    // Writes twice `ARGV[1]` bytes, the backlog size, to a single key.
     const BURST: &str = "for _ = 1, ARGV[1] / 50000 do server.call('SET', KEYS[1], ('x'):rep(100000)) end";
     let cluster = trial.cluster(spec_with_memory_limit(1, 1, "256Mi")).await?;
     BulkData::of(Values::Strings(10_000)).fill(&cluster, FillLevel::Bytes(100_000_000)).await?;
@@ -73,8 +74,8 @@ pub(super) async fn failing_sync(trial: &CaseRun<'_>) -> Result<()> {
         Ok(())
     })
     .await?;
-    let [syncs] = primary.info(["total_forks"]).await?;
-    trial.record_measurement(format_args!("reported after {syncs} forks"));
+    let [forks] = primary.info(["total_forks"]).await?;
+    trial.record_measurement(format_args!("reported after {forks} forks"));
     primary.call(&["CONFIG", "SET", "rdb-key-save-delay", "0"]).await?;
     // A running child process keeps the old delay, so restart the sync.
     primary.call(&["CLIENT", "KILL", "TYPE", "replica"]).await?;

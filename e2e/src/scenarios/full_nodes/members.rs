@@ -69,8 +69,8 @@ async fn has_surviving_copy(cluster: &Cluster, keys: i64) -> Result<bool> {
     Ok(false)
 }
 
-/// Shuts down the primary while the only other node is unresponsive. When the replica resumes, the
-/// terminated Pod is the only proof that the primary is dead.
+/// Shuts down the primary while its replica, the only other node, is paused and cannot tell the operator that it
+/// has lost the primary. When the replica resumes, the terminated Pod is the only proof that the primary is dead.
 pub(super) async fn unwitnessed_death(trial: &CaseRun<'_>) -> Result<()> {
     let cluster = trial.cluster(spec_with_memory_limit(1, 1, "256Mi")).await?;
     fill_one_shard(&cluster, 0).await?;
@@ -105,11 +105,12 @@ pub(super) async fn long_script(trial: &CaseRun<'_>) -> Result<()> {
     // If the primary is demoted in the meantime, it returns an error or closes the connection.
     let reply = primary.attempt(&["EVAL", SCRIPT, "1", KEY]).await;
     trial.ensure_recovers_with_keys(&cluster, before).await?;
-    // Retry, because the primary may still move to balance the workers.
+    // Retry, because the operator may still make a planned failover to spread the primaries over the workers.
     let value = eventually("the value of the key", trial.limit, async || {
         Server::primary(&cluster, 0).await?.number(&["GET", KEY]).await
     })
     .await?;
+    // The value is 1 with neither of the script's writes, and 3 with both.
     ensure!(value == 1 || value == 3, "the key has the value {value}, and the script has returned {reply:?}");
     Ok(())
 }

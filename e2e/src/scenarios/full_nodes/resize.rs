@@ -42,7 +42,8 @@ const ALL_CASES: [FnCase; 3] = [
 
 /// The expected `maxmemory` after the resize, in bytes: 65% of the new 1Gi limit.
 const NEW_MAXMEMORY: u64 = 697_932_185;
-/// The unreserved memory left on the full worker, in bytes: enough for its Pods, but not for a resize.
+/// How much of a worker's allocatable memory the filler Pod of `reserve_memory` leaves to other Pods, in bytes. It
+/// is enough for the worker's current Pods, but not for resizing them.
 const UNRESERVED_BYTES: u64 = 1200 << 20;
 
 /// Checks that all Pods are resized in place (or replaced, before Kubernetes 1.33), and that
@@ -122,8 +123,8 @@ async fn raise_memory_limit(
     ensure!(report.lost() == 0, "acknowledged writes were lost: {}", report.summary());
 
     wait_until_settled(cluster).await?;
-    let gone: BTreeSet<String> = &pods - &cluster.uids().await?;
-    ensure!(gone.len() == replaced, "{} Pods were replaced instead of {replaced}", gone.len());
+    let removed_uids: BTreeSet<String> = &pods - &cluster.uids().await?;
+    ensure!(removed_uids.len() == replaced, "{} Pods were replaced instead of {replaced}", removed_uids.len());
     for pod in cluster.addresses().await?.into_keys() {
         let memory_info = Server::of_pod(cluster, &pod).await?.info(["maxmemory", "evicted_keys"]).await?;
         ensure!(

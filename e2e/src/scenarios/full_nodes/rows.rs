@@ -55,8 +55,8 @@ const V8_0: &str = "8.0.1";
 const V8_1: &str = "8.1.1";
 const V9_1: &str = "9.1.2";
 
-/// Pairing seven changes with four kinds of values takes 28 rows. The larger memory limit is used only once per
-/// change, and only once each with small values and hashes, which are slowest to write.
+/// Pairing seven changes with four kinds of values takes 28 rows. To save time, the 1Gi limit appears only once per
+/// change. It also appears only once with small values and once with hashes, because those are slowest to write.
 pub(super) const PAIRWISE_ROWS: [Row; 28] = [
     row(Restart, MI_128, SMALL_VALUES, Cache, V9_1),
     row(Restart, GI_1, MEDIUM_VALUES, Store, V8_1),

@@ -1,4 +1,4 @@
-//! The context of a running full-node case, and the final checks that all cases share.
+//! The context of a running test case on nodes with full memory, and the final checks that all cases share.
 
 use std::cell::RefCell;
 use std::fmt::Display;
@@ -76,8 +76,8 @@ impl<'a> CaseRun<'a> {
         Ok(())
     }
 
-    /// Checks that a cache fully recovers with identical copies and was not emptied. It must hold at
-    /// least half of `capacity`, which is given in keys.
+    /// Checks that a cache fully recovers with identical copies and was not emptied. `capacity` is the number of
+    /// keys that fit, and the cache must hold at least half as many.
     pub(super) async fn ensure_cache_recovers(&self, cluster: &Cluster, capacity: i64) -> Result<()> {
         let keys = self.count_keys_after_recovery(cluster).await?;
         ensure!(keys >= capacity / 2, "the cache holds only {keys} keys but can fit {capacity}");

@@ -1,5 +1,5 @@
-//! The faults that `overlapping_faults` combines, and their targets. A fault that affects a member, a journal
-//! Pod or the backup storage path is injected into all clusters at once.
+//! The faults that the `overlapping_faults` scenario injects in pairs, and their targets. A fault that affects a
+//! member, a journal Pod or the backup storage path is injected into all clusters at once.
 
 use anyhow::{Context as _, Result};
 use k8s_openapi::api::core::v1::Pod;
@@ -34,10 +34,12 @@ pub(super) enum Fault {
     /// A worker's firewall rejects connections to the Valkey ports.
     RejectingFirewall,
     KilledJournal,
+    /// The leader's Pod is deleted, so that it shuts down gracefully.
     LeaderExit,
     FrozenLeader,
     ApiOutage,
     BucketOutage,
+    /// `spec.backup.storage.path` is changed.
     NewStoragePath,
 }
 
@@ -67,7 +69,9 @@ impl Fault {
             // Never the second fault: the first may have promoted the replica, and the guarantees do not
             // cover stalled primaries.
             Self::StalledReplica => false,
+            // These are injected through the API server.
             Self::LeaderExit | Self::NewStoragePath => first != Self::ApiOutage,
+            // The leader to be frozen would already be gone.
             Self::FrozenLeader => first != Self::LeaderExit,
             _ => true,
         }

@@ -51,10 +51,12 @@ impl History {
     }
 }
 
-/// Counts the writes in `old` that were sent after `new` took over. Delayed requests and replies never
-/// count, because write A precedes write B only if A was acknowledged before B was sent.
+/// Takes the writes of an earlier primary (`old`) and a later one (`new`), and counts those in `old` that were sent
+/// after the later primary took over. Delayed requests and replies never count, because write A precedes write B
+/// only if A was acknowledged before B was sent.
 fn count_late_writes(old: &[Write], new: &[Write]) -> usize {
-    // `new` took over with its first write that was sent after `old` began acknowledging writes.
+    // The takeover is the earliest acknowledgement in `new`. Only writes that were sent after the first
+    // acknowledgement in `old` qualify, because earlier ones do not prove that `new` came second.
     let Some(began) = old.iter().map(|write| write.acknowledged).min() else { return 0 };
     let later = new.iter().filter(|write| write.sent > began);
     let Some(takeover) = later.map(|write| write.acknowledged).min() else { return 0 };

@@ -10,8 +10,8 @@
 //! fault removes the last in-sync copy, so none of these writes may be lost.
 //!
 //! With `--full`, the nodes are filled to `maxmemory` and the rounds also include planned work, such as
-//! drains and backups. That option adds runs on small clusters, which contain only planned work, and must
-//! keep every acknowledged write even without `WAIT`.
+//! drains and backups. That option also adds runs on smaller clusters. Their rounds contain only planned work, so
+//! they must keep every acknowledged write even without `WAIT`.
 
 mod act;
 mod schedule;
@@ -54,7 +54,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const SUITE_MINUTES: (usize, usize) = (2, 5);
 /// Timeout for the cluster to reach the desired state after a round.
 const RECOVERY_TIMEOUT: Duration = Duration::from_mins(3);
-/// How often the simulated user checks the status of a recovering cluster.
+/// How often `remedy_refused_layout` checks a recovering cluster for a `WouldNotFit` status.
 const STATUS_POLL_INTERVAL: Duration = Duration::from_secs(20);
 /// Timeout for reading back the writes at the end.
 const READ_BACK_TIMEOUT: Duration = Duration::from_secs(30);
@@ -197,6 +197,7 @@ async fn run_rounds(context: &TestContext, namespace: &str, options: ChaosOption
             round.number,
             took.as_secs_f64()
         ));
+        // The write checker increments counters, so a counter that went backwards means lost writes.
         if checker.counters(LaneKind::Plain).regressed > 0 {
             // Stop while the logs still contain this round.
             break;
@@ -285,8 +286,9 @@ async fn wait_for_recovery(
     Ok(began.elapsed())
 }
 
-/// Waits for a `WouldNotFit` status and applies the fix that it suggests. This status is likely with
-/// full nodes, whose data is concentrated in a few hash tags.
+/// Waits until the operator refuses to move slots because the data would not fit (`WouldNotFit`). Then applies the
+/// fix that the status suggests, as a user would: sets `spec.balance` again, or raises the memory limit. This
+/// status is likely with full nodes, whose data is concentrated in a few hash tags.
 async fn remedy_refused_layout(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let refusal = loop {
         tokio::time::sleep(STATUS_POLL_INTERVAL).await;

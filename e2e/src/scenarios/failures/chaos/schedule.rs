@@ -246,7 +246,7 @@ impl Iterator for Schedule {
 
     fn next(&mut self) -> Option<Round> {
         self.number += 1;
-        // A single planned change is known to be safe, so always combine several.
+        // A single planned change is known to be safe, so a run without failures has at least two per round.
         let minimum = if self.mix == FaultMix::PlannedWork { 2 } else { 1 };
         let faults = (0..self.rng.random_range(minimum..=MAX_FAULTS))
             .map(|_| (self.random_duration(0, 6), self.fault()));

@@ -5,16 +5,16 @@
 //! elect replacements for the remaining primaries, which keep accepting writes for one node timeout
 //! until they notice that they are in the minority.
 //!
-//! Such a write can have two copies on the minority side and still be lost when the partition heals. No
-//! election can prevent that (docs/repair/data-loss.md).
+//! A write accepted in that time can have two copies on the minority side and still be lost when the partition
+//! heals. No election can prevent that (docs/repair/data-loss.md).
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use ledger::cluster_check::ClusterCheck;
 
-/// Whether every shard keeps a full copy of its data if a fault removes the nodes in `gone`. The nodes in
-/// `doomed` were hit by earlier faults and are about to exit, so they do not count as copies.
+/// Whether every shard that a fault affects keeps a full copy of its data once the nodes in `gone` are removed. The
+/// nodes in `doomed` were hit by earlier faults and are about to exit, so they do not count as copies.
 pub(crate) fn keeps_a_copy_of_every_shard(
     check: &ClusterCheck,
     gone: &BTreeSet<SocketAddr>,

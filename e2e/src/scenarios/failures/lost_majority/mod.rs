@@ -31,7 +31,8 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// Cluster sizes (shards, replicas) that Valkey cannot repair on its own when running on two workers.
+/// Cluster sizes (shards, replicas) that, on two workers, can lose their majority of primaries with one worker.
+/// Valkey then cannot elect new primaries on its own.
 pub(crate) const SHAPES: [ClusterConfig; 5] = [
     ClusterConfig::fast(1, 1),
     ClusterConfig::fast(1, 2),
@@ -84,7 +85,7 @@ async fn run(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-/// Creates one cluster per shape (size and write safety), loses a worker as `round` describes, and checks each.
+/// Creates one cluster per shape (size and failover mode), loses a worker as `round` describes, and checks each.
 async fn check_round(context: &TestContext, round: Round, shapes: &[ClusterConfig]) -> Result<()> {
     let outcomes = round.run(context, shapes).await.with_context(|| round.to_string())?;
     for Outcome { shape, gap, findings, .. } in &outcomes {
@@ -122,9 +123,9 @@ fn check_outcome(context: &TestContext, round: Round, outcome: &Outcome) -> Resu
     Ok(())
 }
 
-/// Partitions one of two shards that have no replicas. By default (a data store), the cluster waits for
-/// that shard and keeps serving the other. With `giveUpShardAfterSeconds` (a cache), the shard is
-/// recreated empty.
+/// Partitions one shard in each of two clusters with two shards and no replicas. `store` has the default policy, so
+/// it waits for that shard and keeps serving the other. `cache` sets `giveUpShardAfterSeconds`, so the operator
+/// recreates the shard empty.
 async fn check_unreplicated_shards(context: &TestContext) -> Result<()> {
     let [lost_worker, surviving_worker] = two_workers(context).await?;
     let store = context.cluster(spec_on([&lost_worker, &surviving_worker], 2, 0, &json!({}))).await?;
@@ -176,13 +177,14 @@ async fn check_unreplicated_shards(context: &TestContext) -> Result<()> {
         findings.lost == 0 && store.uids().await? == pods,
         "the data store did not recover intact: {findings:?}"
     );
+    // Once the shard is back, the surviving node must have the default node timeout again.
     ensure!(survivor.setting("cluster-node-timeout").await? == "6000", "the node timeout was not restored");
     wait_for_worker(context, &lost_worker).await?;
     context.clean().await
 }
 
-/// Freezes the operator leader until the fence trips, which makes the primary require a replica for
-/// writes, and later kills the replica. No write may be rejected.
+/// Freezes the operator leader until the fence trips, so that the primary needs a replica for writes. Then resumes
+/// the leader, waits for the fence to reset, and kills the replica. No write may be rejected.
 async fn frozen_operator_and_dead_replica(context: &TestContext) -> Result<()> {
     let sandbox = context.require_sandbox("stops the operator")?;
     let [first, second] = two_workers(context).await?;

@@ -100,9 +100,9 @@ pub(super) fn spec_on(workers: [&str; 2], shards: u16, replicas: u16, failover: 
     })
 }
 
-/// Waits until the operator leader has renewed every primary's fence three times, often enough for the
-/// standby operator to notice. A fence makes a primary reject unreplicated writes once the renewals stop.
-/// Renewals are counted through the node's `CLIENT KILL` statistics, since each renewal calls that command.
+/// Waits until the operator leader has renewed every primary's fence three times, which gives the standby operator
+/// time to see that renewals are happening. A fence makes a primary reject unreplicated writes once the renewals
+/// stop. Renewals are counted through the node's `CLIENT KILL` statistics, since each renewal calls that command.
 pub(super) async fn wait_for_fences(cluster: &Cluster) -> Result<()> {
     let renewal_waits = cluster.primaries().await?.into_iter().map(async |pod| {
         let mut server = Server::of_pod(cluster, &pod).await?;
@@ -122,9 +122,9 @@ impl Round {
     /// the worker and deletes the clusters.
     pub(crate) async fn run(self, context: &TestContext, shapes: &[ClusterConfig]) -> Result<Vec<Outcome>> {
         let sandbox = context.require_sandbox("powers off and partitions workers")?;
-        let mut others = workers_without_leader(context).await?;
-        let surviving_worker = others.pop().context("at least two workers are needed")?;
-        let lost_worker = if self.with_leader { Some(leader_worker(context).await?) } else { others.pop() };
+        let mut non_leader_workers = workers_without_leader(context).await?;
+        let surviving_worker = non_leader_workers.pop().context("at least two workers are needed")?;
+        let lost_worker = if self.with_leader { Some(leader_worker(context).await?) } else { non_leader_workers.pop() };
         let lost_worker = lost_worker.context("there are only two workers")?;
         let mut clusters = Vec::new();
         for shape in shapes {
@@ -207,8 +207,8 @@ impl Round {
     }
 }
 
-/// Ensures that worker `target` hosts at least half of the primaries. They are spread evenly, so one
-/// planned failover is enough.
+/// Ensures that worker `target` hosts at least half of the primaries. The operator spreads them evenly over the two
+/// workers, so at most one planned failover is needed.
 async fn move_most_primaries(
     context: &TestContext,
     cluster: &Cluster,

@@ -18,8 +18,8 @@ use crate::scenarios::failures::workers::{
 use ledger::WriteReport;
 use sandbox::Sandbox;
 
-/// The environment variable that sets how many worker returns to measure, counting one per cluster. If
-/// it is set, nothing else is tested.
+/// The environment variable that sets how many write gaps to measure. Each return of the worker yields one per
+/// cluster. If the variable is set, the `worker_failure` scenario runs only this test.
 const RETURNS_ENV_VAR: &str = "RETURNS";
 /// The maximum number of clusters that run concurrently. Each yields one measurement per return of the worker.
 const CONCURRENT_CLUSTERS: usize = 5;
@@ -29,7 +29,7 @@ const CONCURRENT_CLUSTERS: usize = 5;
 const PARTITION_DURATION: Duration = Duration::from_secs(17);
 /// How long writes are observed after a return.
 const WATCH_DURATION: Duration = Duration::from_mins(1);
-/// The write checker mark that is set when the worker returns.
+/// The name of the timestamp, recorded in the write checker's report, at which the worker returns.
 pub(crate) const RETURN_MARK: &str = "back";
 
 /// Returns the count from [`RETURNS_ENV_VAR`], if that variable is set.
@@ -78,6 +78,7 @@ async fn measure_return(
     let worker = workers_without_leader(context).await?.pop().context("at least two workers are needed")?;
     let mut checkers: Vec<Box<dyn RunningChecker>> = Vec::new();
     for cluster in clusters {
+        // Fails unless the worker hosts a primary of this cluster.
         primary_on(cluster, |w| w == worker).await?;
         let nodes: Vec<_> = cluster.addresses().await?.into_values().collect();
         checkers.push(context.kubernetes().start_write_checker(cluster.application(), &nodes, 0).await?);

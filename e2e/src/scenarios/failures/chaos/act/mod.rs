@@ -28,8 +28,9 @@ use crate::harness::wait::eventually;
 
 /// Timeout for the workers to become Ready and the API server to respond after a repair.
 const RECOVERY_TIMEOUT: Duration = Duration::from_mins(2);
-/// A Lua script that busy-loops for `ARGV[1]` seconds. It checks both clocks, because `TIME` is frozen
-/// for a script's first 5 s and CPU time advances slowly on a busy machine.
+/// A Lua script that busy-loops for `ARGV[1]` seconds. It stops as soon as either `TIME` or its CPU time has
+/// advanced that far. Neither clock is enough alone: `TIME` is frozen for a script's first 5 s, and CPU time
+/// advances slowly on a busy machine.
 const BUSY_SCRIPT: &str = "local function now() return server.call('TIME')[1] end
     local seconds, time, used = tonumber(ARGV[1]), now(), os.clock()
     while now() - time < seconds and os.clock() - used < seconds do end";
@@ -52,7 +53,7 @@ struct ActiveFault {
 
 /// How an active fault is repaired.
 enum Remedy {
-    /// Repair a process, network or power fault through its guard.
+    /// Undo a process, network or power fault with `FaultGuard::repair`.
     Machine(FaultGuard),
     /// Resume the suspended API server. No other fault can be repaired before that.
     Api(FaultGuard),
@@ -213,6 +214,7 @@ impl<'a> FaultInjector<'a> {
         Ok(None)
     }
 
+    /// Deletes, force-deletes or kills a member, or returns the reason for skipping the fault.
     async fn remove_member(
         &self,
         fault: Fault,
