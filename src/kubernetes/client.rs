@@ -138,8 +138,8 @@ impl Clients {
 }
 
 /// Allows at most `qps` requests per one-second window, which starts with its first request. Excess requests
-/// wait for the next window, unless their reconcile pass is or becomes urgent because it may have to force a
-/// failover.
+/// wait for the next window. The requests of an urgent reconcile pass (one that may have to force a failover)
+/// do not wait, even if the pass only becomes urgent after they were queued.
 ///
 /// A window of a full second lets the dozen requests that create a cluster go out in one burst, while
 /// requests for two hundred clusters are still throttled.

@@ -34,9 +34,9 @@ const DEDUP_WINDOW: SignedDuration = SignedDuration::from_mins(6);
 /// message per member.
 const MAX_DISTINCT_EVENTS: usize = 50;
 
-/// Number of lanes, each of which writes one event at a time.
+/// Maximum number of events written concurrently. Each is written in its own lane; see `Recorder::lanes`.
 const LANES: u64 = 8;
-/// Queue length at which new events are dropped. The limit for warnings is twice as high. For scale,
+/// Queue length at which new `Normal` events are dropped. Warnings are dropped at twice this length. For scale,
 /// creating a small cluster produces about ten events.
 pub const MAX_QUEUED: usize = 2000;
 

@@ -6,8 +6,8 @@
 //! never used for timing.
 //!
 //! Unlike with client-go, the process does not exit when the API server is unreachable. It stops making
-//! changes, keeps its connections to the Valkey nodes, and resumes as soon as it holds the Lease again.
-//! It only exits when it sees another holder.
+//! changes, keeps its connections to the Valkey nodes, and resumes as soon as it holds the Lease again. It only
+//! exits when another process takes the Lease from it, or when its credentials are permanently rejected.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -236,6 +236,8 @@ impl Election {
         ElectionOutcome::Stopped
     }
 
+    /// Whether this process has acquired the Lease and has neither released it nor seen a takeover. Stays true
+    /// after the renew deadline has passed.
     fn was_held(&self) -> bool {
         !matches!(*self.validity.borrow(), LeaseValidity::Standby)
     }

@@ -39,7 +39,7 @@ pub(super) async fn current_pass_is_urgent() {
 pub struct Urgency(Mutex<BTreeMap<String, UrgencySignal>>);
 
 impl Urgency {
-    /// Marks this cluster's current and next pass as urgent.
+    /// Marks this cluster's next pass as urgent, and also the running pass if there is one.
     pub fn raise(&self, uid: &str) {
         if let Some(signal) = lock(&self.0).get(uid) {
             signal.0.cancel();
@@ -51,8 +51,8 @@ impl Urgency {
         lock(&self.0).entry(uid.to_owned()).or_default().clone()
     }
 
-    /// Resets the signal when a pass begins. This pass will observe the cause, so the following pass
-    /// need not be urgent.
+    /// Called when a pass begins. If the pass is already urgent, gives later passes a new, unraised signal:
+    /// this pass will see whatever made it urgent, so they need not be urgent too.
     pub fn begin_pass(&self, uid: &str) {
         if let Some(signal) = lock(&self.0).get_mut(uid).filter(|signal| signal.0.is_cancelled()) {
             *signal = UrgencySignal::default();

@@ -1,8 +1,8 @@
 //! The `exporter` subcommand, which serves metrics for the Valkey node in the same Pod. It replaces
 //! `redis_exporter` and accepts the same environment variables.
 //!
-//! It uses a plain socket, because the handshake of the `fred` client library includes a command that the
-//! exporter's user may not run.
+//! It speaks RESP directly instead of using the `fred` client library, whose handshake includes a command that
+//! the exporter's user is not allowed to run.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -30,7 +30,7 @@ pub trait Inventory: Send + Sync {
     fn names(&self) -> Vec<NamespacedName>;
     /// Returns a cluster's nodes, or `None` until its credentials are known.
     fn cluster(&self, name: &NamespacedName) -> Option<Cluster>;
-    /// Returns a cluster's load, or `None` if this process has not measured it.
+    /// Returns the load measured for a cluster's `spec.balance`, or `None` if this process has not measured it.
     fn load(&self, name: &NamespacedName) -> Option<Arc<LoadFacts>>;
     /// Returns the connector for node connections.
     fn connector(&self) -> &dyn Connector;

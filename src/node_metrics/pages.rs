@@ -19,11 +19,11 @@ use super::scrape::{Cluster, scrape_nodes};
 use crate::telemetry::http::{Page, Pages};
 use crate::valkey::protocol::node_metrics::Detail;
 
-/// Limits memory use: the maximum number of nodes across all in-flight responses, including those that clients
-/// have yet to read. Each node takes 9 KB.
+/// The maximum number of nodes across all in-flight responses with `Detail::Basic`, including responses that
+/// clients have yet to read. This limits memory use, because each node's metrics take 9 KB.
 const MAX_NODES: u32 = 2000;
-/// The node limit with [`Detail::All`]. A node with statistics for 40 commands takes 150 KB, so this
-/// allows 200 MB of the operator's 512 MiB memory limit.
+/// The node limit with [`Detail::All`]. A node with statistics for 40 commands takes 150 KB, so responses can
+/// take up to 200 MB of the operator's 512 MiB memory limit.
 const MAX_DETAILED_NODES: u32 = 1333;
 /// How long a scrape waits for capacity when the node limit is reached.
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -102,6 +102,7 @@ impl<I: Inventory> NodePages<I> {
 
     async fn metrics(&self, clusters: Vec<Cluster>, detail: Detail) -> Page {
         let node_count: usize = clusters.iter().map(|cluster| cluster.nodes.len()).sum();
+        // A response with more nodes than the limit takes all the permits, so that it can still be served.
         let node_count = u32::try_from(node_count).unwrap_or(u32::MAX).min(max_nodes(detail));
         let Ok(Ok(permit)) =
             timeout(PERMIT_TIMEOUT, Arc::clone(&self.permits).acquire_many_owned(node_count)).await

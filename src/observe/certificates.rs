@@ -1,9 +1,8 @@
 //! Reads certificates from the Secret referenced in the spec and from the Secret that the operator
 //! publishes for the nodes.
 //!
-//! Refreshes are skipped while a slot owner is missing, so that a forced failover does not wait for the
-//! API server. If a read fails, the last known certificates are used, so that other work is never
-//! blocked.
+//! The caller skips refreshes while a slot owner is missing, so that a forced failover does not wait for the
+//! API server. If a read fails, the last known certificates are used, so that other work is not blocked.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -45,7 +44,7 @@ pub(crate) fn transport_exceptions(
     let tls_ips: BTreeSet<IpAddr> = running().filter(|p| p.has_certificates).filter_map(|p| p.ip).collect();
     let plain_ips =
         running().filter(|p| !p.has_certificates).filter_map(|p| p.ip).filter(|ip| !tls_ips.contains(ip));
-    // Whether to try the separate port first or last; `None` to never try it.
+    // `Some(true)` to try the separate port first, `Some(false)` to try it last, `None` to never try it.
     let prefers_separate_port = |p: &Pod| match on_separate_port.get(&p.uid) {
         // Skip the separate TLS port if the node replied on the standard port and no TLS switch is in
         // progress.
@@ -185,7 +184,8 @@ async fn try_read_spec_certificates(
     now: Moment,
     memory: &mut ClusterMemory,
 ) -> kube::Result<()> {
-    // The metadata-only watch reveals changes to Secrets. ConfigMaps are re-read periodically instead.
+    // Read again if the watch on Secret metadata shows a new version, and otherwise periodically. The periodic
+    // read picks up changes to client CAs in ConfigMaps, which are not watched.
     let cached_version =
         |name: &str| ctx.secret_meta(&desired.key.namespace, name).and_then(|s| s.resource_version());
     let authorities = &desired.template.client_certificates.authorities;
@@ -203,6 +203,8 @@ async fn try_read_spec_certificates(
     let api: Api<Secret> = Api::namespaced(ctx.clients.api.clone(), &desired.key.namespace);
     let live = api.get_opt(&name).await?;
     let version = live.as_ref().and_then(ResourceExt::resource_version);
+    // The certificate must cover the nodes' hostnames, unless the one already published does not cover them
+    // either.
     let required_domain =
         host_domain.as_deref().filter(|domain| memory.credentials.certificates.requires_names(domain));
     let mut contents = match live {

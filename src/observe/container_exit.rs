@@ -28,7 +28,7 @@ pub(super) fn phase_after_exit(status: &PodStatus, termination: Option<&Containe
     Phase::Finished { at: finished_at, ran_ms: finished_at.since(started_at).max(0) }
 }
 
-/// Whether the server was OOM-killed or the kubelet evicted its Pod.
+/// Whether the server was ended by SIGKILL (for example an OOM kill), or the kubelet evicted its Pod.
 pub(super) fn was_killed(status: &PodStatus, termination: Option<&ContainerStateTerminated>) -> bool {
     let by_signal = |e: &ContainerStateTerminated| {
         e.exit_code == SIGKILL_EXIT_CODE || e.reason.as_deref() == Some("OOMKilled")

@@ -38,8 +38,10 @@ pub struct OwnerAccess<'a> {
     pub port: u16,
 }
 
-/// Reads the slot owners' libraries if a read is due and any owner has or had libraries. `last_common` is
-/// the last set that all owners had in common.
+/// Reads the slot owners' libraries. `last_common` is the last set that all owners had in common.
+///
+/// The result contains only `last_common` if there are no libraries and `last_common` is empty, if no read is
+/// due, if some slot has no owner in `owners`, or if any owner cannot be read.
 pub async fn observe_libraries(
     owners: &[(IpAddr, &NodeReport)],
     last_common: Libraries,
@@ -47,11 +49,11 @@ pub async fn observe_libraries(
     options: &OwnerAccess<'_>,
     cache: &mut LibraryCache,
 ) -> Functions {
-    let unchanged = Functions { last_common, ..Functions::default() };
+    let not_read = Functions { last_common, ..Functions::default() };
     let has_libraries = |n: &NodeReport| n.memory.is_some_and(|m| m.libraries > 0);
-    if unchanged.last_common.is_empty() && !owners.iter().any(|(_, n)| has_libraries(n)) {
+    if not_read.last_common.is_empty() && !owners.iter().any(|(_, n)| has_libraries(n)) {
         *cache = LibraryCache::default();
-        return unchanged;
+        return not_read;
     }
     let owned_slots = Slots::from_ranges(owners.iter().flat_map(|(_, n)| n.slots().ranges().iter().copied()));
     let has_permission = |n: &NodeReport| {
@@ -60,7 +62,7 @@ pub async fn observe_libraries(
     };
     let is_too_soon = cache.read_at.is_some_and(|at| now.since(at) < READ_INTERVAL_MS);
     if is_too_soon || !owned_slots.is_all() || !owners.iter().all(|(_, n)| has_permission(n)) {
-        return unchanged;
+        return not_read;
     }
     cache.read_at = Some(now);
     let access = with_probe_timeouts(options.access, &ProbeLimits::default());
@@ -86,7 +88,7 @@ pub async fn observe_libraries(
     if !is_complete {
         // Cache the partial results to avoid fetching them again.
         cache.last_read.extend(by_node);
-        return unchanged;
+        return not_read;
     }
     if by_node.len() != cache.last_read.len() {
         cache.since = now;
@@ -94,7 +96,7 @@ pub async fn observe_libraries(
     cache.last_read = by_node;
     let per_node = cache.last_read.iter().map(|(id, (_, cached))| (id.clone(), cached.clone())).collect();
     let settled = now.since(cache.since) >= PERMANENT_MISMATCH_MS;
-    let functions = Functions { by_node: per_node, settled, ..unchanged };
+    let functions = Functions { by_node: per_node, settled, ..not_read };
     cache.is_repairable = functions.differing_libraries().any(|(_, newest)| newest != NewestLibrary::Unclear);
     functions
 }

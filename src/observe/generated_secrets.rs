@@ -30,14 +30,15 @@ pub(super) async fn add_generated_secrets(
         }
         let ca = credentials.certificates.server_ca_bundle();
         let Some(live) = credentials.generated_secrets.get(name) else {
-            // Applications start as soon as the Secret exists, so with TLS, report it as missing (which
-            // triggers its creation) only once the CA that it must contain is known.
+            // Reporting the Secret as missing makes the planner create it, and applications start as soon as it
+            // exists. With TLS it must contain the CA, so do not report it until the CA is known.
             if !is_urgent && (desired.template.tls.is_none() || ca.is_some()) {
                 secrets.generated.insert(user.clone(), GeneratedSecret::Missing);
             }
             continue;
         };
         let state = Binding { desired, user, ca: ca.as_deref() }.state_of(live);
+        // Never use passwords from a Secret of this name that was not generated for this user.
         if state != GeneratedSecret::Foreign {
             let passwords = valid_passwords(live).ok_or_else(|| {
                 format!(

@@ -26,7 +26,8 @@ impl ValkeyExecutor {
     pub(super) async fn close_clients(&self, target: &Target, selection: Clients) -> NodeResult {
         let (node, facts) = self.facts(target).await?;
         if !facts.own.slots.is_empty() {
-            // Let the node reply to the writes it has executed, so that no client retries them.
+            // Pause writes first, so that the node can reply to those that it has already executed. A client
+            // that lost such a reply would retry the write.
             pause::pause_writes(node.as_ref(), WRITE_PAUSE_MS)
                 .await
                 .map_err(|e| refusal_error(target, &e))?;
@@ -67,8 +68,9 @@ async fn disable_users(node: &dyn Connection) -> Result<(), ValkeyError> {
     Ok(())
 }
 
-/// Disconnects list consumers before other clients. A Celery worker records a popped job on a second
-/// connection, and drops the job if that fails.
+/// Disconnects list consumers (clients whose last command was a blocking pop), and gives their other
+/// connections time to finish. A Celery worker records a popped job on a second connection, and drops the job
+/// if that fails.
 async fn stop_consumers(node: &dyn Connection) -> Result<(), ValkeyError> {
     let client_list = node.call(&["CLIENT", "LIST", "TYPE", "normal"]).await?;
     let mut ids = Vec::new();

@@ -33,9 +33,9 @@ const MAX_ATTEMPTS: u32 = 8;
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// Number of consecutive successful checks required for a takeover without an election, if the evidence is that
-/// the primary refuses connections. Repeating the check tells a dead process from an unreachable address: a
-/// peer's bus link to an unreachable address intermittently shows as connected, whereas a refused link never
-/// does.
+/// the primary refuses connections. Repeating the check tells a dead process from an unreachable address. A
+/// peer shows its bus link as connected while it is still trying to connect, so a link to an unreachable
+/// address intermittently looks connected. A link that is refused never does.
 const CONFIRMATIONS: u32 = 3;
 
 /// Timeout for querying a node on the first attempt, and for probing the dead primary's address.
@@ -48,13 +48,15 @@ const LOST_HOST_TIMEOUT: Duration = Duration::from_millis(50);
 /// Query timeout from the third attempt on.
 const MAX_TIMEOUT: Duration = Duration::from_millis(1200);
 
-/// Returns the timeout for querying a node. It grows with each attempt, because the four round trips
-/// can be slow on a busy worker, and an attempt that times out is wasted.
+/// Returns the timeout for querying a node. It grows with each attempt, because a query takes four round trips,
+/// which can be slow on a busy worker, and an attempt that times out is wasted.
 fn reply_timeout(attempt: u32) -> Duration {
     doubled_delay(INITIAL_TIMEOUT, attempt, MAX_TIMEOUT)
 }
 
 impl ValkeyExecutor {
+    /// Promotes the replica `candidate` once its own state and that of the `witnesses` confirm that its primary
+    /// may be replaced. Succeeds without a change if it has already taken over.
     pub(crate) async fn force_failover(
         &self,
         candidate: &Target,
@@ -139,8 +141,9 @@ impl ValkeyExecutor {
         Ok((facts, link))
     }
 
-    /// Identifies the process that listens at the dead primary's address. Uses a new connection, because an existing
-    /// one does not show whether the address still accepts connections.
+    /// Identifies the process that listens at the dead primary's address. Uses a new connection, because an
+    /// existing one does not show whether the address still accepts connections. Returns `Free` if the address
+    /// is unknown.
     async fn probe_address(&self, primary_ip: Option<IpAddr>, request: FailoverRequest<'_>) -> AddressOwner {
         let Some(ip) = primary_ip else { return AddressOwner::Free };
         let addr = SocketAddr::new(ip, self.ports.client);

@@ -21,7 +21,7 @@ pub struct FailoverRequest<'a> {
 pub enum AddressOwner {
     /// Nothing is listening, or the probe timed out.
     Free,
-    /// Another process.
+    /// Another process: it has a different node ID, or rejects the operator's credentials.
     OtherProcess,
     /// The primary itself.
     SamePrimary,
@@ -125,8 +125,8 @@ fn check_connections_lost(facts: &FailoverFacts, link: ReplicationLink, dead: &N
     Err(format!("no other node has lost contact with {dead}"))
 }
 
-/// Checks that no node can reach the primary. Neither holding the Lease nor a user declaring the
-/// primary dead overrides this check.
+/// Checks that neither the candidate nor any other node that replied can reach the primary. This applies even
+/// if a user has declared the primary dead.
 fn check_unreachable_for_all(facts: &FailoverFacts, dead: &NodeId) -> Result<(), String> {
     for node in facts.all_nodes() {
         if let Some(primary) = listed_node(node, dead)
@@ -214,9 +214,9 @@ pub fn check_forget_lost_primary(facts: &NodeFacts, id: &NodeId) -> Result<Optio
     if listed_node(facts, id).is_some() { Ok(Some(())) } else { Ok(None) }
 }
 
-/// Checks that orphaned slots may be assigned to this node. Any primary qualifies, even if it holds
-/// keys in these slots, because those keys are the only remaining data. Returns the slots that it does
-/// not own yet.
+/// Checks that slots whose owner was lost may be assigned to this node. It must be a primary that lists no
+/// other owner for them. It may already hold keys in these slots, because those keys are the only remaining
+/// data. Returns the slots that it does not own yet.
 pub fn check_reassign_lost_slots(facts: &NodeFacts, slots: &Slots) -> Result<Slots, String> {
     if let Some(primary) = &facts.own.primary {
         return Err(format!("it has become a replica of {primary}"));

@@ -33,9 +33,9 @@ impl ValkeyExecutor {
         sync_libraries(to, target_node, &desired).await
     }
 
-    /// Loads libraries into a shard that restarts empty, from any slot owner that the node knows. This
-    /// is best effort and does not block slot assignment: if no owner replies or the node rejects the
-    /// libraries, a later pass loads them.
+    /// Loads libraries into the new primary of a shard that has lost its data, copying them from any slot owner
+    /// that this primary knows. This is best effort and does not block slot assignment: if no owner replies or
+    /// the node rejects the libraries, a later pass loads them.
     pub(in crate::execute) async fn load_all_functions(
         &self,
         to: &Target,
@@ -97,8 +97,8 @@ impl ValkeyExecutor {
     }
 }
 
-/// Returns the addresses of nodes that may own slots, most likely owners first. A node that has just
-/// joined learns its peers' addresses before it learns their slots.
+/// Returns the addresses of nodes that may own slots, most likely owners first. Includes peers that are listed
+/// without slots, because a node that has just joined learns its peers' addresses before it learns their slots.
 fn possible_owners(facts: &guard::NodeFacts) -> Vec<IpAddr> {
     let is_alive = |n: &&NodeLine| !n.has_flag(Flag::Failed) && !n.has_flag(Flag::Suspected);
     let mut nodes: Vec<&NodeLine> = facts.others.iter().filter(is_alive).collect();

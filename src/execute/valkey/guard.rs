@@ -1,7 +1,7 @@
 //! Guards for irreversible steps. The executor re-reads the state that a step depends on, and these
 //! functions check that its preconditions still hold. Only [`NodeFacts::read`] uses the network.
 //!
-//! Each check returns
+//! A check for a step that may already be done returns
 //!
 //! - `Ok(Some(_))` to continue,
 //! - `Ok(None)` if the step is already done (every step is idempotent),
@@ -212,9 +212,10 @@ fn are_empty_and_disjoint(a: &NodeFacts, b: &NodeFacts) -> bool {
     a.keys == 0 && b.keys == 0 && !a.assigned_slots().overlaps(&b.assigned_slots())
 }
 
-/// Whether the node is new: it holds no keys, and only has handshakes with `member_ips` or with addresses that
-/// `other` lists. A completed handshake is only allowed with a peer in `member_ips`, and only if neither the
-/// node nor that peer owns slots.
+/// Whether the node is new. It must hold no keys, and each peer that it lists must be harmless:
+///
+/// A pending handshake is harmless if its address is in `member_ips` or is listed by `other`. A known peer is
+/// harmless if its address is in `member_ips`, and neither the node nor that peer owns slots.
 fn is_new_node(node: &NodeFacts, other: &NodeFacts, member_ips: &BTreeSet<IpAddr>) -> bool {
     if node.keys > 0 {
         return false;
@@ -272,8 +273,9 @@ pub fn check_retire(facts: &NodeFacts) -> Result<(), String> {
     if facts.own.primary.is_some() { Ok(()) } else { Err("it has become a primary".to_owned()) }
 }
 
-/// Checks that a node may be marked as holding stale data. It must be a replica of `primary` that either was
-/// demoted (`was_demoted`), or holds keys while waiting for a full sync (`awaits_full_sync`).
+/// Checks that a node may be marked as holding stale data. It must be a replica of `primary`. It must also be a
+/// former primary that a failover replaced (`was_demoted`), or hold keys while waiting for a full sync
+/// (`awaits_full_sync`).
 pub fn check_mark_stale(
     facts: &NodeFacts,
     primary: &NodeId,
@@ -290,8 +292,9 @@ pub fn check_mark_stale(
     }
 }
 
-/// Checks that a node whose Pod is gone may be shut down: it has this ID and has not just been
-/// promoted. A former primary may still claim its slots, but has no replicas.
+/// Checks that a node whose Pod is gone may be shut down: it has this ID and is not a working primary. A node
+/// that owns slots and reaches one of its replicas may have just been promoted. A replaced primary may still
+/// claim its slots, but reaches no replica.
 pub fn check_shutdown(facts: &NodeFacts, id: &NodeId) -> Result<(), String> {
     if facts.own.id != *id {
         return Err(format!("a different node responds at the address of {id}"));
@@ -321,8 +324,9 @@ pub fn check_forget(facts: &NodeFacts, id: &NodeId, all_empty: bool) -> Result<O
     }
 }
 
-/// Checks that every existing Pod is in the snapshot. Old certificates and passwords may only be
-/// revoked then, because a Pod that a lagging watch has not delivered yet starts with the old files.
+/// Checks that every Pod that exists in the API server (`live`) is in the snapshot (`observed`). Only then may
+/// old certificates and passwords be revoked: a Pod that a lagging watch has not delivered yet may start with
+/// the old ones.
 pub fn check_all_pods_seen<'a>(
     observed: &BTreeMap<PodName, Pod>,
     live: impl IntoIterator<Item = (&'a PodName, &'a PodUid)>,
@@ -355,9 +359,9 @@ pub fn check_hostname_redirects(facts: &NodeFacts) -> Result<(), String> {
     }
 }
 
-/// Checks that a planned failover may start: the replica and the primary agree on their roles and on which
-/// slots are migrating, and the cluster bus is responsive, both between them and from the replica to the
-/// voters.
+/// Checks that a planned failover may start. The replica and the primary must agree on their roles and on which
+/// slots are migrating, and the replica must not be retired. On the cluster bus, the two must reach each other,
+/// and the replica must reach a majority of the slot owners, whose votes it needs.
 pub fn check_hand_over(replica: &NodeFacts, primary: &NodeFacts) -> Result<(), String> {
     if !replica.is_replica_of(&primary.own.id) {
         return Err(format!("it no longer replicates from {}", primary.own.id));

@@ -46,7 +46,7 @@ impl ValkeyExecutor {
             .await
             .map_err(|e| unreachable_error(from, &e))?;
         // If `min-replicas-to-write` is set, the promoted replica rejects writes until the shard's other
-        // members replicate from it.
+        // members replicate from it. Clients are then kept paused on the old primary during that time.
         let settings = commands::config_get(replica.as_ref(), &[MIN_REPLICAS])
             .await
             .map_err(|e| unreachable_error(on, &e))?;
@@ -54,6 +54,7 @@ impl ValkeyExecutor {
         // A fork guard (a task that throttles writes while the primary forks) also pauses and unpauses writes.
         // Suspend it until this function returns, so that it cannot lift the write pause set below.
         let suspended_fork_guard = self.guards.suspend(&from.uid).await;
+        // A size of 0 means that the primary did not report one.
         let has_small_backlog = (1..DEFAULT_BACKLOG).contains(&info.count("repl_backlog_size"));
         let pauses_writes = suspended_fork_guard.is_some() || has_small_backlog || needs_replicas;
         if pauses_writes {
@@ -70,8 +71,8 @@ impl ValkeyExecutor {
         if pauses_writes {
             let replica_count = info.replication().map_or(1, |before| before.online_replicas().len());
             let has_taken_over = result.is_ok() && wait_for_replicas(replica.as_ref(), replica_count).await;
-            // If the node is still the primary, its fork may still be running, so let the fork guard
-            // lift the pause.
+            // If the replica has not taken over, the old primary's fork may still be running. Its fork guard,
+            // if it has one, then decides when to lift the pause.
             if has_taken_over || suspended_fork_guard.is_none() {
                 pause::lift_pause(primary.as_ref()).await.map_err(|e| refusal_error(from, &e))?;
             }
@@ -83,9 +84,9 @@ impl ValkeyExecutor {
 /// Waits up to [`WRITE_PAUSE_MS`] for the new primary to have `replica_count` replicas. Returns whether
 /// it was promoted.
 ///
-/// The shard's other members reconnect within 100 ms. A fast client can overflow a small backlog in
-/// that time, which would force them all into a full sync. Clients therefore stay paused on the old
-/// primary until then.
+/// The shard's other members connect to the new primary within 100 ms. In that time, a fast client could
+/// overflow a small replication backlog, which would force them all into a full sync. Clients therefore stay
+/// paused on the old primary until the members have connected.
 async fn wait_for_replicas(new_primary: &dyn Connection, replica_count: usize) -> bool {
     let deadline = Instant::now() + Duration::from_millis(WRITE_PAUSE_MS);
     loop {

@@ -49,7 +49,9 @@ impl ValkeyExecutor {
         Ok(())
     }
 
-    /// Makes these nodes forget a node ID. Checks all of them first, because any one can veto the step.
+    /// Makes the nodes `on` forget a node ID. Changes nothing if the guard rejects this for any of them, or if
+    /// the node to forget still responds. A node that cannot be queried fails the step, but the others still
+    /// forget the ID.
     pub(super) async fn forget(&self, id: &NodeId, on: &[Target]) -> NodeResult {
         let replies = self.query_nodes(on).await;
         let all_empty =

@@ -5,8 +5,9 @@
 //! is [rolled back](roll_back). No data is lost, even after an intervening crash or failover (measured with
 //! Valkey 8.0.1 and 9.1.2).
 //!
-//! Each call runs for a limited time and leaves the rest to the next pass. It stops as soon as the
-//! connection to a member is lost, so that the next pass can check for dead nodes.
+//! Each call of `migrate_by_key` runs for a limited time and leaves the rest to the next pass. It is
+//! *interrupted* as soon as the operator loses its connection to a member, so that the next pass can check for
+//! dead nodes.
 //!
 //! A slot is *open* while it is in the `MIGRATING` or `IMPORTING` state. Slots are opened and closed in
 //! groups, so that their `CLUSTER SETSLOT` commands wait for the replicas concurrently.
@@ -96,7 +97,7 @@ struct MigrationPath<'a> {
     /// The number of connections per node for `CLUSTER SETSLOT`. Each slot needs its own, so this is also the
     /// maximum number of slots in a group.
     lanes: usize,
-    /// The source's mean key size, in bytes.
+    /// The mean memory usage of a key on the source, including its value, in bytes.
     key_bytes: u64,
 }
 
@@ -148,10 +149,10 @@ impl ValkeyExecutor {
             return Ok(None);
         };
         let (open, closed) = slots.iter().partition(|&slot| is_open(&source, slot) || is_open(&target, slot));
-        let memory = commands::info(node.as_ref(), &["memory"]).await.map_err(|e| refusal_error(on, &e))?;
+        let memory_info = commands::info(node.as_ref(), &["memory"]).await.map_err(|e| refusal_error(on, &e))?;
         let path = MigrationPath {
             lanes: lanes::lanes_per_node(source.others.len() + 1),
-            key_bytes: memory.count("used_memory_dataset") / source.keys.max(1),
+            key_bytes: memory_info.count("used_memory_dataset") / source.keys.max(1),
             on: MigrationEndpoint { member: on, node, facts: source },
             to: MigrationEndpoint { member: to, node: target_node, facts: target },
         };
@@ -169,8 +170,9 @@ impl ValkeyExecutor {
         let Some((path, remaining)) = self.migration_path(on, to, slots).await? else { return Ok(()) };
         self.copy_all_libraries(to, path.to.node.as_ref(), &path.to.facts, on, path.on.node.as_ref()).await?;
         let RemainingSlots { mut open, mut closed } = remaining;
-        // Reopen the slots even if both primaries have them open. A replica of the target may have closed
-        // them when the source failed over (Valkey 8.1.1), and cannot take over until it has them again.
+        // Reopen the slots even if both primaries have them open. A replica of the target may have closed them
+        // when the source failed over (Valkey 8.1.1). That replica cannot take over from the target until the
+        // slots are open on it again.
         for group in open.chunks(path.lanes) {
             self.open_slots(&path, group).await?;
         }
@@ -191,8 +193,8 @@ impl ValkeyExecutor {
                 has_advanced = true;
             }
         }
-        // Only report a blocked slot if nothing moved, because a failed step would delay the other
-        // slots.
+        // Only report a slot that cannot be migrated if no other slot was worked on, because a failed step
+        // would delay the other slots.
         blocked_reason.filter(|_| !has_advanced).map_or(Ok(()), |why| Err(StepError::Failed(why)))
     }
 
@@ -250,8 +252,9 @@ impl ValkeyExecutor {
         Ok(())
     }
 
-    /// Sends these keys, grouped by slot, one chunk at a time. Keys that are too large for a burst are skipped;
-    /// if no other keys are left, one of them is sent.
+    /// Sends these keys, which are grouped by slot. Measures a chunk of keys, sends it in bursts, and continues
+    /// with the next chunk. Keys that are too large for a burst are skipped. If that leaves nothing to send,
+    /// one large key is sent on its own.
     async fn send(
         &self,
         path: &MigrationPath<'_>,
@@ -284,8 +287,8 @@ impl ValkeyExecutor {
         self.send_large_key(path, database, &key, bytes).await
     }
 
-    /// Sends one large key, which blocks both nodes until it has arrived. The transfer must finish
-    /// within `cluster-node-timeout`, or the node is marked as failed and its replica takes over with
+    /// Sends one large key, which blocks both nodes until it has arrived. The transfer must finish within
+    /// `cluster-node-timeout`. Otherwise a blocked node is marked as failed, and its replica takes over with
     /// the key's old value (measured with Valkey 8.1.1).
     async fn send_large_key(
         &self,

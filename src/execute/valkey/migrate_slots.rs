@@ -28,9 +28,10 @@ impl ValkeyExecutor {
             if info.version().map_err(|e| refusal_error(endpoint, &e))? < SLOT_MIGRATION_SINCE {
                 return Err(stale_error(endpoint, "its version does not support atomic slot migration"));
             }
-            // Valkey applies writes made during an atomic migration to the last database in the migration's
-            // snapshot instead of their own. The target's later writes also reach the wrong database on its
-            // replicas and in the backup journal (measured with Valkey 9.1.2).
+            // Atomic migration mixes up databases (measured with Valkey 9.1.2). The target applies writes made
+            // during the migration to the last database in the migration's snapshot, whichever database they
+            // were made in. The target's later writes also reach the wrong database on its replicas and in the
+            // backup journal.
             if info.used_databases().into_iter().any(|database| database > 0) {
                 return self.migrate_by_key(on, to, &remaining).await;
             }
@@ -65,8 +66,8 @@ impl ValkeyExecutor {
         commands::set_slots(node.as_ref(), &missing, owner).await.map_err(|e| refusal_error(on, &e))
     }
 
-    /// Clears a `MIGRATING` or `IMPORTING` state that remains only on replicas: the primary forwards the
-    /// command to them.
+    /// Clears a `MIGRATING` or `IMPORTING` state that is left over on the primary `on` or its replicas. Sends
+    /// `CLUSTER SETSLOT STABLE` to the primary, which forwards it to the replicas.
     pub(super) async fn clear_migration_state(&self, on: &Target, slots: &Slots) -> NodeResult {
         let (node, primary) = self.facts(on).await?;
         guard::check_clear_migration_state(&primary, slots).map_err(|why| stale_error(on, &why))?;

@@ -64,8 +64,8 @@ pub struct ExecutorOptions {
     pub replication_password: Option<String>,
     /// Connections for key-by-key migrations, reused across passes.
     pub migration_pool: ConnectionPool,
-    /// Reports whether the connection to a member has since been lost, in which case non-urgent work is
-    /// deferred to the next pass.
+    /// Reports whether the operator has lost its connection to a member during this pass. If so, non-urgent
+    /// work is deferred to the next pass.
     pub interrupt: Interrupt,
     /// How long migrating a large key may block the source and target. The node timeout limits this
     /// further.
@@ -103,8 +103,8 @@ pub(super) type QueriedNode = Result<(Arc<dyn Connection>, NodeFacts), StepError
 impl ValkeyExecutor {
     /// Creates an executor for one pass.
     pub fn new(options: ExecutorOptions) -> Self {
-        // Use a short connect timeout: a node that has just replied either accepts immediately or is
-        // down.
+        // Use a short connect timeout. The nodes have just replied to this pass's observation, so each one
+        // either accepts a connection immediately or has gone down.
         let limits = CommandTimeouts { connect: CommandTimeouts::brief().connect, ..options.access.limits };
         Self {
             shared_connector: Arc::clone(&options.connector),
@@ -271,8 +271,8 @@ impl ValkeyExecutor {
             Err(ValkeyError::Loading | ValkeyError::Busy) => {
                 Err(StepError::Stale(format!("a server at {ip} is loading or busy and may be node {id}")))
             }
-            // Either nothing is listening, or the process has different passwords and so is not part of
-            // this cluster.
+            // Any other error counts as gone. Typically nothing is listening, or the process has different
+            // passwords and so is not part of this cluster.
             Err(_) => Ok(()),
         }
     }

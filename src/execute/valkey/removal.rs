@@ -26,7 +26,8 @@ impl ValkeyExecutor {
         commands::config_set(node.as_ref(), &settings).await.map_err(|e| refusal_error(target, &e))
     }
 
-    /// Lets a terminating Pod exit, by setting the config value that its `preStop` hook waits for.
+    /// Lets a terminating Pod exit, by setting the config value that its `preStop` hook waits for. First checks
+    /// the precondition `only_if`, if there is one.
     pub(super) async fn allow_termination(
         &self,
         target: &Target,

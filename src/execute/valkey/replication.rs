@@ -127,7 +127,8 @@ impl ValkeyExecutor {
             .map_err(|e| refusal_error(target, &e))
     }
 
-    /// Shuts down the node with this ID, unless it may legitimately own slots.
+    /// Shuts down the node with this ID, unless it is a working primary: one that owns slots and reaches a
+    /// replica.
     pub(super) async fn shut_down(&self, id: &NodeId, ip: IpAddr) -> NodeResult {
         let query_failed = |e: ValkeyError| StepError::Stale(format!("node {id} could not be queried: {e}"));
         let node = self.node(ip).await.map_err(query_failed)?;
@@ -140,8 +141,9 @@ impl ValkeyExecutor {
     }
 }
 
-/// Returns the settings that set or clear a replica's stale mark. A stale replica is barred from elections, and
-/// logs in to its primary as a nonexistent `user`, so that it cannot reconnect.
+/// Returns the settings that set or clear a replica's stale mark. `user` is the ACL user that the replica logs
+/// in to its primary as. A stale replica is given a nonexistent user, so that it cannot reconnect, and is
+/// barred from elections with `no_failover`.
 fn stale_settings(user: &str, no_failover: &str) -> BTreeMap<String, String> {
     [(PRIMARY_USER, user), (NO_FAILOVER_SETTING, no_failover)]
         .map(|(key, value)| (key.to_owned(), value.to_owned()))

@@ -1,7 +1,7 @@
 //! A cache for one kind of object that reports the change made by each watch event.
 //!
-//! kube's own reflector also keeps such a store, but loses changes that matter here. A shared
-//! stream never reports deletions, a predicate on the generation drops them, and objects that
+//! kube's own reflector also keeps such a store, but loses changes that matter here. Its shared streams never
+//! report deletions, and filtering its events by `metadata.generation` drops deletions too. Objects that
 //! disappear while a watch is interrupted are removed without an event.
 //!
 //! This cache diffs the old and new state, even after a relist. It fills one store from several watches
@@ -46,7 +46,7 @@ pub struct Cache<K: Resource<DynamicType = ()> + Clone + 'static> {
     writer: Writer<K>,
     reader: Store<K>,
     scopes: Vec<ScopeState<K>>,
-    /// Buffers objects until every scope has completed its initial list.
+    /// Buffers objects until every scope has completed its initial list; `None` from then on.
     initial_objects: Option<BTreeMap<ObjectKey, K>>,
 }
 

@@ -76,8 +76,8 @@ pub struct Stores {
     /// Metadata for every Secret in the watched namespaces. There is no label selector, because a spec
     /// may reference any Secret.
     pub secrets: Store<SecretMeta>,
-    /// Every namespace. Startup does not wait for this store, because a namespace-scoped operator is
-    /// not allowed to list namespaces.
+    /// Every namespace. Stays empty if the operator only watches selected namespaces, because it is then not
+    /// allowed to list them. Startup therefore does not wait for this store.
     pub namespaces: Store<NamespaceMeta>,
     /// Used as a latch: it is cancelled once all required stores have synced.
     synced: CancellationToken,
@@ -225,9 +225,9 @@ impl WatchFactory {
         config: watcher::Config,
         strip: fn(&mut K),
     ) -> Watch<K> {
-        let mut reader = ParseErrorReporter::new(self.metrics.clone());
+        let mut reporter = ParseErrorReporter::new(self.metrics.clone());
         let items = watch_objects(api, config).backoff(CappedBackoff::default());
-        (scope, items.map_ok(move |event| reader.unwrap_event(event)).modify(strip).boxed())
+        (scope, items.map_ok(move |event| reporter.unwrap_event(event)).modify(strip).boxed())
     }
 }
 

@@ -78,8 +78,8 @@ impl ReconcileTriggers {
         }
     }
 
-    /// Handles a change to a managed Pod. Triggers its owner, and also the cleanup if the owner is
-    /// deleted or terminating.
+    /// Handles a change to a managed Pod by triggering its cluster. If that cluster is deleted or terminating,
+    /// also triggers the cleanup controller for the cluster's Secrets.
     pub fn on_pod(
         &self,
         change: &ObjectChange<Pod>,

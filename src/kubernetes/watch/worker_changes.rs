@@ -22,9 +22,9 @@ pub(super) enum Affected {
     OwnersOf(Vec<Arc<Pod>>),
 }
 
-/// Returns the clusters that have a Pod on this worker or an unscheduled Pod. If the worker is new or
-/// its state has changed, also includes clusters with two Pods on the same worker, since a Pod might
-/// move here.
+/// Returns the clusters that have a Pod on this worker or an unscheduled Pod. If the worker is new, or its
+/// readiness, cordon, taints or deletion have changed, also includes clusters with two Pods on any one worker,
+/// since one of those Pods might move to this worker.
 ///
 /// When an unreachable or out-of-service worker returns or is removed, all clusters are affected, because it
 /// may still run Valkey nodes whose Pods were deleted.
@@ -57,7 +57,8 @@ pub(super) fn affected_clusters(
     Affected::OwnersOf(affected)
 }
 
-/// Whether the change is relevant to this cluster. Most label changes are not.
+/// Whether the change is relevant to this cluster. A change of labels alone is only relevant if it alters how
+/// the planner sees the worker, or if the cluster's spec is invalid so that this cannot be determined.
 pub(super) fn is_relevant_to_cluster(change: &ObjectChange<Node>, cluster: &ValkeyCluster) -> bool {
     let ObjectChange::Set { old: Some(old), new } = change else { return true };
     let differs_for_planner = |desired: Desired| {

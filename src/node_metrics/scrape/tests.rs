@@ -73,6 +73,7 @@ async fn reports_unresponsive_nodes_down_without_blocking() {
     }
 }
 
+/// Returns the leading labels of a series for the cluster's first Pod, with this role.
 fn series_labels(role: &str) -> String {
     let standard_labels = r#"namespace="shop",cluster="cache",shard="0",pod="valkey-cache-0-0""#;
     let prefixed_labels = r#"valkey_namespace="shop",valkey_cluster="cache",valkey_pod="valkey-cache-0-0""#;

@@ -1,8 +1,9 @@
 //! Probes addresses and hostnames as a client would, and samples client activity on nodes that a
 //! Service no longer routes to.
 //!
-//! A probe only counts as failed if the node still answers at its Pod IP, or DNS still resolves a well-known
-//! name. That way a busy node or a DNS outage is not mistaken for a wrong address.
+//! A failed connection to a Service only counts if the node still answers at its Pod IP. A failed lookup only
+//! counts if DNS still resolves a well-known name. That way a busy node or a DNS outage is not mistaken for a
+//! wrong address.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -34,8 +35,8 @@ const CONNECTIONS_AFTER_FAULT: usize = 8;
 /// A name that resolves in every Kubernetes cluster.
 const API_SERVICE: &str = "kubernetes.default.svc";
 
-/// Runs the due probes and records the results in the snapshot's history. Skipped during an urgent
-/// failover.
+/// Runs the due probes, samples client activity, and records the results in the snapshot's history. Does
+/// nothing if `is_urgent`, which means that a failover may be needed.
 pub(crate) async fn add_probes(ctx: &Ctx, snapshot: &mut Snapshot, memory: &ClusterMemory, is_urgent: bool) {
     let due = select_probes(snapshot);
     let has_work = !due.is_empty() || !snapshot.history.clients.activity.is_empty();
@@ -108,7 +109,8 @@ impl Prober<'_> {
         Some(true)
     }
 
-    /// Returns the ID of the node that answers at `ip`, using the ports and TLS settings of this Pod.
+    /// Returns the ID of the node that answers at `ip`, using the ports and TLS settings that apply to the Pod
+    /// at the address `pod`.
     async fn node_at(&self, ip: IpAddr, pod: SocketAddr) -> Option<NodeId> {
         let (access, ports) = self.access.for_address(pod);
         for port in ports.iter().map(SocketAddr::port) {
@@ -152,7 +154,7 @@ impl Prober<'_> {
             newest_client = clients.iter().map(|client| (client.id, client.source)).max();
         }
         Some(ClientSample {
-            // Exclude rejected pings, which come from the preStop hook because it does not log in.
+            // Exclude rejected pings. They come from the Pod's `preStop` hook, which does not log in.
             rejections: errors.saturating_sub(info.command_count("ping", "rejected_calls")),
             readers: info.command_count("readonly", "calls"),
             kills: info.command_count("client|kill", "calls"),

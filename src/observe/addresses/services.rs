@@ -18,8 +18,8 @@ use crate::resources::ownership;
 use crate::state::context::Ctx;
 use crate::view::ClusterView;
 
-/// Returns the Pod IP of each node that announces a stable Service address instead: the `remembered`
-/// entries, updated with the routes recorded on the Services.
+/// Returns the Pod IP of each node that announces a stable address instead of its Pod IP. Starts from the
+/// `remembered` mapping, and updates it with the routes recorded on the Services.
 pub(crate) fn pod_addresses(ctx: &Ctx, key: &ClusterKey, remembered: &PodAddresses) -> PodAddresses {
     let routes: Vec<_> =
         ctx.stores.cluster_services.of(key).iter().filter_map(|live| recorded_route(live)).collect();

@@ -28,6 +28,7 @@ fn request(dead: &NodeId, by: FailoverBasis) -> FailoverRequest<'_> {
     FailoverRequest { dead, by, offset: 50 }
 }
 
+/// This view and the next two are those of `d`, the primary of another shard.
 const SEES_PRIMARY_ALIVE: &[&str] = &["d4 master 10-19", "a1 master 0-9", "b2 slave:a"];
 const SEES_LINK_DOWN: &[&str] = &["d4 master 10-19", "a1 master 0-9 !", "b2 slave:a"];
 const SUSPECTS_PRIMARY: &[&str] = &["d4 master 10-19", "a1 master,fail? 0-9", "b2 slave:a"];
@@ -178,6 +179,7 @@ fn unreachable_host_needs_unanswered_pings() {
     let check = |evidence: &FailoverFacts| {
         check_forced_failover(evidence, request(&dead, FailoverBasis::HostUnreachable))
     };
+    // Builds a node whose ping to the dead primary has been unanswered for `ms` milliseconds.
     let with_pending_ping = |view: &[&str], ms: i64| {
         let mut facts = NodeFacts { now_ms: 1 + ms, ..facts(9, view) };
         facts.others[0].ping_sent = 1;

@@ -14,7 +14,7 @@ use crate::model::valkey_config::SLOT_MIGRATION_SINCE;
 use crate::model::{NodeId, NodeStep, Outcome, Slots};
 use crate::valkey::{ConnectOptions, Connector, FredConnector};
 
-/// A key in slot 3300, and a key in a slot that does not move.
+/// A key in slot 3300, which the test migrates, and a key in a slot that stays on server 0.
 const KEYS: [&str; 2] = ["{b}", "{a}"];
 
 /// Returns a library with a function that returns this text.
@@ -42,7 +42,7 @@ async fn call_function(env: &TestCluster, i: usize, key: &str) -> String {
     }
 }
 
-/// Adds an empty server and introduces it to all others.
+/// Adds an empty server, introduces it to the servers in `peers`, and returns its index.
 async fn add_empty_server(env: &mut TestCluster, peers: &[usize]) -> usize {
     env.add(1);
     let new = env.servers.len() - 1;

@@ -56,8 +56,8 @@ pub fn check_clear_migration_state(primary: &NodeFacts, slots: &Slots) -> Result
     }
 }
 
-/// Checks that this node may claim a dead source's slots, which requires that it was importing them.
-/// Returns the slots that it does not own yet.
+/// Checks that this node may claim slots from `from`, the dead source of a migration. The node must be a
+/// primary that was importing them from that source. Returns the slots that it does not own yet.
 pub fn check_claim_imported_slots(facts: &NodeFacts, from: &NodeId, slots: &Slots) -> Result<Slots, String> {
     if let Some(new_primary) = &facts.own.primary {
         return Err(format!("it has become a replica of {new_primary}"));

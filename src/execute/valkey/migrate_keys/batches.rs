@@ -43,8 +43,8 @@ pub(super) fn keys_to_list(open_slots: usize) -> usize {
     (total / open_slots.max(1)).clamp(1, MAX_LISTED_KEYS)
 }
 
-/// Splits the slots' keys into chunks, each measured with one pipeline of `MEMORY USAGE`. A chunk has a burst's
-/// key and slot limits but no size limit.
+/// Splits the slots' keys into chunks, so that the caller can measure each with one pipeline of `MEMORY USAGE`.
+/// A chunk has a burst's key and slot limits but no size limit.
 pub(super) fn into_chunks(slots: Vec<Vec<Key>>) -> Vec<Burst> {
     let unmeasured = vec![0; slots.iter().map(Vec::len).sum()];
     into_bursts(slots, &unmeasured)

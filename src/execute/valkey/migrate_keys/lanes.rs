@@ -26,7 +26,7 @@ const MAX_LANES: usize = 64;
 /// Minimum number of lanes per node, used in large clusters, where many sources migrate in parallel.
 const MIN_LANES: usize = 16;
 
-/// The lane budget that is divided among a cluster's nodes.
+/// The total number of lanes to divide among a cluster's nodes, before the per-node limits apply.
 const CLUSTER_LANE_BUDGET: usize = 512;
 
 /// Maximum number of lanes to open concurrently, because the handshakes delay the node's clients.

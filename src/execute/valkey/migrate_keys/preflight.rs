@@ -40,6 +40,7 @@ impl MigrationPath<'_> {
         let contents = self.measure_slots(group).await?;
         let info = commands::info(self.to.node.as_ref(), &["memory", "keyspace"]).await;
         let memory = info.map_err(|e| refusal_error(self.to.member, &e))?.memory();
+        // Free memory only matters if the target has a `maxmemory` limit and cannot evict keys to make room.
         let capped_memory = memory.filter(|memory| memory.limit > 0 && !memory.evicts);
         let mut free_bytes =
             capped_memory.map_or(u64::MAX, |memory| memory.limit.saturating_sub(memory.used));

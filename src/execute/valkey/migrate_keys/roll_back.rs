@@ -1,8 +1,8 @@
 //! Rolls partially migrated slots back to their source. See docs/contribute/design/slot-migration.md.
 //!
 //! While a slot is open (`MIGRATING` or `IMPORTING`), the source rejects writes to migrated keys, so it cannot
-//! restore them. Once the slot is closed, it would return nil for keys that are not restored yet. The source
-//! therefore closes the slot and restores all the keys in one uninterrupted pipeline.
+//! restore them. Once the slot is closed, the source would return nil for keys that are not restored yet. The
+//! source therefore closes the slot and restores all the keys in one uninterrupted pipeline.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -37,8 +37,8 @@ const PAUSE_MS: u64 = 3000;
 /// Reply timeout for a pipeline that contains all of a slot's keys.
 const PIPELINE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long the slot can be assumed to stay closed on the target. If the operator stalls for longer, a
-/// new leader may have reopened it.
+/// Maximum time for closing the slot on the target and checking its keys. If the operator stalls for longer, a
+/// new leader may have reopened the slot, so the rollback fails.
 const MAX_CLOSE_DURATION: Duration = Duration::from_secs(3);
 
 /// A key that has moved to the target.
@@ -90,6 +90,7 @@ impl ValkeyExecutor {
 
     async fn roll_back_slot(&self, path: &MigrationPath<'_>, slot: u16, max_bytes: u64) -> NodeResult {
         let MigrationPath { on, to, .. } = path;
+        // The slot may be open on only one of the two nodes.
         self.open_slots(path, &[slot]).await?;
         let key_count = count_keys(path, slot, max_bytes).await?;
         let readers = (0..=key_count / KEYS_PER_READER).map(|_| self.bulk_connection(to.member));
@@ -179,6 +180,8 @@ async fn copy_keys_back(
     pipeline.extend([byte_args(&["CONFIG", "SET", MAXMEMORY, maxmemory]), close_command]);
     let keep_paused = || pause::pause_writes(target, PAUSE_MS);
     let closing = close_slot_on_target(path, slot, &readers, &keys);
+    // The target stays paused while the source buffers the pipeline. Then the slot is closed on the target, and
+    // only if that succeeds does the source run the pipeline.
     let mut replies = run_atomically(writer, source, pipeline, keep_paused, closing).await?;
     // Ignore the last `SETSLOT` reply: the source has all keys even if a replica timed out.
     replies.pop();
@@ -245,8 +248,8 @@ async fn close_slot_on_target(
     keys: &[MovedKey],
 ) -> Result<(), ValkeyError> {
     let (target, slot_arg, start_time) = (path.to.node.as_ref(), slot.to_string(), Instant::now());
-    // `SETSLOT` would queue behind the paused writers, whereas `DELSLOTS` makes the node reject this
-    // slot's writers immediately.
+    // `SETSLOT` would run only after the paused clients' writes. `DELSLOTS` takes effect during the pause, so
+    // the node rejects the waiting writes to this slot once it is unpaused.
     let reject_writers = [vec!["CLUSTER", "DELSLOTS", &slot_arg], vec!["CLIENT", "UNPAUSE"]];
     target.call_many(&reject_writers).await.pop().ok_or(ValkeyError::Reset)??;
     let closed = commands::set_slots(target, &[slot], SlotState::Stable).await;

@@ -98,8 +98,8 @@ async fn check_slot_open_on_replica(env: &TestCluster) {
     let (client, primary) = (connect().await.unwrap(), connect().await.unwrap());
     let id = commands::client_id(client.as_ref()).await.unwrap();
     env.servers[3].signal("STOP");
-    // The primary closes the connection itself. If the client did, the replica's acknowledgement
-    // could arrive first, and the primary would open the slot too.
+    // Make the primary close the blocked client's connection, with `CLIENT KILL`. If the client closed it, the
+    // replica's acknowledgement could reach the primary first, and the primary would open the slot too.
     let disconnect = async {
         while !is_blocked(&commands::client_line(primary.as_ref(), &id).await.unwrap()) {}
         primary.call(&["CLIENT", "KILL", "ID", &id]).await.unwrap();

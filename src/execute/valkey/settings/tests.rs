@@ -90,8 +90,9 @@ async fn report_with(env: &TestCluster, keys: &[&str]) -> NodeReport {
     read_report(node.as_ref(), &setting_names).await.unwrap()
 }
 
-/// Sets each runtime-changeable setting in `config-set.txt` to its current value in uppercase, and checks
-/// that `is_in_effect` compares the result correctly.
+/// Sets each runtime-changeable setting in `config-set.txt` to its current value in uppercase. `is_in_effect`
+/// must then accept the original value only if the server normalizes the case, or the value has no lowercase
+/// letters.
 async fn check_uppercase_values(env: &TestCluster) {
     let table = include_str!("../../../../core/tests/golden/config-set.txt");
     let names = table.lines().filter(|l| !l.starts_with('#')).filter_map(|l| l.split_whitespace().next());

@@ -26,6 +26,8 @@ fn without_volatile_fields(report: &NodeReport) -> NodeReport {
     NodeReport { role, peers, write_history, uptime_ms: 0, memory: None, ..report.clone() }
 }
 
+/// Waits until a sampled observation, which reads one node's peer list and infers all others, matches a full
+/// one. Panics after 20 s.
 pub(super) async fn assert_sampled_matches_full(env: &TestCluster) {
     let uid = |i: usize| PodUid::new(i.to_string());
     let probes: Vec<Probe> = env

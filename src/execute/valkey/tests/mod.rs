@@ -243,6 +243,7 @@ pub(in crate::execute) async fn form(env: &TestCluster, primaries: usize) {
         })
         .await;
     assert!(nodes.iter().all(|n| n.replication_enabled));
+    // The executor records both the value that it set and the value that the node reported back.
     let recorded_value = env.executor.applied.lock().unwrap()
         [&(env.ids[0].clone(), "cluster-node-timeout".to_owned())]
         .clone();
@@ -332,6 +333,8 @@ async fn check_rejects_unsafe_steps(env: &mut TestCluster) {
     env.ids.pop();
 }
 
+/// Retires a replica and cancels that. Then promotes it, kills its old primary (now a replica), and checks that
+/// the loss is detected and that the dead node can be forgotten.
 async fn check_replica_loss(env: &mut TestCluster) {
     let check_retired = async |env: &TestCluster| {
         env.executor.check_removable(env.servers[2].ip, DeletionPrecondition::Retired { others: 0 }).await
@@ -362,8 +365,8 @@ async fn check_replica_loss(env: &mut TestCluster) {
     monitors.set_members(&(), &[(0, env.servers[0].addr())], &env.executor.access);
     assert_eq!(changes.recv().await.unwrap().change, Change::Up);
     env.servers[0].kill();
-    let lost = tokio::time::timeout(Duration::from_secs(20), changes.recv()).await.unwrap().unwrap();
-    assert_eq!(lost.change, Change::Lost(ValkeyError::Reset));
+    let loss_event = tokio::time::timeout(Duration::from_secs(20), changes.recv()).await.unwrap().unwrap();
+    assert_eq!(loss_event.change, Change::Lost(ValkeyError::Reset));
     assert_eq!(
         env.executor.check_removable(env.servers[0].ip, DeletionPrecondition::NotRunning).await,
         Ok(())

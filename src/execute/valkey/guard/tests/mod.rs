@@ -41,7 +41,7 @@ fn assigns_unowned_slots_to_empty_primaries() {
 fn initial_epoch_requires_no_peers() {
     for version in VERSIONS {
         assert_eq!(check_set_epoch(&recorded_facts(version, "nodes-alone", 0), 4), Ok(Some(4)));
-        // Node 1 has epoch 1 already.
+        // The node that recorded `nodes-formed` already has epoch 1.
         assert_eq!(check_set_epoch(&recorded_facts(version, "nodes-formed", 0), 1), Ok(None));
         assert_eq!(
             check_set_epoch(&recorded_facts(version, "nodes-formed", 0), 4),
@@ -90,7 +90,8 @@ fn meet_accepts_new_nodes_and_shared_peers() {
         check_meet(&facts(0, &["a1 master 0-9"]), &facts(0, &["c3 master 10-19"]), &no_ips()),
         Ok(Some(()))
     );
-    // New nodes that list only each other: both are in the step, and neither owns slots.
+    // `c` and `d` list only each other. `c` counts as new only if `d` is a verified member and neither owns
+    // slots.
     let (single_node, pair) = (facts(5, &["a1 master 0-9"]), facts(0, &["c3 master", "d4 master"]));
     assert!(check_meet(&single_node, &pair, &BTreeSet::from([ip(1), ip(3)])).is_err());
     assert_eq!(check_meet(&single_node, &pair, &BTreeSet::from([ip(1), ip(3), ip(4)])), Ok(Some(())));

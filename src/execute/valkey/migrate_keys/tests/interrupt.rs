@@ -37,6 +37,7 @@ async fn interrupt_ends_replica_wait_on_real_servers() {
         // Freeze the source's replica. `CLUSTER SETSLOT` waits for it, so the source blocks while opening a
         // slot. Without the interrupt, the step would fail when that wait times out.
         cluster.servers[2].signal("STOP");
+        // Report the replica as lost once the source has a blocked client (flag `b`), which is the `SETSLOT`.
         let lose_replica = async {
             while !source.call(&["CLIENT", "LIST"]).await.unwrap().text().unwrap().contains(" flags=b ") {}
             is_replica_lost.store(true, Ordering::Relaxed);

@@ -212,7 +212,7 @@ async fn check_clients(env: &TestCluster, sizes: &DatasetSize, is_atomic: bool) 
 
     migrate_slot(env, sizes, is_atomic).await;
     eprintln!("  moved in {:?}", began.elapsed());
-    // Both clients are notified when the slot changes owner, and no earlier.
+    // The blocked client and the shard subscriber are notified when the slot changes owner, and no earlier.
     let moved_error = format!("-MOVED {SLOT} {target}");
     assert_eq!(with_timeout("the blocked client to be woken", blocked.next()).await, moved_error);
     assert_eq!(
@@ -288,7 +288,8 @@ async fn write_dataset(node_addr: SocketAddr, sizes: &DatasetSize) {
     }
 }
 
-/// Subscribes on one server and counts messages until it receives the message "last".
+/// Subscribes and counts messages until the message "last" arrives, or until `stop` is set and none has arrived
+/// for 5 s.
 async fn spawn_subscriber(node_addr: SocketAddr, stop: Arc<AtomicBool>) -> JoinHandle<u64> {
     let mut node = RawClient::open(node_addr).await;
     assert_eq!(node.call(&["SUBSCRIBE", "news"]).await, "subscribe news 1");
@@ -305,7 +306,8 @@ async fn spawn_subscriber(node_addr: SocketAddr, stop: Arc<AtomicBool>) -> JoinH
     })
 }
 
-/// Publishes on another server until `stop` is set, and returns the number of messages.
+/// Publishes messages until `stop` is set, and then the message "last". Returns the number sent before that
+/// one.
 fn spawn_publisher(node_addr: SocketAddr, stop: Arc<AtomicBool>) -> JoinHandle<u64> {
     tokio::spawn(async move {
         let (mut node, mut count) = (RawClient::open(node_addr).await, 0);

@@ -9,8 +9,8 @@ use crate::execute::valkey::tests::TestCluster;
 use crate::model::{NodeStep, Outcome};
 use crate::valkey::{ConnectOptions, Connector, FredConnector};
 
-/// Migrates slots 3299 to 3301 until the step fails. Checks that only slot 3300 remains on the source,
-/// and that it is closed.
+/// Runs the step that migrates slots 3299 to 3301 five times, and expects the last run to fail with
+/// `expected_message`. Checks that of these slots, only 3300 remains on the source, and that it is not open.
 async fn assert_slot_stays_closed(env: &TestCluster, expected_message: &str) {
     let step = NodeStep::MigrateSlotsByKey {
         on: env.target(0),
