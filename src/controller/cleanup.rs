@@ -65,6 +65,8 @@ pub async fn run(ctx: Arc<Ctx>, stop: CancellationToken) {
         .await;
 }
 
+/// Releases the terminating Pods of the Secret's cluster if the main controller will not. Deletes the Secret once
+/// the `ValkeyCluster` and all its Pods are gone.
 async fn reconcile_secret(secret: &SecretMeta, ctx: &Arc<Ctx>) -> Result<Action> {
     // A managed Secret without the cluster label and UID annotation does not hold the passwords.
     let Some(cluster) = cluster_of(secret) else { return Ok(Action::await_change()) };
@@ -79,7 +81,8 @@ async fn reconcile_secret(secret: &SecretMeta, ctx: &Arc<Ctx>) -> Result<Action>
         return Ok(Action::requeue(RELEASE_RETRY));
     }
     if !waiting_pods.is_empty() {
-        // The operator's password is the same for all successive clusters with this name.
+        // The Pods may belong to an earlier cluster with this name. This Secret still works for them, because a
+        // new cluster inherits the operator's password.
         if let Some(credentials) = remaining_credentials(secret, &cluster, ctx).await? {
             let tls = tls_for_remaining_pods(&cluster, ctx).await?;
             release_pods(&waiting_pods, &credentials, tls.as_ref(), ctx).await;
@@ -122,7 +125,8 @@ fn pods_of_deleted_cluster(cluster: &ClusterKey, ctx: &Ctx) -> Vec<Arc<Pod>> {
     })
 }
 
-/// Returns the passwords that the Pods still use.
+/// Reads the passwords that the remaining Pods use. Returns `None` if the Secret is gone or another cluster has
+/// adopted it.
 async fn remaining_credentials(
     secret: &SecretMeta,
     cluster: &ClusterKey,
@@ -142,8 +146,8 @@ async fn tls_for_remaining_pods(cluster: &ClusterKey, ctx: &Ctx) -> Result<Optio
     let Some(live) = api.get_opt(&labels::certificates_name(&cluster.name)).await? else { return Ok(None) };
     let (store, published) =
         resources::tls::secret::read_published(&live).map_err(|e| anyhow::anyhow!("{e}"))?;
-    // Trust no CAs, because some of them may be for clients only. It is enough to trust the published
-    // certificates themselves, since each node presents one of them.
+    // Pass no CAs, because some of them may be meant only for verifying clients. It is enough to trust the server
+    // certificates in the Secret directly, since each node presents one of them.
     Ok(node_access::tls_client(&store, &BTreeMap::new(), &published.current.leaf))
 }
 

@@ -26,8 +26,8 @@ const CONCURRENCY: usize = 32;
 /// stages.
 const TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Disarms this process's fences so that they cannot trip, then resets the tripped ones that may be reset
-/// without the Lease.
+/// Disarms this process's fences so that they cannot trip. Then resets fences that have already tripped, where
+/// the planner allows an operator without the Lease to do so. Never resets a fence in `Safe` failover mode.
 pub async fn reset_fences(ctx: &Ctx) {
     let clusters = stream::iter(ctx.stores.clusters.state());
     let resets =

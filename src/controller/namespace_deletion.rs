@@ -23,8 +23,8 @@ use crate::util::parallel;
 /// Maximum number of Pods deleted concurrently.
 const CONCURRENCY: usize = 16;
 
-/// Deletes the cluster's Pods if its namespace is terminating. The Pods wait in their preStop hooks
-/// until the pass releases them.
+/// Deletes the cluster's Pods if its namespace is terminating. The Pods wait in their preStop hooks until the
+/// operator releases them, by setting a marker on each node.
 ///
 /// The grace period is short in case a hung node ignores both the release and SIGTERM. It must be set
 /// on the first deletion, because the kubelet cannot shorten it once termination has begun (measured on

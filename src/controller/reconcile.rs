@@ -90,7 +90,8 @@ pub async fn reconcile(cluster: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Act
     Ok(Action::requeue(requeue_delay(&snapshot, &plan, &results, memory, ctx.stores.clusters.len())))
 }
 
-/// Returns the current spec, falling back to the last working spec.
+/// Returns the spec to act on. This is the current spec, unless it is invalid or its Pods cannot start. In those
+/// cases, the spec or its Pod template is taken from `status.lastWorkingSpec`.
 ///
 /// # Errors
 /// The validation message, if neither spec is usable.

@@ -1,5 +1,5 @@
-//! Computes the requeue delay as a pure function. Watches and node monitors trigger passes immediately;
-//! requeuing catches the changes they cannot see.
+//! Computes the requeue delay as a pure function. Watches and node monitors (open connections to each node)
+//! trigger passes immediately; requeuing catches the changes they cannot see.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::RangeInclusive;
@@ -89,11 +89,12 @@ pub(super) fn requeue_delay(
     if memory.functions.is_repairable {
         delay = delay.min(WHILE_FUNCTIONS_DIFFER);
     }
-    // Poll a degraded cluster. If a node monitor missed a brief fault that a pass saw, such as a `CLIENT
-    // PAUSE`, it will not trigger a pass on recovery either.
+    // Poll a degraded cluster. A pass may have seen a brief fault, such as a `CLIENT PAUSE`, that the node's
+    // monitor missed. That monitor then sees no recovery either, and triggers no pass.
     if memory.published.status.as_ref().is_some_and(|status| status.state == Some(State::Degraded)) {
         delay = delay.min(MAX_POLL_INTERVAL);
     }
+    // Poll a running backup for its progress. Otherwise wake up when the next backup is due.
     if snapshot.kubernetes.transfers.backup.as_ref().is_some_and(|pod| pod.result().is_none()) {
         delay = delay.min(PROGRESS_INTERVAL);
     } else if let Some((due, _)) = next_backup(snapshot)
@@ -110,18 +111,18 @@ pub(super) fn requeue_delay(
     if snapshot.desired.failover.is_safe {
         delay = delay.min(MAX_POLL_INTERVAL);
     }
-    // A fence protects a primary against split brain: unless the operator keeps renewing it, it trips, and the
-    // primary rejects writes while it cannot reach its replicas. Without the Lease, renewing or resetting one
-    // requires a recent observation, so keep polling.
+    // A fence trips unless the operator keeps renewing it. If this process is not the leader, or has not heard
+    // from the API server recently, it needs a recent observation to renew or reset a fence, so keep polling.
     let is_renewing = plan.fences.values().any(|order| matches!(order, FenceOrder::Arm(_)));
     if !may_renew_fences(snapshot) && (is_renewing || has_tripped_fence(snapshot)) {
         delay = delay.min(MAX_POLL_INTERVAL);
     }
-    // With safe failover, a primary may be cut off from a majority of the slot owners.
+    // With safe failover, poll quickly while a primary may be cut off from a majority of the slot owners.
     if !memory.history.observations.maybe_outnumbered_since.is_empty() {
         delay = delay.min(SHORT_RETRY_DELAY);
     }
-    // An address probe has no verdict yet, or a Service was just rerouted and clients may be stuck.
+    // Poll quickly while a check of whether a stable address is reachable has no result yet, or just after a
+    // Service was routed to another Pod, which may leave clients stuck on old connections.
     if snapshot.history.clients.probes.are_pending() || is_watching_clients(snapshot) {
         delay = delay.min(SHORT_RETRY_DELAY);
     }
@@ -148,6 +149,7 @@ fn delay_for_plan(
 ) -> Duration {
     let awaits_only_kubelets = results.is_empty() && is_forming_and_responsive(snapshot);
     let soonest_poll = plan.waiting.iter().map(|wait| poll_interval(wait.stage, awaits_only_kubelets)).min();
+    // A new `status.balance` counts as a step, because slots start moving as soon as it is recorded.
     if plan.balance_record.is_some() || results.iter().any(may_enable_next_step) {
         AFTER_STEP
     } else if repeats == 0 && plan.waiting.iter().any(|wait| may_end_quickly(wait.stage)) {

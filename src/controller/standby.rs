@@ -34,8 +34,9 @@ pub(super) fn skip_pass(ctx: &Ctx, cluster: &ValkeyCluster, memory: &mut Cluster
 
 /// Returns how long to postpone a triggered pass.
 ///
-/// Returns `None` if a connection was lost, a slot owner is missing, or this process is the leader or
-/// cannot tell whether a leader exists.
+/// Returns `None` to run the pass now. Only a standby postpones passes, and never its first one. `has_failure`
+/// means that a connection was lost since the last pass or a slot owner is missing, which also rules out a delay.
+/// `is_new` means that the cluster is still forming.
 fn time_to_skip(
     leadership: LeadershipState,
     since_last_pass: Option<Duration>,

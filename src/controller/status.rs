@@ -61,6 +61,7 @@ pub(super) async fn write_changed_status(
     if !should_defer {
         if previous.is_some_and(|previous| has_same_recorded_state(previous, &status)) {
             let queue = &memory.published.queue;
+            // `true` means that the queue was empty, so a writer must be started.
             if queue.replace((Arc::clone(cr), status.clone())) {
                 ctx.status_writers.spawn(write_queued(Arc::clone(ctx), Arc::clone(queue)).in_current_span());
             }
@@ -80,11 +81,12 @@ fn has_same_recorded_state(a: &ValkeyClusterStatus, b: &ValkeyClusterStatus) -> 
         && (&a.hand_over, &a.functions, &a.last_loss) == (&b.hand_over, &b.functions, &b.last_loss)
 }
 
-/// Writes the queued status, retrying failures until a newer status is queued.
+/// Writes the queued status, retrying failures until a newer status is queued or the cluster is deleted.
 async fn write_queued(ctx: Arc<Ctx>, queue: Arc<StatusQueue>) {
     for failures in 0..u32::MAX {
         let (guard, Some((cr, status))) = queue.lock_and_take().await else { return };
-        // Keep retrying without the lease, because an expired lease may still be renewed.
+        // Without a valid lease, skip the write but try again later, because an expired lease may still be
+        // renewed.
         if ctx.leadership.holds_lease() {
             let Err(error) = write_status(&ctx, &cr, &status, &queue).await else { return };
             ctx.metrics.count_error(error.reason());

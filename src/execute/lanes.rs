@@ -1,5 +1,6 @@
-//! Runs a plan's steps in lanes, each of which is sequential: urgent steps first, then prerequisites,
-//! then one lane per shard concurrently.
+//! Runs a plan's steps in lanes. A lane is a group of steps that run one after another. The urgent lane (forced
+//! failovers) runs first, then the lane of prerequisites. The remaining lanes, such as one for each shard, then
+//! run concurrently.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -17,10 +18,10 @@ const MAX_CONCURRENT_LANES: usize = 16;
 /// limit a pass over a large cluster finishes in about two seconds.
 pub const MAX_API_STEPS: usize = 200;
 
-/// Runs the steps. If a prerequisite (a step in `ExecutionLane::First`) does not succeed, the steps that depend
-/// on it are skipped. `effect` executes one step. An unsuccessful step also ends its own lane, unless nothing
-/// depends on it. Lanes stop once [`MAX_API_STEPS`] is reached, and the next pass plans the remaining steps
-/// again.
+/// Runs the steps, calling `effect` to execute each one. An unsuccessful step ends its lane, unless
+/// `Step::lane_continues_on_failure` allows it to go on. If that step is a prerequisite (in
+/// `ExecutionLane::First`), the steps in other lanes that depend on it are skipped too. Once [`MAX_API_STEPS`] is
+/// reached, each lane stops at its next API server step, and the next pass plans the remaining steps again.
 pub async fn run_in_lanes<'a, F, O>(steps: &'a [Proposal], effect: F) -> Vec<StepResult>
 where
     F: Fn(&'a Step) -> O + Sync,

@@ -15,9 +15,10 @@ use crate::resources::addresses::services;
 use crate::resources::labels;
 
 impl Executor<'_> {
-    /// Applies a Service, reusing its previous address if possible. If that address is taken or outside the
-    /// API server's range, the step is retried later as long as `known_address.waits_for_release` is set. Otherwise
-    /// Kubernetes assigns a new address.
+    /// Applies a Service, reusing its previous address (`known_address`) if possible. The API server rejects that
+    /// address if it is taken or out of range. In that case, the step is retried later if
+    /// `known_address.waits_for_release` is set; otherwise the Service is applied without it and gets a new
+    /// address.
     pub(super) async fn apply_node_service(
         &self,
         target: ServiceTarget,
@@ -75,9 +76,9 @@ impl Executor<'_> {
         self.patch_service(target, patch).await
     }
 
-    /// Keeps a Pod in its Services' endpoints before it is marked unready. Leaving this to the next
-    /// pass would cause an outage, which lasts seconds with a slow kube-proxy. Errors are ignored
-    /// because the next pass retries and reports them.
+    /// Sets `publishNotReadyAddresses` on the Services that route to a Pod, so that the Pod stays in their
+    /// endpoints when it is marked unready. Leaving this to the next pass would cause an outage, which lasts
+    /// seconds with a slow kube-proxy. Errors are ignored because the next pass retries and reports them.
     pub(super) async fn keep_in_service_endpoints(&self, name: &PodName) {
         let kubernetes = &self.snapshot.kubernetes;
         let Some(pod) = kubernetes.pods.get(name) else { return };

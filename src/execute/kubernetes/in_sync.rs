@@ -1,6 +1,7 @@
-//! Changes in-sync sets, which list the members of each shard that may be promoted. A change first applies
-//! write and failover settings that satisfy both the old and the new set, then writes `status.inSync`
-//! conditionally, and finally relaxes the settings to match the new set alone.
+//! Changes in-sync sets, which list the members of each shard that may be promoted. A change has three stages.
+//! First it prepares the shard's nodes, with write and failover settings that satisfy both the old and the new
+//! set. Then it writes the new set to `status.inSync`, provided that the old set is still recorded there. Finally
+//! it relaxes the nodes' settings to match the new set alone.
 
 use futures::FutureExt as _;
 use kube::ResourceExt as _;

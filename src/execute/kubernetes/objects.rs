@@ -1,5 +1,5 @@
-//! Writes the headless Services, the `ConfigMap`, the `NetworkPolicies` and the `PodDisruptionBudgets`.
-//! Ownership was already checked during observation.
+//! Writes the headless Services, the `ConfigMap`, the `NetworkPolicies` and the `PodDisruptionBudgets`. The
+//! observation phase has already checked that existing objects with these names belong to this cluster.
 
 use std::fmt::Debug;
 

@@ -84,13 +84,13 @@ impl Executor<'_> {
         else {
             return Ok(Outcome::Stale(format!("{name} has since been replaced")));
         };
-        let previous_values = live
+        let previously_added = live
             .annotations()
             .get(labels::ADDED_METADATA)
             .map(|annotation| metadata::decode_added(annotation))
             .unwrap_or_default();
         let mut body = metadata::metadata_patch(
-            &previous_values,
+            &previously_added,
             &self.snapshot.desired.template.metadata,
             &altered_labels(&live),
         );

@@ -121,9 +121,10 @@ impl Executor<'_> {
     }
 }
 
-/// Maximum grace period, in seconds, for a Pod whose node is unresponsive. A hung node ignores SIGTERM
-/// too (seen with Valkey 9.1.2 in an infinite loop in `clusterProcessPacket`), and its ID stays listed
-/// until the Pod is gone. The `preStop` hook needs 6 s to detect the hang.
+/// Maximum grace period, in seconds, for a Pod whose node is unresponsive. It is short because a hung node
+/// ignores SIGTERM too (seen with Valkey 9.1.2 in an infinite loop in `clusterProcessPacket`), and the other
+/// nodes keep listing its ID until the Pod is gone. It still covers the 6 s that the `preStop` hook needs to
+/// detect the hang.
 const UNRESPONSIVE_GRACE: i64 = 15;
 
 /// Returns the deletion grace period in seconds, or `None` to use the Pod's own.

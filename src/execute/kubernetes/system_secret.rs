@@ -61,6 +61,7 @@ impl Executor<'_> {
         };
         let requested_rotation = self.snapshot.desired.rotation.as_ref();
         let last_rotation = live.annotations().get(labels::ROTATED);
+        // A new rotation waits until the last one has finished and its previous password (`former`) is dropped.
         let rotate_all = requested_rotation.is_some()
             && requested_rotation != last_rotation
             && current_credentials.former.is_none();

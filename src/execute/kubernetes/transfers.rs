@@ -17,6 +17,8 @@ impl Executor<'_> {
         let (desired, kind) = (&self.snapshot.desired, task.work.kind());
         let is_initial_restore =
             self.snapshot.recorded.restore.as_ref().is_some_and(|r| r.reason == RestoreReason::Create);
+        // The initial restore uses the Pod settings in `spec.restore`. Other tasks use those in `spec.backup`,
+        // except that a verification falls back to `spec.restore`.
         let settings = match (kind, &desired.restore, &desired.backup) {
             (TransferKind::Restore, Some(restore), _) if is_initial_restore => &restore.pod,
             (_, _, Some(backup)) => &backup.pod,
@@ -26,6 +28,8 @@ impl Executor<'_> {
         if kind == TransferKind::Restore && !self.has_closed_shards().await? {
             return Ok(Outcome::Stale("the shards are open".to_owned()));
         }
+        // The rewind should already be in the status. If it is missing, assume that an outdated CRD dropped the
+        // field.
         if matches!(task.work, Work::CheckRewind { .. }) && self.read_recorded_state().await?.rewind.is_none()
         {
             return Ok(Outcome::Failed(

@@ -66,7 +66,8 @@ fn spec((shards, replicas): (u16, u16), max_disrupted: u16, image: &str) -> Valu
     json!({ "shards": shards, "replicas": replicas, "image": image, "maxDisruptedShards": max_disrupted })
 }
 
-/// Repeats an upgrade and checks the median write gap, because a single measurement is noisy.
+/// Checks an upgrade's longest write gap. The full suite takes the median of three runs, because a single
+/// measurement is noisy. `size` is the number of shards and of replicas per shard.
 async fn check_median_upgrade_gap(
     context: &TestContext,
     size: (u16, u16),
@@ -178,8 +179,8 @@ async fn check_bad_image(context: &TestContext) -> Result<()> {
     load.stop_and_check(context, "wrong image", 2, MAX_WRITE_GAP).await
 }
 
-/// Checks that servers do not start from an image that has no shell for the preStop hook. Only one
-/// shard tries the image, with backoff.
+/// Checks that servers do not start from an image that has no shell for the preStop hook. The operator tries the
+/// image in only one shard, and backs off between attempts.
 async fn check_image_without_shell(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let (before, began) = (cluster.uids().await?, Instant::now());
     cluster.change(spec((3, 1), 1, images::OPERATOR)).await?;

@@ -74,7 +74,7 @@ async fn replace_worker(
     let began = Instant::now();
     load.mark("drained and removed");
     remove_worker(context, sandbox, old).await?;
-    let removed = began.elapsed();
+    let removal_time = began.elapsed();
     ensure!(count_members_on(&cluster, old.0).await? == 0, "members are still on {}", old.0);
     load.wait_for_writes().await?;
     cluster.wait_healthy(3, 1, LIMIT).await?;
@@ -84,7 +84,7 @@ async fn replace_worker(
     context.say(format_args!(
         "{} drained and removed in {:.1} s; the new worker {} has {moved} members",
         old.0,
-        removed.as_secs_f64(),
+        removal_time.as_secs_f64(),
         new.0
     ));
     load.stop_and_check(context, "worker upgrade", 2, MAX_WRITE_GAP).await

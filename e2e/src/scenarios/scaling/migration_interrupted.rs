@@ -1,5 +1,5 @@
-//! Reliably kills a primary in the middle of a slot migration. As soon as slots move, a script blocks
-//! the target for one second, so that the migration cannot finish before the kill.
+//! Reliably kills a primary in the middle of a slot migration. As soon as slots move, a Lua script blocks the
+//! primary that imports them for one second, so that the migration cannot finish before the kill.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};

@@ -75,8 +75,8 @@ async fn scale_out_and_in(context: &TestContext, cluster: &Cluster) -> Result<()
     Ok(())
 }
 
-/// Measures how long scaling an empty cluster takes until the nodes report completion, excluding the
-/// unavoidable server startup time.
+/// Scales an empty cluster and checks the operator's overhead: the time until the nodes report a healthy cluster
+/// with `shards` shards, minus the unavoidable startup time of any new servers.
 async fn measure_overhead(context: &TestContext, cluster: &Cluster, shards: u16) -> Result<()> {
     let known: Vec<SocketAddr> = cluster.addresses().await?.into_values().collect();
     let began = Instant::now();

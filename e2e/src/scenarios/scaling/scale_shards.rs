@@ -37,8 +37,8 @@ const NEW_IMAGE: &str = "docker.io/valkey/valkey:9.1.2";
 async fn run(context: &TestContext) -> Result<()> {
     let databases = json!({ "config": { "cluster-databases": "16" } });
     change_shards(context, "jobs", databases, (3, &[4, 3]), None).await?;
-    // CI skips this, because it covers key-by-key migration elsewhere: in the scale-in above, which has keys
-    // in a second database, and by running the simulation script `scale_out_3_to_4` on real processes.
+    // Only the full suite runs this. CI already covers key-by-key migration twice: in the scale-in above, which
+    // has keys in a second database, and by running the simulation script `scale_out_3_to_4` on real processes.
     for _ in 0..context.times(0, 1) {
         let old = json!({ "image": OLD_IMAGE });
         change_shards(context, "key by key", old, (4, &[3]), Some(NEW_IMAGE)).await?;
@@ -124,7 +124,8 @@ async fn change_shards(
     Ok(())
 }
 
-/// Keeps running `PFADD` and `PFCOUNT` until the future is dropped, reconnecting if a Pod disappears.
+/// Keeps running `PFADD` and `PFCOUNT` until the future is dropped, reconnecting if a Pod disappears. `PFCOUNT`
+/// is worth testing during a migration because it looks like a read but modifies its key.
 async fn keep_running_pfcount(cluster: &Cluster) -> Result<()> {
     loop {
         if functions_and_databases::run_pfcount_forever(cluster).await.is_err() {

@@ -28,8 +28,8 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 /// The maximum write gap on the healthy shards, the same as for any scaling operation.
 const MAX_WRITE_GAP: Duration = Duration::from_millis(500);
-/// The shard whose only server hangs. No other node can take over, and nothing proves that its data
-/// is gone.
+/// The shard whose only server hangs. It has no replica to promote, and the operator must not replace the server,
+/// because a hang does not prove that its data is gone.
 const HUNG_SHARD: u16 = 1;
 /// The number of slots per shard with four shards.
 const SLOTS_PER_SHARD: usize = 4096;

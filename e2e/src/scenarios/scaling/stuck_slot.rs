@@ -70,8 +70,9 @@ async fn run(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-/// Puts the slot in mid-migration, as if key sizes had not been checked first. Creates the keys `small` and
-/// `unmovable` on the target. `unmovable` is too large to move back to the source.
+/// Pauses the operator and leaves `SLOT` half migrated, as if a migration had started without checking key sizes.
+/// Creates the keys `small` and `unmovable` on the target, then resumes the operator. `unmovable` is too large to
+/// move back to the source.
 async fn half_migrate_slot(cluster: &Cluster, small: &str, unmovable: &str) -> Result<()> {
     patch(cluster, json!({ "spec": { "paused": true } })).await?;
     let is_paused = |cr: &ValkeyCluster| {
@@ -90,6 +91,7 @@ async fn half_migrate_slot(cluster: &Cluster, small: &str, unmovable: &str) -> R
     patch(cluster, json!({ "spec": { "paused": false } })).await
 }
 
+/// Checks that no node marks a slot as `MIGRATING` or `IMPORTING`, which `CLUSTER NODES` shows in brackets.
 async fn ensure_no_open_slots(cluster: &Cluster) -> Result<()> {
     for pod in cluster.addresses().await?.keys() {
         let line = cluster_nodes_line(&mut Server::of_pod(cluster, pod).await?).await?;

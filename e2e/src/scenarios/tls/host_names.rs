@@ -1,9 +1,9 @@
 //! Switches a running TLS cluster from announcing IP addresses to hostnames and back, under write load.
 //! No Pod is replaced, and no acknowledged write is lost.
 //!
-//! Meanwhile, a client connects only to the announced hostnames, with full certificate verification. It
-//! resolves them with the sandbox's DNS server. `kubectl valkey probe` must reach the nodes without
-//! that server.
+//! While hostnames are announced, a second client connects only by hostname, with full certificate verification.
+//! It resolves the names with the test Kubernetes cluster's DNS server. `kubectl valkey probe` must reach the
+//! nodes even though it cannot use that DNS server.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -125,21 +125,21 @@ async fn switch_endpoint_type(
     endpoint_type: &str,
 ) -> Result<()> {
     let (pods, began, by_name) = (cluster.uids().await?, Instant::now(), endpoint_type == "Hostname");
-    let mut unknown = 0;
+    let mut unknown_host_count = 0;
     cluster.change(spec(pki, endpoint_type)).await?;
     eventually("all nodes to announce the configured endpoint type", LIMIT, async || {
         let access = cluster.client_access();
         for (name, socket_addr) in cluster.addresses().await? {
             let mut node = Connection::open(&access, socket_addr, TIMEOUT).await?;
             let hosts = hosts(&node.call(&["CLUSTER", "SLOTS"], TIMEOUT).await?);
-            unknown += hosts.iter().filter(|host| *host == "?").count();
+            unknown_host_count += hosts.iter().filter(|host| *host == "?").count();
             let has_expected_type = |host: &String| host.parse::<IpAddr>().is_err() == by_name;
             ensure!(!hosts.is_empty() && hosts.iter().all(has_expected_type), "{name} announces {hosts:?}");
         }
         Ok(())
     })
     .await?;
-    ensure!(unknown == 0, "nodes answered \"?\" {unknown} times");
+    ensure!(unknown_host_count == 0, "nodes answered \"?\" {unknown_host_count} times");
     context.say(format_args!(
         "nodes announce {endpoint_type} endpoints after {:.1} s",
         began.elapsed().as_secs_f64()

@@ -1,5 +1,6 @@
-//! Enables and then disables TLS on a running cluster, while a client keeps writing and follows the
-//! switch. Every Pod is first replaced by a TLS-capable Pod, and then all nodes switch at once.
+//! Enables and then disables TLS on a running cluster, while a client keeps writing and follows the switch. To
+//! enable TLS, the operator first replaces every Pod with one that has certificates, and then switches all nodes
+//! at once.
 //!
 //! No acknowledged write is lost, and shards stay fully replicated except while replicas reconnect.
 //! Nodes that have switched and nodes that have not never block each other.
@@ -112,13 +113,14 @@ async fn run(context: &TestContext) -> Result<()> {
     secrets::check_no_secret_leaks(context, &plain, &pki.keys()?).await
 }
 
-/// Starts a redundancy sampler that uses whichever transport each node currently accepts.
+/// Starts a background task that keeps sampling how many copies each shard has. It connects over plain text or
+/// TLS, whichever each node currently accepts.
 async fn sampler(plain: &Cluster, secured: &Cluster) -> Result<SamplerHandle> {
     let access = plain.access().await?;
     let connector = plain_or_tls_connector(access.connector.clone(), secured.client_access().connector);
     let nodes = plain.addresses().await?.into_values().collect();
     let routes = plain.routes().await?;
-    // Ignore the announced port, which briefly belongs to the other transport.
+    // Always use the client port. During the switch, a node briefly announces a port for the other transport.
     let address_map: AddressMap =
         Arc::new(move |endpoint| Some(SocketAddr::new(routes.pod_behind(&endpoint.host)?, CLIENT_PORT)));
     Ok(Sampler::start(Access { connector, ..access }, nodes, Some(address_map), Sampler::INTERVAL))
@@ -144,13 +146,13 @@ async fn pods_with_certificates(cluster: &Cluster) -> Result<usize> {
     Ok(pods.values().filter(has_certificates).count())
 }
 
-/// Waits until all Pods match the `tls` setting, the cluster is fully replicated, and no operation is
-/// in progress.
+/// Waits until all Pods match the `expects_tls` setting, the cluster is fully replicated, and no operation is in
+/// progress. While Pods are replaced, passes their addresses to the writer (through `seeds`) and to `sampler`.
 async fn wait_for_transport(
     context: &TestContext,
     (seeds, sampler): (&watch::Sender<Vec<IpAddr>>, &SamplerHandle),
     cluster: &Cluster,
-    tls: bool,
+    expects_tls: bool,
 ) -> Result<()> {
     let expected_pods = usize::from(SHARDS) * 2;
     eventually("all Pods to match the TLS setting", LIMIT, async || {
@@ -159,7 +161,7 @@ async fn wait_for_transport(
         sampler.set_nodes(nodes);
         let (with_certificates, pods) = (pods_with_certificates(cluster).await?, cluster.pods().await?.len());
         ensure!(
-            pods == expected_pods && with_certificates == if tls { expected_pods } else { 0 },
+            pods == expected_pods && with_certificates == if expects_tls { expected_pods } else { 0 },
             "{with_certificates} of {pods} Pods have certificates"
         );
         Ok(())

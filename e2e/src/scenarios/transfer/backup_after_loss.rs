@@ -1,5 +1,5 @@
-//! Tests recovery after a shard loses its only copy, so that later backups lack its data. The last backup
-//! before the loss must be held, and the status and the plugin must point the user to it.
+//! Tests recovery after a shard loses its only copy. Backups taken after the loss lack that shard's data, so the
+//! last backup before it must be held, and the status and the kubectl plugin must point the user to it.
 
 use std::time::Instant;
 

@@ -147,8 +147,8 @@ async fn expect_timeouts(recipes: &mut [RecipeProgram], key: &str) -> Result<()>
         eventually(&format!("{} to time out on {key}", recipe.name), LIMIT, async || {
             match recipe.write_without_bucket(key, SHORT_WAIT).await {
                 Ok(answer) if answer != "timeout" => bail!("{answer}"),
-                // A confirmation is an error here. Wrapping it in `Ok` stops the retries, so that it
-                // fails the scenario.
+                // `outcome` is either the expected timeout or a fatal error, such as a confirmed write. Wrapping
+                // it in `Ok` stops the retries, so that an error fails the scenario.
                 outcome => Ok(outcome),
             }
         })

@@ -1,5 +1,7 @@
-//! Freezes the backup Pod, and then the operator, while each is running the fork guard for a shard's
-//! only copy. The fork guard pauses writes so that copy-on-write cannot exhaust a forked node's memory.
+//! Tests that a node survives when its fork guard freezes. The fork guard is a loop that pauses writes during a
+//! fork, so that copy-on-write cannot exhaust the node's memory. It runs in the backup Pod during a backup, and
+//! in the operator during a full sync. This scenario freezes each of them in turn, while the node is its shard's
+//! only copy.
 
 use std::time::Instant;
 
@@ -29,9 +31,9 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-/// The forked child's delay per key, in microseconds. It keeps the snapshot running until the frozen guard's
-/// dead man's switch fires. That switch is a set of commands queued on the node, which abort the fork unless
-/// the guard keeps postponing them.
+/// How long the forked child sleeps per key, in microseconds. A guard queues commands on the node that abort the
+/// fork unless the guard keeps postponing them (a dead man's switch). The delay makes the fork last long enough
+/// for those commands to run once the guard is frozen.
 const KEY_SAVE_DELAY_US: &str = "100";
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -83,7 +85,7 @@ async fn freeze_during_fork(context: &TestContext, cluster: &Cluster, guard: &Co
             .info(["rdb_bgsave_in_progress", "rdb_changes_since_last_save"])
             .await
     };
-    let wait_for_child = async |expected: u64| {
+    let wait_for_child_count = async |expected: u64| {
         eventually("the fork to begin or end", LIMIT, async || {
             let [children, writes] = state().await?;
             ensure!(children == expected, "rdb_bgsave_in_progress is {children}");
@@ -91,9 +93,9 @@ async fn freeze_during_fork(context: &TestContext, cluster: &Cluster, guard: &Co
         })
         .await
     };
-    wait_for_child(1).await?;
+    wait_for_child_count(1).await?;
     let (frozen, began) = (suspend_server(sandbox, sandbox.find(guard).await?)?, Instant::now());
-    let writes_at_fork_end = wait_for_child(0).await?;
+    let writes_at_fork_end = wait_for_child_count(0).await?;
     let fork_ended = began.elapsed();
     eventually("writes to resume", LIMIT, async || {
         ensure!(state().await?[1] > writes_at_fork_end + 1000, "writes are still paused");

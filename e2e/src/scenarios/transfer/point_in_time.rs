@@ -146,7 +146,8 @@ async fn run_all_changes(context: &TestContext, cluster: &Cluster, image: &str) 
     cordon.repair()
 }
 
-/// Returns a step's command, and a key in the same slot for routing.
+/// Returns a step's command, and a key in the same slot for routing. `expiry` is the expiration time for the
+/// short-lived data that the step writes.
 fn step(number: usize, expiry: Moment) -> (Vec<String>, String) {
     let keys = KEY_NAMES.map(|name| format!("{{{}}}{name}", number % TAG_COUNT));
     let start = ["FCALL".to_owned(), "step".to_owned(), keys.len().to_string()];

@@ -29,7 +29,8 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 /// Hash tags, one for each of three shards.
 const TAGS: [&str; 3] = ["b", "c", "a"];
-/// A writer that does not use `WAITAOF` may lose at most this much time's worth of acknowledged writes.
+/// A writer that does not use `WAITAOF` may lose the writes acknowledged in at most this period before the
+/// outage.
 const MAX_LOSS_WINDOW: Duration = Duration::from_secs(2);
 /// Timeout for a reply. A writer stops once its node has been unresponsive for this long.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(12);
@@ -46,8 +47,8 @@ async fn run(context: &TestContext) -> Result<()> {
     let initial = Contents::of(&cluster).await?;
     for round in 0..context.times(1, 10) {
         wait_for_journal(&cluster).await?;
-        // `WAITAOF` also flushes other clients' writes to the backup, which would hide how many of those can
-        // be lost. In every second round, the `WAITAOF` writers therefore stop before the outage.
+        // `WAITAOF` also flushes other clients' writes to the backup, which would hide how much a client without
+        // `WAITAOF` can lose. In every second round, the `WAITAOF` writers therefore stop before the outage.
         run_power_outage(context, &cluster, round % 2 == 0).await?;
         initial.ensure_subset_of(&contents_when_ready(&cluster).await?)?;
     }
@@ -64,6 +65,7 @@ async fn run_power_outage(
     let (sandbox, workers) = (context.require_sandbox("powers off all workers")?, context.workers().await?);
     let last_restore = |cr: &ValkeyCluster| cr.status.as_ref()?.last_restore.clone();
     let before = last_restore(&cluster.get().await?);
+    // One entry per writer: its key, whether it uses `WAITAOF`, and its acknowledged values.
     let counters: Vec<(String, bool, AckLog)> = (TAGS.iter().flat_map(|tag| [(tag, true), (tag, false)]))
         .map(|(tag, is_durable)| (format!("{{{tag}}}durable:{is_durable}"), is_durable, AckLog::default()))
         .collect();

@@ -39,13 +39,13 @@ async fn run(context: &TestContext) -> Result<()> {
     delete_cluster(context, &cluster).await?;
 
     let spec = restoring_spec(2, 1, &volume);
-    let part = volume.last_data_file(&volume.backups()?.pop().context("there is no backup")?)?;
-    let intact = std::fs::read(&part)?;
-    std::fs::remove_file(&part)?;
+    let data_file = volume.last_data_file(&volume.backups()?.pop().context("there is no backup")?)?;
+    let intact = std::fs::read(&data_file)?;
+    std::fs::remove_file(&data_file)?;
     expect_restore_failure(context, &namespace, spec.clone(), "is missing").await?;
-    std::fs::write(&part, intact.iter().rev().copied().collect::<Vec<u8>>())?;
+    std::fs::write(&data_file, intact.iter().rev().copied().collect::<Vec<u8>>())?;
     expect_restore_failure(context, &namespace, spec.clone(), "is damaged").await?;
-    std::fs::write(&part, intact)?;
+    std::fs::write(&data_file, intact)?;
     let mut small = spec.clone();
     small
         .as_object_mut()

@@ -54,8 +54,9 @@ async fn refill_after_scaling(context: &TestContext) -> Result<()> {
     before.ensure_equal(&contents_when_ready(&cluster).await?)
 }
 
-/// Restores a cluster that was balanced by memory. Its keys are all in the first half of the slots and
-/// together exceed one shard's memory, so they would not fit with even slot counts.
+/// Restores a cluster that was balanced by memory. Its keys are all in the first half of the slots and together
+/// exceed one shard's memory, so the restore would not fit if it gave both shards the same number of slots. Then
+/// checks that a restore into one shard asks for a second, and succeeds once it is added.
 async fn restore_after_balancing(context: &TestContext) -> Result<()> {
     let namespace = context.namespace().await?;
     let volume = BackupStorage::volume(context, &namespace, "backups", None).await?;

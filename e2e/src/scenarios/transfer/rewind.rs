@@ -151,31 +151,31 @@ impl RewindTest<'_> {
     async fn flush_rewind_and_undo(&self, contents: &Contents) -> Result<()> {
         let cluster = self.cluster;
         self.write_for(Duration::from_secs(4)).await?;
-        let before = now().plus_ms(-1000);
+        let rewind_target = now().plus_ms(-1000);
         for primary in cluster.primaries().await? {
             Server::of_pod(cluster, &primary).await?.call(&["FLUSHALL"]).await?;
         }
         let flushed = now();
         self.write_for(Duration::from_secs(1)).await?;
-        let unconfirmed = self.plugin.output(&["rewind", "demo", "--to", &before.rfc_3339()])?;
+        let unconfirmed = self.plugin.output(&["rewind", "demo", "--to", &rewind_target.rfc_3339()])?;
         ensure!(unconfirmed.status.code() == Some(2), "rewind should require confirmation: {unconfirmed:?}");
 
-        let first_rewind_at = self.rewind(1, before).await?;
+        let first_rewind_at = self.rewind(1, rewind_target).await?;
         contents.ensure_subset_of(&Contents::of(cluster).await?)?;
-        let safely_before = before.plus_ms(-i64::try_from(self.context.bound(PRECISION).as_millis())?);
+        let safely_before = rewind_target.plus_ms(-i64::try_from(self.context.bound(PRECISION).as_millis())?);
         self.expect_keys(true, |write| write.acknowledged < safely_before || write.sent > first_rewind_at)
             .await?;
-        self.expect_keys(false, |write| write.sent > before && write.sent <= first_rewind_at).await?;
+        self.expect_keys(false, |write| write.sent > rewind_target && write.sent <= first_rewind_at).await?;
 
         let second_rewind_at = self.rewind(2, first_rewind_at).await?;
         self.expect_keys(true, |write| write.sent > flushed && write.sent <= first_rewind_at).await?;
         self.expect_keys(false, |write| {
-            write.sent < before || (write.sent > first_rewind_at && write.sent <= second_rewind_at)
+            write.sent < rewind_target || (write.sent > first_rewind_at && write.sent <= second_rewind_at)
         })
         .await?;
 
         // Set the first rewind's annotation again, as a Git revert would. It must be ignored.
-        request_rewind(cluster, 1, before).await?;
+        request_rewind(cluster, 1, rewind_target).await?;
         cluster
             .wait_for_status("the old request to be ignored", LIMIT, |cr| {
                 condition(cr, "RestoreIgnored").is_some()
@@ -185,7 +185,7 @@ impl RewindTest<'_> {
         self.expect_keys(true, |write| write.sent > second_rewind_at).await
     }
 
-    /// Waits until the application has had a write acknowledged that it sent more than `duration` from now.
+    /// Lets the application write for `duration`: waits until a write sent after that period is acknowledged.
     async fn write_for(&self, duration: Duration) -> Result<()> {
         let until = now().plus_ms(duration.as_millis().try_into()?);
         eventually("the application to write", LIMIT, async || {
@@ -218,7 +218,8 @@ impl RewindTest<'_> {
         Ok(undo_to)
     }
 
-    /// Checks that the keys of the chosen writes all exist, or that none does.
+    /// Checks the keys of the writes that `is_chosen` selects: all must exist if `exists` is true, and none
+    /// otherwise.
     async fn expect_keys(&self, exists: bool, is_chosen: impl Fn(&Write) -> bool) -> Result<()> {
         let chosen: Vec<Write> =
             self.writes.borrow().iter().filter(|write| is_chosen(write)).cloned().collect();

@@ -92,6 +92,8 @@ pub(crate) async fn write_durably(
     let batch: Vec<Command<'_>> =
         batch.map(|argv| Command { slot: key_slot(key), argv: argv.to_vec() }).collect();
     let mut replies = pipelines.send(&batch).await?;
+    // `WAITAOF` returns two counts. The second is the number of replicas that have stored the writes; the
+    // continuous backup counts as such a replica.
     let copies = replies.pop().and_then(|reply| reply.items()?.last()?.number());
     let mut nested = replies.iter().flat_map(|reply| reply.items().unwrap_or(std::slice::from_ref(reply)));
     ensure!(nested.all(|reply| reply.error().is_none()), "{replies:?}");
