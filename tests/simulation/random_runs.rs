@@ -13,7 +13,8 @@
 //! - `WITH=<text>` selects only runs whose scripts contain this text.
 //! - `BRIEF=1` makes the operator in every run fetch full reports from only a sample of the nodes.
 //! - `ENDS=1` prints each run's final state. A pure refactoring must not change this output.
-//! - `WITHOUT=<name>` disables a planner limit, for comparison with a build that lacks it.
+//! - `WITHOUT=<name>` disables one of the `LIMITS` on when the planner may take a step, such as the
+//!   disruption budget, for comparison with a build that lacks it.
 //! - The test prints fault counts by kind. For a failure, it prints the seed, a minimized script and
 //!   the command to reproduce it. `REDUCED=<n>` sets how many failures are minimized (default 5).
 //! - `REPLAY=<seed> cargo test --test simulation random_runs --
@@ -34,8 +35,8 @@ use simulation::sim::state::trace::Trace;
 
 use crate::env_number;
 
-/// Number of regular runs per run with rebalancing rounds (`spec.balance`), which takes much longer.
-const RUNS_PER_ROUND: u64 = 50;
+/// Number of regular runs for each run with load-based rebalancing (`spec.balance`), which takes much longer.
+const RUNS_PER_REBALANCING: u64 = 50;
 
 /// Number of regular runs per run with a recovery, such as a restore from a backup.
 const RUNS_PER_RECOVERY: u64 = 100;
@@ -66,14 +67,14 @@ fn all_runs_converge() {
         let regular = (first..first + runs).filter(move |seed| *seed < FIRST_SEED && seed % every == 0);
         regular.map(move |seed| base + seed / every)
     };
-    let seeds = extra_seeds(FIRST_SEED, RUNS_PER_ROUND)
+    let seeds = extra_seeds(FIRST_SEED, RUNS_PER_REBALANCING)
         .chain(extra_seeds(random_recoveries::FIRST_SEED, RUNS_PER_RECOVERY))
         .chain(extra_seeds(random_overlaps::FIRST_SEED, RUNS_PER_OVERLAP))
         .chain(first..first + runs);
     let chosen = seeds.filter(|seed| !only_loaded || script_for_seed(*seed).start.load.is_some());
-    let event = std::env::var("WITH").ok();
+    let required_text = std::env::var("WITH").ok();
     let chosen = chosen
-        .filter(|seed| event.as_ref().is_none_or(|text| script_for_seed(*seed).to_string().contains(text)));
+        .filter(|seed| required_text.as_ref().is_none_or(|text| script_for_seed(*seed).to_string().contains(text)));
     let thread_results: Vec<ThreadResults> = std::thread::scope(|scope| {
         let seeds = |thread| chosen.clone().skip(thread).step_by(threads);
         let thread_results: Vec<_> =

@@ -56,6 +56,7 @@ fn desired(spec: &ValkeyClusterSpec, generation: i64) -> Desired {
     api::desired(&cr).unwrap()
 }
 
+/// Returns a world without Pods, in which the operator is about to create a cluster from `spec`.
 fn world(spec: &ValkeyClusterSpec, seed: u64, trace: Trace) -> World {
     let version = if seed.is_multiple_of(4) { Version::new(8, 1, 1) } else { Version::new(9, 1, 2) };
     let start = Start {
@@ -86,7 +87,7 @@ struct FinalState {
     slots: Vec<u16>,
     /// The nodes' distinct configurations, without the settings that are unique to each node.
     settings: BTreeSet<BTreeMap<String, String>>,
-    /// Whether all Pods are Ready.
+    /// Whether the operator has set every Pod's readiness gate to true.
     ready: bool,
     /// Whether each shard's copies are on separate workers.
     on_separate_workers: bool,

@@ -48,7 +48,7 @@ pub enum Fault {
     Refuse(u16, &'static str),
     /// The server never replies.
     Silence,
-    /// The reply is delayed.
+    /// The server waits this long before it executes the request.
     Delay(Duration),
     /// The connection breaks before the server receives the request.
     Break,

@@ -200,6 +200,7 @@ impl Objects {
     fn change(&mut self, key: &Key, part: ObjectPart, old: &Value, mut object: Value) -> Value {
         match part {
             ObjectPart::Main => {
+                // A Service's cluster IP is immutable.
                 if let Some(ip) = old.pointer("/spec/clusterIP") {
                     object["spec"]["clusterIP"] = ip.clone();
                 }

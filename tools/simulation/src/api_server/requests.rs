@@ -235,6 +235,7 @@ impl ParsedRequest {
         }
     }
 
+    /// Whether the object matches this request's kind, namespace and selectors.
     fn selects(&self, key: &Key, object: &Value) -> bool {
         let labels = || serde_json::from_value(object["metadata"]["labels"].clone()).unwrap_or_default();
         key.group_version == self.key.group_version
@@ -265,6 +266,7 @@ impl ParsedRequest {
     }
 }
 
+/// If `metadata_only` is set, strips an object, or each item of a list, down to its metadata.
 fn only_metadata(object: Value, metadata_only: bool) -> Value {
     let strip = |object: &Value| json!({ "kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1", "metadata": object["metadata"] });
     match (metadata_only, object["items"].as_array()) {

@@ -80,9 +80,9 @@ impl World {
         suffixes.collect::<Vec<_>>().concat()
     }
 
-    /// Converts remedies to the simulation actions that apply them. The order is fixed, because `follow
-    /// advice` in a script selects an action by index. A remedy with an amount, such as `RaiseShardsBy`,
-    /// overrides the same remedy without one.
+    /// Converts remedies to the simulation actions that apply them. The order is fixed, because `follow advice`
+    /// in a script selects an action by index. A remedy with an amount, such as `RaiseShardsBy`, overrides its
+    /// counterpart without one, such as `RaiseShards`.
     fn actions_for(&self, remedies: &[Remedy]) -> Vec<Action> {
         let desired = &self.resource.desired;
         let (mut limit, mut shards, mut revert, mut add, mut uncordon, mut image) =

@@ -96,8 +96,9 @@ impl Clients {
             let value = *value;
             self.acknowledged_writes += 1;
             // The client got its reply, but the write is only required to survive if none of the following
-            // cases applies. First, a primary on the minority side of a partition accepts writes for a
-            // while (measured: 2.1–2.6 s), and loses them when the majority elects a replica.
+            // cases applies. First, a primary on the minority side of a partition accepts writes for a while
+            // (measured: 2.1–2.6 s), and loses them when the majority elects a replica. The writes of
+            // `doomed_nodes` are expected to be lost too.
             if !valkey.reaches_majority(&owner) || self.doomed_nodes.contains(&owner) {
                 return;
             }
@@ -175,7 +176,7 @@ impl Clients {
     }
 
     /// Returns the first slot whose acknowledged value clients cannot read, either from its owner or by
-    /// following an `ASK` redirect.
+    /// following an `ASK` redirect. The result is (slot, acknowledged value, readable value).
     pub(crate) fn unreadable_write(&self, valkey: &Valkey) -> Option<(u16, u64, u64)> {
         let readable_value = |slot: u16| {
             let owners = valkey
@@ -213,6 +214,7 @@ fn has_newer_rival(valkey: &Valkey, owner: &NodeId, slot: u16) -> bool {
 fn serving_node(valkey: &Valkey, owner: &NodeId, slot: u16) -> Option<NodeId> {
     let node = &valkey.nodes[owner];
     match node.open_slots.get(&slot) {
+        // `true` means that the slot is migrating away from this node.
         Some((true, other)) if !node.data.contains_key(&slot) => {
             valkey.nodes.contains_key(other).then(|| other.clone())
         }

@@ -19,7 +19,7 @@ const RETRY_MS: i64 = 1000;
 /// Milliseconds after which an eviction is no longer retried, unless the Pod's worker is being drained.
 const GIVE_UP_MS: i64 = 60_000;
 
-/// Returns each shard's desired `PodDisruptionBudget` for this snapshot.
+/// Returns the desired `PodDisruptionBudget` of each shard that needs one in this snapshot.
 pub(crate) fn desired_budgets(snapshot: &Snapshot) -> BTreeMap<Shard, PodDisruptionBudgetSpec> {
     let shards = disruption_budgets::protected_shards(snapshot).into_iter();
     shards.map(|shard| (shard, disruption_budgets::build_spec(&snapshot.desired, shard))).collect()
@@ -44,6 +44,7 @@ impl World {
                 object.eviction_requested_at.take_if(|since| self.now - *since > ticks(GIVE_UP_MS));
             }
         }
+        // The first attempt comes one tick after the request, and then one every `RETRY_MS`.
         let is_due = |o: &&PodObject| {
             !o.pod.terminating
                 && o.eviction_requested_at.is_some_and(|since| (self.now - since) % ticks(RETRY_MS) == 1)

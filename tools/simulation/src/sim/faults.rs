@@ -293,7 +293,7 @@ impl World {
         self.resource.desired.generation += 1;
     }
 
-    /// Returns the name of the Pod that an event targets, if there is one.
+    /// Returns the name of the Pod that an action targets, if there is one.
     pub(crate) fn find(&self, target_pod: &TargetPod) -> Option<PodName> {
         let in_shard = |s: u16| self.kube.pods.values().filter(move |o| o.pod.shard == Shard(s));
         let owns_slots =
@@ -361,7 +361,8 @@ impl World {
         }
     }
 
-    /// Kills several processes at the same moment.
+    /// Kills several processes at the same moment. `is_target` is given each node's shard and whether it owns
+    /// slots.
     fn kill_all(&mut self, is_target: impl Fn(Shard, bool) -> bool) {
         let pods = self.kube.pods.values();
         let victims: Vec<NodeId> = pods
@@ -370,6 +371,7 @@ impl World {
                 is_target(o.pod.shard, node.owns_slots()).then(|| node.id.clone())
             })
             .collect();
+        // Mark all victims as dying first, so that none counts as a surviving copy while another exits.
         for id in &victims {
             self.valkey.get_mut(id).dies_at = Some((i64::MAX, ExitCause::Environment));
         }
@@ -385,6 +387,7 @@ impl World {
         self.resource.declared_dead = dead.collect();
     }
 
+    /// Deletes a Pod. With `force`, the object disappears immediately, and its server runs for 2 to 4 s more.
     fn delete_as_user(&mut self, target_pod: &TargetPod, force: bool) {
         let Some(name) = self.find(target_pod) else { return };
         if !force {
@@ -444,6 +447,7 @@ impl World {
     }
 }
 
+/// Returns the name of the worker that scripts refer to by this number.
 pub(crate) fn worker(n: u16) -> WorkerName {
     WorkerName::new(format!("w{n}"))
 }

@@ -30,13 +30,13 @@ pub struct PodObject {
     pub(crate) preferred_worker: Option<WorkerName>,
     /// The Pod's scheduling requirements.
     pub(crate) constraints: PlacementConstraints,
-    /// Whether the Pod has required anti-affinity to the Pods of its shard that carry the anti-affinity
-    /// label.
+    /// Whether the Pod must not share a worker with other Pods of its shard (required anti-affinity). The rule
+    /// only matches Pods that have the operator's anti-affinity label.
     pub(crate) strict_workers: bool,
     /// Whether the Pod has a topology spread constraint that requires an even spread across zones. It counts
     /// the Pods of its shard that carry the anti-affinity label.
     pub(crate) strict_zones: bool,
-    /// When the kubelet starts the server.
+    /// When the kubelet is due to start the server.
     pub(crate) starts_at: Option<i64>,
     /// When a terminating Pod's server exits.
     pub(crate) stops_at: Option<i64>,
@@ -44,13 +44,16 @@ pub struct PodObject {
     pub(crate) is_pre_stop_done: bool,
     /// When the object is removed from the API server.
     pub(crate) remove_at: Option<i64>,
+    /// When the server actually started.
     pub(crate) started_at: Option<i64>,
+    /// The ID of the Pod's node while its server runs.
     pub(crate) process: Option<NodeId>,
     /// When the Pod's eviction was first requested.
     pub(crate) eviction_requested_at: Option<i64>,
 }
 
 impl PodObject {
+    /// Whether the Pod is being deleted, or will stop because it was evicted or its worker is shutting down.
     pub(crate) fn is_leaving(&self) -> bool {
         self.pod.terminating || self.pod.disrupted
     }
@@ -381,6 +384,7 @@ impl Kubernetes {
                 continue;
             }
             if object.pod.phase == Phase::Pending && object.starts_at.is_some_and(|at| at <= now) {
+                // Scripts simulate a broken image by putting "missing" or "crashing" in its name.
                 if object.image.contains("missing") {
                     object.pod.problem = Some(pod_problem("ImagePullBackOff", "Back-off pulling image"));
                 } else {
@@ -481,6 +485,7 @@ pub(crate) struct NewPod {
     /// How many of this Pod's predecessors in a row failed soon after starting.
     pub failures: u16,
     pub applied_metadata: String,
+    /// Whether the Pod mounts TLS certificates.
     pub encrypted: bool,
     pub memory_limit: Option<u64>,
     pub resources: Resources,

@@ -92,9 +92,9 @@ impl World {
         Some(snapshot)
     }
 
-    /// Returns the Pods whose workers have stopped acknowledging TCP packets on this operator's monitoring
-    /// connections. The operator keeps these connections open to the nodes that it knows, so workers on which
-    /// it has never seen a node are skipped.
+    /// Returns the Pods that this operator has observed as unreachable, and whose workers no longer acknowledge
+    /// TCP packets. The operator learns this from the connections that it keeps open to known nodes, so Pods on
+    /// a worker where it has never seen a node are left out.
     pub(crate) fn unacknowledged(&self, operator: &Operator) -> BTreeSet<PodUid> {
         let observations = &operator.history.observations;
         let is_unacknowledged = |pod: &&Pod| {
@@ -113,6 +113,7 @@ impl World {
 
     /// Whether the address is on a worker that the operator cannot reach.
     pub(crate) fn is_hidden(&self, ip: IpAddr) -> bool {
+        // Frozen caches mean that the operator's own worker is partitioned.
         if self.acting_process().frozen_caches.is_some() {
             return self.reachable_node(ip).is_none();
         }

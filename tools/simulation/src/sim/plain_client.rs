@@ -22,6 +22,7 @@ impl World {
         };
         let route = self.node_behind(service.ip).map(|node| node.id.clone());
         let client = &mut self.services.client;
+        // The client's kube-proxy learns of a changed route only after `lag` ticks.
         if client.route == route || self.now > client.synced_at + client.lag {
             (client.route, client.synced_at) = (route, self.now);
         }
@@ -41,6 +42,7 @@ impl World {
             && owns_slots(&self.services.client.route) == Some(true)
     }
 
+    /// Disconnects the client if it is connected to this node.
     pub(crate) fn close_clients(&mut self, on: &NodeId) {
         self.services.client.node.take_if(|node| node == on);
     }
@@ -51,6 +53,7 @@ impl World {
         if self.outage_caches().is_none() {
             let _ = self.route_service(ServiceTarget::Primary, None, snapshot);
         }
+        // This marker ACL user records that logins as the default user are refused.
         self.valkey.get_mut(from).users.insert(marker_name("default"), "off".to_owned());
         self.close_clients(from);
         if self.rng.random_bool(0.2) { Err("interrupted".to_owned()) } else { Ok(()) }
@@ -59,6 +62,7 @@ impl World {
     /// Lets clients log in to the node again. It is a violation to do so on a replica while the client's
     /// lagging kube-proxy still routes to it, because the client would be redirected.
     pub(crate) fn admit_clients(&mut self, on: &NodeId, snapshot: &Snapshot) {
+        // Only a replica has a replication link.
         let is_replica = ClusterView::new(snapshot).by_id(on).is_some_and(|member| member.link().is_some());
         let client = &self.services.client;
         let has_late_route = client.route.as_ref() == Some(on) && client.synced_at < self.now;
@@ -77,7 +81,8 @@ impl World {
         self.services.client.rejections.get(node).copied().unwrap_or(0)
     }
 
-    /// Adds the results of the operator's probes to the snapshot. DNS always works here.
+    /// Adds the results of the operator's probes to the snapshot, and how many client commands each monitored
+    /// node has rejected. DNS always works here.
     pub(crate) fn probe_addresses(&self, s: &mut Snapshot) {
         for probe in select_probes(s) {
             let works = match &probe {

@@ -13,6 +13,8 @@ use crate::sim::world::World;
 const RESIZE_INTERVAL_TICKS: i64 = 3;
 
 impl World {
+    /// Asks to resize a Pod from the resources `from` to those in the spec, and records the attempt on the Pod.
+    /// A rejection by the API server is recorded too, and is not an error.
     pub(crate) fn request_resize(
         &mut self,
         pod: &PodRef,
@@ -37,6 +39,7 @@ impl World {
         Ok(())
     }
 
+    /// Marks a Pod as up to date with its shard's Pod template, once the kubelet has applied the resize.
     pub(crate) fn complete_resize(&mut self, pod: &PodRef, snapshot: &Snapshot) -> Result<(), String> {
         let target = Resources::from(&snapshot.desired.template.resources);
         let pod = self.unchanged_pod(pod, snapshot)?;

@@ -1,5 +1,5 @@
-//! Checks that the operator never reduces availability: if plain Valkey would serve a slot and no
-//! takeover is in progress, the cluster must serve it.
+//! Checks that the operator never reduces availability: if Valkey without the operator would serve a slot, and
+//! no replica is being promoted in place of its primary, the cluster must serve it.
 //!
 //! In failover mode `Fast`, the only exception is a tripped fence that no operator process has had a chance
 //! to reset. Write stalls in mode `Safe` are checked in `partitions` and `guarantees`.
@@ -39,8 +39,9 @@ impl World {
         None
     }
 
-    /// Requires an operator process that exits cleanly to reset the fences that it can. They are marked as
-    /// overdue, so `needless_outage` fails as soon as one that was left tripped rejects writes.
+    /// Requires an operator process that exits cleanly to reset the fences that it can. This treats those
+    /// fences as if `FENCE_RESET_TICKS` had already passed, so `needless_outage` fails as soon as one that was
+    /// left tripped rejects writes.
     pub(crate) fn require_fence_resets_on_exit(&mut self, process_index: usize) {
         for id in self.tripped_primaries() {
             let node = &self.valkey.nodes[&id];
@@ -70,8 +71,9 @@ impl World {
         primaries.filter(is_tripped).map(|node| node.id.clone()).collect()
     }
 
-    /// Whether this operator process is healthy, can reach the primary, and can tell that no replica is
-    /// taking over.
+    /// Whether this operator process could safely reset the primary's fence. It must be healthy, know the
+    /// primary's Pod and reach its node. Unless the spec disables fences, it must also be able to tell that no
+    /// replica is being promoted.
     fn can_reset_fence(&self, process_index: usize, primary: &Node) -> bool {
         let (process, operator, faults) =
             (&self.processes[process_index], &self.operators[process_index], &self.operator_faults);
@@ -94,14 +96,15 @@ impl World {
             other.id == primary.id
                 || (!other.slots.overlaps(&primary.slots) && self.can_query(process, other))
         });
-        let controls_takeovers = is_leader && is_undisputed && self.valkey.reaches_majority(&primary.id);
+        // Only the leader forces failovers, and a primary that reaches a majority is not replaced by election.
+        let rules_out_failover = is_leader && is_undisputed && self.valkey.reaches_majority(&primary.id);
         self.resource.desired.failover.is_unfenced
-            || controls_takeovers
+            || rules_out_failover
             || self.sees_all_members_replicating(process_index, primary)
     }
 
-    /// Whether the operator process knows and can reach every other member of the shard, and all of
-    /// them replicate from this primary.
+    /// Whether every Pod of the shard has a true readiness gate, and the operator process can see that all
+    /// other members, and all replicas in the primary's peer list, are replicating from this primary.
     fn sees_all_members_replicating(&self, process_index: usize, primary: &Node) -> bool {
         let process = &self.processes[process_index];
         let Some(shard) = self.kube.by_uid(&primary.uid).map(|object| object.pod.shard) else { return false };

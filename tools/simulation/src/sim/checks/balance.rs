@@ -22,8 +22,8 @@ const ROUNDING_TICKS: i64 = 10;
 
 impl World {
     /// Returns how many ticks it takes until the load measurement window holds only samples taken after a
-    /// change. That is seven sampling intervals: the window's five, the one in which the change happens,
-    /// and one that still uses the previous pass's node addresses.
+    /// change. The window spans five sampling intervals. Two more are added: the one in which the change
+    /// happens, and one in which the sampler still queries the node addresses from the previous pass.
     pub(crate) fn ticks_to_refresh_load(&self) -> i64 {
         self.resource.desired.balance.map_or(0, |settings| ticks(settings.window_ms * 7 / 5))
     }
@@ -113,8 +113,9 @@ impl World {
             && plan.blocked.iter().all(|b| b.code != BlockReason::SlotsStuck)
     }
 
-    /// Returns an error if the status of a cluster with `spec.balance` changes although the cluster has
-    /// been idle for a whole window.
+    /// Returns an error if the status of a cluster with `spec.balance` changes although the cluster has been
+    /// idle for a whole measurement window. `is_idle` means that this pass saw the current state and had
+    /// nothing to do.
     pub(crate) fn needless_status_write(
         &mut self,
         status: &ValkeyClusterStatus,

@@ -32,13 +32,14 @@ impl World {
         self.checks.evicted.get(uid).is_some_and(|at| at - self.checks.last_fault_at > REACTION_TICKS)
     }
 
-    /// Returns the last tick at which a fault or `spec.paused` kept the operator from observing or
-    /// acting.
+    /// Returns the last tick at which a fault or `spec.paused` kept the operator from observing or acting, or
+    /// at which something made its earlier decisions outdated.
     fn undisturbed_since(&self) -> i64 {
         self.checks.last_fault_at.max(self.checks.invalidated_at).max(self.checks.paused_at)
     }
 
-    /// Tracks ongoing faults, and the stale copies that the operator has had time to detect.
+    /// Records this tick if a fault is ongoing. Also marks a stale replica as `Known` once the operator has had
+    /// `REACTION_TICKS` to detect it, and records when such a replica becomes a primary.
     pub(crate) fn track_copies(&mut self) {
         let valkey = &self.valkey;
         let is_network_healthy = valkey.partitioned.is_empty()

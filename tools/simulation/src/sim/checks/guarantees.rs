@@ -23,8 +23,8 @@ const STALL_DETECTION_MS: i64 = 2_000;
 /// can reach the winner to pause it.
 const ELECTION_OVERLAP_MS: i64 = 1_000;
 
-/// Once a stale primary has served for this many milliseconds, the operator may keep its data and
-/// report the loss instead of refilling the shard.
+/// Once a primary that lacks confirmed writes has served for this many milliseconds, the operator may keep its
+/// data and report the loss instead of refilling the shard.
 const KEEP_STALE_PRIMARY_AFTER_MS: i64 = 30_000;
 
 /// Milliseconds that a healthy leader may take to react to a new encryption key.
@@ -54,6 +54,7 @@ impl World {
         }
     }
 
+    /// Returns the primaries that own slots in the cluster under test, which is cluster 0.
     fn slot_owners(&self) -> impl Iterator<Item = &Node> {
         self.valkey.nodes.values().filter(|node| node.cluster == 0 && node.owns_slots())
     }
@@ -125,9 +126,10 @@ impl World {
             || (is_within(new.elected_at, ELECTION_OVERLAP_MS) && !is_reachable_by_operator)
     }
 
-    /// Checks that a writable primary has every confirmed write, unless a newer primary has replaced it. If
-    /// Valkey elected it, or `unrecorded_promotion_tick` applies, a missing write is only recorded. A refill must
-    /// then restore the write, or the status must report its loss.
+    /// Checks that a writable primary has every confirmed write, unless a newer primary has replaced it. A
+    /// missing write is not an immediate violation if Valkey elected the primary, or if the operator promoted
+    /// it and exited before updating the status (see `unrecorded_promotion_tick`). The write is then added to
+    /// `missing`: a refill must restore it later, or the status must report its loss.
     fn missing_confirmed_write(&mut self) -> Option<String> {
         for (slot, write) in &self.checks.guarantees.confirmed {
             let owners = self.valkey.nodes.values().filter(|n| n.cluster == 0 && n.slots.contains(*slot));
@@ -162,8 +164,9 @@ impl World {
         None
     }
 
-    /// Returns the tick at which the operator promoted this node in failover mode `Fast`, if it then exited
-    /// before recording the new primary in the status.
+    /// Returns the tick at which the operator promoted this node, but only in this case: in failover mode
+    /// `Fast`, a firewall made the old primary look crashed, an operator process has restarted since the
+    /// promotion, and the status does not record the new primary yet.
     fn unrecorded_promotion_tick(&self, id: &NodeId) -> Option<i64> {
         let guarantees = &self.checks.guarantees;
         if self.resource.desired.failover.is_safe || !guarantees.unrecorded_successors.contains(id) {
@@ -178,8 +181,10 @@ impl World {
         entries.any(|entry| entry.epoch > owner.epoch && entry.slots.contains(slot))
     }
 
+    /// Whether the slot's owner lacks this confirmed write.
     fn lacks_write(&self, owner: &Node, slot: u16, write: &ConfirmedWrite) -> bool {
-        // Counters grow independently on diverged histories, so compare stream positions first.
+        // If the owner was promoted before it had replicated up to the write's position, it lacks the write.
+        // Its counter cannot show that, because later writes may have raised it to the same value.
         if let (Some(branch), Some(at)) = (&owner.write_history.branch, &write.position)
             && branch.id == at.id
             && branch.offset < at.offset
@@ -187,6 +192,7 @@ impl World {
             return true;
         }
         match owner.open_slots.get(&slot) {
+            // The slot is migrating away key by key, and its counter has already moved to the target.
             Some((true, target)) if !owner.data.contains_key(&slot) => self
                 .valkey
                 .nodes

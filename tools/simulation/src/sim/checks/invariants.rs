@@ -31,6 +31,7 @@ impl World {
         }
     }
 
+    /// Returns the nodes of the cluster under test, which is cluster 0.
     fn cluster_nodes(&self) -> impl Iterator<Item = &Node> {
         self.valkey.nodes.values().filter(|n| n.cluster == 0)
     }
@@ -105,7 +106,8 @@ impl World {
             return None;
         };
         let since = *self.checks.low_timeout_since.get_or_insert(self.now);
-        // A pass with a stale snapshot can also briefly lower the timeout on a slot owner.
+        // After formation, a node without slots may keep the low timeout for `PROPAGATION_TICKS`. So may any
+        // node just after a disturbance, because a pass that read outdated state can lower the timeout again.
         let is_tolerated = is_tolerated || self.now - self.checks.invalidated_at <= PROPAGATION_TICKS;
         if is_tolerated && self.now - since <= PROPAGATION_TICKS {
             return None;
@@ -134,7 +136,7 @@ impl World {
         let missing = Slots::all().minus(&claimed);
         let knows_no_owner = |n: &Node| n.slots.is_empty() && n.peers.values().all(|e| e.slots.is_empty());
         if self.cluster_nodes().all(knows_no_owner) {
-            // Every node that knew of a slot owner has exited.
+            // Every node that knew of a slot owner has exited, so no node can be expected to list one.
             self.checks.abandoned_slots = missing.clone();
         }
         self.checks.abandoned_slots = self.checks.abandoned_slots.and(&missing);
@@ -204,9 +206,9 @@ impl World {
         members.filter(|o| self.process(&o.pod.name).is_some_and(holds_data)).collect()
     }
 
-    /// Returns the first difference between the cluster and its spec. There must be none once the planner
-    /// has nothing left to do. `allow_leaving` tolerates terminating Pods and a rebalancing round in
-    /// progress.
+    /// Returns the first difference between the cluster and its spec. There must be none once the planner has
+    /// nothing left to do. `allow_leaving` tolerates what may go on while the status says Ready: terminating
+    /// Pods, a rebalancing round, and unfinished changes to addresses or a rolling update.
     pub(crate) fn spec_mismatch(&self, plan: &Plan, allow_leaving: bool) -> Option<String> {
         let desired = &self.resource.desired;
         if let Some((slot, acknowledged, best)) = self.clients.unreadable_write(&self.valkey) {
@@ -241,8 +243,8 @@ impl World {
         let timeout_ms = i64::from(self.current_spec().node_timeout_ms());
         for node in self.cluster_nodes().filter(|n| !is_exempt(n)) {
             let listed: BTreeSet<NodeId> = node.peers.keys().cloned().chain([node.id.clone()]).collect();
-            let unknown = ids.iter().any(|id| !listed.contains(id));
-            if unknown || (listed != ids && !allow_leaving) {
+            let misses_a_node = ids.iter().any(|id| !listed.contains(id));
+            if misses_a_node || (listed != ids && !allow_leaving) {
                 return Some(format!("{} lists {listed:?} and the cluster has {ids:?}", node.id));
             }
             if node.timeout_ms() != timeout_ms {
@@ -303,8 +305,9 @@ impl World {
         (0..desired.shards).map(Shard).find(lacks_copy).map(|s| format!("shard {s} is short of a copy"))
     }
 
-    /// Returns a setting whose value differs from the spec, or from the default if the spec omits it.
-    /// Spec values that the server rejects are ignored.
+    /// Returns a setting whose value differs from the spec, or from the default if the spec omits it. Only a
+    /// few settings are checked. The spec value "nonsense", which the simulated server rejects, is ignored, as
+    /// are the settings of a recorded fence.
     fn wrong_setting<'a>(&self, node: &'a Node) -> Option<(&'a String, &'a String)> {
         let (initial, config) = (self.initial_config(), &self.resource.desired.config);
         let desired_value = |key: &String| {
@@ -361,6 +364,7 @@ impl World {
         }
     }
 
+    /// Like `spec_mismatch`, for the Pods, slots and roles of one shard.
     fn shard_mismatch(&self, shard: Shard, allow_leaving: bool) -> Option<String> {
         let desired = &self.resource.desired;
         let stays = |o: &&PodObject| o.pod.shard == shard && !(allow_leaving && o.is_leaving());

@@ -26,9 +26,10 @@ impl World {
     /// Checks the disruption budget (`spec.maxDisruptedShards`) when a replacement is created, a replacement
     /// that was started ahead of its turn joins, or a healthy shard fails over.
     ///
-    /// Every impaired shard counts against the budget, whatever the cause. The check is skipped if this
-    /// shard was already impaired, or if the operator cannot reach all its copies. During a drain,
-    /// shards that are only waiting for capacity do not count.
+    /// Every shard for which `is_impaired` holds counts against the budget, whatever the cause, unless it has
+    /// two primaries or has given away all its slots. During a drain, shards that are only waiting for capacity
+    /// do not count either. The check is skipped if this shard was already impaired, or if the operator cannot
+    /// reach all its copies.
     pub(crate) fn check_disruption(&mut self, shard: Shard) {
         let Some(StepContext { has_current_snapshot: true, why, .. }) = self.checks.operations.current_step
         else {
@@ -104,6 +105,7 @@ impl World {
         let is_waiting = match o.pod.phase {
             Phase::Pending => true,
             Phase::Running => {
+                // The operator has never set the readiness gate of a Pod that is still waiting.
                 o.pod.gate.is_none() && self.process(&o.pod.name).is_none_or(|n| !n.replication_enabled)
             }
             Phase::Finished { .. } => false,
@@ -111,7 +113,7 @@ impl World {
         o.pod.placement.prestarted && !o.is_leaving() && is_waiting
     }
 
-    /// Counts the active members that are not retired.
+    /// Counts the members that are not stopping, waiting for their turn to join, or marked for removal.
     fn unretired_count(&self, shard: Shard) -> usize {
         self.active_members(shard).into_iter().filter(|n| !n.is_some_and(is_retired)).count()
     }
@@ -195,8 +197,9 @@ impl World {
         }
     }
 
-    /// Checks that a primary has only one retired replica at a time. Unreachable replicas are exempt,
-    /// because their state is unknown and they do not count as in-sync copies.
+    /// Checks that a primary has only one retired replica (one marked for removal) at a time. Stale replicas
+    /// are exempt. So are unreachable ones, because their state is unknown and they do not count as in-sync
+    /// copies.
     pub(crate) fn check_retirement(&mut self, id: &NodeId) {
         let Some(StepContext { has_current_snapshot: true, .. }) = self.checks.operations.current_step else {
             return;

@@ -62,7 +62,9 @@ impl World {
         }
     }
 
-    /// Records the deadline by which a primary that the operator has replaced must reject writes.
+    /// If the operator has replaced this primary without a majority of votes, records the deadline by which it
+    /// must reject writes. If nothing reliably stops the primary, tolerates a second owner of its slots
+    /// instead.
     pub(crate) fn record_takeover(&mut self, primary: &NodeId, basis: FailoverBasis) {
         let FailoverBasis::WithoutMajority(evidence) = basis else { return };
         self.tally.increment(tally::TAKEOVERS);
@@ -82,11 +84,11 @@ impl World {
 
     /// Whether a known limitation of `Fast` leaves this primary unfenced:
     ///
-    /// * An operator process exited, which closed the fence's connection. The operator then mistook an
-    ///   unrelated blocked client for that connection.
+    /// * An operator process exited, which closed the connection that kept the fence armed. The operator
+    ///   sees an armed fence only as a blocked client, and mistook an unrelated blocked client for it.
     ///
-    /// * The fence was armed with an expiry, and a later failover moved the majority of the primaries to
-    ///   this primary's side of the partition.
+    /// * The fence resets itself after a timeout, and since its last renewal, the operator has promoted a
+    ///   node that is now out of contact. That can give this primary's side a majority of the primaries.
     ///
     /// * A primary presumed dead is still running, so the isolated side has a majority and the standby
     ///   operator there resets that side's fences.
@@ -307,12 +309,14 @@ impl World {
             self.checks.partitions.disturbed_at = self.now;
         }
         let is_safe = self.resource.desired.failover.is_safe;
-        let is_fenced = |n: &&Node| {
+        // Remember the replicas that may reject writes right after a promotion: those whose primary has exited
+        // and, with `Safe`, those that require more replicas than they have.
+        let may_be_fenced = |n: &&Node| {
             n.replica_of
                 .as_ref()
                 .is_some_and(|of| !valkey.nodes.contains_key(of) || (is_safe && n.lacks_replicas(self.now)))
         };
-        let fenced = valkey.nodes.values().filter(is_fenced);
+        let fenced = valkey.nodes.values().filter(may_be_fenced);
         self.checks.partitions.fenced_as_replica_at.extend(fenced.map(|n| (n.id.clone(), self.now)));
         let partitions = &self.checks.partitions;
         if self.now - partitions.impaired_at.max(partitions.disturbed_at) <= 2 * REACTION_TICKS {

@@ -88,7 +88,8 @@ impl World {
         }
     }
 
-    /// Whether an injected fault rejects this status write because it changes `status.balance`.
+    /// Whether an injected fault rejects this status write because it changes `status.balance`. If so, uses up
+    /// one of the fault's rejections.
     fn fault_rejects_balance_update(&mut self, status: &ValkeyClusterStatus) -> bool {
         let before = self.resource.status.as_ref().and_then(|status| status.balance.as_ref());
         let refuses = self.operator_faults.balance_updates_to_reject > 0 && before != status.balance.as_ref();
@@ -233,7 +234,8 @@ fn degraded(status: &ValkeyClusterStatus) -> bool {
     status.conditions.iter().any(|c| c.type_ == "Degraded" && c.status == "True")
 }
 
-/// Returns the kind of step that has failed, or the name of the Pod that is being kept.
+/// Identifies what is blocked: the kind of step that has failed, or else the name of the Pod whose removal is
+/// blocked. Empty if there is neither.
 fn blocked_subject(blocked: &Blocked) -> String {
     match &blocked.failure {
         Some(failure) => format!("{:?}", failure.kind),
@@ -247,7 +249,8 @@ fn is_in_conditions(status: &ValkeyClusterStatus, blocked: &Blocked) -> bool {
     status.conditions.iter().any(|condition| condition.message.contains(&cause))
 }
 
-/// Whether the block clears by itself, once another step completes or on the next retry.
+/// Whether a step that is blocked for this reason unblocks by itself, once another step completes or on the
+/// next retry.
 fn is_transient(code: BlockReason) -> bool {
     matches!(
         code,

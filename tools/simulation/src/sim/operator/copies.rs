@@ -16,6 +16,8 @@ use crate::sim::valkey::ExitCause;
 use crate::sim::world::World;
 
 impl World {
+    /// Marks a replica as stale, which bars it from elections. If it is waiting for a full sync from `primary`,
+    /// also disconnects it. `deposed` means that it is a former primary that was replaced while still running.
     pub(crate) fn mark_stale(
         &mut self,
         target: &Target,
@@ -38,6 +40,8 @@ impl World {
         Ok(())
     }
 
+    /// Clears the stale mark of a copy that has become a primary, which accepts the loss of the writes it
+    /// missed.
     pub(crate) fn accept_stale(&mut self, target: &Target) -> Result<(), SkipReason> {
         if self.verified_facts(target)?.own.slots.is_empty() {
             return Err("it owns no slots".to_owned());

@@ -24,7 +24,7 @@ use crate::sim::world::World;
 
 /// Milliseconds after which a guard gives up on an unresponsive node.
 const REPLY_TIMEOUT_MS: i64 = 10_000;
-/// Milliseconds by which `Action::Admit` lets writes through for longer than requested.
+/// `Action::Admit` lifts the write pause for a requested time. The pause resumes this many milliseconds late.
 const ADMIT_OVERRUN_MS: i64 = 1;
 
 impl World {
@@ -44,6 +44,7 @@ impl World {
     ) -> Result<(), GuardFailure> {
         let key = (self.checks.operations.current_step.map_or(0, |acting| acting.operator), on.uid.clone());
         if self.mutant == Mutant::Protection(WRITE_THROTTLING) {
+            // Limits this high never cause throttling.
             (limits.memory, limits.replica_buffer, limits.after_fork_failure) = (1 << 60, 1 << 60, false);
         }
         let request = GuardRequest { limits, sync };
@@ -190,8 +191,8 @@ impl World {
         }
     }
 
-    /// Simulates `CLIENT PAUSE`. If the `FORK_FAIL_SAFE` protection is disabled for a mutation test, the pause
-    /// lasts only about as long as a fast sync.
+    /// Simulates `CLIENT PAUSE`. If a mutation test has disabled `FORK_FAIL_SAFE`, the pause is capped at the
+    /// expected duration of the full sync plus 2 s, so it can end before a slow sync does.
     fn pause_writers(&mut self, id: &NodeId, ms: u64) {
         let is_short = self.mutant == Mutant::Protection(FORK_FAIL_SAFE);
         let now = self.valkey.clock_ms;
@@ -200,6 +201,8 @@ impl World {
         node.paused_until_ms = node.paused_until_ms.max(now + ms.cast_signed());
     }
 
+    /// Lets the primary start a full sync immediately, or makes it postpone full syncs. Also disables
+    /// compression.
     fn allow_sync(&mut self, id: &NodeId, allows: bool) {
         for (key, value) in [(SYNC_DELAY, if allows { "0" } else { POSTPONE_SYNCS }), (COMPRESSION, "no")] {
             self.configure(id, key, value).expect("a node with a limit has these settings");
@@ -213,6 +216,7 @@ impl World {
 }
 
 impl GuardTask {
+    /// Ends the task because its node has exited or stopped responding. This is a failure only during a fork.
     fn give_up(&mut self) {
         self.end(self.guard.is_forked().then_some(GuardFailure::SourceLost));
     }

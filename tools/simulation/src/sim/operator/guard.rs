@@ -25,8 +25,8 @@ impl World {
         Ok(facts)
     }
 
-    /// Returns the addresses that a node may `CLUSTER MEET`, and the reason why the first rejected peer
-    /// was skipped.
+    /// Returns the addresses of the `peers` that node `on` may be introduced to with `CLUSTER MEET`, and why
+    /// the first rejected peer was rejected. Peers that need no introduction are left out.
     pub(crate) fn meetable_addresses(
         &self,
         on: &Target,
@@ -78,7 +78,8 @@ impl World {
         Ok(FailoverFacts { candidate, link: candidate_link, queried: witnesses.len(), others, address_owner })
     }
 
-    /// Returns the nodes that may forget `id`. Any single node's state can veto the whole step.
+    /// Returns the nodes in `on` that should forget `id`, skipping those that do not respond. Fails if the
+    /// guard rejects the step on any node, or if `id` still responds.
     pub(crate) fn nodes_that_may_forget(
         &self,
         id: &NodeId,
@@ -186,8 +187,8 @@ impl World {
         }
     }
 
-    /// Returns the replicas that are in sync with the shard's primary. Uses the actual state rather
-    /// than the observed state.
+    /// Returns the replicas that are in sync with the shard's primary, other than the Pod `except` and Pods
+    /// that are stopping. Uses the actual state rather than the observed state.
     pub(crate) fn in_sync(&self, shard: Shard, except: Option<&PodName>) -> Vec<NodeId> {
         let members = self.kube.pods.iter().filter(|(n, o)| o.pod.shard == shard && Some(*n) != except);
         let members: Vec<&Node> = members

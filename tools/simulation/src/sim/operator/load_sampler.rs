@@ -15,7 +15,8 @@ use crate::sim::valkey::memory::KEY_BYTES;
 use crate::sim::world::World;
 
 impl World {
-    /// Updates which primaries an operator samples for load, and returns the measurements so far.
+    /// Updates which primaries an operator samples for load, and returns the measurements so far. Sampling
+    /// starts over if the spec changes the measure or the window.
     pub(super) fn update_load_sampler(&self, s: &Snapshot, operator: &mut Operator) -> LoadObservation {
         let Some(settings) = s.desired.balance.filter(|_| s.recorded.formation_complete) else {
             operator.load = None;
@@ -46,6 +47,7 @@ impl World {
             return None;
         }
         let survey = operator.sizes.get_or_insert_default();
+        // This is `Some` only in runs with a client load.
         let previous_sizes = self.valkey.load.map(|_| survey.observe(s));
         for reading in survey.take_due(s).into_iter().filter_map(|ip| self.read_primary(ip)) {
             // All values have the same size, so key counts are enough.

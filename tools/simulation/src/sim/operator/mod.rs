@@ -31,10 +31,10 @@ use crate::sim::state::operator::Operator;
 use crate::sim::ticks;
 use crate::sim::world::World;
 
-/// Maximum age of a stale read, in observations.
+/// Number of recent snapshots that are kept, so that a fault can make a pass see an outdated one.
 const MAX_STALE_AGE: usize = 20;
 
-/// The interval between expensive checks, such as planning twice, in passes.
+/// Expensive checks, such as planning twice, run once in this many passes.
 pub(crate) const EXPENSIVE_CHECK_INTERVAL: u64 = 8;
 
 /// The plan and results of a finished reconcile pass.
@@ -79,6 +79,7 @@ impl World {
         self.processes[index].pods_known_lost.clone_from(&snapshot.history.unacknowledged);
         self.processes[index].planned_without_lease_at = (!may_renew_fences(&snapshot)).then_some(self.now);
         self.disarm_unrequested_fences(index);
+        // In a slow pass, time advances between the steps, so even a fresh snapshot becomes outdated.
         let has_current_snapshot = fresh && self.operator_faults.slow_passes == 0;
         let (results, crashed) =
             self.execute_plan((index, has_current_snapshot), &plan, &snapshot, &mut operator);
@@ -87,6 +88,7 @@ impl World {
             operator = self.restart_operator(index, operator);
         } else {
             operator.history.record_plan(&snapshot, &plan, &results);
+            // Once the cluster matches its spec, the last spec change no longer justifies purging keys.
             let is_held_back = plan.blocked.iter().any(|blocked| blocked.code == BlockReason::WouldNotFit);
             let is_spec_met = plan.quiet() && fresh && !self.resource.desired.paused && !is_held_back;
             self.checks.may_purge_keys &= !is_spec_met;

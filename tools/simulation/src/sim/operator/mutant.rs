@@ -1,4 +1,5 @@
-//! Operator variants for mutation testing. Each disables one rule, limit, guard or memory protection.
+//! Operator variants for mutation testing. Each disables one planner rule, limit, precondition check or other
+//! protection.
 
 use std::fmt;
 use std::sync::Arc;
@@ -39,7 +40,8 @@ pub const WRITE_THROTTLING: &str = "the pacing of writers";
 pub const FORK_FAIL_SAFE: &str = "the guard that fails safe";
 /// The protection that blocks the eviction of a shard's last copy.
 pub const EVICTION_BUDGETS: &str = "the disruption budgets";
-/// The protection that replaces a primary that was deposed while still running.
+/// The protection that replaces the Pod of a former primary that was still running when a failover promoted its
+/// replica.
 pub const REPLACE_DEPOSED: &str = "the memory of deposed primaries";
 /// The protection that uses measured slot sizes, instead of the average size, to check that a new slot
 /// assignment fits in memory.
@@ -111,6 +113,7 @@ impl Mutant {
                 plan_for(Snapshot { desired, ..cloned() })
             }
             Mutant::Limit(UPGRADE_WARNING) => {
+                // Pretend that the status already shows the warning, so that the planner does not wait for it.
                 let status = report(snapshot, &Plan::default(), &[], None).status;
                 let mut warned = cloned();
                 warned.recorded.known_faults = recorded_state(&status).known_faults;

@@ -186,7 +186,8 @@ impl World {
         defaults::summarize_report(report, counters, |of| node.peers.get(of).and_then(|e| e.ip))
     }
 
-    /// Queries the node at an address. A node from another cluster rejects the operator's password.
+    /// Queries the node at an address. A node from another cluster (`cluster != 0`) rejects the operator's
+    /// password.
     fn probe(&self, ip: IpAddr, addresses: &PodAddresses) -> Observed<NodeReport> {
         match self.valkey.nodes.values().find(|n| n.ip == ip) {
             _ if self.is_hidden(ip) => Observed::Unreachable(ProbeFailure::Timeout),
@@ -287,8 +288,8 @@ impl World {
     }
 }
 
-/// Returns the state of a replica's link to its primary. The replication offset is approximated by the sum
-/// of the counters that clients have written, which only increases.
+/// Returns the state of a replica's link to its primary. The replication offset is approximated by the number
+/// of client writes: the sum of the node's counters, plus the writes to keys that were dropped.
 pub(crate) fn replication_link(node: &Node) -> ReplicationLink {
     let offset = if node.repl.synced { 1 + node.dropped_writes + node.data.values().sum::<u64>() } else { 0 };
     ReplicationLink { up: node.repl.up, syncing: node.repl.sync_until.is_some(), offset, idle_seconds: 0 }

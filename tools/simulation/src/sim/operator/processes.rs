@@ -35,7 +35,8 @@ impl World {
         self.processes.push(Process { worker: Some(standby), is_standby: true, ..Process::default() });
     }
 
-    /// Runs `count` operators on the control plane, all of which act as the leader.
+    /// Runs `count` operators, all of which act as the leader. They run on no worker, so worker faults do not
+    /// hit them.
     pub(crate) fn set_operators(&mut self, count: usize) {
         // Move the leader to index 0, so that scaling down removes the standby.
         if self.processes.len() > 1 && self.processes[0].is_standby {
@@ -96,6 +97,7 @@ impl World {
     fn acquire_or_renew_lease(&mut self, index: usize) {
         let is_partitioned =
             self.processes[index].worker.as_ref().is_some_and(|w| self.valkey.drops_packets(w));
+        // While the process's worker is partitioned, its watch caches keep their last contents.
         if !is_partitioned {
             self.processes[index].frozen_caches = None;
         } else if self.processes[index].frozen_caches.is_none() {
@@ -181,6 +183,8 @@ impl World {
         }
     }
 
+    /// Arms or renews the fences that the process's latest plan requests. Only a leader that recently held the
+    /// Lease may do so, and only if that plan already knew of every worker that has stopped responding.
     fn renew_fences(&mut self, index: usize) {
         let process = &self.processes[index];
         let permitted_at = process.planned_without_lease_at.unwrap_or(process.api_contact_at);
@@ -205,6 +209,7 @@ impl World {
         for (id, armed) in renewed {
             self.valkey.get_mut(&id).fence_renewed_at = Some(self.now);
             let old = self.processes[index].fences.insert(id.clone(), armed);
+            // A renewal that comes too late finds the fence tripped, and resets it.
             if old.is_some_and(|old| self.now - old.renewed_at >= ticks(TRIPS_AFTER_MS.cast_signed())) {
                 self.valkey.get_mut(&id).config.extend(armed.fence.untripped.settings());
             }
@@ -267,8 +272,7 @@ impl World {
         lost.filter_map(|uid| Some((uid.clone(), *process.contacts.get(uid)?))).collect()
     }
 
-    /// Returns the Pods that a process was connected to and whose hosts no longer acknowledge TCP
-    /// packets.
+    /// Returns the Pods that a process was connected to and whose workers no longer acknowledge TCP packets.
     pub(crate) fn lost_hosts(&self, process: &Process) -> BTreeSet<PodUid> {
         let pods = self.kube.pods.values().map(|object| &object.pod);
         let lost =

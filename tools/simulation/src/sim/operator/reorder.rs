@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use valkey_cluster_operator::model::node::{NODENAME, RELEASED_PREFIX};
 use valkey_cluster_operator::model::{ExecutionLane, NodeReport, Observed, Plan, Pod, PodUid, Snapshot};
 
-/// Returns the snapshot with its Pod UIDs reassigned in reverse, so that iterating by UID visits the
-/// nodes in the opposite order. Also reverses the role changes and unshares the peer lists. Plans
-/// remain comparable, because steps are printed without UIDs.
+/// Returns the snapshot with its Pod UIDs reassigned in reverse, so that iterating by UID visits the nodes in
+/// the opposite order. Also reverses the list of pending role changes, and gives each node its own copy of the
+/// peer list, which nodes with equal lists otherwise share. Plans remain comparable, because steps are printed
+/// without UIDs.
 pub(crate) fn with_reversed_uids(s: &Snapshot) -> Snapshot {
     let uids: Vec<&PodUid> = s
         .kubernetes

@@ -31,8 +31,9 @@ impl World {
         self.kube.config_file.as_deref().map(parse_spec_settings).unwrap_or_default()
     }
 
-    /// Returns the current spec, but with the last working image if the operator has fallen back from a
-    /// broken Pod template. The image is the only part of a simulated template that can be broken.
+    /// Returns the current spec, but with the last working image if the operator has fallen back from a broken
+    /// Pod template. The image is the only part of a simulated template that can be broken. Also derives
+    /// whether the cluster has a Service for its primary, which standalone (non-cluster) clients need.
     pub(super) fn spec_with_fallback(&self, history: &ObservationHistory) -> Desired {
         let mut desired = self.resource.desired.clone();
         let access = &mut desired.access;

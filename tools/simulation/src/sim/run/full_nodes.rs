@@ -20,8 +20,8 @@ pub(super) fn random_load(rng: &mut StdRng) -> Load {
     let (value_bytes, max_write_rate) = *VALUE_SIZES.choose(rng).expect("the list should not be empty");
     let limit_mib = *[128, 256, 1024].choose(rng).expect("the list should not be empty");
     let is_cache = rng.random_bool(0.5);
-    // A full sync normally takes about 2 s. A slow sync outlasts the preStop hook with a short grace
-    // period.
+    // A full sync normally takes about 2 s. Runs with a slow sync also get a short grace period, so that the
+    // preStop hook times out before the sync ends.
     let is_slow = rng.random_bool(0.25);
     Load {
         limit_mib,
@@ -62,7 +62,8 @@ pub(super) fn random_fault(rng: &mut StdRng, start: &Start, at: i64) -> Vec<(Whe
             vec![(after(0), Action::Image("valkey:10".into())), freeze]
         }
         6 => {
-            // The drift gives the operator a step to execute, which triggers the crash.
+            // The operator only crashes when it is about to execute a step. `Drift` modifies objects behind its
+            // back, so that it has a step to execute.
             let mid_rollout = after(rng.random_range(15..60));
             let restart = Action::Image("valkey:10".into());
             vec![(after(0), restart), (mid_rollout, Action::CrashOperator(0)), (mid_rollout, Action::Drift)]

@@ -26,7 +26,7 @@ use crate::sim::state::trace::Trace;
 use crate::sim::world::World;
 use crate::sim::{TICK_MS, ticks};
 
-/// Ticks without changes after which a cluster counts as quiet.
+/// A cluster counts as quiet once the operator has had nothing to do or wait for during this many ticks.
 pub const QUIET_TICKS: i64 = 60;
 
 /// Ticks that the cluster may take to settle after the script's last event.

@@ -44,8 +44,9 @@ static FAULTS: [TargetedFault; 17] = [
     ("key", Fault::Key, TargetPod::Primary(0)),
 ];
 
-/// Ticks (tenths of a second) between the two faults. The second one starts before anything reacts, right
-/// after the operator's first pass, during its reaction, and after `repl-timeout`.
+/// The gaps between the two faults that are tested, in ticks (tenths of a second). In order, the second fault
+/// starts before anything reacts to the first, right after the operator's first pass, during the operator's
+/// reaction, or after `repl-timeout`.
 const GAP_TICKS: [i64; 4] = [1, GAP_AFTER_FIRST_PASS, 15, LONGEST_GAP];
 const GAP_AFTER_FIRST_PASS: i64 = 2;
 const LONGEST_GAP: i64 = 250;
@@ -53,8 +54,8 @@ const LONGEST_GAP: i64 = 250;
 /// Each fault's duration in seconds. Long enough for both faults to overlap even with the longest gap.
 const FAULT_SECONDS: i64 = 32;
 
-/// The first fault's duration in seconds when the gap is [`GAP_AFTER_FIRST_PASS`]. Its node then recovers
-/// while the second fault is still delaying the operator's reaction.
+/// The first fault's duration in seconds when the gap is [`GAP_AFTER_FIRST_PASS`]. The node that it hit then
+/// recovers while the second fault is still delaying the operator's reaction.
 const BRIEF_FAULT_SECONDS: i64 = 3;
 
 /// The configuration of a cluster in which pairs run.
@@ -130,8 +131,8 @@ impl Pair {
     }
 }
 
-/// Pairs that every sample includes. Each depends on one specific rule, so a random sample would rarely
-/// catch a regression in that rule.
+/// Pairs that run even when only a random sample of all pairs does. Each passes only because of one specific
+/// rule in the operator, so a sample would rarely catch a regression in that rule.
 const ALWAYS_SAMPLED: [&str; 9] = [
     "1x0/safe/maxclients/1.5/key",
     "1x1/fast/cut-primary/1.5/reject-replica",
@@ -190,6 +191,7 @@ impl PairRunner {
     }
 }
 
+/// Forms a cluster with this configuration, places the operators and the journal Pod, and lets it settle.
 fn settled_world(cluster: Cluster) -> World {
     let Cluster { size: (shards, replicas), has_spare_capacity, mode } = cluster;
     let mode = if mode == "cache" { "fast" } else { mode };

@@ -1,5 +1,5 @@
-//! Defines the temporary faults that the fault pair and overlap runs combine, and the events that begin and
-//! end each.
+//! Defines the temporary faults that `pairs` and `random_overlaps` combine, and the events that begin and end
+//! each fault.
 
 use crate::sim::run::script::{Action, TargetPod, TransferAction, When};
 use crate::sim::ticks;
@@ -14,9 +14,11 @@ pub(super) enum Fault {
     /// The worker's firewall rejects Valkey connections.
     Reject,
     PowerOff,
+    /// The node has reached `maxclients`, so it accepts no new connections.
     MaxClients,
     NoOperator,
     LeaderExit,
+    /// The API server is unreachable.
     NoApi,
     /// The backup storage path changes.
     Storage,

@@ -107,8 +107,8 @@ pub fn random_script(seed: u64) -> Script {
         events.push((When::Quiet, random_manual_command(&mut StdRng::seed_from_u64(seed ^ 0xAD31), &start)));
         cleanup += 1;
     }
-    // `survivable_only` skips faults that would lose a shard, such as killing a primary whose only replica
-    // is stale. Runs with a load should cover that case, so they use it less often.
+    // `survivable_only` skips faults that would lose a shard, such as killing a primary whose only replica is
+    // stale. Runs with a load should cover that case, so they set the flag half as often.
     let survivable_only = survivable_only && (start.load.is_none() || load_rng.random_bool(0.5));
     Script { start, events, survivable_only, cleanup }
 }
@@ -134,7 +134,8 @@ fn loaded_run_events(
     events.into_iter().map(delay).collect()
 }
 
-/// Returns a random manual command to run once the cluster has recovered from the faults.
+/// Returns a random Valkey command that an administrator runs by hand on a primary, once the cluster has
+/// recovered from the faults.
 fn random_manual_command(rng: &mut StdRng, start: &Start) -> Action {
     let set = |key: &str, value: &str| Command::Set(key.to_owned(), value.to_owned());
     let command = match rng.random_range(0..8) {
@@ -169,8 +170,8 @@ pub(super) fn cleanup(start: &Start) -> Vec<Action> {
     out
 }
 
-/// Makes some or all nodes, or the API server, unreachable for the operator, and changes the
-/// disruption budget.
+/// Returns events, each present only in some runs, that change the disruption budget, or temporarily keep the
+/// operator from reaching some or all workers, or the API server.
 pub(super) fn operator_network_faults(rng: &mut StdRng, start: &Start, span: i64) -> Vec<(When, Action)> {
     let workers = u16::try_from(start.workers).expect("the worker count should fit in u16");
     let mut out = Vec::new();
@@ -200,8 +201,8 @@ pub(super) fn operator_network_faults(rng: &mut StdRng, start: &Start, span: i64
     out
 }
 
-/// Adds, replaces and removes certificates at random times. An invalid ("spoilt") Secret is always followed
-/// by a valid one. The certificate name "off" disables TLS.
+/// Returns events that add, replace and remove certificates at random times. The certificate name "spoilt"
+/// stands for an invalid Secret, which is always followed by a valid one. The name "off" disables TLS.
 fn certificates(rng: &mut StdRng, span: i64) -> Vec<(When, Action)> {
     let mut out = Vec::new();
     for leaf in ["l", "m", "n"].into_iter().take(rng.random_range(1..=3)) {

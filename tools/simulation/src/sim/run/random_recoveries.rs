@@ -39,7 +39,8 @@ pub fn script_with_recovery(seed: u64) -> Script {
     let version = if lines.contains("large key") { "8.1.1" } else { version };
     let text = format!("cluster {shards}x{replicas} workers 3 seed {seed} version {version}\n{lines}");
     let mut script: Script = text.parse().expect("the scenario should parse");
-    // Disable shrinking, since a scenario is short and needs all its events.
+    // Shrinking (minimizing a failing script) never removes cleanup events. Count every event as one, since a
+    // scenario is short and needs all its events.
     script.cleanup = script.events.len();
     script
 }
@@ -60,8 +61,8 @@ fn operator_fault(rng: &mut StdRng) -> String {
     format!("at 0 {kind} {count}")
 }
 
-/// A cluster scales out, fills up and then loses two shards. Their data fitted before, so refilling them
-/// from the backup must succeed without user action.
+/// A cluster scales out, fills up, is backed up and then loses two shards. Their data fitted in memory before,
+/// so refilling them from the backup must succeed without user action.
 fn scaled_cluster_loses_two_shards(rng: &mut StdRng) -> (u16, String) {
     let (first, second) = pick(rng, &[(0, 2), (1, 3), (0, 3), (1, 2), (2, 3)]);
     let fill = rng.random_range(110..=140);
@@ -138,8 +139,8 @@ fn restore_is_disturbed(rng: &mut StdRng) -> (u16, String) {
     )
 }
 
-/// A fault occurs during a rewind (an in-place restore to an earlier time), or before the backup that
-/// follows it. The rewind is then undone.
+/// A fault occurs during a rewind (an in-place restore to an earlier time), or between the rewind and the next
+/// backup. Once the cluster has settled, the user undoes the rewind.
 fn rewind_is_disturbed(rng: &mut StdRng) -> (u16, String) {
     let (shards, at, operator_fault) =
         (rng.random_range(1..=3), rng.random_range(400..540), operator_fault(rng));

@@ -112,6 +112,7 @@ impl World {
         self.apply_guard("all_seen", guard::check_all_pods_seen(&snapshot.kubernetes.pods, live), || ())
     }
 
+    /// Executes a `CreatePod` step, and checks that the new Pod respects the limits on rolling updates.
     fn create(&mut self, step: &ApiStep, snapshot: &Snapshot) -> Result<(), StepError> {
         let ApiStep::CreatePod { name, shard, index, worker, constraints, failures } = step else {
             return Ok(());

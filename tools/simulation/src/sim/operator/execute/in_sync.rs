@@ -16,6 +16,8 @@ impl World {
         self.resource.status.as_ref().map(|status| recorded_in_sync(&status.in_sync)).unwrap_or_default()
     }
 
+    /// Writes changes to the in-sync sets to the status. Writes nothing if any affected set has changed since
+    /// the plan was made. A change whose preparation fails is skipped, and the others are still written.
     pub(super) fn record_in_sync(&mut self, changes: &SetChanges) -> Result<(), StepError> {
         let mut sets = self.in_sync_sets();
         if changes.iter().any(|(shard, change)| sets.get(shard) != change.from.as_ref()) {
@@ -39,7 +41,8 @@ impl World {
         result
     }
 
-    /// Applies the stricter settings that must precede a change, and checks that the joining members are in sync.
+    /// Tightens the nodes' fence settings as required before the status is written. If the change names a
+    /// primary, checks that it still owns slots and that the members joining the set are replicating from it.
     fn prepare_set_change(&mut self, change: &SetChange) -> Result<(), String> {
         self.apply_settings(&change.settings_before_write)?;
         let Some(primary) = &change.primary else { return Ok(()) };

@@ -12,8 +12,9 @@ use super::StepError;
 use crate::sim::world::World;
 
 impl World {
-    /// Executes a `ForceFailover` step. Records a violation if the old primary is still alive, unless the
-    /// step's evidence allows for that and the promoted replica cannot reach it.
+    /// Executes a `ForceFailover` step. Replacing a primary that is still running is a violation, unless the
+    /// replica cannot reach that primary and the step does not claim that it has exited. A primary that only
+    /// looks crashed because of a firewall is exempt too, if the replica cannot reach it.
     pub(super) fn promote(&mut self, step: &NodeStep) -> Result<(), StepError> {
         let NodeStep::ForceFailover { on, dead, at, by, offset, witnesses } = step else { return Ok(()) };
         let failover_facts = self.failover_facts(on, witnesses, *at, dead).map_err(StepError::Stale)?;
@@ -57,6 +58,8 @@ impl World {
         } else {
             self.valkey.take_over(&on.node, self.now, &mut self.rng)
         };
+        // The operator has already let a released node's preStop hook finish. Such a node is about to exit, so
+        // the writes that it accepts as a primary may be lost.
         let is_released = |n: &crate::sim::valkey::Node| {
             n.config.get(NODENAME).is_some_and(|mark| mark.starts_with(RELEASED_PREFIX))
         };

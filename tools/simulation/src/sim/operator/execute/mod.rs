@@ -47,6 +47,8 @@ impl World {
             self.tally.increment(tally::STEPS_REJECTED);
             return Outcome::Failed("refused by the world".to_owned());
         }
+        // Some promotions must first record the successor in the status's in-sync set, which needs the API
+        // server.
         let claim = required_successor_claim(snapshot, step);
         if self.outage_caches().is_some() && (matches!(step, Step::Api(_)) || claim.is_some()) {
             return Outcome::Failed("the API server does not answer".to_owned());
@@ -241,7 +243,8 @@ impl World {
         Ok(())
     }
 
-    /// Bumps the primaries' epochs in turn until they exceed `above`, gossiping after each bump.
+    /// Bumps the primaries' epochs in turn until they exceed `above`, for at most `EPOCH_ROUNDS` rounds. After
+    /// each bump, the node pings the other primaries so that they learn its epoch.
     fn raise_epochs(&mut self, primaries: &[Target], above: u64) -> Result<(), StepError> {
         for target in primaries.iter().cycle().take(primaries.len() * EPOCH_ROUNDS) {
             if self.verified_facts(target).map_err(StepError::Stale)?.own.slots.is_empty() {
@@ -257,8 +260,9 @@ impl World {
         Ok(())
     }
 
-    /// Rereads the spec, drops all keys, and records the purge in the status. The status write fails at
-    /// random.
+    /// Drops all keys if the current spec still asks for it. Then records in the status the shard count and Pod
+    /// revision (`shape`) that the purge was for. One in ten of these status writes fails, as an injected
+    /// fault.
     fn purge(&mut self, on: &[Target], shape: &DataLayout) -> Result<(), StepError> {
         let live = self.current_spec();
         let live_layout = DataLayout { shards: live.shards, revision: resources::pod_revision(&live) };
@@ -311,7 +315,8 @@ impl World {
         }
     }
 
-    /// Whether all of the node's slots are owned by other nodes with higher epochs.
+    /// Whether all of the node's slots are also owned by other nodes that have higher epochs. If the node has
+    /// no data, any epoch counts.
     pub(crate) fn is_superseded(&self, node: &crate::sim::valkey::Node) -> bool {
         // A node without data has nothing to lose, regardless of epochs.
         let newer = |n: &&crate::sim::valkey::Node| n.epoch > node.epoch || node.data.is_empty();
@@ -352,6 +357,7 @@ impl World {
         Ok(())
     }
 
+    /// Lets the Pod's preStop hook finish, by setting the marker on the node that the hook waits for.
     fn allow_termination(
         &mut self,
         on: &Target,
