@@ -35,8 +35,9 @@ pub(super) async fn explain_slow_starts(
     let slow: Vec<&mut Pod> = pods.values_mut().filter(|p| slow(p)).collect();
     let uids: Vec<&PodUid> = slow.iter().map(|pod| &pod.uid).collect();
     let (events_read_at, known_problems) = &memory.slow_starts;
-    let is_due =
-        |uid: &&PodUid| now.since(*events_read_at) >= REFRESH_INTERVAL_MS || !known_problems.contains_key(uid);
+    let is_due = |uid: &&PodUid| {
+        now.since(*events_read_at) >= REFRESH_INTERVAL_MS || !known_problems.contains_key(uid)
+    };
     // A standby does not write the status, so it does not need the events.
     if uids.iter().any(is_due) && ctx.leadership.holds_lease() {
         let events = read_warnings(ctx, namespace, &uids).await;

@@ -73,8 +73,9 @@ fn all_runs_converge() {
         .chain(first..first + runs);
     let chosen = seeds.filter(|seed| !only_loaded || script_for_seed(*seed).start.load.is_some());
     let required_text = std::env::var("WITH").ok();
-    let chosen = chosen
-        .filter(|seed| required_text.as_ref().is_none_or(|text| script_for_seed(*seed).to_string().contains(text)));
+    let chosen = chosen.filter(|seed| {
+        required_text.as_ref().is_none_or(|text| script_for_seed(*seed).to_string().contains(text))
+    });
     let thread_results: Vec<ThreadResults> = std::thread::scope(|scope| {
         let seeds = |thread| chosen.clone().skip(thread).step_by(threads);
         let thread_results: Vec<_> =

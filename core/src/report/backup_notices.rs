@@ -37,7 +37,8 @@ pub(super) fn backup_notices(
     let failed_verification = verification.filter(|last| {
         last.result == VerificationResult::Damaged && is_restore_candidate(status, &last.backup)
     });
-    let warnings = failed_verification.map(|last| last.message.clone()).into_iter().chain(unknown_version_warning(v));
+    let warnings =
+        failed_verification.map(|last| last.message.clone()).into_iter().chain(unknown_version_warning(v));
     let all = [
         (StatusReason::BackupHeld, held_notice),
         (StatusReason::BackupFolderShared, shared_path_notice),

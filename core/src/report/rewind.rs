@@ -179,7 +179,8 @@ fn advance_closing(health: &Health<'_, '_>, record: &mut RewindRecord, recorded:
         return;
     }
     let obstacle = current_obstacle(health, record);
-    let current_offsets = offsets_after_lockout(health.view).filter(|_| obstacle.is_none()).unwrap_or_default();
+    let current_offsets =
+        offsets_after_lockout(health.view).filter(|_| obstacle.is_none()).unwrap_or_default();
     if s.now.since(record.since) > CLOSE_TIMEOUT_MS {
         record.phase =
             RewindPhase::Refused(obstacle.unwrap_or("the last writes were not stored in time").to_owned());

@@ -197,7 +197,9 @@ fn record_unsettled_nodes(history: &mut ClientHistory, s: &Snapshot) {
     }
     for (_, node) in responding_members(s).filter(|(_, node)| node.replication_enabled) {
         let announced = node.announced_ip();
-        if announced.is_none() || assigned_ips.get(&node.id).is_none_or(|assigned_ips| *assigned_ips != [announced]) {
+        if announced.is_none()
+            || assigned_ips.get(&node.id).is_none_or(|assigned_ips| *assigned_ips != [announced])
+        {
             let since = match before.get(&node.id) {
                 Some(since) => *since,
                 // The timeout does not start until reconciliation resumes.

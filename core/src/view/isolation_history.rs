@@ -85,7 +85,9 @@ fn record_outnumbered_primaries(history: &mut ObservationHistory, s: &Snapshot, 
         let responding = reports.iter().filter(|node| !node.slots().is_empty() && node.id != *id).count();
         let unknown = (voters - 1).saturating_sub(responding);
         if 2 * (witnesses.len() + unknown) > voters {
-            history.maybe_outnumbered_since.insert(id.clone(), earlier_suspected.get(id).copied().unwrap_or(s.now));
+            history
+                .maybe_outnumbered_since
+                .insert(id.clone(), earlier_suspected.get(id).copied().unwrap_or(s.now));
         }
         if 2 * witnesses.len() >= voters {
             history.outnumbered_since.insert(id.clone(), earlier_confirmed.get(id).copied().unwrap_or(s.now));

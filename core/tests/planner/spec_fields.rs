@@ -362,7 +362,7 @@ fn every_spec_field_has_effect() {
         let valid: Vec<&String> = results.iter().filter_map(|t| t.as_ref().ok()).collect();
         if valid.len() < 2 {
             ineffective.push(format!(
-                "{}: no two valid values are known; add some to SAMPLES: {:?}",
+                "{}: no two valid values are known; add some to FIELD_SAMPLES: {:?}",
                 field.path,
                 results.iter().filter_map(|t| t.as_ref().err()).collect::<Vec<_>>()
             ));

@@ -64,7 +64,9 @@ impl Routes {
     /// `-primary` Service, which follows whichever Pod is the primary.
     pub(crate) fn service_of(&self, pod: IpAddr) -> Option<String> {
         let is_node_service = |service: &Service| !service.name_any().ends_with("-primary");
-        self.services.find(|s| is_node_service(s) && assigned_ip(s) == Some(pod)).map(|service| service.name_any())
+        self.services
+            .find(|s| is_node_service(s) && assigned_ip(s) == Some(pod))
+            .map(|service| service.name_any())
     }
 }
 

@@ -149,7 +149,8 @@ impl ValkeyExecutor {
             return Ok(None);
         };
         let (open, closed) = slots.iter().partition(|&slot| is_open(&source, slot) || is_open(&target, slot));
-        let memory_info = commands::info(node.as_ref(), &["memory"]).await.map_err(|e| refusal_error(on, &e))?;
+        let memory_info =
+            commands::info(node.as_ref(), &["memory"]).await.map_err(|e| refusal_error(on, &e))?;
         let path = MigrationPath {
             lanes: lanes::lanes_per_node(source.others.len() + 1),
             key_bytes: memory_info.count("used_memory_dataset") / source.keys.max(1),

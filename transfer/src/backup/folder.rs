@@ -119,7 +119,8 @@ impl<'a> Folder<'a> {
         let cluster = &self.task.cluster;
         let is_own =
             |name: &String| BackupName::parse(name).is_some_and(|name| name.belongs_to(&cluster.uid));
-        let newest_has_journal = self.catalog.made_by(cluster).next().is_some_and(|newest| newest.journal.is_some());
+        let newest_has_journal =
+            self.catalog.made_by(cluster).next().is_some_and(|newest| newest.journal.is_some());
         !self.catalog.unreadable().keys().any(is_own) && (newest_has_journal || self.task.journal.is_none())
     }
 

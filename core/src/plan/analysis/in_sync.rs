@@ -59,7 +59,11 @@ pub(crate) fn unseen_successor<'a>(v: &ClusterView<'a>, shard: Shard) -> Option<
         return Some(successor);
     }
     let predates_recorded_primary = primary.id != set.primary && primary.epoch <= set.epoch;
-    if predates_recorded_primary && is_unaccounted_for(v, set, &set.primary) { Some(&set.primary) } else { None }
+    if predates_recorded_primary && is_unaccounted_for(v, set, &set.primary) {
+        Some(&set.primary)
+    } else {
+        None
+    }
 }
 
 /// Returns the journal branch with confirmed writes that the node lacks, if any. A branch is ignored once the shard

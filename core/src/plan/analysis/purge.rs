@@ -29,7 +29,8 @@ pub fn is_purge_pending(v: &ClusterView<'_>) -> bool {
 /// A matching recorded layout does not prove a purge, because it also matches in the steady state, in which
 /// Pods can be outdated for other reasons. So also require a member on an older revision.
 pub(crate) fn was_purged(v: &ClusterView<'_>) -> bool {
-    let has_earlier_revision = |m: &Member<'_>| must_be_replaced(v, m) && m.pod.revision != v.snapshot.revision;
+    let has_earlier_revision =
+        |m: &Member<'_>| must_be_replaced(v, m) && m.pod.revision != v.snapshot.revision;
     v.snapshot.desired.purge
         && v.snapshot.recorded.shape.as_ref() == Some(&desired_layout(v))
         && v.all_members().any(has_earlier_revision)

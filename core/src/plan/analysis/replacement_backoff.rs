@@ -49,7 +49,8 @@ pub(crate) fn failure_description(m: &Member<'_>) -> &'static str {
 /// from an earlier revision of the spec does not count, since it says nothing about the current one.
 pub(crate) fn failures_in_a_row(v: &ClusterView<'_>, m: &Member<'_>) -> u16 {
     let Phase::Finished { ran_ms, .. } = m.pod.phase else { return 0 };
-    let required_ms = if m.is_in_service() && !m.pod.killed { MIN_RUNTIME_MS } else { MIN_RUNTIME_IF_KILLED_OR_UNREADY_MS };
+    let required_ms =
+        if m.is_in_service() && !m.pod.killed { MIN_RUNTIME_MS } else { MIN_RUNTIME_IF_KILLED_OR_UNREADY_MS };
     let failed = m.pod.revision == *v.snapshot.revision_of(m.pod.shard) && ran_ms < required_ms;
     if failed { m.pod.failures.saturating_add(1) } else { 0 }
 }

@@ -73,7 +73,8 @@ pub(crate) fn current_tls_mode(v: &ClusterView<'_>) -> TlsMode {
         .filter(|(m, _)| !m.is_unused())
         .map(|(_, n)| TlsMode::of(n) == Some(goal))
         .peekable();
-    let switch_has_started = switched_flags.peek().is_none() || switched_flags.any(|has_switched| has_switched);
+    let switch_has_started =
+        switched_flags.peek().is_none() || switched_flags.any(|has_switched| has_switched);
     match goal {
         _ if switch_has_started || switch_obstacle(v, goal).is_none() => goal,
         TlsMode::Tls => TlsMode::Plain,

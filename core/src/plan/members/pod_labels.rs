@@ -81,8 +81,9 @@ fn is_deposed(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 pub(crate) fn set_spec_metadata(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     let spec_metadata = encode_added(&v.snapshot.desired.template.metadata);
-    for m in
-        v.all_members().filter(|m| m.is_staying() && (m.pod.applied_metadata != spec_metadata || m.pod.mislabelled))
+    for m in v
+        .all_members()
+        .filter(|m| m.is_staying() && (m.pod.applied_metadata != spec_metadata || m.pod.mislabelled))
     {
         let step = ApiStep::SetMetadata { pod: m.pod.reference(), added: spec_metadata.clone() };
         let note = if m.pod.mislabelled {

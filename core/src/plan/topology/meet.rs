@@ -40,7 +40,8 @@ pub(crate) fn introduce_nodes(v: &ClusterView<'_>) -> Plan {
     let handshakes = if pairs.is_empty() { BTreeSet::new() } else { open_handshakes(v) };
     for (a, b) in pairs {
         let must_meet_survivor_first = has_isolated_survivor && a.0.is_unused() && b.0.is_unused();
-        if must_meet_survivor_first || is_handshake_in_progress(&handshakes, a, b) || !can_introduce(v, a, b) {
+        if must_meet_survivor_first || is_handshake_in_progress(&handshakes, a, b) || !can_introduce(v, a, b)
+        {
             continue;
         }
         let (on, with) = if sends_meet_to_first(v, a.1, b.1) { (a, b) } else { (b, a) };

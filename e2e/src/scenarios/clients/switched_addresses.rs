@@ -51,7 +51,10 @@ async fn check_with_ip_addresses(context: &TestContext) -> Result<()> {
     quota::remove_limit(context, &cluster.namespace).await?;
     switch(&cluster, "Service").await?;
     let stable_ips = announced_hosts(&cluster).await?;
-    ensure!(stable_ips.is_disjoint(&pods), "the cluster announces {stable_ips:?}, and its Pods have {pods:?}");
+    ensure!(
+        stable_ips.is_disjoint(&pods),
+        "the cluster announces {stable_ips:?}, and its Pods have {pods:?}"
+    );
     switch(&cluster, "Pod").await?;
     ensure_announces(&cluster, &pods, "after the switch back").await?;
     ensure!(cluster.uids().await? == uids, "Pods were replaced");

@@ -124,7 +124,11 @@ async fn raise_memory_limit(
 
     wait_until_settled(cluster).await?;
     let removed_uids: BTreeSet<String> = &pods - &cluster.uids().await?;
-    ensure!(removed_uids.len() == replaced, "{} Pods were replaced instead of {replaced}", removed_uids.len());
+    ensure!(
+        removed_uids.len() == replaced,
+        "{} Pods were replaced instead of {replaced}",
+        removed_uids.len()
+    );
     for pod in cluster.addresses().await?.into_keys() {
         let memory_info = Server::of_pod(cluster, &pod).await?.info(["maxmemory", "evicted_keys"]).await?;
         ensure!(

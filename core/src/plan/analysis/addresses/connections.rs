@@ -142,8 +142,8 @@ pub(crate) fn is_still_redirecting(v: &ClusterView<'_>, node: &NodeReport) -> bo
     let s = v.snapshot;
     let Some(former_primary) = s.history.clients.primaries.get(&node.id) else { return false };
     let has_had_clients = node.keys > 0 || node.redirects > 0;
-    let is_used =
-        node.redirects != former_primary.redirects || s.now.since(former_primary.redirected_at) < NO_REDIRECTS_MS;
+    let is_used = node.redirects != former_primary.redirects
+        || s.now.since(former_primary.redirected_at) < NO_REDIRECTS_MS;
     node.slots().is_empty()
         && node.announced_ip().is_none()
         && has_had_clients

@@ -124,7 +124,8 @@ impl Round {
         let sandbox = context.require_sandbox("powers off and partitions workers")?;
         let mut non_leader_workers = workers_without_leader(context).await?;
         let surviving_worker = non_leader_workers.pop().context("at least two workers are needed")?;
-        let lost_worker = if self.with_leader { Some(leader_worker(context).await?) } else { non_leader_workers.pop() };
+        let lost_worker =
+            if self.with_leader { Some(leader_worker(context).await?) } else { non_leader_workers.pop() };
         let lost_worker = lost_worker.context("there are only two workers")?;
         let mut clusters = Vec::new();
         for shape in shapes {

@@ -254,10 +254,9 @@ fn copy_chart(folder: &Path) -> Result<()> {
 fn earlier_chart(folder: &Path) -> Result<String> {
     let file = format!("{FIRST_RELEASE}:crds/{}.yaml", ValkeyCluster::crd_name());
     let mut show = Command::new("git");
-    let crd =
-        run_program(show.args(["show", &file]).current_dir(crate::root()), COMMAND_TIMEOUT).map_err(|_| {
-            Skipped(format!("the history of this repository does not go back to {FIRST_RELEASE}"))
-        })?;
+    let crd = run_program(show.args(["show", &file]).current_dir(crate::root()), COMMAND_TIMEOUT).map_err(
+        |_| Skipped(format!("the history of this repository does not go back to {FIRST_RELEASE}")),
+    )?;
     copy_chart(folder)?;
     let keep_annotation = "metadata:\n  annotations:\n    helm.sh/resource-policy: keep\n";
     fs::write(folder.join("earlier-crd.yaml"), crd.replacen("metadata:\n", keep_annotation, 1))?;

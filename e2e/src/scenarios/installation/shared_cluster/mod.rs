@@ -102,13 +102,10 @@ async fn check_policy(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
     .await?;
     check_each_spec_field(context, &user).await?;
     let spec_with_endpoint = |endpoint| json!({ "shards": 1, "backup": { "storage": { "s3": { "bucket": "backups", "secretName": "valkey-a", "endpoint": endpoint } } } });
-    user
-        .try_to_create(&spec_with_endpoint("https://eu.storage.example"))
+    user.try_to_create(&spec_with_endpoint("https://eu.storage.example"))
         .await?
         .map_err(anyhow::Error::msg)?;
-    user
-        .ensure_rejected(&spec_with_endpoint("https://other.example/.storage.example"), "endpoints")
-        .await?;
+    user.ensure_rejected(&spec_with_endpoint("https://other.example/.storage.example"), "endpoints").await?;
     let sidecar =
         json!({ "shards": 1, "containers": [{ "name": "a", "image": "registry.example/sidecar:1" }] });
     unenforced_user.ensure_rejected(&sidecar, "enforce=restricted").await?;
@@ -139,8 +136,7 @@ async fn check_defaults(user: &RestrictedUser, unenforced_user: &RestrictedUser)
 /// permissions.
 async fn check_preexisting_cluster(user: &RestrictedUser) -> Result<()> {
     let change = async |spec: Value| {
-        user
-            .clusters
+        user.clusters
             .patch("earlier", &PatchParams::default().dry_run(), &Patch::Merge(json!({ "spec": spec })))
             .await
     };

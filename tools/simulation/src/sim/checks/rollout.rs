@@ -12,7 +12,9 @@ impl World {
     /// Once `spec.canaryShards` shards run only the new image, no further shard may get it. The limit does not
     /// apply to the last image that was fully rolled out, or to an image that every shard already has.
     pub(crate) fn check_canary(&mut self, shard: Shard, image: &str, snapshot: &Snapshot) {
-        let (Some(limit), Some(rolled_out_image)) = (snapshot.desired.canary_shards, &snapshot.recorded.image) else {
+        let (Some(limit), Some(rolled_out_image)) =
+            (snapshot.desired.canary_shards, &snapshot.recorded.image)
+        else {
             return;
         };
         // The shard is held back on its old image, so this Pod cannot exceed the limit.
@@ -29,8 +31,11 @@ impl World {
         };
         let shards = snapshot.desired.shards().map(image_matches_per_pod);
         let updated_shards = shards.filter(|pods| !pods.is_empty() && !pods.contains(&false)).count();
-        let is_in_every_shard =
-            snapshot.recorded.shards_with_slots.iter().all(|other| image_matches_per_pod(*other).contains(&true));
+        let is_in_every_shard = snapshot
+            .recorded
+            .shards_with_slots
+            .iter()
+            .all(|other| image_matches_per_pod(*other).contains(&true));
         if image != rolled_out_image
             && !is_in_every_shard
             && updated_shards >= usize::from(limit)

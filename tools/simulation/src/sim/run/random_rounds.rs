@@ -66,8 +66,9 @@ pub fn script_with_rounds(seed: u64) -> Script {
     faults.extend(cleanup_events.into_iter().map(|action| (When::At(last_tick + 100), action)));
     // Time the faults from the start of a rebalancing round, or else from when the nodes have been filled.
     let is_timed_by_round = span < 100 || rng.random_bool(0.3);
-    let to_run_time =
-        |when| if is_timed_by_round { When::Round(tick(when)) } else { When::At(NODES_FULL_TICK + tick(when)) };
+    let to_run_time = |when| {
+        if is_timed_by_round { When::Round(tick(when)) } else { When::At(NODES_FULL_TICK + tick(when)) }
+    };
     events.extend(faults.into_iter().map(|(when, action)| (to_run_time(when), action)));
     Script { start, events, survivable_only: rng.random_bool(0.8), cleanup }
 }
