@@ -115,10 +115,15 @@ impl<R: BufRead, W: Write> Input<R, W> {
         Ok(bytes)
     }
 
-    /// Reads one byte. This runs several times per key, so it avoids the copy in [`Self::array`].
+    /// Reads one byte. This runs several times per key, so it takes the byte straight from the buffer if it can.
     pub(super) fn byte(&mut self) -> Result<u8> {
-        let mut byte = 0;
-        self.read(1, |chunk| byte = chunk.first().copied().unwrap_or_default())?;
+        let Some(&byte) = self.stream.fill_buf()?.get(self.used) else {
+            return self.array().map(|[byte]| byte);
+        };
+        self.used += 1;
+        if let Some(captured) = &mut self.captured {
+            captured.push(byte);
+        }
         Ok(byte)
     }
 
