@@ -3,9 +3,11 @@
 /// Scenarios that CI skips unless they are selected by name. Each is expensive or covered elsewhere:
 ///
 /// * Too slow: `autoscaler` takes minutes to do what `scale_shards` does immediately,
-///   `reproducible_image` builds twice, and `module_keys` takes four minutes.
-/// * Too demanding: `client_libraries` needs three more language toolchains, `secure_start` compiles
-///   cert-manager, and `many_at_once` needs the whole machine. `many_clusters` compares timings, which
+///   `reproducible_image` builds twice, and `module_keys` takes four minutes. `module_matrix` and
+///   `overlapping_faults` repeat changes and faults in many combinations.
+/// * Too demanding: `client_libraries` and `external_client_libraries` need more language toolchains,
+///   `default_deny` needs a network that enforces network policies, `secure_start` compiles cert-manager, and
+///   `many_at_once` needs the whole machine. `many_clusters` compares timings, which
 ///   are unreliable on a busy machine.
 /// * Covered by the simulation (`tools/simulation`): `required_spread`, `purge_keys` and `canary`.
 /// * Covered by the simulation together with scripted tests on real processes: `chaos`,
