@@ -1,5 +1,6 @@
 //! Simulates an upgrade, a scale-out and a zone outage in clusters larger than those of the random
-//! runs, with sampled observations. `SHARDS=<n>` sets the size.
+//! runs. As in a real large cluster, the operator fetches `CLUSTER NODES` from only a sample of the nodes.
+//! `SHARDS=<n>` sets the size.
 //!
 //! The simulation checks its invariants, including the disruption budget, and the final state.
 //! `planner_cost.rs` and `benches/planner.rs` cover single plans for hundreds of shards.
@@ -16,7 +17,8 @@ fn shards() -> u16 {
     env_number("SHARDS").unwrap_or(12)
 }
 
-/// Forms a cluster with one worker node per shard in three zones, and then runs the events.
+/// Forms a cluster with one worker node per shard in three zones, and then runs the events. In the script, `brief`
+/// turns on the sampling, and a `quiet` event waits until the operator is idle.
 fn assert_converges(replicas: u16, events: &str) {
     let shards = shards();
     let text = format!("cluster {shards}x{replicas} workers {shards} zones 3 brief\n{events}");

@@ -20,11 +20,11 @@ pub const BACKUP: &str = "valkey.io/backup";
 /// optionally followed by a space and arbitrary text, such as a timestamp.
 pub const VERIFY_BACKUP: &str = "valkey.io/verify-backup";
 
-/// Tells a shard to continue from nodes that are missing writes (`StaleCopy`), accepting the loss of those
-/// writes. The value is a comma-separated list of node IDs.
+/// Resolves `StaleCopy` by keeping the listed nodes' data, and accepting the loss of the writes that they
+/// lack. The value is a comma-separated list of node IDs.
 pub const ACCEPT_LOSS: &str = "valkey.io/accept-loss";
 
-/// Tells a shard to reload the backup instead of continuing from nodes that are missing writes (`StaleCopy`).
+/// Resolves `StaleCopy` by discarding the listed nodes' data, and refilling the shard from the backup.
 /// The value is a comma-separated list of node IDs.
 pub const REFILL: &str = "valkey.io/refill";
 

@@ -1,4 +1,4 @@
-//! Reads the per-node and primary Services, and checks missing Services for name conflicts.
+//! Reads the per-node and primary Services, and checks that the names of Services yet to be created are free.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

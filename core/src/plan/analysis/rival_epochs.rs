@@ -1,11 +1,13 @@
 //! The config epochs that nodes on the other side of a partition may reach after the operator has
 //! replaced their primaries.
 //!
-//! A partitioned majority elects replicas to replace the remaining primaries, and the target of an atomic
-//! slot migration takes a new epoch without a vote. When the partition heals, such a node wins if its epoch
-//! is higher, discarding all writes since the partition started. It also wins if any primary has the same
-//! epoch, because Valkey resolves the collision by giving one of the two a new highest epoch (measured on
-//! 9.1.2).
+//! A node that is cut off from the operator can gain an epoch in two ways. If its side has a majority of the
+//! primaries, it can be elected in place of a primary on the operator's side. If it is the target of an atomic
+//! slot migration, it takes a new epoch without a vote.
+//!
+//! When the partition heals, such a node wins if its epoch is higher, discarding all writes since the
+//! partition started. It also wins if any primary has the same epoch, because Valkey resolves the collision by
+//! giving one of the two a new highest epoch (measured on 9.1.2).
 
 use super::missing_primaries::{election_quorum, may_hold_copy};
 use crate::model::Shard;
@@ -14,8 +16,8 @@ use crate::view::{ClusterView, Member};
 /// Extra epochs that the other side may use beyond one per primary, for example in failed elections.
 const SPARE_EPOCHS: u64 = 4;
 
-/// Returns the highest epoch that a partitioned node may have, or `None` if all primaries already
-/// exceed it.
+/// Returns the highest epoch that a partitioned node may reach. Returns `None` if no lost primary has been
+/// replaced, the other side cannot gain an epoch, or all current primaries already exceed it.
 pub(crate) fn epoch_to_exceed(v: &ClusterView<'_>) -> Option<u64> {
     let epoch_before_loss = v.snapshot.history.epoch_before_loss?;
     let (lost, surviving): (Vec<Shard>, Vec<Shard>) =
@@ -27,9 +29,9 @@ pub(crate) fn epoch_to_exceed(v: &ClusterView<'_>) -> Option<u64> {
     let has_partitioned_replica =
         surviving.iter().flat_map(|shard| v.members(*shard)).any(|m| may_hold_copy(v, m));
     let may_elect = lost.len() >= election_quorum(v) && has_partitioned_replica;
-    // A primary can only bump its epoch past another primary's, so at least two must respond.
-    let may_import = v.snapshot.history.was_migrating_at_loss && v.responding_owners().count() >= 2;
-    if !may_elect && !may_import {
+    // The operator raises epochs by bumping the primaries past each other, which takes at least two of them.
+    let may_migrate = v.snapshot.history.was_migrating_at_loss && v.responding_owners().count() >= 2;
+    if !may_elect && !may_migrate {
         return None;
     }
     let highest = epoch_before_loss + v.peer_lists().voters() as u64 + SPARE_EPOCHS;

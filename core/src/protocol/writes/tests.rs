@@ -1,11 +1,11 @@
-//! Tests commands as Redis 8.8 and Valkey 9.1 send them to a replica.
+//! Tests the translation of replicated commands, in the form that Redis 8.8 and Valkey 9.1 send to a replica.
 
 use super::*;
 
 /// Returns the commands that replay a write, and whether the original uses a feature that Valkey lacks.
-fn translate(command: &str, major: u16) -> (String, bool) {
+fn translate(command: &str, target_major: u16) -> (String, bool) {
     let args: Args<'_> = command.split(' ').map(str::as_bytes).collect();
-    let write = Write::parse(&args[0].to_ascii_uppercase(), &args, Version::new(major, 1, 0));
+    let write = Write::parse(&args[0].to_ascii_uppercase(), &args, Version::new(target_major, 1, 0));
     let text = |args: &[&[u8]]| String::from_utf8(args.join(&b' ')).unwrap();
     let commands = match write.effect {
         Effect::Command(args) => text(&args),

@@ -83,8 +83,8 @@ impl Load {
         Self::start_with(context, cluster, cluster.access().await?, 0, true).await
     }
 
-    /// A write counts once `copies` replicas also have it. With `is_light`, the load writes and samples less
-    /// often and gives the sampler a longer timeout (the `CONCURRENT_*` constants).
+    /// Starts the load. A write counts once `copies` replicas also have it. With `is_light`, the load writes and
+    /// samples less often and gives the sampler a longer timeout (the `CONCURRENT_*` constants).
     async fn start_with(
         context: &TestContext,
         cluster: &Cluster,

@@ -41,14 +41,14 @@ async fn run(context: &TestContext) -> Result<()> {
         ensure!(text.contains(expected), "{what} was rejected without mentioning {expected:?}: {text}");
     }
     check_schedules(context, &namespace).await?;
-    for (what, spec, keywords) in accepted_specs() {
-        check_correction_heals(context, spec, &keywords).await.with_context(|| what)?;
+    for (what, spec, keywords) in specs_failing_at_runtime() {
+        check_report_and_recovery(context, spec, &keywords).await.with_context(|| what)?;
     }
     check_unusual_input(context, &namespace).await.context("an unparsable spec")?;
     context.say(format_args!(
         "{} specs rejected, {} reported in the status and corrected",
         refused.len(),
-        accepted_specs().len()
+        specs_failing_at_runtime().len()
     ));
     Ok(())
 }
@@ -126,7 +126,7 @@ fn refused_specs() -> Vec<(&'static str, Value, &'static str)> {
 
 /// Returns specs that pass admission but fail at runtime, as (description, spec, keywords). The status must contain
 /// at least one of the keywords.
-fn accepted_specs() -> Vec<(&'static str, Value, Vec<&'static str>)> {
+fn specs_failing_at_runtime() -> Vec<(&'static str, Value, Vec<&'static str>)> {
     let image = "docker.io/valkey/valkey:no-such-version";
     let excessive = json!({ "requests": { "cpu": "1000" } });
     vec![
@@ -149,7 +149,7 @@ fn accepted_specs() -> Vec<(&'static str, Value, Vec<&'static str>)> {
 }
 
 /// Checks that the status reports the error, and that the cluster is Ready after a correction.
-async fn check_correction_heals(context: &TestContext, spec: Value, keywords: &[&str]) -> Result<()> {
+async fn check_report_and_recovery(context: &TestContext, spec: Value, keywords: &[&str]) -> Result<()> {
     let cluster = context.cluster(spec).await?;
     let has_keyword = |text: &str| keywords.iter().any(|word| text.contains(word));
     let is_reported = |cr: &ValkeyCluster| {

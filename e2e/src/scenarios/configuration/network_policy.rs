@@ -46,8 +46,8 @@ async fn run(context: &TestContext) -> Result<()> {
     cluster.ready(cluster.applied, LIMIT).await?;
     cluster.wait_healthy(1, 1, LIMIT).await?;
     wait_for_policies(context, &cluster).await.context("with all clients allowed")?;
-    // `is_unenforced` is the expected reachability of forbidden ports below. Without enforcement those connections
-    // must succeed, which shows that nothing but the policy blocks them.
+    // Forbidden connections must fail if the network enforces policies. Otherwise they must
+    // succeed, which shows that nothing but the policy blocks them.
     let is_unenforced = !is_enforced(context, &allowed_pod, &denied_pod).await?;
     wait_for_reachability(&denied_pod, &cluster, CLIENT_PORT, true).await?;
     wait_for_reachability(&denied_pod, &cluster, BUS_PORT, is_unenforced).await?;

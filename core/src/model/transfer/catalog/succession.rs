@@ -49,8 +49,8 @@ pub(super) fn has_lost_most_keys(before: u64, after: u64) -> bool {
 }
 
 impl Catalog {
-    /// Returns the backup to compare the cluster's next backup with: its own newest one or, if it has none, the one
-    /// that it was restored from. Returns `None` if data was lost or replaced since, or if the restored backup came
+    /// Returns the baseline for the cluster's next backup: its newest backup or, if there is none, the backup that
+    /// it was restored from. Returns `None` if data was lost or replaced since, or if the restored backup came
     /// from a cluster with another name.
     pub fn predecessor(&self, cluster: &ClusterKey, origin: &Origin) -> Option<&Backup> {
         match self.newest_made_by(cluster) {

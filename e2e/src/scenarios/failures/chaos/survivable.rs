@@ -5,8 +5,8 @@
 //! elect replacements for the remaining primaries, which keep accepting writes for one node timeout
 //! until they notice that they are in the minority.
 //!
-//! A write accepted in that time can have two copies on the minority side and still be lost when the partition
-//! heals. No election can prevent that (docs/repair/data-loss.md).
+//! A write accepted in that time is lost when the partition heals, even if a replica on the minority side also
+//! has it (docs/repair/data-loss.md).
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

@@ -39,7 +39,7 @@ impl World {
         None
     }
 
-    /// Requires an operator process that exits cleanly to reset the fences that it can. This treats those
+    /// Checks that an operator process resets every fence that it can before a clean exit. This treats those
     /// fences as if `FENCE_RESET_TICKS` had already passed, so `needless_outage` fails as soon as one that was
     /// left tripped rejects writes.
     pub(crate) fn require_fence_resets_on_exit(&mut self, process_index: usize) {
@@ -54,8 +54,8 @@ impl World {
         }
     }
 
-    /// Returns the primaries that require more replicas for a write than the spec does. Returns none if
-    /// such fences are intended: in mode `Safe`, or while the status still records them.
+    /// Returns the primaries that require more replicas for a write than the spec does. Returns an empty list if
+    /// that is intended: in mode `Safe`, or while `status.inSync` still records a higher requirement.
     fn tripped_primaries(&self) -> Vec<NodeId> {
         let sets = self.resource.status.iter().flat_map(|status| &status.in_sync);
         let has_recorded_fences =
