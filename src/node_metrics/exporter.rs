@@ -16,12 +16,12 @@ use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
+use valkey_cluster_socket::{Socket, UNEXPECTED_REPLY};
 
 use crate::cli::{ExporterFlags, NodeAddress};
 use crate::telemetry::http::{self, Page, Pages};
 use crate::valkey::protocol::node_metrics::{Detail, NodeMetrics};
 use crate::valkey::protocol::resp::{Value, encode};
-use crate::valkey::socket::{Socket, UNEXPECTED_REPLY};
 use valkey_cluster_core::resources::tls::any_certificate::config_accepting_any_certificate;
 
 /// Total timeout for querying the node.

@@ -20,7 +20,6 @@ pub mod pool;
 pub mod release;
 pub mod reserve;
 pub mod session;
-pub(crate) mod socket;
 pub mod tls;
 
 pub use self::fred::FredConnector;

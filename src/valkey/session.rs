@@ -10,12 +10,12 @@ use futures::future::BoxFuture;
 use rustls::ClientConfig;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
+use valkey_cluster_socket::{Response, Socket};
 
 use crate::valkey::connection::{CommandTimeouts, ConnectOptions, Connection, byte_args, with_timeout};
 use crate::valkey::login::Login;
 use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::protocol::resp::encode;
-use crate::valkey::socket::{Response, Socket};
 
 /// Maximum reply size in bytes. A pass may need `CLIENT LIST` from a node at `maxclients`.
 const MAX_REPLY_BYTES: usize = 64 << 20;

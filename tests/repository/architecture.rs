@@ -132,6 +132,7 @@ fn imports_have_no_cycles() {
         "cli/src",
         "e2e/src",
         "ledger/src",
+        "socket/src",
         "tools/sandbox/src",
         "tools/simulation/src",
         "tools/start/src",

@@ -16,6 +16,7 @@ use std::time::Duration;
 use anyhow::bail;
 use rustls::ClientConfig;
 use tokio::time::{Instant, timeout};
+use valkey_cluster_socket::Socket;
 
 use crate::model::fence::{Fence, TRIPS_AFTER_MS};
 use crate::valkey::connection::ConnectOptions;
@@ -23,7 +24,6 @@ use crate::valkey::login::{self, Login};
 use crate::valkey::protocol::fence_commands;
 use crate::valkey::protocol::guard_commands::Pipeline;
 use crate::valkey::protocol::resp::encode;
-use crate::valkey::socket::Socket;
 use crate::valkey::{Tls, ValkeyError};
 
 /// Returns whether a fence may be renewed. Checked immediately before each renewal.

@@ -11,7 +11,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures::future::join_all;
 use testkit::valkey::{Config, PORT, Server, Subnet, server_binaries};
 use tokio::time::sleep;
-use valkey_cluster_transfer::{Access, Connection as Client};
+use valkey_cluster_core::protocol::resp::{Value, encode};
+use valkey_cluster_socket::Socket;
 
 use super::*;
 use crate::model::fence::{Fence, TRIPS_AFTER_MS, WriteCondition};
@@ -29,7 +30,7 @@ const PAST_TRIP_TIME: Duration = Duration::from_millis(TRIPS_AFTER_MS + 1000);
 /// A real server, with a client for test commands and a connection for reading its state.
 struct Node {
     server: Server,
-    client: Client,
+    client: Socket,
     admin: Box<dyn Connection>,
 }
 
@@ -39,7 +40,7 @@ impl Node {
         let lines = format!("user {OPERATOR_USER} on >password {permissions}\ncluster-node-timeout 60000");
         let addr = SocketAddr::new(subnet.next_ip(), PORT);
         let server = Server::start(Command::new(program), addr, &Config::default().with_lines(&lines));
-        let client = Client::open(&addr.to_string(), &Access::default()).unwrap();
+        let client = Socket::connect(addr, None, None, usize::MAX).await.unwrap();
         let admin = FredConnector.connect(addr, &ConnectOptions::default()).await.unwrap();
         Self { server, client, admin }
     }
@@ -53,8 +54,17 @@ impl Node {
         WriteCondition::in_settings(&settings) != Some(UNFENCED)
     }
 
-    fn write(&mut self) -> Result<(), String> {
-        self.client.call(&["SET", "key", "value"]).map(drop).map_err(|error| error.to_string())
+    /// Runs a command as an application would. The error is the server's error reply.
+    async fn call(&mut self, command: &[&str]) -> Result<(), String> {
+        self.client.send(&encode([command])).await.unwrap();
+        match self.client.next_value().await.unwrap().unwrap() {
+            Value::Error(message) => Err(message),
+            _ => Ok(()),
+        }
+    }
+
+    async fn write(&mut self) -> Result<(), String> {
+        self.call(&["SET", "key", "value"]).await
     }
 
     /// Arms a fence and waits until the node has received it.
@@ -102,17 +112,17 @@ async fn on_each_version(test: impl AsyncFn(Node, Node)) {
         let subnet = &mut Subnet::claim(PORT);
         let (mut primary, mut replica) =
             (Node::start(&program, subnet).await, Node::start(&program, subnet).await);
-        primary.client.call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]).unwrap();
+        primary.call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]).await.unwrap();
         let (ip, id) = (primary.server.addr().ip(), commands::my_id(primary.admin.as_ref()).await.unwrap());
-        replica.client.call(&["CLUSTER", "MEET", &ip.to_string(), &PORT.to_string()]).unwrap();
+        replica.call(&["CLUSTER", "MEET", &ip.to_string(), &PORT.to_string()]).await.unwrap();
         wait_until("the replica knows the primary", async || {
-            replica.client.call(&["CLUSTER", "REPLICATE", id.as_str()]).is_ok()
+            replica.call(&["CLUSTER", "REPLICATE", id.as_str()]).await.is_ok()
         })
         .await;
         let is_online =
             async || primary.info().await.get("slave0").is_some_and(|line| line.contains("online"));
         wait_until("the replica is online", is_online).await;
-        wait_until("the primary accepts writes", async || primary.write().is_ok()).await;
+        wait_until("the primary accepts writes", async || primary.write().await.is_ok()).await;
         test(primary, replica).await;
     };
     join_all(server_binaries().into_iter().map(run)).await;
@@ -131,7 +141,7 @@ async fn stall_and_operator_exit_never_trip_fence() {
         drop(fences);
         sleep(PAST_TRIP_TIME).await;
         assert!(!primary.has_tripped().await);
-        assert_eq!(primary.write(), Ok(()));
+        assert_eq!(primary.write().await, Ok(()));
     })
     .await;
 }
@@ -145,14 +155,16 @@ async fn tripped_fence_requires_responsive_replica() {
         let _fences = primary.arm(fence(), Arc::new(move || permit.load(Ordering::Relaxed))).await;
         holds_lease.store(false, Ordering::Relaxed);
         wait_until("the fence has tripped", async || primary.has_tripped().await).await;
-        assert_eq!(primary.write(), Ok(()));
+        assert_eq!(primary.write().await, Ok(()));
 
         replica.server.signal("STOP");
-        wait_until("writes fail", async || primary.write().is_err_and(|why| why.contains("NOREPLICAS")))
-            .await;
-        primary.client.call(&["GET", "key"]).unwrap();
+        wait_until("writes fail", async || {
+            primary.write().await.is_err_and(|why| why.contains("NOREPLICAS"))
+        })
+        .await;
+        primary.call(&["GET", "key"]).await.unwrap();
         replica.server.signal("CONT");
-        wait_until("writes resume", async || primary.write().is_ok()).await;
+        wait_until("writes resume", async || primary.write().await.is_ok()).await;
 
         holds_lease.store(true, Ordering::Relaxed);
         wait_until("a late renewal resets the fence", async || !primary.has_tripped().await).await;
@@ -182,7 +194,7 @@ async fn expiring_fence_resets_itself() {
 async fn fenced_replica_rejects_writes_after_promotion() {
     on_each_version(async |primary, mut replica| {
         let serves_reads =
-            async || replica.client.call(&["READONLY"]).and(replica.client.call(&["GET", "key"])).is_ok();
+            async || replica.call(&["READONLY"]).await.and(replica.call(&["GET", "key"]).await).is_ok();
         wait_until("the replica serves reads", serves_reads).await;
         let mut fences = replica.arm(Fence { replicated_slot: Some(7), ..fence() }, always_permitted()).await;
         sleep(PAST_TRIP_TIME).await;
@@ -191,9 +203,11 @@ async fn fenced_replica_rejects_writes_after_promotion() {
         fences.update([(pod(), None)].into());
         wait_until("the fence has tripped", async || replica.has_tripped().await).await;
         primary.server.signal("STOP");
-        replica.client.call(&["CLUSTER", "FAILOVER", "TAKEOVER"]).unwrap();
-        wait_until("writes fail", async || replica.write().is_err_and(|why| why.contains("NOREPLICAS")))
-            .await;
+        replica.call(&["CLUSTER", "FAILOVER", "TAKEOVER"]).await.unwrap();
+        wait_until("writes fail", async || {
+            replica.write().await.is_err_and(|why| why.contains("NOREPLICAS"))
+        })
+        .await;
     })
     .await;
 }

@@ -6,7 +6,6 @@
 //! operator because it must also own the write pause for a cluster-wide snapshot.
 
 use std::collections::BTreeSet;
-use std::net::{Shutdown, TcpStream};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -19,6 +18,7 @@ use valkey_cluster_core::protocol::client_list::parse_queued_bytes;
 use valkey_cluster_core::protocol::guard_commands::{
     self, Pipeline, SECTIONS, SENT_BYTES_FIELD, switch_key_in,
 };
+use valkey_cluster_socket::SocketHandle;
 
 use crate::error::{Error, Result};
 use crate::node::{Access, Connection};
@@ -34,7 +34,7 @@ pub(super) struct GuardedNodes {
     /// The node that forks, unless that is the primary.
     pub(super) replica: Option<Connection>,
     /// The connection that reads the snapshot.
-    stream: TcpStream,
+    stream: SocketHandle,
     /// The dead man's switch: a connection with queued commands that abort the fork after a countdown, in
     /// case this process hangs. Dropping it closes the connection, which disarms it.
     dead_man_switch: Option<Connection>,
@@ -83,7 +83,7 @@ impl GuardedNodes {
         let mut this = Self {
             primary,
             replica,
-            stream: stream.handle()?,
+            stream: stream.handle(),
             dead_man_switch: None,
             switch_commands: guard_commands::backup_switch(user, key.as_deref()),
             access: access.clone(),
@@ -215,7 +215,7 @@ impl GuardedNodes {
 
     /// Closes the snapshot connection. The node kills its fork when the last reader disconnects.
     fn abort_snapshot(&self) {
-        drop(self.stream.shutdown(Shutdown::Both));
+        self.stream.shut_down();
     }
 
     /// Returns the node that forks.

@@ -7,7 +7,6 @@ mod source;
 mod survey;
 
 use std::io::Write;
-use std::net::Shutdown;
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -183,7 +182,7 @@ impl BackupRun<'_> {
     ) -> Result<ShardFile> {
         let Snapshot { mut stream, mut guard, mut file } = snapshot;
         let (socket, snapshot_read, address) =
-            (stream.handle()?, Stop::default(), stream.address().to_owned());
+            (stream.handle(), Stop::default(), stream.address().to_owned());
         let (stored, (guard_result, has_throttled_excessively)) = std::thread::scope(|scope| {
             let snapshot_read = &snapshot_read;
             let guard_thread = scope.spawn(move || {
@@ -194,7 +193,7 @@ impl BackupRun<'_> {
                 parts.store(|copy| self.copy_and_measure(&mut stream, copy, &mut file, stop))
             });
             // The node kills its fork when the last reader disconnects.
-            drop(socket.shutdown(Shutdown::Both));
+            socket.shut_down();
             snapshot_read.request();
             (stored, join_thread(guard_thread))
         });

@@ -1,10 +1,10 @@
 //! State shared between the thread that reads a source's replication stream and the supervisor, the thread
 //! that monitors the import and performs the cutover.
 
-use std::net::{Shutdown, TcpStream};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::Instant;
+use valkey_cluster_socket::SocketHandle;
 
 use crate::error::Result;
 use crate::node::Connection;
@@ -26,7 +26,7 @@ pub(super) struct StreamState {
     must_stay_disconnected: AtomicBool,
     is_connected: AtomicBool,
     has_ended: AtomicBool,
-    socket: Mutex<Option<TcpStream>>,
+    socket: Mutex<Option<SocketHandle>>,
 }
 
 impl StreamState {
@@ -77,7 +77,7 @@ impl StreamState {
 
     /// Remembers the connection to the source, so that the supervisor can close it.
     pub(super) fn remember_link(&self, link: &Connection) -> Result<()> {
-        *locked(&self.socket) = Some(link.handle()?);
+        *locked(&self.socket) = Some(link.handle());
         if self.has_ended() {
             self.disconnect();
         }
@@ -118,7 +118,7 @@ impl StreamState {
     fn disconnect(&self) {
         if let Some(socket) = locked(&self.socket).take() {
             // This only fails if the source has already closed the connection.
-            drop(socket.shutdown(Shutdown::Both));
+            socket.shut_down();
         }
     }
 }

@@ -2,7 +2,6 @@
 //! disconnects if too much data is buffered.
 
 use std::io::{BufRead as _, ErrorKind};
-use std::net::{Shutdown, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -10,6 +9,7 @@ use std::time::Duration;
 
 use valkey_cluster_core::model::lost_writes::StreamPosition;
 use valkey_cluster_core::protocol::replication_stream::{Kind, Scanner};
+use valkey_cluster_socket::SocketHandle;
 
 use super::environment::{Environment, Event};
 use crate::archive::MAX_SEGMENT_BYTES;
@@ -90,7 +90,7 @@ pub(super) struct Link(Arc<LinkState>);
 struct LinkState {
     /// The connection and its raw socket, once connected. The reader waits on the socket and only locks the
     /// connection when data is available, so that acknowledgements can be sent meanwhile.
-    open: OnceLock<(Mutex<Connection>, TcpStream)>,
+    open: OnceLock<(Mutex<Connection>, SocketHandle)>,
     /// Whether the `Link` was closed or dropped, so that a read error is expected.
     is_dropped: AtomicBool,
 }
@@ -137,7 +137,7 @@ impl Drop for Link {
 impl LinkState {
     fn close(&self) {
         if let Some((_, socket)) = self.open.get() {
-            drop(socket.shutdown(Shutdown::Both));
+            socket.shut_down();
         }
     }
 
@@ -149,7 +149,7 @@ impl LinkState {
             ));
         }
         tracing::info!(address, id = after.id, offset = after.offset, "reading the stream");
-        let socket = server.handle()?;
+        let socket = server.handle();
         let (connection, socket) = self.open.get_or_init(|| (Mutex::new(server), socket));
         let (mut scanner, mut from, mut read) = (Scanner::at(after.offset), after.offset, after.offset);
         context.forward(Piece { id: after.id.clone(), from, read, ..Piece::default() })?;
@@ -180,14 +180,9 @@ impl LinkState {
 }
 
 /// Waits for data and returns it. Returns `None` if only part of a TLS record has arrived.
-fn next_bytes(connection: &Mutex<Connection>, socket: &TcpStream) -> Result<Option<Vec<u8>>> {
-    if !locked(connection).has_buffered_input() {
-        socket.set_read_timeout(Some(READ_TIMEOUT))?;
-        match socket.peek(&mut [0]) {
-            // This happens when a suspended process resumes.
-            Err(error) if error.kind() == ErrorKind::Interrupted => return Ok(None),
-            peeked => peeked?,
-        };
+fn next_bytes(connection: &Mutex<Connection>, socket: &SocketHandle) -> Result<Option<Vec<u8>>> {
+    if !locked(connection).may_hold_input() {
+        socket.wait_for_input(READ_TIMEOUT)?;
     }
     let mut server = locked(connection);
     if !server.has_buffered_input() && !server.wait_for_input(TLS_RECORD_TIMEOUT)? {

@@ -102,9 +102,8 @@ impl Nodes {
         for (node, sent) in queried {
             let State::Open { connection, poll_at } = &mut node.state else { continue };
             let remaining = deadline.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
-            let reply = sent
-                .and_then(|()| connection.set_reply_timeout(remaining))
-                .and_then(|()| read_reply(connection, &self.storage));
+            connection.set_reply_timeout(remaining);
+            let reply = sent.and_then(|()| read_reply(connection, &self.storage));
             let now = Instant::now();
             match reply {
                 // This node has already replied on another connection, so close this one. With stable

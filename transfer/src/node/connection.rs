@@ -1,26 +1,24 @@
-//! Blocking I/O for [`resp`], in plain text or over TLS.
-//!
-//! Transfers cannot use the operator's asynchronous socket, which buffers each reply in full before parsing it. They
-//! stream snapshots and large values through blocking readers, and other threads peek at or shut down their sockets.
+//! An authenticated connection for transfers, which adds timeouts and classifies errors as transient or permanent.
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::io::{self, BufRead as _, BufReader, BufWriter, ErrorKind, Read, Write};
+use std::io::{self, BufRead as _, BufReader, BufWriter, ErrorKind, Write as _};
 use std::net::{TcpStream, ToSocketAddrs as _};
 use std::sync::Arc;
 use std::time::Duration;
 
+use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use valkey_cluster_core::protocol::Info;
 use valkey_cluster_core::protocol::resp::{self, Value};
+use valkey_cluster_socket::{BlockingSocket, SocketHandle};
 
 use super::error_replies;
 use crate::error::{Error, Result};
 
 /// Connect timeout.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Authentication timeout.
+/// Timeout for the TLS handshake, and for authentication.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for all other reads and writes. Loading a large value takes seconds, and a source sends a
 /// `PING` every 10 s.
@@ -77,49 +75,10 @@ pub struct Tls {
     pub name: ServerName<'static>,
 }
 
-pub(crate) enum Socket {
-    Plain(TcpStream),
-    Tls(Box<StreamOwned<ClientConnection, TcpStream>>),
-}
-
-impl Socket {
-    fn tcp(&self) -> &TcpStream {
-        match self {
-            Self::Plain(tcp) => tcp,
-            Self::Tls(tls) => &tls.sock,
-        }
-    }
-}
-
-impl Read for Socket {
-    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        match self {
-            Self::Plain(tcp) => tcp.read(into),
-            Self::Tls(tls) => tls.read(into),
-        }
-    }
-}
-
-impl Write for Socket {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        match self {
-            Self::Plain(tcp) => tcp.write(bytes),
-            Self::Tls(tls) => tls.write(bytes),
-        }
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        match self {
-            Self::Plain(tcp) => tcp.flush(),
-            Self::Tls(tls) => tls.flush(),
-        }
-    }
-}
-
 /// A connection to one server. Its errors name the address.
 pub struct Connection {
     address: String,
-    stream: BufReader<Socket>,
+    stream: BufReader<BlockingSocket>,
 }
 
 impl Connection {
@@ -130,11 +89,10 @@ impl Connection {
 
     /// Like [`Connection::open`], with a custom read timeout.
     pub(crate) fn open_with_timeout(address: &str, access: &Access, timeout: Duration) -> Result<Self> {
-        let socket = open_socket(address, access.tls.as_ref())
+        let socket = open_socket(address, access.tls.as_ref(), LOGIN_TIMEOUT.min(timeout))
             .map_err(|error| Error::from(error).with_context(address))?;
         let mut this =
             Self { address: address.to_owned(), stream: BufReader::with_capacity(READ_BUFFER_BYTES, socket) };
-        this.set_reply_timeout(LOGIN_TIMEOUT.min(timeout))?;
         if let Some(Login { user, password }) = &access.login {
             this.send(&["AUTH", user, password])?;
             // Redact the password, because a server that does not know the command echoes its
@@ -143,7 +101,7 @@ impl Connection {
                 return Err(this.refusal(&message.replace(password, "…")));
             }
         }
-        this.set_reply_timeout(timeout)?;
+        this.set_reply_timeout(timeout);
         Ok(this)
     }
 
@@ -233,7 +191,7 @@ impl Connection {
     }
 
     /// Returns the raw input stream.
-    pub(crate) fn stream(&mut self) -> &mut BufReader<Socket> {
+    pub(crate) fn stream(&mut self) -> &mut BufReader<BlockingSocket> {
         &mut self.stream
     }
 
@@ -244,36 +202,38 @@ impl Connection {
 
     /// Waits up to `timeout` for input. Returns `true` if data has arrived or the connection was closed.
     pub(crate) fn wait_for_input(&mut self, timeout: Duration) -> Result<bool> {
-        self.set_reply_timeout(timeout)?;
+        self.set_reply_timeout(timeout);
         let filled = self.stream.fill_buf().map(drop);
-        self.set_reply_timeout(IO_TIMEOUT)?;
+        self.set_reply_timeout(IO_TIMEOUT);
         match filled {
             Ok(()) => Ok(true),
-            Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => Ok(false),
+            Err(error) if error.kind() == ErrorKind::TimedOut => Ok(false),
             Err(error) => Err(self.failure(error)),
         }
     }
 
-    /// Returns a handle that lets another thread close the connection.
-    pub(crate) fn handle(&self) -> Result<TcpStream> {
-        self.stream.get_ref().tcp().try_clone().map_err(|error| self.failure(error))
+    /// Whether data may have been received that [`SocketHandle::wait_for_input`] cannot see.
+    pub(crate) fn may_hold_input(&self) -> bool {
+        self.has_buffered_input() || self.stream.get_ref().may_hold_input()
+    }
+
+    /// Returns a handle that lets another thread wait for input or close the connection.
+    pub(crate) fn handle(&self) -> SocketHandle {
+        self.stream.get_ref().handle()
     }
 
     /// Sets the read timeout.
-    pub(crate) fn set_reply_timeout(&self, timeout: Duration) -> Result<()> {
-        self.stream.get_ref().tcp().set_read_timeout(Some(timeout)).map_err(|error| self.failure(error))
+    pub(crate) fn set_reply_timeout(&mut self, timeout: Duration) {
+        self.stream.get_mut().set_read_timeout(timeout);
     }
 }
 
-fn open_socket(address: &str, tls: Option<&Tls>) -> io::Result<Socket> {
+fn open_socket(address: &str, tls: Option<&Tls>, read_timeout: Duration) -> io::Result<BlockingSocket> {
     let mut tcp = Err(io::Error::other("the hostname does not resolve to an address"));
     for candidate in address.to_socket_addrs()? {
         tcp = tcp.or_else(|_| TcpStream::connect_timeout(&candidate, CONNECT_TIMEOUT));
     }
     let tcp = tcp?;
     tcp.set_nodelay(true)?;
-    tcp.set_write_timeout(Some(IO_TIMEOUT))?;
-    let Some(Tls { config, name }) = tls else { return Ok(Socket::Plain(tcp)) };
-    let session = ClientConnection::new(Arc::clone(config), name.clone()).map_err(io::Error::other)?;
-    Ok(Socket::Tls(Box::new(StreamOwned::new(session, tcp))))
+    BlockingSocket::new(tcp, tls.map(|tls| (&tls.config, tls.name.clone())), read_timeout, IO_TIMEOUT)
 }

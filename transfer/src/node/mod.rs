@@ -1,5 +1,4 @@
-//! A minimal Valkey and Redis client. Reading a snapshot needs the raw socket, which client libraries
-//! do not expose.
+//! Talks to Valkey and Redis servers: connections, cluster topology and the replication handshake.
 
 mod connection;
 pub(crate) mod error_replies;

@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 use valkey_cluster_core::model::lost_writes::StreamPosition;
 use valkey_cluster_core::protocol::rdb::{KNOWN_RELEASE, Reader};
 use valkey_cluster_core::protocol::resp::{not_resp, parse_number, read_line};
+use valkey_cluster_socket::BlockingSocket;
 
-use super::connection::{Connection, Socket};
+use super::connection::Connection;
 use crate::error::{Error, Result};
 
 /// The default name of the replication command. A server may have renamed it.
@@ -66,7 +67,7 @@ pub(crate) fn continue_stream(
 pub(crate) fn read_snapshot<W: Write, T>(
     server: &mut Connection,
     copy: W,
-    read: impl FnOnce(&mut Reader<&mut BufReader<Socket>, W>) -> Result<T>,
+    read: impl FnOnce(&mut Reader<&mut BufReader<BlockingSocket>, W>) -> Result<T>,
 ) -> Result<T> {
     /// Timeout for the snapshot to start. A server that saves it to disk first takes about a minute per 5 GB.
     const SAVE_TIMEOUT: Duration = Duration::from_hours(1);

@@ -1,8 +1,11 @@
-//! A plain RESP2 connection, for fences, monitors, address probes and the exporter.
+//! A plain RESP2 connection, for fences, monitors, address probes, the exporter and transfers.
 //!
 //! The `fred` client library sends one packet per command, whereas the commands that renew a fence
 //! (split-brain protection) must arrive in a single packet. The library also passes each command through a
-//! task and two channels, which costs too much CPU at thousands of health checks per second.
+//! task and two channels, which costs too much CPU at thousands of health checks per second. Finally, it does not expose
+//! the raw stream, from which a transfer reads snapshots.
+
+mod blocking;
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -14,26 +17,27 @@ use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
+use valkey_cluster_core::protocol::error::ValkeyError;
+use valkey_cluster_core::protocol::reply::Reply;
+use valkey_cluster_core::protocol::resp::{Value, decode};
 
-use super::protocol::error::ValkeyError;
-use super::protocol::reply::Reply;
-use super::protocol::resp::{Value, decode};
+pub use crate::blocking::{BlockingSocket, SocketHandle};
 
 /// The buffer capacity that is kept after a reply, in bytes. It holds a monitor's `INFO`.
 const RETAINED_CAPACITY: usize = 16 << 10;
 
 /// The error message for a malformed reply.
-pub(crate) const UNEXPECTED_REPLY: &str = "an unexpected reply";
+pub const UNEXPECTED_REPLY: &str = "an unexpected reply";
 
 /// A node's reply to one command, or the error that it returned.
-pub(super) type Response = Result<Reply, ValkeyError>;
+pub type Response = Result<Reply, ValkeyError>;
 
 /// A byte stream, with or without TLS.
-pub(crate) trait Transport: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
+pub trait Transport: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Transport for T {}
 
 /// An open connection without timeouts.
-pub(crate) struct Socket {
+pub struct Socket {
     stream: Box<dyn Transport>,
     /// Bytes that have been received but not yet parsed.
     buffer: Vec<u8>,
@@ -43,12 +47,12 @@ pub(crate) struct Socket {
 
 impl Socket {
     /// Wraps a connected stream.
-    pub(crate) fn new(stream: impl Transport + 'static, max_reply_bytes: usize) -> Self {
+    pub fn new(stream: impl Transport + 'static, max_reply_bytes: usize) -> Self {
         Self { stream: Box::new(stream), buffer: Vec::new(), max_reply_bytes }
     }
 
     /// Completes the TLS handshake on a connected stream.
-    pub(crate) async fn with_tls(
+    pub async fn with_tls(
         tcp: TcpStream,
         config: &Arc<ClientConfig>,
         name: ServerName<'static>,
@@ -60,7 +64,7 @@ impl Socket {
 
     /// Opens a connection that is reset when dropped. After `ack_timeout`, the kernel stops retransmitting
     /// unacknowledged data and closes the connection (`TCP_USER_TIMEOUT`). Its default is about 15 minutes.
-    pub(super) async fn connect(
+    pub async fn connect(
         addr: SocketAddr,
         tls: Option<&Arc<ClientConfig>>,
         ack_timeout: Option<Duration>,
@@ -81,7 +85,7 @@ impl Socket {
     }
 
     /// Sends encoded commands in one write.
-    pub(crate) async fn send(&mut self, commands: &[u8]) -> io::Result<()> {
+    pub async fn send(&mut self, commands: &[u8]) -> io::Result<()> {
         self.stream.write_all(commands).await?;
         self.stream.flush().await
     }
@@ -90,13 +94,13 @@ impl Socket {
     ///
     /// # Errors
     /// If the connection closes, or the reply is malformed or too large.
-    pub(super) async fn receive(&mut self) -> io::Result<Response> {
+    pub async fn receive(&mut self) -> io::Result<Response> {
         let value = self.next_value().await?.ok_or(ErrorKind::UnexpectedEof)?;
         Ok(to_response(value))
     }
 
     /// Like [`Self::receive`], but leaves error replies unclassified, and returns `None` at the end of the stream.
-    pub(crate) async fn next_value(&mut self) -> io::Result<Option<Value>> {
+    pub async fn next_value(&mut self) -> io::Result<Option<Value>> {
         loop {
             let decoded = decode(&self.buffer).map_err(|_| io::Error::other(UNEXPECTED_REPLY))?;
             if let Some((value, length)) = decoded {
