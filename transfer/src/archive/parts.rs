@@ -102,10 +102,10 @@ impl<'a> Parts<'a> {
         self,
         write: impl FnOnce(&mut dyn Write) -> Result<T>,
     ) -> Result<(T, StoredParts)> {
-        let (sender, receiver) = sync_channel(0);
+        let ((sender, receiver), (recycler, recycled)) = (sync_channel(0), channel());
         std::thread::scope(|scope| {
-            let upload = scope.spawn(|| self.upload(receiver));
-            let mut writer = PartWriter { part: Vec::with_capacity(PART_BYTES), sender };
+            let upload = scope.spawn(|| self.upload(receiver, &recycler));
+            let mut writer = PartWriter { part: Vec::with_capacity(PART_BYTES), sender, recycled };
             let written = write(&mut writer).and_then(|result| Ok(writer.flush().map(|()| result)?));
             drop(writer);
             // Report an upload error first, because it also makes the writer fail.
@@ -115,8 +115,8 @@ impl<'a> Parts<'a> {
     }
 
     /// Compresses the parts in order and uploads each on its own thread, so that a slow request does
-    /// not block the others.
-    fn upload(self, parts: Receiver<Vec<u8>>) -> Result<StoredParts> {
+    /// not block the others. Each part's buffer goes back to the writer through `recycler`.
+    fn upload(self, parts: Receiver<Vec<u8>>, recycler: &Sender<Vec<u8>>) -> Result<StoredParts> {
         let (mut compressor, mut hash) = (Compressor::new(ZSTD_LEVEL)?, Context::new(&SHA256));
         compressor.include_checksum(true)?;
         let (result_sender, results) = channel::<Result<()>>();
@@ -129,7 +129,8 @@ impl<'a> Parts<'a> {
                     results.iter().next().transpose()?;
                 }
                 let mut bytes = compressor.compress(&plain)?;
-                drop(plain);
+                // This only fails after the last part, when the writer needs no more buffers.
+                drop(recycler.send(plain));
                 if let Some(cipher) = &self.cipher {
                     cipher.seal(number, &self.part_name(number), &mut bytes)?;
                 }
@@ -237,6 +238,8 @@ impl<'a> Parts<'a> {
 struct PartWriter {
     part: Vec<u8>,
     sender: SyncSender<Vec<u8>>,
+    /// The buffers of parts that have been compressed. Reusing them avoids a page fault for every 4 KiB.
+    recycled: Receiver<Vec<u8>>,
 }
 
 impl Write for PartWriter {
@@ -249,7 +252,8 @@ impl Write for PartWriter {
 
     fn flush(&mut self) -> io::Result<()> {
         self.sender.send(std::mem::take(&mut self.part)).map_err(|_| io::ErrorKind::BrokenPipe)?;
-        self.part.reserve_exact(PART_BYTES);
+        self.part = self.recycled.try_recv().unwrap_or_else(|_| Vec::with_capacity(PART_BYTES));
+        self.part.clear();
         Ok(())
     }
 }

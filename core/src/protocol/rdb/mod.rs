@@ -47,8 +47,9 @@ const EARLY_FUNCTIONS_ERROR: &str = "the snapshot contains functions in the Redi
 pub enum Entry {
     /// The source code of a function library.
     Library(Vec<u8>),
-    /// A key. [`Reader::read_value`] returns its value.
-    Key(Key),
+    /// A key. [`Reader::read_value`] returns its value. It is boxed because the release build, which is optimised for
+    /// size, copies large structs slowly.
+    Key(Box<Key>),
     /// Auxiliary module data that belongs to no key, such as search indexes. Contains the module type
     /// name.
     ModuleData(String),
@@ -164,7 +165,7 @@ impl<R: BufRead, W: Write> Reader<R, W> {
     /// again after that.
     pub fn next_entry(&mut self) -> Result<Option<Entry>> {
         self.skip_value()?;
-        let (input, mut key) = (&mut self.input, Key::default());
+        let (input, mut key) = (&mut self.input, Box::<Key>::default());
         let is_valkey = self.version >= VALKEY_VERSION;
         loop {
             match input.byte()? {
@@ -231,7 +232,7 @@ impl<R: BufRead, W: Write> Reader<R, W> {
     }
 
     /// Reads the rest of a key whose value has the given type number.
-    fn read_key(&mut self, number: u8, mut key: Key) -> Result<Key> {
+    fn read_key(&mut self, number: u8, mut key: Box<Key>) -> Result<Box<Key>> {
         (key.name, key.database) = (self.input.string()?, self.database);
         let kind = ValueType::of(number, self.version).map_err(|description| {
             RdbError::Unsupported(format!(

@@ -32,7 +32,7 @@ fn decodes_key_names_and_attributes() {
     let compressed = Key { name: vec![b'a'; 21], database: 2, ..Key::default() };
     assert_eq!(
         entries(&snapshot("REDIS0011", body)).unwrap(),
-        [Entry::Key(integer_key), Entry::Key(compressed)]
+        [Entry::Key(integer_key.into()), Entry::Key(compressed.into())]
     );
 }
 
@@ -112,7 +112,7 @@ fn error_names_unsupported_feature() {
 fn skips_redis_key_metadata() {
     let body = b"\xfc\xe8\x03\0\0\0\0\0\0\xf1\xf3\x01abcd\x02\x07\0\0\x01k\x01v";
     let key = Key { name: b"k".to_vec(), expires_ms: Some(1000), has_metadata: true, ..Key::default() };
-    assert_eq!(entries(&snapshot("REDIS0017", body)).unwrap(), [Entry::Key(key)]);
+    assert_eq!(entries(&snapshot("REDIS0017", body)).unwrap(), [Entry::Key(key.into())]);
 }
 
 #[test]
@@ -188,7 +188,7 @@ fn decodes_module_type_names() {
     let (empty, data) = ([id, b"\x02\x01\0"].concat(), [id, b"\x02\x02\x02\x07\0"].concat());
     let bytes = snapshot("REDIS0011", &[b"\xf7", &empty[..], b"\x07\x01k", &value, b"\xf7", &data].concat());
     let key = Key { name: b"k".to_vec(), module_type: Some("ReJSON-RL".to_owned()), ..Key::default() };
-    assert_eq!(entries(&bytes).unwrap(), [Entry::Key(key), Entry::ModuleData("ReJSON-RL".to_owned())]);
+    assert_eq!(entries(&bytes).unwrap(), [Entry::Key(key.into()), Entry::ModuleData("ReJSON-RL".to_owned())]);
     let [mut skipping, mut reading] = [(); 2].map(|()| Reader::new(&bytes[..], io::sink()).unwrap());
     skipping.next_entry().unwrap();
     assert_eq!(skipping.skip_value().unwrap(), value.len() as u64);
@@ -201,7 +201,7 @@ fn decodes_module_type_names() {
 #[test]
 fn skips_tiered_storage_opcode() {
     let key = Key { name: b"c".to_vec(), ..Key::default() };
-    assert_eq!(entries(&snapshot("REDIS0011", b"\x6b\x32\x00\x01c\x01d")).unwrap(), [Entry::Key(key)]);
+    assert_eq!(entries(&snapshot("REDIS0011", b"\x6b\x32\x00\x01c\x01d")).unwrap(), [Entry::Key(key.into())]);
 }
 
 #[test]
