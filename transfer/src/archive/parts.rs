@@ -102,10 +102,10 @@ impl<'a> Parts<'a> {
         self,
         write: impl FnOnce(&mut dyn Write) -> Result<T>,
     ) -> Result<(T, StoredParts)> {
-        let ((sender, receiver), (recycler, recycled)) = (sync_channel(0), channel());
+        let ((sender, receiver), (recycler, spare_buffers)) = (sync_channel(0), channel());
         std::thread::scope(|scope| {
             let upload = scope.spawn(|| self.upload(receiver, &recycler));
-            let mut writer = PartWriter { part: Vec::with_capacity(PART_BYTES), sender, recycled };
+            let mut writer = PartWriter { part: Vec::with_capacity(PART_BYTES), sender, spare_buffers };
             let written = write(&mut writer).and_then(|result| Ok(writer.flush().map(|()| result)?));
             drop(writer);
             // Report an upload error first, because it also makes the writer fail.
@@ -239,7 +239,7 @@ struct PartWriter {
     part: Vec<u8>,
     sender: SyncSender<Vec<u8>>,
     /// The buffers of parts that have been compressed. Reusing them avoids a page fault for every 4 KiB.
-    recycled: Receiver<Vec<u8>>,
+    spare_buffers: Receiver<Vec<u8>>,
 }
 
 impl Write for PartWriter {
@@ -252,7 +252,7 @@ impl Write for PartWriter {
 
     fn flush(&mut self) -> io::Result<()> {
         self.sender.send(std::mem::take(&mut self.part)).map_err(|_| io::ErrorKind::BrokenPipe)?;
-        self.part = self.recycled.try_recv().unwrap_or_else(|_| Vec::with_capacity(PART_BYTES));
+        self.part = self.spare_buffers.try_recv().unwrap_or_else(|_| Vec::with_capacity(PART_BYTES));
         self.part.clear();
         Ok(())
     }

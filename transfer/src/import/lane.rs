@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::Instant;
 use valkey_cluster_socket::SocketHandle;
 
-use crate::error::Result;
 use crate::node::Connection;
 use crate::parallel::locked;
 
@@ -76,12 +75,11 @@ impl StreamState {
     }
 
     /// Remembers the connection to the source, so that the supervisor can close it.
-    pub(super) fn remember_link(&self, link: &Connection) -> Result<()> {
+    pub(super) fn remember_link(&self, link: &Connection) {
         *locked(&self.socket) = Some(link.handle());
         if self.has_ended() {
             self.disconnect();
         }
-        Ok(())
     }
 
     /// Records whether the stream is receiving writes from the source.

@@ -183,7 +183,7 @@ fn run_stream(
     findings: Option<&Mutex<Findings>>,
     stop: &Stop,
 ) -> Result<()> {
-    stream_state.remember_link(&link)?;
+    stream_state.remember_link(&link);
     let selection = Selection {
         slots: &source.slots,
         // All primaries have the same function libraries, so only load them from the owner of slot 0.

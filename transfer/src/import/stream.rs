@@ -129,7 +129,7 @@ impl Stream<'_> {
     /// Reconnects, and returns whether the source accepted a partial resync.
     fn continue_link(&mut self) -> Result<bool> {
         self.link = Connection::open(&self.source.address, self.access)?;
-        self.state.remember_link(&self.link)?;
+        self.state.remember_link(&self.link);
         replica_handshake(&mut self.link, false)?;
         continue_stream(&mut self.link, &self.source.psync, &mut self.position)
     }

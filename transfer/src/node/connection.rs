@@ -78,7 +78,7 @@ pub struct Tls {
 /// A connection to one server. Its errors name the address.
 pub struct Connection {
     address: String,
-    stream: BufReader<BlockingSocket>,
+    stream: Box<BufReader<BlockingSocket>>,
 }
 
 impl Connection {
@@ -91,8 +91,10 @@ impl Connection {
     pub(crate) fn open_with_timeout(address: &str, access: &Access, timeout: Duration) -> Result<Self> {
         let socket = open_socket(address, access.tls.as_ref(), LOGIN_TIMEOUT.min(timeout))
             .map_err(|error| Error::from(error).with_context(address))?;
-        let mut this =
-            Self { address: address.to_owned(), stream: BufReader::with_capacity(READ_BUFFER_BYTES, socket) };
+        let mut this = Self {
+            address: address.to_owned(),
+            stream: Box::new(BufReader::with_capacity(READ_BUFFER_BYTES, socket)),
+        };
         if let Some(Login { user, password }) = &access.login {
             this.send(&["AUTH", user, password])?;
             // Redact the password, because a server that does not know the command echoes its
