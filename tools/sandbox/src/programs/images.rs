@@ -30,6 +30,13 @@ pub const OPERATOR: &str = "localhost/valkey-cluster-operator:dev";
 pub const WRITE_CHECKER: &str = "localhost/valkey-ledger:dev";
 /// The repository of the public Valkey images.
 pub const VALKEY: &str = "docker.io/valkey/valkey";
+/// The image of conda-forge's Valkey. Like the official images, and unlike Debian's builds, it bundles the allocator
+/// that active defragmentation needs. It only exists on hosts with micromamba.
+pub const DEFRAGMENTING_VALKEY: &str = "docker.io/valkey/valkey:9.1.0";
+const DEFRAGMENTING_PACKAGES: Packages =
+    Packages { name: "valkey-package", specs: &["valkey-server==9.1.0"] };
+/// The libraries that conda-forge's Valkey links against in addition to those of Debian's.
+const DEFRAGMENTING_LIBRARIES: [&str; 3] = ["libdl.so.2", "libpthread.so.0", "librt.so.1"];
 /// The repository for Valkey images with extra files, such as modules.
 const EXTENDED_VALKEY: &str = "localhost/valkey-extended";
 const OPERATOR_BINARY: &str = "valkey-cluster-operator";
@@ -65,7 +72,11 @@ exec "$@"
 /// # Errors
 /// If something cannot be downloaded, built or written.
 pub fn third_party_images(cache: &Cache, progress: &Progress) -> Result<Vec<Archive>> {
-    images_with_valkey(&valkey_roots(cache, progress)?, cache, progress)
+    let mut archives = images_with_valkey(&valkey_roots(cache, progress)?, cache, progress)?;
+    if let Some(micromamba) = conda::micromamba() {
+        archives.push(defragmenting_valkey(&micromamba, cache, progress)?);
+    }
+    Ok(archives)
 }
 
 /// Like [`third_party_images`], but with only the Valkey version that the demo runs.
@@ -219,6 +230,36 @@ fn valkey(root: &ValkeyRoot, cache: &Cache, progress: &Progress) -> Result<Archi
         let image = valkey_image(root)
             .with_context(|| format!("cannot create an image of Valkey {}", root.version))?;
         step.done("");
+        Ok(image)
+    })
+}
+
+/// Whether sandboxes on this host have [`DEFRAGMENTING_VALKEY`].
+pub fn has_defragmenting_valkey() -> bool {
+    conda::micromamba().is_some()
+}
+
+/// Returns [`DEFRAGMENTING_VALKEY`], which is the newest of Debian's images with another server.
+fn defragmenting_valkey(micromamba: &Path, cache: &Cache, progress: &Progress) -> Result<Archive> {
+    let server =
+        conda::install_packages(micromamba, &DEFRAGMENTING_PACKAGES, cache, progress)?.join("valkey-server");
+    let root = newest_valkey_root(cache, progress)?;
+    let id = content_key(&[
+        CACHE_VERSION.as_bytes(),
+        ENTRYPOINT.as_bytes(),
+        root.root.as_os_str().as_encoded_bytes(),
+        server.as_os_str().as_encoded_bytes(),
+    ]);
+    cached_archive(cache, "image-valkey-defragmenting", &id, |_| {
+        let mut image = valkey_image(&root)?;
+        image.names = vec![DEFRAGMENTING_VALKEY.to_owned()];
+        image.environment = vec![PATH.to_owned()];
+        image.tree.insert("usr/local/bin/valkey-server".to_owned(), Item::File(server, 0o755));
+        for name in DEFRAGMENTING_LIBRARIES {
+            let library = root.libraries()?.iter().map(|dir| dir.join(name)).find(|file| file.exists());
+            let library = library.with_context(|| format!("Debian's packages have no {name}"))?;
+            image.tree.insert(format!("usr/lib/{name}"), Item::File(library, 0o755));
+        }
         Ok(image)
     })
 }
