@@ -93,7 +93,6 @@ spec:
           - |
             read -r now _ < /proc/uptime
             end=$(( ${now%.*} + $1 ))
-            ask=$(( ${now%.*} + 2 ))
             born=$(( ${now%.*} + 30 ))
             while read -r now _ < /proc/uptime && [ "${now%.*}" -lt "$end" ]; do
               nodes=0 own=
@@ -105,11 +104,6 @@ spec:
               done < /dev/shm/nodes.conf
               [ "$nodes" -eq 1 ] && [ -z "$own" ] && exit 0
               [ "$nodes" -eq 0 ] && [ "${now%.*}" -ge "$born" ] && exit 0
-              if [ "${now%.*}" -ge "$ask" ]; then
-                timeout 5 valkey-cli -s /dev/shm/valkey.sock ping > /dev/null 2>&1
-                case $? in 124|143) exit 0 ;; esac
-                ask=$(( ${now%.*} + 2 ))
-              fi
               sleep 0.1 2> /dev/null || sleep 1
             done
             end=$(( end + 7 )) tls=

@@ -16,13 +16,6 @@ const HOOK_TIMEOUT_SECONDS: i64 = 20;
 
 const RESPONSIVE_CLI: &str = "echo PONG";
 const HANGING_CLI: &str = "exec sleep 60";
-/// A fake coreutils `timeout`, which exits with 124 on expiry.
-const COREUTILS_TIMEOUT: &str =
-    r#"s=$1; shift; "$@" & p=$!; sleep "$s" && kill $p & wait $p; [ $? -gt 128 ] && exit 124; exit 0"#;
-/// A fake `timeout` that never expires and passes on the command's exit code.
-const NON_EXPIRING_TIMEOUT: &str = r#"shift; exec "$@""#;
-/// A fake `BusyBox` `timeout`, which exits with the killed command's status (143) on expiry.
-const BUSYBOX_TIMEOUT: &str = r#"s=$1; shift; "$@" & p=$!; sleep "$s" && kill $p & wait $p"#;
 
 /// The `nodes.conf` line of another primary.
 const PEER_LINE: &str = "a1 10.0.0.2:6379@16379,,shard-id=s,nodename=b master - 0 0 1 connected 0-100\n";
@@ -66,34 +59,26 @@ fn write_script(dir: &Path, name: &str, body: &str) {
     fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
 }
 
-/// Runs the hook with fake `valkey-cli` and `timeout` scripts, and `nodes_conf` as `nodes.conf` (omitted if
+/// Runs the hook with a fake `valkey-cli` script, and `nodes_conf` as `nodes.conf` (omitted if
 /// empty). Returns how long it ran, or `None` if it was still running after `limit`.
-fn hook_duration(
-    name: &str,
-    cli: &str,
-    timeout: &str,
-    nodes_conf: &str,
-    limit: Duration,
-) -> Option<Duration> {
-    run_modified_hook(name, cli, timeout, nodes_conf, limit, |script| script)
+fn hook_duration(name: &str, cli: &str, nodes_conf: &str, limit: Duration) -> Option<Duration> {
+    run_modified_hook(name, cli, nodes_conf, limit, |script| script)
 }
 
 /// Like `hook_duration`, but first passes the script through `change`.
 fn run_modified_hook(
     name: &str,
     cli: &str,
-    timeout: &str,
     nodes_conf: &str,
     limit: Duration,
     change: impl Fn(String) -> String,
 ) -> Option<Duration> {
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("hold-{name}"));
+    let _ = fs::remove_dir_all(&dir);
     fs::create_dir_all(&dir).unwrap();
     write_script(&dir, "valkey-cli", cli);
-    write_script(&dir, "timeout", timeout);
-    match nodes_conf {
-        "" => drop(fs::remove_file(dir.join("nodes.conf"))),
-        nodes_conf => fs::write(dir.join("nodes.conf"), nodes_conf).unwrap(),
+    if !nodes_conf.is_empty() {
+        fs::write(dir.join("nodes.conf"), nodes_conf).unwrap();
     }
     let (script, seconds) = hook_script_in(&dir);
     let script = change(script);
@@ -127,32 +112,23 @@ fn wait_for_exit(child: &mut Child, began: Instant, limit: Duration) -> Option<D
 fn waits_until_released() {
     let serving = format!("{}{PEER_LINE}", myself_line("valkey-c-0-0", "101-200"));
     let limit = Duration::from_secs(5);
-    assert_eq!(hook_duration("serving", RESPONSIVE_CLI, COREUTILS_TIMEOUT, &serving, limit), None);
+    assert_eq!(hook_duration("serving", RESPONSIVE_CLI, &serving, limit), None);
     let other_pod_released = format!("{}{PEER_LINE}", myself_line("released:u-2", "101-200"));
     assert_eq!(
-        hook_duration("another", RESPONSIVE_CLI, COREUTILS_TIMEOUT, &other_pod_released, limit),
+        hook_duration("another", RESPONSIVE_CLI, &other_pod_released, limit),
         None,
         "the hook should ignore another Pod's release marker"
     );
     let released = format!("{}{PEER_LINE}", myself_line("released:u-1", ""));
-    assert!(hook_duration("released", RESPONSIVE_CLI, COREUTILS_TIMEOUT, &released, limit).is_some());
+    assert!(hook_duration("released", RESPONSIVE_CLI, &released, limit).is_some());
 }
 
 #[test]
 fn exits_for_lone_node_without_slots() {
     let limit = Duration::from_secs(5);
-    assert!(
-        hook_duration("alone", RESPONSIVE_CLI, COREUTILS_TIMEOUT, &myself_line("valkey-c-0-0", ""), limit)
-            .is_some()
-    );
+    assert!(hook_duration("alone", RESPONSIVE_CLI, &myself_line("valkey-c-0-0", ""), limit).is_some());
     assert_eq!(
-        hook_duration(
-            "sole",
-            RESPONSIVE_CLI,
-            COREUTILS_TIMEOUT,
-            &myself_line("valkey-c-0-0", "0-16383"),
-            limit
-        ),
+        hook_duration("sole", RESPONSIVE_CLI, &myself_line("valkey-c-0-0", "0-16383"), limit),
         None,
         "the hook should wait for a lone node that owns slots"
     );
@@ -164,7 +140,7 @@ fn waits_for_starting_server() {
     let partial_file = "vars currentEpoch 0 lastVoteEpoch 0\n";
     for (name, nodes_conf) in [("no-file", ""), ("partial-file", partial_file)] {
         assert_eq!(
-            hook_duration(name, "exit 1", COREUTILS_TIMEOUT, nodes_conf, limit),
+            hook_duration(name, "exit 1", nodes_conf, limit),
             None,
             "{name}: the hook should wait until the server can handle SIGTERM"
         );
@@ -180,70 +156,23 @@ fn startup_wait_times_out() {
     };
     let partial_file = "vars currentEpoch 0 lastVoteEpoch 0\n";
     for (name, nodes_conf) in [("stuck-no-file", ""), ("stuck-partial-file", partial_file)] {
-        let took = run_modified_hook(
-            name,
-            "exit 1",
-            COREUTILS_TIMEOUT,
-            nodes_conf,
-            Duration::from_secs(15),
-            shorten_timeout,
-        )
-        .unwrap();
+        let took =
+            run_modified_hook(name, "exit 1", nodes_conf, Duration::from_secs(15), shorten_timeout).unwrap();
         assert!(took >= Duration::from_secs(2), "{name}: gave up too early, after {took:?}");
     }
 }
 
-/// An error does not mean that the server is hung. `valkey-cli` may exit with either 0 or 1 after
-/// printing one.
+/// A server that is blocked by a slow command may hold the last copy.
 #[test]
-fn keeps_waiting_after_error_replies() {
+fn keeps_waiting_for_unresponsive_server() {
     let serving = format!("{}{PEER_LINE}", myself_line("valkey-c-0-0", "101-200"));
-    // The hook sends the first `PING` after 2 s and the second 2 s later.
-    let limit = Duration::from_secs(5);
-    let replies = [
-        ("busy", "BUSY Valkey is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE."),
-        ("loading", "LOADING Valkey is loading the dataset in memory"),
-        ("noauth", "NOAUTH Authentication required."),
-        ("wrongpass", "WRONGPASS invalid username-password pair or user is disabled."),
-        ("refused", "Could not connect to Valkey at /dev/shm/valkey.sock: Connection refused"),
-    ];
-    std::thread::scope(|threads| {
-        for (name, reply) in replies {
-            for code in [0, 1] {
-                let (serving, name) = (&serving, format!("{name}-{code}"));
-                let fake_script = format!("echo '{reply}'; exit {code}");
-                threads.spawn(move || {
-                    assert_eq!(
-                        hook_duration(&name, &fake_script, NON_EXPIRING_TIMEOUT, serving, limit),
-                        None,
-                        "{name}"
-                    );
-                });
-            }
-        }
-        threads.spawn(|| {
-            let took = hook_duration("no-cli", "exit 127", NON_EXPIRING_TIMEOUT, &serving, limit);
-            assert_eq!(took, None, "a missing valkey-cli should not count as a hung server");
-        });
-    });
-}
-
-#[test]
-fn exits_for_unresponsive_server() {
-    let serving = format!("{}{PEER_LINE}", myself_line("valkey-c-0-0", "101-200"));
-    for (name, timeout) in [("hung-coreutils", COREUTILS_TIMEOUT), ("hung-busybox", BUSYBOX_TIMEOUT)] {
-        let took = hook_duration(name, HANGING_CLI, timeout, &serving, Duration::from_mins(1));
-        let took = took.unwrap();
-        assert!(took < Duration::from_secs(18), "{name}: took {took:?}, so the hang was not detected");
-        assert!(took >= Duration::from_secs(5), "{name}: gave up too early, after {took:?}");
-    }
+    assert_eq!(hook_duration("hung", HANGING_CLI, &serving, Duration::from_secs(12)), None);
 }
 
 #[test]
 fn exits_before_grace_period_expires() {
     let serving = format!("{}{PEER_LINE}", myself_line("valkey-c-0-0", "101-200"));
-    let took =
-        hook_duration("end", RESPONSIVE_CLI, COREUTILS_TIMEOUT, &serving, Duration::from_mins(1)).unwrap();
+    let took = hook_duration("end", RESPONSIVE_CLI, &serving, Duration::from_mins(1)).unwrap();
     assert!(
         (HOOK_TIMEOUT_SECONDS - 2..=HOOK_TIMEOUT_SECONDS + 3)
             .contains(&i64::try_from(took.as_secs()).unwrap()),

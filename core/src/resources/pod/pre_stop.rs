@@ -3,7 +3,7 @@
 //! The hook works with any image that has `sh` and `sleep`, and waits without a password or network. The
 //! operator releases a node by setting `cluster-announce-human-nodename` to a marker. The hook polls
 //! `nodes.conf` on /dev/shm for it, because Valkey 8.0 to 9.1 immediately write that setting there (measured).
-//! Without `timeout` or `valkey-cli` it still works, but cannot detect a hung node or fail over to a replica.
+//! Without `timeout` or `valkey-cli` it still works, but cannot fail over to a replica.
 //!
 //! The hook's requirements are checked before the node starts. Otherwise, a broken hook would go unnoticed
 //! until data was lost.
@@ -33,26 +33,25 @@ exit 1
 ///
 /// - The operator has released the node.
 /// - The node is alone and owns no slots, so nothing depends on it.
-/// - The node has not replied for 5 s. An error counts as a reply.
 /// - The timeout has expired.
+///
+/// It also waits for a node that does not respond. Such a node may hold the last copy, and could not handle SIGTERM
+/// before it responds again anyway.
 ///
 /// The hook waits up to 30 s for a starting node to write `nodes.conf`, which shows that its signal
 /// handlers are installed. Without a handler, the kernel drops a SIGTERM sent to a container's PID 1.
 /// The signal is not resent, so the Pod would linger for its whole grace period. (On a busy machine,
 /// this affected 9 of 129 Pods that were deleted within 2 s of being bound.)
 ///
-/// `end`, `ask` and `born` are uptimes in seconds: the timeout, the next `PING`, and the deadline for
-/// `nodes.conf`. `own` holds the node's slots. `pre_stop_lifecycle` replaces `MARK` with the release
-/// marker and `SOCKET` with the path of the node's Unix socket.
+/// `end` and `born` are uptimes in seconds: the timeout, and the deadline for
+/// `nodes.conf`. `own` holds the node's slots. `pre_stop_lifecycle` replaces `MARK` with the release marker.
 ///
 /// Notes on the shell:
 ///
 /// - `BusyBox` without `FANCY_SLEEP` accepts only whole seconds.
-/// - On expiry, `timeout` returns 124 (coreutils) or 143 for SIGTERM (`BusyBox`, in Alpine images).
 /// - Reading /proc/uptime is the only way to get the time without forking.
 const WAIT_SCRIPT: &str = r#"read -r now _ < /proc/uptime
 end=$(( ${now%.*} + $1 ))
-ask=$(( ${now%.*} + 2 ))
 born=$(( ${now%.*} + 30 ))
 while read -r now _ < /proc/uptime && [ "${now%.*}" -lt "$end" ]; do
   nodes=0 own=
@@ -64,11 +63,6 @@ while read -r now _ < /proc/uptime && [ "${now%.*}" -lt "$end" ]; do
   done < /dev/shm/nodes.conf
   [ "$nodes" -eq 1 ] && [ -z "$own" ] && exit 0
   [ "$nodes" -eq 0 ] && [ "${now%.*}" -ge "$born" ] && exit 0
-  if [ "${now%.*}" -ge "$ask" ]; then
-    timeout 5 valkey-cli -s SOCKET ping > /dev/null 2>&1
-    case $? in 124|143) exit 0 ;; esac
-    ask=$(( ${now%.*} + 2 ))
-  fi
   sleep 0.1 2> /dev/null || sleep 1
 done
 "#;
