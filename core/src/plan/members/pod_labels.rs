@@ -3,6 +3,7 @@
 
 use crate::model::pod::RoleLabel;
 use crate::model::{ApiStep, Phase, Plan, Proposal, Reason};
+use crate::plan::analysis::replacement_backoff::is_kept_for_diagnosis;
 use crate::plan::analysis::shards::has_slots;
 use crate::resources::metadata::encode_added;
 use crate::view::{ClusterView, Member};
@@ -49,7 +50,7 @@ pub(crate) fn set_role_labels(v: &ClusterView<'_>) -> Plan {
         if has_slots(v, shard) && primary_uid.is_none() {
             continue;
         }
-        for m in members.iter().filter(|m| m.is_staying()) {
+        for m in members.iter().filter(|m| m.is_staying() || is_kept_for_diagnosis(v, m)) {
             let (role, note) = if Some(&m.pod.uid) == primary_uid {
                 (Some(RoleLabel::Primary), "primary of its shard")
             } else if is_deposed(v, m) {
@@ -71,6 +72,7 @@ pub(crate) fn set_role_labels(v: &ClusterView<'_>) -> Plan {
 fn is_deposed(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     match m.node() {
         Some(node) => v.snapshot.history.copies.unresponsive_owners.contains(&node.id),
+        None if matches!(m.pod.phase, Phase::Finished { .. }) => false,
         // Without a reply, rely on the label: both `primary` and `deposed` mean that it was the primary.
         None => m.pod.role_label.is_some(),
     }
