@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::setting_values::{buffer_limits, parse_bytes, without_quotes};
-use super::valkey_config::{BACKLOG, BUFFER_LIMITS, CLIENT_MEMORY, MAXMEMORY, UNCOUNTED_REPLIES};
+use super::valkey_config::{
+    BACKLOG, BUFFER_LIMITS, BUS_BUFFER, CLIENT_MEMORY, MAXMEMORY, TRACKED_KEYS, UNCOUNTED_REPLIES,
+};
 
 /// The percentage of the limit used for `maxmemory`. Never lower it, or running clusters would evict
 /// keys or reject writes.
@@ -24,6 +26,10 @@ const FRAGMENTATION_PERCENT: u64 = 5;
 const REPLICA_PERCENT: u64 = 45;
 /// The percentage of spare memory used for client buffers. The remainder is reserved for forks.
 const CLIENT_PERCENT: u64 = 30;
+/// The memory for one key in the client tracking table, in bytes.
+const TRACKED_KEY_BYTES: u64 = 128;
+/// Valkey's default for [`TRACKED_KEYS`].
+const DEFAULT_TRACKED_KEYS: u64 = 1_000_000;
 /// Valkey's default output buffer limits for non-replica clients.
 const NON_REPLICA_LIMITS: [(&str, &str); 2] = [("normal", "0 0 0"), ("pubsub", "33554432 8388608 60")];
 
@@ -107,11 +113,32 @@ impl MemoryBudget {
         used.saturating_mul(2) <= self.data.saturating_add(self.fork_reserve())
     }
 
+    /// Returns the limit for the messages that are queued for one peer on the cluster bus, in bytes. Peers share
+    /// the messages, so it also bounds the total.
+    ///
+    /// It exceeds the client buffers, so any message that a client can send also fits. The queue counts towards
+    /// `maxmemory`, and so needs no share of its own.
+    fn bus_buffer(&self) -> u64 {
+        self.client_buffers
+            .saturating_add(self.client_buffers / 2)
+            .max(self.replica_buffer.min(self.limit / 7))
+    }
+
+    /// Returns how many keys client-side caching may track. Beyond that, the node invalidates keys early.
+    fn tracked_keys(&self) -> u64 {
+        (self.limit / 16 / TRACKED_KEY_BYTES).clamp(1, DEFAULT_TRACKED_KEYS)
+    }
+
     /// Returns the settings that keep the buffers of a node within this budget, except those that
     /// `config` sets itself. Older versions lack some of them.
     pub fn buffer_settings(&self, config: &BTreeMap<String, String>) -> BTreeMap<String, String> {
         let mut settings = BTreeMap::new();
-        let mut sizes = vec![(BACKLOG, self.backlog), (CLIENT_MEMORY, self.client_buffers)];
+        let mut sizes = vec![
+            (BACKLOG, self.backlog),
+            (CLIENT_MEMORY, self.client_buffers),
+            (BUS_BUFFER, self.bus_buffer()),
+            (TRACKED_KEYS, self.tracked_keys()),
+        ];
         sizes.extend(UNCOUNTED_REPLIES.map(|key| (key, 0)));
         for (key, size) in sizes {
             if !config.contains_key(key) {
@@ -158,7 +185,7 @@ fn server_overhead(limit: u64, data: u64) -> u64 {
 }
 
 /// Returns the memory left for buffers and a fork.
-fn spare_memory(limit: u64, data: u64) -> u64 {
+pub(super) fn spare_memory(limit: u64, data: u64) -> u64 {
     limit.saturating_sub(data).saturating_sub(server_overhead(limit, data))
 }
 
@@ -234,6 +261,8 @@ mod tests {
         ]);
         let expected = config(&[
             ("client-output-buffer-limit", "normal 0 0 0 replica 15401484 0 0"),
+            ("cluster-link-sendbuf-limit", "15401484"),
+            ("tracking-table-max-keys", "65536"),
             ("min-string-size-avoid-copy-reply", "0"),
             ("min-string-size-avoid-copy-reply-threaded", "0"),
             ("repl-backlog-size", "4194304"),

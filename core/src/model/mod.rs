@@ -27,6 +27,7 @@ pub mod known_faults;
 pub mod leadership;
 pub mod lost_writes;
 pub mod memory_budget;
+pub mod memory_pressure;
 pub mod modules;
 pub mod node;
 pub mod node_summary;

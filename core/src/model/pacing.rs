@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 use std::fmt;
 
 use super::advice::Remedy;
+use super::memory_pressure::CODE_BYTES;
 use std::num::NonZeroU64;
 
 /// The copy-on-write cost of changing one key, in bytes. It covers pages in the hash table, the key and
@@ -23,8 +24,6 @@ const FORK_SLOWDOWN: u64 = 5;
 /// The assumed size of a write, in bytes, for estimating the cost of queued writes before any rate has been
 /// measured.
 const SHORT_WRITE_BYTES: u64 = 64;
-/// Part of `used_memory_rss` that is code, which the kernel can reclaim, in bytes.
-const CODE_BYTES: u64 = 8 << 20;
 /// The child's memory overhead in bytes, excluding copied pages and page tables.
 const CHILD_OVERHEAD_BYTES: u64 = 2 << 20;
 /// The child's assumed throughput until it reports progress, in bytes per millisecond (measured on two
@@ -173,8 +172,8 @@ impl fmt::Display for GuardFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoRoom => f.write_str(
-                "its memory limit leaves too little free memory for a fork; delete keys, lower maxmemory, or \
-                 raise spec.resources.limits.memory",
+                "its memory limit leaves too little free memory for a fork; raise \
+                 spec.resources.limits.memory, because deleting keys frees little if the memory is fragmented",
             ),
             Self::TooSlow => write!(
                 f,

@@ -8,6 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::acl::{self, AppliedValues};
 use super::desired::Desired;
 use super::ids::Version;
+use super::memory_pressure::defrag::{ACTIVE_DEFRAG, DEFRAG_SETTINGS};
+use super::memory_pressure::lowered_maxmemory::MAXMEMORY_RECORD;
 use super::modules::ON_WRITE_ERROR;
 use super::node::{NODENAME, NodeReport, PRIMARY_USER, WORKING_DIRECTORY};
 use super::pod::Pod;
@@ -96,6 +98,13 @@ pub const BUFFER_LIMITS: &str = "client-output-buffer-limit";
 
 /// Setting that limits the total size of all client buffers.
 pub const CLIENT_MEMORY: &str = "maxmemory-clients";
+
+/// Setting that limits the messages queued for one peer on the cluster bus, which carries `PUBLISH`. A link that
+/// exceeds it is closed and reopened.
+pub const BUS_BUFFER: &str = "cluster-link-sendbuf-limit";
+
+/// Setting that limits the number of keys tracked for client-side caching.
+pub const TRACKED_KEYS: &str = "tracking-table-max-keys";
 
 /// Settings for Valkey 9's zero-copy replies. These replies are not charged to any client, so
 /// [`CLIENT_MEMORY`] does not limit them: six stalled subscribers held 145 MiB instead of 11 MiB
@@ -234,10 +243,14 @@ pub fn settings_to_read<'a>(desired: &'a Desired, pods: impl IntoIterator<Item =
         SERVE_STALE_DATA,
     ];
     let memory_settings = WITHOUT_FILES.map(|(key, _)| key).into_iter().chain(UNCOUNTED_REPLIES);
-    let managed: Vec<&str> = managed.into_iter().chain(memory_settings).collect();
+    let mut managed: Vec<&str> = managed.into_iter().chain(memory_settings).collect();
+    let pods: Vec<&Pod> = pods.into_iter().collect();
+    if pods.iter().any(|p| p.memory_limit.is_some()) {
+        let with_limit = [BUS_BUFFER, TRACKED_KEYS, MAXMEMORY_RECORD, ACTIVE_DEFRAG];
+        managed.extend(with_limit.into_iter().chain(DEFRAG_SETTINGS));
+    }
     let announced = super::addresses::announcement::SETTINGS;
     let mut keys: Vec<String> = managed.iter().chain(&announced).map(|k| (*k).to_owned()).collect();
-    let pods: Vec<&Pod> = pods.into_iter().collect();
     if desired.template.tls.is_some() || pods.iter().any(|p| p.has_certificates) {
         keys.extend(
             super::certificates::SETTINGS.into_iter().chain(super::tls_mode::SETTINGS).map(str::to_owned),
