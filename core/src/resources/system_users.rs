@@ -10,6 +10,7 @@ use sha2::{Digest, Sha256};
 
 use super::revision::to_hex;
 use super::valkey_conf::{PRIMARY_FILE, USERS_FILE};
+use crate::model::NodeReport;
 
 /// The operator's user.
 pub const OPERATOR_USER: &str = "_operator";
@@ -50,6 +51,13 @@ const UNBLOCK_PERMISSIONS: &str = "+client|unblock";
 /// Permissions to arm a fence on a replica. A fence consists of commands queued behind a blocking call, which on a
 /// replica is an `XREAD` on a nonexistent key.
 const FENCE_PERMISSIONS: &str = "+readonly +xread";
+/// Permission to exempt a connection from `maxmemory-clients`, so that a connection storm cannot evict it.
+pub const NO_EVICT_PERMISSION: &str = "+client|no-evict";
+/// Permission to return free pages to the kernel under memory pressure.
+pub const PURGE_PERMISSION: &str = "+memory|purge";
+/// Permission to stop a primary that is stuck in a script. Such a node rejects `ACL SETUSER`, so the operator cannot
+/// grant itself this permission only when it needs it.
+pub const SHUTDOWN_PERMISSION: &str = "+shutdown";
 /// Fencing permissions that the operator's user may lack on nodes created by an earlier release.
 pub const NEWER_FENCE_PERMISSIONS: [&str; 4] = ["+client|kill", "+wait", "+readonly", "+xread"];
 
@@ -112,6 +120,9 @@ pub fn user_permissions(user: &str) -> impl Iterator<Item = &'static str> + use<
             WRITE_PAUSE_PERMISSIONS,
             UNBLOCK_PERMISSIONS,
             FENCE_PERMISSIONS,
+            NO_EVICT_PERMISSION,
+            PURGE_PERMISSION,
+            SHUTDOWN_PERMISSION,
         ],
         REPLICATION_USER => &[REPLICATION_PERMISSIONS, ROLE_PERMISSION, HAND_OVER_PERMISSION],
         BACKUP_USER => &[
@@ -119,12 +130,20 @@ pub fn user_permissions(user: &str) -> impl Iterator<Item = &'static str> + use<
             WRITE_PAUSE_PERMISSIONS,
             DEAD_MANS_SWITCH_PERMISSIONS,
             REWIND_CHECK_PERMISSIONS,
+            NO_EVICT_PERMISSION,
         ],
-        RESTORE_USER => &[RESTORE_PERMISSIONS, REPLAY_PERMISSIONS, READ_PERMISSIONS],
-        JOURNAL_USER => &[JOURNAL_PERMISSIONS],
+        RESTORE_USER => &[RESTORE_PERMISSIONS, REPLAY_PERMISSIONS, READ_PERMISSIONS, PURGE_PERMISSION],
+        JOURNAL_USER => &[JOURNAL_PERMISSIONS, NO_EVICT_PERMISSION],
         _ => &[EXPORTER_PERMISSIONS],
     };
     permissions.iter().flat_map(|group| group.split_whitespace())
+}
+
+/// Whether the operator's user has this permission on the node. On a node created by an earlier release, the operator
+/// must first grant itself the newer ones.
+pub fn operator_may(node: &NodeReport, permission: &str) -> bool {
+    let rules = node.users.as_ref().and_then(|users| users.get(OPERATOR_USER));
+    rules.is_some_and(|rules| rules.contains(permission))
 }
 
 /// Returns the permissions of [`BACKUP_USER`], [`RESTORE_USER`] or [`JOURNAL_USER`].

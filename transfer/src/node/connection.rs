@@ -11,6 +11,7 @@ use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use valkey_cluster_core::protocol::Info;
 use valkey_cluster_core::protocol::resp::{self, Value};
+use valkey_cluster_core::resources::system_users::{BACKUP_USER, JOURNAL_USER};
 use valkey_cluster_socket::{BlockingSocket, SocketHandle};
 
 use super::error_replies;
@@ -101,6 +102,12 @@ impl Connection {
             // arguments.
             if let Value::Error(message) = this.receive()? {
                 return Err(this.refusal(&message.replace(password, "…")));
+            }
+            // These users run alongside applications, whose connection storms must not evict them. A node that
+            // is running a script rejects the command, which is harmless.
+            if [BACKUP_USER, JOURNAL_USER].contains(&user.as_str()) {
+                this.send(&["CLIENT", "NO-EVICT", "ON"])?;
+                this.receive()?;
             }
         }
         this.set_reply_timeout(timeout);
