@@ -80,6 +80,10 @@ async fn run_operator_commands(node: &dyn Node, other: SocketAddr) {
     let _ = commands::acl_deluser(node, "app").await;
     let _ = node.call(&["CLIENT", "KILL", "TYPE", "pubsub"]).await;
     let _ = node.call(&["CLIENT", "UNBLOCK", "0"]).await;
+    let _ = node.call(&["CLIENT", "NO-EVICT", "ON"]).await;
+    let _ = commands::purge_memory(node).await;
+    // This form needs the same permission as the real command, but leaves the server running.
+    let _ = node.call(&["SHUTDOWN", "ABORT"]).await;
     let _ = node.call(&["READONLY"]).await;
     let _ = node.call(&["XREAD", "BLOCK", "1", "STREAMS", "fence", "$"]).await;
     let _ = pause::send(node, &guard_commands::admit(1, 1)).await;

@@ -76,6 +76,13 @@ pub(super) fn requeue_delay(
         // This pass detected data loss, which the next pass reports.
         delay = AFTER_STEP;
     }
+    if memory.history.observations.memory.has_news_since(&snapshot.history.memory) {
+        delay = AFTER_STEP;
+    }
+    // Monitors only report changes in memory, but a node that stays fragmented is replaced.
+    if !snapshot.history.memory.pressure.is_empty() {
+        delay = delay.min(MAX_POLL_INTERVAL);
+    }
     let rewind = memory.published.status.as_ref().and_then(|status| status.rewind.as_ref());
     if let Some(rewind) = rewind.filter(|rewind| rewind.uid == snapshot.desired.key.uid)
         && (!rewind.has_ended() || snapshot.is_closed_for_rewind())
@@ -168,12 +175,19 @@ fn delay_for_plan(
 /// Whether the step succeeded and another may follow as soon as its effect is observed.
 fn may_enable_next_step(result: &StepResult) -> bool {
     use StepKind::{
-        GuardFork, HoldWrites, MigrateSlots, SetAntiAffinityLabel, SetGate, SetMetadata, SetRole,
+        GuardFork, HoldWrites, MigrateSlots, PurgeMemory, SetAntiAffinityLabel, SetGate, SetMetadata, SetRole,
     };
     result.outcome == Outcome::Done
         && !matches!(
             result.proposal.step.kind(),
-            SetGate | SetRole | SetAntiAffinityLabel | SetMetadata | GuardFork | HoldWrites | MigrateSlots
+            SetGate
+                | SetRole
+                | SetAntiAffinityLabel
+                | SetMetadata
+                | GuardFork
+                | HoldWrites
+                | MigrateSlots
+                | PurgeMemory
         )
 }
 

@@ -14,6 +14,7 @@ use crate::model::{
     Desired, Moment, NodeId, NodeReport, ObservationHistory, Observed, Phase, Pod, PodName, PodUid,
     RecordedState, Snapshot, valkey_config,
 };
+use crate::resources::system_users::{NO_EVICT_PERMISSION, operator_may};
 use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
 use crate::state::history::PassHistory;
@@ -37,6 +38,8 @@ pub(super) async fn probe_members(
 ) -> Reports {
     let Some(access) = memory.access() else { return Reports::new() };
     let PassHistory { observations: history, sampler, .. } = &mut memory.history;
+    // A summary has neither a replica's memory nor the count of evicted clients.
+    sampler.request_reports_from(&ctx.monitors.take_memory_changes(&spec.key));
     let running = running_pods_by_address(pods);
     // A worker failure first shows on a primary, whose host stops acknowledging TCP packets. Expect the
     // worker's other members to be unresponsive (`silent`) too, so that probing them does not delay the
@@ -126,7 +129,11 @@ pub(super) async fn add_functions(ctx: &Ctx, snapshot: &mut Snapshot, memory: &m
 
 /// Monitors every running node, so that a lost connection triggers a pass immediately. Also shares the
 /// observation connection pool with the node metrics scraper.
-pub(super) fn update_monitors(ctx: &Ctx, snapshot: &Snapshot, memory: &ClusterMemory) {
+pub(super) fn update_monitors(ctx: &Ctx, snapshot: &Snapshot, memory: &mut ClusterMemory) {
+    let mut reports = snapshot.valkey.nodes.values().filter_map(Observed::reported).peekable();
+    if reports.peek().is_some() {
+        memory.connections.may_use_no_evict = reports.all(|node| operator_may(node, NO_EVICT_PERMISSION));
+    }
     ctx.memory.share_access(&snapshot.desired.key.uid, memory);
     let Some(access) = memory.access() else { return };
     let running = snapshot.kubernetes.pods.values().filter(|p| p.phase == Phase::Running);
@@ -134,4 +141,7 @@ pub(super) fn update_monitors(ctx: &Ctx, snapshot: &Snapshot, memory: &ClusterMe
         running.filter_map(|p| Some((p.uid.clone(), SocketAddr::new(p.ip?, ctx.ports.client)))).collect();
     let _runtime = ctx.runtimes.monitors.enter();
     ctx.monitors.set_members(&snapshot.desired.key, &targets, &access);
+    let pods = snapshot.kubernetes.pods.values();
+    let levels = pods.filter_map(|pod| Some((pod.uid.clone(), snapshot.pressure_levels(pod)?))).collect();
+    ctx.monitors.set_pressure_levels(&snapshot.desired.key, &levels);
 }

@@ -281,6 +281,7 @@ fn assemble_report(
         modules: info.modules(),
         keys: info.keys()?,
         redirects: info.errors("MOVED"),
+        evicted_clients: info.count("evicted_clients"),
         hand_overs: cluster.hand_overs,
         loading: info.is_loading(),
         replication_enabled: can_replicate,

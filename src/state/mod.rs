@@ -104,6 +104,8 @@ pub struct Connections {
     pub transfers: BTreeMap<TransferKind, ProgressPoll<TransferProgress>>,
     /// The poller for the running journal's report.
     pub journal: Option<ProgressPoll<JournalReport>>,
+    /// Whether the nodes are known to permit `CLIENT NO-EVICT`. Those from earlier releases would log a denial.
+    pub may_use_no_evict: bool,
 }
 
 /// Passwords and certificates, as last read or written.
@@ -192,10 +194,9 @@ impl ClusterMemory {
             NodeTransport::Tls(tls) => Some(tls.clone()),
         };
         let exceptions = self.credentials.certificates.exceptions.clone();
-        self.credentials
-            .system_users
-            .as_ref()
-            .map(|credentials| ConnectOptions { exceptions, ..operator_access(credentials, tls) })
+        let (credentials, no_evict) =
+            (self.credentials.system_users.as_ref()?, self.connections.may_use_no_evict);
+        Some(ConnectOptions { exceptions, no_evict, ..operator_access(credentials, tls) })
     }
 
     /// Caches the system users' Secret and its passwords.

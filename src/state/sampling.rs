@@ -6,6 +6,7 @@
 //! - a few slot owners in rotation (the sample)
 //! - one other node in rotation
 //! - nodes that have not given a full report yet, or have been sent a command since their last one
+//! - nodes whose monitor has seen their memory change near the limit
 //! - nodes whose self-reported state the sample does not confirm
 //! - all members of a shard in which a member is unreachable, unsettled, missing or stopping
 //! - a majority of the slot owners while a node has to be proven dead
@@ -253,6 +254,13 @@ impl ReportSampler {
         let report = NodeReport { peers: Peers::default(), ..report.clone() };
         let is_due = !is_summary_sufficient(&report);
         self.last_reports.insert(uid.clone(), CachedReport { report, at: self.now, is_due });
+    }
+
+    /// Requests full reports from these Pods' nodes.
+    pub fn request_reports_from(&mut self, uids: &BTreeSet<PodUid>) {
+        for (uid, cached) in &mut self.last_reports {
+            cached.is_due |= uids.contains(uid);
+        }
     }
 
     /// Requests full reports from shards that a step changed or that the plan is waiting for.

@@ -456,9 +456,13 @@ pub async fn flush_all(node: &dyn Connection, user: &str) -> Result<(), ValkeyEr
     node.call_many(&pipeline).await.into_iter().try_for_each(|response| response?.ok())
 }
 
-/// Shuts the node down immediately. First grants `user` the `SHUTDOWN` permission, which it otherwise lacks.
-pub async fn shut_down(node: &dyn Connection, user: &str) -> Result<(), ValkeyError> {
-    acl_setuser(node, user, &["+shutdown"]).await?;
+/// `MEMORY PURGE`: returns the allocator's free pages to the kernel.
+pub async fn purge_memory(node: &dyn Connection) -> Result<(), ValkeyError> {
+    node.call(&["MEMORY", "PURGE"]).await?.ok()
+}
+
+/// Shuts the node down immediately, even during a script.
+pub async fn shut_down(node: &dyn Connection) -> Result<(), ValkeyError> {
     match node.call(&["SHUTDOWN", "NOSAVE", "NOW", "FORCE"]).await {
         // On success, the node exits without replying.
         Ok(_) | Err(ValkeyError::Reset) => Ok(()),

@@ -90,7 +90,13 @@ pub struct ConnectOptions {
     /// (`TCP_USER_TIMEOUT`). `None` uses the kernel default of about 15 minutes. Only the health monitors'
     /// connections apply it.
     pub ack_timeout: Option<Duration>,
+    /// Whether connections send [`NO_EVICT`]. Nodes from an earlier release must first grant the permission.
+    pub no_evict: bool,
 }
+
+/// Exempts a connection from `maxmemory-clients`. Otherwise a connection storm could close it, which would look like
+/// a crash, or disarm a fence. A node that is running a script rejects the command, which is harmless.
+pub(super) const NO_EVICT: [&str; 3] = ["CLIENT", "NO-EVICT", "ON"];
 
 /// Per-address overrides of the cluster's transport.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

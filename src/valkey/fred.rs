@@ -33,7 +33,9 @@ use futures::future::{BoxFuture, Shared};
 use rustls::ClientConfig;
 use tokio::task::AbortHandle;
 
-use super::connection::{CommandTimeouts, ConnectOptions, Connection, Connector, byte_args, with_timeout};
+use super::connection::{
+    CommandTimeouts, ConnectOptions, Connection, Connector, NO_EVICT, byte_args, with_timeout,
+};
 use super::login::{self, Login};
 use super::protocol::error::ValkeyError;
 use super::protocol::reply::Reply;
@@ -124,6 +126,12 @@ impl Login for FredNode {
             }
         })
         .await?;
+        if access.no_evict
+            && let Err(why) = this.call(&NO_EVICT).await
+            && why.is_connection_error()
+        {
+            return Err(why);
+        }
         Ok(this)
     }
 }

@@ -73,6 +73,7 @@ impl ConnectionPool {
 fn can_reuse(a: &ConnectOptions, b: &ConnectOptions) -> bool {
     let limits = CommandTimeouts { connect: b.limits.connect, ..a.limits };
     limits == b.limits
+        && a.no_evict == b.no_evict
         && (&a.username, &a.password, &a.tls, &a.former) == (&b.username, &b.password, &b.tls, &b.former)
 }
 

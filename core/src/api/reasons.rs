@@ -118,8 +118,8 @@ reasons! {
              cause this";
         NodeBusy: "A node has been loading data or running a script or command for 10 s.",
             "stop a script with `kubectl valkey cli NAME -n NAMESPACE --pod POD -- script kill`, or a \
-             function with `function kill`; if the node is loading data, wait, because deleting its Pod \
-             discards its copy";
+             function with `function kill`; if that fails with `UNKILLABLE`, delete the Pod, and an in-sync replica \
+             takes over; if the node is loading data, wait, because deleting its Pod discards its copy";
         NodeRejectsOperator: "The operator has been unable to authenticate to a node for 10 s.",
             "revert manual changes to the `_operator` user or its Secret, and renew an expired certificate; see \
              \"The operator is locked out\" in the manual";
@@ -130,7 +130,8 @@ reasons! {
         Unseen: "A running Pod is unresponsive during cluster formation.",
             "check the Pod's connectivity and log: `kubectl valkey logs NAME -n NAMESPACE`";
         CrashLoop: "New Pods keep crashing. The message includes their last log line.",
-            "fix `spec.image`, `spec.modules` or `spec.config`, which triggers an immediate retry; for the \
+            "raise `spec.resources.limits.memory` if they are OOMKilled, and otherwise fix `spec.image`, \
+             `spec.modules` or `spec.config`, which triggers an immediate retry; for the \
              full log, run `kubectl valkey logs NAME -n NAMESPACE`";
         NoWorker: "A member has no eligible worker or violates a `Required` rule. Existing members keep \
             serving.",
@@ -215,6 +216,12 @@ reasons! {
         MemoryOvercommitted: "The settings in `spec.config`, or a primary that is larger than its replicas, could push a \
             node over its memory limit.",
             "raise `spec.resources.limits.memory`, or remove the memory settings from `spec.config`";
+        MemoryPressure: "A node's resident memory is close to its limit, usually because of fragmentation. The operator \
+            defragments or replaces it, and lowers `maxmemory` as a last resort.",
+            "raise `spec.resources.limits.memory` if it persists, and leave capacity for a replacement Pod";
+        ClientsEvicted: "In the last five minutes, a node disconnected clients whose buffers exceeded \
+            `maxmemory-clients`.",
+            "open fewer connections at once, fix slow subscribers, or raise `spec.resources.limits.memory`";
         GracePeriodTooShort: "A full sync takes longer than a terminating Pod keeps serving.",
             "raise `spec.terminationGracePeriodSeconds`";
         ResizeFailed: "Kubernetes rejected or deferred an in-place resize, so the Pod is replaced instead.",

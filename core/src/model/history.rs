@@ -13,6 +13,7 @@ use super::fence::{LastContact, LostPrimaries};
 use super::full_sync::{CopyHistory, GuardState};
 use super::ids::{Moment, NodeId, PodName, PodUid, Shard, WorkerName};
 use super::lost_writes::LossHistory;
+use super::memory_pressure::history::MemoryHistory;
 use super::plan::Outcome;
 use super::progress::Progress;
 use super::repeats::Repeats;
@@ -92,6 +93,8 @@ pub struct ObservationHistory {
     pub losses: LossHistory,
     /// Pods whose nodes reject writes because their memory is full.
     pub out_of_memory: BTreeSet<PodUid>,
+    /// Memory pressure, its remedies, and evicted clients.
+    pub memory: MemoryHistory,
     /// When slots were first seen assigned to an unresponsive node.
     pub primary_missing_since: Option<Moment>,
     /// When slots were first seen without an owner even though all nodes respond.

@@ -116,6 +116,8 @@ pub struct NodeReport {
     pub keys: u64,
     /// Number of `MOVED` replies since startup.
     pub redirects: u64,
+    /// Number of clients that were disconnected to stay within `maxmemory-clients`, since startup.
+    pub evicted_clients: u64,
     /// Number of planned failover requests received from replicas (`CLUSTER FAILOVER` without options).
     pub hand_overs: u64,
     /// Whether the node is loading its data and cannot serve requests.
@@ -171,6 +173,7 @@ impl NodeReport {
             modules: LoadedModules::default(),
             keys: 0,
             redirects: 0,
+            evicted_clients: 0,
             hand_overs: 0,
             loading: false,
             replication_enabled: true,

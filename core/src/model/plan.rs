@@ -28,6 +28,8 @@ pub enum Reason {
     Upgrade,
     /// A worker is draining, or a member is terminating.
     Evacuate,
+    /// A member's resident memory is close to its limit.
+    Compact,
     /// A member would be better placed on another worker.
     Placement,
     /// Primaries are spread unevenly over workers or zones.
@@ -55,6 +57,7 @@ impl Reason {
         Self::Surplus,
         Self::Upgrade,
         Self::Evacuate,
+        Self::Compact,
         Self::Placement,
         Self::SpreadPrimaries,
         Self::Scale,
@@ -65,6 +68,11 @@ impl Reason {
         Self::Transfer,
     ];
 
+    /// Whether this is a reason to replace a working member, which needs the disruption budget.
+    pub fn is_planned_replacement(self) -> bool {
+        matches!(self, Self::Upgrade | Self::Evacuate | Self::Compact | Self::Placement)
+    }
+
     /// Returns a user-facing description, without a trailing period.
     pub fn description(self) -> &'static str {
         match self {
@@ -74,6 +82,7 @@ impl Reason {
             Self::Surplus => "There are more copies than desired",
             Self::Upgrade => "A member is outdated: it was created from an earlier spec",
             Self::Evacuate => "A worker is draining, or a member is terminating",
+            Self::Compact => "A member's resident memory is close to its limit",
             Self::Placement => "A member would be better placed on another worker",
             Self::SpreadPrimaries => "Primaries are spread unevenly over workers or zones",
             Self::Scale => "Slots belong to another shard",
@@ -317,8 +326,7 @@ impl Plan {
     }
 
     /// Whether the plan is *quiet*: there is nothing to do or wait for. Blocked actions are ignored because waiting
-    /// does not resolve them. Steps for backups and stable addresses are ignored too, as are steps that only
-    /// control when a node accepts writes.
+    /// does not resolve them. [Background steps](Step::is_background) are ignored too.
     pub fn quiet(&self) -> bool {
         self.is_complete() && self.waiting.is_empty()
     }
@@ -330,9 +338,7 @@ impl Plan {
 
     /// Like [`Self::quiet`], except that former primaries may still be redirecting clients.
     pub fn is_complete(&self) -> bool {
-        self.steps
-            .iter()
-            .all(|p| p.step.is_for_backup() || p.step.is_for_address() || p.step.only_controls_writes())
+        self.steps.iter().all(|p| p.step.is_background())
             && self.unfinished_waits().next().is_none()
             && self.balance_record.is_none()
     }

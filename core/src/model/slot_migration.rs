@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::ids::NodeId;
+use super::memory_pressure::Resident;
 use super::slots::Slots;
 
 /// Slots in a key-by-key migration, which `CLUSTER NODES` shows as `[slot->-id]` or `[slot-<-id]`. This is the only
@@ -78,6 +79,8 @@ pub struct Memory {
     pub databases: u32,
     /// Number of function libraries.
     pub libraries: u64,
+    /// The memory that counts towards the container's limit.
+    pub resident: Resident,
 }
 
 impl Memory {

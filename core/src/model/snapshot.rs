@@ -20,6 +20,8 @@ use super::history::ObservationHistory;
 use super::ids::{Moment, NodeId, PodName, PodUid, Revision, Shard, WorkerName};
 use super::in_sync::InSyncSets;
 use super::leadership::LeadershipState;
+use super::memory_budget::MemoryBudget;
+use super::memory_pressure::PressureLevels;
 use super::rollout::{Resize, Rollout};
 use super::spec_source::ProvenTemplate;
 use super::step::Object;
@@ -260,6 +262,12 @@ pub struct UserRequests {
 }
 
 impl Snapshot {
+    /// Returns the levels of resident memory at which the operator acts, if the Pod has a memory limit.
+    pub fn pressure_levels(&self, pod: &Pod) -> Option<PressureLevels> {
+        let budget = MemoryBudget::new(pod.memory_limit?, &self.desired.config);
+        Some(PressureLevels::new(budget.limit, budget.data))
+    }
+
     /// Returns the last rewind, ignoring a record that was copied from another cluster.
     pub fn rewind(&self) -> Option<&RewindRecord> {
         self.recorded.rewind.as_ref().filter(|record| record.request.uid == self.desired.key.uid)

@@ -42,6 +42,7 @@ const ESSENTIALS: &[Rule] = &[
     ("hold writes during elections", failover::hold_writes::pause_writes_on_candidates),
     ("fences", failover::fences::plan_fences),
     ("serve without a majority", failover::minority::serve_without_majority),
+    ("memory pressure", configuration::memory_pressure::relieve_memory_pressure),
 ];
 
 /// Gives the running nodes their certificates, settings, addresses and users.
@@ -51,6 +52,7 @@ const ESSENTIALS: &[Rule] = &[
 const CONFIGURATION: &[Rule] = &[
     ("certificates", configuration::certificates::publish_certificates),
     ("live settings", configuration::settings::apply_live_settings),
+    ("defragmentation", configuration::memory_pressure::enable_defragmentation),
     ("admit refused clients", addresses::refusals::admit_refused_clients),
     ("routes of Services", addresses::routes::route_services),
     ("address problems", addresses::problems::report_address_problems),
@@ -86,6 +88,7 @@ const TOPOLOGY: &[Rule] = &[
 /// wait for the groups above, since it runs in the urgent lane.
 const REPAIRS: &[Rule] = &[
     ("forced failover", failover::forced_failover::force_failovers),
+    ("stop busy primaries", failover::busy_primary::stop_busy_primaries),
     ("outrank replicas behind a cut", topology::outrank_replicas::outrank_partitioned_replicas),
     ("hand over from podless primaries", failover::podless_primary::hand_over_podless_primaries),
     ("give up unreachable shards", members::given_up::delete_given_up_members),

@@ -6,6 +6,7 @@ use std::str::FromStr;
 
 use super::error::ValkeyError;
 use crate::model::balance::CommandTime;
+use crate::model::memory_pressure::{CODE_BYTES, Resident};
 use crate::model::{Memory, Version, WriteState};
 
 /// The maximum number of lines in a reply. Real replies are far shorter (Valkey 9.1.2: about 250 for `INFO
@@ -150,7 +151,21 @@ impl Info {
             refused: self.errors("OOM"),
             databases: self.databases().map(|(n, ..)| n.saturating_add(1)).max().unwrap_or(0),
             libraries: bytes("number_of_libraries").unwrap_or(0),
+            resident: self.resident(),
         })
+    }
+
+    /// Returns the resident memory (section `memory`).
+    pub fn resident(&self) -> Resident {
+        // `allocator_rss_bytes` includes jemalloc's metadata: 2.5% of the active pages (measured on Valkey 9.1.0).
+        let metadata = self.count("allocator_active") / 32;
+        let buffers = ["mem_not_counted_for_evict", "mem_clients_normal", "mem_cluster_links"];
+        Resident {
+            total: self.count("used_memory_rss").saturating_sub(CODE_BYTES),
+            purgeable: self.count("allocator_rss_bytes").saturating_sub(metadata),
+            allocated: self.count("used_memory"),
+            buffers: buffers.into_iter().map(|name| self.count(name)).fold(0, u64::saturating_add),
+        }
     }
 
     /// Returns how many error replies with this code the node has sent (section `errorstats`).

@@ -8,6 +8,7 @@ use super::conditions::listed_problems;
 use super::event_notes::{EventWithPod, event_note, normal_event, warning_event};
 use super::health::Health;
 use super::losses::Loss;
+use super::memory_pressure::lowered_maxmemory_event;
 use super::names::{condition_reason, condition_type, event_reason};
 use super::step_events::{failure_event, formation_events, step_events};
 use super::{backup, by_hand, restore};
@@ -31,6 +32,7 @@ pub(super) fn pass_events(
         losses.iter().map(|loss| (warning_event(&loss.reason, loss.message.clone()).0, loss.pod.clone())),
     );
     all.extend(step_results.iter().filter_map(failure_event));
+    all.extend(step_results.iter().filter_map(lowered_maxmemory_event));
     all.extend(
         by_hand::undone_changes(health.view, status, step_results, previous)
             .into_iter()

@@ -22,6 +22,7 @@ mod in_sync;
 mod journal;
 mod lockout;
 mod losses;
+mod memory_pressure;
 mod modules;
 pub mod names;
 mod notices;

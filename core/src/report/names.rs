@@ -76,6 +76,7 @@ pub mod event_reason {
         BALANCING_COMPLETED = "BalancingCompleted";
         BALANCING_PROPOSED = "BalancingProposed";
         BALANCING_STARTED = "BalancingStarted";
+        BUSY_PRIMARY_STOPPED = "BusyPrimaryStopped";
         CERTIFICATES_GIVEN = "CertificatesGiven";
         CLUSTER_MEET = "ClusterMeet";
         CLUSTER_MEET_BATCH = "ClusterMeetBatch";

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::blocked_drain::blocked_drain;
 use super::fences::tripped_fences;
 use super::health::Health;
+use super::memory_pressure::{evicted_clients_message, memory_pressure_message};
 use super::modules::{module_limitations, modules_not_loaded};
 use super::restore::ignored_restore;
 use super::rewind::ignored_rewind;
@@ -27,6 +28,8 @@ pub(super) fn current_notices(health: &Health<'_, '_>) -> impl Iterator<Item = P
         (StatusReason::KnownFault, (!faults.is_empty()).then(|| faults.join("; "))),
         (StatusReason::FunctionsDiffer, conflicting_functions_message(v)),
         (StatusReason::MemoryOvercommitted, replica_too_small(v).or_else(|| memory_overcommitted(v))),
+        (StatusReason::MemoryPressure, memory_pressure_message(v)),
+        (StatusReason::ClientsEvicted, evicted_clients_message(v)),
         (StatusReason::GracePeriodTooShort, grace_period_too_short(v)),
         (StatusReason::ResizeFailed, failed_resize(v)),
         (StatusReason::DrainBlocked, blocked_drain(health)),

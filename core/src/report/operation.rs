@@ -174,6 +174,7 @@ fn replacement_kind(
                 match (most_urgent, reason) {
                     (_, Reason::Evacuate) | (OperationKind::Evacuating, _) => OperationKind::Evacuating,
                     (_, Reason::Upgrade) => OperationKind::Upgrading,
+                    (OperationKind::Rebalancing, Reason::Compact) => OperationKind::Repairing,
                     (most_urgent, _) => most_urgent,
                 }
             });

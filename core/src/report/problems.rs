@@ -69,7 +69,7 @@ pub(super) fn is_healthy(health: &Health<'_, '_>) -> bool {
 /// Whether a step that controls when a node accepts writes, such as resetting a fence or changing the node
 /// timeout, failed or was skipped. Such steps are routine, and otherwise do not affect health.
 fn is_failed_write_control(result: &StepResult) -> bool {
-    result.proposal.step.only_controls_writes() && result.outcome != Outcome::Done
+    result.proposal.step.only_keeps_serving() && result.outcome != Outcome::Done
 }
 
 /// Whether all remaining work belongs to a rebalancing round. Nodes briefly disagree while slots change
@@ -77,9 +77,7 @@ fn is_failed_write_control(result: &StepResult) -> bool {
 fn is_only_rebalancing(health: &Health<'_, '_>) -> bool {
     use StepKind::{ClearMigrationState, Configure, GuardFork, MigrateSlots, MigrateSlotsByKey};
     let is_rebalancing_step = |p: &Proposal| {
-        p.step.is_for_backup()
-            || p.step.is_for_address()
-            || p.step.only_controls_writes()
+        p.step.is_background()
             || matches!(
                 p.step.kind(),
                 MigrateSlots | MigrateSlotsByKey | ClearMigrationState | GuardFork | Configure
@@ -198,7 +196,10 @@ fn unresponsive_nodes(view: &ClusterView<'_>) -> Vec<Problem> {
     let mut pods_by_failure: BTreeMap<ProbeFailure, Vec<String>> = BTreeMap::new();
     let history = &view.snapshot.history;
     let is_overdue = |since: &Moment| view.snapshot.now.since(*since) > REPORT_GRACE_MS;
-    for m in view.all_members().filter(|m| m.pod.phase == Phase::Running && !m.pod.terminating) {
+    // A terminating node is expected to stop responding, but a busy one can neither hand over nor exit.
+    let is_expected_to_respond =
+        |m: &&Member<'_>| !m.pod.terminating || *m.observed == Observed::Unreachable(ProbeFailure::Busy);
+    for m in view.all_members().filter(|m| m.pod.phase == Phase::Running).filter(is_expected_to_respond) {
         let kind = match m.observed {
             _ if history.loading.get(&m.pod.uid).is_some_and(is_overdue) => ProbeFailure::Busy,
             // This is never a transient startup state, so report it immediately.

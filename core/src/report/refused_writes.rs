@@ -10,6 +10,7 @@ use crate::model::writes::{MIN_REPLICAS, WriteRefusal};
 use crate::model::{NodeReport, Shard};
 use crate::plan::analysis::fences::is_tripped;
 use crate::plan::analysis::forks;
+use crate::plan::analysis::settings::has_lowered_maxmemory;
 use crate::resources::quantity::format_bytes;
 use crate::resources::valkey_conf;
 use crate::view::{ClusterView, Member};
@@ -151,7 +152,8 @@ fn memory_full(v: &ClusterView<'_>) -> Option<Problem> {
         let (member, node) = v.primary(shard)?;
         let was_full = v.snapshot.history.out_of_memory.contains(&member.pod.uid);
         let memory = node.memory.filter(|memory| memory.is_full(was_full))?;
-        Some(format!("shard {shard} ({})", format_bytes(memory.limit)))
+        let cause = if has_lowered_maxmemory(member) { ", lowered because of memory pressure" } else { "" };
+        Some(format!("shard {shard} ({}{cause})", format_bytes(memory.limit)))
     };
     let shards: Vec<String> = v.shards().filter_map(|(shard, _)| describe_if_full(shard)).collect();
     (!shards.is_empty()).then(|| {

@@ -176,6 +176,7 @@ fn event_for_api_step(step: &ApiStep, proposal: &Proposal, is_new_cluster: bool)
 
 fn event_for_node_step(step: &NodeStep, proposal: &Proposal) -> Option<StepEvent> {
     let Proposal { why, note, .. } = proposal;
+    let noted = |on: &Target| format!("{} ({note})", on.pod);
     Some(match step {
         NodeStep::Meet { on, with } => {
             (2, event_reason::CLUSTER_MEET, "Introduced", format!("{} to {} nodes", on.pod, with.len()))
@@ -183,36 +184,33 @@ fn event_for_node_step(step: &NodeStep, proposal: &Proposal) -> Option<StepEvent
         NodeStep::AssignSlots { on, slots } => {
             (3, event_reason::PRIMARY_CREATED, "Assigned slots:", format!("{slots} to {}", on.pod))
         }
-        NodeStep::Replicate { on, .. } => (
-            4,
-            event_reason::REPLICA_CREATED,
-            "Started replication:",
-            format!("{} in shard {}", on.pod, on.shard),
-        ),
+        NodeStep::Replicate { on, .. } => {
+            let subject = format!("{} in shard {}", on.pod, on.shard);
+            (4, event_reason::REPLICA_CREATED, "Started replication:", subject)
+        }
         NodeStep::SwitchTlsMode { on, to } if *why == Reason::Settings => tls_switch_event(on.len(), *to),
-        NodeStep::Configure { on, settings, .. } if *why == Reason::Settings => (
-            5,
-            event_reason::SETTINGS_APPLIED,
-            "Applied without restart:",
-            format!("{} ({})", setting_names(settings), on.pod),
-        ),
+        NodeStep::Configure { on, settings, .. } if *why == Reason::Settings => {
+            settings_event(on, &setting_names(settings))
+        }
+        NodeStep::AdjustMaxmemory { on, to, .. } if !to.is_lowered() => settings_event(on, "maxmemory"),
         NodeStep::SetUser { on, user, .. } => {
             (5, event_reason::USERS_APPLIED, "Configured users:", format!("{user} ({})", on.pod))
         }
         NodeStep::RemoveUser { on, user } => {
             (5, event_reason::USERS_REMOVED, "Removed users:", format!("{user} ({})", on.pod))
         }
-        NodeStep::HandOver { on, from } => (
-            5,
-            event_reason::HAND_OVER_STARTED,
-            "Planned failover:",
-            format!("{} to {} ({note})", from.pod, on.pod),
-        ),
+        NodeStep::HandOver { on, from } => {
+            let subject = format!("{} to {}", from.pod, noted(on));
+            (5, event_reason::HAND_OVER_STARTED, "Planned failover:", subject)
+        }
         NodeStep::MarkStale { on, .. } => {
-            (1, event_reason::REPLICA_STALE, "Replacing stale replicas:", format!("{} ({note})", on.pod))
+            (1, event_reason::REPLICA_STALE, "Replacing stale replicas:", noted(on))
         }
         NodeStep::Shutdown { id, .. } => {
             (6, event_reason::PODLESS_NODE_STOPPED, "Shut down", format!("node {id}"))
+        }
+        NodeStep::StopBusyPrimary { on, .. } => {
+            (6, event_reason::BUSY_PRIMARY_STOPPED, "Shut down", noted(on))
         }
         NodeStep::AllowTermination { on, .. } => {
             (7, event_reason::POD_RELEASED, "Allowed termination of", on.pod.to_string())
@@ -247,6 +245,9 @@ fn event_for_node_step(step: &NodeStep, proposal: &Proposal) -> Option<StepEvent
         | NodeStep::SetEpoch { .. }
         | NodeStep::KeepServing { .. }
         | NodeStep::HoldWrites { .. }
+        | NodeStep::EnableDefrag { .. }
+        | NodeStep::PurgeMemory { .. }
+        | NodeStep::AdjustMaxmemory { .. }
         | NodeStep::BumpEpoch { .. }
         | NodeStep::RaiseEpochs { .. }
         | NodeStep::GuardFork { .. }
@@ -254,6 +255,10 @@ fn event_for_node_step(step: &NodeStep, proposal: &Proposal) -> Option<StepEvent
         | NodeStep::Retire { .. }
         | NodeStep::CancelRetirement { .. } => return None,
     })
+}
+
+fn settings_event(on: &Target, names: &str) -> StepEvent {
+    (5, event_reason::SETTINGS_APPLIED, "Applied without restart:", format!("{names} ({})", on.pod))
 }
 
 fn tls_switch_event(nodes: usize, to: TlsMode) -> StepEvent {
@@ -296,6 +301,7 @@ fn pod_of(step: &Step) -> Option<&PodName> {
             | NodeStep::SetUser { on: Target { pod, .. }, .. }
             | NodeStep::RemoveUser { on: Target { pod, .. }, .. }
             | NodeStep::MarkStale { on: Target { pod, .. }, .. }
+            | NodeStep::StopBusyPrimary { on: Target { pod, .. }, .. }
             | NodeStep::AcceptStale { on: Target { pod, .. } }
             | NodeStep::HandOver { on: Target { pod, .. }, .. }
             | NodeStep::AllowTermination { on: Target { pod, .. }, .. }

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::IpAddr;
 
-use super::{ClusterView, addresses, copy_history, isolation_history, loss_history, template_history};
+use super::{
+    ClusterView, addresses, copy_history, isolation_history, loss_history, memory_history, template_history,
+};
 use crate::model::history::{DNS_CACHE_MS, DepartedNode, HAND_OVER_MS, ObservationHistory, SyncRecord};
 use crate::model::ids::{NodeId, PodUid, Shard, Version, WorkerName};
 use crate::model::node::{NodeReport, Observed, ProbeFailure, Role, one_per_peer_list};
@@ -28,7 +30,8 @@ pub fn record_snapshot(history: &mut ObservationHistory, s: &Snapshot) {
         drop_unlisted_nodes(history, &reports);
     }
     // No member is known yet, so this operator process has just started observing the cluster.
-    if history.node_workers.is_empty() {
+    let is_first = history.node_workers.is_empty();
+    if is_first {
         copy_history::record_former_primaries(&mut history.copies, s);
     }
     addresses::record_clients(&mut history.clients, s);
@@ -41,6 +44,7 @@ pub fn record_snapshot(history: &mut ObservationHistory, s: &Snapshot) {
     record_cluster_down(history, s);
     record_loading(history, s);
     record_full_memory(history, s);
+    memory_history::record_memory(&mut history.memory, s, is_first);
     record_missing_primary(history, s, &reports);
     isolation_history::record_isolation(history, s, &reports);
     record_epoch_before_loss(history, s, &reports);

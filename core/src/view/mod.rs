@@ -8,6 +8,7 @@ pub mod history;
 mod isolation_history;
 mod loss_history;
 pub mod member;
+mod memory_history;
 pub mod peer_lists;
 mod template_history;
 
@@ -184,7 +185,7 @@ impl<'a> ClusterView<'a> {
     }
 
     /// Returns why a working member needs a replacement: it is stale, its worker is draining, it is
-    /// outdated, or it would be better placed elsewhere.
+    /// fragmented or outdated, or it would be better placed elsewhere.
     pub fn replacement_reason(&self, member: &Member<'_>) -> Option<Reason> {
         let is_misplaced = || self.misplaced.as_ref().is_some_and(|m| m.uid == member.pod.uid);
         member.own_replacement_reason.or_else(|| is_misplaced().then_some(Reason::Placement))
@@ -281,6 +282,9 @@ pub(crate) fn outdated_reason(s: &Snapshot, pod: &Pod) -> Option<Reason> {
     let worker = s.worker_of(pod);
     if worker.is_some_and(|w| w.draining) {
         return Some(Reason::Evacuate);
+    }
+    if s.history.memory.is_compacting(pod) {
+        return Some(Reason::Compact);
     }
     s.is_outdated(pod).then_some(Reason::Upgrade)
 }

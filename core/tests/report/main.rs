@@ -24,6 +24,7 @@ mod external;
 mod gauges;
 mod generated_secrets;
 mod losses;
+mod memory_pressure;
 mod modules;
 mod notices;
 mod own_troubles;

@@ -20,7 +20,7 @@ pub use self::removal::{
     check_empty, check_enough_copies, check_holds_data, check_isolated, check_obsolete, check_replica,
     check_retired, check_unused,
 };
-use crate::model::{NodeId, Pod, PodName, PodUid, Slots, Target};
+use crate::model::{NodeId, Pod, PodName, PodUid, ReplicationLink, Slots, Target};
 use crate::valkey::connection::Connection;
 use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::protocol::{Flag, Info, NodeLine, Replication, parse_cluster_nodes};
@@ -404,6 +404,23 @@ pub fn replication_lag(primary: &Replication, replica: &Replication) -> Result<u
         }
         _ => Err("the two nodes have changed roles".to_owned()),
     }
+}
+
+/// Checks that a replica can replace its busy primary: it still replicates from it, and has not lost the data that it
+/// had up to `offset`.
+pub fn check_stop_busy_primary(
+    replica: &NodeFacts,
+    link: Option<ReplicationLink>,
+    primary: &NodeId,
+    offset: u64,
+) -> Result<(), String> {
+    let Some(link) = link.filter(|_| replica.own.primary.as_ref() == Some(primary)) else {
+        return Err(format!("it is no longer a replica of {primary}"));
+    };
+    if link.syncing || link.offset < offset {
+        return Err("its data is being replaced".to_owned());
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 //! never reaches a different node that has taken over the address.
 
 mod addresses;
+mod busy_primary;
 mod epochs;
 pub mod failover;
 pub mod failover_guard;
@@ -13,6 +14,7 @@ pub mod guard;
 mod hand_over;
 mod in_sync;
 mod membership;
+mod memory_pressure;
 mod migrate_keys;
 mod migrate_slots;
 pub(crate) mod outcome;
@@ -159,6 +161,14 @@ impl ValkeyExecutor {
             NodeStep::SetEpoch { on, epoch } => self.set_epoch(on, *epoch).await,
             NodeStep::KeepServing { on, settings } => self.configure(on, settings, false).await,
             NodeStep::HoldWrites { on, ms } => self.hold_writes(on, *ms).await,
+            NodeStep::EnableDefrag { on } => self.enable_defrag(on).await,
+            NodeStep::PurgeMemory { on } => self.purge_memory(on).await,
+            NodeStep::AdjustMaxmemory { on, to, min_resident } => {
+                self.adjust_maxmemory(on, *to, *min_resident).await
+            }
+            NodeStep::StopBusyPrimary { on, replica, offset } => {
+                self.stop_busy_primary(on, replica, *offset).await
+            }
             NodeStep::BumpEpoch { on } => self.bump_epoch(on).await,
             NodeStep::RaiseEpochs { on, above } => self.raise_epochs(on, *above).await,
             NodeStep::Meet { on, with } => self.meet(on, with).await,

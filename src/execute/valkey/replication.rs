@@ -12,7 +12,9 @@ use super::{NO_FAILOVER_SETTING, ValkeyExecutor, check_node_id, guard};
 use crate::model::node::{PRIMARY_USER, STALE_USER};
 use crate::model::valkey_config::{SERVE_STALE_DATA, SLOT_MIGRATION_SINCE};
 use crate::model::{NodeId, Target, Version};
-use crate::resources::system_users::{IMPORT_PERMISSION, IMPORT_PERMISSIONS, REPLICATION_USER};
+use crate::resources::system_users::{
+    IMPORT_PERMISSION, IMPORT_PERMISSIONS, REPLICATION_USER, SHUTDOWN_PERMISSION,
+};
 use crate::valkey::commands;
 use crate::valkey::connection::{CommandTimeouts, ConnectOptions, Connection};
 use crate::valkey::fork_guard::{GuardRefusal, GuardRequest, Primary};
@@ -134,10 +136,12 @@ impl ValkeyExecutor {
         let node = self.node(ip).await.map_err(query_failed)?;
         let facts = self.read_facts(node.as_ref()).await.map_err(query_failed)?;
         guard::check_shutdown(&facts, id).map_err(StepError::Stale)?;
-        let user = self.access.user();
-        commands::shut_down(node.as_ref(), user)
+        let failed = |e: ValkeyError| StepError::Failed(format!("node {id}: {e}"));
+        // The users of a node without a Pod are not updated, so it may still have those of an earlier release.
+        commands::acl_setuser(node.as_ref(), self.access.user(), &[SHUTDOWN_PERMISSION])
             .await
-            .map_err(|e| StepError::Failed(format!("node {id}: {e}")))
+            .map_err(failed)?;
+        commands::shut_down(node.as_ref()).await.map_err(failed)
     }
 }
 

@@ -38,7 +38,7 @@ impl ValkeyExecutor {
     }
 
     /// Records each requested value together with the value that the node reported for it.
-    fn record_applied(
+    pub(super) fn record_applied(
         &self,
         target: &Target,
         settings: &BTreeMap<String, String>,

@@ -19,7 +19,7 @@ use tokio::time::{Instant, timeout};
 use valkey_cluster_socket::Socket;
 
 use crate::model::fence::{Fence, TRIPS_AFTER_MS};
-use crate::valkey::connection::ConnectOptions;
+use crate::valkey::connection::{ConnectOptions, NO_EVICT};
 use crate::valkey::login::{self, Login};
 use crate::valkey::protocol::fence_commands;
 use crate::valkey::protocol::guard_commands::Pipeline;
@@ -129,9 +129,14 @@ impl Login for Session {
         let mut socket = Socket::connect(addr, tls, None, MAX_REPLY_BYTES).await?;
         let opened_at = Instant::now();
         let auth = access.password.as_deref().map(|password| vec!["AUTH", access.user(), password]);
-        socket.send(&encode(auth.iter().chain([&vec!["CLIENT", "ID"]]))).await?;
+        let no_evict = access.no_evict.then(|| NO_EVICT.to_vec());
+        socket.send(&encode(auth.iter().chain(&no_evict).chain([&vec!["CLIENT", "ID"]]))).await?;
         if auth.is_some() {
             socket.receive().await??;
+        }
+        if no_evict.is_some() {
+            // A fence that can be evicted is better than none.
+            let _ = socket.receive().await?;
         }
         let client_id = socket.receive().await??.int()?.unsigned_abs();
         Ok(Self { socket, client: client_id, opened_at })

@@ -1,7 +1,7 @@
 //! Monitors one node by sending `PING` and a short `INFO` over a persistent connection. It detects a
 //! process exit within milliseconds, because the socket closes, and the loss of a primary's worker
 //! within a second, because packets go unacknowledged. It also notices within a second when a node
-//! forks, has a pending sync, rejects writes or is reconfigured manually.
+//! forks, has a pending sync, rejects writes, nears its memory limit or is reconfigured manually.
 //!
 //! Monitor events only trigger a pass, which then makes its own observation.
 
@@ -15,10 +15,11 @@ use tokio::time::{Instant, sleep};
 
 use super::contact::ContactLog;
 use super::health_info::{self, HealthInfo};
+use super::memory_watch::MemoryWatch;
 use crate::model::backoff::doubled_delay;
 use crate::util::mutex::lock;
 use crate::util::ticks;
-use crate::valkey::connection::{CommandTimeouts, ConnectOptions};
+use crate::valkey::connection::{CommandTimeouts, ConnectOptions, NO_EVICT};
 use crate::valkey::login;
 use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::protocol::reply::Reply;
@@ -27,13 +28,17 @@ use crate::valkey::session::{Session, SharedConnection};
 
 static PING: LazyLock<Vec<u8>> = LazyLock::new(|| encode([["PING"]]));
 static INFO: LazyLock<Vec<u8>> = LazyLock::new(|| encode([health_info::COMMAND]));
+static INFO_WITH_MEMORY: LazyLock<Vec<u8>> =
+    LazyLock::new(|| encode([[&health_info::COMMAND[..], &["memory"]].concat()]));
+static MEMORY_INFO: LazyLock<Vec<u8>> = LazyLock::new(|| encode([["INFO", "memory"]]));
 
 /// A monitor's intervals and timeouts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MonitorSettings {
     /// Interval between `INFO` polls.
     pub interval: Duration,
-    /// Interval between heartbeats to a primary that has a replica to fail over to.
+    /// Interval between heartbeats to a primary that has a replica to fail over to, and between memory checks
+    /// on a node that is close to its limit.
     pub heartbeat: Duration,
     /// See [`ConnectOptions::ack_timeout`]. The timeout starts at the first retransmission, which Linux
     /// sends within 0.42 s (measured). A busy node does not trigger it, because its kernel still
@@ -106,7 +111,7 @@ pub enum Change {
     /// The node became slow (`true`) or recovered (`false`).
     Slow(bool),
     /// The node started a fork, lost its primary, was reconfigured, rejected connections, started or stopped
-    /// accepting writes, or has a full sync waiting for a fork.
+    /// accepting writes, has a full sync waiting for a fork, evicted clients, or is close to its memory limit.
     Unsettled,
 }
 
@@ -145,6 +150,8 @@ pub(super) struct Link {
     pub(super) access: ConnectOptions,
     /// The monitor's most recent connection.
     pub(super) connection: Option<SharedConnection>,
+    /// The node's memory, as far as passes need to know about it.
+    pub(super) memory: MemoryWatch,
 }
 
 /// Monitors one node until it is dropped.
@@ -203,16 +210,28 @@ impl HealthMonitor {
         ticks::last_tick(self.first_tick, self.settings.heartbeat.min(self.settings.interval))
     }
 
-    /// Pings a primary between `INFO` polls, so that the TCP acknowledgement timeout detects a dead
-    /// worker sooner.
-    async fn send_heartbeats(&self, node: &mut Session, until: Instant) -> Result<(), ValkeyError> {
+    /// Checks a node between `INFO` polls. A primary is pinged, so that the TCP acknowledgement timeout detects a
+    /// dead worker sooner. A node that is close to its limit is asked for its memory instead.
+    async fn send_heartbeats(
+        &self,
+        node: &mut Session,
+        until: Instant,
+        report: &mut impl FnMut(Change),
+    ) -> Result<(), ValkeyError> {
         loop {
             let next = self.last_tick() + self.settings.heartbeat;
             if next >= until {
                 return Ok(());
             }
             node.idle_until(next).await?;
-            health_check(node, &PING).await?;
+            if lock(&self.link).memory.is_near_limit() {
+                let info = read_info(node, &MEMORY_INFO).await?;
+                if lock(&self.link).memory.record(&info) {
+                    report(Change::Unsettled);
+                }
+            } else {
+                health_check(node, &PING).await?;
+            }
         }
     }
 
@@ -225,26 +244,36 @@ impl HealthMonitor {
         let mut latency = LatencyWindow::default();
         let mut previous = None;
         let mut poll_due_at = Instant::now();
+        let mut is_evictable = true;
         loop {
             let next_poll = self.last_tick() + self.settings.interval;
-            let reply = health_check(node, &INFO).await?;
-            let info = HealthInfo::parse(&reply.lossy_text().unwrap_or_default());
-            drop(reply);
+            // This connection may be older than the permission for the command.
+            if is_evictable && lock(&self.link).access.no_evict {
+                is_evictable = node.call(&encode([NO_EVICT])).await?.is_err();
+            }
+            let has_limit = lock(&self.link).memory.levels.is_some();
+            let info = read_info(node, if has_limit { &INFO_WITH_MEMORY } else { &INFO }).await?;
             lock(&self.contact).record_reply(&info, Instant::now());
-            if info.needs_pass(previous.as_ref()) {
+            let has_memory_changed = lock(&self.link).memory.record(&info);
+            if has_memory_changed || info.needs_pass(previous.as_ref()) {
                 report(Change::Unsettled);
             }
             if let Some(slow) = latency.record(poll_due_at.elapsed() >= self.settings.slow) {
                 report(Change::Slow(slow));
             }
             poll_due_at = next_poll.max(Instant::now());
-            if info.has_replica {
-                self.send_heartbeats(node, poll_due_at).await?;
+            if info.has_replica || lock(&self.link).memory.is_near_limit() {
+                self.send_heartbeats(node, poll_due_at, report).await?;
             }
             previous = Some(info);
             node.idle_until(poll_due_at).await?;
         }
     }
+}
+
+async fn read_info(node: &mut Session, command: &[u8]) -> Result<HealthInfo, ValkeyError> {
+    let reply = health_check(node, command).await?;
+    Ok(HealthInfo::parse(&reply.lossy_text().unwrap_or_default()))
 }
 
 /// Returns the reply to a health check, or `Nil` for an error reply such as `LOADING` or `BUSY`, which still shows

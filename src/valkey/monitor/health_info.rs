@@ -34,6 +34,9 @@ pub(super) struct HealthInfo {
     /// protects against split brain: it is a blocked connection whose queued commands restrict writes, unless a
     /// renewal kills and replaces that connection first.
     pub(super) client_kill_stats: String,
+    /// `used_memory_rss` in bytes, if the `memory` section was requested.
+    pub(super) rss: Option<u64>,
+    pub(super) evicted_clients: Option<u64>,
 }
 
 impl HealthInfo {
@@ -60,6 +63,8 @@ impl HealthInfo {
             "aof_enabled" if value == "1" => self.alarms.push(Alarm::AofEnabled),
             "blocked_clients" => self.has_blocked_clients = value != "0",
             "rdb_changes_since_last_save" => self.changes = value.parse().ok(),
+            "used_memory_rss" => self.rss = value.parse().ok(),
+            "evicted_clients" => self.evicted_clients = value.parse().ok(),
             "cmdstat_client|kill" => value.clone_into(&mut self.client_kill_stats),
             "paused_actions"
             | "min_slaves_good_slaves"

@@ -3,6 +3,7 @@
 pub mod connection;
 mod contact;
 mod health_info;
+mod memory_watch;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -17,10 +18,12 @@ use super::connection::ConnectOptions;
 use super::protocol::error::ValkeyError;
 use super::session::SharedConnection;
 use crate::model::fence::LastContact;
+use crate::model::memory_pressure::PressureLevels;
 use crate::util::mutex::lock;
 use crate::util::ticks::last_tick;
 use connection::{Change, Event, HealthMonitor, Link, MonitorSettings};
 use contact::ContactLog;
+use memory_watch::MemoryWatch;
 
 /// Maximum concurrent connection attempts. This allows a thousand nodes per second without a spike at
 /// startup.
@@ -138,6 +141,24 @@ where
         }
     }
 
+    /// Tells the monitors of the members in `levels` to watch their resident memory.
+    pub fn set_pressure_levels(&self, cluster: &C, levels: &BTreeMap<M, PressureLevels>) {
+        for (member, handle) in lock(&self.handles).get(cluster).into_iter().flatten() {
+            lock(&handle.link).memory.levels = levels.get(member).copied();
+        }
+    }
+
+    /// Returns the members whose memory has needed a pass since the last call.
+    pub fn take_memory_changes(&self, cluster: &C) -> BTreeSet<M> {
+        let mut changed = BTreeSet::new();
+        for (member, handle) in lock(&self.handles).get(cluster).into_iter().flatten() {
+            if std::mem::take(&mut lock(&handle.link).memory.has_changed) {
+                changed.insert(member.clone());
+            }
+        }
+        changed
+    }
+
     /// Returns the connections to the members of this cluster.
     pub fn shared_connections(&self, cluster: &C) -> BTreeMap<SocketAddr, SharedConnection> {
         let clusters = lock(&self.handles);
@@ -232,7 +253,7 @@ where
         first_tick: Instant,
     ) -> MonitorHandle {
         let contact = Arc::<Mutex<ContactLog>>::default();
-        let link = Arc::new(Mutex::new(Link { access, connection: None }));
+        let link = Arc::new(Mutex::new(Link { access, connection: None, memory: MemoryWatch::default() }));
         let monitor = HealthMonitor {
             contact: Arc::clone(&contact),
             addr,

@@ -81,6 +81,8 @@ impl World {
             | Action::Drain(_)
             | Action::Quota(Some(_))
             | Action::BlockWithScript(..)
+            | Action::RunawayScript(_)
+            | Action::ShiftSizes(..)
             | Action::StallSubscribers(..)
             | Action::ManualCommand(..)
             | Action::Balance(_)

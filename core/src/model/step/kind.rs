@@ -87,6 +87,10 @@ step_kinds! {
         SetEpoch = "SetEpoch", "Sets a node's initial config epoch";
         KeepServing = "KeepServing", "Resets a node's fence, or lets it serve without a quorum";
         HoldWrites = "HoldWrites", "Pauses writes on a replica until its isolated primary has stopped";
+        EnableDefrag = "EnableDefrag", "Enables active defragmentation, if the node supports it";
+        PurgeMemory = "PurgeMemory", "Returns a node's free pages to the kernel";
+        AdjustMaxmemory = "AdjustMaxmemory", "Lowers maxmemory under memory pressure, or restores it";
+        StopBusyPrimary = "StopBusyPrimary", "Shuts down a terminating primary that is stuck in a script";
         BumpEpoch = "BumpEpoch", "Raises a primary's config epoch above its replica's";
         RaiseEpochs = "RaiseEpochs", "Raises the config epochs of all primaries after a majority was replaced";
         Meet = "Meet", "Introduces nodes to each other";

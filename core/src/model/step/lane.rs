@@ -103,6 +103,9 @@ impl Step {
                 NodeStep::Configure { .. }
                     | NodeStep::KeepServing { .. }
                     | NodeStep::HoldWrites { .. }
+                    | NodeStep::EnableDefrag { .. }
+                    | NodeStep::PurgeMemory { .. }
+                    | NodeStep::AdjustMaxmemory { .. }
                     | NodeStep::RaiseEpochs { .. }
                     | NodeStep::SetUser { .. }
                     | NodeStep::RemoveUser { .. }

@@ -112,17 +112,26 @@ impl Step {
         self.is_prestart() || self.move_target().is_some()
     }
 
-    /// Whether the step only controls when a node accepts writes, without changing the cluster's members, roles or
-    /// slots.
-    pub fn only_controls_writes(&self) -> bool {
-        matches!(self, Self::Node(NodeStep::KeepServing { .. } | NodeStep::HoldWrites { .. }))
+    /// Whether the step only controls when a node accepts writes or keeps it within its memory limit, without
+    /// changing the cluster's members, roles or slots.
+    pub fn only_keeps_serving(&self) -> bool {
+        use StepKind::{AdjustMaxmemory, HoldWrites, KeepServing, PurgeMemory};
+        matches!(self.kind(), KeepServing | HoldWrites | PurgeMemory | AdjustMaxmemory)
+    }
+
+    /// Whether the cluster can match its spec while this step is pending.
+    pub fn is_background(&self) -> bool {
+        self.is_for_backup()
+            || self.is_for_address()
+            || self.only_keeps_serving()
+            || self.kind() == StepKind::EnableDefrag
     }
 
     /// Whether the step may run without the Lease. This holds for a forced failover that the other primaries must
-    /// vote for. It also holds for steps that only control when a node accepts writes, because the planner already
+    /// vote for. It also holds for steps that only keep a node serving, because the planner already
     /// takes into account whether this process is the leader.
     pub fn needs_no_lease(&self) -> bool {
-        self.only_controls_writes()
+        self.only_keeps_serving()
             || matches!(self, Self::Node(NodeStep::ForceFailover { by, .. }) if by.needs_votes())
     }
 }

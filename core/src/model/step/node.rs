@@ -9,6 +9,7 @@ use super::target::{Clients, Target};
 use crate::model::full_sync::SyncPermission;
 use crate::model::functions::LibraryDigest;
 use crate::model::ids::{NodeId, PodName, Shard};
+use crate::model::memory_pressure::lowered_maxmemory::Maxmemory;
 use crate::model::pacing::ForkLimits;
 use crate::model::slots::Slots;
 use crate::model::tls_mode::TlsMode;
@@ -155,6 +156,34 @@ pub enum NodeStep {
         on: Target,
         /// The length of the pause, in milliseconds.
         ms: u64,
+    },
+    /// Enables active defragmentation. It also succeeds if the node's build does not support that.
+    EnableDefrag {
+        /// The node.
+        on: Target,
+    },
+    /// Makes a node's allocator return its free pages to the kernel.
+    PurgeMemory {
+        /// The node.
+        on: Target,
+    },
+    /// Lowers `maxmemory` under memory pressure, or raises it again afterwards.
+    AdjustMaxmemory {
+        /// The node.
+        on: Target,
+        /// The new value, and the one to restore later.
+        to: Maxmemory,
+        /// The step is skipped if the node has less resident memory than this many bytes by now.
+        min_resident: u64,
+    },
+    /// Shuts down a terminating primary that is stuck in a script, so that a replica can take over.
+    StopBusyPrimary {
+        /// The primary. Its ID is the one that its peers list, because it answers no query.
+        on: Target,
+        /// A replica that has the data.
+        replica: Target,
+        /// The replica's offset at planning time. If it is lower by now, its data has been replaced.
+        offset: u64,
     },
     /// Gives a primary a config epoch above all others.
     BumpEpoch {
@@ -325,6 +354,10 @@ impl NodeStep {
             | Self::SetEpoch { on, .. }
             | Self::KeepServing { on, .. }
             | Self::HoldWrites { on, .. }
+            | Self::EnableDefrag { on }
+            | Self::PurgeMemory { on }
+            | Self::AdjustMaxmemory { on, .. }
+            | Self::StopBusyPrimary { on, .. }
             | Self::BumpEpoch { on }
             | Self::Meet { on, .. }
             | Self::Replicate { on, .. }
@@ -355,7 +388,12 @@ impl NodeStep {
                 "Finishing a slot migration on"
             }
             Self::SwitchTlsMode { .. } => "Switching between plain text and TLS",
-            Self::Configure { .. } | Self::KeepServing { .. } => "Changing settings on",
+            Self::Configure { .. }
+            | Self::KeepServing { .. }
+            | Self::EnableDefrag { .. }
+            | Self::AdjustMaxmemory { .. } => "Changing settings on",
+            Self::PurgeMemory { .. } => "Freeing memory on",
+            Self::StopBusyPrimary { .. } => "Shutting down",
             Self::SetUser { .. } | Self::RemoveUser { .. } | Self::UpdateReplicationPassword { .. } => {
                 "Changing users on"
             }
@@ -413,6 +451,10 @@ impl NodeStep {
             | Self::AssignSlots { .. }
             | Self::SetEpoch { .. }
             | Self::HoldWrites { .. }
+            | Self::EnableDefrag { .. }
+            | Self::PurgeMemory { .. }
+            | Self::AdjustMaxmemory { .. }
+            | Self::StopBusyPrimary { .. }
             | Self::BumpEpoch { .. }
             | Self::Replicate { .. }
             | Self::GuardFork { .. }

@@ -44,6 +44,12 @@ impl fmt::Display for NodeStep {
             Self::AcceptStale { on } => write!(f, "accept the stale copy {}", on.pod),
             Self::Shutdown { id, .. } => write!(f, "shut down {id}"),
             Self::HoldWrites { on, .. } => write!(f, "hold writes on {}", on.pod),
+            Self::EnableDefrag { on } => write!(f, "enable defragmentation on {}", on.pod),
+            Self::PurgeMemory { on } => write!(f, "purge memory of {}", on.pod),
+            Self::AdjustMaxmemory { on, to, .. } => {
+                write!(f, "maxmemory of {} to {} of {}", on.pod, to.current, to.usual)
+            }
+            Self::StopBusyPrimary { on, .. } => write!(f, "shut down busy {}", on.pod),
             Self::Retire { on } => write!(f, "retire {}", on.pod),
             Self::CancelRetirement { on } => write!(f, "keep {}", on.pod),
             Self::HandOver { on, from } => write!(f, "hand over {} to {}", from.pod, on.pod),

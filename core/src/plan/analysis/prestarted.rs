@@ -2,7 +2,7 @@
 //! decides which one joins next, and when they must free their resources.
 //!
 //! They hold no data and exist only to save time, so they are deleted as soon as a new Pod fails, a member is
-//! missing or a worker drains. The rolling update then creates its replacements one at a time.
+//! missing or runs out of memory, or a worker drains. The rolling update then creates its replacements one at a time.
 
 use crate::model::{Reason, Shard};
 use crate::plan::analysis::members::expected_members;
@@ -37,15 +37,18 @@ pub(crate) fn replacements_left(v: &ClusterView<'_>, shard: Shard) -> usize {
 /// Returns the reason to discard all prestarted Pods, if any.
 pub(crate) fn reason_to_discard_all(v: &ClusterView<'_>) -> Option<&'static str> {
     let desired = &v.snapshot.desired;
-    let mut staying = v.all_members().filter(|m| m.is_staying());
+    let is_replaced_for =
+        |reason| v.all_members().any(|m| m.is_staying() && v.replacement_reason(m) == Some(reason));
     if first_failing_shard(v).is_some() {
         Some("a Pod with the same spec has failed")
     } else if desired.shards().any(|shard| expected_members(v, shard).count() < desired.copies())
         || v.shards().any(|(shard, _)| v.staying(shard).any(|m| m.pod.is_unschedulable()))
     {
         Some("a missing member may need the capacity")
-    } else if staying.any(|m| v.replacement_reason(m) == Some(Reason::Evacuate)) {
+    } else if is_replaced_for(Reason::Evacuate) {
         Some("a worker is draining")
+    } else if is_replaced_for(Reason::Compact) {
+        Some("a member is running out of memory")
     } else {
         desired.purge.then_some("all shards are replaced at the same time")
     }

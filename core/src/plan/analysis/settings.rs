@@ -9,6 +9,8 @@ use super::journal::journal_settings;
 use super::shard_memory::{backlog_would_evict, default_maxmemory, largest_backlog, smallest_limit};
 use crate::model::fence::is_fence_setting;
 use crate::model::memory_budget::MemoryBudget;
+use crate::model::memory_pressure::defrag::defrag_settings;
+use crate::model::memory_pressure::lowered_maxmemory::{MAXMEMORY_RECORD, recorded_maxmemory};
 use crate::model::modules::is_module_setting;
 use crate::model::transfer::journal::CONFIRMATION_POLICY;
 use crate::model::transfer::{BackupChoice, RestoreReason, Work};
@@ -147,7 +149,9 @@ pub(crate) fn memory_settings(
     if let Some(mut budget) = forks::member_budget(member, desired) {
         budget.backlog = budget.backlog.min(largest_backlog(v, member.pod.shard));
         values.extend(budget.buffer_settings(&desired.config));
-        if maxmemory_follows_limit(v, member, node, budget.limit) {
+        let defrag = defrag_settings(budget.limit).filter(|(key, _)| !desired.config.contains_key(*key));
+        values.extend(defrag.map(|(key, value)| (key.to_owned(), value.to_string())));
+        if maxmemory_follows_limit(v, member, node, budget.limit) && !has_lowered_maxmemory(member) {
             values.insert(MAXMEMORY.to_owned(), default_maxmemory(v, member, budget.limit).to_string());
         }
         if backlog_would_evict(node, budget.backlog, values.get(MAXMEMORY)) {
@@ -235,13 +239,20 @@ pub(crate) fn is_overridden(v: &ClusterView<'_>, member: &Member<'_>, key: &str)
             maxmemory_for_replay(v, member).is_some()
                 || waits_for_smaller_member(v, member)
                 || v.snapshot.is_resizing(member.pod)
+                || has_lowered_maxmemory(member)
         }
+        MAXMEMORY_RECORD => has_lowered_maxmemory(member),
         SERVE_STALE_DATA => lacks_data(member),
         DUAL_CHANNEL => member.node().is_some_and(|node| !node.modules.support_async_load()),
         SYNC_DELAY | GUARD_MARKER_SETTING => forks::are_syncs_gated(v, member),
         COMPRESSION => forks::running_guard(v, member).is_some(),
         _ => is_fence_setting(&v.snapshot.desired, key),
     }
+}
+
+/// Whether the member's `maxmemory` is lowered because of memory pressure. Other changes wait until it is restored.
+pub(crate) fn has_lowered_maxmemory(member: &Member<'_>) -> bool {
+    member.node().is_some_and(|node| recorded_maxmemory(&node.config).is_some())
 }
 
 /// Whether `maxmemory` is derived from the memory limit: the spec sets none, or the spec's value exceeds the memory

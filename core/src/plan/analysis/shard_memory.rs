@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use super::members::is_leaving;
 use crate::model::memory_budget::MemoryBudget;
+use crate::model::memory_pressure::lowered_maxmemory::Maxmemory;
 use crate::model::setting_values::parse_bytes;
 use crate::model::valkey_config::{BACKLOG, MAXMEMORY};
 use crate::model::{NodeReport, Shard};
@@ -74,10 +75,9 @@ pub(crate) fn backlog_would_evict(node: &NodeReport, backlog: u64, new_maxmemory
     maxmemory > 0 && backlog.saturating_sub(old_backlog) > free
 }
 
-/// Returns the node's `maxmemory` in bytes; `u64::MAX` if it is unlimited.
+/// Returns the node's usual `maxmemory` in bytes; `u64::MAX` if it is unlimited.
 fn current_maxmemory(member: &Member<'_>) -> Option<u64> {
-    let bytes = parse_bytes(member.node()?.config.get(MAXMEMORY)?)?;
-    Some(if bytes == 0 { u64::MAX } else { bytes })
+    Some(Maxmemory::in_settings(&member.node()?.config)?.restored().room())
 }
 
 fn maxmemory_for_limit(limit: u64) -> u64 {

@@ -3,6 +3,7 @@
 pub mod certificates;
 pub(crate) mod functions;
 pub(crate) mod generated_secrets;
+pub(crate) mod memory_pressure;
 pub(crate) mod objects;
 mod password_rotation;
 pub(crate) mod settings;

@@ -17,7 +17,7 @@ use crate::plan::analysis::fences::{
 use crate::plan::analysis::in_sync::unseen_successor;
 use crate::plan::analysis::safe_fences::recorded_fence;
 use crate::plan::analysis::shards::has_disputed_slots;
-use crate::resources::system_users::{NEWER_FENCE_PERMISSIONS, OPERATOR_USER};
+use crate::resources::system_users::{NEWER_FENCE_PERMISSIONS, operator_may};
 use crate::view::{ClusterView, Member};
 
 /// What to do with a node's fence.
@@ -160,9 +160,7 @@ fn decide<'a>(
     })
 }
 
-/// Whether the operator may run the fence commands. On a node created by an earlier release, it must
-/// first grant itself the permissions.
+/// Whether the operator may run the fence commands.
 fn has_fence_permissions(node: &NodeReport) -> bool {
-    let rules = node.users.as_ref().and_then(|users| users.get(OPERATOR_USER));
-    rules.is_some_and(|rules| NEWER_FENCE_PERMISSIONS.iter().all(|permission| rules.contains(*permission)))
+    NEWER_FENCE_PERMISSIONS.iter().all(|permission| operator_may(node, permission))
 }

@@ -1,4 +1,4 @@
-//! Enforces `spec.maxDisruptedShards`: a rolling update, a drain or a relocation only starts on a
+//! Enforces `spec.maxDisruptedShards`: a rolling update, drain, compaction or relocation only starts on a
 //! shard while few enough other shards are disrupted.
 //!
 //! A shard that has lost a copy uses up the budget too, but its repair is never held back. This is
@@ -95,7 +95,7 @@ impl Budget {
 
 /// Returns the shard that this step disrupts voluntarily.
 fn shard_disrupted_by(proposal: &Proposal) -> Option<Shard> {
-    if !matches!(proposal.why, Reason::Upgrade | Reason::Evacuate | Reason::Placement) {
+    if !proposal.why.is_planned_replacement() {
         return None;
     }
     match &proposal.step {

@@ -33,8 +33,8 @@ pub(super) fn restrict_non_leader(v: &ClusterView<'_>, review: &mut Review<'_>) 
     plan.steps.retain(|proposal| is_safe_without_lease(v, &proposal.step));
     if role == LeadershipState::Standby && !is_head_start_over(v.snapshot) {
         // Every remaining step either keeps a node serving or forces a failover.
-        plan.is_left_to_leader = plan.steps.iter().any(|proposal| !proposal.step.only_controls_writes());
-        plan.steps.retain(|proposal| proposal.step.only_controls_writes());
+        plan.is_left_to_leader = plan.steps.iter().any(|proposal| !proposal.step.only_keeps_serving());
+        plan.steps.retain(|proposal| proposal.step.only_keeps_serving());
     }
 }
 

@@ -33,14 +33,14 @@ impl<'a> Review<'a> {
 
     /// Asks for a verdict on each remaining step, in the order of the rules, and applies it.
     ///
-    /// Steps that only control when a node accepts writes, or that record in-sync sets, are allowed without a
+    /// Steps that only keep a node serving, or that record in-sync sets, are allowed without a
     /// verdict, because clients depend on them even while reconciliation is paused. This exemption ends while such
     /// a step is backing off after a failure.
     pub(super) fn judge_steps(&mut self, mut verdict_on: impl FnMut(&Proposal) -> Verdict) {
         let mut allowed = Vec::with_capacity(self.plan.steps.len());
         for proposal in std::mem::take(&mut self.plan.steps) {
             let is_urgent =
-                proposal.step.only_controls_writes() || proposal.step.kind() == StepKind::RecordInSync;
+                proposal.step.only_keeps_serving() || proposal.step.kind() == StepKind::RecordInSync;
             let is_exempt = is_urgent && !self.is_backing_off(&proposal.step);
             let verdict = if is_exempt { Verdict::Allow } else { verdict_on(&proposal) };
             match verdict {
@@ -107,19 +107,17 @@ impl<'a> Review<'a> {
     }
 }
 
-/// Whether a rejection of this step is shown in the status. Backups have a condition of their own, and a
-/// prestart (creating a replacement Pod ahead of its turn) is only an optimization.
+/// Whether a rejection of this step is shown in the status. Backups have a condition of their own. A
+/// prestart (creating a replacement Pod ahead of its turn) is only an optimization, and so is defragmentation.
 fn is_rejection_reported(step: &Step) -> bool {
-    !step.is_for_backup() && !step.is_prestart()
+    !step.is_for_backup() && !step.is_prestart() && step.kind() != StepKind::EnableDefrag
 }
 
 /// Whether optional work can run alongside this step.
 fn is_background_work(proposal: &Proposal) -> bool {
     let step = &proposal.step;
     proposal.why == Reason::SpreadPrimaries
-        || step.is_for_backup()
-        || step.is_for_address()
-        || step.only_controls_writes()
+        || step.is_background()
         || matches!(
             step,
             Step::Api(ApiStep::SetGate { .. } | ApiStep::SetMetadata { .. } | ApiStep::Apply(_))

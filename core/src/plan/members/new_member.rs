@@ -81,7 +81,7 @@ impl Indexes<'_, '_> {
             has_no_service_address: !self.has_service_address(index),
             may_be_in_dns_cache: self.may_be_in_dns_cache(index),
         });
-        if matches!(reason, Reason::Upgrade | Reason::Evacuate | Reason::Placement) {
+        if reason.is_planned_replacement() {
             baseline.retain(|&index| self.has_service_address(index));
             // Without external Services, clients come through a gateway that may look up the Pods by
             // hostname, so also avoid names that may still be in a DNS cache.

@@ -44,9 +44,10 @@ pub(crate) fn release_terminating_members(v: &ClusterView<'_>) -> Plan {
 /// Releases a stopping member (lets its preStop hook finish), hands its role over, or reports what it is
 /// waiting for.
 fn release_when_safe<'a>(v: &ClusterView<'a>, member: &Member<'a>, node: &NodeReport, plan: &mut Plan) {
+    let may_wait_for_clients = !is_running_out_of_memory(v, member, node);
     if v.snapshot.desired.deleting {
         plan.steps.extend(release_step(member, None, "the cluster is being deleted"));
-    } else if has_grace_time_left(v, member) && is_still_routed_to(v, member, node) {
+    } else if may_wait_for_clients && has_grace_time_left(v, member) && is_still_routed_to(v, member, node) {
         let until = match v.snapshot.history.clients.activity.get(&node.id).and_then(Activity::source) {
             Some(ip) if has_new_connections(v, node) => {
                 format!("while new connections arrive, most recently from {ip}")
@@ -54,7 +55,7 @@ fn release_when_safe<'a>(v: &ClusterView<'a>, member: &Member<'a>, node: &NodeRe
             _ => "until its clients have moved".to_owned(),
         };
         plan.waiting.push(still_serving_wait(member, Stage::RemovingPods, &until));
-    } else if is_still_redirecting(v, node) {
+    } else if may_wait_for_clients && is_still_redirecting(v, node) {
         plan.waiting.push(still_serving_wait(member, Stage::Redirecting, "until its clients have moved"));
     } else if is_empty_and_unneeded(v, member, node) {
         plan.steps.extend(release_step(member, Some(DeletionPrecondition::Empty), "it has no data"));
@@ -70,6 +71,14 @@ fn release_when_safe<'a>(v: &ClusterView<'a>, member: &Member<'a>, node: &NodeRe
             Role::Replica { of, .. } => release_stopping_replica(v, member, of, plan),
         }
     }
+}
+
+/// Whether the member is a replica that its primary's writes are about to get `OOMKilled`.
+fn is_running_out_of_memory(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
+    let Some((levels, memory)) = v.snapshot.pressure_levels(member.pod).zip(node.memory) else {
+        return false;
+    };
+    member.link().is_some() && levels.is_urgent(&memory.resident)
 }
 
 /// Whether the member has neither slots nor keys, and is not a replica in a serving shard.

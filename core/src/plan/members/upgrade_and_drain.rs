@@ -1,5 +1,5 @@
-//! Replaces members that are outdated or on a draining worker: each leaves after its replacement is
-//! in sync. Rolling updates and drains use the same process.
+//! Replaces members that are outdated, fragmented or on a draining worker: each leaves after its replacement is
+//! in sync. Rolling updates, compactions and drains use the same process.
 //!
 //! The shard gets one member more than it needs: a new Pod, or one that was started ahead of its turn
 //! (prestarted). Once that is in sync, the rule for surplus members removes a replica that needs replacement.
@@ -117,6 +117,7 @@ fn lets_later_shards_go_first(v: &ClusterView<'_>, shard: Shard) -> bool {
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Urgency {
     Drain,
+    Fragmented,
     Outdated,
     Placement,
 }
@@ -125,22 +126,19 @@ impl Urgency {
     fn of(reason: Reason) -> Self {
         match reason {
             Reason::Evacuate => Self::Drain,
+            Reason::Compact => Self::Fragmented,
             Reason::Placement => Self::Placement,
             _ => Self::Outdated,
         }
     }
 }
 
-/// Returns why members of the shard must be replaced: a drain if there is one, otherwise the first
+/// Returns why members of the shard must be replaced: a drain or a compaction if there is one, otherwise the first
 /// reason found.
 fn most_urgent_reason(v: &ClusterView<'_>, shard: Shard) -> Option<Reason> {
-    let mut reasons =
+    let reasons =
         v.staying(shard).filter(|m| !members::is_leaving(m)).filter_map(|m| v.replacement_reason(m));
-    let first = reasons.next()?;
-    if reasons.any(|reason| reason == Reason::Evacuate) {
-        return Some(Reason::Evacuate);
-    }
-    Some(first)
+    reasons.min_by_key(|reason| Urgency::of(*reason).min(Urgency::Outdated))
 }
 
 /// Whether members of the shard are replaced for this reason. In a shard that is being removed, they are
@@ -228,6 +226,7 @@ fn join_prestarted(v: &ClusterView<'_>, shard: Shard, turn: &mut PrestartJoinTur
 fn replacement_note(reason: Reason, activity: &str) -> String {
     let cause = match reason {
         Reason::Evacuate => "its worker is draining",
+        Reason::Compact => "a fresh copy needs less memory",
         Reason::Placement => "to improve the spread",
         _ => "the spec has changed",
     };

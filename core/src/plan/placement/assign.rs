@@ -53,7 +53,7 @@ pub(crate) fn assign_workers(v: &ClusterView<'_>, plan: &mut Plan) {
                 let relocation = v.misplaced.as_ref();
                 constraints.replaces = relocation.map(|m| m.uid.clone());
                 *worker = relocation.map(|m| m.to.clone());
-            } else if worker.is_none() && matches!(proposal.why, Reason::Upgrade | Reason::Evacuate) {
+            } else if worker.is_none() && proposal.why.is_planned_replacement() {
                 plan.blocked.push(no_worker_problem(v, *shard, constraints));
             }
         }
@@ -93,9 +93,9 @@ fn unplaceable_replacement(v: &ClusterView<'_>, occupancy: &Occupancy<'_>, shard
         .then(|| no_worker_problem(v, shard, &constraints))
 }
 
-/// Whether the member is outdated or on a draining worker.
+/// Whether the member is outdated, fragmented or on a draining worker.
 fn must_leave(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
-    matches!(v.replacement_reason(m), Some(Reason::Upgrade | Reason::Evacuate))
+    matches!(v.replacement_reason(m), Some(Reason::Upgrade | Reason::Evacuate | Reason::Compact))
 }
 
 /// Whether the scheduler could put a new Pod without the anti-affinity label next to one of the shard's

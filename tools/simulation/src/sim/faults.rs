@@ -25,6 +25,8 @@ impl World {
                 .find(target_pod)
                 .is_none_or(|pod| survivable_only && !self.is_survivable(&BTreeSet::from([pod]))),
             Action::BlockWithScript(target_pod, _)
+            | Action::RunawayScript(target_pod)
+            | Action::ShiftSizes(target_pod, _)
             | Action::StallSubscribers(target_pod, _)
             | Action::OverflowBacklog(target_pod)
             | Action::MaxClients(target_pod, _)
@@ -86,6 +88,15 @@ impl World {
             Action::BlockWithScript(target_pod, seconds) => {
                 let until = self.now + ticks(seconds * 1000);
                 self.process_mut(target_pod).into_iter().for_each(|node| node.script_until = Some(until));
+            }
+            Action::RunawayScript(target_pod) => {
+                self.process_mut(target_pod).into_iter().for_each(Node::start_runaway_script);
+            }
+            Action::ShiftSizes(target_pod, seconds) => {
+                let until = self.now + ticks(seconds * 1000);
+                self.process_mut(target_pod)
+                    .into_iter()
+                    .for_each(|node| node.memory.sizes_shift_until = until);
             }
             Action::StallSubscribers(target_pod, seconds) => {
                 let until = self.now + ticks(seconds * 1000);

@@ -5,6 +5,8 @@ use std::net::IpAddr;
 
 use valkey_cluster_operator::model::addresses::announcement::CLIENT_IPV4;
 use valkey_cluster_operator::model::lost_writes::{StreamPosition, WriteHistory};
+use valkey_cluster_operator::model::memory_pressure::defrag::ACTIVE_DEFRAG;
+use valkey_cluster_operator::model::memory_pressure::lowered_maxmemory::{MAXMEMORY_RECORD, NO_RECORD};
 use valkey_cluster_operator::model::node::NODENAME;
 use valkey_cluster_operator::model::node::PRIMARY_USER;
 use valkey_cluster_operator::model::transfer::journal::CONFIRMATION_POLICY;
@@ -161,8 +163,13 @@ impl World {
         let release_dependent = EARLIER_RELEASE_SETTINGS
             .map(|(key, old)| (key, if uses_old_value(key) { old } else { in_file(key) }));
         let policy = if load.is_cache { "allkeys-lru" } else { "noeviction" };
-        let others =
-            [(MAXMEMORY, in_file(MAXMEMORY)), (BACKLOG, in_file(BACKLOG)), ("maxmemory-policy", policy)];
+        let others = [
+            (MAXMEMORY, in_file(MAXMEMORY)),
+            (BACKLOG, in_file(BACKLOG)),
+            ("maxmemory-policy", policy),
+            (MAXMEMORY_RECORD, NO_RECORD),
+            (ACTIVE_DEFRAG, "no"),
+        ];
         release_dependent
             .into_iter()
             .chain(others)

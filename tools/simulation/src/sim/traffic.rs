@@ -1,7 +1,9 @@
-//! Simulates client load: filling the nodes, overwriting random keys, and subscribing without reading.
-//! A container that exceeds its memory limit is `OOMKilled`.
+//! Simulates client load: filling the nodes, overwriting random keys, changing the size of values, and
+//! subscribing without reading. A container that exceeds its memory limit is `OOMKilled`.
 
 use valkey_cluster_operator::model::balance::mul_div;
+use valkey_cluster_operator::model::memory_pressure::PressureLevels;
+use valkey_cluster_operator::model::memory_pressure::defrag::ACTIVE_DEFRAG;
 use valkey_cluster_operator::model::{NodeId, Slots};
 use valkey_cluster_operator::resources::valkey_conf::memory_limit;
 
@@ -12,6 +14,12 @@ use crate::sim::world::World;
 
 /// Milliseconds that new keys, or unread messages, would take to fill the whole memory limit.
 const FILL_MS: u64 = 5000;
+
+/// Milliseconds that fragmentation would take to fill the whole memory limit while values change size.
+const FRAGMENTATION_MS: u64 = 50_000;
+
+/// Milliseconds that active defragmentation would take to free the whole memory limit.
+const DEFRAGMENTATION_MS: u64 = 60_000;
 
 /// Bytes that an overwrite dirties in addition to its value: one page for the key and one for the hash
 /// table.
@@ -47,6 +55,12 @@ impl World {
                 node.memory.data = 0;
             }
             node.buffer_for_subscribers(load, self.now);
+            node.defragment(load);
+            // The operator's monitors request passes for a node that is close to its limit.
+            let levels = PressureLevels::new(load.limit(), node.maxmemory().usual);
+            if node.memory.fragmented > 0 && node.footprint().total() >= levels.relieved() {
+                self.wake();
+            }
             self.valkey.close_overflowing_links(id, self.now);
             self.kill_if_above_limit(id, load);
         }
@@ -69,6 +83,10 @@ impl World {
             let capacity = *self.initial_capacity.get_or_insert_with(|| node.capacity());
             node.fill(load, capacity * load.filled_percent / 100 * u64::from(self.initial_shards), ms);
             node.overwrite(load, writes);
+            // With a lowered `maxmemory`, new values reuse the space of evicted ones or are rejected.
+            if self.now < node.memory.sizes_shift_until && !node.maxmemory().is_lowered() {
+                node.memory.fragment(load.limit() * ms.unsigned_abs() / FRAGMENTATION_MS);
+            }
         }
     }
 
@@ -99,7 +117,18 @@ impl Node {
         let max_bytes = self.capacity();
         let share = mul_div(total_bytes, load.data_share(&self.slots), load.data_share(&Slots::all()));
         let added_bytes = load.limit() * ms.unsigned_abs() / FILL_MS;
-        self.memory.data = (self.memory.data + added_bytes).min(share).min(max_bytes);
+        // Evictions under a lowered `maxmemory` free few pages, and so are not simulated.
+        if !self.maxmemory().is_lowered() {
+            self.memory.data = (self.memory.data + added_bytes).min(share).min(max_bytes);
+        }
+    }
+
+    /// Defragments for one tick, if that is enabled. Valkey suspends it during a fork.
+    fn defragment(&mut self, load: Load) {
+        if self.has_setting(ACTIVE_DEFRAG, "yes") && self.fork.is_none() {
+            let freed_bytes = load.limit() * TICK_MS.unsigned_abs() / DEFRAGMENTATION_MS;
+            self.memory.fragmented = self.memory.fragmented.saturating_sub(freed_bytes);
+        }
     }
 
     /// Overwrites this many keys. A page is copied when it is first touched after the fork.

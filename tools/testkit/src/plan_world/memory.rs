@@ -4,6 +4,7 @@ use valkey_cluster_core::model::LeadershipState;
 use valkey_cluster_core::model::fence::LastContact;
 use valkey_cluster_core::model::full_sync::{GuardState, MeasuredSync, SyncAttempts};
 use valkey_cluster_core::model::history::RoleChange;
+use valkey_cluster_core::model::memory_pressure::history::Pressure;
 use valkey_cluster_core::model::pacing::GuardFailure;
 use valkey_cluster_core::model::{
     Moment, NodeId, NodeStep, ObservationHistory, Observed, Outcome, Peer, PodName, PodUid, Shard, Slots,
@@ -79,6 +80,17 @@ pub(super) fn apply_history(s: &mut Snapshot, words: &[&str]) -> ParseResult {
             s.history
                 .guards
                 .insert(PodUid::new(format!("u{shard}-{index}")), parse_guard_state(shard, state)?);
+        }
+        // pressure <member> <lowest resident memory in MiB>
+        ["pressure", at, mib] => {
+            let (shard, index) = parse_member(at)?;
+            let pressure = Pressure { lowest: parse::<u64>(mib)? << 20, fragmented_since: None };
+            s.history.memory.pressure.insert(PodUid::new(format!("u{shard}-{index}")), pressure);
+        }
+        ["compacting", at] => {
+            let (shard, index) = parse_member(at)?;
+            let compaction = s.history.memory.compactions.entry(shard).or_default();
+            compaction.replacing.insert(PodUid::new(format!("u{shard}-{index}")));
         }
         ["name", name, ms_ago] => drop(s.history.pod_names.insert(PodName::new(*name), ago(ms_ago)?)),
         _ => return Err("unknown line".to_owned()),

@@ -36,6 +36,8 @@
 //!                                # isolated, state, loading, version, config.<key>, says=<reported ID>,
 //!                                # admitted (replication is enabled).
 //! node 0-0 data=10 used=20       # Memory usage in bytes. Also: limit.
+//! node 0-0 resident=900/600      # Resident and allocated memory in MiB, and optionally /<purgeable>. Also:
+//!                                # maxmemory=<current>/<usual> in MiB, evicted=<number of clients>.
 //! node 0-0 policy=allkeys        # The eviction policy. Also: volatile:<percent of keys with a TTL>.
 //! node 0-0 waiting=10.0.0.2      # A replica is waiting for a full sync. Also: forked, overflows, stale.
 //! node 0-0 job=1-0:0-99          # An outgoing migration, as <member>:<slots>[:failed]. Also: incoming, and
@@ -114,6 +116,8 @@
 //! past cut-off 1-0 500           # Likewise, and this primary has been unreachable for 500 ms.
 //! past armed 1-0                 # The node's fence was armed at the last contact.
 //! past epoch 3                   # The highest epoch when a primary was lost.
+//! past pressure 0-0 800          # The node has been close to its memory limit, with at least 800 MiB.
+//! past compacting 0-0            # The member is to be replaced with a fresh copy.
 //! past api 3000                  # The API server last responded 3000 ms ago.
 //! past standby                   # The operator is not the leader. Also: expired (its Lease expired).
 //! ```

@@ -1,5 +1,7 @@
 //! Parses the `node` lines of a planner test case.
 
+use valkey_cluster_core::model::memory_pressure::Resident;
+use valkey_cluster_core::model::memory_pressure::lowered_maxmemory::Maxmemory;
 use valkey_cluster_core::model::node::{PRIMARY_USER, STALE_USER};
 use valkey_cluster_core::model::{
     CertificateSet, Fingerprint, Memory, MigrationState, NodeId, NodeReport, Observed, PodUid, ProbeFailure,
@@ -91,6 +93,9 @@ pub(super) fn apply_node(s: &mut Snapshot, uid: &PodUid, word: &str) -> ParseRes
         "data" => n.memory.get_or_insert_default().data = parse(value)?,
         "used" => n.memory.get_or_insert_default().used = parse(value)?,
         "limit" => n.memory.get_or_insert_default().limit = parse(value)?,
+        "resident" => n.memory.get_or_insert_default().resident = parse_resident(value)?,
+        "maxmemory" => n.config.extend(parse_maxmemory(value)?.settings()),
+        "evicted" => n.evicted_clients = parse(value)?,
         "policy" => apply_policy(n.memory.get_or_insert_default(), value)?,
         // waiting=<IP>: this replica is waiting for a full sync
         "waiting" => drop(n.syncs.receivers.insert(value.parse().ok())),
@@ -168,6 +173,27 @@ pub(super) fn apply_link(n: &mut NodeReport, value: &str) -> ParseResult {
         _ => return Err(format!("unknown link {value:?}")),
     };
     Ok(())
+}
+
+/// Parses `<total>/<allocated>[/<purgeable>]`, in MiB.
+fn parse_resident(text: &str) -> Result<Resident, String> {
+    match *parse_mebibytes(text)? {
+        [total, allocated] => Ok(Resident { total, allocated, ..Resident::default() }),
+        [total, allocated, purgeable] => Ok(Resident { total, allocated, purgeable, buffers: 0 }),
+        _ => Err("expected <total>/<allocated>[/<purgeable>]".to_owned()),
+    }
+}
+
+/// Parses `<current>/<usual>`, in MiB.
+fn parse_maxmemory(text: &str) -> Result<Maxmemory, String> {
+    let [current, usual] = *parse_mebibytes(text)? else {
+        return Err("expected <current>/<usual>".to_owned());
+    };
+    Ok(Maxmemory { current, usual })
+}
+
+fn parse_mebibytes(text: &str) -> Result<Vec<u64>, String> {
+    text.split('/').map(|mib| Ok(parse::<u64>(mib)? << 20)).collect()
 }
 
 /// Sets whether clients, replication and the cluster bus use TLS; with `half` the bus does not.

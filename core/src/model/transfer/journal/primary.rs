@@ -37,7 +37,7 @@ pub struct Primary {
     pub incoming: Slots,
     /// Whether the node has no keys, no slots and no incoming migration.
     pub is_empty: bool,
-    /// The `maxmemory` setting in bytes; 0 means no limit.
+    /// The usual `maxmemory` in bytes, even while it is lowered because of memory pressure; 0 means no limit.
     pub maxmemory: u64,
     /// The bytes that count against `maxmemory`.
     pub used_memory: u64,

@@ -204,3 +204,15 @@ fn shutdown_rejects_promoted_node() {
     assert!(check_shutdown(&facts(5, &["b2 master 0-16383", "a1 slave:b"]), &id('b')).is_err());
     assert!(check_shutdown(&facts(0, &["c2 master"]), &id('b')).is_err());
 }
+
+#[test]
+fn stops_busy_primary_only_if_replica_has_its_data() {
+    let replica = facts(5, &["b2 slave:a", "a1 master 0-16383"]);
+    let link = ReplicationLink { up: false, syncing: false, offset: 100, idle_seconds: 0 };
+    assert_eq!(check_stop_busy_primary(&replica, Some(link), &id('a'), 100), Ok(()));
+    assert!(check_stop_busy_primary(&replica, Some(link), &id('a'), 101).is_err());
+    assert!(check_stop_busy_primary(&replica, Some(link), &id('c'), 100).is_err());
+    assert!(check_stop_busy_primary(&replica, None, &id('a'), 100).is_err());
+    let syncing = ReplicationLink { syncing: true, ..link };
+    assert!(check_stop_busy_primary(&replica, Some(syncing), &id('a'), 100).is_err());
+}

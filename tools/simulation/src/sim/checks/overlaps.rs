@@ -35,8 +35,7 @@ impl World {
         else {
             return;
         };
-        let is_planned = matches!(why, Reason::Upgrade | Reason::Evacuate | Reason::Placement);
-        if !is_planned || self.is_impaired(shard) || self.is_partly_hidden(shard) {
+        if !why.is_planned_replacement() || self.is_impaired(shard) || self.is_partly_hidden(shard) {
             return;
         }
         let serving_shards =

@@ -1,4 +1,4 @@
-//! Executes the steps that mark or accept a stale copy, or shut down a node that has no Pod. Each
+//! Executes the steps that mark or accept a stale copy, or shut down a node. Each
 //! returns an error if its precondition no longer holds.
 //!
 //! A stale copy is a replica that can no longer catch up with its primary.
@@ -11,6 +11,7 @@ use valkey_cluster_operator::model::{NodeId, Target};
 use valkey_cluster_operator::resources::system_users::REPLICATION_USER;
 
 use crate::sim::operator::guard::{SkipReason, read_facts};
+use crate::sim::operator::observe::replication_link;
 use crate::sim::state::checks::StaleCopyState;
 use crate::sim::valkey::ExitCause;
 use crate::sim::world::World;
@@ -57,6 +58,24 @@ impl World {
             .ok_or_else(|| format!("node {id} does not answer"))?;
         self.mutant.guarded("shut_down", guard::check_shutdown(&read_facts(node), id), || ())?;
         self.exit_node(&node.id.clone(), ExitCause::Operator);
+        Ok(())
+    }
+
+    /// Shuts down a primary that is stuck in a script, if the replica still has the data up to `offset`.
+    pub(crate) fn stop_busy_primary(
+        &mut self,
+        primary: &Target,
+        replica: &Target,
+        offset: u64,
+    ) -> Result<(), SkipReason> {
+        let facts = self.verified_facts(replica)?;
+        let link = replication_link(&self.valkey.nodes[&replica.node]);
+        guard::check_stop_busy_primary(&facts, Some(link), &primary.node, offset)?;
+        let node = self.valkey.nodes.get(&primary.node).filter(|node| node.answers_busy());
+        if !node.is_some_and(|node| self.reaches_worker(self.acting_process(), &node.worker)) {
+            return Err("it does not answer BUSY".to_owned());
+        }
+        self.exit_node(&primary.node, ExitCause::Operator);
         Ok(())
     }
 

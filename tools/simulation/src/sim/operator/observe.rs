@@ -196,6 +196,9 @@ impl World {
             Some(n) if self.valkey.firewall_resets(&n.worker, self.acting_process().worker.as_ref()) => {
                 Observed::Unreachable(ProbeFailure::Refused)
             }
+            Some(n) if n.answers_busy() && self.reaches_worker(self.acting_process(), &n.worker) => {
+                Observed::Unreachable(ProbeFailure::Busy)
+            }
             Some(n)
                 if !self.can_query(self.acting_process(), n)
                     && !n.is_blocked()
@@ -275,6 +278,7 @@ impl World {
             write_history: node.write_history.clone(),
             keys: node.key_count(self.valkey.load),
             redirects: self.rejections_by(&node.id),
+            evicted_clients: 0,
             hand_overs: node.hand_overs,
             loading: node.repl.loading,
             replication_enabled: node.replication_enabled,

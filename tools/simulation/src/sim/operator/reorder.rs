@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use valkey_cluster_operator::model::memory_pressure::history::MemoryHistory;
 use valkey_cluster_operator::model::node::{NODENAME, RELEASED_PREFIX};
 use valkey_cluster_operator::model::{ExecutionLane, NodeReport, Observed, Plan, Pod, PodUid, Snapshot};
 
@@ -41,8 +42,16 @@ pub(crate) fn with_reversed_uids(s: &Snapshot) -> Snapshot {
     out.history.guards = s.history.guards.iter().map(|(uid, guard)| (remap(uid), *guard)).collect();
     out.rollout.resizes =
         s.rollout.resizes.iter().map(|(uid, resize)| (remap(uid), resize.clone())).collect();
+    remap_memory_history(&mut out.history.memory, remap);
     out.history.role_changes.reverse();
     out
+}
+
+fn remap_memory_history(history: &mut MemoryHistory, remap: impl Fn(&PodUid) -> PodUid) {
+    history.pressure = history.pressure.iter().map(|(uid, pressure)| (remap(uid), *pressure)).collect();
+    for compaction in history.compactions.values_mut() {
+        compaction.replacing = compaction.replacing.iter().map(&remap).collect();
+    }
 }
 
 /// Gives the node its own copy of the peer list.

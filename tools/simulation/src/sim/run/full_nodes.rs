@@ -33,6 +33,7 @@ pub(super) fn random_load(rng: &mut StdRng) -> Load {
         grace_seconds: if is_slow { 20 } else { 300 },
         is_cache,
         has_old_pods: rng.random_bool(0.3),
+        can_defragment: limit_mib == 256,
     }
 }
 
@@ -55,6 +56,7 @@ pub(super) fn random_fault(rng: &mut StdRng, start: &Start, at: i64) -> Vec<(Whe
                 .chain((seconds > 4).then_some(kill))
                 .collect()
         }
+        4 if seconds > 7 => vec![(after(0), Action::ShiftSizes(primary, seconds * 2))],
         4 => vec![(after(0), Action::StallSubscribers(primary, seconds))],
         5 => vec![(after(0), Action::Drain(w)), (after(rng.random_range(50..400)), Action::Uncordon(w))],
         6 if seconds % 2 == 0 => {

@@ -85,6 +85,7 @@ fn script_removing_balance(rng: &mut StdRng, start: &Start) -> Script {
         skew_percent,
         writes: 0,
         has_old_pods: false,
+        can_defragment: false,
         ..random_load(rng)
     };
     let start = Start { load: Some(Load { copy_mib: load.limit_mib, ..load }), ..*start };
@@ -112,6 +113,7 @@ fn random_start(rng: &mut StdRng, seed: u64) -> Start {
         filled_percent: rng.random_range(45..=55),
         skew_percent: *[0, 20, 20].choose(rng).expect("the list should not be empty"),
         has_old_pods: false,
+        can_defragment: false,
         ..random_load(rng)
     });
     Start {

@@ -96,6 +96,8 @@ pub(crate) fn kind_of(action: &Action) -> Option<&'static str> {
         Action::Evict(_) => "eviction asked for",
         Action::Drain(_) => "worker drained",
         Action::BlockWithScript(..) => "node blocked by a script",
+        Action::RunawayScript(_) => "script that never ends",
+        Action::ShiftSizes(..) => "values change size",
         Action::LargeSlots => "slots too large to roll back",
         Action::LargeKey(_) => "key too large to move",
         Action::FreezeGuards(_) => "guards of forks frozen",

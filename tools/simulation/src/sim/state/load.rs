@@ -34,6 +34,8 @@ pub struct Load {
     /// Whether the initial Pods use the `valkey.conf` of an earlier operator release, whose buffer and sync
     /// settings can take a node over its memory limit.
     pub has_old_pods: bool,
+    /// Whether the image supports active defragmentation.
+    pub can_defragment: bool,
 }
 
 impl Default for Load {
@@ -48,6 +50,7 @@ impl Default for Load {
             grace_seconds: 300,
             is_cache: false,
             has_old_pods: false,
+            can_defragment: false,
         }
     }
 }
@@ -90,7 +93,8 @@ impl fmt::Display for Load {
         let cache = if self.is_cache { " cache" } else { "" };
         let old = if self.has_old_pods { " old-pods" } else { "" };
         let skew = if self.skew_percent > 0 { format!(" skew {}", self.skew_percent) } else { String::new() };
-        write!(f, "copy {copy_mib} grace {grace_seconds}{cache}{old}{skew}")
+        let defrag = if self.can_defragment { " defrag" } else { "" };
+        write!(f, "copy {copy_mib} grace {grace_seconds}{cache}{old}{skew}{defrag}")
     }
 }
 
@@ -114,6 +118,7 @@ impl FromStr for Load {
                 "copy" => load.copy_mib = number()?,
                 "grace" => load.grace_seconds = number()?.cast_signed(),
                 "cache" => load.is_cache = true,
+                "defrag" => load.can_defragment = true,
                 "old-pods" => load.has_old_pods = true,
                 _ => return Err(format!("unknown word {word:?} in {text:?}")),
             }

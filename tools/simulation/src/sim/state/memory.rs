@@ -14,6 +14,34 @@ pub(crate) struct MemoryUsage {
     pub subscriber_buffers: u64,
     /// The tick at which the subscribers resume reading.
     pub subscribers_resume_at: i64,
+    /// Bytes of resident memory that hold no data.
+    pub fragmented: u64,
+    /// The fragmentation that all writes so far would cause, in bytes. Replicas receive the same writes.
+    pub total_fragmentation: u64,
+    /// The tick until which clients write values of a new size.
+    pub sizes_shift_until: i64,
+}
+
+impl MemoryUsage {
+    /// Applies the writes that `source` has received since the last call.
+    pub(crate) fn follow(&mut self, source: &Self) {
+        self.fragmented += source.total_fragmentation.saturating_sub(self.total_fragmentation);
+        self.total_fragmentation = source.total_fragmentation;
+        self.sizes_shift_until = source.sizes_shift_until;
+        self.data = source.data;
+    }
+
+    /// Loads a snapshot of `source`, which has none of its fragmentation.
+    pub(crate) fn load_compact_copy(&mut self, source: &Self) {
+        self.fragmented = 0;
+        self.total_fragmentation = source.total_fragmentation;
+    }
+
+    /// Adds this many bytes of fragmentation.
+    pub(crate) fn fragment(&mut self, bytes: u64) {
+        self.fragmented += bytes;
+        self.total_fragmentation += bytes;
+    }
 }
 
 /// A position in a shard's replication stream.

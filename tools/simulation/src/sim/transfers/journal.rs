@@ -13,7 +13,6 @@ use valkey_cluster_operator::model::transfer::Task;
 use valkey_cluster_operator::model::transfer::journal::{
     BaseSnapshot, Bookmark, Chunk, JournalReport, NeededSegments, Primary, Routes, SegmentId, Snapshot, Start,
 };
-use valkey_cluster_operator::model::valkey_config::MAXMEMORY;
 use valkey_cluster_operator::model::{Moment, NodeId, Slots};
 use valkey_cluster_operator::resources::system_users::JOURNAL_USER;
 
@@ -91,7 +90,7 @@ impl World {
                 is_empty: node.slots.is_empty() && node.data.is_empty() && node.open_slots.is_empty(),
                 outgoing,
                 incoming,
-                maxmemory: node.numeric_setting(MAXMEMORY),
+                maxmemory: node.maxmemory().usual,
                 used_memory: node.memory.data,
                 confirmable: replicas.confirmable(&process.storage_id),
                 waived: replicas.confirm_policy.and_then(|confirm_policy| confirm_policy.waived),

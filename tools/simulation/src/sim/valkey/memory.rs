@@ -3,6 +3,8 @@
 use std::fmt;
 
 use valkey_cluster_operator::model::balance::mul_div;
+use valkey_cluster_operator::model::memory_pressure::Resident;
+use valkey_cluster_operator::model::memory_pressure::lowered_maxmemory::Maxmemory;
 use valkey_cluster_operator::model::node::WORKING_DIRECTORY;
 use valkey_cluster_operator::model::pacing::{Child, ForkSample};
 use valkey_cluster_operator::model::valkey_config::{
@@ -43,6 +45,7 @@ pub(crate) const KEY_BYTES: u64 = 100;
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Footprint {
     data: u64,
+    fragmentation: u64,
     backlog: u64,
     replica_buffers: u64,
     client_buffers: u64,
@@ -61,9 +64,21 @@ impl Footprint {
             + self.overheads().iter().map(|(_, bytes)| bytes).sum::<u64>()
     }
 
+    /// Returns the parent process's resident memory.
+    pub(crate) fn resident(&self) -> Resident {
+        let total = self.total() - self.copy_on_write - self.compression;
+        Resident {
+            total,
+            purgeable: 0,
+            allocated: total - PROCESS_BYTES - self.fragmentation,
+            buffers: self.replica_buffers + self.client_buffers,
+        }
+    }
+
     /// Returns the temporary overheads, which an idle node does not have.
-    fn overheads(&self) -> [(&'static str, u64); 5] {
+    fn overheads(&self) -> [(&'static str, u64); 6] {
         [
+            ("fragmentation", self.fragmentation),
             ("replica buffers", self.replica_buffers),
             ("client buffers", self.client_buffers),
             ("copy-on-write", self.copy_on_write),
@@ -90,11 +105,11 @@ impl Valkey {
     /// has forked.
     pub(crate) fn fork_sample(&self, node: &Node) -> ForkSample {
         let footprint = node.footprint();
-        let parent_bytes = footprint.total() - footprint.copy_on_write - footprint.compression;
+        let parent = footprint.resident();
         ForkSample {
             at_ms: self.clock_ms.unsigned_abs(),
-            resident: parent_bytes + CODE_BYTES,
-            allocated: parent_bytes - PROCESS_BYTES,
+            resident: parent.total + CODE_BYTES,
+            allocated: parent.allocated,
             replica_lag_bytes: if footprint.replica_buffers > 0 { node.stream.unsent_bytes() } else { 0 },
             written: node.stream.at.offset,
             changes: self.load.map_or(0, |load| node.stream.at.offset / load.value_bytes),
@@ -116,11 +131,17 @@ impl Node {
         self.numeric_setting(MAXMEMORY).saturating_sub(self.numeric_setting(BACKLOG))
     }
 
+    /// Returns the `maxmemory` in effect, and the usual one.
+    pub(crate) fn maxmemory(&self) -> Maxmemory {
+        Maxmemory::in_settings(&self.config).expect("every node should have a maxmemory")
+    }
+
     /// Returns a breakdown of the container's memory usage.
     pub(crate) fn footprint(&self) -> Footprint {
         let backlog = self.numeric_setting(BACKLOG).min(self.stream.at.offset);
         Footprint {
             data: self.memory.data,
+            fragmentation: self.memory.fragmented,
             backlog,
             // The backlog shares the replication buffer, so do not count it twice.
             replica_buffers: self.stream.unsent_bytes().saturating_sub(backlog),
@@ -140,6 +161,7 @@ impl Node {
             data,
             limit: self.numeric_setting(MAXMEMORY),
             evicts: self.evicts(),
+            resident: self.footprint().resident(),
             ..Memory::default()
         }
     }

@@ -93,6 +93,7 @@ impl Node {
                 self.open_slots.clone_from(&source.open_slots);
                 if self.repl.is_full {
                     self.stream.unreplicated_write = source.stream.unreplicated_write;
+                    self.memory.load_compact_copy(&source.memory);
                 }
                 let (partner, down_since) = (self.repl.partner.take(), self.repl.down_since);
                 self.repl =
@@ -110,7 +111,7 @@ impl Node {
         }
         self.dropped_writes = source.dropped_writes;
         self.follow_history(source);
-        self.memory.data = source.memory.data;
+        self.memory.follow(&source.memory);
         (self.stream.at, self.stream.previous_end) = (source.stream.at, source.stream.previous_end);
         self.stale_since = None;
     }

@@ -13,6 +13,16 @@ impl Node {
     pub(crate) fn is_blocked(&self) -> bool {
         self.script_until.is_some()
     }
+
+    /// Starts a script that never ends.
+    pub(crate) fn start_runaway_script(&mut self) {
+        self.script_until = Some(i64::MAX);
+    }
+
+    /// Whether the node answers `BUSY`, which is only modelled for a script that never ends.
+    pub(crate) fn answers_busy(&self) -> bool {
+        self.script_until == Some(i64::MAX)
+    }
 }
 
 impl Valkey {

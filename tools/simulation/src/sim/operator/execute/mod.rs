@@ -8,6 +8,7 @@ mod lost_primary;
 use rand::Rng;
 use valkey_cluster_operator::execute::valkey::{failover_guard, guard};
 use valkey_cluster_operator::model::acl::encode_refusal;
+use valkey_cluster_operator::model::memory_pressure::defrag::ACTIVE_DEFRAG;
 use valkey_cluster_operator::model::node::{NODENAME, RELEASED_PREFIX};
 use valkey_cluster_operator::model::step::DeletionPrecondition;
 use valkey_cluster_operator::model::valkey_config::SERVE_STALE_DATA;
@@ -158,8 +159,10 @@ impl World {
                 self.verified_facts(on).map_err(stale)?;
                 self.valkey.get_mut(&on.node).users.remove(user);
             }
-            // Function libraries are not simulated.
-            NodeStep::Library { on, .. } => drop(self.verified_facts(on).map_err(stale)?),
+            // Function libraries and free pages are not simulated.
+            NodeStep::Library { on, .. } | NodeStep::PurgeMemory { on } => {
+                self.verified_facts(on).map_err(stale)?;
+            }
             NodeStep::UpdateReplicationPassword { on } => {
                 self.verified_facts(on).map_err(stale)?;
                 let password = self.system_secret.password_hashes().replication;
@@ -176,6 +179,25 @@ impl World {
             NodeStep::KeepServing { on, settings } => {
                 self.verified_facts(on).map_err(stale)?;
                 self.valkey.get_mut(&on.node).config.extend(settings.clone());
+            }
+            NodeStep::EnableDefrag { on } => {
+                self.verified_facts(on).map_err(stale)?;
+                if self.valkey.load.is_some_and(|load| load.can_defragment) {
+                    self.configure(&on.node, ACTIVE_DEFRAG, "yes").map_err(StepError::Failed)?;
+                } else {
+                    let refusal = ("yes".to_owned(), encode_refusal("it requires a modified jemalloc"));
+                    applied.insert((on.node.clone(), ACTIVE_DEFRAG.to_owned()), refusal);
+                }
+            }
+            NodeStep::AdjustMaxmemory { on, to, min_resident } => {
+                self.verified_facts(on).map_err(stale)?;
+                if self.valkey.nodes[&on.node].footprint().total() < *min_resident {
+                    return Err(stale("its resident memory has fallen".to_owned()));
+                }
+                self.valkey.get_mut(&on.node).config.extend(to.settings());
+            }
+            NodeStep::StopBusyPrimary { on, replica, offset } => {
+                self.stop_busy_primary(on, replica, *offset).map_err(stale)?;
             }
             NodeStep::RaiseEpochs { on, above } => self.raise_epochs(on, *above)?,
             NodeStep::BumpEpoch { on } => {

@@ -148,6 +148,10 @@ pub enum Action {
     Drain(u16),
     /// Blocks a node for this many seconds with a script, which writes if the node is a primary.
     BlockWithScript(TargetPod, i64),
+    /// Starts a script that has written and never ends.
+    RunawayScript(TargetPod),
+    /// Writes values of a new size to a node for this many seconds, which fragments its memory.
+    ShiftSizes(TargetPod, i64),
     /// Publishes messages on a node whose subscribers stop reading for this many seconds.
     StallSubscribers(TargetPod, i64),
     /// Closes a node's replication links and overflows its backlog with writes.
@@ -391,6 +395,8 @@ impl fmt::Display for Action {
             Action::Evict(target_pod) => write!(f, "evict {target_pod}"),
             Action::Drain(w) => write!(f, "drain w{w}"),
             Action::BlockWithScript(target_pod, seconds) => write!(f, "script on {target_pod} for {seconds}"),
+            Action::RunawayScript(target_pod) => write!(f, "runaway script on {target_pod}"),
+            Action::ShiftSizes(target_pod, seconds) => write!(f, "new sizes on {target_pod} for {seconds}"),
             Action::StallSubscribers(target_pod, seconds) => {
                 write!(f, "subscribers on {target_pod} for {seconds}")
             }

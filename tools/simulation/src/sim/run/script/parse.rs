@@ -183,6 +183,10 @@ fn parse_action(text: &str) -> Result<Action, String> {
         ["script", "on", rest @ .., "for", _] => {
             Action::BlockWithScript(parse_target_pod(rest)?, u16_at(5)?.into())
         }
+        ["runaway", "script", "on", rest @ ..] => Action::RunawayScript(parse_target_pod(rest)?),
+        ["new", "sizes", "on", rest @ .., "for", _] => {
+            Action::ShiftSizes(parse_target_pod(rest)?, u16_at(6)?.into())
+        }
         ["subscribers", "on", rest @ .., "for", _] => {
             Action::StallSubscribers(parse_target_pod(rest)?, u16_at(5)?.into())
         }
