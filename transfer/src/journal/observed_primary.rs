@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use valkey_cluster_core::model::fence::WriteCondition;
+use valkey_cluster_core::model::memory_pressure::lowered_maxmemory::{MAXMEMORY_RECORD, recorded_maxmemory};
 use valkey_cluster_core::model::transfer::journal::{
     CONFIRMATION_POLICY, ConfirmationPolicy, Primary, Replica, Replicas,
 };
@@ -51,7 +52,7 @@ pub(super) fn send_queries(node: &mut Connection) -> Result<()> {
     let commands: [&[&str]; 3] = [
         &["INFO", "server", "clients", "memory", "replication", "keyspace", "commandstats"],
         &["CLUSTER", "NODES"],
-        &["CONFIG", "GET", MIN_REPLICAS, MAX_LAG, CONFIRMATION_POLICY],
+        &["CONFIG", "GET", MIN_REPLICAS, MAX_LAG, CONFIRMATION_POLICY, MAXMEMORY_RECORD],
     ];
     node.send_all(commands)
 }
@@ -79,9 +80,12 @@ pub(super) fn read_reply(node: &mut Connection, storage: &Fingerprint) -> Result
         confirm_policy: ConfirmationPolicy::in_settings(&settings),
         condition: WriteCondition::in_settings(&settings).ok_or_else(incomplete)?,
     };
+    let mut primary = parse_primary(myself, &info, &replicas, storage)?;
+    // A refill gets the usual `maxmemory`, so one that is only lowered for a while needs no new backup.
+    primary.maxmemory = recorded_maxmemory(&settings).unwrap_or(primary.maxmemory);
     let observed = ObservedPrimary {
         address: node.address().to_owned(),
-        primary: parse_primary(myself, &info, &replicas, storage)?,
+        primary,
         replicas,
         readers,
         is_shutting_down: info.get("shutdown_in_milliseconds").is_some(),
