@@ -1,7 +1,9 @@
 //! Loads keys from a backup, RDB files or a server into shards that are closed to clients.
 
 mod command_keys;
+mod compaction;
 mod key_validator;
+mod memory_guard;
 mod modules;
 mod router;
 mod selection;
@@ -16,6 +18,7 @@ use valkey_cluster_core::protocol::rdb::{Entry, Reader};
 
 pub(crate) use command_keys::CommandKeys;
 pub(crate) use key_validator::KeyValidator;
+pub(crate) use memory_guard::MemoryGuard;
 pub(crate) use modules::SourceModules;
 pub(crate) use router::{Routed, Router};
 pub(crate) use selection::Selection;

@@ -32,6 +32,8 @@ pub(crate) struct Writer<'a> {
     limits: Limits,
     is_import_source: bool,
     last_keepalive: Instant,
+    /// The index of the target of the last command with a key.
+    last_index: usize,
 }
 
 /// Per-connection limits, in bytes.
@@ -55,14 +57,20 @@ impl<'a> Writer<'a> {
             unreplicated_bytes: max_lag_bytes / streams.max(1) as u64,
         };
         let pipes = targets.all.iter().map(|_| None).collect();
-        Self { targets, pipes, limits, is_import_source, last_keepalive: Instant::now() }
+        Self { targets, pipes, limits, is_import_source, last_keepalive: Instant::now(), last_index: 0 }
     }
 
     /// Sends a command to the primary of a slot, or queues it.
     pub(crate) fn send(&mut self, slot: u16, database: u64, args: &[impl AsRef<[u8]>]) -> Result<()> {
         self.keep_alive()?;
         let index = self.targets.owner_of(slot).unwrap_or(usize::MAX);
+        self.last_index = index;
         self.with_pipe(index, |pipe| pipe.select(database).and_then(|()| pipe.send(args)))
+    }
+
+    /// Returns the index of the target that [`Self::send`] last used, and the total bytes sent to it.
+    pub(super) fn last_target(&self) -> Option<(usize, u64)> {
+        Some((self.last_index, self.pipes.get(self.last_index)?.as_ref()?.total_bytes))
     }
 
     /// Flushes the queue for a slot's primary, sends a command, and returns its reply.
@@ -103,6 +111,11 @@ impl<'a> Writer<'a> {
 
     /// Flushes, and waits until the replicas have all commands.
     pub(crate) fn finish(mut self) -> Result<()> {
+        self.sync_with_replicas()
+    }
+
+    /// Like [`Self::finish`], but keeps the connections.
+    pub(super) fn sync_with_replicas(&mut self) -> Result<()> {
         self.flush()?;
         self.with_open_pipes(Pipeline::sync_with_replicas)
     }
@@ -116,20 +129,32 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Runs `work` on a target's connection, unless that target was interrupted. A new interruption is
-    /// recorded on the target, and only returned as an error once all targets are interrupted.
+    /// Runs `work` on a target's connection, as [`Self::with_target`] does.
     fn with_pipe(&mut self, index: usize, work: impl FnOnce(&mut Pipeline) -> Result<()>) -> Result<()> {
-        let (Some(target), Some(pipe)) = (self.targets.all.get(index), self.pipes.get_mut(index)) else {
+        self.with_target(index, |writer, target| match writer.pipes.get_mut(index) {
+            Some(Some(pipe)) => work(pipe),
+            Some(pipe) => {
+                let new = Pipeline::open(target, writer.targets, writer.limits, writer.is_import_source)?;
+                work(pipe.insert(new))
+            }
+            None => Ok(()),
+        })
+    }
+
+    /// Runs `work` for a target, unless that target was interrupted. A new interruption is recorded on the
+    /// target, and only returned as an error once all targets are interrupted.
+    pub(super) fn with_target(
+        &mut self,
+        index: usize,
+        work: impl FnOnce(&mut Self, &Target) -> Result<()>,
+    ) -> Result<()> {
+        let Some(target) = self.targets.all.get(index) else {
             return Err(Error::Refused("a key does not belong to any closed shard".to_owned()));
         };
         if target.interruption.get().is_some() {
             return Ok(());
         }
-        let result = match pipe {
-            Some(pipe) => work(pipe),
-            None => Pipeline::open(target, self.targets, self.limits, self.is_import_source)
-                .and_then(|new| work(pipe.insert(new))),
-        };
+        let result = work(self, target);
         let Err(Error::Interrupted(why)) = result else { return result };
         target.interruption.get_or_init(|| why);
         let is_any_left = self.targets.all.iter().any(|target| target.interruption.get().is_none());
@@ -158,6 +183,8 @@ struct Pipeline {
     sent: Batch,
     /// Bytes sent since the last wait for the replicas.
     unreplicated_bytes: u64,
+    /// Bytes of all arguments so far, whether sent or queued.
+    total_bytes: u64,
     /// The last large command, reported as a possible cause if the primary fails over.
     last_large_command: Option<String>,
 }
@@ -177,6 +204,7 @@ impl Pipeline {
             queued: Batch::default(),
             sent: Batch::default(),
             unreplicated_bytes: 0,
+            total_bytes: 0,
             last_large_command: None,
         })
     }
@@ -198,6 +226,7 @@ impl Pipeline {
 
     fn send(&mut self, args: &[impl AsRef<[u8]>]) -> Result<()> {
         let size: usize = args.iter().map(|arg| arg.as_ref().len()).sum();
+        self.total_bytes += size as u64;
         if size >= LARGE_COMMAND_BYTES {
             self.last_large_command = Some(describe_command(args));
         }

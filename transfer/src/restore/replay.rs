@@ -10,7 +10,7 @@ use valkey_cluster_core::protocol::replication_stream::split_command;
 
 use crate::archive::{Journal, JournalScan};
 use crate::error::{Error, Result};
-use crate::load::{Routed, Router, Targets, Writer};
+use crate::load::{MemoryGuard, Routed, Router, Targets, Writer};
 use crate::progress::Progress;
 
 /// Replays one *leg* (a [`SlotRoute`]): the writes to one set of slots. The leg's `route` lists the ranges of
@@ -26,6 +26,13 @@ pub(super) struct LegReplayer<'a> {
     keyless: BTreeSet<String>,
 }
 
+/// Where the replayed commands go.
+struct Output<'a> {
+    targets: &'a Targets<'a>,
+    writer: Writer<'a>,
+    memory: MemoryGuard,
+}
+
 /// Replays all legs in a single pass over the journal. Returns the names of commands that were skipped
 /// because they have no key.
 pub(super) fn replay(
@@ -38,14 +45,13 @@ pub(super) fn replay(
         return Ok(BTreeSet::new());
     }
     progress.begin(TransferPhase::Replaying, scan.segments());
-    let mut writer = Writer::new(targets, 1, true);
+    let mut output =
+        Output { targets, writer: Writer::new(targets, 1, true), memory: MemoryGuard::new(targets) };
     journal.read_all(&scan.segment_ranges, Journal::read, |segment| {
         for (chunk, bytes) in segment.chunks() {
-            replayers
-                .iter_mut()
-                .try_for_each(|replayer| replayer.replay_chunk(chunk, bytes, targets, &mut writer))?;
+            replayers.iter_mut().try_for_each(|replayer| replayer.replay_chunk(chunk, bytes, &mut output))?;
         }
-        writer.keep_alive()?;
+        output.writer.keep_alive()?;
         // In this phase, the progress counts segments rather than keys.
         progress.add_keys(1);
         Ok(if replayers.iter().all(LegReplayer::has_ended) {
@@ -57,7 +63,7 @@ pub(super) fn replay(
     if let Some(replayer) = replayers.iter().find(|replayer| !replayer.has_ended()) {
         return Err(Error::Damaged(format!("the journal is missing writes to slots {}", replayer.leg.slots)));
     }
-    writer.finish()?;
+    output.writer.finish()?;
     Ok(replayers.into_iter().flat_map(|replayer| replayer.keyless).collect())
 }
 
@@ -77,13 +83,7 @@ impl<'a> LegReplayer<'a> {
     }
 
     /// Replays the part of a chunk that comes next on this leg's route.
-    fn replay_chunk(
-        &mut self,
-        chunk: &Chunk,
-        bytes: &[u8],
-        targets: &Targets<'_>,
-        writer: &mut Writer<'_>,
-    ) -> Result<()> {
+    fn replay_chunk(&mut self, chunk: &Chunk, bytes: &[u8], output: &mut Output<'_>) -> Result<()> {
         let is_next =
             |piece: &&Piece| piece.id == chunk.id && (piece.from..piece.until).contains(&self.next_offset);
         let Some(piece) = self.leg.route.pieces.iter().find(is_next) else { return Ok(()) };
@@ -99,7 +99,7 @@ impl<'a> LegReplayer<'a> {
             let mut input = std::mem::take(&mut self.partial_command);
             let (appended, not_appended) = rest.split_at(rest.len().min(input.len().max(4096)));
             input.extend_from_slice(appended);
-            let leftover = self.apply_all(&input, until - not_appended.len() as u64, targets, writer)?;
+            let leftover = self.apply_all(&input, until - not_appended.len() as u64, output)?;
             // If all leftover bytes came from this chunk, the partial command has been replayed.
             if leftover <= appended.len() {
                 rest = rest.get(appended.len() - leftover..).unwrap_or_default();
@@ -107,7 +107,7 @@ impl<'a> LegReplayer<'a> {
                 (self.partial_command, rest) = (input, not_appended);
             }
         }
-        let leftover = self.apply_all(rest, until, targets, writer)?;
+        let leftover = self.apply_all(rest, until, output)?;
         self.partial_command.extend_from_slice(rest.get(rest.len() - leftover..).unwrap_or_default());
         self.next_offset = until;
         Ok(())
@@ -115,13 +115,7 @@ impl<'a> LegReplayer<'a> {
 
     /// Replays the complete commands in `rest`, which ends at stream offset `end`. Returns the number
     /// of leftover bytes.
-    fn apply_all(
-        &mut self,
-        mut rest: &[u8],
-        end: u64,
-        targets: &Targets<'_>,
-        writer: &mut Writer<'_>,
-    ) -> Result<usize> {
+    fn apply_all(&mut self, mut rest: &[u8], end: u64, output: &mut Output<'_>) -> Result<usize> {
         let (mut args, mut name) = (Vec::new(), Vec::new());
         while let Some(size) =
             split_command(rest, &mut args).map_err(|error| Error::Damaged(error.to_string()))?
@@ -130,31 +124,26 @@ impl<'a> LegReplayer<'a> {
             name.extend(args.first().into_iter().flat_map(|arg| arg.iter().map(u8::to_ascii_uppercase)));
             // Skip commands before the offset `since`, except `SELECT`, which later commands depend on.
             if end - rest.len() as u64 >= self.leg.since || name == b"SELECT" {
-                self.apply_command(&name, &args, targets, writer)?;
+                self.apply_command(&name, &args, output)?;
+                output.memory.check(&mut output.writer)?;
             }
             rest = rest.get(size..).unwrap_or_default();
         }
         Ok(rest.len())
     }
 
-    fn apply_command(
-        &mut self,
-        name: &[u8],
-        args: &[&[u8]],
-        targets: &Targets<'_>,
-        writer: &mut Writer<'_>,
-    ) -> Result<()> {
+    fn apply_command(&mut self, name: &[u8], args: &[&[u8]], output: &mut Output<'_>) -> Result<()> {
         if name == b"CLUSTER" {
             // Only `FLUSHSLOT` matters. The other subcommands coordinate migrations, whose keys are
             // added and removed by ordinary commands.
             let flushed = flushed_slot(args).filter(|slot| self.router.selection.slots.contains(*slot));
             let Some(slot) = flushed else { return Ok(()) };
-            writer.flush()?;
-            return targets.delete_keys(&[slot].into_iter().collect(), None);
+            output.writer.flush()?;
+            return output.targets.delete_keys(&[slot].into_iter().collect(), None);
         }
         let write = self.router.parse(name, args);
         let keys = self.router.keys_of(&write)?.ok_or_else(|| self.router.unknown_command(name))?;
-        match self.router.apply(&write, &keys, writer)? {
+        match self.router.apply(&write, &keys, &mut output.writer)? {
             Routed::Done => {}
             Routed::Keyless => drop(self.keyless.insert(name.escape_ascii().to_string())),
             Routed::AcrossSlots => {
