@@ -123,6 +123,23 @@ spec:
         cluster: "{{ $labels.valkey_cluster }}"
         namespace: "{{ $labels.valkey_namespace }}"
         severity: warning
+    - alert: ValkeyMemoryPressure
+      annotations:
+        description: >-
+          The operator defragments or replaces them, and lowers maxmemory as a last
+          resort. Raise spec.resources.limits.memory if this persists.
+        runbook_url: docs/runbooks/ValkeyMemoryPressure.md
+        summary: >-
+          Nodes in {{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }} are close
+          to their memory limit
+      expr: >-
+        max by (valkey_namespace, valkey_cluster)
+        (max_over_time(valkey_operator_condition{condition="MemoryPressure"}[2m])) == 1
+      for: 5m
+      labels:
+        cluster: "{{ $labels.valkey_cluster }}"
+        namespace: "{{ $labels.valkey_namespace }}"
+        severity: warning
     - alert: ValkeyClusterPaused
       annotations:
         description: >-

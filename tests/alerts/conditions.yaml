@@ -1,4 +1,4 @@
-# Alerts about clusters that are not Ready, paused, or no longer managed.
+# Alerts about clusters that are not Ready, paused, under memory pressure, or no longer managed.
 rule_files: [rules.yaml]
 evaluation_interval: 5m
 tests:
@@ -34,6 +34,17 @@ tests:
   - {eval_time: 23h, expr: *firing}
   - {eval_time: 24h30m, expr: *firing, exp_samples: [{labels: '{alertname="ValkeyClusterPaused", cluster="b"}', value: 1}]}
   - {eval_time: 26h, expr: *firing}
+
+- name: memory pressure that passes, and pressure that lasts
+  interval: 1m
+  input_series:
+  - *leader
+  - {series: 'valkey_operator_condition{valkey_namespace="a", valkey_cluster="b", condition="MemoryPressure"}', values: 1x20 stale}
+  - {series: 'valkey_operator_condition{valkey_namespace="a", valkey_cluster="c", condition="MemoryPressure"}', values: 1x1 stale}
+  promql_expr_test:
+  - {eval_time: 0m, expr: *firing}
+  - {eval_time: 5m, expr: *firing, exp_samples: [{labels: '{alertname="ValkeyMemoryPressure", cluster="b"}', value: 1}]}
+  - {eval_time: 30m, expr: *firing}
 
 - name: a new leader that watches fewer namespaces, and a cluster that is deleted
   interval: 5m

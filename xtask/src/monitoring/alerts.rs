@@ -107,6 +107,16 @@ const CLUSTER_ALERTS: &[Alert] = &[
         summary: "@ is not Ready and is not making progress",
         description: "No other alert explains this. Check the ValkeyCluster's Ready condition.",
     },
+    // The operator's remedies usually end the pressure within a minute or two, but it may return just as quickly.
+    Alert {
+        name: "ValkeyMemoryPressure",
+        severity: Warning,
+        minutes: 5,
+        expression: r#"max by (@) (max_over_time(valkey_operator_condition{condition="MemoryPressure"}[2m])) == 1"#,
+        summary: "Nodes in @ are close to their memory limit",
+        description: "The operator defragments or replaces them, and lowers maxmemory as a last resort. Raise \
+                      spec.resources.limits.memory if this persists.",
+    },
     Alert {
         name: "ValkeyClusterPaused",
         severity: Warning,
