@@ -12,7 +12,10 @@ use valkey_cluster_core::model::acl::{Passwords, User};
 use valkey_cluster_core::model::addresses::external::ExternalMode;
 use valkey_cluster_core::model::advice::Advice;
 use valkey_cluster_core::model::certificates::CertificateLogin;
+use valkey_cluster_core::model::memory_pressure::defrag::ACTIVE_DEFRAG;
+use valkey_cluster_core::model::setting_values::without_quotes;
 use valkey_cluster_core::resources::quantity::parse_thousandths;
+use valkey_cluster_core::resources::valkey_conf::memory_limit;
 
 use crate::network_policies::contains;
 
@@ -65,6 +68,7 @@ pub fn spec_advice(desired: &Desired, clients: Option<&[NetworkPolicyPeer]>) -> 
         clients.and_then(|clients| external_clients_blocked(desired, clients)),
         cron_step_too_large(desired),
         databases_are_ignored(desired),
+        defragmentation_is_off(desired),
     ];
     let user_advice = desired.users.iter().map(|(name, user)| user_lacks_permissions(name, user));
     cluster_advice.into_iter().chain(user_advice).flatten().collect()
@@ -173,6 +177,17 @@ fn databases_are_ignored(desired: &Desired) -> Option<Advice> {
     ))
 }
 
+/// Warns that without defragmentation, only the disruptive remedies for memory pressure remain.
+fn defragmentation_is_off(desired: &Desired) -> Option<Advice> {
+    memory_limit(desired)?;
+    without_quotes(desired.config.get(ACTIVE_DEFRAG)?).eq_ignore_ascii_case("no").then(|| {
+        Advice::new(
+            "activedefrag is off in spec.config, so fragmented Pods are replaced, and maxmemory may be lowered",
+            "remove it, and the operator enables defragmentation if the image supports it",
+        )
+    })
+}
+
 /// Warns about a cron step that exceeds its field's range. For example, `*/90 * * * *` is valid, but runs every hour.
 fn cron_step_too_large(desired: &Desired) -> Option<Advice> {
     let schedule = desired.backup.as_ref()?.schedule.as_ref()?;
@@ -190,4 +205,25 @@ fn cron_step_too_large(desired: &Desired) -> Option<Advice> {
         }
     }
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+
+    use super::*;
+
+    #[test]
+    fn warns_about_disabled_defragmentation_under_memory_limit() {
+        let warns = |value: &str, limit: Option<&str>| {
+            let mut desired = Desired::default();
+            desired.config.insert(ACTIVE_DEFRAG.to_owned(), value.to_owned());
+            desired.template.resources.limits =
+                limit.map(|limit| [("memory".to_owned(), Quantity(limit.to_owned()))].into());
+            spec_advice(&desired, None).iter().any(|advice| advice.to_string().contains(ACTIVE_DEFRAG))
+        };
+        assert!(warns("no", Some("1Gi")));
+        assert!(!warns("yes", Some("1Gi")));
+        assert!(!warns("no", None));
+    }
 }
