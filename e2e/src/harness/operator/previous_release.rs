@@ -21,8 +21,8 @@ pub(crate) const FIRST_RELEASE: &str = "d0e061549cd03cbbc1d03a6fc6d4316819dcb604
 const RELEASE_0_2: &str = "debb8a607759f64d334f91749338818eaa16c2a2";
 /// The commit of release 0.3.0.
 const RELEASE_0_3: &str = "dd6b1f9476a7e026f5ec5446c6c82b641b7e9012";
-/// The commit of the latest release.
-const LAST_RELEASE: &str = RELEASE_0_3;
+/// The commit of the latest release, 0.4.0.
+const LAST_RELEASE: &str = "978c5221b255a7971dba7ebb2b7faca39e3d1343";
 /// The package and binary name.
 const NAME: &str = "valkey-cluster-operator";
 /// Timeout for a clean build on two slow cores.
@@ -42,7 +42,7 @@ pub(crate) const SLOTS_BASELINE: EarlierBuild =
     EarlierBuild { commit: "cc1a9384a4d0211686cef7838354d2f590c1e001", is_release: true };
 
 /// The version that the crash and `WAITAOF` benchmarks compare against.
-pub(crate) const GUARANTEES_BASELINE: EarlierBuild = EarlierBuild { commit: LAST_RELEASE, is_release: false };
+pub(crate) const GUARANTEES_BASELINE: EarlierBuild = EarlierBuild { commit: RELEASE_0_3, is_release: false };
 
 /// The version that the `changes` benchmark compares against.
 pub(crate) const CHANGES_BASELINE: EarlierBuild = EarlierBuild { commit: RELEASE_0_2, is_release: false };
@@ -51,7 +51,7 @@ pub(crate) const CHANGES_BASELINE: EarlierBuild = EarlierBuild { commit: RELEASE
 pub(crate) fn upgrade_sources(suite: Suite) -> impl Iterator<Item = EarlierBuild> {
     let mut commits = vec![LAST_RELEASE];
     if suite == Suite::Full && program_from_environment().is_none() {
-        commits.extend([RELEASE_0_2, FIRST_RELEASE, SLOTS_BASELINE.commit]);
+        commits.extend([RELEASE_0_3, RELEASE_0_2, FIRST_RELEASE, SLOTS_BASELINE.commit]);
     }
     commits.into_iter().map(|commit| EarlierBuild { commit, is_release: false })
 }
