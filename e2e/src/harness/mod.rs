@@ -12,6 +12,7 @@ pub(crate) mod failovers;
 pub(crate) mod fault_guard;
 pub(crate) mod host_server;
 pub(crate) mod kubectl_watch;
+pub(crate) mod leak_watch;
 pub(crate) mod load;
 pub(crate) mod memory_watch;
 pub(crate) mod operator;

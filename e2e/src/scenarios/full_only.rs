@@ -51,6 +51,7 @@ pub(super) const FULL_ONLY: &[&str] = &[
     "external_load_balancer",
     "external_node_port",
     "external_transitions",
+    "fragmented_refill",
     "frozen_guard",
     "host_names",
     "import",

@@ -127,7 +127,8 @@ async fn run_with_oom_watch(trial: &CaseRun<'_>, case: &impl Case) -> Result<()>
     result.and(ensure_no_shard_lost(trial).await)
 }
 
-async fn ensure_no_shard_lost(trial: &CaseRun<'_>) -> Result<()> {
+/// Checks that the namespace has no `ShardLost` event.
+pub(super) async fn ensure_no_shard_lost(trial: &CaseRun<'_>) -> Result<()> {
     let events: Api<Event> = Api::namespaced(trial.context.client.clone(), &trial.namespace);
     let lost = events.list(&ListParams::default().fields("reason=ShardLost")).await?;
     let messages: Vec<String> = lost.into_iter().map(|event| event.message.unwrap_or_default()).collect();

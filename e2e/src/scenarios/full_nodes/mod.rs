@@ -1,10 +1,13 @@
 //! Scenarios with full, busy nodes. Planned changes and single faults must not lose data.
 
+pub(crate) mod aging;
 mod buffers;
+mod busy;
 pub(super) mod cases;
 pub(crate) mod changes_when_full;
 mod files;
 mod forks;
+pub(super) mod fragmentation;
 mod members;
 pub(crate) mod memory_pressure;
 pub(crate) mod resize;

@@ -6,12 +6,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use ledger::cluster_check::Expected;
+use sandbox::images::{DEFRAGMENTING_VALKEY, has_defragmenting_valkey};
 use serde_json::{Value, json};
 use valkey_cluster_operator::api::ValkeyCluster;
+use valkey_cluster_operator::model::memory_pressure::lowered_maxmemory::{MAXMEMORY_RECORD, NO_RECORD};
 
 use crate::harness::context::TestContext;
 use crate::harness::equal_copies::wait_for_equal_copies;
 use crate::harness::load::test_data::count_keys;
+use crate::harness::results::Skipped;
+use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 
@@ -64,6 +68,17 @@ impl<'a> CaseRun<'a> {
         cluster.ready(Instant::now(), self.limit).await.map(drop)
     }
 
+    /// Waits until the cluster is healthy, and its first primary has the usual `maxmemory`.
+    pub(crate) async fn wait_for_usual_maxmemory(&self, cluster: &Cluster) -> Result<()> {
+        eventually("maxmemory to be restored", self.limit, async || {
+            let record = Server::primary(cluster, 0).await?.setting(MAXMEMORY_RECORD).await?;
+            ensure!(record == NO_RECORD, "it is still lowered");
+            Ok(())
+        })
+        .await?;
+        self.wait_until_healthy(cluster).await
+    }
+
     /// Waits until the status reports that the data would not fit in fewer shards.
     pub(super) async fn wait_for_refusal(&self, cluster: &Cluster) -> Result<()> {
         cluster.wait_for_status("the reason WouldNotFit", REJECTION_TIMEOUT, would_not_fit).await.map(drop)
@@ -89,6 +104,29 @@ impl<'a> CaseRun<'a> {
         self.wait_until_healthy(cluster).await?;
         wait_for_equal_copies(cluster).await?;
         count_keys(cluster).await
+    }
+}
+
+/// The allocator of a Valkey image.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Allocator {
+    /// The system's jemalloc, as in Debian's builds. It cannot defragment.
+    System,
+    /// The bundled jemalloc, as in the official images.
+    Defragmenting,
+}
+
+impl Allocator {
+    /// Returns a copy of `spec` with an image that has this allocator.
+    ///
+    /// # Errors
+    /// [`Skipped`], on a host that cannot download that image's server.
+    pub(crate) fn in_spec(self, spec: &Value) -> Result<Value> {
+        if self == Self::System {
+            return Ok(spec.clone());
+        }
+        ensure!(has_defragmenting_valkey(), Skipped("needs micromamba, which downloads Valkey".to_owned()));
+        Ok(with_field(spec, "image", DEFRAGMENTING_VALKEY))
     }
 }
 

@@ -5,6 +5,7 @@ pub(crate) mod backup_and_restore;
 pub(crate) mod backup_failures;
 pub(crate) mod backup_when_full;
 pub(crate) mod durable_writes;
+pub(crate) mod fragmented_refill;
 pub(crate) mod frozen_guard;
 pub(crate) mod import;
 pub(crate) mod point_in_time;

@@ -90,6 +90,14 @@ impl RunningContainer {
         Ok(resident.context("the process status has no VmRSS line")?.trim().parse()?)
     }
 
+    /// Returns the number of file descriptors that the container's init process has open.
+    ///
+    /// # Errors
+    /// If the container is no longer running.
+    pub fn open_files(&self) -> Result<usize> {
+        Ok(std::fs::read_dir(format!("/proc/{}/fd", self.init_process()?))?.count())
+    }
+
     fn init_process(&self) -> Result<i32> {
         let pid = procfs::container_init(&self.id);
         pid.with_context(|| format!("container {} is no longer running", self.id))
