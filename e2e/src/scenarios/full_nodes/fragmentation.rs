@@ -54,8 +54,10 @@ pub(super) async fn growing_values(trial: &CaseRun<'_>, usage: Usage, allocator:
     trial.record_measurement(format_args!("{accepted} values in {:.1} s", began.elapsed().as_secs_f64()));
     ensure_recovers(trial, &cluster, &pods, allocator).await?;
     let keys = count_keys(&cluster).await?;
-    let kept = if usage == Usage::Cache { 0 } else { before };
-    ensure!(keys >= kept + i64::try_from(accepted)?, "only {keys} keys are left");
+    let accepted = i64::try_from(accepted)?;
+    // A cache may have had only a quarter of its `maxmemory`.
+    let expected = if usage == Usage::Cache { accepted / 4 } else { before + accepted };
+    ensure!(keys >= expected, "expected at least {expected} keys, found {keys}");
     Ok(())
 }
 
