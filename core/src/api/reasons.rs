@@ -216,8 +216,8 @@ reasons! {
         MemoryOvercommitted: "The settings in `spec.config`, or a primary that is larger than its replicas, could push a \
             node over its memory limit.",
             "raise `spec.resources.limits.memory`, or remove the memory settings from `spec.config`";
-        MemoryPressure: "A node's resident memory is close to its limit, usually because of fragmentation. The operator \
-            defragments or replaces it, and lowers `maxmemory` as a last resort.",
+        MemoryPressure: "A node's resident memory is close to its limit, usually because of fragmentation. The \
+            operator defragments or replaces it, and lowers `maxmemory` as a last resort.",
             "raise `spec.resources.limits.memory` if it persists, and leave capacity for a replacement Pod";
         ClientsEvicted: "In the last five minutes, a node disconnected clients whose buffers exceeded \
             `maxmemory-clients`.",

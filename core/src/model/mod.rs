@@ -39,6 +39,7 @@ pub mod plan;
 pub mod pod;
 pub mod progress;
 pub mod repeats;
+pub mod resident;
 pub mod rollout;
 pub mod setting_names;
 pub mod setting_values;

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::fmt;
 
 use super::advice::Remedy;
-use super::memory_pressure::CODE_BYTES;
+use super::resident::CODE_BYTES;
 use std::num::NonZeroU64;
 
 /// The copy-on-write cost of changing one key, in bytes. It covers pages in the hash table, the key and

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::ids::NodeId;
-use super::memory_pressure::Resident;
+use super::resident::Resident;
 use super::slots::Slots;
 
 /// Slots in a key-by-key migration, which `CLUSTER NODES` shows as `[slot->-id]` or `[slot-<-id]`. This is the only

@@ -9,7 +9,6 @@ use super::acl::{self, AppliedValues};
 use super::desired::Desired;
 use super::ids::Version;
 use super::memory_pressure::defrag::{ACTIVE_DEFRAG, DEFRAG_SETTINGS};
-use super::memory_pressure::lowered_maxmemory::MAXMEMORY_RECORD;
 use super::modules::ON_WRITE_ERROR;
 use super::node::{NODENAME, NodeReport, PRIMARY_USER, WORKING_DIRECTORY};
 use super::pod::Pod;
@@ -102,6 +101,10 @@ pub const CLIENT_MEMORY: &str = "maxmemory-clients";
 /// Setting that limits the messages queued for one peer on the cluster bus, which carries `PUBLISH`. A link that
 /// exceeds it is closed and reopened.
 pub const BUS_BUFFER: &str = "cluster-link-sendbuf-limit";
+
+/// Setting in which the operator records the usual `maxmemory` while it is lowered. It has no other effect, because
+/// nodes have no append-only file.
+pub const MAXMEMORY_RECORD: &str = "auto-aof-rewrite-min-size";
 
 /// Setting that limits the number of keys tracked for client-side caching.
 pub const TRACKED_KEYS: &str = "tracking-table-max-keys";

@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use super::error::ValkeyError;
 use crate::model::balance::CommandTime;
-use crate::model::memory_pressure::{CODE_BYTES, Resident};
+use crate::model::resident::{CODE_BYTES, Resident};
 use crate::model::{Memory, Version, WriteState};
 
 /// The maximum number of lines in a reply. Real replies are far shorter (Valkey 9.1.2: about 250 for `INFO

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::backoff::doubled_delay;
+use crate::model::memory_pressure::PressureLevels;
 use crate::model::memory_pressure::defrag::{ACTIVE_DEFRAG, defrag_time_ms};
 use crate::model::memory_pressure::history::{Compaction, MemoryHistory, Pressure};
-use crate::model::memory_pressure::{PressureLevels, Resident};
+use crate::model::resident::Resident;
 use crate::model::transfer::RestoreReason;
 use crate::model::{Moment, NodeReport, Observed, Pod, Shard, Snapshot};
 

@@ -1,7 +1,8 @@
 //! Decides when a node's memory needs a pass: it is close to the limit and has changed, or clients were evicted.
 
 use super::health_info::HealthInfo;
-use crate::model::memory_pressure::{CODE_BYTES, PressureLevels};
+use crate::model::memory_pressure::PressureLevels;
+use crate::model::resident::CODE_BYTES;
 
 /// What a monitor has seen of one node's memory.
 #[derive(Default, Debug)]

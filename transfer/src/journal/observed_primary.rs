@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use valkey_cluster_core::model::fence::WriteCondition;
-use valkey_cluster_core::model::memory_pressure::lowered_maxmemory::{MAXMEMORY_RECORD, recorded_maxmemory};
+use valkey_cluster_core::model::memory_pressure::lowered_maxmemory::recorded_maxmemory;
 use valkey_cluster_core::model::transfer::journal::{
     CONFIRMATION_POLICY, ConfirmationPolicy, Primary, Replica, Replicas,
 };
+use valkey_cluster_core::model::valkey_config::MAXMEMORY_RECORD;
 use valkey_cluster_core::model::writes::{MAX_LAG, MIN_REPLICAS};
 use valkey_cluster_core::model::{Fingerprint, NodeId, Slots};
 use valkey_cluster_core::protocol::{Direction, Flag, Info, NodeLine, Replication, parse_cluster_nodes};

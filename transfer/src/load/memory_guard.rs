@@ -8,8 +8,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use valkey_cluster_core::model::memory_pressure::PressureLevels;
 use valkey_cluster_core::model::memory_pressure::defrag::defrag_time_ms;
-use valkey_cluster_core::model::memory_pressure::{PressureLevels, Resident};
+use valkey_cluster_core::model::resident::Resident;
 
 use super::compaction::rewrite_keys;
 use super::targets::{Target, Targets};

@@ -7,10 +7,8 @@ use std::collections::BTreeMap;
 
 use super::PressureLevels;
 use crate::model::setting_values::parse_bytes;
-use crate::model::valkey_config::MAXMEMORY;
+use crate::model::valkey_config::{MAXMEMORY, MAXMEMORY_RECORD};
 
-/// The setting that holds the record. It has no effect, because nodes have no append-only file.
-pub const MAXMEMORY_RECORD: &str = "auto-aof-rewrite-min-size";
 /// Valkey's default for [`MAXMEMORY_RECORD`].
 pub const NO_RECORD: &str = "67108864";
 /// The low bits of a record hold the usual `maxmemory`, and the others hold [`RECORD_TAG`].

@@ -9,39 +9,7 @@ pub mod lowered_maxmemory;
 
 use self::history::Pressure;
 use super::memory_budget::{DATA_PERCENT, percent_of, spare_memory};
-
-/// The part of `used_memory_rss` that is code, which the kernel can reclaim, in bytes.
-pub const CODE_BYTES: u64 = 8 << 20;
-
-/// A node's resident memory and what it consists of. Sizes are in bytes.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Resident {
-    /// `used_memory_rss` without [`CODE_BYTES`]; up to 100 ms old.
-    pub total: u64,
-    /// Free pages, which the allocator returns to the kernel within 10 s, or at once after `MEMORY PURGE`.
-    pub purgeable: u64,
-    /// All allocated memory (`used_memory`), including `buffers`.
-    pub allocated: u64,
-    /// The buffers for clients, replicas and the cluster bus, each of which has a limit of its own.
-    pub buffers: u64,
-}
-
-impl Resident {
-    /// Returns the memory that a purge would not free.
-    pub fn held(&self) -> u64 {
-        self.total.saturating_sub(self.purgeable)
-    }
-
-    /// Returns the memory that remains once the buffers have drained.
-    pub fn lasting(&self) -> u64 {
-        self.held().saturating_sub(self.buffers)
-    }
-
-    /// Returns the memory that a fresh copy of the data would not need: mostly fragmentation and loaded scripts.
-    pub fn wasted(&self) -> u64 {
-        self.held().saturating_sub(self.allocated)
-    }
-}
+use super::resident::Resident;
 
 /// The levels of resident memory at which the operator acts, in bytes. They divide up the memory that a full,
 /// compact node leaves free. The percentages in parentheses are for the default `maxmemory` and a 1Gi limit.

@@ -10,14 +10,14 @@ use super::shard_memory::{backlog_would_evict, default_maxmemory, largest_backlo
 use crate::model::fence::is_fence_setting;
 use crate::model::memory_budget::MemoryBudget;
 use crate::model::memory_pressure::defrag::defrag_settings;
-use crate::model::memory_pressure::lowered_maxmemory::{MAXMEMORY_RECORD, recorded_maxmemory};
+use crate::model::memory_pressure::lowered_maxmemory::recorded_maxmemory;
 use crate::model::modules::is_module_setting;
 use crate::model::transfer::journal::CONFIRMATION_POLICY;
 use crate::model::transfer::{BackupChoice, RestoreReason, Work};
 use crate::model::valkey_config::{
     BACKLOG, CLUSTER_DATABASES, COMPRESSION, DATABASES, DUAL_CHANNEL, GUARD_MARKER_SETTING, IMPORT_MODE,
-    MAXMEMORY, POSTPONE_SYNCS, SERVE_STALE_DATA, SETTINGS_WITHOUT_SWAPDB, SYNC_DELAY, SYNC_LOAD,
-    WITHOUT_FILES, check_start_value, is_in_effect, is_live, is_live_on, is_marked_by_guard,
+    MAXMEMORY, MAXMEMORY_RECORD, POSTPONE_SYNCS, SERVE_STALE_DATA, SETTINGS_WITHOUT_SWAPDB, SYNC_DELAY,
+    SYNC_LOAD, WITHOUT_FILES, check_start_value, is_in_effect, is_live, is_live_on, is_marked_by_guard,
     is_reported_immutable, stored_refusal,
 };
 use crate::model::{NodeReport, harmful_settings, setting_values};

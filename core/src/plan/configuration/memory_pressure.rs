@@ -1,9 +1,10 @@
 //! The remedies for memory pressure that act on a running node: defragmentation, purging free pages, and lowering
 //! `maxmemory`. Fragmented members are replaced by the rule for outdated members.
 
+use crate::model::memory_pressure::PressureLevels;
 use crate::model::memory_pressure::defrag::{ACTIVE_DEFRAG, DEFRAG_SINCE};
 use crate::model::memory_pressure::lowered_maxmemory::{Maxmemory, recorded_maxmemory};
-use crate::model::memory_pressure::{PressureLevels, Resident};
+use crate::model::resident::Resident;
 use crate::model::valkey_config::stored_refusal;
 use crate::model::{LeadershipState, Memory, NodeReport, NodeStep, Plan, Proposal, Reason};
 use crate::plan::analysis::closed_shards::closed_shards;

@@ -9,7 +9,8 @@ use ledger::cluster_check::Expected;
 use sandbox::images::{DEFRAGMENTING_VALKEY, has_defragmenting_valkey};
 use serde_json::{Value, json};
 use valkey_cluster_operator::api::ValkeyCluster;
-use valkey_cluster_operator::model::memory_pressure::lowered_maxmemory::{MAXMEMORY_RECORD, NO_RECORD};
+use valkey_cluster_operator::model::memory_pressure::lowered_maxmemory::NO_RECORD;
+use valkey_cluster_operator::model::valkey_config::MAXMEMORY_RECORD;
 
 use crate::harness::context::TestContext;
 use crate::harness::equal_copies::wait_for_equal_copies;

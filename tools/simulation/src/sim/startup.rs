@@ -6,13 +6,13 @@ use std::net::IpAddr;
 use valkey_cluster_operator::model::addresses::announcement::CLIENT_IPV4;
 use valkey_cluster_operator::model::lost_writes::{StreamPosition, WriteHistory};
 use valkey_cluster_operator::model::memory_pressure::defrag::ACTIVE_DEFRAG;
-use valkey_cluster_operator::model::memory_pressure::lowered_maxmemory::{MAXMEMORY_RECORD, NO_RECORD};
+use valkey_cluster_operator::model::memory_pressure::lowered_maxmemory::NO_RECORD;
 use valkey_cluster_operator::model::node::NODENAME;
 use valkey_cluster_operator::model::node::PRIMARY_USER;
 use valkey_cluster_operator::model::transfer::journal::CONFIRMATION_POLICY;
 use valkey_cluster_operator::model::valkey_config::{
-    BACKLOG, MANUAL_FAILOVER_TIMEOUT_MS, MAXMEMORY, PING_INTERVAL, SERVE_STALE_DATA, SLOT_STATISTICS,
-    ping_interval_ms,
+    BACKLOG, MANUAL_FAILOVER_TIMEOUT_MS, MAXMEMORY, MAXMEMORY_RECORD, PING_INTERVAL, SERVE_STALE_DATA,
+    SLOT_STATISTICS, ping_interval_ms,
 };
 use valkey_cluster_operator::model::writes::{MAX_LAG, MIN_REPLICAS};
 use valkey_cluster_operator::model::{

@@ -1,8 +1,8 @@
 //! Parses the `node` lines of a planner test case.
 
-use valkey_cluster_core::model::memory_pressure::Resident;
 use valkey_cluster_core::model::memory_pressure::lowered_maxmemory::Maxmemory;
 use valkey_cluster_core::model::node::{PRIMARY_USER, STALE_USER};
+use valkey_cluster_core::model::resident::Resident;
 use valkey_cluster_core::model::{
     CertificateSet, Fingerprint, Memory, MigrationState, NodeId, NodeReport, Observed, PodUid, ProbeFailure,
     ReplicationLink, Role, SlotMigration, Slots, Snapshot, TlsMode,

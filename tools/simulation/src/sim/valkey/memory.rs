@@ -3,10 +3,10 @@
 use std::fmt;
 
 use valkey_cluster_operator::model::balance::mul_div;
-use valkey_cluster_operator::model::memory_pressure::Resident;
 use valkey_cluster_operator::model::memory_pressure::lowered_maxmemory::Maxmemory;
 use valkey_cluster_operator::model::node::WORKING_DIRECTORY;
 use valkey_cluster_operator::model::pacing::{Child, ForkSample};
+use valkey_cluster_operator::model::resident::Resident;
 use valkey_cluster_operator::model::valkey_config::{
     BACKLOG, BUFFER_LIMITS, CLIENT_MEMORY, COMPRESSION, MAXMEMORY, SYNC_DELAY, SYNC_LOAD,
 };
