@@ -25,6 +25,7 @@ pub mod ids;
 pub mod in_sync;
 pub mod known_faults;
 pub mod leadership;
+pub mod liveness;
 pub mod lost_writes;
 pub mod memory_budget;
 pub mod memory_pressure;

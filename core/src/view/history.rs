@@ -10,6 +10,7 @@ use super::{
 };
 use crate::model::history::{DNS_CACHE_MS, DepartedNode, HAND_OVER_MS, ObservationHistory, SyncRecord};
 use crate::model::ids::{NodeId, PodUid, Shard, Version, WorkerName};
+use crate::model::liveness::{Assumption, RefusingNode, refusal_proves};
 use crate::model::node::{NodeReport, Observed, ProbeFailure, Role, one_per_peer_list};
 use crate::model::pod::Pod;
 use crate::model::slots::SLOTS;
@@ -124,13 +125,13 @@ fn record_departed_nodes(history: &mut ObservationHistory, s: &Snapshot, reports
                 .insert(id.clone(), DepartedNode { ip, worker: worker.clone(), worker_back_at: None });
         }
     }
-    // With `Safe`, while a primary is missing, a refused connection may come from a firewall and does not prove death.
-    let may_be_firewall = s.desired.failover.is_safe && history.primary_missing_since.is_some();
+    let departed = RefusingNode::Departed { is_primary_missing: history.primary_missing_since.is_some() };
+    let is_refusal_proof = refusal_proves(s, Assumption::Stopped, departed);
     history.departed.retain(|id, node| {
         node.worker_back_at = (!is_lost(&node.worker)).then(|| node.worker_back_at.unwrap_or(s.now));
         let may_run = match s.valkey.podless_nodes.get(id) {
             Some(Observed::Reported(_)) => true,
-            Some(Observed::Unreachable(ProbeFailure::Refused)) if !may_be_firewall => false,
+            Some(Observed::Unreachable(ProbeFailure::Refused)) if is_refusal_proof => false,
             _ => node.worker_back_at.is_none_or(|at| s.now.since(at) < PROBE_AFTER_RETURN_MS),
         };
         let is_member = s.valkey.nodes.values().filter_map(Observed::reported).any(|member| member.id == *id);

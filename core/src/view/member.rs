@@ -111,6 +111,13 @@ impl<'a> Member<'a> {
         self.node().is_some_and(|n| n.is_isolated() && n.slots().is_empty() && n.keys == 0)
     }
 
+    /// Whether the node has none of its primary's data: it is a replica that never completed a sync, or the shard
+    /// was empty.
+    pub fn has_no_data(&self) -> bool {
+        let is_disconnected = self.link().is_some_and(|(_, link)| !link.up && !link.syncing);
+        is_disconnected && self.node().is_some_and(|node| !node.loading && node.keys == 0)
+    }
+
     /// Returns the primary and the replication link, if the node responded and is a replica.
     pub fn link(&self) -> Option<(&'a NodeId, ReplicationLink)> {
         match &self.node()?.role {

@@ -7,7 +7,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::missing_primaries::{MissingPrimary, election_quorum, may_hold_copy, missing_primaries};
+use super::liveness::{UnresponsiveNode, may_serve_unseen, missing_primaries};
+use super::quorum::election_quorum;
 use crate::model::{NodeReport, Peer, WorkerName, Zone};
 use crate::view::{ClusterView, Member};
 
@@ -33,7 +34,7 @@ pub(crate) enum Spread {
 pub(crate) struct FailureDomains<'v, 'a> {
     view: &'v ClusterView<'a>,
     has_zones: bool,
-    missing: Vec<MissingPrimary<'v, 'a>>,
+    missing: Vec<UnresponsiveNode<'v, 'a>>,
     /// The number of dead primaries whose worker has no responsive node, so that they may have been on the other
     /// side of a partition.
     dead_maybe_partitioned: usize,
@@ -73,7 +74,7 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
     }
 
     /// Returns an unresponsive node's domain, if its worker is known.
-    pub(crate) fn of_missing(&self, node: &MissingPrimary<'_, 'a>) -> Option<Domain<'a>> {
+    pub(crate) fn of_missing(&self, node: &UnresponsiveNode<'_, 'a>) -> Option<Domain<'a>> {
         node.worker(self.view).map(|worker| self.of_worker(worker))
     }
 
@@ -115,7 +116,7 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
     }
 
     /// Returns the missing primaries that may still be running.
-    pub(crate) fn missing(&self) -> &[MissingPrimary<'v, 'a>] {
+    pub(crate) fn missing(&self) -> &[UnresponsiveNode<'v, 'a>] {
         &self.missing
     }
 
@@ -140,7 +141,7 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
         if !v.snapshot.desired.failover.is_safe || !had_majority {
             return false;
         }
-        v.shards().filter(|(_, members)| members.iter().any(|m| may_hold_copy(v, m))).count() >= quorum
+        v.shards().filter(|(_, members)| members.iter().any(|m| may_serve_unseen(v, m))).count() >= quorum
     }
 
     /// Returns the domain that the operator has lost. All missing primaries must be in that one domain, their
@@ -155,7 +156,7 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
         }
         // If they elected a replica in another domain, their majority would span two domains.
         if self.can_elect_across_partition()
-            && self.view.all_members().any(|m| may_hold_copy(self.view, m) && self.of(m) != Some(domain))
+            && self.view.all_members().any(|m| may_serve_unseen(self.view, m) && self.of(m) != Some(domain))
         {
             return None;
         }

@@ -5,12 +5,10 @@
 //! primary then rejects writes unless it can reach enough replicas.
 
 use super::failure_domains::FailureDomains;
-use super::missing_primaries::{
-    MissingPrimary, evidence_about, is_listed, may_hold_copy, may_still_be_running, possibly_alive_replicas,
-};
+use super::liveness::{UnresponsiveNode, may_replicate_unseen, may_serve_unseen, possibly_alive_replicas};
 use crate::model::fence::{RENEW_WITHOUT_LEASE_MS, SUSPENDED_TIMEOUT_MS, WriteCondition};
 use crate::model::valkey_config::NODE_TIMEOUT;
-use crate::model::{LeadershipState, NodeId, NodeReport, Observed, Peer, Shard, Slots, Snapshot};
+use crate::model::{LeadershipState, NodeId, NodeReport, Observed, Peer, Shard, Snapshot};
 use crate::view::{ClusterView, Member};
 
 /// The other copies of a member's shard.
@@ -43,7 +41,7 @@ impl OtherCopies {
                 if shares_domain {
                     copies.synced_in_domain += 1;
                 }
-            } else if may_hold_copy(v, other) {
+            } else if may_serve_unseen(v, other) {
                 copies.unresponsive += 1;
             } else {
                 if is_replica && shares_domain && other.node().is_some() {
@@ -80,7 +78,7 @@ impl OtherCopies {
 fn may_be_promoted<'a>(v: &ClusterView<'a>, replica: &'a NodeId, primary: &NodeReport) -> bool {
     let was_in_sync = v.snapshot.history.synced_with(replica, &primary.id).is_some();
     (was_in_sync || !may_renew_fences(v.snapshot))
-        && evidence_about(v, replica, Slots::none()).proof_of_death(v).is_none()
+        && UnresponsiveNode::of(v, replica).proof_of_death(v).is_none()
 }
 
 /// Whether the member is this primary or acknowledges its writes, even if the member is about to leave.
@@ -130,7 +128,7 @@ fn shows_tripped_fence(s: &Snapshot, node: &NodeReport) -> bool {
 pub(crate) fn will_be_fenced<'a>(
     v: &ClusterView<'a>,
     domains: &FailureDomains<'_, 'a>,
-    primary: &MissingPrimary<'_, 'a>,
+    primary: &UnresponsiveNode<'_, 'a>,
     successor: &NodeId,
 ) -> bool {
     was_synced_copy_of(v, successor, primary.id) && has_effective_fence(v, domains, primary)
@@ -141,14 +139,14 @@ pub(crate) fn will_be_fenced<'a>(
 fn has_effective_fence<'a>(
     v: &ClusterView<'a>,
     domains: &FailureDomains<'_, 'a>,
-    primary: &MissingPrimary<'_, 'a>,
+    primary: &UnresponsiveNode<'_, 'a>,
 ) -> bool {
     let Some(member) = primary.pod.filter(|member| was_armed(v, member)) else { return false };
     // The fence requires one more replica than were in sync in the primary's failure domain. Any other replica that
     // is still connected could therefore satisfy it.
     let mut accounted_for = Vec::new();
     for replica in possibly_alive_replicas(v, primary) {
-        let unresponsive = evidence_about(v, replica, Slots::none());
+        let unresponsive = UnresponsiveNode::of(v, replica);
         if !was_synced_copy_of(v, replica, primary.id)
             || domains.of_missing(&unresponsive) != domains.of(member)
         {
@@ -157,10 +155,7 @@ fn has_effective_fence<'a>(
         accounted_for.push(unresponsive.address);
     }
     for other in v.members(member.pod.shard).iter().filter(|other| other.pod.uid != member.pod.uid) {
-        // A member that has joined the cluster may have started syncing on the other side of the
-        // partition.
-        let may_follow = may_hold_copy(v, other) || (may_still_be_running(v, other) && is_listed(v, other));
-        if may_follow && !accounted_for.contains(&other.pod.ip) {
+        if may_replicate_unseen(v, other) && !accounted_for.contains(&other.pod.ip) {
             return false;
         }
     }
@@ -191,12 +186,16 @@ pub(crate) fn is_lost_majority_fenced<'a>(v: &ClusterView<'a>, domains: &Failure
         return true;
     }
     let mut partitioned_copies =
-        v.all_members().filter(|m| v.primary(m.pod.shard).is_some() && may_hold_copy(v, m));
+        v.all_members().filter(|m| v.primary(m.pod.shard).is_some() && may_serve_unseen(v, m));
     partitioned_copies.all(|m| was_armed(v, m))
 }
 
 /// Whether Valkey or the operator could promote this replica of a lost primary.
-fn may_replace_primary(v: &ClusterView<'_>, replica: &Member<'_>, primary: &MissingPrimary<'_, '_>) -> bool {
+fn may_replace_primary(
+    v: &ClusterView<'_>,
+    replica: &Member<'_>,
+    primary: &UnresponsiveNode<'_, '_>,
+) -> bool {
     let was_in_sync =
         replica.node().is_some_and(|node| v.snapshot.history.synced_with(&node.id, primary.id).is_some());
     (replica.is_in_service() || was_in_sync) && !replica.is_stale()

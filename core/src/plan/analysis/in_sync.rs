@@ -3,11 +3,11 @@
 
 use super::closed_shards::restore_user_enabled;
 use super::journal::journal_report;
-use super::missing_primaries::{MissingPrimary, evidence_about, may_have_data};
+use super::liveness::{Liveness, UnresponsiveNode};
 use crate::model::in_sync::InSyncSet;
 use crate::model::step::{FailoverBasis, SetChange, SetChanges};
 use crate::model::transfer::journal::{Ancestry, ConfirmedBranch};
-use crate::model::{NodeId, NodeReport, NodeStep, Role, Shard, Slots, Snapshot, Step};
+use crate::model::{NodeId, NodeReport, NodeStep, Role, Shard, Snapshot, Step};
 use crate::view::ClusterView;
 
 /// Returns a shard's recorded in-sync set, unless the spec no longer uses in-sync sets.
@@ -18,7 +18,7 @@ pub(crate) fn recorded_set(s: &Snapshot, shard: Shard) -> Option<&InSyncSet> {
 /// Returns the recorded set of a missing primary's shard.
 pub(crate) fn in_sync_set_for<'a>(
     v: &ClusterView<'a>,
-    primary: &MissingPrimary<'_, '_>,
+    primary: &UnresponsiveNode<'_, '_>,
 ) -> Option<&'a InSyncSet> {
     recorded_set(v.snapshot, primary.shard()?)
 }
@@ -27,7 +27,7 @@ pub(crate) fn in_sync_set_for<'a>(
 /// example right after an operator upgrade, no replica is excluded.
 pub(crate) fn may_promote(
     v: &ClusterView<'_>,
-    primary: &MissingPrimary<'_, '_>,
+    primary: &UnresponsiveNode<'_, '_>,
     replica: &NodeReport,
 ) -> bool {
     let Some(set) = in_sync_set_for(v, primary) else { return true };
@@ -40,7 +40,7 @@ pub(crate) fn may_promote(
 /// Whether none of this primary's replicas may be promoted, although at least one may have been in use. A replica
 /// may have been in use if it has keys, was opened to clients after a restore, or is in a shard that lacks
 /// confirmed writes. If no replica was in use, the shard is handled as one that has lost all its data.
-pub(crate) fn has_only_excluded_replicas(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> bool {
+pub(crate) fn has_only_excluded_replicas(v: &ClusterView<'_>, primary: &UnresponsiveNode<'_, '_>) -> bool {
     let replicas = || primary.replicas.iter().filter_map(|member| member.node());
     let lacks_confirmed_writes = in_sync_set_for(v, primary).is_some_and(InSyncSet::may_be_reloaded);
     let was_used = |node: &NodeReport| {
@@ -94,10 +94,10 @@ pub(crate) fn is_missing_writes(v: &ClusterView<'_>, shard: Shard, set: &InSyncS
 pub(crate) fn is_unaccounted_for<'a>(v: &ClusterView<'a>, set: &InSyncSet, id: &'a NodeId) -> bool {
     let Some(recorded) = set.members.get(id).filter(|_| v.by_id(id).is_none()) else { return false };
     match v.members_at(recorded.ip).iter().find(|member| member.pod.name == recorded.pod) {
-        Some(member) => may_have_data(v, member),
+        Some(member) => Liveness::of(v, member).may_hold_data(),
         None => {
             v.listed_ids_without_reply().contains(id)
-                && evidence_about(v, id, Slots::none()).proof_of_death(v).is_none()
+                && UnresponsiveNode::of(v, id).proof_of_death(v).is_none()
         }
     }
 }

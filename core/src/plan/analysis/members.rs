@@ -2,7 +2,7 @@
 
 use crate::model::history::UNREACHABLE_MS;
 use crate::model::{NodeReport, Observed, Peer, Phase, ProbeFailure, Reason, Role, Shard, WorkerName};
-use crate::plan::analysis::missing_primaries::election_quorum;
+use crate::plan::analysis::quorum::election_quorum;
 use crate::plan::analysis::shards::has_slots;
 use crate::plan::analysis::slot_ownership;
 use crate::plan::analysis::users::UserRules;

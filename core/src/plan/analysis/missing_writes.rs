@@ -4,12 +4,12 @@
 use super::closed_shards::{closed_shards, restore_user_enabled};
 use super::in_sync::{is_unaccounted_for, missing_branch};
 use super::journal::{journal_report, journal_user_enabled};
-use super::missing_primaries::{evidence_about, possibly_alive_replicas};
+use super::liveness::{UnresponsiveNode, possibly_alive_replicas};
 use super::users::UserRules;
 use crate::model::advice::Remedy;
 use crate::model::in_sync::{InSyncSet, MissingWrites, Recovery};
 use crate::model::transfer::journal::{Ancestry, ConfirmedBranch};
-use crate::model::{BlockReason, Blocked, Moment, NodeId, NodeReport, Shard, Slots, Snapshot};
+use crate::model::{BlockReason, Blocked, Moment, NodeId, NodeReport, Shard, Snapshot};
 use crate::view::{ClusterView, Member};
 
 /// How long a stale primary (one that lacks confirmed writes) may have served and still be refilled automatically,
@@ -180,7 +180,7 @@ pub(crate) fn lost_migration_partner<'a>(
         if !v.listed_ids_without_reply().contains(id) {
             return false;
         }
-        let partner = evidence_about(v, id, Slots::none());
+        let partner = UnresponsiveNode::of(v, id);
         let has_copy = partner.replicas.iter().filter_map(|member| member.node()).any(|node| node.keys > 0);
         partner.proof_of_loss(v).is_some()
             && !has_copy

@@ -8,13 +8,11 @@
 use super::failure_domains::FailureDomains;
 use super::fences::has_suspended_timeout;
 use super::in_sync::recorded_set;
-use super::missing_primaries::{
-    MissingPrimary, election_quorum, evidence_about, is_listed, may_hold_copy, may_still_be_running,
-    possibly_alive_replicas, proof_for_worker,
-};
+use super::liveness::{UnresponsiveNode, may_replicate_unseen, possibly_alive_replicas, proof_for_worker};
+use super::quorum::election_quorum;
 use crate::model::fence::{FENCED_AFTER_MS, JOURNAL_DELAY_MS};
 use crate::model::step::StopEvidence;
-use crate::model::{NodeId, Shard, Slots, Snapshot};
+use crate::model::{NodeId, Shard, Snapshot};
 use crate::view::{ClusterView, Member};
 
 /// Returns how many replicas an in-sync member should require to accept writes. `others` are the other
@@ -72,7 +70,7 @@ pub(crate) fn is_safe_without_timeout(s: &Snapshot, primary: &Member<'_>) -> boo
 pub(crate) fn stop_evidence<'a>(
     v: &ClusterView<'a>,
     domains: &FailureDomains<'_, 'a>,
-    primary: &MissingPrimary<'_, 'a>,
+    primary: &UnresponsiveNode<'_, 'a>,
 ) -> Option<(StopEvidence, i64)> {
     let s = v.snapshot;
     let is_fenced = if domains.is_majority_missing() {
@@ -99,20 +97,19 @@ pub(crate) fn minority_write_window_ms(s: &Snapshot, primary: &NodeId) -> Option
 }
 
 /// Returns how many replicas the primary's recorded fence requires; 0 if it has no fence.
-fn fence_of(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> u16 {
+fn fence_of(v: &ClusterView<'_>, primary: &UnresponsiveNode<'_, '_>) -> u16 {
     let set = primary.shard().and_then(|shard| recorded_set(v.snapshot, shard));
     set.map_or(0, |set| set.fence_of(primary.id))
 }
 
 /// Whether the primary's fence requires more replicas than can be on its side of the partition.
-pub(crate) fn is_fence_unsatisfiable<'a>(v: &ClusterView<'a>, primary: &MissingPrimary<'_, 'a>) -> bool {
+pub(crate) fn is_fence_unsatisfiable<'a>(v: &ClusterView<'a>, primary: &UnresponsiveNode<'_, 'a>) -> bool {
     let Some(shard) = primary.shard() else { return false };
     let with_pods = v
         .members(shard)
         .iter()
-        .filter(|other| other.pod.ip != primary.address && may_replicate_unobserved(v, other));
-    let podless =
-        possibly_alive_replicas(v, primary).filter(|id| evidence_about(v, id, Slots::none()).pod.is_none());
+        .filter(|other| other.pod.ip != primary.address && may_replicate_unseen(v, other));
+    let podless = possibly_alive_replicas(v, primary).filter(|id| UnresponsiveNode::of(v, id).pod.is_none());
     with_pods.count() + podless.count() + count_forgotten_members(v, shard)
         < usize::from(fence_of(v, primary))
 }
@@ -128,12 +125,6 @@ fn count_forgotten_members(v: &ClusterView<'_>, shard: Shard) -> usize {
             && proof_for_worker(v, &node.worker).is_none()
     });
     forgotten.count()
-}
-
-/// Whether the member may be replicating on the other side of a partition. Any member that has joined
-/// the cluster may have synced there unobserved.
-fn may_replicate_unobserved(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
-    may_hold_copy(v, member) || (may_still_be_running(v, member) && is_listed(v, member))
 }
 
 /// Whether an unreachable majority may still be serving. Replacing even a dead primary could then
@@ -163,7 +154,7 @@ fn is_lost_majority_fenced<'a>(v: &ClusterView<'a>, domains: &FailureDomains<'_,
     for (shard, members) in
         v.shards().filter(|(_, members)| members.iter().any(|member| member.node().is_some()))
     {
-        let unseen: Vec<_> = members.iter().filter(|member| may_replicate_unobserved(v, member)).collect();
+        let unseen: Vec<_> = members.iter().filter(|member| may_replicate_unseen(v, member)).collect();
         let copies = unseen.len() + count_forgotten_members(v, shard);
         if unseen.iter().any(|member| usize::from(recorded_fence(v.snapshot, member)) < copies) {
             return false;

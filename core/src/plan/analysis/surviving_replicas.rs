@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use super::in_sync::may_promote;
-use super::missing_primaries::MissingPrimary;
+use super::liveness::UnresponsiveNode;
 use crate::model::NodeReport;
 use crate::view::{ClusterView, Member};
 
@@ -37,7 +37,7 @@ impl Candidate<'_, '_> {
 /// Returns the replicas that could take over from this primary.
 pub(crate) fn surviving_replicas<'v, 'a>(
     v: &ClusterView<'_>,
-    primary: &MissingPrimary<'v, 'a>,
+    primary: &UnresponsiveNode<'v, 'a>,
 ) -> Vec<Candidate<'v, 'a>> {
     let mut candidates = Vec::new();
     for member in primary.replicas.iter().copied() {

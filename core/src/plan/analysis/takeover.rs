@@ -4,7 +4,7 @@
 
 use super::failure_domains::FailureDomains;
 use super::fences::{is_lost_majority_fenced, will_be_fenced};
-use super::missing_primaries::{MissingPrimary, possibly_alive_replicas};
+use super::liveness::{UnresponsiveNode, possibly_alive_replicas};
 use super::safe_fences;
 use crate::model::step::StopEvidence;
 use crate::model::valkey_config::REPLICATION_TIMEOUT_S;
@@ -32,7 +32,7 @@ pub(crate) enum Takeover {
 pub(crate) fn decide_takeover<'a>(
     v: &ClusterView<'a>,
     domains: &FailureDomains<'_, 'a>,
-    primary: &MissingPrimary<'_, 'a>,
+    primary: &UnresponsiveNode<'_, 'a>,
     successor: &NodeId,
 ) -> Takeover {
     let s = v.snapshot;
@@ -75,7 +75,7 @@ pub(crate) fn decide_takeover<'a>(
 fn stop_evidence<'a>(
     v: &ClusterView<'a>,
     domains: &FailureDomains<'_, 'a>,
-    primary: &MissingPrimary<'_, 'a>,
+    primary: &UnresponsiveNode<'_, 'a>,
     successor: &NodeId,
 ) -> Option<(StopEvidence, i64)> {
     let s = v.snapshot;
@@ -96,7 +96,7 @@ fn stop_evidence<'a>(
 
 /// Returns how long to delay a takeover in case the partition heals, in milliseconds. It is 0 unless the
 /// takeover could lose replicated or migrated data.
-fn min_partition_ms(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> i64 {
+fn min_partition_ms(v: &ClusterView<'_>, primary: &UnresponsiveNode<'_, '_>) -> i64 {
     if may_have_unreplicated_imports(v, primary) {
         return i64::from(v.snapshot.desired.node_timeout_ms());
     }
@@ -105,7 +105,7 @@ fn min_partition_ms(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> i6
 
 /// Whether the primary may hold the only copy of migrated keys: the source has deleted them, and they
 /// have not been replicated yet.
-pub(crate) fn may_have_unreplicated_imports(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> bool {
+pub(crate) fn may_have_unreplicated_imports(v: &ClusterView<'_>, primary: &UnresponsiveNode<'_, '_>) -> bool {
     primary.replicas.iter().filter_map(|m| m.node()).any(NodeReport::is_moving_slots)
         || v.responding_owners().any(|owner| has_recent_migration_with(owner, primary.id))
 }

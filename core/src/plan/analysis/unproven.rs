@@ -3,15 +3,14 @@
 
 use std::collections::BTreeSet;
 
-use super::declared_dead;
-use super::missing_primaries::{MissingPrimary, evidence_about, has_no_data, possibly_alive_replicas};
-use crate::model::Slots;
+use super::liveness::declared_dead;
+use super::liveness::{UnresponsiveNode, possibly_alive_replicas};
 use crate::model::ids::short_id;
 use crate::view::ClusterView;
 
 /// Whether there are responsive replicas with keys, and all of them are stale (can no longer catch up with
 /// their primary). Valkey never elects a stale replica.
-pub(crate) fn has_only_stale_copies(primary: &MissingPrimary<'_, '_>) -> bool {
+pub(crate) fn has_only_stale_copies(primary: &UnresponsiveNode<'_, '_>) -> bool {
     let mut copies = primary.replicas.iter().filter(|m| m.node().is_some_and(|n| n.keys > 0)).peekable();
     copies.peek().is_some() && copies.all(|m| m.is_stale())
 }
@@ -20,7 +19,7 @@ pub(crate) fn has_only_stale_copies(primary: &MissingPrimary<'_, '_>) -> bool {
 /// why no replica can take over. Returns `None` if all are proven dead, or if any is known to be running.
 pub(crate) fn explain_unconfirmed_failures(
     v: &ClusterView<'_>,
-    primary: &MissingPrimary<'_, '_>,
+    primary: &UnresponsiveNode<'_, '_>,
     cause: &str,
 ) -> Option<String> {
     let mut ids = Vec::new();
@@ -30,7 +29,7 @@ pub(crate) fn explain_unconfirmed_failures(
     if primary.replicas.is_empty() || has_only_stale_copies(primary) {
         ids.extend(possibly_alive_replicas(v, primary));
     }
-    let unproven: Vec<_> = ids.into_iter().map(|id| evidence_about(v, id, Slots::none())).collect();
+    let unproven: Vec<_> = ids.into_iter().map(|id| UnresponsiveNode::of(v, id)).collect();
     if unproven.is_empty() || unproven.iter().filter_map(|node| node.pod).any(|m| v.is_alive(m)) {
         return None;
     }
@@ -45,8 +44,9 @@ pub(crate) fn explain_unconfirmed_failures(
 }
 
 /// Returns the clause that explains what a user loses by declaring the nodes dead.
-fn data_loss_clause(primary: &MissingPrimary<'_, '_>) -> &'static str {
-    if primary.replicas.iter().all(|m| has_no_data(m) && m.link().is_some_and(|(_, link)| link.offset <= 1)) {
+fn data_loss_clause(primary: &UnresponsiveNode<'_, '_>) -> &'static str {
+    if primary.replicas.iter().all(|m| m.has_no_data() && m.link().is_some_and(|(_, link)| link.offset <= 1))
+    {
         " and lose the data in these slots"
     } else if has_only_stale_copies(primary) {
         " and lose the writes that the stale copy is missing"
@@ -56,7 +56,7 @@ fn data_loss_clause(primary: &MissingPrimary<'_, '_>) -> &'static str {
 }
 
 /// Returns the commands for a user who is sure that these nodes are dead.
-fn manual_remedy(v: &ClusterView<'_>, unproven: &[MissingPrimary<'_, '_>], consequence: &str) -> String {
+fn manual_remedy(v: &ClusterView<'_>, unproven: &[UnresponsiveNode<'_, '_>], consequence: &str) -> String {
     let (mut by_pod_or_worker, mut ids) = (BTreeSet::new(), Vec::new());
     for node in unproven {
         match pod_or_worker_advice(v, node, consequence) {
@@ -82,7 +82,7 @@ fn manual_remedy(v: &ClusterView<'_>, unproven: &[MissingPrimary<'_, '_>], conse
 /// Returns instructions for declaring the node dead through its Pod or, without one, through its lost worker.
 fn pod_or_worker_advice(
     v: &ClusterView<'_>,
-    node: &MissingPrimary<'_, '_>,
+    node: &UnresponsiveNode<'_, '_>,
     consequence: &str,
 ) -> Option<String> {
     if let Some(member) = node.pod {

@@ -6,7 +6,7 @@ use crate::model::acl::password_digests;
 use crate::model::generated_secret::{GeneratedSecret, SecretChange};
 use crate::model::{ApiStep, Plan, Proposal, Reason};
 use crate::plan::analysis::generated_secrets::{is_rotation_requested, may_create_secret};
-use crate::plan::analysis::missing_primaries::may_hold_copy;
+use crate::plan::analysis::liveness::may_serve_unseen;
 use crate::view::ClusterView;
 
 pub(crate) fn write_generated_secrets(v: &ClusterView<'_>) -> Plan {
@@ -39,6 +39,6 @@ fn is_accepted_everywhere(v: &ClusterView<'_>, user: &str, digest: &str) -> bool
             let acl_line = node.users.as_ref().and_then(|users| users.get(user));
             acl_line.is_some_and(|acl_line| password_digests(acl_line).any(|accepted| accepted == digest))
         }
-        None => !may_hold_copy(v, member),
+        None => !may_serve_unseen(v, member),
     })
 }

@@ -5,7 +5,7 @@
 //! data from just before it. The forced failover follows in a later pass, once the exit has been observed.
 
 use crate::model::{NodeStep, Observed, Phase, Plan, ProbeFailure, Proposal, Reason, Target};
-use crate::plan::analysis::missing_primaries::{MissingPrimary, missing_primaries};
+use crate::plan::analysis::liveness::{UnresponsiveNode, missing_primaries};
 use crate::plan::analysis::surviving_replicas::{Candidate, candidate_with_most_data, surviving_replicas};
 use crate::view::ClusterView;
 
@@ -29,7 +29,7 @@ pub(crate) fn stop_busy_primaries(v: &ClusterView<'_>) -> Plan {
 }
 
 /// Returns the primary as a target if its Pod is terminating and it keeps answering `BUSY`.
-fn stuck_target(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> Option<Target> {
+fn stuck_target(v: &ClusterView<'_>, primary: &UnresponsiveNode<'_, '_>) -> Option<Target> {
     let member = primary.pod?;
     let (pod, s) = (member.pod, v.snapshot);
     if !pod.terminating || pod.phase != Phase::Running {

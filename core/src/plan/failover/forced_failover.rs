@@ -25,13 +25,13 @@ use crate::model::step::{DeathEvidence, FailoverBasis, StopEvidence};
 use crate::model::{
     BlockReason, Blocked, NodeId, NodeReport, NodeStep, Plan, Proposal, Reason, Stage, Target, Waiting,
 };
-use crate::plan::analysis::declared_dead;
 use crate::plan::analysis::failure_domains::FailureDomains;
 use crate::plan::analysis::in_sync::{has_only_excluded_replicas, has_unseen_successor, in_sync_set_for};
-use crate::plan::analysis::missing_primaries::{
-    MissingPrimary, Reachability, count_votes, election_quorum, has_no_data, has_stale_epoch,
-    missing_primaries, possibly_alive_replicas, unresponsive_member_with_copy,
+use crate::plan::analysis::liveness::declared_dead;
+use crate::plan::analysis::liveness::{
+    Reachability, UnresponsiveNode, missing_primaries, possibly_alive_replicas, unresponsive_member_with_copy,
 };
+use crate::plan::analysis::quorum::{count_votes, election_quorum, has_stale_epoch};
 use crate::plan::analysis::safe_fences::{may_have_rival_majority, minority_write_window_ms};
 use crate::plan::analysis::surviving_replicas::{Candidate, candidate_with_most_data, surviving_replicas};
 use crate::plan::analysis::takeover::{Takeover, decide_takeover, may_have_unreplicated_imports};
@@ -104,13 +104,13 @@ fn is_forced_election_running(v: &ClusterView<'_>) -> bool {
 /// Returns the primary to replace next: the one whose failover was attempted least recently.
 fn next_to_fail_over<'a>(
     v: &ClusterView<'_>,
-    decisions: &[(Decision, MissingPrimary<'_, 'a>)],
+    decisions: &[(Decision, UnresponsiveNode<'_, 'a>)],
 ) -> Option<&'a NodeId> {
     let ready = decisions.iter().filter(|(decision, _)| matches!(decision, Decision::Promote { .. }));
     ready.map(|(_, primary)| primary.id).min_by_key(|id| v.snapshot.history.last_forced_at(id))
 }
 
-fn waiting_for_election(primary: &MissingPrimary<'_, '_>, why: &str) -> Waiting {
+fn waiting_for_election(primary: &UnresponsiveNode<'_, '_>, why: &str) -> Waiting {
     let message = format!("Primary {} (slots {}) is unavailable: {why}", short_id(primary.id), primary.slots);
     Waiting { shard: primary.shard(), stage: Stage::Electing, message }
 }
@@ -135,7 +135,7 @@ enum Decision {
 fn decide_failover<'a>(
     v: &ClusterView<'a>,
     domains: &FailureDomains<'_, 'a>,
-    primary: &MissingPrimary<'_, 'a>,
+    primary: &UnresponsiveNode<'_, 'a>,
 ) -> Decision {
     let timed_out = match primary.reachability {
         Reachability::Responding | Reachability::Unknown => return Decision::Nothing,
@@ -216,7 +216,7 @@ fn decide_failover<'a>(
     Decision::Promote { on, by: FailoverBasis::ConnectionRefused, offset }
 }
 
-fn has_enough_voters(v: &ClusterView<'_>, replica: &NodeReport, primary: &MissingPrimary<'_, '_>) -> bool {
+fn has_enough_voters(v: &ClusterView<'_>, replica: &NodeReport, primary: &UnresponsiveNode<'_, '_>) -> bool {
     count_votes(v, &replica.id, primary.id) >= election_quorum(v)
 }
 
@@ -225,7 +225,7 @@ fn has_enough_voters(v: &ClusterView<'_>, replica: &NodeReport, primary: &Missin
 fn lost_by_majority(
     v: &ClusterView<'_>,
     domains: &FailureDomains<'_, '_>,
-    primary: &MissingPrimary<'_, '_>,
+    primary: &UnresponsiveNode<'_, '_>,
 ) -> Option<FailoverBasis> {
     let s = v.snapshot;
     let has_stopped = minority_write_window_ms(s, primary.id).is_some_and(|ms| ms <= 0);
@@ -257,7 +257,7 @@ fn lost_by_majority(
 fn decide_without_majority<'a>(
     v: &ClusterView<'a>,
     domains: &FailureDomains<'_, 'a>,
-    primary: &MissingPrimary<'_, 'a>,
+    primary: &UnresponsiveNode<'_, 'a>,
 ) -> Decision {
     let candidates = surviving_replicas(v, primary);
     let complete = candidates.iter().filter(|candidate| candidate.has_complete_copy(v));
@@ -280,12 +280,12 @@ fn decide_without_majority<'a>(
 /// resort.
 fn decide_without_synced_replica(
     v: &ClusterView<'_>,
-    primary: &MissingPrimary<'_, '_>,
+    primary: &UnresponsiveNode<'_, '_>,
     proof: DeathEvidence,
     candidates: &[Candidate<'_, '_>],
 ) -> Decision {
     let replicas = &primary.replicas;
-    if replicas.iter().all(|m| has_no_data(m)) && possibly_alive_replicas(v, primary).next().is_none() {
+    if replicas.iter().all(|m| m.has_no_data()) && possibly_alive_replicas(v, primary).next().is_none() {
         if let Some(waiting) = decide_unresponsive_copy(v, primary) {
             return waiting;
         }
@@ -319,7 +319,7 @@ fn decide_without_synced_replica(
 }
 
 /// Handles the case where a dead primary has an unresponsive copy that no node lists as its replica.
-fn decide_unresponsive_copy(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> Option<Decision> {
+fn decide_unresponsive_copy(v: &ClusterView<'_>, primary: &UnresponsiveNode<'_, '_>) -> Option<Decision> {
     if possibly_alive_replicas(v, primary).next().is_some() {
         return None;
     }
@@ -340,7 +340,7 @@ fn is_election_overdue(v: &ClusterView<'_>) -> bool {
 
 /// Whether the operator has been forcing elections for longer than `MIN_ELECTION_TIMEOUT_MS` without replacing this
 /// primary. The slot owners are then assumed to be withholding their votes.
-fn votes_refused_repeatedly(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> bool {
+fn votes_refused_repeatedly(v: &ClusterView<'_>, primary: &UnresponsiveNode<'_, '_>) -> bool {
     v.snapshot
         .history
         .forced_since(primary.id)
@@ -348,7 +348,7 @@ fn votes_refused_repeatedly(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_
 }
 
 /// Returns why the replica takes over, for logs and events.
-fn failover_note(primary: &MissingPrimary<'_, '_>, basis: FailoverBasis) -> String {
+fn failover_note(primary: &UnresponsiveNode<'_, '_>, basis: FailoverBasis) -> String {
     let why = match basis {
         FailoverBasis::ConnectionRefused => {
             "unavailable: connection refused, and other nodes also lost their connections".to_owned()
@@ -396,7 +396,7 @@ fn describe_proof(proof: DeathEvidence) -> &'static str {
 /// primary, and some slot owners. All slot owners are included if their majority is the evidence.
 fn failover_witnesses(
     v: &ClusterView<'_>,
-    primary: &MissingPrimary<'_, '_>,
+    primary: &UnresponsiveNode<'_, '_>,
     promoted: &NodeId,
     basis: FailoverBasis,
 ) -> Vec<Target> {
@@ -413,7 +413,7 @@ fn failover_witnesses(
 
 /// Handles a shard that cannot elect a replica while its primary or another possible copy is not proven
 /// dead. Only the user can confirm that these nodes have stopped.
-fn decide_without_death_proof(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> Decision {
+fn decide_without_death_proof(v: &ClusterView<'_>, primary: &UnresponsiveNode<'_, '_>) -> Decision {
     if primary.reachability == Reachability::Refused {
         return Decision::Wait("waiting until another node loses its connection to it");
     }

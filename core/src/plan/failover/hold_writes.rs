@@ -5,8 +5,8 @@
 //! window, its replicas get a write pause that expires automatically.
 
 use crate::model::fence::MAX_REPLICA_PAUSE_MS;
-use crate::model::{Moment, NodeId, NodeStep, Plan, Proposal, Reason, Slots};
-use crate::plan::analysis::missing_primaries::evidence_about;
+use crate::model::{Moment, NodeId, NodeStep, Plan, Proposal, Reason};
+use crate::plan::analysis::liveness::UnresponsiveNode;
 use crate::plan::analysis::safe_fences::{is_fence_unsatisfiable, minority_write_window_ms};
 use crate::view::ClusterView;
 
@@ -39,7 +39,7 @@ fn required_pause_ms<'a>(
     if s.now.since(maybe_outnumbered_since) < s.desired.minority_stops_after_ms() - MAX_REPLICA_PAUSE_MS {
         return None;
     }
-    let missing = v.by_id(primary).is_none().then(|| evidence_about(v, primary, Slots::none()));
+    let missing = v.by_id(primary).is_none().then(|| UnresponsiveNode::of(v, primary));
     if missing
         .is_some_and(|missing| missing.proof_of_death(v).is_some() || is_fence_unsatisfiable(v, &missing))
     {

@@ -15,7 +15,7 @@ use crate::plan::analysis::failure_domains::FailureDomains;
 use crate::plan::analysis::fences::is_synced_copy_of;
 use crate::plan::analysis::in_sync::{has_only_excluded_replicas, unseen_successor};
 use crate::plan::analysis::journal::confirming_storage;
-use crate::plan::analysis::missing_primaries::{may_hold_copy, missing_primaries};
+use crate::plan::analysis::liveness::{may_serve_unseen, missing_primaries};
 use crate::plan::analysis::missing_writes::{
     missing_writes_on_last_replica, missing_writes_on_primary, stale_copy_problem, whole_seconds,
 };
@@ -137,7 +137,7 @@ fn stays_while_unresponsive(
     member: &Member<'_>,
 ) -> bool {
     let s = v.snapshot;
-    if domains.can_elect_across_partition() && may_hold_copy(v, member) {
+    if domains.can_elect_across_partition() && may_serve_unseen(v, member) {
         // The unreachable majority may elect this member, so the primary must not accept writes without
         // it.
         return true;

@@ -16,12 +16,13 @@ use crate::model::{
     BlockReason, Blocked, NodeReport, NodeStep, Observed, Phase, Plan, Proposal, Reason, Shard, Slots, Stage,
     Target,
 };
-use crate::plan::analysis::missing_primaries::{
-    MissingPrimary, Reachability, may_have_last_copy, missing_primaries, possibly_alive_replicas,
+use crate::plan::analysis::formation;
+use crate::plan::analysis::liveness::declared_dead;
+use crate::plan::analysis::liveness::{
+    Reachability, UnresponsiveNode, may_have_last_copy, missing_primaries, possibly_alive_replicas,
     proof_for_member, unresponsive_member_with_copy,
 };
 use crate::plan::analysis::shards::{count_shards_with_slots, has_slots, orphaned_slots};
-use crate::plan::analysis::{declared_dead, formation};
 use crate::view::{ClusterView, Member};
 
 pub(crate) fn restart_lost_shards(v: &ClusterView<'_>) -> Plan {
@@ -41,7 +42,7 @@ pub(crate) fn restart_lost_shards(v: &ClusterView<'_>) -> Plan {
 /// all unfinished key-by-key migrations.
 fn forget_lost_primary(
     v: &ClusterView<'_>,
-    primary: &MissingPrimary<'_, '_>,
+    primary: &UnresponsiveNode<'_, '_>,
     importers: &[(&Member<'_>, &NodeReport)],
 ) -> Vec<Proposal> {
     if primary.proof_of_loss(v).is_none()
@@ -68,7 +69,7 @@ fn forget_lost_primary(
 fn claim_partly_migrated_slots(
     m: &Member<'_>,
     n: &NodeReport,
-    primary: &MissingPrimary<'_, '_>,
+    primary: &UnresponsiveNode<'_, '_>,
 ) -> Option<Proposal> {
     let slots = n.open_slots.incoming.get(primary.id)?.and(&primary.slots);
     if slots.is_empty() || m.link().is_some() {
@@ -85,7 +86,7 @@ fn claim_partly_migrated_slots(
 }
 
 /// Assigns orphaned slots, which no node claims or lists, to the shards without a primary.
-fn reassign_lost_slots(v: &ClusterView<'_>, missing: &[MissingPrimary<'_, '_>], plan: &mut Plan) {
+fn reassign_lost_slots(v: &ClusterView<'_>, missing: &[UnresponsiveNode<'_, '_>], plan: &mut Plan) {
     if v.owned_slots().is_all() {
         return;
     }
@@ -144,8 +145,8 @@ fn reassign_lost_slots(v: &ClusterView<'_>, missing: &[MissingPrimary<'_, '_>], 
 }
 
 /// Returns the shards that should have slots but have no primary, not even an unresponsive one.
-fn ownerless_shards(v: &ClusterView<'_>, missing: &[MissingPrimary<'_, '_>]) -> Vec<Shard> {
-    let with_missing_primary: BTreeSet<Shard> = missing.iter().filter_map(MissingPrimary::shard).collect();
+fn ownerless_shards(v: &ClusterView<'_>, missing: &[UnresponsiveNode<'_, '_>]) -> Vec<Shard> {
+    let with_missing_primary: BTreeSet<Shard> = missing.iter().filter_map(UnresponsiveNode::shard).collect();
     (0..count_shards_with_slots(v))
         .map(Shard)
         .filter(|&shard| {

@@ -11,7 +11,7 @@ use crate::model::valkey_config::NODE_TIMEOUT;
 use crate::model::{NodeReport, NodeStep, Peer, Plan, Proposal, Reason};
 use crate::plan::analysis::failure_domains::FailureDomains;
 use crate::plan::analysis::fences::{OtherCopies, has_suspended_timeout, is_tripped, may_renew_fences};
-use crate::plan::analysis::missing_primaries::election_quorum;
+use crate::plan::analysis::quorum::election_quorum;
 use crate::plan::analysis::safe_fences::is_safe_without_timeout;
 use crate::view::{ClusterView, Member};
 

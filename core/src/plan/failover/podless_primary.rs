@@ -11,7 +11,7 @@
 use crate::model::ids::short_id;
 use crate::model::{NodeReport, NodeStep, Observed, Plan, PodName, PodUid, Proposal, Reason, Stage, Target};
 use crate::plan::analysis::failover_candidates::electable_replicas;
-use crate::plan::analysis::missing_primaries::{MissingPrimary, Reachability, missing_primaries};
+use crate::plan::analysis::liveness::{Reachability, UnresponsiveNode, missing_primaries};
 use crate::view::ClusterView;
 use crate::view::member::is_in_sync_with;
 
@@ -45,7 +45,7 @@ pub(crate) fn hand_over_podless_primaries(v: &ClusterView<'_>) -> Plan {
 
 fn podless_hand_over_step(
     v: &ClusterView<'_>,
-    primary: &MissingPrimary<'_, '_>,
+    primary: &UnresponsiveNode<'_, '_>,
     node: &NodeReport,
 ) -> Option<Proposal> {
     let ready = primary.replicas.iter().copied().filter(|m| m.is_staying() && is_in_sync_with(m, node));

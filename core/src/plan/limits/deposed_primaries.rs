@@ -7,8 +7,8 @@ use super::review::Review;
 use crate::model::ids::short_id;
 use crate::model::transfer::Work;
 use crate::model::{ApiStep, BlockReason, NodeId, NodeStep, Shard, Step};
-use crate::plan::analysis::declared_dead::{declare_dead_command, give_up_advice};
 use crate::plan::analysis::in_sync::unseen_successor;
+use crate::plan::analysis::liveness::declared_dead::{declare_dead_command, give_up_advice};
 use crate::view::ClusterView;
 
 /// Postpones such a shard's steps, and reports its successor: the unresponsive replica that may have taken over.

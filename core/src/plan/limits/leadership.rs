@@ -12,9 +12,10 @@
 //! to start an election at the same time, the votes could be split.
 
 use super::review::Review;
+use crate::model::liveness::may_act_on_refusal;
 use crate::model::step::{DeathEvidence, FailoverBasis};
-use crate::model::{LeadershipState, NodeStep, Phase, Slots, Snapshot, Step};
-use crate::plan::analysis::missing_primaries::{evidence_about, possibly_alive_replicas};
+use crate::model::{LeadershipState, NodeStep, Phase, Snapshot, Step};
+use crate::plan::analysis::liveness::{UnresponsiveNode, possibly_alive_replicas};
 use crate::view::ClusterView;
 
 /// The leader's head start after a primary fails, in milliseconds. The leader needs about 100 ms.
@@ -53,16 +54,14 @@ fn is_safe_without_lease(v: &ClusterView<'_>, step: &Step) -> bool {
     }
     let is_proven = match proof {
         DeathEvidence::ContainerExited => true,
-        // A standby must not trust a refused connection: it may be behind a firewall itself, and would then
-        // overrule a healthy leader.
-        DeathEvidence::Refused => s.leadership == LeadershipState::LeaseExpired,
+        DeathEvidence::Refused => may_act_on_refusal(s.leadership),
         _ => false,
     };
     let is_recent = s.history.primary_missing_since.is_none_or(|since| s.now.since(since) < RECENT_CRASH_MS);
     let was_in_sync = s.history.synced_with(&on.node, dead).is_some()
         && !s.history.copies.unlinked_since.contains_key(&on.node)
         && !s.history.copies.behind.contains(&on.node);
-    let primary = evidence_about(v, dead, Slots::none());
+    let primary = UnresponsiveNode::of(v, dead);
     // A replica that refuses connections may only be behind a firewall, and another process could
     // promote it.
     let mut others = v.members(on.shard).iter().filter(|member| member.pod.ip != primary.address);

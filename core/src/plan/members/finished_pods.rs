@@ -5,15 +5,15 @@
 
 use crate::model::step::DeletionPrecondition;
 use crate::model::{ApiStep, BlockReason, NodeId, Observed, Phase, Plan, Proposal, Reason, Shard, Stage};
+use crate::plan::analysis::liveness;
 use crate::plan::analysis::members::{expected_members, reason_to_recreate};
-use crate::plan::analysis::missing_primaries;
 use crate::plan::analysis::modules::missing_module_problem;
 use crate::plan::analysis::replacement_backoff;
 use crate::view::{ClusterView, Member};
 
 pub(crate) fn delete_finished_pods(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
-    let evidence_pods = missing_primaries::pods_needed_as_evidence(v);
+    let evidence_pods = liveness::pods_needed_as_evidence(v);
     for m in v.all_members().filter(|m| !m.pod.terminating) {
         match m.pod.phase {
             Phase::Finished { .. } if is_still_needed(v, m) => report_failure(v, m, &mut plan),

@@ -4,7 +4,7 @@
 
 use crate::model::step::DeletionPrecondition;
 use crate::model::{ApiStep, Plan, Proposal, Reason};
-use crate::plan::analysis::given_up::is_given_up;
+use crate::plan::analysis::liveness::given_up::is_given_up;
 use crate::view::ClusterView;
 
 pub(crate) fn delete_given_up_members(v: &ClusterView<'_>) -> Plan {

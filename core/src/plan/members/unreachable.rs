@@ -12,8 +12,9 @@
 use crate::model::history::UNREACHABLE_MS;
 use crate::model::step::DeletionPrecondition;
 use crate::model::{ApiStep, Phase, Plan, Proposal, Reason, Worker};
+use crate::plan::analysis::liveness::missing_primaries;
 use crate::plan::analysis::members::{is_long_unresponsive, is_missing};
-use crate::plan::analysis::missing_primaries::{election_quorum, missing_primaries};
+use crate::plan::analysis::quorum::election_quorum;
 use crate::plan::analysis::rival_epochs::epoch_to_exceed;
 use crate::view::{ClusterView, Member};
 

@@ -13,9 +13,9 @@ use std::sync::Arc;
 
 use crate::model::ids::short_id;
 use crate::model::{
-    NodeId, NodeReport, NodeStep, Peer, Plan, ProbeFailure, Proposal, Reason, Role, Slots, Stage, Target,
+    NodeId, NodeReport, NodeStep, Peer, Plan, ProbeFailure, Proposal, Reason, Role, Stage, Target,
 };
-use crate::plan::analysis::missing_primaries::{evidence_about, may_still_be_running};
+use crate::plan::analysis::liveness::{Liveness, UnresponsiveNode};
 use crate::plan::analysis::shards::orphaned_slots;
 use crate::view::{ClusterView, Member};
 
@@ -145,7 +145,7 @@ fn reason_to_keep_listed<'a>(v: &ClusterView<'a>, id: &'a NodeId) -> Option<Stri
 fn has_unknown_owners(v: &ClusterView<'_>) -> bool {
     v.snapshot.recorded.formation_complete
         && v.responding_owners().next().is_none()
-        && v.all_members().any(|member| may_still_be_running(v, member))
+        && v.all_members().any(|member| Liveness::of(v, member).may_be_running())
         && !orphaned_slots(v).is_empty()
 }
 
@@ -171,7 +171,7 @@ fn primary_if_last_copy<'a>(v: &ClusterView<'a>, id: &'a NodeId) -> Option<&'a N
     let has_unserved_slots = || !v.listed_slots(owner).minus(v.owned_slots()).is_empty();
     let has_no_responsive_copy =
         v.snapshot.recorded.formation_complete && v.by_id(owner).is_none() && v.replicas_of(owner).is_empty();
-    let is_proven_dead = || evidence_about(v, id, Slots::none()).proof_of_death(v).is_some();
+    let is_proven_dead = || UnresponsiveNode::of(v, id).proof_of_death(v).is_some();
     (has_no_responsive_copy && has_unserved_slots() && !is_proven_dead()).then_some(owner)
 }
 

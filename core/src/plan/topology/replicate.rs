@@ -10,7 +10,7 @@
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason, Role, Shard, Slots, Stage, Waiting};
 use crate::plan::analysis::addresses::host_names;
 use crate::plan::analysis::addresses::reach;
-use crate::plan::analysis::missing_primaries::election_quorum;
+use crate::plan::analysis::quorum::election_quorum;
 use crate::plan::analysis::{addresses, modules, shards};
 use crate::plan::steps::fork_guard;
 use crate::view::{ClusterView, Member};

@@ -1,0 +1,60 @@
+//! What a refused connection proves. A process that has exited refuses connections, but so does a firewall in
+//! front of a running one, and a Service without endpoints. Every decision that rests on a refusal is made here.
+//!
+//! | The node that refuses | Stopped accepting writes | Lost its data |
+//! |---|---|---|
+//! | has a Pod, which will report an exit | unless `Safe` | unless `Safe` or there is a journal |
+//! | has no Pod, and is listed with slots | with `Safe`, once a minority has stopped serving | the same |
+//! | has no Pod, and is listed without slots | yes | yes |
+//! | has no Pod, and is not listed | with `Safe`, only while no primary is missing | the same |
+
+use super::ids::NodeId;
+use super::leadership::LeadershipState;
+use super::snapshot::Snapshot;
+
+/// What an action assumes about a node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Assumption {
+    /// It accepts no more writes, so another node may take its place.
+    Stopped,
+    /// Its data is gone, so its slots may be given up. This needs more evidence with a journal, which can still
+    /// confirm the writes of a primary behind a firewall.
+    DataLost,
+}
+
+/// A node whose address refuses connections.
+#[derive(Clone, Copy, Debug)]
+pub enum RefusingNode<'a> {
+    /// Its Pod exists.
+    WithPod,
+    /// Its Pod is gone, and peers list it with slots.
+    PodlessPrimary(&'a NodeId),
+    /// Its Pod is gone, and peers list it without slots.
+    PodlessReplica,
+    /// Its Pod is gone, and only the operator remembers it.
+    Departed {
+        /// Whether any slot owner is missing, which may be due to the same firewall.
+        is_primary_missing: bool,
+    },
+}
+
+/// Whether a refused connection justifies the assumption.
+pub fn refusal_proves(s: &Snapshot, assumption: Assumption, node: RefusingNode<'_>) -> bool {
+    let may_be_firewall = s.desired.failover.is_safe;
+    match node {
+        RefusingNode::WithPod if assumption == Assumption::DataLost && s.desired.has_journal() => false,
+        RefusingNode::WithPod => !may_be_firewall,
+        RefusingNode::PodlessPrimary(id) => {
+            let lost_ms = s.history.lost_primaries.get(id).map_or(0, |since| s.now.since(*since));
+            !may_be_firewall || lost_ms >= s.desired.minority_stops_after_ms()
+        }
+        RefusingNode::PodlessReplica => true,
+        RefusingNode::Departed { is_primary_missing } => !may_be_firewall || !is_primary_missing,
+    }
+}
+
+/// Whether this operator process may act on a refusal without votes. A standby may be behind a firewall itself, and
+/// would then overrule a healthy leader.
+pub fn may_act_on_refusal(leadership: LeadershipState) -> bool {
+    leadership != LeadershipState::Standby
+}
