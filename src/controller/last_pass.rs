@@ -13,6 +13,7 @@ use super::log;
 use super::reconcile::choose_spec;
 use crate::api::ValkeyCluster;
 use crate::execute::execute;
+use crate::model::failover_settings::FailoverMode;
 use crate::model::writes::MIN_REPLICAS;
 use crate::model::{FailureBackoff, LeadershipState, NodeStep, Plan, Snapshot, Step};
 use crate::observe::observe;
@@ -43,7 +44,7 @@ async fn reset_cluster_fences(ctx: &Ctx, cluster: &ValkeyCluster) {
     memory.connections.fences = Fences::default();
     memory.is_last_pass = true;
     let Ok(spec) = choose_spec(ctx, cluster, memory) else { return };
-    if spec.failover.is_safe || memory.access().is_none() {
+    if spec.failover.mode == FailoverMode::Safe || memory.access().is_none() {
         return;
     }
     let Ok(mut snapshot) = Box::pin(observe(ctx, cluster, spec, memory)).await else { return };

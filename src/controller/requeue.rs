@@ -9,13 +9,14 @@ use super::standby::STANDBY_INTERVAL;
 use super::status::PROGRESS_INTERVAL;
 use crate::api::State;
 use crate::model::backoff::doubled_delay;
+use crate::model::failover_settings::FailoverMode;
 use crate::model::fence::FenceOrder;
 use crate::model::{
     BlockReason, Blocked, LeadershipState, Outcome, Phase, Plan, Pod, Snapshot, Stage, StepKind, StepResult,
 };
 use crate::plan::analysis::addresses::connections::is_watching_clients;
 use crate::plan::analysis::backups::next_backup;
-use crate::plan::analysis::fences::{has_tripped_fence, may_renew_fences};
+use crate::plan::analysis::fences::fast::{has_tripped_fence, may_renew_fences};
 use crate::plan::analysis::journal::{journal_report, journal_settings};
 use crate::state::ClusterMemory;
 
@@ -115,7 +116,7 @@ pub(super) fn requeue_delay(
     }
     // With safe failover, a partition between a primary and its replica blocks writes until the replica is
     // removed from the in-sync set. Monitors cannot detect such a partition, so poll.
-    if snapshot.desired.failover.is_safe {
+    if snapshot.desired.failover.mode == FailoverMode::Safe {
         delay = delay.min(MAX_POLL_INTERVAL);
     }
     // A fence trips unless the operator keeps renewing it. If this process is not the leader, or has not heard

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use crate::model::fence::{FenceOrder, RENEW_WITHOUT_LEASE_MS};
 use crate::model::{Plan, Snapshot};
-use crate::plan::analysis::fences::may_renew_fences;
+use crate::plan::analysis::fences::fast::may_renew_fences;
 use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
 use crate::valkey::fence::{Renewal, RenewalPermit};

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use valkey_cluster_core::api::ValkeyClusterStatus;
 use valkey_cluster_core::model::Desired;
+use valkey_cluster_core::model::failover_settings::FailoverMode;
 
 use super::backups::is_store_without_backup;
 use super::{Finding, Level};
@@ -13,7 +14,7 @@ pub(super) fn check_failover(name: &str, desired: &Desired, status: &ValkeyClust
     let mut findings = Vec::new();
     if let Some(worker) = quorum_critical_worker(status).filter(|_| desired.replicas > 0) {
         let premise = format!("at least half of the primaries are on {worker}: if it is lost");
-        findings.push(if desired.failover.is_unfenced {
+        findings.push(if desired.failover.mode == FailoverMode::Unfenced {
             Finding::new(
                 name,
                 Level::Warning,

@@ -15,6 +15,7 @@ use valkey_cluster_core::api::{
 use valkey_cluster_core::model::Slots;
 use valkey_cluster_core::model::addresses::external::ServiceTarget;
 use valkey_cluster_core::model::advice::Advice;
+use valkey_cluster_core::model::failover_settings::FailoverMode;
 use valkey_cluster_core::resources::addresses::services::service_name;
 use valkey_cluster_core::resources::generated_secret::client_host;
 use valkey_cluster_core::resources::valkey_conf::CLIENT_PORT;
@@ -84,8 +85,9 @@ fn addresses_line(cluster: &ValkeyCluster) -> Option<String> {
 /// Describes the non-default settings of `spec.failoverPolicy`, and the shards that have no promotable replica.
 fn failover_lines(cluster: &ValkeyCluster) -> Vec<String> {
     let settings = desired(&in_effect(cluster)).map(|desired| desired.failover).unwrap_or_default();
-    let safe = settings.is_safe.then(|| "A replica is promoted only after its primary is fenced".to_owned());
-    let unfenced = settings.is_unfenced.then(|| "Fencing is off: an unreachable primary is replaced only by an election, or once it is proven dead".to_owned());
+    let safe = (settings.mode == FailoverMode::Safe)
+        .then(|| "A replica is promoted only after its primary is fenced".to_owned());
+    let unfenced = (settings.mode == FailoverMode::Unfenced).then(|| "Fencing is off: an unreachable primary is replaced only by an election, or once it is proven dead".to_owned());
     let give_up = settings
         .give_up_after_ms
         .map(|ms| format!("A shard without a reachable copy is given up after {} s", ms / 1000));

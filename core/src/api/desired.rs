@@ -17,6 +17,7 @@ use super::{backup, balance, failover, pod_template, restore, scheduling, tool_d
 use crate::api::annotations;
 use crate::model::addresses::external::Access;
 use crate::model::ambient_mesh::DATAPLANE_MODE;
+use crate::model::failover_settings::FailoverMode;
 use crate::model::fence::SAFE_NODE_TIMEOUT_MS;
 use crate::model::node_timeout::min_node_timeout_ms;
 use crate::model::setting_names::with_canonical_names;
@@ -208,7 +209,10 @@ fn check_config(desired: &Desired) -> Result<(), String> {
             NODE_TIMEOUT_MS.start(),
             NODE_TIMEOUT_MS.end()
         )),
-        Some(_) if desired.failover.is_safe && min_node_timeout_ms(desired) < SAFE_NODE_TIMEOUT_MS => {
+        Some(_)
+            if desired.failover.mode == FailoverMode::Safe
+                && min_node_timeout_ms(desired) < SAFE_NODE_TIMEOUT_MS =>
+        {
             Err(format!("spec.{}", failover::SAFE_NODE_TIMEOUT.1))
         }
         Some(_) | None => Ok(()),

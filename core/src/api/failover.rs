@@ -5,7 +5,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::model::failover_settings::FailoverSettings;
+use crate::model::failover_settings::{self, FailoverSettings};
 
 /// CEL rule and message: `Safe` mode needs a node timeout long enough for an isolated primary to stop accepting
 /// writes before a replica is elected. The minimum is
@@ -73,13 +73,14 @@ pub(super) fn desired_failover(spec: FailoverSpec) -> Result<FailoverSettings, S
              or omit it"
         ));
     }
-    let (is_safe, is_unfenced) = (spec.mode == FailoverMode::Safe, spec.fencing == Some(false));
-    if is_safe && is_unfenced {
-        return Err(format!("spec.{}", SAFE_FENCING.1));
-    }
+    let mode = match (spec.mode, spec.fencing) {
+        (FailoverMode::Safe, Some(false)) => return Err(format!("spec.{}", SAFE_FENCING.1)),
+        (FailoverMode::Safe, _) => failover_settings::FailoverMode::Safe,
+        (FailoverMode::Fast, Some(false)) => failover_settings::FailoverMode::Unfenced,
+        (FailoverMode::Fast, _) => failover_settings::FailoverMode::Fast,
+    };
     Ok(FailoverSettings {
-        is_safe,
-        is_unfenced,
+        mode,
         give_up_after_ms: spec.give_up_shard_after_seconds.map(|seconds| i64::from(seconds) * 1000),
     })
 }

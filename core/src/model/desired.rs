@@ -13,7 +13,7 @@ use super::acl::User;
 use super::addresses::external::Access;
 use super::balance::BalanceSettings;
 use super::certificates::ClientCertificates;
-use super::failover_settings::FailoverSettings;
+use super::failover_settings::{FailoverMode, FailoverSettings};
 use super::ids::{ClusterKey, Shard, Zone};
 use super::modules::Module;
 use super::spec_source::SpecSource;
@@ -292,7 +292,7 @@ impl Desired {
 
     /// Whether the status records which members may be promoted, as `Safe` failover and continuous backup require.
     pub fn records_in_sync_sets(&self) -> bool {
-        self.failover.is_safe || self.has_journal()
+        self.failover.mode == FailoverMode::Safe || self.has_journal()
     }
 
     /// Whether writes are continuously backed up to a journal (`spec.backup.continuous`).

@@ -8,6 +8,7 @@
 //! | has no Pod, and is listed without slots | yes | yes |
 //! | has no Pod, and is not listed | with `Safe`, only while no primary is missing | the same |
 
+use super::failover_settings::FailoverMode;
 use super::ids::NodeId;
 use super::leadership::LeadershipState;
 use super::snapshot::Snapshot;
@@ -40,7 +41,7 @@ pub enum RefusingNode<'a> {
 
 /// Whether a refused connection justifies the assumption.
 pub fn refusal_proves(s: &Snapshot, assumption: Assumption, node: RefusingNode<'_>) -> bool {
-    let may_be_firewall = s.desired.failover.is_safe;
+    let may_be_firewall = s.desired.failover.mode == FailoverMode::Safe;
     match node {
         RefusingNode::WithPod if assumption == Assumption::DataLost && s.desired.has_journal() => false,
         RefusingNode::WithPod => !may_be_firewall,

@@ -3,10 +3,11 @@
 
 use super::health::Health;
 use super::types::short_list;
+use crate::model::failover_settings::FailoverMode;
 use crate::model::writes::{MIN_REPLICAS, WriteRefusal};
 use crate::model::{ApiStep, NodeReport, NodeStep, Outcome, Step};
-use crate::plan::analysis::fences::is_tripped;
-use crate::plan::analysis::safe_fences::recorded_fence;
+use crate::plan::analysis::fences::fast::is_tripped;
+use crate::plan::analysis::fences::safe::recorded_fence;
 use crate::view::Member;
 
 /// Returns the names of the primaries whose fence is still tripped.
@@ -39,7 +40,7 @@ fn has_tripped(health: &Health<'_, '_>, member: &Member<'_>, node: &NodeReport) 
     // A fence of the `Safe` failover policy (recorded in `status.inSync`) requires replicas at all times, so it
     // always looks tripped. It even rejects writes briefly after a planned failover, which is normal. So only
     // report it if it rejects writes while another member that the Service includes is unresponsive.
-    if v.snapshot.desired.failover.is_safe || recorded_fence(v.snapshot, member) > 0 {
+    if v.snapshot.desired.failover.mode == FailoverMode::Safe || recorded_fence(v.snapshot, member) > 0 {
         return matches!(node.write_refusal(), Some(WriteRefusal::TooFewReplicas { .. }))
             && v.members(member.pod.shard)
                 .iter()

@@ -3,12 +3,13 @@
 use super::types::{Problem, short_list};
 use crate::api::StatusReason;
 use crate::model::advice::Remedy;
+use crate::model::failover_settings::FailoverMode;
 use crate::model::fence::MAX_REPLICA_PAUSE_MS;
 use crate::model::pacing::LONGEST_PAUSE_MS;
 use crate::model::valkey_config::{MAXMEMORY, is_marked_by_guard};
 use crate::model::writes::{MIN_REPLICAS, WriteRefusal};
 use crate::model::{NodeReport, Shard};
-use crate::plan::analysis::fences::is_tripped;
+use crate::plan::analysis::fences::fast::is_tripped;
 use crate::plan::analysis::forks;
 use crate::plan::analysis::settings::has_lowered_maxmemory;
 use crate::resources::quantity::format_bytes;
@@ -88,7 +89,7 @@ fn is_caused_by_operator(
     match refusal {
         WriteRefusal::Paused { .. } if is_marked_by_guard(&node.config) => true,
         WriteRefusal::Paused { ms }
-            if s.desired.failover.is_safe && ms <= MAX_REPLICA_PAUSE_MS.unsigned_abs() =>
+            if s.desired.failover.mode == FailoverMode::Safe && ms <= MAX_REPLICA_PAUSE_MS.unsigned_abs() =>
         {
             true
         }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::model::failover_settings::FailoverMode;
 use crate::model::history::ObservationHistory;
 use crate::model::node::one_per_peer_list;
 use crate::model::transfer::JournalContact;
@@ -42,14 +43,14 @@ fn record_lost_primaries(history: &mut ObservationHistory, s: &Snapshot, reports
             || worker.and_then(|name| s.kubernetes.workers.get(name)).is_some_and(Worker::is_given_up);
         let observed = pod.map_or_else(|| s.valkey.podless_nodes.get(id), |pod| s.valkey.nodes.get(&pod.uid));
         let refuses = matches!(observed, Some(Observed::Unreachable(ProbeFailure::Refused)));
-        if is_host_lost || (refuses && s.desired.failover.is_safe) {
+        if is_host_lost || (refuses && s.desired.failover.mode == FailoverMode::Safe) {
             lost.insert(id.clone(), history.lost_primaries.get(id).copied().unwrap_or(s.now));
         }
     }
     for (id, _) in peers().filter(|(_, peer)| peer.is_reached()) {
         lost.remove(id);
     }
-    for node in reports.iter().filter(|_| s.desired.failover.is_safe) {
+    for node in reports.iter().filter(|_| s.desired.failover.mode == FailoverMode::Safe) {
         if let Role::Replica { of, link } = &node.role
             && link.up
             && let Some(since) = lost.get_mut(of)
@@ -68,7 +69,7 @@ fn record_lost_primaries(history: &mut ObservationHistory, s: &Snapshot, reports
 fn record_outnumbered_primaries(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     let earlier_suspected = std::mem::take(&mut history.maybe_outnumbered_since);
     let earlier_confirmed = std::mem::take(&mut history.outnumbered_since);
-    if !s.desired.failover.is_safe {
+    if s.desired.failover.mode != FailoverMode::Safe {
         return;
     }
     let peers = || one_per_peer_list(reports.iter().copied()).flat_map(|node| node.peers.lines());

@@ -8,7 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::liveness::{UnresponsiveNode, may_serve_unseen, missing_primaries};
-use super::quorum::election_quorum;
+use super::quorum::{can_elect_after_failure, election_quorum};
+use crate::model::failover_settings::FailoverMode;
 use crate::model::{NodeReport, Peer, WorkerName, Zone};
 use crate::view::{ClusterView, Member};
 
@@ -120,10 +121,9 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
         &self.missing
     }
 
-    /// Whether the missing primaries can elect replicas on their side of a partition. That takes at least three
-    /// primaries: with fewer, no majority is left to vote once one has failed.
+    /// Whether the missing primaries can elect replicas on their side of a partition.
     pub(crate) fn can_elect_across_partition(&self) -> bool {
-        self.is_majority_missing() && self.view.peer_lists().voters() >= 3
+        self.is_majority_missing() && can_elect_after_failure(self.view)
     }
 
     /// Whether the missing primaries are a majority, so that they keep serving on their own.
@@ -137,8 +137,8 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
     fn may_have_elected_majority(&self) -> bool {
         let (v, quorum) = (self.view, election_quorum(self.view));
         let had_majority =
-            v.peer_lists().voters() >= 3 && self.missing.len() + self.dead_maybe_partitioned >= quorum;
-        if !v.snapshot.desired.failover.is_safe || !had_majority {
+            can_elect_after_failure(v) && self.missing.len() + self.dead_maybe_partitioned >= quorum;
+        if v.snapshot.desired.failover.mode != FailoverMode::Safe || !had_majority {
             return false;
         }
         v.shards().filter(|(_, members)| members.iter().any(|m| may_serve_unseen(v, m))).count() >= quorum

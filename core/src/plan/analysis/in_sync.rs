@@ -4,6 +4,7 @@
 use super::closed_shards::restore_user_enabled;
 use super::journal::journal_report;
 use super::liveness::{Liveness, UnresponsiveNode};
+use crate::model::failover_settings::FailoverMode;
 use crate::model::in_sync::InSyncSet;
 use crate::model::step::{FailoverBasis, SetChange, SetChanges};
 use crate::model::transfer::journal::{Ancestry, ConfirmedBranch};
@@ -116,7 +117,7 @@ pub(crate) fn has_unseen_successor<'a>(v: &ClusterView<'a>, set: &'a InSyncSet) 
 /// server.
 pub fn required_successor_claim(s: &Snapshot, step: &Step) -> Option<SetChanges> {
     let Step::Node(NodeStep::ForceFailover { on, by, .. }) = step else { return None };
-    let is_needed = if s.desired.failover.is_safe {
+    let is_needed = if s.desired.failover.mode == FailoverMode::Safe {
         !by.needs_votes()
     } else {
         matches!(by, FailoverBasis::WithoutMajority(_)) && recorded_set(s, on.shard).is_some()

@@ -29,7 +29,6 @@ pub(crate) mod replacement_backoff;
 pub mod requested_hand_over;
 pub mod rewind;
 pub(crate) mod rival_epochs;
-pub(crate) mod safe_fences;
 pub(crate) mod settings;
 pub(crate) mod shard_memory;
 pub(crate) mod shards;

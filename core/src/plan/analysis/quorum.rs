@@ -9,6 +9,16 @@ pub(crate) fn election_quorum(v: &ClusterView<'_>) -> usize {
     v.peer_lists().voters() / 2 + 1
 }
 
+/// Whether the responsive slot owners are a majority.
+pub(crate) fn has_responding_majority(v: &ClusterView<'_>) -> bool {
+    v.responding_owners().count() >= election_quorum(v)
+}
+
+/// Whether Valkey can replace a failed primary by itself. With fewer than three, no majority is left to vote.
+pub(crate) fn can_elect_after_failure(v: &ClusterView<'_>) -> bool {
+    v.peer_lists().voters() >= 3
+}
+
 /// Counts the slot owners that can vote for this replica: they list it as a replica of that
 /// primary.
 pub(crate) fn count_votes(v: &ClusterView<'_>, replica: &NodeId, primary: &NodeId) -> usize {

@@ -3,12 +3,12 @@
 //! the other side stop accepting writes.
 
 use super::failure_domains::FailureDomains;
-use super::fences::{is_lost_majority_fenced, will_be_fenced};
+use super::fences::{fast, safe};
 use super::liveness::{UnresponsiveNode, possibly_alive_replicas};
-use super::safe_fences;
+use crate::model::failover_settings::FailoverMode;
 use crate::model::step::StopEvidence;
 use crate::model::valkey_config::REPLICATION_TIMEOUT_S;
-use crate::model::{MigrationState, NodeId, NodeReport, Worker};
+use crate::model::{MigrationState, NodeId, NodeReport};
 use crate::view::ClusterView;
 
 /// How long to delay a takeover when a replica is lost together with its primary, in milliseconds. That
@@ -37,27 +37,27 @@ pub(crate) fn decide_takeover<'a>(
 ) -> Takeover {
     let s = v.snapshot;
     let Some(since) = s.history.lost_primaries.get(primary.id).copied() else { return Takeover::Never };
-    if domains.lost_domain().is_none() || s.desired.failover.is_unfenced {
+    if domains.lost_domain().is_none() {
         return Takeover::Never;
     }
-    let write_stop = if s.desired.failover.is_safe {
-        safe_fences::stop_evidence(v, domains, primary)
-    } else {
-        stop_evidence(v, domains, primary, successor)
-    };
-    let Some((evidence, stops_after_ms)) = write_stop else {
-        if s.desired.failover.is_safe {
-            return Takeover::Never;
+    let (since, (evidence, stops_after_ms)) = match s.desired.failover.mode {
+        FailoverMode::Unfenced => return Takeover::Never,
+        FailoverMode::Fast => {
+            let Some(stop) = fast::expected_stop(v, domains, primary, successor) else {
+                return Takeover::Later(
+                    "a lost node had no fence; waiting until Kubernetes reports its worker as NotReady",
+                );
+            };
+            (since, stop)
         }
-        return Takeover::Later(
-            "a lost node had no fence; waiting until Kubernetes reports its worker as NotReady",
-        );
+        FailoverMode::Safe => {
+            let Some(stop) = safe::certain_stop(v, domains, primary) else { return Takeover::Never };
+            // All lost primaries must have stopped accepting writes, so count from the latest loss. One takeover
+            // may restore the majority, which lets Valkey replace the rest.
+            let losses = domains.missing().iter().filter_map(|other| s.history.lost_primaries.get(other.id));
+            (losses.max().copied().unwrap_or(since), stop)
+        }
     };
-    // With `Safe`, all lost primaries must have stopped accepting writes, so count from the latest loss. One
-    // takeover may restore the majority, which lets Valkey replace the rest.
-    let latest_loss =
-        domains.missing().iter().filter_map(|other| s.history.lost_primaries.get(other.id)).max();
-    let since = latest_loss.copied().filter(|_| s.desired.failover.is_safe).unwrap_or(since);
     if s.now.since(since) < stops_after_ms {
         return Takeover::Later("waiting until it has stopped accepting writes");
     }
@@ -68,30 +68,6 @@ pub(crate) fn decide_takeover<'a>(
         return Takeover::Later("waiting for the Lease to be renewed");
     }
     Takeover::Now(evidence)
-}
-
-/// With the `Fast` failover policy, returns why the primary stops accepting writes, and how many milliseconds
-/// after its loss a replica may rely on that.
-fn stop_evidence<'a>(
-    v: &ClusterView<'a>,
-    domains: &FailureDomains<'_, 'a>,
-    primary: &UnresponsiveNode<'_, 'a>,
-    successor: &NodeId,
-) -> Option<(StopEvidence, i64)> {
-    let s = v.snapshot;
-    let is_fenced = will_be_fenced(v, domains, primary, successor)
-        && (!domains.is_majority_missing() || is_lost_majority_fenced(v, domains));
-    if is_fenced {
-        return Some((StopEvidence::Fence, 0));
-    }
-    if !domains.is_majority_missing() {
-        return Some((StopEvidence::Minority, s.desired.minority_stops_after_ms()));
-    }
-    let worker = primary.worker(v).and_then(|name| s.kubernetes.workers.get(name));
-    if worker.is_some_and(Worker::is_given_up) {
-        return Some((StopEvidence::WorkerNotReady, 0));
-    }
-    None
 }
 
 /// Returns how long to delay a takeover in case the partition heals, in milliseconds. It is 0 unless the

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::model::acl::{
     AclList, AclRules, SystemUserHashes, expected_line, is_in_effect, is_on, password_digests,
 };
+use crate::model::failover_settings::FailoverMode;
 use crate::model::valkey_config::SLOT_MIGRATION_SINCE;
 use crate::model::{BlockReason, NodeReport, NodeStep, Plan, Proposal, Reason};
 use crate::plan::analysis::journal::{has_outdated_journal, journal_settings};
@@ -65,9 +66,9 @@ fn apply_system_users<'a>(
     };
     for user in SYSTEM_USERS {
         let desired = desired_system_user(accounts, node, node_users, user, rotated.contains(user));
-        let rules = cache
-            .entry(desired)
-            .or_insert_with_key(|desired| desired.rules(v.snapshot.desired.failover.is_safe));
+        let rules = cache.entry(desired).or_insert_with_key(|desired| {
+            desired.rules(v.snapshot.desired.failover.mode == FailoverMode::Safe)
+        });
         if !is_in_effect(&node.id, user, node_users.get(user), rules, &v.snapshot.valkey.applied) {
             set_user(member, user, rules.words.clone(), "operator system user", plan);
         }

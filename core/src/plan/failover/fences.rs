@@ -8,14 +8,17 @@
 //! if the node reaches a majority of primaries that spans failure domains, or if this process has just renewed the
 //! Lease. Only the last case depends on the API server.
 
+use crate::model::failover_settings::FailoverMode;
 use crate::model::fence::{Fence, FenceOrder, WriteCondition};
 use crate::model::{LeadershipState, NodeReport, NodeStep, Plan, Proposal, Reason};
 use crate::plan::analysis::failure_domains::{FailureDomains, Spread};
-use crate::plan::analysis::fences::{
-    OtherCopies, is_reached_by_all_replicas, is_synced_copy_of, is_tripped, may_renew_fences,
+use crate::plan::analysis::fences::fast::{
+    OtherCopies, is_reached_by_all_replicas, is_tripped, may_renew_fences,
 };
+use crate::plan::analysis::fences::is_synced_copy_of;
+use crate::plan::analysis::fences::safe::recorded_fence;
 use crate::plan::analysis::in_sync::unseen_successor;
-use crate::plan::analysis::safe_fences::recorded_fence;
+use crate::plan::analysis::quorum::can_elect_after_failure;
 use crate::plan::analysis::shards::has_disputed_slots;
 use crate::resources::system_users::{NEWER_FENCE_PERMISSIONS, operator_may};
 use crate::view::{ClusterView, Member};
@@ -32,7 +35,7 @@ enum FenceDecision {
 
 pub(crate) fn plan_fences(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
-    if v.snapshot.desired.failover.is_safe && v.snapshot.recorded.formation_complete {
+    if v.snapshot.desired.failover.mode == FailoverMode::Safe && v.snapshot.recorded.formation_complete {
         return plan;
     }
     let domains = FailureDomains::new(v);
@@ -41,7 +44,7 @@ pub(crate) fn plan_fences(v: &ClusterView<'_>) -> Plan {
     // removed before the fence is lifted.
     for member in v.all_members().filter(|member| recorded_fence(v.snapshot, member) == 0) {
         let Some((node, on)) = member.node().zip(member.target()) else {
-            if !v.snapshot.desired.failover.is_unfenced {
+            if v.snapshot.desired.failover.mode != FailoverMode::Unfenced {
                 plan.fences.insert(member.pod.uid.clone(), FenceOrder::LetTrip);
             }
             continue;
@@ -88,7 +91,7 @@ fn decide<'a>(
     node: &NodeReport,
 ) -> FenceDecision {
     let s = v.snapshot;
-    if !s.recorded.formation_complete || s.desired.failover.is_unfenced {
+    if !s.recorded.formation_complete || s.desired.failover.mode == FailoverMode::Unfenced {
         return FenceDecision::Remove;
     }
     let Some((_, primary)) = v.primary(member.pod.shard) else {
@@ -108,7 +111,7 @@ fn decide<'a>(
     }
     // If one failure domain hosts most primaries and is cut off, they can still elect a replica on their side, even
     // after the operator has replaced them on its own side. In-sync replicas then need a fence too.
-    let is_electable_in_partition = spread == Spread::Concentrated && v.peer_lists().voters() >= 3;
+    let is_electable_in_partition = spread == Spread::Concentrated && can_elect_after_failure(v);
     let needs_fence = is_primary || (is_electable_in_partition && is_synced_copy_of(member, primary));
     if !needs_fence {
         return FenceDecision::Remove;

@@ -20,19 +20,20 @@
 //! cannot see an election in progress. Shards take turns, so an unwinnable election does not block the
 //! others.
 
+use crate::model::failover_settings::FailoverMode;
 use crate::model::ids::short_id;
 use crate::model::step::{DeathEvidence, FailoverBasis, StopEvidence};
 use crate::model::{
     BlockReason, Blocked, NodeId, NodeReport, NodeStep, Plan, Proposal, Reason, Stage, Target, Waiting,
 };
 use crate::plan::analysis::failure_domains::FailureDomains;
+use crate::plan::analysis::fences::safe::{may_have_rival_majority, minority_write_window_ms};
 use crate::plan::analysis::in_sync::{has_only_excluded_replicas, has_unseen_successor, in_sync_set_for};
 use crate::plan::analysis::liveness::declared_dead;
 use crate::plan::analysis::liveness::{
     Reachability, UnresponsiveNode, missing_primaries, possibly_alive_replicas, unresponsive_member_with_copy,
 };
-use crate::plan::analysis::quorum::{count_votes, election_quorum, has_stale_epoch};
-use crate::plan::analysis::safe_fences::{may_have_rival_majority, minority_write_window_ms};
+use crate::plan::analysis::quorum::{count_votes, election_quorum, has_responding_majority, has_stale_epoch};
 use crate::plan::analysis::surviving_replicas::{Candidate, candidate_with_most_data, surviving_replicas};
 use crate::plan::analysis::takeover::{Takeover, decide_takeover, may_have_unreplicated_imports};
 use crate::plan::analysis::unproven::{explain_unconfirmed_failures, has_only_stale_copies};
@@ -165,7 +166,7 @@ fn decide_failover<'a>(
     {
         return Decision::Wait("another replica may have taken over, and is not responding");
     }
-    if timed_out && proof.is_none() && v.responding_owners().count() < election_quorum(v) {
+    if timed_out && proof.is_none() && !has_responding_majority(v) {
         return decide_without_majority(v, domains, primary);
     }
     if may_have_rival_majority(v, domains) {
@@ -229,13 +230,13 @@ fn lost_by_majority(
 ) -> Option<FailoverBasis> {
     let s = v.snapshot;
     let has_stopped = minority_write_window_ms(s, primary.id).is_some_and(|ms| ms <= 0);
-    if s.desired.failover.is_safe && !has_stopped && primary.proof_of_death(v).is_none() {
+    if s.desired.failover.mode == FailoverMode::Safe && !has_stopped && primary.proof_of_death(v).is_none() {
         return None;
     }
     if primary.is_suspected(v) {
         return Some(FailoverBasis::MajoritySuspects);
     }
-    if s.desired.failover.is_safe || s.desired.failover.is_unfenced || !primary.is_host_unreachable(v) {
+    if s.desired.failover.mode != FailoverMode::Fast || !primary.is_host_unreachable(v) {
         return None;
     }
     // A brief partition must not lose replicated data, and an unresponsive replica may still be
@@ -427,7 +428,7 @@ fn decide_without_death_proof(v: &ClusterView<'_>, primary: &UnresponsiveNode<'_
         "none of their copies is responding"
     } else if has_only_stale_copies(primary) || has_only_excluded_replicas(v, primary) {
         ONLY_STALE_COPY_MESSAGE
-    } else if v.responding_owners().count() < election_quorum(v) {
+    } else if !has_responding_majority(v) {
         "too few primaries are responding to elect a replica"
     } else {
         return Decision::Wait("no response; waiting until a majority reports it as failing");

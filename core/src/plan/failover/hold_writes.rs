@@ -6,8 +6,8 @@
 
 use crate::model::fence::MAX_REPLICA_PAUSE_MS;
 use crate::model::{Moment, NodeId, NodeStep, Plan, Proposal, Reason};
+use crate::plan::analysis::fences::safe::{is_fence_unsatisfiable, minority_write_window_ms};
 use crate::plan::analysis::liveness::UnresponsiveNode;
-use crate::plan::analysis::safe_fences::{is_fence_unsatisfiable, minority_write_window_ms};
 use crate::view::ClusterView;
 
 /// A pause is renewed when it falls short of the required duration by more than this many milliseconds.

@@ -13,13 +13,13 @@ use crate::model::{ApiStep, NodeId, NodeReport, Peer, Plan, Proposal, Reason, Sh
 use crate::plan::analysis::failover_candidates::has_stalled_link;
 use crate::plan::analysis::failure_domains::FailureDomains;
 use crate::plan::analysis::fences::is_synced_copy_of;
+use crate::plan::analysis::fences::safe::desired_fence;
 use crate::plan::analysis::in_sync::{has_only_excluded_replicas, unseen_successor};
 use crate::plan::analysis::journal::confirming_storage;
 use crate::plan::analysis::liveness::{may_serve_unseen, missing_primaries};
 use crate::plan::analysis::missing_writes::{
     missing_writes_on_last_replica, missing_writes_on_primary, stale_copy_problem, whole_seconds,
 };
-use crate::plan::analysis::safe_fences::desired_fence;
 use crate::plan::analysis::shards::has_slots;
 use crate::plan::steps::in_sync::in_sync_change_to;
 use crate::view::{ClusterView, Member};

@@ -5,20 +5,22 @@
 //! That timeout also stops a partitioned primary that has been replaced. It is therefore suspended only on the side
 //! of the partition that can reach the API server, and only on nodes that are fenced or need no fence.
 
+use crate::model::failover_settings::FailoverMode;
 use crate::model::fence::SUSPENDED_TIMEOUT_MS;
 use crate::model::pod::RoleLabel;
 use crate::model::valkey_config::NODE_TIMEOUT;
 use crate::model::{NodeReport, NodeStep, Peer, Plan, Proposal, Reason};
 use crate::plan::analysis::failure_domains::FailureDomains;
-use crate::plan::analysis::fences::{OtherCopies, has_suspended_timeout, is_tripped, may_renew_fences};
-use crate::plan::analysis::quorum::election_quorum;
-use crate::plan::analysis::safe_fences::is_safe_without_timeout;
+use crate::plan::analysis::fences::fast::{OtherCopies, is_tripped, may_renew_fences};
+use crate::plan::analysis::fences::has_suspended_timeout;
+use crate::plan::analysis::fences::safe::is_safe_without_timeout;
+use crate::plan::analysis::quorum::{election_quorum, has_responding_majority};
 use crate::view::{ClusterView, Member};
 
 pub(crate) fn serve_without_majority(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     let domains = FailureDomains::new(v);
-    let is_outnumbered = v.responding_owners().count() < election_quorum(v);
+    let is_outnumbered = !has_responding_majority(v);
     let should_suspend = is_outnumbered && domains.lost_domain().is_some() && !v.snapshot.desired.paused;
     for (member, node) in v.responding() {
         let (timeout, note) = if has_suspended_timeout(node) {
@@ -55,7 +57,10 @@ fn may_keep_serving<'a>(
     if is_deposed || disconnected_from(v, node).next().is_some() {
         return false;
     }
-    if s.desired.failover.is_safe && !node.slots().is_empty() && !is_safe_without_timeout(s, member) {
+    if s.desired.failover.mode == FailoverMode::Safe
+        && !node.slots().is_empty()
+        && !is_safe_without_timeout(s, member)
+    {
         return false;
     }
     let has_unresponsive_copy = OtherCopies::of(v, domains, member).unresponsive > 0;

@@ -14,7 +14,7 @@ use crate::model::step::DeletionPrecondition;
 use crate::model::{ApiStep, Phase, Plan, Proposal, Reason, Worker};
 use crate::plan::analysis::liveness::missing_primaries;
 use crate::plan::analysis::members::{is_long_unresponsive, is_missing};
-use crate::plan::analysis::quorum::election_quorum;
+use crate::plan::analysis::quorum::has_responding_majority;
 use crate::plan::analysis::rival_epochs::epoch_to_exceed;
 use crate::view::{ClusterView, Member};
 
@@ -24,7 +24,7 @@ pub(crate) fn delete_unreachable_members(v: &ClusterView<'_>) -> Plan {
         return plan;
     }
     // An operator that reaches only a minority of the slot owners may itself be partitioned.
-    if v.responding_owners().count() < election_quorum(v) {
+    if !has_responding_majority(v) {
         return plan;
     }
     // An unreachable node may have got a higher epoch during the partition. Wait until the current primaries'

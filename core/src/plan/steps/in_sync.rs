@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::model::failover_settings::FailoverMode;
 use crate::model::fence::WriteCondition;
 use crate::model::in_sync::InSyncSet;
 use crate::model::step::SetChange;
@@ -71,7 +72,7 @@ fn settings_for(
     storage: &Fingerprint,
 ) -> BTreeMap<String, String> {
     let mut settings = BTreeMap::new();
-    if s.desired.failover.is_safe {
+    if s.desired.failover.mode == FailoverMode::Safe {
         let baseline = WriteCondition::from_spec(&s.desired);
         // `fence` is the number of replicas that the node must reach to accept writes; 0 if the sets require
         // none.

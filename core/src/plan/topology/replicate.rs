@@ -7,6 +7,7 @@
 //! A replica without keys has nothing to lose, so it is moved anyway. Without this exception, a replica whose
 //! primary died during formation would follow the dead node forever.
 
+use crate::model::failover_settings::FailoverMode;
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason, Role, Shard, Slots, Stage, Waiting};
 use crate::plan::analysis::addresses::host_names;
 use crate::plan::analysis::addresses::reach;
@@ -90,7 +91,8 @@ fn awaits_slot_owners(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) ->
     }
     // If the primary is the only copy, stop waiting once it is about to stop or the wait has timed out.
     let primary_is_stopping = v.primary(m.pod.shard).is_some_and(|(primary, _)| !primary.is_staying());
-    let is_overdue = node.uptime_ms > SLOT_OWNERS_TIMEOUT_MS && !v.snapshot.desired.failover.is_safe;
+    let is_overdue =
+        node.uptime_ms > SLOT_OWNERS_TIMEOUT_MS && v.snapshot.desired.failover.mode != FailoverMode::Safe;
     if (primary_is_stopping || is_overdue) && v.synced_replicas(m.pod.shard).is_empty() {
         return false;
     }

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use valkey_cluster_core::model::addresses::endpoint::Endpoint;
+use valkey_cluster_core::model::failover_settings::FailoverMode;
 use valkey_cluster_core::model::pod::RoleLabel;
 use valkey_cluster_core::model::rollout::{Resize, Resources};
 use valkey_cluster_core::model::{
@@ -147,8 +148,9 @@ fn apply_spec(s: &mut Snapshot, word: &str) -> ParseResult {
         "shards" => s.desired.shards = parse(value)?,
         "replicas" => s.desired.replicas = parse(value)?,
         "maxDisruptedShards" => s.desired.max_disrupted_shards = parse(value)?,
-        "fencing" => s.desired.failover.is_unfenced = !parse::<bool>(value)?,
-        "safe" => s.desired.failover.is_safe = parse(value)?,
+        "fencing" if !parse::<bool>(value)? => s.desired.failover.mode = FailoverMode::Unfenced,
+        "safe" if parse(value)? => s.desired.failover.mode = FailoverMode::Safe,
+        "fencing" | "safe" => s.desired.failover.mode = FailoverMode::Fast,
         "give-up" => s.desired.failover.give_up_after_ms = Some(parse(value)?),
         "purge" => s.desired.purge = parse(value)?,
         "grace" => s.desired.template.termination_grace_period_seconds = parse(value)?,

@@ -165,6 +165,7 @@ mod places;
 mod transfers;
 mod words;
 
+use valkey_cluster_core::model::failover_settings::FailoverMode;
 use valkey_cluster_core::model::{Observed, Snapshot};
 use valkey_cluster_core::resources::system_users::{HAND_OVER_PERMISSION, REPLICATION_USER};
 
@@ -188,7 +189,7 @@ pub fn parse_world(lines: &[&str]) -> Result<Snapshot, String> {
 /// See [`parse_world`].
 pub fn change_world(s: &mut Snapshot, lines: &[&str]) -> Result<(), String> {
     lines.iter().try_for_each(|line| apply::apply_line(s, line).map_err(|why| format!("{line:?}: {why}")))?;
-    if s.desired.failover.is_safe {
+    if s.desired.failover.mode == FailoverMode::Safe {
         revoke_failover_permission(s);
     }
     Ok(())

@@ -6,6 +6,7 @@
 //!
 //! A fence is split-brain protection: once tripped, a primary rejects writes unless it reaches replicas.
 
+use valkey_cluster_operator::model::failover_settings::FailoverMode;
 use valkey_cluster_operator::model::fence::WriteCondition;
 use valkey_cluster_operator::model::{NodeId, Phase};
 
@@ -60,7 +61,7 @@ impl World {
         let sets = self.resource.status.iter().flat_map(|status| &status.in_sync);
         let has_recorded_fences =
             sets.flat_map(|set| &set.members).any(|member| member.min_replicas.is_some());
-        if self.resource.desired.failover.is_safe || has_recorded_fences {
+        if self.resource.desired.failover.mode == FailoverMode::Safe || has_recorded_fences {
             return Vec::new();
         }
         let configured = WriteCondition::from_spec(&self.resource.desired).replicas;
@@ -98,7 +99,7 @@ impl World {
         });
         // Only the leader forces failovers, and a primary that reaches a majority is not replaced by election.
         let rules_out_failover = is_leader && is_undisputed && self.valkey.reaches_majority(&primary.id);
-        self.resource.desired.failover.is_unfenced
+        self.resource.desired.failover.mode == FailoverMode::Unfenced
             || rules_out_failover
             || self.sees_all_members_replicating(process_index, primary)
     }

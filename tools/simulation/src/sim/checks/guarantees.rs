@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use valkey_cluster_operator::model::failover_settings::FailoverMode;
 use valkey_cluster_operator::model::fence::WriteCondition;
 use valkey_cluster_operator::model::lost_writes::StreamPosition;
 use valkey_cluster_operator::model::{NodeId, Slots, Target};
@@ -65,7 +66,7 @@ impl World {
 
     /// Checks that, with `Safe`, two nodes never accept writes for the same slot.
     fn split_brain_violation(&self) -> Option<String> {
-        if !self.resource.desired.failover.is_safe {
+        if self.resource.desired.failover.mode != FailoverMode::Safe {
             return None;
         }
         for old in self.slot_owners() {
@@ -169,7 +170,9 @@ impl World {
     /// promotion, and the status does not record the new primary yet.
     fn unrecorded_promotion_tick(&self, id: &NodeId) -> Option<i64> {
         let guarantees = &self.checks.guarantees;
-        if self.resource.desired.failover.is_safe || !guarantees.unrecorded_successors.contains(id) {
+        if self.resource.desired.failover.mode == FailoverMode::Safe
+            || !guarantees.unrecorded_successors.contains(id)
+        {
             return None;
         }
         guarantees.promoted_at.get(id).copied().filter(|at| *at <= self.checks.partitions.restarted_at)
@@ -306,7 +309,9 @@ impl World {
     /// Checks that, with `Safe`, no primary that reaches a majority rejects writes while the operator is
     /// stopped. Applies only if `is_protected_by_majority` held when the operator stopped.
     fn outage_without_operator(&self) -> Option<String> {
-        if !self.checks.guarantees.must_serve_without_operator || !self.resource.desired.failover.is_safe {
+        if !self.checks.guarantees.must_serve_without_operator
+            || self.resource.desired.failover.mode != FailoverMode::Safe
+        {
             return None;
         }
         let could_serve = |node: &&Node| !node.is_blocked() && self.valkey.reaches_majority(&node.id);

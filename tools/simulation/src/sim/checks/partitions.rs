@@ -5,6 +5,7 @@
 //! `Fast` and `Safe` are the failover modes. To give up on a node is to treat it as dead after it has been
 //! unreachable for as long as the spec allows.
 
+use valkey_cluster_operator::model::failover_settings::FailoverMode;
 use valkey_cluster_operator::model::fence::LAST_WAIT_MS;
 use valkey_cluster_operator::model::step::{FailoverBasis, StopEvidence};
 use valkey_cluster_operator::model::{NodeId, Slots};
@@ -72,7 +73,9 @@ impl World {
             StopEvidence::Fence if self.is_fence_ineffective(primary) => {
                 return self.record_unfenced(primary);
             }
-            StopEvidence::Fence if !self.resource.desired.failover.is_safe => FAST_SPLIT_BRAIN_MS,
+            StopEvidence::Fence if self.resource.desired.failover.mode != FailoverMode::Safe => {
+                FAST_SPLIT_BRAIN_MS
+            }
             StopEvidence::Minority if self.is_presumed_dead_primary_running() => {
                 return self.record_unfenced(primary);
             }
@@ -93,7 +96,7 @@ impl World {
     /// * A primary presumed dead is still running, so the isolated side has a majority and the standby
     ///   operator there resets that side's fences.
     fn is_fence_ineffective(&self, primary: &NodeId) -> bool {
-        if self.resource.desired.failover.is_safe {
+        if self.resource.desired.failover.mode == FailoverMode::Safe {
             return false;
         }
         if self.is_presumed_dead_primary_running() {
@@ -308,7 +311,7 @@ impl World {
         if !is_network_healthy || is_backing_off || !valkey.one_way_partitions.is_empty() {
             self.checks.partitions.disturbed_at = self.now;
         }
-        let is_safe = self.resource.desired.failover.is_safe;
+        let is_safe = self.resource.desired.failover.mode == FailoverMode::Safe;
         // Remember the replicas that may reject writes right after a promotion: those whose primary has exited
         // and, with `Safe`, those that require more replicas than they have.
         let may_be_fenced = |n: &&Node| {

@@ -22,7 +22,7 @@ use valkey_cluster_operator::model::{
     BlockReason, ExecutionLane, FailureBackoff, LeadershipState, NodeReport, Observed, Outcome, Plan,
     Proposal, SecretState, Snapshot, StepResult, ValkeyState,
 };
-use valkey_cluster_operator::plan::analysis::fences::may_renew_fences;
+use valkey_cluster_operator::plan::analysis::fences::fast::may_renew_fences;
 
 use crate::sim::operator::reorder::{with_reversed_uids, without_lane_order};
 use crate::sim::run::tally;

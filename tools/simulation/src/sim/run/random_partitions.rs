@@ -4,7 +4,7 @@
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
-use valkey_cluster_operator::model::failover_settings::FailoverSettings;
+use valkey_cluster_operator::model::failover_settings::{FailoverMode, FailoverSettings};
 
 use crate::sim::run::script::{Action, When};
 use crate::sim::state::start::Start;
@@ -26,9 +26,14 @@ pub(super) fn random_events(start: &Start, span: i64) -> Vec<(When, Action)> {
         events.push((FORMED_TICK - 50, Action::PlaceOperators(workers[0], workers[1])));
     }
     let give_up_after_ms = rng.random_bool(0.15).then(|| rng.random_range(5..=30) * 1000);
-    let is_safe = rng.random_bool(0.3);
-    let is_unfenced = !is_safe && start.seed.is_multiple_of(7);
-    events.push((0, Action::Failover(FailoverSettings { is_safe, is_unfenced, give_up_after_ms })));
+    let mode = if rng.random_bool(0.3) {
+        FailoverMode::Safe
+    } else if start.seed.is_multiple_of(7) {
+        FailoverMode::Unfenced
+    } else {
+        FailoverMode::Fast
+    };
+    events.push((0, Action::Failover(FailoverSettings { mode, give_up_after_ms })));
 
     workers.shuffle(rng);
     let (first, second) = (workers[0], workers[1]);

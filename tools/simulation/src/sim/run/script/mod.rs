@@ -369,8 +369,7 @@ impl fmt::Display for Action {
             Action::Paused(enabled) => write!(f, "paused {enabled}"),
             Action::Purge(enabled) => write!(f, "purge {enabled}"),
             Action::Failover(settings) => {
-                let fast = if settings.is_unfenced { "unfenced" } else { "fast" };
-                write!(f, "failover {}", if settings.is_safe { "safe" } else { fast })?;
+                write!(f, "failover {}", format!("{:?}", settings.mode).to_lowercase())?;
                 settings.give_up_after_ms.map_or(Ok(()), |ms| write!(f, " give-up {}", ms / 1000))
             }
             Action::PartitionTogether(first, second) => write!(f, "cut w{first} with w{second}"),

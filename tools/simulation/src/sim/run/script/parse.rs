@@ -4,7 +4,7 @@ use std::str::FromStr;
 
 use valkey_cluster_operator::model::Version;
 use valkey_cluster_operator::model::addresses::Addresses;
-use valkey_cluster_operator::model::failover_settings::FailoverSettings;
+use valkey_cluster_operator::model::failover_settings::{FailoverMode, FailoverSettings};
 
 use super::{Action, Command, MEASURES, Script, TargetPod, TransferAction, When, balance_with_short_window};
 use crate::sim::kubernetes::ResizeOutcome;
@@ -130,8 +130,11 @@ fn parse_action(text: &str) -> Result<Action, String> {
         }
         ["failover", mode @ ("fast" | "safe" | "unfenced"), rest @ ..] => {
             Action::Failover(FailoverSettings {
-                is_safe: *mode == "safe",
-                is_unfenced: *mode == "unfenced",
+                mode: match *mode {
+                    "safe" => FailoverMode::Safe,
+                    "unfenced" => FailoverMode::Unfenced,
+                    _ => FailoverMode::Fast,
+                },
                 give_up_after_ms: if rest.is_empty() { None } else { Some(i64::from(u16_at(3)?) * 1000) },
             })
         }

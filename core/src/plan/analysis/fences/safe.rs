@@ -5,14 +5,17 @@
 //! without that protection get a fence, so a cluster that is spread widely enough can accept writes
 //! without the operator.
 
-use super::failure_domains::FailureDomains;
-use super::fences::has_suspended_timeout;
-use super::in_sync::recorded_set;
-use super::liveness::{UnresponsiveNode, may_replicate_unseen, possibly_alive_replicas, proof_for_worker};
-use super::quorum::election_quorum;
+use super::has_suspended_timeout;
+use crate::model::failover_settings::FailoverMode;
 use crate::model::fence::{FENCED_AFTER_MS, JOURNAL_DELAY_MS};
 use crate::model::step::StopEvidence;
 use crate::model::{NodeId, Shard, Snapshot};
+use crate::plan::analysis::failure_domains::FailureDomains;
+use crate::plan::analysis::in_sync::recorded_set;
+use crate::plan::analysis::liveness::{
+    UnresponsiveNode, may_replicate_unseen, possibly_alive_replicas, proof_for_worker,
+};
+use crate::plan::analysis::quorum::{can_elect_after_failure, has_responding_majority};
 use crate::view::{ClusterView, Member};
 
 /// Returns how many replicas an in-sync member should require to accept writes. `others` are the other
@@ -24,7 +27,9 @@ pub(crate) fn desired_fence<'a>(
     others: &[&Member<'a>],
 ) -> u16 {
     let spans_workers = others.iter().any(|other| other.pod.worker != member.pod.worker);
-    if !v.snapshot.desired.failover.is_safe || !spans_workers || !could_serve_in_isolation(v, domains, member)
+    if v.snapshot.desired.failover.mode != FailoverMode::Safe
+        || !spans_workers
+        || !could_serve_in_isolation(v, domains, member)
     {
         return 0;
     }
@@ -47,9 +52,9 @@ fn could_serve_in_isolation<'a>(
     let is_in_majority_domain = domains.has_most_primaries(domains.of(member));
     if node.slots().is_empty() {
         // A replica can only accept writes if it is elected, which takes a majority on its side.
-        return is_in_majority_domain && v.peer_lists().voters() >= 3;
+        return is_in_majority_domain && can_elect_after_failure(v);
     }
-    let is_outnumbered = !domains.missing().is_empty() && v.responding_owners().count() < election_quorum(v);
+    let is_outnumbered = !domains.missing().is_empty() && !has_responding_majority(v);
     is_in_majority_domain || is_outnumbered || has_suspended_timeout(node)
 }
 
@@ -67,7 +72,7 @@ pub(crate) fn is_safe_without_timeout(s: &Snapshot, primary: &Member<'_>) -> boo
 }
 
 /// Returns why a lost primary rejects writes, and how many milliseconds after its loss that is certain.
-pub(crate) fn stop_evidence<'a>(
+pub(crate) fn certain_stop<'a>(
     v: &ClusterView<'a>,
     domains: &FailureDomains<'_, 'a>,
     primary: &UnresponsiveNode<'_, 'a>,
@@ -130,7 +135,7 @@ fn count_forgotten_members(v: &ClusterView<'_>, shard: Shard) -> usize {
 /// Whether an unreachable majority may still be serving. Replacing even a dead primary could then
 /// create a second majority on the operator's side.
 pub(crate) fn may_have_rival_majority<'a>(v: &ClusterView<'a>, domains: &FailureDomains<'_, 'a>) -> bool {
-    v.snapshot.desired.failover.is_safe
+    v.snapshot.desired.failover.mode == FailoverMode::Safe
         && domains.can_elect_across_partition()
         && !is_lost_majority_fenced(v, domains)
 }

@@ -1,14 +1,14 @@
-//! Determines which nodes need a fence, how many replicas it requires, and whether a lost primary's
+//! Fencing in `Fast` mode: which nodes need a fence, how many replicas it requires, and whether a lost primary's
 //! fence will trip.
-//!
-//! A fence prevents split brain. It trips when a primary loses contact with the operator, and the
-//! primary then rejects writes unless it can reach enough replicas.
 
-use super::failure_domains::FailureDomains;
-use super::liveness::{UnresponsiveNode, may_replicate_unseen, may_serve_unseen, possibly_alive_replicas};
-use crate::model::fence::{RENEW_WITHOUT_LEASE_MS, SUSPENDED_TIMEOUT_MS, WriteCondition};
-use crate::model::valkey_config::NODE_TIMEOUT;
-use crate::model::{LeadershipState, NodeId, NodeReport, Observed, Peer, Shard, Snapshot};
+use super::is_synced_copy_of;
+use crate::model::fence::{RENEW_WITHOUT_LEASE_MS, WriteCondition};
+use crate::model::step::StopEvidence;
+use crate::model::{LeadershipState, NodeId, NodeReport, Observed, Peer, Shard, Snapshot, Worker};
+use crate::plan::analysis::failure_domains::FailureDomains;
+use crate::plan::analysis::liveness::{
+    UnresponsiveNode, may_replicate_unseen, may_serve_unseen, possibly_alive_replicas,
+};
 use crate::view::{ClusterView, Member};
 
 /// The other copies of a member's shard.
@@ -81,14 +81,6 @@ fn may_be_promoted<'a>(v: &ClusterView<'a>, replica: &'a NodeId, primary: &NodeR
         && UnresponsiveNode::of(v, replica).proof_of_death(v).is_none()
 }
 
-/// Whether the member is this primary or acknowledges its writes, even if the member is about to leave.
-pub(crate) fn is_synced_copy_of(member: &Member<'_>, primary: &NodeReport) -> bool {
-    let Some(node) = member.node() else { return false };
-    let follows = member.link().is_some_and(|(of, link)| *of == primary.id && link.in_sync());
-    let is_online = member.pod.ip.is_some_and(|ip| primary.online_replicas.contains(&ip));
-    node.id == primary.id || (follows && is_online && !node.loading)
-}
-
 /// Whether all in-sync replicas also reach the shard's primary on the cluster bus. Replication links
 /// are not enough, because they appear up for many seconds into a partition.
 pub(crate) fn is_reached_by_all_replicas(v: &ClusterView<'_>, shard: Shard) -> bool {
@@ -122,10 +114,34 @@ fn shows_tripped_fence(s: &Snapshot, node: &NodeReport) -> bool {
     write_condition != baseline && write_condition == baseline.tripped(write_condition.replicas.max(1))
 }
 
+/// Returns why a lost primary is expected to reject writes, and how many milliseconds after its loss `successor`
+/// may take over.
+pub(crate) fn expected_stop<'a>(
+    v: &ClusterView<'a>,
+    domains: &FailureDomains<'_, 'a>,
+    primary: &UnresponsiveNode<'_, 'a>,
+    successor: &NodeId,
+) -> Option<(StopEvidence, i64)> {
+    let s = v.snapshot;
+    let is_fenced = will_be_fenced(v, domains, primary, successor)
+        && (!domains.is_majority_missing() || will_lost_majority_trip(v, domains));
+    if is_fenced {
+        return Some((StopEvidence::Fence, 0));
+    }
+    if !domains.is_majority_missing() {
+        return Some((StopEvidence::Minority, s.desired.minority_stops_after_ms()));
+    }
+    let worker = primary.worker(v).and_then(|name| s.kubernetes.workers.get(name));
+    if worker.is_some_and(Worker::is_given_up) {
+        return Some((StopEvidence::WorkerNotReady, 0));
+    }
+    None
+}
+
 /// Whether a lost primary's fence will reject writes within
 /// [`FENCED_AFTER_MS`](crate::model::fence::FENCED_AFTER_MS): it was armed, and it requires more
 /// replicas than can still be connected to that primary. `successor` is the replica to promote.
-pub(crate) fn will_be_fenced<'a>(
+fn will_be_fenced<'a>(
     v: &ClusterView<'a>,
     domains: &FailureDomains<'_, 'a>,
     primary: &UnresponsiveNode<'_, 'a>,
@@ -175,7 +191,7 @@ fn was_synced_copy_of(v: &ClusterView<'_>, replica: &NodeId, primary: &NodeId) -
 /// All of them must be checked, because a single takeover may restore the majority on the operator's side, after
 /// which Valkey replaces the other lost primaries automatically. A node can be unprotected because its fence is
 /// briefly missing after a role change, or requires too few replicas while a replica joins.
-pub(crate) fn is_lost_majority_fenced<'a>(v: &ClusterView<'a>, domains: &FailureDomains<'_, 'a>) -> bool {
+fn will_lost_majority_trip<'a>(v: &ClusterView<'a>, domains: &FailureDomains<'_, 'a>) -> bool {
     for primary in domains.missing() {
         let has_successor = primary.replicas.iter().any(|replica| may_replace_primary(v, replica, primary));
         if has_successor && !has_effective_fence(v, domains, primary) {
@@ -204,9 +220,4 @@ fn may_replace_primary(
 /// Whether a lost member's fence was being renewed when the member last responded.
 fn was_armed(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     v.snapshot.history.last_contacts.get(&member.pod.uid).is_some_and(|contact| contact.was_armed)
-}
-
-/// Whether `cluster-node-timeout` is suspended on the node, so that it serves without a majority.
-pub(crate) fn has_suspended_timeout(node: &NodeReport) -> bool {
-    node.config.get(NODE_TIMEOUT).is_some_and(|ms| ms.parse() == Ok(SUSPENDED_TIMEOUT_MS))
 }

@@ -1,0 +1,27 @@
+//! Fences prevent split brain: a fenced primary rejects writes unless it reaches enough replicas.
+//!
+//! | Mode | The fence | Without an operator |
+//! |---|---|---|
+//! | [`fast`] | trips when the operator stops renewing it | a clean exit removes it |
+//! | [`safe`] | is always in force, and recorded in `status.inSync` | it stays |
+
+pub mod fast;
+pub(crate) mod safe;
+
+use crate::model::NodeReport;
+use crate::model::fence::SUSPENDED_TIMEOUT_MS;
+use crate::model::valkey_config::NODE_TIMEOUT;
+use crate::view::Member;
+
+/// Whether the member is this primary or acknowledges its writes, even if the member is about to leave.
+pub(crate) fn is_synced_copy_of(member: &Member<'_>, primary: &NodeReport) -> bool {
+    let Some(node) = member.node() else { return false };
+    let follows = member.link().is_some_and(|(of, link)| *of == primary.id && link.in_sync());
+    let is_online = member.pod.ip.is_some_and(|ip| primary.online_replicas.contains(&ip));
+    node.id == primary.id || (follows && is_online && !node.loading)
+}
+
+/// Whether `cluster-node-timeout` is suspended on the node, so that it serves without a majority.
+pub(crate) fn has_suspended_timeout(node: &NodeReport) -> bool {
+    node.config.get(NODE_TIMEOUT).is_some_and(|ms| ms.parse() == Ok(SUSPENDED_TIMEOUT_MS))
+}
