@@ -11,7 +11,7 @@ pub mod namespace_deletion;
 pub mod own_pods;
 pub mod publish;
 pub mod reconcile;
-mod requeue;
+pub mod requeue;
 mod standby;
 mod status;
 

@@ -11,7 +11,7 @@ use kube::runtime::controller::Action;
 
 use super::namespace_deletion::delete_pods_of_terminating_namespace;
 use super::publish::{count_slot_moves, publish, publish_invalid_spec};
-use super::requeue::{DELAY_AFTER_INVALID_SPEC, requeue_delay};
+use super::requeue::{DELAY_AFTER_INVALID_SPEC, PassEnd, requeue_delay};
 use super::{log, standby};
 use crate::api::{ValkeyCluster, working_spec};
 use crate::error::{Error, Result};
@@ -87,7 +87,8 @@ pub async fn reconcile(cluster: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Act
     api_wait.run(Box::pin(publish(ctx, cluster, &plan, &results, report, memory))).await.transpose()?;
 
     // Requeue: soon while a change is in progress, rarely once the cluster has settled.
-    Ok(Action::requeue(requeue_delay(&snapshot, &plan, &results, memory, ctx.stores.clusters.len())))
+    let end = PassEnd::of(memory, ctx.stores.clusters.len());
+    Ok(Action::requeue(requeue_delay(&snapshot, &plan, &results, end)))
 }
 
 /// Returns the spec to act on. This is the current spec, unless it is invalid or its Pods cannot start. In those

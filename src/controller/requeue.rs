@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use super::standby::STANDBY_INTERVAL;
 use super::status::PROGRESS_INTERVAL;
-use crate::api::State;
+use crate::api::{State, ValkeyClusterStatus};
 use crate::model::backoff::doubled_delay;
 use crate::model::failover_settings::FailoverMode;
 use crate::model::fence::FenceOrder;
 use crate::model::{
-    BlockReason, Blocked, LeadershipState, Outcome, Phase, Plan, Pod, Snapshot, Stage, StepKind, StepResult,
+    BlockReason, Blocked, LeadershipState, ObservationHistory, Outcome, Phase, Plan, Pod, Snapshot, Stage,
+    StepKind, StepResult,
 };
 use crate::plan::analysis::addresses::connections::is_watching_clients;
 use crate::plan::analysis::backups::next_backup;
@@ -60,46 +61,65 @@ const SETTLED_DELAY_MS: RangeInclusive<u64> = 20_000..=40_000;
 /// passes therefore use no more CPU for 200 clusters than for 100.
 const SETTLED_MS_PER_CLUSTER: u64 = 200;
 
-/// Returns the delay until the next pass. `cluster_count` is the number of clusters that the operator
-/// manages.
-pub(super) fn requeue_delay(
-    snapshot: &Snapshot,
-    plan: &Plan,
-    results: &[StepResult],
-    memory: &ClusterMemory,
-    cluster_count: usize,
-) -> Duration {
+/// What the operator remembers about a cluster at the end of a pass, as far as it affects the delay.
+#[derive(Clone, Copy, Debug)]
+pub struct PassEnd<'a> {
+    /// The history, including this pass's observation.
+    pub history: &'a ObservationHistory,
+    /// The status that was last written.
+    pub status: Option<&'a ValkeyClusterStatus>,
+    /// For how many consecutive passes the plan has been unchanged.
+    pub repeats: u32,
+    /// Whether a status update is being held back.
+    pub is_status_deferred: bool,
+    /// Whether primaries have different function libraries, which the operator could copy.
+    pub has_repairable_functions: bool,
+    /// The number of clusters that the operator manages.
+    pub cluster_count: usize,
+}
+
+impl<'a> PassEnd<'a> {
+    pub(super) fn of(memory: &'a ClusterMemory, cluster_count: usize) -> Self {
+        Self {
+            history: &memory.history.observations,
+            status: memory.published.status.as_ref(),
+            repeats: memory.published.repeats,
+            is_status_deferred: memory.published.is_deferred,
+            has_repairable_functions: memory.functions.is_repairable,
+            cluster_count,
+        }
+    }
+}
+
+/// Returns the delay until the next pass.
+pub fn requeue_delay(snapshot: &Snapshot, plan: &Plan, results: &[StepResult], end: PassEnd<'_>) -> Duration {
     if plan.is_left_to_leader {
         return WHILE_LEADER_MAY_FAIL_OVER;
     }
-    let mut delay = delay_for_plan(snapshot, plan, results, memory.published.repeats, cluster_count);
-    if memory.history.observations.losses.recent_losses != snapshot.history.losses.recent_losses {
+    let mut delay = delay_for_plan(snapshot, plan, results, end.repeats, end.cluster_count);
+    if end.history.losses.recent_losses != snapshot.history.losses.recent_losses {
         // This pass detected data loss, which the next pass reports.
         delay = AFTER_STEP;
     }
-    if memory.history.observations.memory.has_news_since(&snapshot.history.memory) {
+    if end.history.memory.has_news_since(&snapshot.history.memory) {
         delay = AFTER_STEP;
     }
     // Monitors only report changes in memory, but a node that stays fragmented is replaced.
     if !snapshot.history.memory.pressure.is_empty() {
         delay = delay.min(MAX_POLL_INTERVAL);
     }
-    let rewind = memory.published.status.as_ref().and_then(|status| status.rewind.as_ref());
+    let rewind = end.status.and_then(|status| status.rewind.as_ref());
     if let Some(rewind) = rewind.filter(|rewind| rewind.uid == snapshot.desired.key.uid)
         && (!rewind.has_ended() || snapshot.is_closed_for_rewind())
     {
-        delay = delay.min(doubled_delay(
-            DURING_REWIND,
-            memory.published.repeats / PASSES_PER_DOUBLING,
-            MAX_POLL_INTERVAL,
-        ));
+        delay = delay.min(doubled_delay(DURING_REWIND, end.repeats / PASSES_PER_DOUBLING, MAX_POLL_INTERVAL));
     }
-    if memory.functions.is_repairable {
+    if end.has_repairable_functions {
         delay = delay.min(WHILE_FUNCTIONS_DIFFER);
     }
     // Poll a degraded cluster. A pass may have seen a brief fault, such as a `CLIENT PAUSE`, that the node's
     // monitor missed. That monitor then sees no recovery either, and triggers no pass.
-    if memory.published.status.as_ref().is_some_and(|status| status.state == Some(State::Degraded)) {
+    if end.status.is_some_and(|status| status.state == Some(State::Degraded)) {
         delay = delay.min(MAX_POLL_INTERVAL);
     }
     // Poll a running backup for its progress. Otherwise wake up when the next backup is due.
@@ -126,7 +146,7 @@ pub(super) fn requeue_delay(
         delay = delay.min(MAX_POLL_INTERVAL);
     }
     // With safe failover, poll quickly while a primary may be cut off from a majority of the slot owners.
-    if !memory.history.observations.maybe_outnumbered_since.is_empty() {
+    if !end.history.maybe_outnumbered_since.is_empty() {
         delay = delay.min(SHORT_RETRY_DELAY);
     }
     // Poll quickly while a check of whether a stable address is reachable has no result yet, or just after a
@@ -138,7 +158,7 @@ pub(super) fn requeue_delay(
         delay = delay.min(Duration::from_millis(settings.sample_interval_ms().unsigned_abs()));
     }
     // A status update is being held back, and a later pass must write it.
-    if memory.published.is_deferred {
+    if end.is_status_deferred {
         delay = delay.min(PROGRESS_INTERVAL);
     }
     if snapshot.leadership == LeadershipState::Standby {
@@ -247,12 +267,14 @@ fn settled_delay(snapshot: &Snapshot, cluster_count: usize) -> Duration {
 mod tests {
     use std::collections::BTreeSet;
 
+    use testkit::plan_world::parse_world;
+
     use super::*;
-    use crate::api::ValkeyClusterStatus;
-    use crate::model::{ApiStep, Proposal, Reason};
+    use crate::model::{ApiStep, FailureBackoff, Moment, NodeId, Proposal, Reason};
+    use crate::plan::plan;
 
     fn delay_ms(snapshot: &Snapshot, plan: &Plan, results: &[StepResult], memory: &ClusterMemory) -> u128 {
-        requeue_delay(snapshot, plan, results, memory, 1).as_millis()
+        requeue_delay(snapshot, plan, results, PassEnd::of(memory, 1)).as_millis()
     }
 
     fn waiting_for(stage: Stage) -> Plan {
@@ -297,8 +319,13 @@ mod tests {
             let delay_for_uid = |uid: u32| {
                 let mut snapshot = Snapshot::default();
                 snapshot.desired.key.uid = uid.to_string();
-                requeue_delay(&snapshot, &Plan::default(), &[], &ClusterMemory::default(), cluster_count)
-                    .as_millis()
+                requeue_delay(
+                    &snapshot,
+                    &Plan::default(),
+                    &[],
+                    PassEnd::of(&ClusterMemory::default(), cluster_count),
+                )
+                .as_millis()
             };
             let delays: BTreeSet<u128> = (0..100).map(delay_for_uid).collect();
             assert!(delays.len() > 90, "{delays:?}");
@@ -327,6 +354,31 @@ mod tests {
         };
         assert_eq!(delay_in(State::Degraded), 2000);
         assert!(delay_in(State::Ready) >= 20_000);
+    }
+
+    #[test]
+    fn safe_mode_polls_for_partitioned_replicas() {
+        let mut snapshot = Snapshot::default();
+        snapshot.desired.failover.mode = FailoverMode::Safe;
+        assert_eq!(delay_ms(&snapshot, &Plan::default(), &[], &ClusterMemory::default()), 2000);
+    }
+
+    #[test]
+    fn polls_while_renewing_fences_without_the_lease() {
+        let mut snapshot = parse_world(&["cluster 1x1 healthy"]).unwrap();
+        let fences = plan(&snapshot, &FailureBackoff::default()).fences;
+        assert!(fences.values().any(|order| matches!(order, FenceOrder::Arm(_))));
+        let plan = Plan { fences, ..Plan::default() };
+        assert!(delay_ms(&snapshot, &plan, &[], &ClusterMemory::default()) >= 20_000);
+        snapshot.leadership = LeadershipState::LeaseExpired;
+        assert_eq!(delay_ms(&snapshot, &plan, &[], &ClusterMemory::default()), 2000);
+    }
+
+    #[test]
+    fn polls_quickly_while_a_primary_may_be_outnumbered() {
+        let mut memory = ClusterMemory::default();
+        memory.history.observations.maybe_outnumbered_since.insert(NodeId::new("a"), Moment(0));
+        assert_eq!(delay_ms(&Snapshot::default(), &Plan::default(), &[], &memory), 500);
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //! failovers) runs first, then the lane of prerequisites. The remaining lanes, such as one for each shard, then
 //! run concurrently.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures::FutureExt;
@@ -18,6 +18,36 @@ const MAX_CONCURRENT_LANES: usize = 16;
 /// limit a pass over a large cluster finishes in about two seconds.
 pub const MAX_API_STEPS: usize = 200;
 
+/// The steps of a plan that have yet to run, by lane. The simulation shares these rules.
+pub type Lanes<'a> = BTreeMap<ExecutionLane, VecDeque<&'a Proposal>>;
+
+/// The lanes that run before all others, in this order.
+pub const PRIORITY_LANES: [ExecutionLane; 2] = [ExecutionLane::Urgent, ExecutionLane::First];
+
+/// Groups the steps into lanes, keeping their order.
+pub fn into_lanes(steps: &[Proposal]) -> Lanes<'_> {
+    let mut lanes = Lanes::new();
+    for proposal in steps {
+        lanes.entry(proposal.step.lane()).or_default().push_back(proposal);
+    }
+    lanes
+}
+
+/// Whether the rest of a step's lane is skipped after this result.
+pub fn ends_lane(result: &StepResult) -> bool {
+    result.outcome != Outcome::Done && !result.proposal.step.lane_continues_on_failure()
+}
+
+/// Removes the steps that depend on an unsuccessful one.
+pub fn skip_dependents(lanes: &mut Lanes<'_>, result: &StepResult) {
+    if result.outcome == Outcome::Done {
+        return;
+    }
+    for steps in lanes.values_mut() {
+        steps.retain(|later| !result.proposal.step.is_needed_by(&later.step));
+    }
+}
+
 /// Runs the steps, calling `effect` to execute each one. An unsuccessful step ends its lane, unless
 /// `Step::lane_continues_on_failure` allows it to go on. If that step is a prerequisite (in
 /// `ExecutionLane::First`), the steps in other lanes that depend on it are skipped too. Once [`MAX_API_STEPS`] is
@@ -27,22 +57,13 @@ where
     F: Fn(&'a Step) -> O + Sync,
     O: Future<Output = Outcome> + Send,
 {
-    let mut lanes: BTreeMap<ExecutionLane, Vec<&'a Proposal>> = BTreeMap::new();
-    for proposal in steps {
-        lanes.entry(proposal.step.lane()).or_default().push(proposal);
-    }
+    let mut lanes = into_lanes(steps);
     let (mut results, api_step_count) = (Vec::with_capacity(steps.len()), AtomicUsize::new(0));
-    if let Some(urgent) = lanes.remove(&ExecutionLane::Urgent) {
-        results.extend(run_lane(urgent, &effect, &api_step_count).await);
-    }
-    if let Some(first) = lanes.remove(&ExecutionLane::First) {
-        let first = run_lane(first, &effect, &api_step_count).await;
-        for failed in first.iter().filter(|result| result.outcome != Outcome::Done) {
-            for steps in lanes.values_mut() {
-                steps.retain(|later| !failed.proposal.step.is_needed_by(&later.step));
-            }
+    for lane in PRIORITY_LANES {
+        for result in run_lane(lanes.remove(&lane).unwrap_or_default(), &effect, &api_step_count).await {
+            skip_dependents(&mut lanes, &result);
+            results.push(result);
         }
-        results.extend(first);
     }
     let mut runs: Vec<BoxFuture<'_, Vec<StepResult>>> = Vec::with_capacity(lanes.len());
     for steps in lanes.into_values() {
@@ -53,7 +74,7 @@ where
 }
 
 async fn run_lane<'a, F, O>(
-    steps: Vec<&'a Proposal>,
+    steps: VecDeque<&'a Proposal>,
     run_step: &F,
     api_step_count: &AtomicUsize,
 ) -> Vec<StepResult>
@@ -68,10 +89,8 @@ where
         {
             break;
         }
-        let outcome = run_step(&proposal.step).await;
-        let should_continue = outcome == Outcome::Done || proposal.step.lane_continues_on_failure();
-        results.push(StepResult { proposal: proposal.clone(), outcome });
-        if !should_continue {
+        results.push(StepResult { proposal: proposal.clone(), outcome: run_step(&proposal.step).await });
+        if results.last().is_some_and(ends_lane) {
             break;
         }
     }

@@ -4,6 +4,7 @@
 //! Steps do not wait for their changes to take effect. The next pass observes the result.
 
 mod fences;
+pub mod in_sync;
 mod kubernetes;
 pub mod lanes;
 mod standalone_clients;

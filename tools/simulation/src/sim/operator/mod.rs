@@ -14,13 +14,14 @@ mod processes;
 mod reorder;
 mod spec;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use rand::Rng;
+use valkey_cluster_operator::execute::lanes::{PRIORITY_LANES, ends_lane, into_lanes, skip_dependents};
 use valkey_cluster_operator::model::{
-    BlockReason, ExecutionLane, FailureBackoff, LeadershipState, NodeReport, Observed, Outcome, Plan,
-    Proposal, SecretState, Snapshot, StepResult, ValkeyState,
+    BlockReason, FailureBackoff, LeadershipState, NodeReport, Observed, Outcome, Plan, SecretState, Snapshot,
+    StepResult, ValkeyState,
 };
 use valkey_cluster_operator::plan::analysis::fences::fast::may_renew_fences;
 
@@ -208,10 +209,7 @@ impl World {
         snapshot: &Snapshot,
         operator: &mut Operator,
     ) -> (Vec<StepResult>, bool) {
-        let mut lanes: BTreeMap<ExecutionLane, VecDeque<Proposal>> = BTreeMap::new();
-        for p in &plan.steps {
-            lanes.entry(p.step.lane()).or_default().push_back(p.clone());
-        }
+        let mut lanes = into_lanes(&plan.steps);
         let mut step_results: Vec<StepResult> = Vec::new();
         let mut steps_until_crash = self.operator_faults.crash_after.filter(|n| *n < plan.steps.len());
         if steps_until_crash.is_some() {
@@ -223,8 +221,7 @@ impl World {
         }
         self.operator_faults.slow_passes = self.operator_faults.slow_passes.saturating_sub(1);
         while !lanes.is_empty() {
-            let has_priority_lane =
-                lanes.contains_key(&ExecutionLane::Urgent) || lanes.contains_key(&ExecutionLane::First);
+            let has_priority_lane = PRIORITY_LANES.iter().any(|lane| lanes.contains_key(lane));
             let lane_index = if has_priority_lane { 0 } else { self.rng.random_range(0..lanes.len()) };
             let lane = lanes.keys().nth(lane_index).expect("the index should be in range").clone();
             let Some(proposal) = lanes.get_mut(&lane).and_then(VecDeque::pop_front) else {
@@ -242,21 +239,16 @@ impl World {
             self.checks.operations.current_step =
                 Some(StepContext { operator: index, has_current_snapshot, why: proposal.why });
             let outcome = self.execute(&proposal.step, snapshot, &mut operator.applied);
-            let ends_lane = outcome != Outcome::Done && !proposal.step.lane_continues_on_failure();
             if matches!(outcome, Outcome::Failed(_)) {
                 operator.backoff_until = Some(self.now + ticks(30_000));
             }
-            if outcome != Outcome::Done && lane == ExecutionLane::First {
-                for steps in lanes.values_mut() {
-                    steps.retain(|later| !proposal.step.is_needed_by(&later.step));
-                }
-            }
-            let result = StepResult { proposal, outcome };
-            operator.history.record_result(&result, self.moment());
-            step_results.push(result);
-            if ends_lane {
+            let result = StepResult { proposal: proposal.clone(), outcome };
+            skip_dependents(&mut lanes, &result);
+            if ends_lane(&result) {
                 lanes.remove(&lane);
             }
+            operator.history.record_result(&result, self.moment());
+            step_results.push(result);
         }
         (step_results, false)
     }

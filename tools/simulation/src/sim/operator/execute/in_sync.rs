@@ -1,14 +1,48 @@
-//! Updates in-sync sets, with the same order of operations as the real executor.
+//! Gives the real stages of a change to the in-sync sets their effects in the simulated world.
 //!
 //! A shard's in-sync set lists the members that may be promoted.
 
-use valkey_cluster_operator::model::Target;
+use futures::FutureExt as _;
+use valkey_cluster_operator::execute::in_sync::{InSyncEffects, StoredSets, change_sets};
 use valkey_cluster_operator::model::in_sync::InSyncSets;
 use valkey_cluster_operator::model::step::{NodeSettings, SetChange, SetChanges};
+use valkey_cluster_operator::model::{Outcome, Target};
 use valkey_cluster_operator::report::{in_sync_status, recorded_in_sync};
 
 use super::StepError;
 use crate::sim::world::World;
+
+impl InSyncEffects for World {
+    type Error = StepError;
+
+    async fn read(&mut self) -> Result<Option<StoredSets>, StepError> {
+        Ok(Some(StoredSets { sets: self.in_sync_sets(), version: None }))
+    }
+
+    async fn can_store(&mut self, _: &InSyncSets) -> Result<bool, StepError> {
+        Ok(true)
+    }
+
+    async fn tighten(&mut self, changes: &[&SetChange]) -> Vec<Outcome> {
+        changes.iter().map(|change| outcome_of(self.prepare_set_change(change))).collect()
+    }
+
+    async fn write(&mut self, sets: &InSyncSets, _: Option<&str>) -> Result<bool, StepError> {
+        self.resource.status.get_or_insert_default().in_sync = in_sync_status(sets);
+        if self.operator_faults.responses_to_lose > 0 {
+            return Err(StepError::Failed("the answer never came".to_owned()));
+        }
+        Ok(true)
+    }
+
+    async fn relax(&mut self, changes: &[&SetChange]) -> Vec<Outcome> {
+        changes.iter().map(|change| outcome_of(self.apply_settings(&change.settings_after_write))).collect()
+    }
+}
+
+fn outcome_of(result: Result<(), String>) -> Outcome {
+    result.map_or_else(Outcome::Stale, |()| Outcome::Done)
+}
 
 impl World {
     /// Returns the in-sync sets stored in the status.
@@ -16,29 +50,13 @@ impl World {
         self.resource.status.as_ref().map(|status| recorded_in_sync(&status.in_sync)).unwrap_or_default()
     }
 
-    /// Writes changes to the in-sync sets to the status. Writes nothing if any affected set has changed since
-    /// the plan was made. A change whose preparation fails is skipped, and the others are still written.
+    /// Records changes to the in-sync sets.
     pub(super) fn record_in_sync(&mut self, changes: &SetChanges) -> Result<(), StepError> {
-        let mut sets = self.in_sync_sets();
-        if changes.iter().any(|(shard, change)| sets.get(shard) != change.from.as_ref()) {
-            return Err(StepError::Stale("the in-sync sets have changed".to_owned()));
+        match change_sets(self, changes).now_or_never().expect("simulated effects should never wait")? {
+            Outcome::Done => Ok(()),
+            Outcome::Stale(why) => Err(StepError::Stale(why)),
+            Outcome::Failed(why) => Err(StepError::Failed(why)),
         }
-        let mut result = Ok(());
-        for (shard, change) in changes {
-            if let Err(why) = self.prepare_set_change(change) {
-                result = Err(StepError::Stale(why));
-                continue;
-            }
-            change.apply_to(&mut sets, *shard);
-            // The real executor relaxes the nodes' settings only after the API server has confirmed the
-            // write, so a lost response skips this.
-            if self.operator_faults.responses_to_lose == 0 {
-                result =
-                    result.and(self.apply_settings(&change.settings_after_write).map_err(StepError::Stale));
-            }
-        }
-        self.resource.status.get_or_insert_default().in_sync = in_sync_status(&sets);
-        result
     }
 
     /// Tightens the nodes' fence settings as required before the status is written. If the change names a

@@ -29,9 +29,11 @@ const RECONNECT_PAUSE_MS: i64 = 300;
 const EPOCH_ROUNDS: usize = 10;
 
 /// Why a step was skipped or failed.
-enum StepError {
+#[derive(Debug)]
+pub enum StepError {
     /// The step was skipped, because a precondition no longer holds.
     Stale(String),
+    /// The step was rejected, or its result is unknown.
     Failed(String),
 }
 
