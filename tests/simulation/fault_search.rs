@@ -4,14 +4,14 @@
 //! `FAULTS=<n>` sets the number of consecutive faults (default 1), `STATES=<n>` limits the number of
 //! states (default: no limit), and `WORLD=<shards>x<replicas>` selects one cluster size.
 //!
-//! A second test runs a random sample of pairs of overlapping faults. `PAIRS=<n>` or `PAIRS=all` sets the
-//! sample size, and `SEED=<n>` selects a different sample. `PAIR=<text>,<text>` filters the pairs by
-//! substring, and `LOG=1` prints their logs.
+//! A second test runs a random sample of pairs of overlapping faults. `PAIRS=<n>` sets the sample size, and
+//! `SEED=<n>` selects a different sample. `WITH=<text>,<text>` keeps the pairs whose names contain every text.
+//! `PAIR=<name>,<name>` runs exactly those pairs, and `LOG=1` prints their logs.
 
 use std::io::Write as _;
 use std::time::Instant;
 
-use simulation::sim::run::pairs::{PairRunner, shuffled_pairs};
+use simulation::sim::run::pairs::{Pair, PairRunner, sampled_pairs};
 use simulation::sim::run::search::{every_fault, search_states};
 use simulation::sim::state::start::Start;
 use simulation::sim::state::trace::Trace;
@@ -21,6 +21,9 @@ use crate::env_number;
 
 /// The cluster sizes to search, as (shards, replicas per shard).
 const CLUSTER_SIZES: [(u16, u16); 4] = [(2, 1), (3, 1), (1, 2), (2, 0)];
+
+/// The number of pairs to draw before giving up on a filter that matches too few.
+const MAX_DRAWS: usize = 1_000_000;
 
 #[test]
 fn recovers_from_any_single_fault() {
@@ -37,15 +40,7 @@ fn recovers_from_any_single_fault() {
 
 #[test]
 fn fault_pairs_preserve_invariants() {
-    let mut pairs = shuffled_pairs(env_number("SEED").unwrap_or(0));
-    if let Ok(selection) = std::env::var("PAIR") {
-        pairs.retain(|pair| selection.split(',').any(|text| pair.to_string().contains(text)));
-        assert!(!pairs.is_empty(), "no pair matches {selection:?}");
-    }
-    let total = pairs.len();
-    if std::env::var("PAIRS").as_deref() != Ok("all") {
-        pairs.truncate(env_number("PAIRS").unwrap_or(150));
-    }
+    let pairs = selected_pairs();
     let trace = if std::env::var_os("LOG").is_some() { Trace::on() } else { Trace::default() };
     let (mut runner, mut out, mut failures) = (PairRunner::default(), std::io::stdout(), 0);
     for pair in &pairs {
@@ -56,8 +51,20 @@ fn fault_pairs_preserve_invariants() {
             failures += 1;
         }
     }
-    writeln!(out, "ran {} of {total} pairs", pairs.len()).unwrap();
+    writeln!(out, "ran {} pairs", pairs.len()).unwrap();
     assert!(failures == 0, "{failures} pairs failed; see one with PAIR=<name> LOG=1");
+}
+
+fn selected_pairs() -> Vec<Pair> {
+    if let Ok(names) = std::env::var("PAIR") {
+        return names.split(',').map(|name| name.parse().unwrap()).collect();
+    }
+    let texts = std::env::var("WITH").unwrap_or_default();
+    let is_selected = |pair: &Pair| texts.split(',').all(|text| pair.to_string().contains(text));
+    let drawn = sampled_pairs(env_number("SEED").unwrap_or(0)).take(MAX_DRAWS);
+    let pairs: Vec<Pair> = drawn.filter(is_selected).take(env_number("PAIRS").unwrap_or(150)).collect();
+    assert!(!pairs.is_empty(), "no pair matches {texts:?}");
+    pairs
 }
 
 fn search_world(shards: u16, replicas: u16, depth: usize, max_states: usize) {

@@ -105,6 +105,8 @@ impl World {
             | Action::FreezeOperator(_)
             | Action::Failover(_)
             | Action::Reject(_)
+            | Action::RestartInPlace(_)
+            | Action::Vanish(_)
             | Action::BlockClients
             | Action::MaxClients(..)
             | Action::StopOperator

@@ -80,6 +80,8 @@ impl World {
                 self.edit_spec(action);
             }
             Action::Kill(target_pod) => self.kill(target_pod),
+            Action::RestartInPlace(target_pod) => self.restart_in_place(target_pod),
+            Action::Vanish(w) => self.vanish(&worker(*w)),
             Action::Delete(target_pod) => self.delete_as_user(target_pod, false),
             Action::ForceDelete(target_pod) => self.delete_as_user(target_pod, true),
             Action::Evict(target_pod) => {

@@ -107,6 +107,10 @@ pub(crate) struct WorkerObject {
     pub resizes: ResizeOutcome,
     /// Whether the worker is powered off.
     pub powered_off: bool,
+    /// When the Node of a vanished worker is due to be deleted.
+    pub deleted_at: Option<i64>,
+    /// Whether the Node has been deleted.
+    pub is_deleted: bool,
     /// Set once a graceful shutdown has begun.
     pub shutdown: Option<Shutdown>,
     /// When the kubelet became unreachable.
@@ -120,12 +124,15 @@ const AMPLE_CAPACITY: usize = 100;
 
 impl WorkerObject {
     /// Returns the worker as the operator observes it. A worker that is not Ready is unschedulable.
-    pub(crate) fn observed(&self) -> Worker {
+    fn observed(&self) -> Worker {
         Worker { schedulable: self.is_schedulable(), ..self.worker.clone() }
     }
 
     pub(crate) fn is_schedulable(&self) -> bool {
-        self.worker.schedulable && self.worker.unreachable_since.is_none() && self.shutdown.is_none()
+        self.worker.schedulable
+            && self.worker.unreachable_since.is_none()
+            && self.shutdown.is_none()
+            && !self.is_deleted
     }
 }
 
@@ -179,11 +186,22 @@ impl Kubernetes {
                 capacity,
                 resizes: ResizeOutcome::Applied,
                 powered_off: false,
+                deleted_at: None,
+                is_deleted: false,
                 shutdown: None,
                 offline_since: None,
                 free_since: Some(0),
             },
         );
+    }
+
+    /// Returns the Nodes as the operator observes them.
+    pub(crate) fn observed_workers(&self) -> BTreeMap<WorkerName, Worker> {
+        self.workers
+            .iter()
+            .filter(|(_, o)| !o.is_deleted)
+            .map(|(name, o)| (name.clone(), o.observed()))
+            .collect()
     }
 
     /// Returns the number of Pods that count against the quota, which excludes finished Pods.

@@ -13,6 +13,7 @@ mod evictions;
 mod faults;
 mod generated_secrets;
 pub mod kubernetes;
+mod machines;
 pub mod operator;
 mod operator_network;
 mod plain_client;
@@ -28,6 +29,9 @@ pub mod world;
 
 /// Milliseconds in a tick.
 pub(crate) const TICK_MS: i64 = 100;
+
+/// The ticks between the passes of an idle operator, unless it keeps to the real schedule.
+const IDLE_TICKS: i64 = 10;
 
 /// Converts milliseconds to ticks, rounding up to at least one tick.
 pub(crate) fn ticks(ms: i64) -> i64 {

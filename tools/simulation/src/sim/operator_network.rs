@@ -31,7 +31,7 @@ impl World {
     /// Returns what the watch caches would contain if the API server became unreachable now.
     pub(crate) fn watch_caches(&self) -> WatchCaches {
         let pods = self.kube.pods.iter().map(|(n, o)| (n.clone(), o.pod.clone())).collect();
-        let workers = self.kube.workers.iter().map(|(n, w)| (n.clone(), w.observed())).collect();
+        let workers = self.kube.observed_workers();
         WatchCaches { since: self.now, pods, workers }
     }
 

@@ -5,8 +5,8 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use rand::SeedableRng;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
 use testkit::defaults;
 use valkey_cluster_operator::api::ValkeyClusterStatus;
 use valkey_cluster_operator::model::addresses::Addresses;
@@ -14,11 +14,12 @@ use valkey_cluster_operator::model::balance::BalanceRecord;
 use valkey_cluster_operator::model::node::{NODENAME, RELEASED_PREFIX};
 use valkey_cluster_operator::model::{
     DataLayout, Desired, Moment, NodeId, Object, Phase, PodName, PodUid, Revision, Scheduling, Shard, Spread,
-    SpreadMode, Template, Version, WorkerName, Zone,
+    SpreadMode, Template, Version, Zone,
 };
 use valkey_cluster_operator::resources;
 use valkey_cluster_operator::state::sampling::Sampling;
 
+use crate::sim::TICK_MS;
 use crate::sim::clients::Clients;
 use crate::sim::kubernetes::{KubeletEvent, Kubernetes, PodObject};
 use crate::sim::operator::mutant::Mutant;
@@ -35,7 +36,6 @@ use crate::sim::state::start::Start;
 use crate::sim::state::trace::Trace;
 use crate::sim::state::transfers::TransferWorld;
 use crate::sim::valkey::{ExitCause, Node, Valkey};
-use crate::sim::{TICK_MS, ticks};
 
 /// The `ValkeyCluster`: its spec and the relevant parts of its status.
 #[derive(Clone, PartialEq, Debug)]
@@ -134,6 +134,8 @@ pub struct World {
     pub(crate) initial_capacity: Option<u64>,
     pub(crate) start: Start,
     pub(crate) transfers: TransferWorld,
+    /// Whether the operators keep to the real requeue delays, instead of reconciling at least once a second.
+    pub(crate) has_real_schedule: bool,
     /// Set if a simulated user applies the fixes that the status suggests.
     pub(crate) advice_follower: Option<AdviceFollower>,
 }
@@ -215,6 +217,7 @@ impl World {
             initial_capacity: None,
             start: start.clone(),
             transfers: TransferWorld::default(),
+            has_real_schedule: false,
             advice_follower: None,
         }
     }
@@ -255,6 +258,7 @@ impl World {
                 self.boot(&worker);
             }
         }
+        self.delete_vanished_workers();
         self.kube.check_heartbeats(self.now, &(&self.valkey.partitioned - &self.valkey.rejecting));
         for event in self.kube.tick(self.now, &mut self.rng) {
             match event {
@@ -377,85 +381,9 @@ impl World {
         }
     }
 
-    /// Powers off a worker. Its processes die without the kubelet reporting it.
-    pub(crate) fn power_off(&mut self, worker: &WorkerName) {
-        if let Some(object) = self.kube.workers.get_mut(worker) {
-            object.powered_off = true;
-        }
-        let on_worker: Vec<NodeId> =
-            self.valkey.nodes.values().filter(|n| n.worker == *worker).map(|n| n.id.clone()).collect();
-        // Mark them all as dying first, so that none counts as a surviving copy of another.
-        for id in &on_worker {
-            self.valkey.get_mut(id).dies_at = Some((i64::MAX, ExitCause::Environment));
-        }
-        for id in on_worker {
-            self.accept_losses_from(&id);
-            if let Some(node) = self.valkey.nodes.remove(&id) {
-                self.valkey.powered_off_ips.insert(node.ip);
-                self.record_abandoned_slots(&node);
-            }
-        }
-    }
-
-    /// Powers a worker back on, or schedules that for the end of its shutdown. Its kubelet then reports
-    /// the servers as exited and removes terminating Pods.
-    pub(crate) fn boot(&mut self, worker: &WorkerName) {
-        let Some(object) = self.kube.workers.get_mut(worker) else { return };
-        if let Some(shutdown) = object.shutdown.as_mut().filter(|_| !object.powered_off) {
-            shutdown.boots_afterwards = true;
-        }
-        if !object.powered_off {
-            return;
-        }
-        (object.powered_off, object.shutdown) = (false, None);
-        for index in 0..self.processes.len() {
-            if self.processes[index].worker.as_ref() == Some(worker) {
-                let old_operator = std::mem::take(&mut self.operators[index]);
-                self.operators[index] = self.restart_operator(index, old_operator);
-            }
-        }
-        let (at, now) = (self.moment(), self.now);
-        let on_worker = self.kube.pods.values_mut().filter(|o| o.pod.worker.as_ref() == Some(worker));
-        for object in on_worker.filter(|o| o.pod.phase == Phase::Running) {
-            let ran_ticks = now - object.started_at.unwrap_or(now);
-            object.pod.phase = Phase::Finished { at, ran_ms: ran_ticks * TICK_MS };
-            object.process = None;
-            // After a reboot the Pod status has no IP. The operator can only recover it from the message of
-            // the Pod's readiness gate condition, so a Pod without that condition has none.
-            if object.pod.gate.is_none() {
-                object.pod.ip = None;
-            }
-            if object.pod.terminating {
-                object.remove_at = Some(now + 10);
-            }
-        }
-        let still_off = self.kube.workers.values().any(|o| o.powered_off);
-        if !still_off {
-            for ip in std::mem::take(&mut self.valkey.powered_off_ips) {
-                self.kube.free(ip);
-            }
-        }
-        self.wake();
-    }
-
-    /// Heals a worker's network partition. Its kubelet then kills the processes whose Pods are gone.
-    pub(crate) fn heal(&mut self, worker: &WorkerName) {
-        if !self.valkey.partitioned.remove(worker) {
-            return;
-        }
-        self.valkey.partitioned_together.remove(worker);
-        self.valkey.rejecting.remove(worker);
-        self.valkey.healed_at = self.now;
-        let with_pods: BTreeSet<NodeId> = self.kube.pods.values().filter_map(|o| o.process.clone()).collect();
-        let zombies = self.valkey.nodes.values_mut().filter(|n| n.worker == *worker && n.cluster == 0);
-        for zombie in zombies.filter(|n| !with_pods.contains(&n.id) && n.dies_at.is_none()) {
-            zombie.dies_at = Some((self.now + self.rng.random_range(10..=30), ExitCause::Operator));
-        }
-    }
-
     /// Records the slots for which only the exited node knew an owner, so that the checks accept that no
     /// node lists them any more.
-    fn record_abandoned_slots(&mut self, exited: &Node) {
+    pub(crate) fn record_abandoned_slots(&mut self, exited: &Node) {
         let known_slots = |n: &Node| n.peers.values().fold(n.slots.clone(), |all, e| all.or(&e.slots));
         let others = self.valkey.nodes.values().filter(|n| n.cluster == 0);
         let abandoned_slots =
@@ -465,7 +393,7 @@ impl World {
 
     /// Tells the checks to tolerate losing the data that exists only on this node, or on other nodes that are
     /// about to exit.
-    fn accept_losses_from(&mut self, id: &NodeId) {
+    pub(crate) fn accept_losses_from(&mut self, id: &NodeId) {
         (self.checks.invalidated_at, self.checks.last_fault_at) = (self.now, self.now);
         // The operator releases a node (allows it to exit) by setting a marker in its node name. The preStop
         // hook then finishes at its next poll.
@@ -497,10 +425,5 @@ impl World {
     /// Returns a Pod's Valkey process, if it is running.
     pub fn process(&self, name: &PodName) -> Option<&Node> {
         self.valkey.nodes.get(self.kube.pods.get(name)?.process.as_ref()?)
-    }
-
-    /// Returns the number of ticks between two passes, which is longer if the last pass was `quiet` (idle).
-    pub(crate) fn pass_interval(quiet: bool) -> i64 {
-        if quiet { ticks(1000) } else { ticks(200) }
     }
 }

@@ -7,6 +7,7 @@ use valkey_cluster_operator::model::balance::{BalanceRecord, Measure, mul_div};
 use valkey_cluster_operator::model::valkey_config::{MAXMEMORY, SLOT_STATISTICS};
 use valkey_cluster_operator::model::{BlockReason, Blocked, Plan, SLOTS, Shard, Slots};
 
+use crate::sim::IDLE_TICKS;
 use crate::sim::run::random_rounds::LARGE_SKEW_PERCENT;
 use crate::sim::run::tally;
 use crate::sim::state::demand::WORK;
@@ -127,7 +128,7 @@ impl World {
         }
         let since = rounds.busy_at.max(rounds.impaired_at).max(self.checks.invalidated_at);
         let before = self.resource.status.as_ref().filter(|_| self.resource.desired.balance.is_some())?;
-        (self.now - since > self.ticks_to_refresh_load() + World::pass_interval(true) && before != status)
+        (self.now - since > self.ticks_to_refresh_load() + IDLE_TICKS && before != status)
             .then(|| format!("a settled cluster writes its status: {before:?} becomes {status:?}"))
     }
 

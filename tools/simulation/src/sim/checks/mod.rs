@@ -12,3 +12,4 @@ mod rollout;
 mod slot_moves;
 mod stalls;
 pub(crate) mod status;
+mod waits;

@@ -12,6 +12,7 @@ pub mod mutant;
 pub(crate) mod observe;
 mod processes;
 mod reorder;
+mod schedule;
 mod spec;
 
 use std::collections::VecDeque;
@@ -25,6 +26,7 @@ use valkey_cluster_operator::model::{
 };
 use valkey_cluster_operator::plan::analysis::fences::fast::may_renew_fences;
 
+use crate::sim::IDLE_TICKS;
 use crate::sim::operator::reorder::{with_reversed_uids, without_lane_order};
 use crate::sim::run::tally;
 use crate::sim::state::checks::StepContext;
@@ -55,7 +57,7 @@ impl World {
         self.current_operator = index;
         operator.has_empty_caches &= self.outage_caches().is_some();
         if operator.has_empty_caches || !self.is_running(self.acting_process()) {
-            operator.next_pass = self.now + World::pass_interval(true);
+            operator.next_pass = self.now + IDLE_TICKS;
             self.operators[index] = operator;
             return Pass { plan: Plan::default(), results: Vec::new(), crashed: false, fresh: false };
         }
@@ -94,7 +96,8 @@ impl World {
             let is_spec_met = plan.quiet() && fresh && !self.resource.desired.paused && !is_held_back;
             self.checks.may_purge_keys &= !is_spec_met;
             self.checks.is_replacing_purged_pods &= !is_spec_met;
-            operator.next_pass = self.now + World::pass_interval(plan.quiet());
+            operator.next_pass =
+                self.now + self.ticks_to_next_pass(&mut operator, &snapshot, &plan, &results);
         }
         self.operators[index] = operator;
         let pass = Pass { plan, results, crashed, fresh };

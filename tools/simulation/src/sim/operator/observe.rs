@@ -66,7 +66,7 @@ impl World {
             kubernetes: KubernetesState {
                 outdated_objects: self.kube.drifted.clone(),
                 pods,
-                workers: Arc::new(self.kube.workers.iter().map(|(n, w)| (n.clone(), w.observed())).collect()),
+                workers: Arc::new(self.kube.observed_workers()),
                 transfers: self.transfers.pods.clone(),
                 ..KubernetesState::default()
             },

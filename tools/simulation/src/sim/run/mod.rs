@@ -145,6 +145,7 @@ fn continue_with(mut world: World, script: &Script) -> RunResult {
 }
 
 fn run_due_passes(world: &mut World) -> Vec<Pass> {
+    world.wake_on_triggers();
     let mut passes = Vec::new();
     for index in 0..world.operators.len() {
         if world.operators[index].next_pass <= world.now {
@@ -184,6 +185,12 @@ fn finish_run(mut world: World, failure: Option<String>) -> RunResult {
 }
 
 impl World {
+    /// Advances by one tick, and runs the passes that are due.
+    fn advance(&mut self) {
+        self.tick();
+        run_due_passes(self);
+    }
+
     /// Runs one pass on the only operator, then advances time to its next pass. Returns whether the
     /// pass was busy.
     pub fn step(&mut self) -> bool {

@@ -1,4 +1,4 @@
-//! Defines the temporary faults that `pairs` and `random_overlaps` combine, and the events that begin and end
+//! Defines the faults that `pairs` and `random_overlaps` combine, and the events that begin and end
 //! each fault.
 
 use crate::sim::run::script::{Action, TargetPod, TransferAction, When};
@@ -7,13 +7,18 @@ use crate::sim::ticks;
 /// A kind of fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Fault {
+    None,
     Kill,
+    /// The kubelet restarts the container in place.
+    RestartInPlace,
     /// A Lua script blocks the node.
     Stall,
     Partition,
     /// The worker's firewall rejects Valkey connections.
     Reject,
     PowerOff,
+    /// The worker loses power for good, and its Node is deleted.
+    Vanish,
     /// The node has reached `maxclients`, so it accepts no new connections.
     MaxClients,
     NoOperator,
@@ -21,12 +26,16 @@ pub(super) enum Fault {
     /// The API server is unreachable.
     NoApi,
     /// The backup storage path changes.
-    Storage,
+    MoveStorage,
+    /// The backup storage is unreachable.
+    NoStorage,
+    KillJournal,
     /// The backup encryption key is replaced, and the old key is unavailable until the fault ends.
     Key,
 }
 
 impl Fault {
+    /// The faults of random runs. Adding one would change the meaning of every seed.
     pub(super) const ALL: [Self; 11] = [
         Self::Kill,
         Self::Stall,
@@ -37,38 +46,66 @@ impl Fault {
         Self::NoOperator,
         Self::LeaderExit,
         Self::NoApi,
-        Self::Storage,
+        Self::MoveStorage,
         Self::Key,
     ];
 
-    /// Returns the fault's events with their ticks. Depending on its kind, it targets `target_pod` or
-    /// `worker`.
+    /// Whether the fault has a duration, and so may never heal.
+    pub(super) fn can_last(self) -> bool {
+        use Fault::{NoApi, NoOperator, NoStorage, Partition, PowerOff, Reject, Stall};
+        matches!(self, Stall | Partition | Reject | PowerOff | NoOperator | NoApi | NoStorage)
+    }
+
+    /// Whether the fault only affects a cluster with a continuous backup.
+    pub(super) fn needs_backup(self) -> bool {
+        matches!(self, Self::MoveStorage | Self::NoStorage | Self::KillJournal | Self::Key)
+    }
+
+    /// Returns the fault's events with their ticks. Depending on its kind, it targets `target_pod` or one or two
+    /// `workers`. Without a duration in `seconds`, it never heals.
     pub(super) fn events(
         self,
         target_pod: TargetPod,
-        worker: u16,
+        workers: &[u16],
         at: i64,
-        seconds: i64,
+        seconds: Option<i64>,
     ) -> Vec<(i64, Action)> {
-        let end = at + ticks(seconds * 1000);
-        match self {
-            Self::Kill => vec![(at, Action::Kill(target_pod))],
-            Self::Stall => vec![(at, Action::BlockWithScript(target_pod, seconds))],
-            Self::Partition => vec![(at, Action::Partition(worker)), (end, Action::Heal(worker))],
-            Self::Reject => vec![(at, Action::Reject(worker)), (end, Action::Heal(worker))],
-            Self::PowerOff => vec![(at, Action::PowerOff(worker)), (end, Action::Boot(worker))],
-            Self::MaxClients => vec![(at, Action::MaxClients(target_pod, seconds))],
-            Self::NoOperator => vec![(at, Action::StopOperator), (end, Action::StartOperator)],
-            Self::LeaderExit => vec![(at, Action::LeaderExits)],
-            Self::NoApi => vec![(at, Action::ApiReachable(false)), (end, Action::ApiReachable(true))],
-            Self::Storage => vec![(at, Action::Transfer(TransferAction::MoveStorage))],
-            Self::Key => vec![
-                (at, Action::Transfer(TransferAction::ReplaceKey)),
-                (end, Action::Transfer(TransferAction::ReturnKeys)),
-            ],
+        let on_each = |action: fn(u16) -> Action| workers.iter().copied().map(action).collect::<Vec<_>>();
+        let transfer = |action| vec![Action::Transfer(action)];
+        let duration = seconds.unwrap_or(FOREVER_SECONDS);
+        let (start, end) = match (self, workers) {
+            (Self::None, _) => (vec![], vec![]),
+            (Self::Kill, _) => (vec![Action::Kill(target_pod)], vec![]),
+            (Self::RestartInPlace, _) => (vec![Action::RestartInPlace(target_pod)], vec![]),
+            (Self::Stall, _) => (vec![Action::BlockWithScript(target_pod, duration)], vec![]),
+            (Self::Partition, [first, second]) => {
+                (vec![Action::PartitionTogether(*first, *second)], on_each(Action::Heal))
+            }
+            (Self::Partition, _) => (on_each(Action::Partition), on_each(Action::Heal)),
+            (Self::Reject, _) => (on_each(Action::Reject), on_each(Action::Heal)),
+            (Self::PowerOff, _) => (on_each(Action::PowerOff), on_each(Action::Boot)),
+            (Self::Vanish, _) => (on_each(Action::Vanish), vec![]),
+            (Self::MaxClients, _) => (vec![Action::MaxClients(target_pod, duration)], vec![]),
+            (Self::NoOperator, _) => (vec![Action::StopOperator], vec![Action::StartOperator]),
+            (Self::LeaderExit, _) => (vec![Action::LeaderExits], vec![]),
+            (Self::NoApi, _) => (vec![Action::ApiReachable(false)], vec![Action::ApiReachable(true)]),
+            (Self::MoveStorage, _) => (transfer(TransferAction::MoveStorage), vec![]),
+            (Self::NoStorage, _) => {
+                (transfer(TransferAction::StorageUp(false)), transfer(TransferAction::StorageUp(true)))
+            }
+            (Self::KillJournal, _) => (transfer(TransferAction::KillJournal), vec![]),
+            (Self::Key, _) => (transfer(TransferAction::ReplaceKey), transfer(TransferAction::ReturnKeys)),
+        };
+        let mut events: Vec<_> = start.into_iter().map(|action| (at, action)).collect();
+        if let Some(seconds) = seconds {
+            events.extend(end.into_iter().map(|action| (at + ticks(seconds * 1000), action)));
         }
+        events
     }
 }
+
+/// A duration that outlasts every run.
+const FOREVER_SECONDS: i64 = 60_000;
 
 /// Returns the actions that clear any remaining faults in a three-worker cluster.
 pub(super) fn cleanup() -> Vec<Action> {

@@ -39,7 +39,7 @@ pub fn script_with_overlaps(seed: u64) -> Script {
         let target_pod =
             if rng.random_bool(0.5) { TargetPod::Primary(shard) } else { TargetPod::Replica(shard) };
         let fault = Fault::ALL[rng.random_range(0..Fault::ALL.len())];
-        events.extend(fault.events(target_pod, rng.random_range(1..=3), at, seconds));
+        events.extend(fault.events(target_pod, &[rng.random_range(1..=3)], at, Some(seconds)));
         end = end.max(at + ticks(seconds * 1000));
     }
     script.events.extend(sorted_with_cleanup(events, end + ticks(5000)));

@@ -5,7 +5,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use valkey_cluster_operator::model::balance::{BalanceSettings, LoadWindow, SizeSurvey};
-use valkey_cluster_operator::model::{Moment, NodeId, Pod, PodName, Shard, Snapshot, Worker, WorkerName};
+use valkey_cluster_operator::model::{
+    Moment, NodeId, Pod, PodName, Shard, Snapshot, Waiting, Worker, WorkerName,
+};
 use valkey_cluster_operator::state::history::PassHistory;
 
 /// An operator process's in-memory state for the cluster, which is lost when the process exits.
@@ -15,6 +17,10 @@ pub(crate) struct Operator {
     pub applied: AppliedSettings,
     /// The tick at which the next reconcile pass is due.
     pub next_pass: i64,
+    /// With the real schedule: what the last plan waited for, and for how many passes that has been unchanged.
+    pub repeated_waits: (Vec<Waiting>, u32),
+    /// With the real schedule: a hash of what the watches and node monitors last showed.
+    pub triggers: u64,
     /// The tick until which a failed step may still be backing off.
     pub backoff_until: Option<i64>,
     /// Whether the process started during an API server outage, and so has empty caches.

@@ -95,6 +95,8 @@ pub(crate) struct TransferWorld {
     pub created: u64,
     /// The contents of each storage location, keyed by path.
     pub folders: BTreeMap<String, Folder>,
+    /// Whether the storage is unreachable.
+    pub is_storage_down: bool,
     /// How often the storage path has changed.
     pub storage_moves: u32,
     /// The version of the current encryption key.

@@ -54,7 +54,11 @@ impl World {
         }
         process.linked = reachable;
         process.recorder.observe(&primaries, &primaries, now);
-        if self.now % ticks(SEGMENT_INTERVAL_MS) == 0 {
+        if self.transfers.is_storage_down {
+            let report = process.report.get_or_insert_default();
+            (report.problem, report.at) = (Some(super::STORAGE_DOWN.to_owned()), now);
+            report.followed = process.recorder.followed().cloned().collect();
+        } else if self.now % ticks(SEGMENT_INTERVAL_MS) == 0 {
             self.store_segment(process);
         }
     }
@@ -164,7 +168,10 @@ impl World {
             || !report.is_whole
         {
             self.checks.rounds.busy_at = self.now;
-            self.wake();
+            // The real operator only polls for the report.
+            if !self.has_real_schedule {
+                self.wake();
+            }
         }
         process.report = Some(report);
     }

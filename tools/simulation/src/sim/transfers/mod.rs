@@ -28,6 +28,9 @@ const RUN_TICKS: i64 = 15;
 /// Ticks that the first backup takes after the storage path changes. This simulates a large data set.
 const SLOW_BACKUP_TICKS: i64 = 300;
 
+/// The error of a transfer during a storage outage.
+const STORAGE_DOWN: &str = "the storage is unreachable";
+
 const KINDS: [TransferKind; 4] = [
     TransferKind::Backup,
     TransferKind::Restore,
@@ -101,6 +104,7 @@ impl World {
             let Some(pod) = self.transfers.pods.of(kind) else { continue };
             if let (TransferState::Running(_), Some(task)) = (&pod.state, pod.task.clone()) {
                 let result = match &task.work {
+                    _ if self.transfers.is_storage_down => Err(STORAGE_DOWN.to_owned()),
                     Work::Backup { keep, .. } => self.back_up(&task, keep),
                     Work::Verify { name, .. } => {
                         self.verify_backup(&task, name).map(TransferResult::Verified)

@@ -2,7 +2,7 @@
 
 use valkey_cluster_operator::model::transfer::{
     BackupSettings, Consistency, Follow, KeyFilter, LATEST, PodSettings, RdbFiles, RestoreSettings,
-    Retention, Server, Storage, TransferResult, Work,
+    Retention, Server, Storage, TransferKind, TransferResult, Work,
 };
 
 use crate::sim::faults::worker;
@@ -92,8 +92,12 @@ impl World {
                 desired.generation += 1;
                 desired.restore.iter_mut().for_each(|restore| restore.follow = Follow::Off);
             }
-            TransferAction::Kill => {
-                for kind in super::KINDS {
+            TransferAction::StorageUp(is_up) => self.transfers.is_storage_down = !is_up,
+            TransferAction::Kill | TransferAction::KillJournal => {
+                let is_hit = |kind: &TransferKind| {
+                    action == TransferAction::Kill || matches!(kind, TransferKind::Journal(_))
+                };
+                for kind in super::KINDS.into_iter().filter(is_hit) {
                     self.end_transfer(kind, TransferResult::Failed("its Pod was killed".to_owned()));
                 }
             }

@@ -137,6 +137,8 @@ pub enum Action {
     RefuseLayouts(usize),
     /// Kills the server with SIGKILL.
     Kill(TargetPod),
+    /// Makes the kubelet restart the server's container, which keeps `/dev/shm`.
+    RestartInPlace(TargetPod),
     /// `kubectl delete pod`.
     Delete(TargetPod),
     /// `kubectl delete pod --force`: the object is removed immediately, and the process exits a few
@@ -195,6 +197,8 @@ pub enum Action {
     /// Powers off the worker: its processes die, connections to it time out, and its kubelet stops
     /// reporting.
     PowerOff(u16),
+    /// Powers off the worker for good. Its Node and its Pods are deleted, and its operator Pods move.
+    Vanish(u16),
     /// Starts the worker again.
     Boot(u16),
     /// Shuts the worker down: the kubelet stops all Pods within a short grace period, without deleting
@@ -389,6 +393,8 @@ impl fmt::Display for Action {
             Action::RestartOperator => write!(f, "restart the operator"),
             Action::RefuseLayouts(n) => write!(f, "refuse-layouts {n}"),
             Action::Kill(target_pod) => write!(f, "kill {target_pod}"),
+            Action::RestartInPlace(target_pod) => write!(f, "restart {target_pod}"),
+            Action::Vanish(w) => write!(f, "vanish w{w}"),
             Action::Delete(target_pod) => write!(f, "delete {target_pod}"),
             Action::ForceDelete(target_pod) => write!(f, "force-delete {target_pod}"),
             Action::Evict(target_pod) => write!(f, "evict {target_pod}"),

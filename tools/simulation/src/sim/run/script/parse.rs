@@ -177,6 +177,12 @@ fn parse_action(text: &str) -> Result<Action, String> {
         [verb @ ("cut" | "heal"), _, "to", _] => {
             Action::OneWayPartition(u16_at(1)?, u16_at(3)?, *verb == "cut")
         }
+        ["kill", "the", "journal"] => Action::Transfer(TransferAction::KillJournal),
+        ["storage", state @ ("away" | "back")] => {
+            Action::Transfer(TransferAction::StorageUp(*state == "back"))
+        }
+        ["restart", rest @ ..] => Action::RestartInPlace(parse_target_pod(rest)?),
+        ["vanish", _] => Action::Vanish(u16_at(1)?),
         ["kill", "everything"] => Action::KillAll,
         ["kill", rest @ ..] => Action::Kill(parse_target_pod(rest)?),
         ["delete", rest @ ..] => Action::Delete(parse_target_pod(rest)?),

@@ -35,6 +35,10 @@ pub enum TransferAction {
     UndoRewind,
     /// Kills all transfer Pods, which run the backups and restores.
     Kill,
+    /// Kills the journal Pods.
+    KillJournal,
+    /// Makes the backup storage reachable (true) or unreachable.
+    StorageUp(bool),
 }
 
 impl fmt::Display for TransferAction {
@@ -53,6 +57,8 @@ impl fmt::Display for TransferAction {
             Self::StopWriters => write!(f, "stop writers"),
             Self::CutOver => write!(f, "end import"),
             Self::Kill => write!(f, "kill transfers"),
+            Self::KillJournal => write!(f, "kill the journal"),
+            Self::StorageUp(is_up) => write!(f, "storage {}", if *is_up { "back" } else { "away" }),
             Self::Rewind(seconds) => write!(f, "rewind {seconds}"),
             Self::UndoRewind => write!(f, "undo rewind"),
         }

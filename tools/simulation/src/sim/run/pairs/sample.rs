@@ -1,0 +1,98 @@
+//! Chooses the pairs to run. There are millions, so they are drawn at random.
+
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{Rng, SeedableRng};
+
+use super::runner::{GAP_AFTER_FIRST_PASS, LONGEST_GAP};
+use super::{CHANGES, Change, Cluster, FAULTS, Hit, NO_FAULT, Pair, Victim, Workers};
+
+/// The gaps between the two faults, in ticks. In order, the second fault starts before anything reacts to the first,
+/// right after the operator's first pass, during the operator's reaction, or after `repl-timeout`.
+const GAP_TICKS: [i64; 4] = [1, GAP_AFTER_FIRST_PASS, 15, LONGEST_GAP];
+
+/// Each size, as shards and replicas per shard, with its workers.
+const SHAPES: [((u16, u16), Workers); 9] = [
+    ((1, 0), Workers::Spare),
+    ((1, 1), Workers::Spare),
+    ((1, 1), Workers::Full),
+    ((1, 1), Workers::Zones),
+    ((1, 2), Workers::Spare),
+    ((2, 1), Workers::Spare),
+    ((3, 1), Workers::Spare),
+    ((3, 1), Workers::Full),
+    ((3, 1), Workers::Zones),
+];
+
+/// The modes, repeated according to their weights.
+const WEIGHTED_MODES: [&str; 8] = ["safe", "safe", "safe", "safe", "fast", "fast", "cache", "unfenced"];
+
+/// At least as many stages as any change has.
+const MAX_STAGES: usize = 60;
+
+/// Pairs that are in every sample. Each passes only because of one specific rule in the operator, so a random sample
+/// would rarely catch a regression in that rule.
+const ALWAYS_SAMPLED: [&str; 9] = [
+    "1x0/safe/maxclients/1.5/key",
+    "1x1/fast/cut-primary/1.5/reject-replica",
+    "1x1/fast/reject-primary/25.0/reject-replica",
+    "1x1-full/safe/cut-replica/25.0/kill-primary",
+    "3x1/safe/cut-primary/25.0/reject-leader",
+    "3x1/safe/reject-leader/25.0/kill-other",
+    "3x1/safe/reject-leader/25.0/kill-primary",
+    "3x1/safe/reject-replica/1.5/kill-primary",
+    "3x1-full/fast/cut-replica/25.0/reject-primary",
+];
+
+/// Returns an endless sample of pairs, starting with those that are in every sample.
+pub fn sampled_pairs(seed: u64) -> impl Iterator<Item = Pair> {
+    let mut rng = StdRng::seed_from_u64(seed);
+    let random = std::iter::repeat_with(move || random_pair(&mut rng)).filter(is_possible);
+    ALWAYS_SAMPLED.into_iter().map(|name| name.parse().expect("the name should parse")).chain(random)
+}
+
+fn pick<T: Copy>(choices: &[T], rng: &mut StdRng) -> T {
+    *choices.choose(rng).expect("there should be a choice")
+}
+
+fn random_pair(rng: &mut StdRng) -> Pair {
+    let (size, workers) = pick(&SHAPES, rng);
+    let cluster = Cluster { size, workers, mode: pick(&WEIGHTED_MODES, rng) };
+    let change = rng.random_bool(0.7).then(|| (pick(&CHANGES, rng).1, rng.random_range(0..MAX_STAGES)));
+    let mut hits = [random_hit(rng), random_hit(rng)];
+    // A single fault during a change has the fewest excuses for an outage.
+    if change.is_some() && rng.random_bool(0.2) {
+        hits[1] = Hit { fault: &NO_FAULT, never_heals: false };
+    }
+    Pair { cluster, change, hits, gap: pick(&GAP_TICKS, rng) }
+}
+
+fn random_hit(rng: &mut StdRng) -> Hit {
+    let fault = FAULTS.choose(rng).expect("there should be a fault");
+    Hit { fault, never_heals: fault.1.can_last() && rng.random_bool(0.5) }
+}
+
+fn is_possible(pair: &Pair) -> bool {
+    let (cluster, change) = (pair.cluster, pair.change.map(|(change, _)| change));
+    let (shards, replicas) = cluster.size;
+    let allows_change = match change {
+        None => true,
+        Some(_) if cluster.workers == Workers::Full => false,
+        Some(Change::ScaleIn) => shards > 1,
+        Some(Change::Rewind) => cluster.has_journal(),
+        Some(Change::Update | Change::Drain | Change::ScaleOut) => true,
+    };
+    let allows_hit = |hit: &Hit| {
+        let (_, fault, victim) = hit.fault;
+        let has_victim = match victim {
+            Victim::Primary(shard) => *shard < shards,
+            Victim::Replica => replicas > 0,
+            Victim::LastPrimary => matches!(change, Some(Change::ScaleOut | Change::ScaleIn)),
+        };
+        has_victim && (cluster.has_journal() || !fault.needs_backup())
+    };
+    let [first, second] = pair.hits;
+    allows_change
+        && pair.hits.iter().all(allows_hit)
+        && (first.fault != second.fault || !first.fault.1.can_last())
+}
