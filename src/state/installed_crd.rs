@@ -16,6 +16,8 @@ pub enum InstalledCrd {
     /// Lacks `refillFrom`, `lastSegment`, `image`, `lastWorkingSpec`, `rewind` and `reported`, among
     /// others.
     WithoutRefillSource,
+    /// Lacks `nodes` and `lastLoss.unrefilledSlots`.
+    WithoutNodes,
     /// The CRD of this release.
     Current,
 }
@@ -24,7 +26,8 @@ impl InstalledCrd {
     /// Returns the next older version, to try after the API server rejects a field.
     pub fn previous_version(self) -> Option<Self> {
         match self {
-            Self::Current => Some(Self::WithoutRefillSource),
+            Self::Current => Some(Self::WithoutNodes),
+            Self::WithoutNodes => Some(Self::WithoutRefillSource),
             Self::WithoutRefillSource => Some(Self::WithoutJournal),
             Self::WithoutJournal => Some(Self::WithoutLineages),
             Self::WithoutLineages => Some(Self::WithoutLosses),
@@ -35,6 +38,9 @@ impl InstalledCrd {
     /// Returns the status without the fields that this CRD lacks.
     pub fn prune_status(self, status: &ValkeyClusterStatus) -> ValkeyClusterStatus {
         let mut status = status.clone();
+        if self <= Self::WithoutNodes {
+            status.nodes = Vec::new();
+        }
         if self <= Self::WithoutRefillSource {
             (status.last_working_spec, status.image, status.rewind) = (None, None, None);
             status.reported = Reported::default();

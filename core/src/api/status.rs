@@ -163,6 +163,11 @@ pub struct ValkeyClusterStatus {
     #[serde(default, skip_serializing_if = "Reported::is_empty")]
     pub reported: Reported,
 
+    /// Where each node runs or ran, so that it is still known after its Pod is gone. Empty above 1,000 nodes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
+    pub nodes: Vec<NodeRecord>,
+
     /// Each shard's slots, Pods and workers. Workers are omitted if their names exceed 384 KiB
     /// (over 1,500 Pods).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -226,6 +231,23 @@ pub struct DataLoss {
     /// Last backup before the loss. Kept until you release it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<String>,
+}
+
+/// Where a node runs.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+#[schemars(inline)]
+pub struct NodeRecord {
+    /// Node ID.
+    pub node: String,
+
+    /// Shard index.
+    pub shard: i32,
+
+    /// Pod IP.
+    pub ip: String,
+
+    /// Worker name.
+    pub worker: String,
 }
 
 /// A requested planned failover.

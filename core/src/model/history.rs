@@ -20,6 +20,7 @@ use super::repeats::Repeats;
 use super::spec_source::TemplateFallback;
 use super::stalls::Stalls;
 use super::step::{FailoverBasis, NodeStep, Step, StepKind};
+use super::worker::NodeLocation;
 
 /// How long a forced failover may take to become visible, in milliseconds. A second attempt would
 /// restart the election, except on 8.0, where the replica replies OK and continues the first attempt.
@@ -209,6 +210,15 @@ impl QuotaRefusals {
 }
 
 impl ObservationHistory {
+    /// Returns a node's worker, as this process has observed it or as the status has `recorded` it.
+    pub fn worker_of<'a>(
+        &'a self,
+        id: &NodeId,
+        recorded: &'a BTreeMap<NodeId, NodeLocation>,
+    ) -> Option<&'a WorkerName> {
+        self.node_workers.get(id).or_else(|| Some(&recorded.get(id)?.worker))
+    }
+
     /// Records whether the API server rejected the creation of a member Pod, and tracks quota rejections.
     fn record_creation(&mut self, outcome: &Outcome, now: Moment) {
         self.template_fallback.was_rejected = matches!(outcome, Outcome::Failed(_));

@@ -32,7 +32,7 @@ use super::transfer::{
 use super::valkey_config::PING_INTERVAL;
 use crate::model::node::{NodeReport, Observed};
 use crate::model::pod::{Phase, Pod};
-use crate::model::worker::Worker;
+use crate::model::worker::{NodeLocation, Worker};
 
 /// The planner's complete input, grouped by source.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -227,6 +227,8 @@ pub struct RecordedState {
     pub refill_from: Option<RefillSource>,
     /// The members that may be promoted (`status.inSync`).
     pub in_sync: InSyncSets,
+    /// Where each node runs or ran (`status.nodes`).
+    pub nodes: BTreeMap<NodeId, NodeLocation>,
     /// The shards that are closed to clients until their data is restored (`status.restore`).
     pub restore: Option<RestoreRecord>,
     /// The last rewind, which restores the running cluster to an earlier time (`status.rewind`). Read it through

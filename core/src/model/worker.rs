@@ -1,6 +1,8 @@
 //! A worker: a Kubernetes node that members can run on.
 
-use crate::model::ids::{Moment, WorkerName, Zone};
+use std::net::IpAddr;
+
+use crate::model::ids::{Moment, Shard, WorkerName, Zone};
 
 /// A worker (Kubernetes node).
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -41,4 +43,15 @@ impl Worker {
     pub fn is_given_up(&self) -> bool {
         self.unreachable_since.is_some() || self.out_of_service
     }
+}
+
+/// Where a node runs. A process never moves, so this stays true after its Pod is gone.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct NodeLocation {
+    /// The Pod's shard.
+    pub shard: Shard,
+    /// The Pod IP.
+    pub ip: IpAddr,
+    /// The Pod's worker.
+    pub worker: WorkerName,
 }

@@ -25,6 +25,7 @@ mod losses;
 mod memory_pressure;
 mod modules;
 pub mod names;
+mod nodes;
 mod notices;
 mod operation;
 mod origin;
@@ -132,6 +133,7 @@ pub fn report(
         generated_secrets: generated_secrets::rotations_to_record(snapshot),
         last_working_spec: previous.and_then(|previous| previous.last_working_spec.clone()),
         reported,
+        nodes: nodes::node_records(&view),
         topology: topology::cluster_topology(&health, previous),
         conditions,
     };

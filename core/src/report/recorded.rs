@@ -4,6 +4,7 @@ use super::backup::{recorded_backup, recorded_refill_source};
 use super::balance::recorded_balance;
 use super::in_sync::recorded_in_sync;
 use super::journal::recorded_journal;
+use super::nodes::recorded_nodes;
 use super::origin::origin_of;
 use super::restore::recorded_restore;
 use super::rewind::recorded_rewind;
@@ -34,6 +35,7 @@ pub fn recorded_state(status: &ValkeyClusterStatus) -> RecordedState {
         backup: status.backup.as_ref().and_then(recorded_backup),
         refill_from: status.backup.as_ref().and_then(recorded_refill_source),
         in_sync: recorded_in_sync(&status.in_sync),
+        nodes: recorded_nodes(&status.nodes),
         journal: recorded_journal(status),
         restore: status.restore.as_ref().map(recorded_restore),
         rewind: status.rewind.as_ref().and_then(recorded_rewind),

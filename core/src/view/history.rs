@@ -15,7 +15,7 @@ use crate::model::node::{NodeReport, Observed, ProbeFailure, Role, one_per_peer_
 use crate::model::pod::Pod;
 use crate::model::slots::SLOTS;
 use crate::model::snapshot::Snapshot;
-use crate::model::worker::Worker;
+use crate::model::worker::{NodeLocation, Worker};
 
 /// Updates the history with a snapshot.
 pub fn record_snapshot(history: &mut ObservationHistory, s: &Snapshot) {
@@ -124,6 +124,12 @@ fn record_departed_nodes(history: &mut ObservationHistory, s: &Snapshot, reports
                 .departed
                 .insert(id.clone(), DepartedNode { ip, worker: worker.clone(), worker_back_at: None });
         }
+    }
+    for (id, NodeLocation { ip, worker, .. }) in s.recorded.nodes.iter().filter(|(_, at)| is_lost(&at.worker))
+    {
+        history
+            .departed
+            .insert(id.clone(), DepartedNode { ip: *ip, worker: worker.clone(), worker_back_at: None });
     }
     let departed = RefusingNode::Departed { is_primary_missing: history.primary_missing_since.is_some() };
     let is_refusal_proof = refusal_proves(s, Assumption::Stopped, departed);

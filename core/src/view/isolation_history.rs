@@ -38,7 +38,7 @@ fn record_lost_primaries(history: &mut ObservationHistory, s: &Snapshot, reports
     let mut lost = BTreeMap::new();
     for (id, peer) in peers().filter(|(_, peer)| !peer.slots.is_empty() && !peer.is_reached()) {
         let pod = s.kubernetes.pods.values().find(|pod| pod.ip.is_some() && pod.ip == peer.ip);
-        let worker = pod.map_or_else(|| history.node_workers.get(id), |pod| pod.worker.as_ref());
+        let worker = pod.map_or_else(|| history.worker_of(id, &s.recorded.nodes), |pod| pod.worker.as_ref());
         let is_host_lost = pod.is_some_and(|pod| s.is_unacknowledged(pod))
             || worker.and_then(|name| s.kubernetes.workers.get(name)).is_some_and(Worker::is_given_up);
         let observed = pod.map_or_else(|| s.valkey.podless_nodes.get(id), |pod| s.valkey.nodes.get(&pod.uid));

@@ -39,17 +39,18 @@ pub(crate) fn explain_unconfirmed_failures(
         "Slots {} are unavailable: {nodes} {} {are} not responding but may still be running, and {cause}; {}",
         primary.slots,
         names.join(", "),
-        manual_remedy(v, &unproven, data_loss_clause(primary))
+        manual_remedy(v, &unproven, data_loss_clause(v, primary))
     ))
 }
 
 /// Returns the clause that explains what a user loses by declaring the nodes dead.
-fn data_loss_clause(primary: &UnresponsiveNode<'_, '_>) -> &'static str {
+fn data_loss_clause(v: &ClusterView<'_>, primary: &UnresponsiveNode<'_, '_>) -> &'static str {
     if primary.replicas.iter().all(|m| m.has_no_data() && m.link().is_some_and(|(_, link)| link.offset <= 1))
     {
-        " and lose the data in these slots"
+        declared_dead::refill_clause(v.snapshot).unwrap_or(" and lose the data in these slots")
     } else if has_only_stale_copies(primary) {
-        " and lose the writes that the stale copy is missing"
+        let refill = declared_dead::refill_clause(v.snapshot).filter(|_| v.snapshot.desired.has_journal());
+        refill.unwrap_or(" and lose the writes that the stale copy is missing")
     } else {
         ""
     }

@@ -325,7 +325,7 @@ fn decide_unresponsive_copy(v: &ClusterView<'_>, primary: &UnresponsiveNode<'_, 
         return None;
     }
     let copy = unresponsive_member_with_copy(v, primary)?;
-    let advice = declared_dead::give_up_advice(v, copy, declared_dead::DATA_LOSS_WARNING);
+    let advice = declared_dead::give_up_advice(v, copy, declared_dead::last_copy_warning(v.snapshot));
     Some(Decision::Blocked(format!(
         "Slots {} are unavailable: {} is not responding but may still have their keys; {advice}",
         primary.slots, copy.pod.name

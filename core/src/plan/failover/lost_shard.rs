@@ -234,7 +234,7 @@ fn unproven_owner_problem(v: &ClusterView<'_>, m: &Member<'_>, slots: &Slots) ->
     if unreachable_ms <= formation::START_TIMEOUT_MS || v.is_alive(m) {
         return None;
     }
-    let advice = declared_dead::give_up_advice(v, m, declared_dead::DATA_LOSS_WARNING);
+    let advice = declared_dead::give_up_advice(v, m, declared_dead::last_copy_warning(v.snapshot));
     let message = format!(
         "Slots {slots} are unavailable: {} is not responding but may still be running; {advice}",
         m.pod.name

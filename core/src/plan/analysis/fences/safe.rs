@@ -124,7 +124,8 @@ pub(crate) fn is_fence_unsatisfiable<'a>(v: &ClusterView<'a>, primary: &Unrespon
 fn count_forgotten_members(v: &ClusterView<'_>, shard: Shard) -> usize {
     let history = &v.snapshot.history;
     let forgotten = history.departed.iter().filter(|(id, node)| {
-        history.losses.absent.get(*id).is_some_and(|absence| absence.shard == shard)
+        let recorded_shard = v.snapshot.recorded.nodes.get(*id).map(|location| location.shard);
+        recorded_shard.or_else(|| Some(history.losses.absent.get(*id)?.shard)) == Some(shard)
             && !v.listed_ids_without_reply().contains(id)
             && v.members_at(node.ip).is_empty()
             && proof_for_worker(v, &node.worker).is_none()

@@ -7,7 +7,7 @@
 use std::net::IpAddr;
 
 use crate::model::ids::short_id;
-use crate::model::{NodeId, Observed, Peer, Phase, ProbeFailure, WorkerName};
+use crate::model::{NodeId, Observed, Peer, Phase, ProbeFailure, Snapshot, WorkerName};
 use crate::view::{ClusterView, Member};
 
 /// The result of a declaration.
@@ -51,7 +51,7 @@ fn evidence_of_life(v: &ClusterView<'_>, id: &NodeId) -> Option<String> {
         if v.is_alive(m) {
             return Some(format!("node {node} is still running in Pod {}", m.pod.name));
         }
-        let advice = give_up_advice(v, m, DATA_LOSS_WARNING);
+        let advice = give_up_advice(v, m, last_copy_warning(v.snapshot));
         return Some(format!("Pod {} of node {node} still exists; {advice}", m.pod.name));
     }
     match v.snapshot.valkey.podless_nodes.get(id) {
@@ -67,8 +67,21 @@ fn evidence_of_life(v: &ClusterView<'_>, id: &NodeId) -> Option<String> {
     None
 }
 
-/// Message fragment that warns about giving up a member that may be the last copy.
-pub(crate) const DATA_LOSS_WARNING: &str = " and lose any data that only it holds";
+/// Returns the message fragment that warns about giving up a member that may be the last copy.
+pub(crate) fn last_copy_warning(s: &Snapshot) -> &'static str {
+    refill_clause(s).unwrap_or(" and lose any data that only it holds")
+}
+
+/// Returns the message fragment that replaces a warning about data loss, if a lost shard would be refilled.
+pub(crate) fn refill_clause(s: &Snapshot) -> Option<&'static str> {
+    if !s.desired.refills_lost_shards() || s.recorded.refill_from.is_none() {
+        None
+    } else if s.desired.has_journal() {
+        Some(" (a shard without a copy is then refilled with every write that WAITAOF confirmed)")
+    } else {
+        Some(" (a shard without a copy is then refilled from the last backup, without later writes)")
+    }
+}
 
 /// Returns instructions for giving up an unresponsive member, so that the operator treats it as dead. `consequence`
 /// is a message fragment that says what would be lost. Tainting a Ready worker is never suggested, because the

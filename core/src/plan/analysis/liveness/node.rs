@@ -221,7 +221,7 @@ impl<'v, 'a> UnresponsiveNode<'v, 'a> {
     pub(crate) fn worker(&self, v: &ClusterView<'a>) -> Option<&'a WorkerName> {
         match self.pod {
             Some(m) => m.pod.worker.as_ref(),
-            None => v.snapshot.history.node_workers.get(self.id),
+            None => v.snapshot.history.worker_of(self.id, &v.snapshot.recorded.nodes),
         }
     }
 
