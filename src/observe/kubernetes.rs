@@ -45,7 +45,7 @@ pub fn observed_pod(pod: &KubePod) -> Option<Pod> {
         phase: pod_phase(&status),
         terminating: pod.metadata.deletion_timestamp.is_some(),
         grace_ends: pod.metadata.deletion_timestamp.as_ref().map(|end| Moment(end.0.as_millisecond())),
-        disrupted: has_condition(&status, "DisruptionTarget"),
+        disrupted: has_condition(&status, "DisruptionTarget") || is_exit_unconfirmed(&status),
         unready: status
             .conditions
             .iter()
@@ -91,6 +91,7 @@ fn server_termination(status: &PodStatus) -> Option<&ContainerStateTerminated> {
 fn pod_phase(status: &PodStatus) -> Phase {
     let state = server_status(status).and_then(|c| c.state.as_ref());
     match status.phase.as_deref() {
+        _ if is_exit_unconfirmed(status) => Phase::Running,
         Some("Failed" | "Succeeded") => container_exit::phase_after_exit(status, server_termination(status)),
         _ if server_termination(status).is_some() => {
             container_exit::phase_after_exit(status, server_termination(status))
@@ -98,6 +99,16 @@ fn pod_phase(status: &PodStatus) -> Phase {
         _ if state.is_some_and(|s| s.running.is_some()) => Phase::Running,
         _ => Phase::Pending,
     }
+}
+
+/// Whether the kubelet reports the server as terminated only because the runtime does not know its state. It may then
+/// run until the kubelet has stopped the Pod's sandbox.
+fn is_exit_unconfirmed(status: &PodStatus) -> bool {
+    let is_unknown =
+        |exit: &ContainerStateTerminated| exit.reason.as_deref() == Some("ContainerStatusUnknown");
+    let has_ended = matches!(status.phase.as_deref(), Some("Failed" | "Succeeded"));
+    server_termination(status).is_some_and(is_unknown)
+        && (!has_ended || has_condition(status, "PodReadyToStartContainers"))
 }
 
 fn has_condition(status: &PodStatus, condition: &str) -> bool {
@@ -138,6 +149,10 @@ fn pod_problem(status: &PodStatus) -> Option<PodProblem> {
     // The kubelet evicted or rejected the Pod. The container status would not show the cause.
     if status.phase.as_deref() == Some("Failed") && status.reason.as_deref().is_some_and(|r| !r.is_empty()) {
         return Some(to_problem(status.reason.as_ref(), status.message.as_ref()));
+    }
+    if server_termination(status).is_some() && server_status(status).is_some_and(|c| c.restart_count > 0) {
+        let message = "its container was restarted in place, for example after a change of its image";
+        return Some(PodProblem { reason: "Error".to_owned(), message: message.to_owned() });
     }
     if let Some(state) = server_status(status).and_then(|c| c.state.as_ref()) {
         if let Some(termination) = &state.terminated {

@@ -10,9 +10,11 @@ use kube::ResourceExt;
 use super::{addresses, kubernetes, transfers};
 use crate::error::Error;
 use crate::kubernetes::watch::triggers::owning_cluster;
-use crate::model::{ClusterKey, Desired, FailedRead, KubernetesState, Pod, PodName};
+use crate::model::{ClusterKey, Desired, FailedRead, KubernetesState, Pod, PodName, PodUid};
+use crate::resources::pod::server_image;
 use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
+use crate::state::first_images::FirstImages;
 
 /// How long a new Pod may be missing from the cache before its creation is retried. A retry is harmless
 /// but slow.
@@ -31,8 +33,8 @@ pub(super) struct CachedPods {
 }
 
 /// Returns the Pods in the cluster's namespace, marking members as disrupted if their worker is
-/// shutting down.
-pub(super) fn cached_pods(ctx: &Ctx, key: &ClusterKey) -> CachedPods {
+/// shutting down or their image has changed.
+pub(super) fn cached_pods(ctx: &Ctx, key: &ClusterKey, first_images: &mut FirstImages) -> CachedPods {
     let namespace_pods = ctx.pods_in(&key.namespace);
     let owned = namespace_pods.iter().filter(|pod| owning_cluster(&***pod).is_some_and(|o| o.uid == key.uid));
     // The cache holds only the metadata of a Pod that could not be parsed, so such a Pod has no `spec`.
@@ -43,8 +45,14 @@ pub(super) fn cached_pods(ctx: &Ctx, key: &ClusterKey) -> CachedPods {
         unreadable.push(FailedRead { message: error.to_string(), is_essential: true });
     }
     let readable = owned.filter(|pod| pod.spec.is_some());
+    let images =
+        readable.clone().filter_map(|pod| Some((PodUid::new(pod.uid()?), server_image(pod)?.to_owned())));
+    let restarting = first_images.changed(&images.collect());
     let mut pods: BTreeMap<PodName, Pod> =
         readable.filter_map(|p| kubernetes::observed_pod(p)).map(|p| (p.name.clone(), p)).collect();
+    for pod in pods.values_mut() {
+        pod.disrupted |= restarting.contains(&pod.uid);
+    }
     let workers: Vec<_> = pods.values().filter_map(|pod| ctx.worker(pod.worker.as_ref()?)).collect();
     kubernetes::mark_pods_on_stopping_workers(&mut pods, workers.iter().map(|n| &**n));
     let names = namespace_pods.iter().map(|pod| PodName::new(pod.name_any()));

@@ -108,7 +108,7 @@ async fn observe_members(
 
     // Load the credentials, Pods and certificates needed to connect to the nodes.
     secrets::ensure_credentials(ctx, &spec, memory).await?;
-    let mut cached = members::cached_pods(ctx, &spec.key);
+    let mut cached = members::cached_pods(ctx, &spec.key, &mut memory.first_images);
     certificates::ensure_transport(ctx, &spec, &cached.pods, now, memory).await;
 
     // Probe the nodes.

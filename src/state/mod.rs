@@ -5,6 +5,7 @@
 
 pub(crate) mod api_wait;
 pub mod context;
+pub mod first_images;
 pub mod history;
 pub mod installed_crd;
 pub mod load_sampler;
@@ -36,6 +37,7 @@ use crate::telemetry::slot_traffic::SlotTraffic;
 use crate::util::mutex::lock;
 use crate::valkey::fence::Fences;
 use crate::valkey::{ConnectOptions, ConnectionPool, ForkGuards};
+use first_images::FirstImages;
 use history::PassHistory;
 use load_sampler::LoadSampler;
 use node_access::{CertificateState, NodeTransport, operator_access};
@@ -61,6 +63,8 @@ pub struct ClusterMemory {
     pub credentials: KnownCredentials,
     /// The status and plan that this process last published.
     pub published: LastPublished,
+    /// The images that the members started with.
+    pub first_images: FirstImages,
     /// Observations and step outcomes from earlier passes.
     pub history: PassHistory,
     /// Function libraries of the slot owners.

@@ -36,8 +36,8 @@ pub struct Pod {
     pub terminating: bool,
     /// When the grace period ends; `None` unless the Pod is terminating.
     pub grace_ends: Option<Moment>,
-    /// Whether the worker is shutting down or the `DisruptionTarget` condition is true. The Pod will
-    /// terminate soon, possibly without a `deletionTimestamp`.
+    /// Whether the worker is shutting down, the `DisruptionTarget` condition is true, or the kubelet is
+    /// stopping the server for another reason. It will exit soon, possibly without a `deletionTimestamp`.
     pub disrupted: bool,
     /// Value of the readiness gate, which the operator sets; `None` if it was never written.
     pub gate: Option<bool>,

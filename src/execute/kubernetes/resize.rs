@@ -94,11 +94,12 @@ impl Executor<'_> {
         Ok(Some((live, resize)))
     }
 
-    /// Returns the annotated Pod, or `None` if it has changed since it was read.
+    /// Returns the annotated Pod, or `None` if it has changed since it was read. Like all
+    /// [Pod patches](super::pod_patches), this one goes to `pods/status`.
     async fn annotate_if_unchanged(&self, pod: &Pod, annotations: Value) -> kube::Result<Option<Pod>> {
         let body =
             json!({ "metadata": { "resourceVersion": pod.resource_version(), "annotations": annotations } });
-        match self.api::<Pod>().patch(&pod.name_any(), &patch_params(), &Patch::Merge(body)).await {
+        match self.api::<Pod>().patch_status(&pod.name_any(), &patch_params(), &Patch::Merge(body)).await {
             Ok(annotated) => Ok(Some(annotated)),
             Err(kube::Error::Api(status)) if status.is_conflict() || status.is_not_found() => Ok(None),
             Err(error) => Err(error),

@@ -249,6 +249,10 @@ fn container_security() -> SecurityContext {
 /// annotation, so their container's image is used.
 pub fn requested_image(pod: &Pod) -> Option<&str> {
     let annotated = pod.metadata.annotations.as_ref().and_then(|annotations| annotations.get(IMAGE));
-    let server = pod.spec.iter().flat_map(|s| &s.containers).find(|c| c.name == SERVER);
-    annotated.or(server?.image.as_ref()).map(String::as_str)
+    annotated.map(String::as_str).or_else(|| server_image(pod))
+}
+
+/// Returns the image of the Pod's server container, which a webhook may have rewritten.
+pub fn server_image(pod: &Pod) -> Option<&str> {
+    pod.spec.iter().flat_map(|s| &s.containers).find(|c| c.name == SERVER)?.image.as_deref()
 }

@@ -36,7 +36,7 @@ pub(crate) struct Change {
     pub last: Value,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Objects {
     pub all: BTreeMap<Key, Value>,
     pub history: Vec<Change>,
@@ -212,8 +212,11 @@ impl Objects {
                 }
             }
             ObjectPart::Status => {
-                let status = object["status"].take();
+                let (status, metadata) = (object["status"].take(), object["metadata"].take());
                 object = old.clone();
+                if key.plural == "pods" {
+                    object["metadata"] = metadata;
+                }
                 object["status"] = status;
             }
         }

@@ -102,6 +102,9 @@ impl ApiServer {
                     }
                     other => return Err(ApiError(415, "UnsupportedMediaType", other.to_owned())),
                 };
+                if target.is_dry_run {
+                    return self.objects().clone().patch(&target.key, target.part, patch_type, &parse()?);
+                }
                 self.change(|objects| objects.patch(&target.key, target.part, patch_type, &parse()?))
             }
             "delete" => self.change(|objects| objects.delete(&target.key, &parse()?)),
@@ -177,6 +180,7 @@ struct ParsedRequest {
     fields: Vec<(String, String)>,
     /// The resource version after which a watch starts.
     from: u64,
+    is_dry_run: bool,
 }
 
 impl ParsedRequest {
@@ -232,6 +236,7 @@ impl ParsedRequest {
                 .map_or_else(Selector::default, |text| parse_label_selector(&text)),
             fields: parse_field_selector(&query_param("fieldSelector").unwrap_or_default()),
             from: query_param("resourceVersion").and_then(|v| v.parse().ok()).unwrap_or(0),
+            is_dry_run: query_param("dryRun").is_some(),
         }
     }
 
