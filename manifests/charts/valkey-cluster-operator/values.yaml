@@ -127,7 +127,7 @@ tolerations:
     effect: NoExecute
     tolerationSeconds: 30
 
-# Affinity rules for the operator Pods.
+# Affinity rules for the operator Pods. They prefer different zones unless you set podAntiAffinity.
 affinity: {}
 
 # Existing PriorityClass for the operator Pods. If empty, the chart creates one.

@@ -27,13 +27,15 @@ pub fn journal_report(s: &Snapshot) -> Option<&JournalReport> {
 /// version.
 pub(crate) fn journal_fingerprint(s: &Snapshot, settings: &BackupSettings) -> Fingerprint {
     let password = s.secrets.system_users.as_ref().map(|accounts| &accounts.transfer);
-    let process_settings = (s.desired.template.tls.is_some(), password, env!("CARGO_PKG_VERSION"));
-    fingerprint_of(&(
-        storage_and_keys_fingerprint(s, settings),
-        &settings.pod,
-        settings.journal_interval_ms,
-        process_settings,
-    ))
+    let template = &s.desired.template;
+    let process_settings = (template.tls.is_some(), password, env!("CARGO_PKG_VERSION"));
+    let storage = storage_and_keys_fingerprint(s, settings);
+    let fingerprint =
+        fingerprint_of(&(storage, &settings.pod, settings.journal_interval_ms, process_settings));
+    match &template.scheduling.priority_class_name {
+        Some(priority) => fingerprint_of(&(fingerprint, priority)),
+        None => fingerprint,
+    }
 }
 
 /// Identifies the storage in the spec and the current version of its encryption keys. The kubelet takes

@@ -14,7 +14,6 @@ use crate::plan::analysis::journal::{
     journal_fingerprint, journal_report, journal_settings, journal_user_enabled,
     storage_and_keys_fingerprint, too_old_version,
 };
-use crate::plan::analysis::members;
 use crate::plan::analysis::transfers::{has_different_settings, is_result_recorded};
 use crate::plan::steps::transfers::{start_step, stop_step};
 use crate::view::ClusterView;
@@ -103,11 +102,7 @@ fn start_journal(v: &ClusterView<'_>) -> Option<Proposal> {
     });
     let is_delayed =
         s.recorded.journal.run.as_ref().is_some_and(|run| s.now < retry_at(run, s.desired.generation));
-    if pods.active_journal().is_some()
-        || has_unrecorded_failure
-        || is_delayed
-        || members::recently_lacked_capacity(v)
-    {
+    if pods.active_journal().is_some() || has_unrecorded_failure || is_delayed {
         return None;
     }
     if !s.recorded.formation_complete

@@ -18,7 +18,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use super::ids::PodIds;
 use super::scheduling::{LINUX, OS};
 use super::{container_security, pod_security, unless_empty};
-use crate::model::transfer::{Follow, Place, PodSettings, SecretUse, Task, Work};
+use crate::model::transfer::{Follow, Place, PodSettings, SecretUse, Task, TransferKind, Work};
 use crate::model::{Desired, WorkerName};
 use crate::resources::labels::{self, FOLLOW, TASK, TRANSFER_OF};
 use crate::resources::metadata::add_metadata;
@@ -67,6 +67,11 @@ pub const MMAP_THRESHOLD_ENV: (&str, &str) = ("MALLOC_MMAP_THRESHOLD_", "1048576
 
 /// Label that opts a Pod in to the Microsoft Entra Workload ID webhook.
 const AZURE_IDENTITY: &str = "azure.workload.identity/use";
+
+/// Annotations that keep the Cluster Autoscaler and Karpenter from evicting a load, which would start over while the
+/// shards stay closed.
+const AGAINST_CONSOLIDATION: [(&str, &str); 2] =
+    [("cluster-autoscaler.kubernetes.io/safe-to-evict", "false"), ("karpenter.sh/do-not-disrupt", "true")];
 
 /// Termination grace period. It is short because the Pod has no state to save.
 const GRACE_SECONDS: i64 = 5;
@@ -145,6 +150,11 @@ pub fn build_transfer_pod(
         } else {
             GRACE_SECONDS
         }),
+        // The members wait for a load, and `WAITAOF` waits for the journal.
+        priority_class_name: scheduling
+            .priority_class_name
+            .clone()
+            .filter(|_| is_journal || task.work.kind() == TransferKind::Restore),
         enable_service_links: Some(false),
         service_account_name: settings.service_account.clone(),
         automount_service_account_token: settings.service_account.is_none().then_some(false),
@@ -207,10 +217,13 @@ fn transfer_metadata(desired: &Desired, task: &Task, image: &str) -> ObjectMeta 
     }
     let import = desired.restore.as_ref().filter(|_| task.following.is_some());
     let follow = import.map_or(Follow::Off, |restore| restore.follow);
-    let annotations = BTreeMap::from([
+    let mut annotations = BTreeMap::from([
         (TASK.to_owned(), serde_json::to_string(task).unwrap_or_default()),
         (FOLLOW.to_owned(), follow.annotation().to_owned()),
     ]);
+    if kind == TransferKind::Restore {
+        annotations.extend(AGAINST_CONSOLIDATION.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    }
     let mut metadata = ObjectMeta {
         name: Some(labels::transfer_pod_name(&key.name, kind)),
         namespace: Some(key.namespace.clone()),

@@ -122,10 +122,20 @@ spec:
               {{- include "valkey-cluster-operator.operator-label" . | nindent 14 }}
       nodeSelector:
         {{- include "valkey-cluster-operator.merge" (list (dict "kubernetes.io/os" "linux") .Values.nodeSelector) | nindent 8 }}
-      {{- with .Values.affinity }}
       affinity:
+        {{- with .Values.affinity }}
         {{- toYaml . | nindent 8 }}
-      {{- end }}
+        {{- end }}
+        {{- if not (hasKey (default dict .Values.affinity) "podAntiAffinity") }}
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: topology.kubernetes.io/zone
+                labelSelector:
+                  matchLabels:
+                    {{- include "valkey-cluster-operator.operator-label" . | nindent 20 }}
+        {{- end }}
       {{- with .Values.tolerations }}
       tolerations:
         {{- toYaml . | nindent 8 }}
