@@ -249,7 +249,9 @@ fn member_of_other_shard<'v, 'a>(
     shard: Shard,
     current: (Shard, u16),
 ) -> Option<&'v Member<'a>> {
-    if !v.snapshot.recorded.formation_complete || has_slots(v, shard) {
+    // A new shard is about to have its own members, and the fallback would then have to disconnect its clients.
+    let is_new = v.snapshot.desired.wants(shard) && current.0 == shard;
+    if !v.snapshot.recorded.formation_complete || has_slots(v, shard) || is_new {
         return None;
     }
     let is_usable_current =
