@@ -28,6 +28,11 @@ pub struct InSyncShard {
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub members: Vec<InSyncNode>,
 
+    /// With `Safe`: other members that need replicas to accept writes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
+    pub excluded: Vec<InSyncNode>,
+
     /// Node ID of the replica that is taking over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub successor: Option<String>,

@@ -25,6 +25,8 @@ pub struct InSyncSet {
     pub since: Moment,
     /// The primary and its in-sync replicas.
     pub members: BTreeMap<NodeId, InSyncMember>,
+    /// The other members that have a fence. The operator does not promote them, but Valkey may.
+    pub excluded: BTreeMap<NodeId, InSyncMember>,
     /// The replica that is taking over as primary. No fence in the shard is lowered until it is known whether that
     /// failover succeeded.
     pub successor: Option<NodeId>,
@@ -71,13 +73,18 @@ pub enum Recovery {
 impl InSyncSet {
     /// Returns the recorded fence of a node; 0 if it has none.
     pub fn fence_of(&self, node: &NodeId) -> u16 {
-        self.members.get(node).map_or(0, |member| member.fence)
+        self.members.get(node).or_else(|| self.excluded.get(node)).map_or(0, |member| member.fence)
+    }
+
+    /// Returns the record of the node in this Pod, whether it is a member or excluded.
+    pub fn record_of(&self, pod: &Pod) -> Option<(&NodeId, &InSyncMember)> {
+        let mut records = self.members.iter().chain(&self.excluded);
+        records.find(|(_, member)| member.pod == pod.name && Some(member.ip) == pod.ip)
     }
 
     /// Returns the id of the member in this Pod, whether or not it responds.
     pub fn id_of(&self, pod: &Pod) -> Option<&NodeId> {
-        let mut members = self.members.iter();
-        members.find(|(_, member)| member.pod == pod.name && Some(member.ip) == pod.ip).map(|(id, _)| id)
+        self.record_of(pod).map(|(id, _)| id).filter(|id| self.members.contains_key(*id))
     }
 
     /// Returns the recovery state of the most recent loss.

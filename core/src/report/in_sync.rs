@@ -29,6 +29,7 @@ pub fn in_sync_status(sets: &InSyncSets) -> Vec<InSyncShard> {
         epoch: api_count(set.epoch),
         since: api_time(set.since),
         members: set.members.iter().map(node).collect(),
+        excluded: set.excluded.iter().map(node).collect(),
         successor: set.successor.as_ref().map(NodeId::to_string),
         missing_writes: set.loss.as_ref().map(missing),
     };
@@ -66,6 +67,7 @@ fn recorded_set(entry: &InSyncShard) -> InSyncSet {
         epoch: entry.epoch.unsigned_abs(),
         since: moment_of(&entry.since),
         members: entry.members.iter().filter_map(member).collect(),
+        excluded: entry.excluded.iter().filter_map(member).collect(),
         successor: entry.successor.as_ref().map(NodeId::new),
         loss: entry.missing_writes.as_ref().map(loss),
     }

@@ -53,6 +53,9 @@ impl fmt::Display for SetChange {
         let mut members: Vec<String> = set.members.values().map(describe).collect();
         members.sort();
         f.write_str(&members.join(" "))?;
+        for member in set.excluded.values() {
+            write!(f, ", excluded: {}", describe(member))?;
+        }
         set.recovery().map_or(Ok(()), |recovery| write!(f, ", missing writes: {recovery:?}"))
     }
 }

@@ -7,13 +7,14 @@
 
 use std::collections::BTreeMap;
 
+use crate::model::failover_settings::FailoverMode;
 use crate::model::in_sync::{InSyncMember, InSyncSet, Recovery};
 use crate::model::step::SetChanges;
 use crate::model::{ApiStep, NodeId, NodeReport, Peer, Plan, Proposal, Reason, Shard, Stage};
 use crate::plan::analysis::failover_candidates::has_stalled_link;
 use crate::plan::analysis::failure_domains::FailureDomains;
 use crate::plan::analysis::fences::is_synced_copy_of;
-use crate::plan::analysis::fences::safe::desired_fence;
+use crate::plan::analysis::fences::safe::{desired_fence, desired_replica_fence};
 use crate::plan::analysis::in_sync::{has_only_excluded_replicas, unseen_successor};
 use crate::plan::analysis::journal::confirming_storage;
 use crate::plan::analysis::liveness::{may_serve_unseen, missing_primaries};
@@ -86,6 +87,7 @@ fn set_with_primary<'a>(
         epoch,
         since,
         members: BTreeMap::new(),
+        excluded: BTreeMap::new(),
         successor: None,
         loss,
     };
@@ -96,28 +98,32 @@ fn set_with_primary<'a>(
         let id = match member.node() {
             Some(node) if node.id == primary.id => Some(&node.id),
             Some(node) if member.is_stale() || node.is_released(&member.pod.uid) => None,
+            Some(_) if is_replaced(v, member) => None,
             Some(node) if is_synced_copy_of(member, primary) && !has_stalled_link(member) => Some(&node.id),
             Some(node) => recorded_id.filter(|id| **id == node.id && is_new_primary),
             None => recorded_id.filter(|id| stays_while_unresponsive(v, domains, primary, id, member)),
         };
         members.extend(id.map(|id| (id, member)));
     }
-    for (id, member) in &members {
-        // A member's fence is the number of replicas that it needs to accept writes. Do not count replicas
-        // that are still connecting, or they would block writes.
-        let counts_for_fence = |other: &&Member<'_>| {
-            other.pod.uid != member.pod.uid && (other.node().is_none() || is_synced_copy_of(other, primary))
-        };
-        let others: Vec<&Member<'a>> =
-            members.iter().map(|(_, other)| *other).filter(counts_for_fence).collect();
+    // The primary's fence does not count replicas that are still connecting, or they would block writes.
+    let counts_for_fence = |other: &&Member<'_>| {
+        other.node().is_none_or(|node| node.id != primary.id && is_synced_copy_of(other, primary))
+    };
+    let replicas: Vec<&Member<'a>> =
+        members.iter().map(|(_, other)| *other).filter(counts_for_fence).collect();
+    for (id, member) in members {
         let fence = match member.node() {
-            Some(node) if node.id == primary.id || node.slots().is_empty() => {
-                desired_fence(v, domains, member, &others)
-            }
+            Some(node) if node.id == primary.id => desired_fence(v, domains, member, &replicas),
+            Some(node) if node.slots().is_empty() => desired_replica_fence(v, domains, member),
             Some(_) | None => recorded.map_or(0, |set| set.fence_of(id)),
         };
         set.members
-            .insert((*id).clone(), InSyncMember { pod: member.pod.name.clone(), ip: member.pod.ip?, fence });
+            .insert(id.clone(), InSyncMember { pod: member.pod.name.clone(), ip: member.pod.ip?, fence });
+    }
+    // A CRD from before `status.nodes` lacks this field too, and the set could then not be stored at all.
+    if !s.recorded.nodes.is_empty() {
+        let others = v.members(shard).iter().filter(|member| set.id_of(member.pod).is_none());
+        set.excluded = others.filter_map(|member| excluded_record(v, domains, member)).collect();
     }
     // This primary may have been replaced without knowing it. Leave the record unchanged, because removing a member
     // could lower its fence and let it accept writes again.
@@ -126,6 +132,32 @@ fn set_with_primary<'a>(
     }
     report_recovery(v, shard, &set, plan);
     Some(set)
+}
+
+/// Whether a terminating replica is no longer needed. It leaves the set before it may exit, so that writes never wait
+/// for it.
+fn is_replaced(v: &ClusterView<'_>, replica: &Member<'_>) -> bool {
+    replica.is_stopping()
+        && v.synced_replicas(replica.pod.shard).len() >= usize::from(v.snapshot.desired.replicas)
+}
+
+/// Returns the fence of a member outside the set, if it has or needs one.
+fn excluded_record<'a>(
+    v: &ClusterView<'a>,
+    domains: &FailureDomains<'_, 'a>,
+    member: &Member<'a>,
+) -> Option<(NodeId, InSyncMember)> {
+    let (id, fence) = match member.node() {
+        Some(node) if !node.replication_enabled => return None,
+        Some(node) if node.slots().is_empty() => (&node.id, desired_replica_fence(v, domains, member)),
+        Some(_) | None => {
+            let (id, recorded) = v.snapshot.recorded.in_sync.get(&member.pod.shard)?.record_of(member.pod)?;
+            (id, recorded.fence)
+        }
+    };
+    let record = InSyncMember { pod: member.pod.name.clone(), ip: member.pod.ip?, fence };
+    let is_fenced = fence > 0 && v.snapshot.desired.failover.mode == FailoverMode::Safe;
+    is_fenced.then(|| (id.clone(), record))
 }
 
 /// Whether a recorded member that does not respond to the operator stays in the set.
@@ -197,6 +229,7 @@ fn set_with_last_replica(v: &ClusterView<'_>, shard: Shard, plan: &mut Plan) -> 
     if set.may_be_reloaded() {
         set.members.retain(|id, _| v.by_id(id).is_none());
     } else {
+        set.excluded.remove(&node.id);
         set.members
             .insert(node.id.clone(), InSyncMember { pod: best.pod.name.clone(), ip: best.pod.ip?, fence: 0 });
     }

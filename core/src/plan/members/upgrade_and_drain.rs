@@ -24,7 +24,7 @@ use crate::plan::analysis::{members, modules, prestarted, shards};
 use crate::plan::members::new_member;
 use crate::plan::members::removal_order::{copies_without_replacement, primary_successor};
 use crate::plan::placement::unschedulable;
-use crate::plan::steps::hand_over::hand_over_step;
+use crate::plan::steps::hand_over::{hand_over_before_join, hand_over_step};
 use crate::view::{ClusterView, Member};
 
 pub(crate) fn replace_outdated_members(v: &ClusterView<'_>) -> Plan {
@@ -220,6 +220,7 @@ fn join_prestarted(v: &ClusterView<'_>, shard: Shard, turn: &mut PrestartJoinTur
     }
     let Some(on) = next.target() else { return };
     let note = replacement_note(Reason::Upgrade, "the prestarted replacement is next");
+    plan.steps.extend(hand_over_before_join(v, next));
     plan.steps.push(Proposal::new(NodeStep::EnableReplication { on }, Reason::Upgrade, note));
 }
 

@@ -30,8 +30,14 @@ pub(crate) fn in_sync_change_to(
         let Some((node, on)) = member.node().zip(member.target()) else { continue };
         let is_member_of =
             |set: Option<&InSyncSet>| set.is_some_and(|set| set.members.contains_key(&node.id));
-        // A node outside the set keeps its settings: it may be a deposed primary.
-        if to.is_some() && !is_member_of(to.as_ref()) {
+        if let Some(set) = to.as_ref().filter(|set| !set.members.contains_key(&node.id)) {
+            // Other nodes outside the set keep their settings: they may be deposed primaries.
+            if set.excluded.contains_key(&node.id) && node.slots().is_empty() {
+                let fence = fence_settings(s, node, &old_and_new);
+                if from != Some(set) || fence.iter().any(|(key, value)| node.config.get(key) != Some(value)) {
+                    change.settings_before_write.push((on, fence));
+                }
+            }
             continue;
         }
         // `strict` satisfies both the old and the new set, and is applied before the new set is recorded.
@@ -71,14 +77,7 @@ fn settings_for(
     sets: &[&InSyncSet],
     storage: &Fingerprint,
 ) -> BTreeMap<String, String> {
-    let mut settings = BTreeMap::new();
-    if s.desired.failover.mode == FailoverMode::Safe {
-        let baseline = WriteCondition::from_spec(&s.desired);
-        // `fence` is the number of replicas that the node must reach to accept writes; 0 if the sets require
-        // none.
-        let fence = sets.iter().map(|set| set.fence_of(&node.id)).max().unwrap_or(0);
-        settings = if fence > 0 { baseline.tripped(fence.into()) } else { baseline }.settings();
-    }
+    let mut settings = fence_settings(s, node, sets);
     if s.desired.has_journal() && !sets.is_empty() {
         let others = sets.iter().flat_map(|set| &set.members).filter(|(id, _)| **id != node.id);
         let policy = ConfirmationPolicy {
@@ -93,4 +92,14 @@ fn settings_for(
         settings.insert(CONFIRMATION_POLICY.to_owned(), String::new());
     }
     settings
+}
+
+/// Returns the settings for the strictest fence that these sets record for the node.
+fn fence_settings(s: &Snapshot, node: &NodeReport, sets: &[&InSyncSet]) -> BTreeMap<String, String> {
+    if s.desired.failover.mode != FailoverMode::Safe {
+        return BTreeMap::new();
+    }
+    let baseline = WriteCondition::from_spec(&s.desired);
+    let fence = sets.iter().map(|set| set.fence_of(&node.id)).max().unwrap_or(0);
+    if fence > 0 { baseline.tripped(fence.into()) } else { baseline }.settings()
 }

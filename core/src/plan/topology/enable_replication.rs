@@ -9,6 +9,7 @@ use std::net::IpAddr;
 
 use crate::model::ids::short_id;
 use crate::model::{BlockReason, NodeId, NodeReport, NodeStep, Plan, Proposal, Reason};
+use crate::plan::steps::hand_over::hand_over_before_join;
 use crate::view::{ClusterView, Member};
 
 pub(crate) fn enable_replication(v: &ClusterView<'_>) -> Plan {
@@ -34,6 +35,7 @@ pub(crate) fn enable_replication(v: &ClusterView<'_>) -> Plan {
             );
         } else if let Some(on) = member.target() {
             let reason = if v.snapshot.recorded.formation_complete { Reason::Capacity } else { Reason::Form };
+            plan.steps.extend(hand_over_before_join(v, member));
             plan.steps.push(Proposal::new(
                 NodeStep::EnableReplication { on },
                 reason,

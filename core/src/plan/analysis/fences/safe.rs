@@ -18,8 +18,8 @@ use crate::plan::analysis::liveness::{
 use crate::plan::analysis::quorum::{can_elect_after_failure, has_responding_majority};
 use crate::view::{ClusterView, Member};
 
-/// Returns how many replicas an in-sync member should require to accept writes. `others` are the other
-/// members of its in-sync set.
+/// Returns how many replicas a member should require to accept writes. `others` are the members that count as its
+/// replicas.
 pub(crate) fn desired_fence<'a>(
     v: &ClusterView<'a>,
     domains: &FailureDomains<'_, 'a>,
@@ -28,17 +28,32 @@ pub(crate) fn desired_fence<'a>(
 ) -> u16 {
     let spans_workers = others.iter().any(|other| other.pod.worker != member.pod.worker);
     if v.snapshot.desired.failover.mode != FailoverMode::Safe
+        || v.snapshot.desired.replicas == 0
         || !spans_workers
         || !could_serve_in_isolation(v, domains, member)
     {
         return 0;
     }
     // Require one more replica than the member has in its own failure domain, so that every write needs a
-    // replica outside it. Cap that at `spec.replicas`, because a rolling update's extra members are about to
-    // leave.
+    // replica outside it.
     let in_domain = others.iter().filter(|other| domains.of(other) == domains.of(member)).count();
-    let needed = u16::try_from((in_domain + 1).min(others.len())).unwrap_or(u16::MAX);
-    needed.min(v.snapshot.desired.replicas)
+    u16::try_from((in_domain + 1).min(others.len())).unwrap_or(u16::MAX)
+}
+
+/// Returns the fence of a replica. It only takes effect after an election, so it counts every member that could then
+/// replicate from it, even one that has yet to sync.
+pub(crate) fn desired_replica_fence<'a>(
+    v: &ClusterView<'a>,
+    domains: &FailureDomains<'_, 'a>,
+    replica: &Member<'a>,
+) -> u16 {
+    let may_replicate = |other: &&Member<'_>| match other.node() {
+        Some(node) => node.replication_enabled,
+        None => may_replicate_unseen(v, other),
+    };
+    let members = v.members(replica.pod.shard).iter().filter(may_replicate);
+    let others: Vec<&Member<'a>> = members.filter(|other| other.pod.uid != replica.pod.uid).collect();
+    desired_fence(v, domains, replica, &others)
 }
 
 /// Whether the member could accept writes while cut off from the other failure domains, because the node
@@ -61,7 +76,7 @@ fn could_serve_in_isolation<'a>(
 /// Returns the member's recorded fence; 0 if it has none.
 pub(crate) fn recorded_fence(s: &Snapshot, member: &Member<'_>) -> u16 {
     let Some(set) = s.recorded.in_sync.get(&member.pod.shard) else { return 0 };
-    set.id_of(member.pod).map_or(0, |id| set.fence_of(id))
+    set.record_of(member.pod).map_or(0, |(_, recorded)| recorded.fence)
 }
 
 /// Whether this primary is protected from split brain even without the node timeout: it is fenced, or
