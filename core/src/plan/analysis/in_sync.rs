@@ -2,12 +2,13 @@
 //! recorded in `status.inSync`.
 
 use super::closed_shards::restore_user_enabled;
+use super::descent::{abandoned_branch, ancestry_of};
 use super::journal::journal_report;
 use super::liveness::{Liveness, UnresponsiveNode};
 use crate::model::failover_settings::FailoverMode;
 use crate::model::in_sync::InSyncSet;
 use crate::model::step::{FailoverBasis, SetChange, SetChanges};
-use crate::model::transfer::journal::{Ancestry, ConfirmedBranch};
+use crate::model::transfer::journal::ConfirmedBranch;
 use crate::model::{NodeId, NodeReport, NodeStep, Role, Shard, Snapshot, Step};
 use crate::view::ClusterView;
 
@@ -74,15 +75,12 @@ pub(crate) fn missing_branch<'a>(
     set: &InSyncSet,
     node: &NodeReport,
 ) -> Option<&'a ConfirmedBranch> {
-    let (report, history) = (journal_report(v.snapshot)?, &node.write_history);
-    let branch = match node.role {
-        Role::Replica { .. } => report.confirmed.missing_from(&Ancestry::of_replica(history)),
-        // The journal knows more ancestors than the node, but its report can be a second old.
-        Role::Primary { .. } if report.stale.contains_key(&node.id) => report.stale.get(&node.id),
-        Role::Primary { .. } => {
-            report.confirmed.missing_from(&Ancestry::of_primary(history.branch.as_slice(), &history.end.id))
-        }
-    };
+    let report = journal_report(v.snapshot)?;
+    // The journal knows more ancestors than the node, but its report can be a second old.
+    let reported = report.stale.get(&node.id).filter(|_| matches!(node.role, Role::Primary { .. }));
+    let branch = reported
+        .or_else(|| report.confirmed.missing_from(&ancestry_of(node)))
+        .or_else(|| abandoned_branch(v, node));
     branch.filter(|branch| set.resolved_loss_branch() != Some(&branch.end.id))
 }
 

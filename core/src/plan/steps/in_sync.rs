@@ -8,7 +8,8 @@ use crate::model::fence::WriteCondition;
 use crate::model::in_sync::InSyncSet;
 use crate::model::step::SetChange;
 use crate::model::transfer::journal::{CONFIRMATION_POLICY, ConfirmationPolicy};
-use crate::model::{Fingerprint, NodeReport, Shard, Snapshot};
+use crate::model::{Fingerprint, NodeReport, Shard, Slots, Snapshot};
+use crate::plan::analysis::descent::slots_to_vouch_for;
 use crate::view::ClusterView;
 
 /// Returns the change that makes `to` the shard's in-sync set, or `None` if the status and the nodes' settings
@@ -22,6 +23,10 @@ pub(crate) fn in_sync_change_to(
     let s = v.snapshot;
     let from = s.recorded.in_sync.get(&shard);
     let old_and_new: Vec<&InSyncSet> = from.into_iter().chain(&to).collect();
+    let vouched = match (old_and_new.first(), v.primary(shard)) {
+        (Some(set), Some((_, primary))) => Some(slots_to_vouch_for(v, set, primary)),
+        _ => None,
+    };
     let mut change = SetChange {
         primary: v.primary(shard).and_then(|(member, _)| member.target()),
         ..SetChange::default()
@@ -43,8 +48,8 @@ pub(crate) fn in_sync_change_to(
         // `strict` satisfies both the old and the new set, and is applied before the new set is recorded.
         // `desired` only satisfies the new set, and is applied afterwards.
         let (strict, desired) = (
-            settings_for(s, node, &old_and_new, storage),
-            settings_for(s, node, &Vec::from_iter(&to), storage),
+            settings_for(s, node, &old_and_new, storage, vouched.as_ref()),
+            settings_for(s, node, &Vec::from_iter(&to), storage, vouched.as_ref()),
         );
         if strict.iter().any(|(key, value)| node.config.get(key) != Some(value))
             || (from != to.as_ref() && !strict.is_empty())
@@ -70,12 +75,14 @@ pub(crate) fn in_sync_change_to(
 /// Returns the node settings that satisfy all the given sets: how many replicas the node needs to accept writes,
 /// and which replicas must have a write before the backup journal confirms it. If confirmed writes were lost and
 /// the loss is resolved, the node is allowed to lack them (`waived`). That permission is taken only from the
-/// first set, which is the one in effect when the settings are applied.
+/// first set, which is the one in effect when the settings are applied. Without `vouched`, the node keeps the
+/// slots that it has.
 fn settings_for(
     s: &Snapshot,
     node: &NodeReport,
     sets: &[&InSyncSet],
     storage: &Fingerprint,
+    vouched: Option<&Slots>,
 ) -> BTreeMap<String, String> {
     let mut settings = fence_settings(s, node, sets);
     if s.desired.has_journal() && !sets.is_empty() {
@@ -84,6 +91,7 @@ fn settings_for(
             in_sync: others.map(|(_, member)| member.ip).collect(),
             storage: storage.clone(),
             waived: sets.first().and_then(|set| set.resolved_loss_branch()).cloned(),
+            slots: vouched.cloned().or_else(|| ConfirmationPolicy::in_settings(&node.config)?.slots),
         };
         settings.insert(CONFIRMATION_POLICY.to_owned(), policy.to_setting());
     } else if ConfirmationPolicy::in_settings(&node.config).is_some()

@@ -11,6 +11,7 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use crate::model::ids::Fingerprint;
+use crate::model::slots::Slots;
 
 /// The setting that holds the policy, as JSON. Valkey 8.0 to 9.1 accept any text and only print it in
 /// crash reports.
@@ -29,6 +30,10 @@ pub struct ConfirmationPolicy {
     /// shard was reloaded from a backup or the user has accepted the loss.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waived: Option<String>,
+    /// The slots that are known to have arrived on this shard with all their confirmed writes. Only the operator
+    /// reads this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slots: Option<Slots>,
 }
 
 impl ConfirmationPolicy {

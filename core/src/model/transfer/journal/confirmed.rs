@@ -61,6 +61,11 @@ impl ConfirmedBranch {
         None
     }
 
+    /// Whether the node with this ancestry has any part of this branch.
+    pub fn shares_stream_with(&self, ancestry: &Ancestry) -> bool {
+        self.shared_offset(ancestry).is_some()
+    }
+
     /// Whether the node with this ancestry shares a stream with this branch but is missing confirmed writes.
     pub fn is_missing_from(&self, ancestry: &Ancestry) -> bool {
         self.shared_offset(ancestry).is_some_and(|offset| offset < self.end.offset)
@@ -83,7 +88,12 @@ impl ConfirmedWrites {
 
     /// Returns the branch of the node's shard: the one that shares a stream with the node's ancestry.
     pub fn branch_of(&self, ancestry: &Ancestry) -> Option<&ConfirmedBranch> {
-        self.0.iter().find(|branch| branch.shared_offset(ancestry).is_some())
+        self.0.iter().find(|branch| branch.shares_stream_with(ancestry))
+    }
+
+    /// Returns the branches with confirmed writes in any of these slots.
+    pub fn of_slots<'a>(&'a self, slots: &Slots) -> impl Iterator<Item = &'a ConfirmedBranch> {
+        self.0.iter().filter(|branch| branch.slots.overlaps(slots))
     }
 
     /// Returns the shard's branch if the node is missing any of its writes.
@@ -98,7 +108,7 @@ impl ConfirmedWrites {
         if self.missing_from(&ancestry).is_some() {
             return;
         }
-        for earlier in self.0.extract_if(.., |branch| branch.shared_offset(&ancestry).is_some()) {
+        for earlier in self.0.extract_if(.., |branch| branch.shares_stream_with(&ancestry)) {
             new.end.offset = new.end.offset.max(earlier.end.offset);
         }
         for other in self.0.iter_mut().filter(|other| other.slots.overlaps(&new.slots)) {
