@@ -8,6 +8,7 @@ use super::backoff::doubled_delay;
 use super::balance::BalanceRecord;
 use super::fence::FenceOrder;
 use super::ids::{Moment, PodName, PodUid, Shard};
+use super::slots::Slots;
 use super::step::{Step, StepKind};
 
 /// Why a step is proposed. The set of values is fixed because metrics and events use them as labels.
@@ -310,6 +311,8 @@ pub struct Plan {
     /// Shards that have lost all copies. The status must record them as closed to clients before their slots are
     /// reassigned to an empty node.
     pub shards_to_close: BTreeSet<Shard>,
+    /// Lost slots that the status records for no shard, each with the shard to record them for.
+    pub lost_slots: BTreeMap<Shard, Slots>,
     /// A new value for `status.balance`. Slots only move once the layout is recorded there.
     pub balance_record: Option<BalanceRecord>,
 }

@@ -54,6 +54,7 @@ pub fn plan_with(snapshot: &Snapshot, backoff: &FailureBackoff, is_enabled: impl
         combined.blocked.extend(proposed.blocked);
         combined.waiting.extend(proposed.waiting);
         combined.fences.extend(proposed.fences);
+        combined.lost_slots.extend(proposed.lost_slots);
         combined.balance_record = combined.balance_record.or(proposed.balance_record);
     }
     let mut plan = limits::apply_limits(&view, combined, backoff);

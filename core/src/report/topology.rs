@@ -23,7 +23,13 @@ pub(super) fn cluster_topology(
         return previous_topology.to_vec();
     }
     let recorded = previous_topology.iter().filter_map(|t| u16::try_from(t.shard).ok()).map(Shard);
-    let shards: BTreeSet<Shard> = health.view.shards().map(|(shard, _)| shard).chain(recorded).collect();
+    let shards: BTreeSet<Shard> = health
+        .view
+        .shards()
+        .map(|(shard, _)| shard)
+        .chain(recorded)
+        .chain(health.plan.lost_slots.keys().copied())
+        .collect();
     let listed_shards = shards
         .into_iter()
         .filter(|s| health.view.snapshot.desired.wants(*s) || is_still_listed(health, *s, previous_topology));
@@ -47,7 +53,9 @@ fn within_size_limit(mut topology: Vec<ShardTopology>) -> Vec<ShardTopology> {
 /// all slots, because its primary may just be unreachable.
 fn is_still_listed(health: &Health<'_, '_>, shard: Shard, previous_topology: &[ShardTopology]) -> bool {
     let had_slots = || previous_topology.iter().any(|t| t.shard == i32::from(shard.0) && !t.slots.is_empty());
-    health.view.primary(shard).is_some() || (!are_all_slots_owned(health) && had_slots())
+    health.view.primary(shard).is_some()
+        || health.plan.lost_slots.contains_key(&shard)
+        || (!are_all_slots_owned(health) && had_slots())
 }
 
 fn are_all_slots_owned(health: &Health<'_, '_>) -> bool {
@@ -68,7 +76,10 @@ fn shard_topology(
         slots: match primary {
             Some((_, node)) => node.slots().to_string(),
             None if are_all_slots_owned(health) => String::new(),
-            None => last.map(|t| t.slots.clone()).unwrap_or_default(),
+            None => match health.plan.lost_slots.get(&shard) {
+                Some(slots) => slots.to_string(),
+                None => last.map(|t| t.slots.clone()).unwrap_or_default(),
+            },
         },
         primary: primary.map(|(m, _)| MemberRef { pod: m.pod.name.to_string(), worker: worker_name(m) }),
         replicas: replica_refs(health, shard, last),

@@ -139,8 +139,19 @@ fn reassign_lost_slots(v: &ClusterView<'_>, missing: &[UnresponsiveNode<'_, '_>]
             ),
         }
     }
-    if ownerless.is_empty() && missing.is_empty() {
+    if !ownerless.is_empty() || !missing.is_empty() {
+        return;
+    }
+    if !v.snapshot.desired.refills_lost_shards() {
         plan.steps.extend(assign_to_smallest_shard(v, orphaned));
+    } else if let Some(shard) = (0..=u16::MAX).map(Shard).find(|shard| !has_slots(v, *shard)) {
+        // A refill empties its shard, so these slots need one of their own, even if the spec has none to spare.
+        plan.wait(
+            Some(shard),
+            Stage::AssigningSlots,
+            format!("Slots {orphaned} are lost, and go to shard {shard}"),
+        );
+        plan.lost_slots.insert(shard, orphaned);
     }
 }
 

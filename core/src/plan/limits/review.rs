@@ -88,6 +88,7 @@ impl<'a> Review<'a> {
     ) {
         self.block_if(code, message, |proposal| !is_exception(proposal));
         self.plan.waiting.clear();
+        self.plan.lost_slots.clear();
         self.plan.balance_record = None;
     }
 
