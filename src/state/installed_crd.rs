@@ -16,7 +16,7 @@ pub enum InstalledCrd {
     /// Lacks `refillFrom`, `lastSegment`, `image`, `lastWorkingSpec`, `rewind` and `reported`, among
     /// others.
     WithoutRefillSource,
-    /// Lacks `nodes` and `lastLoss.unrefilledSlots`.
+    /// Lacks `nodes`, `lastLoss.refill` and the images in `topology`.
     WithoutNodes,
     /// The CRD of this release.
     Current,
@@ -40,6 +40,7 @@ impl InstalledCrd {
         let mut status = status.clone();
         if self <= Self::WithoutNodes {
             status.nodes = Vec::new();
+            status.last_loss.iter_mut().for_each(|loss| loss.refill = None);
         }
         if self <= Self::WithoutRefillSource {
             (status.last_working_spec, status.image, status.rewind) = (None, None, None);

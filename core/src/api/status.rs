@@ -231,6 +231,20 @@ pub struct DataLoss {
     /// Last backup before the loss. Kept until you release it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<String>,
+
+    /// `Pending` or `Complete` if a refill from the journal covers every loss since that backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refill: Option<RefillState>,
+}
+
+/// Progress of the refill after a loss.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+#[schemars(inline)]
+pub enum RefillState {
+    /// The refill has not ended.
+    Pending,
+    /// The journal was replayed to its end, without a gap.
+    Complete,
 }
 
 /// Where a node runs.

@@ -24,12 +24,13 @@ pub(super) fn backup_notices(
         let chosen = status.held.iter().filter(|held| (held.reason == OTHER_CLUSTER) == is_foreign);
         join_sentences(chosen.take(MAX_LISTED).map(|held| held.message.clone()))
     };
-    let blocks_restoring_latest =
-        status.held.iter().any(|held| held.reason != LineageCause::Rewound.to_string());
-    let effect = if blocks_restoring_latest {
+    let [rewound, refilled] = [LineageCause::Rewound, LineageCause::Refilled].map(|cause| cause.to_string());
+    let effect = if status.held.iter().any(|held| held.reason != rewound && held.reason != refilled) {
         "and blocks restoring from latest"
-    } else {
+    } else if status.held.iter().any(|held| held.reason == rewound) {
         "so that the rewind can be undone"
+    } else {
+        "but does not block restoring from latest"
     };
     let held_notice = held(false).map(|text| format!("{text}. It is held until you release it, {effect}"));
     let shared_path_notice = held(true)

@@ -2,8 +2,9 @@
 //! writes, and records it in `status.lastLoss`.
 
 use super::types::{api_time, moment_of};
-use crate::api::StatusReason;
-use crate::api::status::DataLoss;
+use crate::api::status::{DataLoss, RefillState};
+use crate::api::transfer_status::LastRestore;
+use crate::api::{StatusReason, ValkeyClusterStatus};
 use crate::model::in_sync::{InSyncSet, Recovery};
 use crate::model::lost_writes::{LossExtent, LostWrites};
 use crate::model::step::FailoverBasis;
@@ -26,6 +27,8 @@ pub(super) struct Loss {
     pub(super) message: String,
     /// The Pod that now serves the slots, if there is exactly one.
     pub(super) pod: Option<PodName>,
+    /// Whether the slots are closed for a refill.
+    is_refilled: bool,
 }
 
 /// Returns the losses to report in this pass. `last` is the current `status.lastLoss`.
@@ -90,7 +93,8 @@ fn recorded_loss(
             format!("The last writes to shard {shard} may have been lost: its new primary was not in sync")
         }
     };
-    Some(Loss { reason: StatusReason::WritesLost, slots: slots.clone(), message, pod: None })
+    let is_refilled = matches!(missing.recovery, Recovery::Closing | Recovery::Refill);
+    Some(Loss { reason: StatusReason::WritesLost, slots: slots.clone(), message, pod: None, is_refilled })
 }
 
 fn former_primary_loss(lost: &LostWrites) -> Loss {
@@ -107,14 +111,20 @@ fn former_primary_loss(lost: &LostWrites) -> Loss {
              a network partition or a stall, and may have accepted writes that the new primary is missing"
         ),
     };
-    Loss { reason: StatusReason::WritesLost, slots: lost.slots.clone(), message, pod: None }
+    Loss {
+        reason: StatusReason::WritesLost,
+        slots: lost.slots.clone(),
+        message,
+        pod: None,
+        is_refilled: false,
+    }
 }
 
 fn loss_caused_by_step(v: &ClusterView<'_>, result: &StepResult) -> Option<Loss> {
     let step = &result.proposal.step;
-    let is_refilled = || step.member().is_some_and(|(_, shard)| closed_shards(v).contains(&shard));
+    let is_refilled = step.member().is_some_and(|(_, shard)| closed_shards(v).contains(&shard));
     let (reason, slots, message) = match step {
-        Step::Node(NodeStep::ReassignLostSlots { on, slots }) if is_refilled() => (
+        Step::Node(NodeStep::ReassignLostSlots { on, slots }) if is_refilled => (
             StatusReason::ShardLost,
             slots.clone(),
             format!("Data in slots {slots} was lost; {} has taken them over for a refill", on.pod),
@@ -144,7 +154,7 @@ fn loss_caused_by_step(v: &ClusterView<'_>, result: &StepResult) -> Option<Loss>
         ),
         _ => return None,
     };
-    Some(Loss { reason, slots, message, pod: step.member().map(|(pod, _)| pod.clone()) })
+    Some(Loss { reason, slots, message, pod: step.member().map(|(pod, _)| pod.clone()), is_refilled })
 }
 
 /// Returns the new `status.lastLoss`, given its previous value and this pass's losses.
@@ -160,13 +170,40 @@ pub(super) fn last_loss(
             earlier.reason == loss.reason.as_str()
                 && time.0.as_second() - earlier.time.0.as_second() <= MERGE_WINDOW_S
         };
+        let backup = newest_backup.map(str::to_owned);
+        // The next backup only records the last loss, so an earlier one without a refill must show in it.
+        let hides_other_loss =
+            before.as_ref().is_some_and(|last| last.backup == backup && last.refill.is_none());
+        let refill = (loss.is_refilled && !hides_other_loss).then_some(RefillState::Pending);
         let earlier: Option<Slots> =
             before.filter(should_merge).and_then(|earlier| earlier.slots.parse().ok());
         let slots = earlier.unwrap_or_default().or(&loss.slots).to_string();
-        let backup = newest_backup.map(str::to_owned);
-        Some(DataLoss { time, reason: loss.reason.to_string(), slots, message: loss.message.clone(), backup })
+        Some(DataLoss {
+            time,
+            reason: loss.reason.to_string(),
+            slots,
+            message: loss.message.clone(),
+            backup,
+            refill,
+        })
     };
     losses.iter().fold(before.cloned(), record_loss)
+}
+
+/// Adds the result of a load that has just ended to the loss that was waiting for it.
+pub(super) fn with_refill_result(
+    loss: Option<DataLoss>,
+    last_load: Option<&LastRestore>,
+    previous: Option<&ValkeyClusterStatus>,
+) -> Option<DataLoss> {
+    let mut loss = loss?;
+    let ended_load =
+        last_load.filter(|_| previous.is_some_and(|status| status.last_restore.as_ref() != last_load));
+    if let Some(load) = ended_load.filter(|_| loss.refill == Some(RefillState::Pending)) {
+        let has_whole_journal = load.is_complete() && load.point_in_time.is_some();
+        loss.refill = has_whole_journal.then_some(RefillState::Complete);
+    }
+    Some(loss)
 }
 
 #[cfg(test)]
@@ -176,6 +213,18 @@ mod tests {
     fn lost(at_ms: i64, slots: &str) -> LostWrites {
         let (pod, slots) = (Some(PodName::new("p")), slots.parse().unwrap());
         LostWrites { at: Moment(at_ms), pod, shard: Shard(0), slots, extent: LossExtent::Unknown }
+    }
+
+    #[test]
+    fn refill_does_not_hide_earlier_loss() {
+        let refill_after = |before: Option<&DataLoss>, backup| {
+            let loss = Loss { is_refilled: true, ..former_primary_loss(&lost(0, "10-19")) };
+            last_loss(before, &[loss], Some(backup), Moment(900_000)).unwrap().refill
+        };
+        let unrefilled = last_loss(None, &[former_primary_loss(&lost(0, "0-9"))], Some("first"), Moment(0));
+        assert_eq!(refill_after(None, "first"), Some(RefillState::Pending));
+        assert_eq!(refill_after(unrefilled.as_ref(), "first"), None);
+        assert_eq!(refill_after(unrefilled.as_ref(), "second"), Some(RefillState::Pending));
     }
 
     #[test]

@@ -97,6 +97,8 @@ pub fn report(
     let last_loss = previous.and_then(|p| p.last_loss.as_ref());
     let losses = losses::new_losses(&view, step_results, last_loss);
     let newest_backup = backup.as_ref().and_then(|status| backup::newest_backup(snapshot, status));
+    let last_loss = losses::last_loss(last_loss, &losses, newest_backup, snapshot.now);
+    let last_loss = losses::with_refill_result(last_loss, last_restore.as_ref(), previous);
     let (refused, refusal_remedies) = delayed_steps::refused_steps(&health);
     let count = |n: usize| i32::try_from(n).unwrap_or(i32::MAX);
     let status = ValkeyClusterStatus {
@@ -118,7 +120,7 @@ pub fn report(
         operation: operation::current_operation(&health, previous),
         waiting: delayed_steps::waiting_steps(plan),
         refused,
-        last_loss: losses::last_loss(last_loss, &losses, newest_backup, snapshot.now),
+        last_loss,
         // Only the `RecordInSync` step changes this field.
         in_sync: previous.map(|previous| previous.in_sync.clone()).unwrap_or_default(),
         balance: balance::balance_status(&health),

@@ -3,7 +3,7 @@
 
 use super::types::moment_of;
 use crate::api::StatusReason;
-use crate::api::status::DataLoss;
+use crate::api::status::{DataLoss, RefillState};
 use crate::api::transfer_status::LastRestore;
 use crate::model::Moment;
 use crate::model::transfer::{LineageCause, Origin, fingerprint_of};
@@ -18,6 +18,7 @@ pub fn origin_of(loss: Option<&DataLoss>, restore: Option<&LastRestore>) -> Orig
         (_, Some(restore)) if restore.rewound && loss.is_none_or(|loss| loss.time <= restore.finished_at) => {
             LineageCause::Rewound
         }
+        (Some(loss), _) if loss.refill == Some(RefillState::Complete) => LineageCause::Refilled,
         (Some(loss), _) => match StatusReason::from(loss.reason.as_str()) {
             StatusReason::WritesLost => LineageCause::WritesLost,
             StatusReason::KeysPurged => LineageCause::KeysPurged,

@@ -40,6 +40,8 @@ pub enum LineageCause {
     ShardLost,
     /// A shard lost its most recent writes.
     WritesLost,
+    /// A shard lost data, and was refilled with every confirmed write.
+    Refilled,
     /// The operator deleted all keys, as the spec requested.
     KeysPurged,
     /// Nearly all of a shard's keys disappeared for a reason unknown to the operator, such as
@@ -54,6 +56,11 @@ pub enum LineageCause {
 }
 
 impl LineageCause {
+    /// Whether the new lineage is the right one to restore, so that the one before it is no candidate for `latest`.
+    pub fn supersedes_previous(self) -> bool {
+        matches!(self, Self::Rewound | Self::Refilled)
+    }
+
     /// Describes the event as a phrase that can follow "before" or "after".
     pub fn event(self) -> &'static str {
         match self {
@@ -62,6 +69,7 @@ impl LineageCause {
             Self::RestoreIncomplete => "an incomplete restore",
             Self::ShardLost => "the loss of a shard",
             Self::WritesLost => "a loss of writes",
+            Self::Refilled => "a refill",
             Self::KeysPurged => "a purge",
             Self::KeysVanished => "most of a shard's keys disappeared",
             Self::Rewound => "a rewind",

@@ -199,11 +199,14 @@ impl Catalog {
     }
 
     /// Returns the last backup of each open lineage, newest first. A rewind (restoring a running cluster to an
-    /// earlier time) closes the preceding lineage, because the user has already chosen which data to keep.
+    /// earlier time) closes the preceding lineage, because the user has already chosen which data to keep. So
+    /// does a complete refill.
     fn open_lineage_ends(&self) -> Vec<&Backup> {
         let mut lineage_ends = self.lineage_ends();
         lineage_ends.retain(|lineage_end| !self.is_continued(lineage_end) && !self.is_released(lineage_end));
-        lineage_ends.retain(|lineage_end| self.cause_after(lineage_end) != Some(LineageCause::Rewound));
+        lineage_ends.retain(|lineage_end| {
+            !self.cause_after(lineage_end).is_some_and(LineageCause::supersedes_previous)
+        });
         lineage_ends
     }
 

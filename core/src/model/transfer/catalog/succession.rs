@@ -50,13 +50,12 @@ pub(super) fn has_lost_most_keys(before: u64, after: u64) -> bool {
 
 impl Catalog {
     /// Returns the baseline for the cluster's next backup: its newest backup or, if there is none, the backup that
-    /// it was restored from. Returns `None` if data was lost or replaced since, or if the restored backup came
+    /// it was restored from. Returns `None` if data was lost for good or replaced since, or if the restored backup came
     /// from a cluster with another name.
     pub fn predecessor(&self, cluster: &ClusterKey, origin: &Origin) -> Option<&Backup> {
         match self.newest_made_by(cluster) {
-            Some(own) if own.has_recorded_lineage() => {
-                Some(own).filter(|own| own.lineage.origin == origin.mark)
-            }
+            Some(own) if own.has_recorded_lineage() => Some(own)
+                .filter(|own| own.lineage.origin == origin.mark || origin.cause == LineageCause::Refilled),
             Some(own) => Some(own).filter(|own| self.is_after_loss(own, origin)),
             None if origin.cause == LineageCause::Restored => {
                 self.find(origin.source.as_ref()?).filter(|source| source.is_from_cluster_named(cluster))
@@ -90,6 +89,7 @@ impl Catalog {
         };
         match self.predecessor(&backup.cluster, origin).cloned() {
             Some(_) if has_lost_keys => lineage.cause = LineageCause::KeysVanished,
+            Some(own) if origin.cause == LineageCause::Refilled && own.lineage.origin != origin.mark => {}
             Some(own) if own.is_made_by(&backup.cluster) => {
                 lineage.cause = own.lineage.cause;
                 lineage.id = own.lineage.id;
