@@ -64,10 +64,14 @@ pub struct RestoreBackupSpec {
     pub name: String,
 
     /// Recovery target covered by the journal, such as `2026-12-27T13:05:00Z`. If unset, `latest`
-    /// replays the entire journal and a named backup replays none.
+    /// replays the entire journal, and a named backup only with `replayJournal`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64), extend("format" = "date-time"))]
     pub point_in_time: Option<String>,
+
+    /// Replays the journal of a named backup up to its last write.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replay_journal: bool,
 
     /// If no backup exists, `Fail` (default) keeps the cluster closed and `StartEmpty` opens it
     /// without keys. Read errors always keep it closed.
@@ -224,6 +228,9 @@ fn backup_restore_work(
     let choice = match spec.name.as_str() {
         LATEST if has_path && !is_own_backup_path => BackupChoice::LatestOfAny,
         LATEST => BackupChoice::Latest,
+        name if spec.replay_journal && spec.point_in_time.is_none() => {
+            BackupChoice::NamedWithJournal(name.to_owned())
+        }
         name => BackupChoice::Named(name.to_owned()),
     };
     let choice = match &spec.point_in_time {

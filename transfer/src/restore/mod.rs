@@ -39,7 +39,8 @@ pub fn restore(
     let (shards, catalog) = (ClosedShards { task, access, archive, progress }, archive.catalog()?);
     let sources = Sources { task, archive, catalog: &catalog, progress };
     let loaded = match choice {
-        BackupChoice::Named(name) => load_named(shards, sources, name),
+        BackupChoice::Named(name) => load_named(shards, sources, name, false),
+        BackupChoice::NamedWithJournal(name) => load_named(shards, sources, name, true),
         BackupChoice::Latest => load_latest(shards, sources, false),
         BackupChoice::LatestOfAny => load_latest(shards, sources, true),
         BackupChoice::LatestOwn => refill(shards, sources),
@@ -66,7 +67,12 @@ pub fn restore(
 
 /// Loads a backup by name. Only returns `None` if the directory has no backups at all, so that a wrong
 /// name is not mistaken for a first deployment.
-fn load_named(shards: ClosedShards<'_>, sources: Sources<'_>, name: &str) -> Result<Option<Loaded>> {
+fn load_named(
+    shards: ClosedShards<'_>,
+    sources: Sources<'_>,
+    name: &str,
+    replays_journal: bool,
+) -> Result<Option<Loaded>> {
     let catalog = sources.catalog;
     if let Some(why) = catalog.unreadable().get(name) {
         return Err(Error::Damaged(format!("backup {name} cannot be read ({why})")));
@@ -83,11 +89,41 @@ fn load_named(shards: ClosedShards<'_>, sources: Sources<'_>, name: &str) -> Res
             suggestions.join(", ")
         )));
     };
-    let mut loaded = shards.load(&sources.open_or_fall_back(backup, ReplayExtent::Snapshot)?)?;
+    let mut loaded = if replays_journal {
+        load_to_last_write(shards, sources, backup)?
+    } else {
+        load_snapshot(shards, sources, backup)?
+    };
     if let Some(warning) = catalog.newer_backups_warning(backup) {
         loaded.warn(&warning);
     }
     Ok(Some(loaded))
+}
+
+/// Loads only the backup, with a warning if its journal has more.
+fn load_snapshot<'a>(shards: ClosedShards<'_>, sources: Sources<'a>, backup: &'a Backup) -> Result<Loaded> {
+    let mut loaded = shards.load(&sources.open(backup, ReplayExtent::Snapshot)?)?;
+    if backup.journal.is_none() {
+        return Ok(loaded);
+    }
+    // A damaged journal is a reason to name a backup, so it must not fail the restore.
+    let extent = match sources.archive.recovery_windows(sources.catalog, &backup.cluster) {
+        Ok(windows) => {
+            let window =
+                windows.iter().find(|(other, _)| other.name == backup.name).map(|(_, window)| window);
+            window
+                .filter(|window| window.until > window.from)
+                .map(|window| format!("until {}", window.until.rfc_3339()))
+        }
+        Err(error) => Some(format!("but could not be read ({error})")),
+    };
+    if let Some(extent) = extent {
+        loaded.warn(&format!(
+            "the journal was not replayed: it continues past this backup {extent}; to include its writes, create the \
+             cluster again with spec.restore.backup.replayJournal"
+        ));
+    }
+    Ok(loaded)
 }
 
 /// Loads the latest backup and replays its journal, if any. With `may_be_foreign`, the backup may come from
@@ -98,14 +134,21 @@ fn load_latest(
     may_be_foreign: bool,
 ) -> Result<Option<Loaded>> {
     let backup = sources.catalog.latest(&shards.task.cluster, may_be_foreign).map_err(Error::Refused)?;
-    let Some(backup) = backup else { return Ok(None) };
+    backup.map(|backup| load_to_last_write(shards, sources, backup)).transpose()
+}
+
+fn load_to_last_write<'a>(
+    shards: ClosedShards<'_>,
+    sources: Sources<'a>,
+    backup: &'a Backup,
+) -> Result<Loaded> {
     let source = sources.open_or_fall_back(backup, ReplayExtent::LastWrite)?;
     let loaded = match source.damage(None) {
         Some(why) => Err(broken_journal(&why)),
         None => shards.load(&source),
     };
     match loaded {
-        Ok(loaded) => Ok(Some(incomplete_if(loaded, source.gap_warning()))),
+        Ok(loaded) => Ok(incomplete_if(loaded, source.gap_warning())),
         Err(Error::Damaged(why)) => Err(sources.damage_error(backup, &BackupChoice::Latest, &why)),
         Err(error) => Err(error),
     }

@@ -77,7 +77,7 @@ impl<'a> Sources<'a> {
         );
         if let Some(name) = name.filter(|_| *choice != BackupChoice::LatestOwn) {
             remedies.push(format!(
-                "set spec.restore.backup.name to {name} without a pointInTime to load only that backup"
+                "set spec.restore.backup.name to {name} without pointInTime and replayJournal to load only that backup"
             ));
         }
         Error::Refused(format!("{why}; {}", remedies.join(", or ")))

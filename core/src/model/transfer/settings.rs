@@ -225,6 +225,8 @@ pub enum Consistency {
 pub enum BackupChoice {
     /// The backup with this name.
     Named(String),
+    /// The backup with this name, and its journal up to the last write.
+    NamedWithJournal(String),
     /// The newest backup, provided that it is unambiguous and comes from a cluster with the same name.
     Latest,
     /// Like `Latest`, but accepts a backup from any cluster. Used when `spec.restore` names an explicit path that

@@ -1,5 +1,7 @@
 //! Decides which backup is restored. A *lineage* is a series of backups with no data loss between them.
 
+use serde_json::json;
+
 use super::{Backup, Catalog};
 use crate::model::ids::ClusterKey;
 use crate::model::transfer::origin::{LineageCause, Origin};
@@ -20,7 +22,13 @@ impl Catalog {
         if candidates.is_empty() {
             candidates = self.lineage_ends();
         }
-        let candidate_list = || self.describe_candidates(&candidates, cluster);
+        let candidate_list = || {
+            let list = self.describe_candidates(&candidates, cluster);
+            match candidates.first().filter(|newest| newest.journal.is_some()) {
+                Some(newest) => format!("{list}; {}", replay_advice(cluster, &newest.name)),
+                None => list,
+            }
+        };
         let may_affect_choice =
             |name: &str| candidates.first().is_none_or(|newest| may_take_precedence(name, newest));
         if let Some((name, error)) = self.unreadable.iter().rfind(|(name, _)| may_affect_choice(name)) {
@@ -87,6 +95,16 @@ impl Catalog {
         }
         candidates
     }
+}
+
+/// Returns the command that restores a backup together with its journal.
+fn replay_advice(cluster: &ClusterKey, backup: &str) -> String {
+    let patch = json!({ "spec": { "restore": { "backup": { "name": backup, "replayJournal": true } } } });
+    format!(
+        "to include the writes in its journal, also set replayJournal: kubectl patch vkc {} -n {} --type=merge -p \
+         '{patch}'",
+        cluster.name, cluster.namespace
+    )
 }
 
 /// Whether the unreadable backup `name` might be a better choice for `latest` than `newest`. This is the case if it

@@ -111,7 +111,7 @@ impl World {
     ) -> Result<Option<(String, Backup)>, String> {
         let (cluster, folder) = (self.cluster_key(), self.folder_of(task));
         let chosen = match choice {
-            BackupChoice::Named(name) => folder.catalog.find(name),
+            BackupChoice::Named(name) | BackupChoice::NamedWithJournal(name) => folder.catalog.find(name),
             BackupChoice::Latest => folder.catalog.latest(&cluster, false)?,
             BackupChoice::LatestOfAny => folder.catalog.latest(&cluster, true)?,
             BackupChoice::At(time, _) => folder.catalog.find(self.backup_at(folder, *time)?),
@@ -127,7 +127,7 @@ impl World {
     pub(super) fn user_backup_choice(&self) -> BackupChoice {
         let catalog = &self.transfers.folder(&self.storage()).catalog;
         match (catalog.latest(&self.cluster_key(), false), catalog.newest_first().next()) {
-            (Err(_), Some(newest)) => BackupChoice::Named(newest.name.clone()),
+            (Err(_), Some(newest)) => BackupChoice::NamedWithJournal(newest.name.clone()),
             _ => BackupChoice::Latest,
         }
     }
