@@ -62,5 +62,7 @@ spec:
       s3: {bucket: backups, region: eu-central-1, secretName: shop-bucket}
       # Keep a copy of this key outside of Kubernetes.
       encryption: {secretName: shop-backup-key}
+  # If the cluster is created again, as by Velero or GitOps, it gets its data back. The first time, it starts empty.
+  restore: {backup: {name: latest, ifMissing: StartEmpty}}
   # The cluster cannot be deleted until you set this to false.
   deletionProtection: true

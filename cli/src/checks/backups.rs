@@ -142,6 +142,16 @@ pub(super) fn check_missing_backup(name: &str, desired: &Desired) -> Option<Find
     })
 }
 
+/// Warns if a cluster with a continuous backup would be empty after it is created again.
+pub(super) fn check_self_restore(name: &str, desired: &Desired) -> Option<Finding> {
+    (desired.has_journal() && !desired.restores_itself()).then(|| {
+        let text =
+            "if the ValkeyCluster is created again, as by Velero or GitOps, its latest data is not restored";
+        Finding::new(name, Level::Warning, text)
+            .with_next_step("set spec.restore to {backup: {name: latest, ifMissing: StartEmpty}}")
+    })
+}
+
 fn check_restore(cluster: &ValkeyCluster, restore: &LastRestore, now: Timestamp) -> Finding {
     let (name, text) = (cluster.name_any(), format!("last restore: {}", describe_restore(restore, now)));
     let is_recent = now.as_second() - restore.finished_at.0.as_second() < RECENT_RESTORE_S;

@@ -12,7 +12,7 @@ use valkey_cluster_core::model::{ClientAuth, Desired};
 use valkey_cluster_core::report::reason_for_error_reply;
 use valkey_cluster_core::resources::valkey_conf;
 
-use super::backups::{check_backups, check_missing_backup};
+use super::backups::{check_backups, check_missing_backup, check_self_restore};
 use super::certificate::check_certificate;
 use super::clients::{check_client_access, check_client_path};
 use super::facts::{ClusterFacts, Known};
@@ -90,6 +90,7 @@ pub fn check_cluster(facts: &ClusterFacts, workers: &Known<Vec<Node>>, now: Time
         }
         findings.extend(check_failover(&name, &desired, status));
         findings.extend(check_missing_backup(&name, &desired));
+        findings.extend(check_self_restore(&name, &desired));
         findings.extend(check_memory(facts, &desired));
         findings.extend(check_passwordless_access(&name, &desired));
         let workers = workers.as_deref().unwrap_or_default();

@@ -68,7 +68,7 @@ pub(super) fn for_change(old: &ValkeyCluster, (before, after): (&Desired, &Desir
         };
     }
     let is_added = before.restore.is_none() && after.restore.is_some();
-    let is_ignored = is_added && status.formed;
+    let is_ignored = is_added && status.formed && !after.restores_itself();
     RestoreForecast { note: is_ignored.then(|| IGNORED_NOTE.to_owned()), ..RestoreForecast::default() }
 }
 

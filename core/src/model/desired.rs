@@ -17,7 +17,7 @@ use super::failover_settings::{FailoverMode, FailoverSettings};
 use super::ids::{ClusterKey, Shard, Zone};
 use super::modules::Module;
 use super::spec_source::SpecSource;
-use super::transfer::{BackupSettings, RestoreSettings};
+use super::transfer::{BackupChoice, BackupSettings, RestoreSettings, Work};
 
 /// The desired cluster. Built from the custom resource by `api::desired`; constructed directly only in
 /// tests.
@@ -303,6 +303,13 @@ impl Desired {
     /// Whether a lost shard is loaded from a backup.
     pub fn refills_lost_shards(&self) -> bool {
         self.backup.as_ref().is_some_and(|backup| backup.refills)
+    }
+
+    /// Whether a cluster that is created again from this spec restores its own latest backup.
+    pub fn restores_itself(&self) -> bool {
+        let (Some(restore), Some(backup)) = (&self.restore, &self.backup) else { return false };
+        let Work::Restore { storage, choice: BackupChoice::Latest, .. } = &restore.work else { return false };
+        storage.to_string() == backup.storage.to_string()
     }
 
     /// Whether the spec includes this shard.

@@ -204,7 +204,7 @@ pub(super) fn refilling_problem(v: &ClusterView<'_>) -> Option<Problem> {
 pub(super) fn ignored_restore(s: &Snapshot) -> Option<String> {
     let recorded = &s.recorded;
     let is_ignored = recorded.formation_started && recorded.restore.is_none() && !recorded.was_restored;
-    (s.desired.restore.is_some() && is_ignored).then(|| {
+    (s.desired.restore.is_some() && !s.desired.restores_itself() && is_ignored).then(|| {
         "spec.restore applies only when a cluster is created and never overwrites existing data; create a \
          new cluster with it, or remove it and use kubectl valkey rewind"
             .to_owned()
