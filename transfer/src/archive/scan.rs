@@ -1,5 +1,6 @@
 //! Scans the journal from a backup onwards, verifying every segment and planning the replay.
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use valkey_cluster_core::model::transfer::TransferPhase;
@@ -22,8 +23,8 @@ pub(crate) struct JournalScan {
     pub(crate) segment_ranges: Vec<SegmentRange>,
     /// The header of the last intact segment.
     pub(crate) last: Option<Header>,
-    /// The newest Valkey version recorded in these segments.
-    pub(crate) version: Option<Version>,
+    /// The Valkey version that wrote each replication stream, by replication ID.
+    pub(crate) versions: BTreeMap<String, Version>,
     /// The peak memory usage recorded in these segments.
     pub(crate) peak_memory: PeakMemory,
     /// Why the scan stopped early, if the next segment is missing or damaged.
@@ -62,8 +63,10 @@ impl JournalScan {
             Some((run, range)) if *run == id.run => *range = *range.start()..=id.sequence,
             _ => self.segment_ranges.push((id.run.clone(), id.sequence..=id.sequence)),
         }
-        let versions = header.tracks.iter().filter_map(|track| track.server_version.parse().ok());
-        self.version = self.version.max(versions.max());
+        for track in &header.tracks {
+            self.versions
+                .extend(track.server_version.parse().ok().map(|version| (track.id.clone(), version)));
+        }
         self.highest_count = self.highest_count.max(header.bookmark.segments);
         self.peak_memory.add(header);
         self.last = Some(header.clone());

@@ -44,19 +44,25 @@ impl Source {
     /// Chooses an in-sync replica, falling back to the primary. Backing up a primary delays full syncs
     /// and slot migrations, and its fork delays clients.
     ///
-    /// Skips replicas that lack a module, because they appear in sync but have none of that module's keys.
+    /// Skips replicas that lack a module, because they appear in sync but have none of that module's keys, and
+    /// replicas with a newer version, whose snapshot the primary's version could not load after a rollback.
     /// Also uses the primary if all of the shard's slots are migrating. On a replica, the timer that aborts the
     /// fork if this process hangs is a blocking command, which needs a key in a slot that is not migrating.
     pub(super) fn open(shard: SurveyedShard, access: &Access, memory: Option<NodeMemory>) -> Result<Self> {
         let mut primary = Connection::open(&shard.nodes.primary, access)?;
         check_slots(&mut primary, &shard)?;
         let (modules, slots) = (primary.modules()?, shard.stable_slots());
+        let version = primary.info(&["server"])?.version()?;
         // Compare node IDs, because a replica's stable address may currently lead to the primary or another node.
         let primary_id = Some(shard.nodes.id.clone());
         let mut replica = shard.nodes.replicas.iter().filter(|_| !slots.is_empty()).find_map(|address| {
             let mut replica = Connection::open(address, access).ok()?;
             own_id(&mut replica).ok().filter(|id| *id != primary_id)?;
             replica.modules().ok().filter(|replica_modules| replica_modules.is_superset(&modules))?;
+            let replica_version = replica.info(&["server"]).ok()?.version().ok()?;
+            if replica_version.line() > version.line() {
+                return None;
+            }
             wait_for_writes(&mut replica, &primary.info(&["replication"]).ok()?).ok().map(|()| replica)
         });
         let mut stream = Connection::open(replica.as_ref().unwrap_or(&primary).address(), access)?;

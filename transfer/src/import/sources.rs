@@ -95,7 +95,9 @@ impl<'a> Sources<'a> {
         let databases =
             infos().flat_map(Info::used_databases).filter_map(|number| self.filter.target_of(number.into()));
         let requirements = Requirements {
-            version: infos().filter_map(|info| info.get("valkey_version")?.parse().ok()).max(),
+            versions: infos()
+                .filter_map(|info| Some((info.get("valkey_version")?.parse().ok()?, Slots::all())))
+                .collect(),
             databases: databases.max().map_or(0, |highest| highest + 1),
             data: SourceData { bytes: by_slot.collect(), shards, largest_value: 0 },
         };

@@ -49,8 +49,8 @@ pub(super) struct Target {
 
 /// The requirements that the nodes must meet to load the data.
 pub(crate) struct Requirements {
-    /// The newest Valkey version that wrote any of the data, or `None` for Redis.
-    pub(crate) version: Option<Version>,
+    /// The Valkey versions that wrote the data, each with its slots. Data from Redis has none.
+    pub(crate) versions: Vec<(Version, Slots)>,
     /// The highest non-empty database index, plus 1.
     pub(crate) databases: u64,
     /// The size and distribution of the data.
@@ -158,7 +158,8 @@ impl<'a> Targets<'a> {
         requirements: &Requirements,
     ) -> Result<Option<EncodedLayout>> {
         self.on_each(|target, node| {
-            check_version(target.version, requirements.version)?;
+            let own = requirements.versions.iter().filter(|(_, slots)| slots.overlaps(&target.shard.slots));
+            check_version(target.version, own.map(|(version, _)| *version).max())?;
             check_databases(node, requirements.databases)?;
             check_value_size(node, requirements.data.largest_value)
         })?;

@@ -4,7 +4,7 @@ use std::io::{BufRead, Write};
 
 use valkey_cluster_core::model::balance::mul_div;
 use valkey_cluster_core::model::slots::slot_of;
-use valkey_cluster_core::model::{SLOTS, Version};
+use valkey_cluster_core::model::{SLOTS, Slots, Version};
 use valkey_cluster_core::plan::algorithms::restore_layout::SourceData;
 use valkey_cluster_core::protocol::rdb::{Entry, Reader};
 
@@ -69,7 +69,7 @@ impl RdbFileStats {
 /// Returns the combined requirements of these files.
 pub(super) fn load_requirements(surveys: &[RdbFileStats]) -> Requirements {
     Requirements {
-        version: surveys.iter().filter_map(|survey| survey.version).max(),
+        versions: surveys.iter().filter_map(|survey| Some((survey.version?, Slots::all()))).collect(),
         databases: surveys.iter().map(|survey| survey.databases).max().unwrap_or(0),
         data: SourceData {
             bytes: sum_by_slot(surveys.iter().flat_map(|survey| survey.memory.iter().copied())),

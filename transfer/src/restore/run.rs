@@ -264,10 +264,9 @@ pub(super) fn load_requirements(
     slots: &Slots,
 ) -> Result<Requirements> {
     files.iter().try_for_each(|file| rdb::check_version(file.rdb_version))?;
-    let versions = files.iter().filter_map(|file| file.server_version.parse::<Version>().ok());
     let owners = files.iter().filter(|file| file.slots.overlaps(slots));
     Ok(Requirements {
-        version: versions.chain(scan.and_then(|scan| scan.version)).max(),
+        versions: versions_by_slots(files, scan),
         databases: files.iter().map(|file| file.databases).max().unwrap_or(0),
         data: SourceData {
             bytes: sum_by_slot(files.iter().flat_map(|file| file.memory_by_slot())),
@@ -275,6 +274,22 @@ pub(super) fn load_requirements(
             largest_value: files.iter().map(|file| file.largest_value).max().unwrap_or(0),
         },
     })
+}
+
+/// Returns the Valkey versions that wrote the data, each with the slots that it wrote.
+fn versions_by_slots(files: &[&ShardFile], scan: Option<&JournalScan>) -> Vec<(Version, Slots)> {
+    let version_of = |file: &&ShardFile| file.server_version.parse::<Version>().ok();
+    let Some(scan) = scan else {
+        let with_slots = |file: &&ShardFile| Some((version_of(file)?, file.slots.or(&file.imported_slots)));
+        return files.iter().filter_map(with_slots).collect();
+    };
+    let mut versions = Vec::new();
+    for leg in scan.replay.owners.iter().chain(&scan.replay.importers) {
+        let snapshot = files.iter().find(|file| Some(file.shard) == leg.route.shard).and_then(version_of);
+        let streams = leg.route.pieces.iter().filter_map(|piece| scan.versions.get(&piece.id).copied());
+        versions.extend(streams.chain(snapshot).max().map(|version| (version, leg.slots.clone())));
+    }
+    versions
 }
 
 /// Rejects files that contain a module type that the nodes do not support.
