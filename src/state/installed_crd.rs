@@ -40,6 +40,7 @@ impl InstalledCrd {
         let mut status = status.clone();
         if self <= Self::WithoutNodes {
             status.nodes = Vec::new();
+            status.topology.iter_mut().for_each(|shard| shard.image = None);
             status.last_loss.iter_mut().for_each(|loss| loss.refill = None);
         }
         if self <= Self::WithoutRefillSource {

@@ -481,6 +481,10 @@ pub struct ShardTopology {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub slots: String,
 
+    /// The image that wrote the shard's data, if it is not `status.image`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image: Option<String>,
+
     /// The member that serves the slots.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub primary: Option<MemberRef>,

@@ -209,6 +209,8 @@ pub struct RecordedState {
     pub shape: Option<DataLayout>,
     /// The last image that reached every shard (`status.image`).
     pub image: Option<String>,
+    /// The image that wrote each shard's data (`status.topology`, or else `status.image`).
+    pub data_images: BTreeMap<Shard, String>,
     /// The IDs of the warnings in the `KnownFault` condition.
     pub known_faults: Vec<String>,
     /// The Secrets that were generated, each with its last rotation request (`status.generatedSecrets`).

@@ -17,7 +17,11 @@ use crate::model::{HandOverRequest, PodName, RecordedState, Shard};
 pub fn recorded_state(status: &ValkeyClusterStatus) -> RecordedState {
     let with_slots = status.topology.iter().filter(|shard| !shard.slots.is_empty());
     let slots_of = |t: &ShardTopology| Some((Shard(t.shard.try_into().ok()?), t.slots.parse().ok()?));
+    let image_of = |t: &ShardTopology| {
+        Some((Shard(t.shard.try_into().ok()?), t.image.clone().or_else(|| status.image.clone())?))
+    };
     RecordedState {
+        data_images: with_slots.clone().filter_map(image_of).collect(),
         slots: with_slots.clone().filter_map(slots_of).collect(),
         formation_started: status.formed,
         formation_complete: !status.topology.is_empty(),

@@ -10,7 +10,7 @@ use crate::view::ClusterView;
 /// Returns a message while `spec.canaryShards` is holding back an update.
 pub(super) fn canary_hold_message(s: &Snapshot) -> Option<String> {
     let held: Vec<_> = s.desired.shards().filter_map(|shard| s.rollout.held.get(&shard)).collect();
-    if held.is_empty() {
+    if held.is_empty() || s.desired.canary_shards.is_none() {
         return None;
     }
     let images: BTreeSet<String> = held.iter().map(|held| held.image.clone()).collect();

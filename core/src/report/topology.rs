@@ -5,8 +5,11 @@ use std::collections::BTreeSet;
 
 use super::health::Health;
 use crate::api::{MemberRef, ReplicaRef, ShardTopology, ValkeyClusterStatus};
+use crate::model::transfer::journal::JournalReport;
 use crate::model::{Role, Shard};
-use crate::view::Member;
+use crate::plan::analysis::journal::journal_report;
+use crate::resources::rollout::canary::{is_newer_release, stable_image};
+use crate::view::{ClusterView, Member};
 
 /// Size budget for worker names in bytes, out of etcd's 1.5 MiB object limit. It covers 6,000 Pods with
 /// 63-character worker names, but names can be up to 253 characters long.
@@ -30,10 +33,13 @@ pub(super) fn cluster_topology(
         .chain(recorded)
         .chain(health.plan.lost_slots.keys().copied())
         .collect();
+    let stable = stable_image(health.view.snapshot);
     let listed_shards = shards
         .into_iter()
         .filter(|s| health.view.snapshot.desired.wants(*s) || is_still_listed(health, *s, previous_topology));
-    within_size_limit(listed_shards.map(|shard| shard_topology(health, shard, previous_topology)).collect())
+    within_size_limit(
+        listed_shards.map(|shard| shard_topology(health, shard, previous_topology, stable)).collect(),
+    )
 }
 
 /// Omits all worker names if together they exceed the size budget.
@@ -66,6 +72,7 @@ fn shard_topology(
     health: &Health<'_, '_>,
     shard: Shard,
     previous_topology: &[ShardTopology],
+    stable_image: Option<&str>,
 ) -> ShardTopology {
     let ordinal = i32::from(shard.0);
     let last = previous_topology.iter().find(|t| t.shard == ordinal);
@@ -81,9 +88,25 @@ fn shard_topology(
                 None => last.map(|t| t.slots.clone()).unwrap_or_default(),
             },
         },
+        image: data_image(health.view, shard).filter(|image| Some(*image) != stable_image).map(str::to_owned),
         primary: primary.map(|(m, _)| MemberRef { pod: m.pod.name.to_string(), worker: worker_name(m) }),
         replicas: replica_refs(health, shard, last),
     }
+}
+
+/// Returns the image that can load the shard's backup and journal. After a downgrade, that is the previous image until
+/// the journal has a new backup.
+fn data_image<'a>(v: &ClusterView<'a>, shard: Shard) -> Option<&'a str> {
+    let s = v.snapshot;
+    let recorded = s.recorded.data_images.get(&shard).map(String::as_str);
+    let Some((primary, node)) = v.primary(shard) else { return recorded };
+    let is_recoverable = |report: &JournalReport| {
+        report.followed.contains(&node.id) && !report.unrecoverable.contains(&node.id)
+    };
+    let needs_previous = s.desired.has_journal()
+        && recorded.is_some_and(|previous| is_newer_release(previous, &primary.pod.image))
+        && !journal_report(s).is_some_and(is_recoverable);
+    if needs_previous { recorded } else { Some(primary.pod.image.as_str()).filter(|image| !image.is_empty()) }
 }
 
 /// Returns a shard's replicas. A previously listed replica that is unreachable is kept and marked as
@@ -151,6 +174,7 @@ mod tests {
             ShardTopology {
                 shard: shard.into(),
                 slots: slots.join(" "),
+                image: None,
                 primary: Some(MemberRef { pod: pod(0), worker: worker.to_owned() }),
                 replicas: (1..copies).map(replica).collect(),
             }

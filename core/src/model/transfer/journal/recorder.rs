@@ -331,10 +331,15 @@ impl Recorder {
     /// snapshot.
     pub fn unrecoverable(&self) -> impl Iterator<Item = &NodeId> {
         let is_readable = self.base.as_ref().is_some_and(|base| self.can_decrypt(&base.start));
-        let primaries = self.connected_streams().map(|(_, primary)| primary);
-        primaries
-            .filter(move |primary| !is_readable || !self.is_replayable(&primary.end.id))
-            .map(|primary| &primary.node)
+        let is_too_old = |track: &Track, primary: &Primary| {
+            track.is_downgrade(primary.version)
+                || self.base.as_ref().is_some_and(|base| track.was_downgraded_since(base))
+        };
+        self.connected_streams()
+            .filter(move |(stream, primary)| {
+                !is_readable || !self.is_replayable(&primary.end.id) || is_too_old(&stream.track, primary)
+            })
+            .map(|(_, primary)| &primary.node)
     }
 
     /// Returns, by replication ID, the offset up to which a restore would have every write, if it restored to this
@@ -389,6 +394,8 @@ impl Recorder {
             Some("the journal has a gap")
         } else if self.serving_tracks().any(|track| track.has_shrunk_since(base)) {
             Some("maxmemory was lowered, so the journal may not fit")
+        } else if self.serving_tracks().any(|track| track.was_downgraded_since(base)) {
+            Some("a primary runs an older Valkey version, which cannot load the journal")
         } else {
             None
         }

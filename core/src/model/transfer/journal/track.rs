@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::bookmark::Start;
-use crate::model::ids::Moment;
+use crate::model::ids::{Moment, Version};
 use crate::model::lost_writes::StreamPosition;
 use crate::model::slots::Slots;
 
@@ -51,6 +51,9 @@ pub struct Track {
     /// The time of the last segment in which `maxmemory` was lowered.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shrunk_at: Option<Moment>,
+    /// The time of the last segment in which an older Valkey release line took over.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub downgraded_at: Option<Moment>,
     /// The bytes that counted against `maxmemory`; 0 in the segments of earlier releases.
     pub used_memory: u64,
 }
@@ -115,6 +118,16 @@ impl Track {
     /// not fit.
     pub(super) fn has_shrunk_since(&self, base: &BaseSnapshot) -> bool {
         self.shrunk_at.is_some_and(|at| at > base.start.bookmark.at)
+    }
+
+    /// Whether a replay from this snapshot includes data from a newer Valkey release line than the primary's.
+    pub(super) fn was_downgraded_since(&self, base: &BaseSnapshot) -> bool {
+        self.downgraded_at.is_some_and(|at| at > base.start.bookmark.at)
+    }
+
+    /// Whether this version is of an older release line than the one that was last recorded.
+    pub(super) fn is_downgrade(&self, version: Version) -> bool {
+        self.server_version.parse().is_ok_and(|before: Version| version.line() < before.line())
     }
 
     /// Records the primary's `maxmemory`, and sets `shrunk_at` if it is lower than before or replaces "no limit".

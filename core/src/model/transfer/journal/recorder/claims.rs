@@ -168,6 +168,9 @@ impl Recorder {
         (track.end, track.seen_at, track.epoch) = (offset, observation.at, observation.primary.epoch);
         track.slots = observation.primary.slots.clone();
         track.used_memory = observation.primary.used_memory;
+        if track.is_downgrade(observation.primary.version) {
+            track.downgraded_at = Some(closed_at);
+        }
         track.server_version = observation.primary.version.to_string();
         stream.last = Some(observation.clone());
     }

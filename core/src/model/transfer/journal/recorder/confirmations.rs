@@ -36,6 +36,7 @@ impl Recorder {
         if !self.can_decrypt(&base.start)
             || !stream.track.is_reached_from(base)
             || stream.track.has_shrunk_since(base)
+            || stream.track.was_downgraded_since(base)
         {
             return false;
         }
