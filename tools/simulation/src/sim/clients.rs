@@ -32,6 +32,8 @@ pub struct Clients {
     pub slots_with_losses: BTreeSet<u16>,
     /// The slots whose keys were purged on request.
     pub purged_slots: BTreeSet<u16>,
+    /// The purged slots in which `WAITAOF` has not confirmed a later write yet.
+    pub just_purged: BTreeSet<u16>,
     /// Number of acknowledged writes.
     pub acknowledged_writes: u64,
     /// Nodes whose writes are expected to be lost when they exit: unreachable nodes that the operator
@@ -161,6 +163,7 @@ impl Clients {
     /// Stops expecting the keys in these slots, because the spec asked to drop them.
     pub(crate) fn record_purge(&mut self, slots: &Slots) {
         self.purged_slots.extend(self.acknowledged.keys().filter(|slot| slots.contains(**slot)));
+        self.just_purged.extend(self.acknowledged.keys().filter(|slot| slots.contains(**slot)));
         self.acknowledged.retain(|slot, _| !slots.contains(*slot));
     }
 

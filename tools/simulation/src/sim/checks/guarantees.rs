@@ -24,8 +24,8 @@ const STALL_DETECTION_MS: i64 = 2_000;
 /// can reach the winner to pause it.
 const ELECTION_OVERLAP_MS: i64 = 1_000;
 
-/// Once a primary that lacks confirmed writes has served for this many milliseconds, the operator may keep its
-/// data and report the loss instead of refilling the shard.
+/// Once a primary that lacks confirmed writes has served for this many milliseconds, the operator may leave the
+/// decision to the user instead of refilling the shard.
 const KEEP_STALE_PRIMARY_AFTER_MS: i64 = 30_000;
 
 /// Milliseconds that a healthy leader may take to react to a new encryption key.
@@ -91,7 +91,8 @@ impl World {
     /// Checks that every node's fence (`min-replicas-to-write`) is at least as strict as the one recorded
     /// in the status.
     fn unenforced_fence(&self) -> Option<String> {
-        for member in self.resource.status.as_ref()?.in_sync.iter().flat_map(|set| &set.members) {
+        let sets = &self.resource.status.as_ref()?.in_sync;
+        for member in sets.iter().flat_map(|set| set.members.iter().chain(&set.excluded)) {
             let Some(recorded) = member.min_replicas else { continue };
             let Some(node) = self.valkey.nodes.get(&NodeId::new(&member.node)) else { continue };
             if WriteCondition::in_settings(&node.config)?.replicas < u64::from(recorded.unsigned_abs()) {
@@ -122,22 +123,23 @@ impl World {
         let is_reachable_by_operator =
             self.processes.iter().any(|process| self.is_running(process) && self.can_query(process, new));
         is_within(old.resumed_at, STALL_DETECTION_MS)
-            || self.resource.desired.failover.give_up_after_ms.is_some()
+            || self.checks.partitions.presumed_dead.iter().any(|id| self.valkey.nodes.contains_key(id))
             || is_force_deleted
             || (is_within(new.elected_at, ELECTION_OVERLAP_MS) && !is_reachable_by_operator)
     }
 
-    /// Checks that a writable primary has every confirmed write, unless a newer primary has replaced it. A
+    /// Checks that a writable primary has every confirmed write, unless `Fast` has replaced it. A
     /// missing write is not an immediate violation if Valkey elected the primary, or if the operator promoted
     /// it and exited before updating the status (see `unrecorded_promotion_tick`). The write is then added to
     /// `missing`: a refill must restore it later, or the status must report its loss.
     fn missing_confirmed_write(&mut self) -> Option<String> {
+        let is_fast = self.resource.desired.failover.mode != FailoverMode::Safe;
         for (slot, write) in &self.checks.guarantees.confirmed {
             let owners = self.valkey.nodes.values().filter(|n| n.cluster == 0 && n.slots.contains(*slot));
             let Some(owner) = owners.max_by_key(|node| node.epoch) else { continue };
             if !self.is_writable(owner)
-                || self.has_newer_owner(owner, *slot)
-                || self.clients.purged_slots.contains(slot)
+                || (is_fast && self.has_newer_owner(owner, *slot))
+                || self.clients.just_purged.contains(slot)
             {
                 continue;
             }
@@ -205,8 +207,12 @@ impl World {
         }
     }
 
-    /// Stops expecting the writes that a long-serving primary lacks, once the status reports their loss.
+    /// Stops expecting the writes that a long-serving primary lacks, once the user has accepted their loss and the
+    /// status reports it.
     fn accept_reported_losses(&mut self) {
+        if self.resource.accept_loss.is_empty() {
+            return;
+        }
         let Some(loss) = self.resource.status.as_ref().and_then(|status| status.last_loss.as_ref()) else {
             return;
         };
@@ -232,11 +238,13 @@ impl World {
             return false;
         }
         let previous_value = guarantees.confirmed.get(&slot).map_or(0, |write| write.value);
-        if value <= previous_value {
+        // A lower value shows that the counter has started over since a purge.
+        let follows_purge = value < previous_value && self.clients.just_purged.remove(&slot);
+        if value <= previous_value && !follows_purge {
             return false;
         }
         guarantees.confirmed.insert(slot, ConfirmedWrite { value, position: Some(position) });
-        self.tally.increment_by(tally::CONFIRMED, value - previous_value);
+        self.tally.increment_by(tally::CONFIRMED, value.saturating_sub(previous_value));
         true
     }
 
@@ -259,7 +267,7 @@ impl World {
     ) {
         let guarantees = &mut self.checks.guarantees;
         for (slot, write) in &mut guarantees.confirmed {
-            if !slots.contains(*slot) || self.clients.purged_slots.contains(slot) {
+            if !slots.contains(*slot) || self.clients.just_purged.contains(slot) {
                 continue;
             }
             let is_stale = match (guarantees.missing.remove(slot), stream_by_slot.get(slot)) {
@@ -283,6 +291,14 @@ impl World {
                 self.now,
                 format!("Refill: slots {slots} start empty, although the status knew a backup"),
             );
+        }
+    }
+
+    /// Checks that a node that gets lost slots without any keys is closed until they are loaded.
+    pub(crate) fn check_receiver_of_lost_slots(&mut self, id: &NodeId, slots: &Slots) {
+        let node = &self.valkey.nodes[id];
+        if !node.is_closed() && !node.data.keys().any(|slot| slots.contains(*slot)) {
+            self.check_empty_start(slots);
         }
     }
 

@@ -200,7 +200,7 @@ impl World {
     }
 
     /// Returns an error if, during a partition, two nodes accept writes for one slot for longer than the node
-    /// timeout plus `SPLIT_BRAIN_MARGIN_MS`. Skipped if some primary was replaced without a fence.
+    /// timeout plus `SPLIT_BRAIN_MARGIN_MS`. Skips the slots of primaries that were replaced without a fence.
     fn prolonged_split_brain(&mut self) -> Option<String> {
         let (mut writable, mut contested) = (Slots::none(), Slots::none());
         if !self.valkey.partitioned.is_empty() {
@@ -210,10 +210,9 @@ impl World {
             }
         }
         let partitions = &mut self.checks.partitions;
+        let contested = contested.minus(&partitions.unfenced_slots);
         if contested.is_empty() {
             partitions.overlap_since = None;
-        }
-        if contested.is_empty() || !partitions.unfenced_slots.is_empty() {
             return None;
         }
         let lasted_ms = (self.now - *partitions.overlap_since.get_or_insert(self.now)) * TICK_MS;
@@ -245,7 +244,8 @@ impl World {
                 write.lost_at = write.lost_at.map(|_| self.now);
             }
             if let Some(lost_at) = write.lost_at {
-                if self.reports_loss_of(&write) || self.was_loss_undetectable(&id, lost_at) {
+                let was_unfenced = self.checks.partitions.unfenced_slots.contains(write.slot);
+                if was_unfenced || self.reports_loss_of(&write) || self.was_loss_undetectable(&id, lost_at) {
                     continue;
                 }
                 if self.now - lost_at.max(self.checks.partitions.impaired_at) > REACTION_TICKS {
@@ -269,8 +269,8 @@ impl World {
     }
 
     /// Whether the operator may have been unable to detect this former primary's lost writes: the node exited
-    /// right after rejoining, the leader that saw it go unreachable exited, or some primary was replaced
-    /// without a fence. Standbys do not count, since they do not write the status.
+    /// right after rejoining, or the leader that saw it go unreachable exited.
+    /// Standbys do not count, since they do not write the status.
     fn was_loss_undetectable(&self, id: &NodeId, lost_at: i64) -> bool {
         let partitions = &self.checks.partitions;
         let has_exited = !self.valkey.nodes.contains_key(id)
@@ -284,7 +284,7 @@ impl World {
         let has_lost_process =
             partitions.restarted_at > 0 || !self.processes.iter().all(|p| self.has_power(p));
         let is_forgotten = has_lost_process && !leaders.any(|(operator, _)| knows_of_loss(operator));
-        has_exited || is_forgotten || !partitions.unfenced_slots.is_empty()
+        has_exited || is_forgotten
     }
 
     /// Returns an error if a fence stops a primary although the operator and the network are healthy.

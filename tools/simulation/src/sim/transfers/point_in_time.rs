@@ -46,7 +46,13 @@ impl World {
             {
                 routes.add(&segment.header);
             }
-            if routes.replay(&Slots::all()).owners.iter().any(|leg| self.differs_from_actual(leg, time)) {
+            let was_observed = |leg: &&SlotRoute| {
+                let id = leg.route.pieces.last().map(|piece| &piece.id);
+                last.header.tracks.iter().any(|track| Some(&track.id) == id && track.seen_at >= time)
+            };
+            // A primary's writes after the journal last observed it may have been lost in a failover.
+            let legs = routes.replay(&Slots::all()).owners;
+            if legs.iter().filter(was_observed).any(|leg| self.differs_from_actual(leg, time)) {
                 return true;
             }
         }
@@ -54,19 +60,11 @@ impl World {
     }
 
     /// Whether replaying `leg` (some slots, and the stream pieces that rebuild them) gives other data than
-    /// their primary had at `time`. Primaries that have since been replaced are exempt, because their last
-    /// writes may have been lost.
+    /// their primary had at `time`.
     fn differs_from_actual(&self, leg: &SlotRoute, time: Moment) -> bool {
         let (journal, last) =
             (&self.transfers.journal, leg.route.pieces.last().expect("a route should not be empty"));
-        // Only the streams of current primaries have an entry for the current time.
-        let Some(offset_history) = journal
-            .offset_history
-            .get(&last.id)
-            .filter(|offset_history| offset_history.contains_key(&self.moment()))
-        else {
-            return false;
-        };
+        let Some(offset_history) = journal.offset_history.get(&last.id) else { return false };
         let Some((_, actual)) = offset_history.range(..=time).next_back() else { return false };
         let counters = |offset| {
             let state = journal.state_at(&last.id, offset).into_iter().flatten();

@@ -6,6 +6,7 @@ use valkey_cluster_operator::model::transfer::{RewindRequest, TransferResult};
 use valkey_cluster_operator::model::{Moment, Slots};
 
 use crate::sim::state::transfers::{Counters, Folder};
+use crate::sim::valkey::Node;
 use crate::sim::world::World;
 
 impl World {
@@ -47,7 +48,10 @@ impl World {
 
     /// Returns the data (one counter per slot) that a restore to this time would load.
     fn counters_at(&self, time: Moment) -> Result<Counters, String> {
-        let folder = self.transfers.folder(&self.storage());
+        self.counters_in(self.transfers.folder(&self.storage()), time)
+    }
+
+    fn counters_in(&self, folder: &Folder, time: Moment) -> Result<Counters, String> {
         let name = self.backup_at(folder, time)?;
         Ok(self.replayed(folder, name, &Slots::all(), Some(time)).ok_or("the backup has no journal")?.0)
     }
@@ -85,7 +89,11 @@ impl World {
     /// Returns an error unless undoing the rewind would restore every write that it discarded. This must hold
     /// even after expired backups have been deleted.
     fn unrestorable_write(&self, rewind: &RewindStatus) -> Option<String> {
-        let restored = match self.counters_at(Moment::from_rfc_3339(rewind.undo_to.as_ref()?)?) {
+        let time = Moment::from_rfc_3339(rewind.undo_to.as_ref()?)?;
+        // If the spec has moved to another storage since, the journal is still in the previous one.
+        let in_any_storage =
+            self.transfers.folders.values().find_map(|folder| self.counters_in(folder, time).ok());
+        let restored = match in_any_storage.map_or_else(|| self.counters_at(time), Ok) {
             Ok(restored) => restored,
             Err(why) => return Some(format!("it cannot be undone, because {why}")),
         };
@@ -101,7 +109,14 @@ impl World {
     /// loaded.
     fn node_open_to_clients(&self) -> Option<String> {
         let mut nodes = self.valkey.nodes.values().filter(|node| node.cluster == 0 && !node.data.is_empty());
-        nodes.find(|node| !node.is_closed()).map(|node| format!("{} is open to clients", node.id))
+        // A node that was replaced behind a partition may serve stale reads.
+        let is_replaced = |node: &Node| {
+            self.valkey.is_out_of_contact(node)
+                && self.kube.by_uid(&node.uid).is_none_or(|object| object.pod.terminating)
+        };
+        nodes
+            .find(|node| !node.is_closed() && !is_replaced(node))
+            .map(|node| format!("{} is open to clients", node.id))
     }
 
     /// Returns an error unless the shards reopen with exactly the data that they had at the target time.

@@ -253,6 +253,9 @@ impl World {
                 let facts = self.verified_facts(on).map_err(stale)?;
                 let verdict = failover_guard::check_reassign_lost_slots(&facts, slots);
                 let missing = self.apply_guard("restore", verdict, || slots.clone())?;
+                if matches!(step, NodeStep::ReassignLostSlots { .. }) {
+                    self.check_receiver_of_lost_slots(&on.node, &missing);
+                }
                 self.valkey.add_slots(&on.node, &missing).map_err(StepError::Stale)?;
                 self.valkey.bump_epoch(&on.node);
             }

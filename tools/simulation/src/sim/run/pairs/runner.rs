@@ -29,6 +29,8 @@ const BRIEF_FAULT_SECONDS: i64 = 3;
 
 /// How long a cluster may take to recover despite a fault that never heals, in milliseconds.
 const RECOVERY_MS: i64 = 120_000;
+/// How much longer it may take if it waits for a timeout, such as that of a rewind, in milliseconds.
+const SLOW_RECOVERY_MS: i64 = 300_000;
 
 /// Runs each pair on a clone of a world that is built once per cluster, change and stage.
 #[derive(Debug, Default)]
@@ -91,7 +93,18 @@ fn run_without_healing(mut world: World, events: &[(i64, Action)], faults: usize
         }
         world.apply_action(action, false);
     }
-    let (deadline, mut down_at) = (world.now + ticks(RECOVERY_MS), world.now);
+    await_recovery(&mut world, RECOVERY_MS);
+    if world.unlisted_wait(faults).is_some() {
+        await_recovery(&mut world, SLOW_RECOVERY_MS);
+    }
+    let violation = world.checks.first_violation.clone().map(|(_, why)| why);
+    let failure = violation.or_else(|| world.unlisted_wait(faults));
+    finish_run(world, failure)
+}
+
+/// Advances until the cluster has served for a while, for at most this many milliseconds.
+fn await_recovery(world: &mut World, limit_ms: i64) {
+    let (deadline, mut down_at) = (world.now + ticks(limit_ms), world.now);
     while world.now < deadline
         && world.now - down_at < 2 * QUIET_TICKS
         && world.checks.first_violation.is_none()
@@ -101,9 +114,6 @@ fn run_without_healing(mut world: World, events: &[(i64, Action)], faults: usize
             down_at = world.now;
         }
     }
-    let violation = world.checks.first_violation.clone().map(|(_, why)| why);
-    let failure = violation.or_else(|| world.unlisted_wait(faults));
-    finish_run(world, failure)
 }
 
 /// Runs a change without faults, and returns the world after each tick in which a member, a role, a slot's owner,
