@@ -111,3 +111,112 @@ fn with_changes(stored: &StoredSets, changes: &SetChanges) -> InSyncSets {
 fn stale_outcome() -> Outcome {
     Outcome::Stale("the in-sync replicas in the status have since changed".to_owned())
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use futures::executor::block_on;
+
+    use super::*;
+    use crate::model::in_sync::InSyncSet;
+    use crate::model::{Moment, NodeId, Shard};
+
+    /// Records the stages that ran.
+    #[derive(Default)]
+    struct Stages {
+        stored: InSyncSets,
+        /// The results of the next writes, last first. Further writes succeed.
+        writes: Vec<Result<bool, ()>>,
+        /// What another process stores when a write conflicts.
+        rival: Option<InSyncSets>,
+        has_old_crd: bool,
+        is_first_shard_down: bool,
+        log: Vec<String>,
+    }
+
+    impl InSyncEffects for Stages {
+        type Error = ();
+
+        async fn read(&mut self) -> Result<Option<StoredSets>, ()> {
+            Ok(Some(StoredSets { sets: self.stored.clone(), version: None }))
+        }
+
+        async fn can_store(&mut self, _: &InSyncSets) -> Result<bool, ()> {
+            Ok(!self.has_old_crd)
+        }
+
+        async fn tighten(&mut self, changes: &[&SetChange]) -> Vec<Outcome> {
+            self.log.push(format!("tighten {}", changes.len()));
+            let mut outcomes = vec![Outcome::Done; changes.len()];
+            if let Some(first) = outcomes.first_mut().filter(|_| self.is_first_shard_down) {
+                *first = Outcome::Failed("down".to_owned());
+            }
+            outcomes
+        }
+
+        async fn write(&mut self, sets: &InSyncSets, _: Option<&str>) -> Result<bool, ()> {
+            self.log.push(format!("write {}", sets.len()));
+            let result = self.writes.pop().unwrap_or(Ok(true));
+            if let Some(rival) = self.rival.take() {
+                self.stored = rival;
+            }
+            result
+        }
+
+        async fn relax(&mut self, changes: &[&SetChange]) -> Vec<Outcome> {
+            self.log.push(format!("relax {}", changes.len()));
+            Vec::new()
+        }
+    }
+
+    fn set() -> InSyncSet {
+        InSyncSet {
+            primary: NodeId::new("a"),
+            epoch: 1,
+            since: Moment(0),
+            members: BTreeMap::new(),
+            excluded: BTreeMap::new(),
+            successor: None,
+            loss: None,
+        }
+    }
+
+    /// Records the first sets of two shards, and returns the outcome and the stages.
+    fn run(mut stages: Stages) -> (Result<Outcome, ()>, String) {
+        let changes =
+            [0, 1].map(|shard| (Shard(shard), SetChange { to: Some(set()), ..SetChange::default() }));
+        let outcome = block_on(change_sets(&mut stages, &changes.into()));
+        (outcome, stages.log.join(", "))
+    }
+
+    #[test]
+    fn retries_conflict_with_other_fields() {
+        let stages = Stages { writes: vec![Ok(false)], ..Stages::default() };
+        assert_eq!(run(stages), (Ok(Outcome::Done), "tighten 2, write 2, write 2, relax 2".to_owned()));
+    }
+
+    #[test]
+    fn never_relaxes_without_confirmed_write() {
+        let lost_reply = Stages { writes: vec![Err(())], ..Stages::default() };
+        assert_eq!(run(lost_reply), (Err(()), "tighten 2, write 2".to_owned()));
+        let overtaken =
+            Stages { writes: vec![Ok(false)], rival: Some([(Shard(1), set())].into()), ..Stages::default() };
+        assert_eq!(run(overtaken), (Ok(stale_outcome()), "tighten 2, write 2".to_owned()));
+    }
+
+    #[test]
+    fn tightens_nothing_that_cannot_be_recorded() {
+        let old_crd = Stages { has_old_crd: true, ..Stages::default() };
+        assert_eq!(run(old_crd), (Ok(Outcome::Failed(OUTDATED_CRD.to_owned())), String::new()));
+        let outdated_plan = Stages { stored: [(Shard(0), set())].into(), ..Stages::default() };
+        assert_eq!(run(outdated_plan), (Ok(stale_outcome()), String::new()));
+    }
+
+    #[test]
+    fn records_only_tightened_shards() {
+        let (outcome, log) = run(Stages { is_first_shard_down: true, ..Stages::default() });
+        assert_eq!(outcome, Ok(Outcome::Failed("down".to_owned())));
+        assert_eq!(log, "tighten 2, write 1, relax 1");
+    }
+}

@@ -20,6 +20,7 @@ mod bad_inputs;
 mod every_setting;
 mod forced_failover;
 mod formation;
+mod in_sync;
 mod lockouts;
 mod monitor_connections;
 mod observation_cost;

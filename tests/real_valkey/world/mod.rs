@@ -30,6 +30,7 @@ use crate::world::clients::Clients;
 pub(crate) use crate::world::operator::FAILED_STEPS_PREFIX;
 use crate::world::operator::{MIN_IDLE_TIME, Operator, PlanLog};
 use crate::world::operator_faults::PendingFaults;
+pub(crate) use crate::world::operator_faults::SetWriteFault;
 use crate::world::user::User;
 use crate::world::workers::Machines;
 

@@ -45,6 +45,19 @@ pub(crate) struct PendingFaults {
     pub forbidden: BTreeSet<&'static str>,
     /// Addresses that the operators cannot reach.
     pub hidden: BTreeSet<IpAddr>,
+    /// What happens to the next write of `status.inSync`.
+    pub set_write: Option<SetWriteFault>,
+    /// Whether the CRD has no `status.inSync`.
+    pub lacks_in_sync_field: bool,
+}
+
+/// A fault of a write of `status.inSync`, which comes between tightening and relaxing the nodes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum SetWriteFault {
+    Conflict,
+    LostReply,
+    CrashBefore,
+    CrashAfter,
 }
 
 /// What happens to one effect: it succeeds, is rejected without being applied, or is applied but loses its reply.
@@ -137,6 +150,10 @@ impl ProcessFaults {
         if call.verb == "get" && lock(&self.pending_faults).forbidden.contains(call.name.as_str()) {
             return Some(Fault::Refuse(403, "Forbidden"));
         }
+        // The rest of the status is written with server-side apply.
+        if call.resource == "valkeyclusters/status" && call.is_merge_patch {
+            return self.set_write_fault();
+        }
         // Reads, and writes of events, leases and the status, do not count as effects.
         let is_report = ["events", "leases", "valkeyclusters/status"].contains(&call.resource.as_str());
         if is_report || ["get", "list", "watch"].contains(&call.verb) {
@@ -148,6 +165,25 @@ impl ProcessFaults {
             Some((EffectResult::Lost, _)) => Some(Fault::BreakAfter),
             Some((EffectResult::Succeeds, true)) => Some(Fault::Delay(EFFECT_DELAY)),
             Some((EffectResult::Succeeds, false)) => None,
+        }
+    }
+
+    fn set_write_fault(&self) -> Option<Fault> {
+        let mut faults = lock(&self.pending_faults);
+        if faults.lacks_in_sync_field {
+            return Some(Fault::PruneStatus("inSync"));
+        }
+        match faults.set_write.take()? {
+            SetWriteFault::Conflict => Some(Fault::Refuse(409, "Conflict")),
+            SetWriteFault::LostReply => Some(Fault::BreakAfter),
+            SetWriteFault::CrashBefore => {
+                self.die();
+                Some(Fault::Silence)
+            }
+            SetWriteFault::CrashAfter => {
+                self.die();
+                None
+            }
         }
     }
 

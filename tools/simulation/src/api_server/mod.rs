@@ -39,6 +39,8 @@ pub struct Call {
     pub name: String,
     /// Whether only the metadata is requested.
     pub metadata_only: bool,
+    /// Whether the body is a JSON merge patch.
+    pub is_merge_patch: bool,
 }
 
 /// The effect of a fault on a request.
@@ -54,6 +56,8 @@ pub enum Fault {
     Break,
     /// The server executes the request, and the connection breaks before the reply.
     BreakAfter,
+    /// The server ignores this field of the status, as if the CRD lacked it.
+    PruneStatus(&'static str),
 }
 
 type FaultFn = Box<dyn FnMut(&Call) -> Option<Fault> + Send>;

@@ -18,17 +18,22 @@ use super::{ApiServer, Call, Fault};
 
 type Reply = Response<UnsyncBoxBody<Bytes, Infallible>>;
 
+const MERGE_PATCH: &str = "application/merge-patch+json";
+
 impl ApiServer {
     pub(super) async fn serve(&self, request: Request<Body>) -> Result<Reply, std::io::Error> {
         let (parts, body) = request.into_parts();
-        let body = body.collect().await.map_err(std::io::Error::other)?.to_bytes();
+        let mut body = body.collect().await.map_err(std::io::Error::other)?.to_bytes();
         let metadata_only = parts
             .headers
             .get("accept")
             .is_some_and(|v| v.to_str().unwrap_or_default().contains("PartialObject"));
         let query = parts.uri.query().unwrap_or_default();
         let mut target = ParsedRequest::parse_request(&parts.method, parts.uri.path(), query);
+        let content_type =
+            parts.headers.get("content-type").and_then(|v| v.to_str().ok()).unwrap_or_default().to_owned();
         target.call.metadata_only = metadata_only;
+        target.call.is_merge_patch = content_type == MERGE_PATCH;
         self.client_state.calls.lock().unwrap().push(target.call.clone());
         // Yield, so that other clients can run between this client's read and write.
         tokio::task::yield_now().await;
@@ -50,13 +55,16 @@ impl ApiServer {
             Some(Fault::Silence) => std::future::pending().await,
             Some(Fault::Break) => return Err(connection_reset()),
             Some(Fault::Delay(time)) => tokio::time::sleep(time).await,
+            Some(Fault::PruneStatus(field)) => {
+                let mut object: Value = serde_json::from_slice(&body)?;
+                object["status"][field] = Value::Null;
+                body = object.to_string().into();
+            }
             Some(Fault::BreakAfter) | None => {}
         }
         if target.call.verb == "watch" {
             return Ok(self.watch(target));
         }
-        let content_type =
-            parts.headers.get("content-type").and_then(|v| v.to_str().ok()).unwrap_or_default().to_owned();
         let result = self.handle_request(&target, &content_type, &body);
         if matches!(fault, Some(Fault::BreakAfter)) {
             return Err(connection_reset());
@@ -94,7 +102,7 @@ impl ApiServer {
             "update" => self.change(|objects| objects.replace(&target.key, target.part, parse()?)),
             "patch" => {
                 let patch_type = match content_type {
-                    "application/merge-patch+json" => PatchType::Merge,
+                    MERGE_PATCH => PatchType::Merge,
                     // This fake treats a strategic merge patch as an apply patch, since both merge the same
                     // lists by key.
                     "application/apply-patch+yaml" | "application/strategic-merge-patch+json" => {
@@ -224,6 +232,7 @@ impl ParsedRequest {
                 namespace: namespace.to_owned(),
                 name: name.to_owned(),
                 metadata_only: false,
+                is_merge_patch: false,
             },
             key: Key {
                 group_version,
