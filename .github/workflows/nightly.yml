@@ -1,6 +1,6 @@
 # Tests that take too long for every change: every scenario as often as its measurements need,
 # four scenarios on the oldest supported Kubernetes, the CRD on every supported version,
-# 10,000 simulated runs and 500 fault pairs.
+# 10,000 simulated runs and 2,000 fault pairs.
 name: nightly
 on:
   schedule:
@@ -39,5 +39,6 @@ jobs:
           persist-credentials: false
       - run: rustup toolchain install
       - run: sudo apt-get update && sudo apt-get install --yes just
-      - run: just simulate 10000
-      - run: just fault-search
+      # The run number selects new seeds every night.
+      - run: FIRST=$((GITHUB_RUN_NUMBER * 10000)) just simulate 10000
+      - run: SEED=$GITHUB_RUN_NUMBER just fault-search 2000
