@@ -9,7 +9,8 @@
 ///   `default_deny` needs a network that enforces network policies, `secure_start` compiles cert-manager, and
 ///   `many_at_once` needs the whole machine. `many_clusters` compares timings, which
 ///   are unreliable on a busy machine.
-/// * Covered by the simulation (`tools/simulation`): `required_spread`, `purge_keys` and `canary`.
+/// * Covered by the simulation (`tools/simulation`): `required_spread`, `purge_keys`, `canary` and
+///   `restart_in_place`.
 /// * Covered by the simulation together with scripted tests on real processes: `chaos`,
 ///   `scale_under_load` and `killed_during_scaling`.
 /// * Covered by planner tests and tests on real processes: backup lineages, failed backups, restores,
@@ -22,7 +23,8 @@
 ///   `scale_large_data` by `changes_when_full`. `manual` repeats changes that other scenarios make.
 /// * Variants of a CI scenario: `lost_member` and `degraded_servers` are variants of `process_crash`,
 ///   `busy_api_server` of `control_plane_outage`, `memory_pressure` of `changes_when_full`,
-///   `killed_during_creation` of `leader_failover`, `durable_writes` of `power_cut`, `job_queues` of
+///   `killed_during_creation` of `leader_failover`, `durable_writes` and `durable_lock` of `power_cut`,
+///   `job_queues` of
 ///   `one_shard`, `external_cluster` of `create`, and `stable_addresses` and `platforms` of
 ///   `default_clients`.
 /// * Covered without Kubernetes: `import`, `password_rotation` and `scale_replicas` on real servers,
@@ -41,10 +43,12 @@ pub(super) const FULL_ONLY: &[&str] = &[
     "busy_api_server",
     "by_hand",
     "canary",
+    "canary_refill",
     "chaos",
     "client_libraries",
     "default_deny",
     "degraded_servers",
+    "durable_lock",
     "durable_writes",
     "external_client_libraries",
     "external_cluster",
@@ -74,6 +78,7 @@ pub(super) const FULL_ONLY: &[&str] = &[
     "refill",
     "reproducible_image",
     "required_spread",
+    "restart_in_place",
     "restore_failures",
     "restore_layouts",
     "rewind",

@@ -101,6 +101,30 @@ pub(crate) async fn write_durably(
     Ok(replies)
 }
 
+/// Increments each counter with `WAITAOF` and checks its new value. Retries are not idempotent, so this first waits
+/// for the journal.
+pub(super) async fn increment_durably(cluster: &Cluster, counters: &[&str], expected: i64) -> Result<()> {
+    cluster.ready(Instant::now(), LIMIT).await?;
+    wait_for_journal(cluster).await?;
+    let mut pipelines = Pipelines::new(cluster, LIMIT).await?;
+    for key in counters {
+        let replies = write_durably(&mut pipelines, key, &[&["INCR", key]]).await?;
+        ensure!(replies == [Reply::Integer(expected)], "{key} should be {expected}, but is {replies:?}");
+    }
+    Ok(())
+}
+
+/// Runs `fault`, and waits until a refill has ended without a warning.
+pub(super) async fn expect_refill(cluster: &Cluster, fault: impl Future<Output = Result<()>>) -> Result<()> {
+    let last_restore = |cr: &ValkeyCluster| cr.status.as_ref()?.last_restore.clone();
+    let before = last_restore(&cluster.get().await?);
+    fault.await?;
+    cluster.wait_for_status("a refill", LIMIT, |cr| last_restore(cr) != before).await?;
+    let restore = last_restore(&cluster.get().await?).context("the refill is gone from the status")?;
+    ensure!(restore.warning.is_none(), "the refill ended with a warning: {restore:?}");
+    Ok(())
+}
+
 /// Waits until the cluster's `backup` or `restore` Pod is running, and returns its name.
 pub(super) async fn wait_for_transfer_pod(cluster: &Cluster, kind: &str) -> Result<String> {
     let name = format!("valkey-{}-{kind}", cluster.name);
