@@ -1,27 +1,19 @@
 //! What a refused connection proves. A process that has exited refuses connections, but so does a firewall in
 //! front of a running one, and a Service without endpoints. Every decision that rests on a refusal is made here.
 //!
-//! | The node that refuses | Stopped accepting writes | Lost its data |
-//! |---|---|---|
-//! | has a Pod, which will report an exit | unless `Safe` | unless `Safe` or there is a journal |
-//! | has no Pod, and is listed with slots | with `Safe`, once a minority has stopped serving | the same |
-//! | has no Pod, and is listed without slots | yes | yes |
-//! | has no Pod, and is not listed | with `Safe`, only while no primary is missing | the same |
+//! | The node that refuses | has stopped |
+//! |---|---|
+//! | has a Pod, which will report an exit | unless `Safe` |
+//! | has no Pod, and is listed with slots | with `Safe`, once a minority has stopped serving |
+//! | has no Pod, and is listed without slots | yes |
+//! | has no Pod, and is not listed | with `Safe`, only while no primary is missing |
+//!
+//! That is enough to replace a node. The data of a node with a Pod is only given up once the Pod reports the exit.
 
 use super::failover_settings::FailoverMode;
 use super::ids::NodeId;
 use super::leadership::LeadershipState;
 use super::snapshot::Snapshot;
-
-/// What an action assumes about a node.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Assumption {
-    /// It accepts no more writes, so another node may take its place.
-    Stopped,
-    /// Its data is gone, so its slots may be given up. This needs more evidence with a journal, which can still
-    /// confirm the writes of a primary behind a firewall.
-    DataLost,
-}
 
 /// A node whose address refuses connections.
 #[derive(Clone, Copy, Debug)]
@@ -39,11 +31,10 @@ pub enum RefusingNode<'a> {
     },
 }
 
-/// Whether a refused connection justifies the assumption.
-pub fn refusal_proves(s: &Snapshot, assumption: Assumption, node: RefusingNode<'_>) -> bool {
+/// Whether a refused connection shows that the node accepts no more writes.
+pub fn refusal_proves_stop(s: &Snapshot, node: RefusingNode<'_>) -> bool {
     let may_be_firewall = s.desired.failover.mode == FailoverMode::Safe;
     match node {
-        RefusingNode::WithPod if assumption == Assumption::DataLost && s.desired.has_journal() => false,
         RefusingNode::WithPod => !may_be_firewall,
         RefusingNode::PodlessPrimary(id) => {
             let lost_ms = s.history.lost_primaries.get(id).map_or(0, |since| s.now.since(*since));

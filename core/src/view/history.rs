@@ -10,7 +10,7 @@ use super::{
 };
 use crate::model::history::{DNS_CACHE_MS, DepartedNode, HAND_OVER_MS, ObservationHistory, SyncRecord};
 use crate::model::ids::{NodeId, PodUid, Shard, Version, WorkerName};
-use crate::model::liveness::{Assumption, RefusingNode, refusal_proves};
+use crate::model::liveness::{RefusingNode, refusal_proves_stop};
 use crate::model::node::{NodeReport, Observed, ProbeFailure, Role, one_per_peer_list};
 use crate::model::pod::Pod;
 use crate::model::slots::SLOTS;
@@ -132,7 +132,7 @@ fn record_departed_nodes(history: &mut ObservationHistory, s: &Snapshot, reports
             .insert(id.clone(), DepartedNode { ip: *ip, worker: worker.clone(), worker_back_at: None });
     }
     let departed = RefusingNode::Departed { is_primary_missing: history.primary_missing_since.is_some() };
-    let is_refusal_proof = refusal_proves(s, Assumption::Stopped, departed);
+    let is_refusal_proof = refusal_proves_stop(s, departed);
     history.departed.retain(|id, node| {
         node.worker_back_at = (!is_lost(&node.worker)).then(|| node.worker_back_at.unwrap_or(s.now));
         let may_run = match s.valkey.podless_nodes.get(id) {

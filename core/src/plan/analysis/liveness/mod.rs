@@ -1,7 +1,7 @@
 //! Whether a node that does not respond may still accept writes, and whether it may still hold data.
 //!
 //! This module classifies members, which have a Pod. [`UnresponsiveNode`] gives the evidence about a node ID, with
-//! or without a Pod. [`refusal_proves`] says what either may conclude from a refused connection.
+//! or without a Pod. [`refusal_proves_stop`] says what either may conclude from a refused connection.
 
 pub mod declared_dead;
 pub(crate) mod given_up;
@@ -11,7 +11,7 @@ pub(crate) use self::node::{
     Reachability, UnresponsiveNode, missing_primaries, pods_needed_as_evidence, possibly_alive_replicas,
     unresponsive_member_with_copy,
 };
-use crate::model::liveness::{Assumption, RefusingNode, refusal_proves};
+use crate::model::liveness::{RefusingNode, refusal_proves_stop};
 use crate::model::step::DeathEvidence;
 use crate::model::{Observed, Phase, ProbeFailure, WorkerName};
 use crate::view::{ClusterView, Member};
@@ -30,12 +30,10 @@ pub(crate) enum Liveness {
 impl Liveness {
     pub(crate) fn of(v: &ClusterView<'_>, member: &Member<'_>) -> Self {
         let Observed::Unreachable(failure) = member.observed else { return Self::Known };
-        let proves = |assumption| {
-            *failure == ProbeFailure::Refused && refusal_proves(v.snapshot, assumption, RefusingNode::WithPod)
-        };
-        if proves(Assumption::DataLost) || proof_for_member(v, member).is_some() {
+        if proof_for_member(v, member).is_some() {
             Self::Known
-        } else if proves(Assumption::Stopped) {
+        } else if *failure == ProbeFailure::Refused && refusal_proves_stop(v.snapshot, RefusingNode::WithPod)
+        {
             Self::PresumedStopped
         } else {
             Self::Unknown

@@ -10,7 +10,7 @@ use std::net::IpAddr;
 
 use super::declared_dead::{self, unresponsive_member_at};
 use super::{given_up, is_listed, may_have_last_copy, may_serve_unseen, proof_for_member, proof_for_worker};
-use crate::model::liveness::{Assumption, RefusingNode, refusal_proves};
+use crate::model::liveness::{RefusingNode, refusal_proves_stop};
 use crate::model::step::DeathEvidence;
 use crate::model::{NodeId, Observed, Peer, Phase, PodUid, ProbeFailure, Shard, Slots, WorkerName};
 use crate::plan::analysis::quorum::election_quorum;
@@ -92,9 +92,7 @@ fn reachability_of(
     };
     match failure {
         ProbeFailure::Refused if pod.is_none() && has_unidentified_member(v) => Reachability::TimedOut,
-        ProbeFailure::Refused
-            if refusal_proves(v.snapshot, Assumption::Stopped, refusing_node(v, id, pod)) =>
-        {
+        ProbeFailure::Refused if refusal_proves_stop(v.snapshot, refusing_node(v, id, pod)) => {
             Reachability::Refused
         }
         // `Auth`: a deleted Pod's address may have been reused by another server.
@@ -185,11 +183,7 @@ impl<'v, 'a> UnresponsiveNode<'v, 'a> {
 
     /// Returns proof that is strong enough to give up this node's data.
     pub(crate) fn proof_of_loss(&self, v: &ClusterView<'_>) -> Option<DeathEvidence> {
-        if self.pod.is_some() && !refusal_proves(v.snapshot, Assumption::DataLost, RefusingNode::WithPod) {
-            self.external_proof(v)
-        } else {
-            self.proof_of_death(v)
-        }
+        if self.pod.is_some() { self.external_proof(v) } else { self.proof_of_death(v) }
     }
 
     /// Returns the proof that comes from Kubernetes, from a user or from `giveUpShardAfterSeconds`, not from a
