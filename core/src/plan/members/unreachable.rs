@@ -23,6 +23,12 @@ pub(crate) fn delete_unreachable_members(v: &ClusterView<'_>) -> Plan {
     if !v.snapshot.recorded.formation_complete {
         return plan;
     }
+    // Such a Pod never joined, and may be the only member of a shard that needs a new one.
+    for member in v.all_members().filter(|member| is_pending_on_lost_worker(v, member)) {
+        let step =
+            ApiStep::DeletePod { pod: member.pod.reference(), only_if: DeletionPrecondition::NotRunning };
+        plan.steps.push(Proposal::new(step, Reason::Repair, "its worker is unreachable"));
+    }
     // An operator that reaches only a minority of the slot owners may itself be partitioned.
     if !has_responding_majority(v) {
         return plan;
@@ -56,8 +62,6 @@ fn delete_if_unreachable(v: &ClusterView<'_>, m: &Member<'_>) -> Option<Proposal
             DeletionPrecondition::Unresponsive,
             "no node can reach it, and its shard is fully replicated without it",
         )
-    } else if is_pending_on_lost_worker(v, m) {
-        (DeletionPrecondition::NotRunning, "its worker is unreachable")
     } else {
         return None;
     };
