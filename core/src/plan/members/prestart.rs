@@ -7,6 +7,7 @@
 use crate::model::step::DeletionPrecondition;
 use crate::model::{ApiStep, Observed, Phase, Plan, ProbeFailure, Proposal, Reason, Shard, Step};
 use crate::plan::analysis::disrupted_shards::disrupted_shards;
+use crate::plan::analysis::liveness::is_listed;
 use crate::plan::analysis::prestarted::{
     MAX_PRESTART_WAIT_MS, is_prestart_suspended, prestarted_in, reason_to_discard, reason_to_discard_all,
     replacements_left,
@@ -31,9 +32,9 @@ pub(crate) fn prestart_replacements(v: &ClusterView<'_>) -> Plan {
     for (shard, _) in v.shards() {
         for (position, m) in prestarted_in(v, shard).into_iter().enumerate() {
             if let Some(reason) = reason_to_discard(v, m).or(discard_all_reason) {
-                plan.steps.extend(delete_step(m, reason));
+                plan.steps.extend(delete_step(v, m, reason));
             } else if position >= replacements_left(v, shard) {
-                plan.steps.extend(delete_step(m, "its shard does not need it"));
+                plan.steps.extend(delete_step(v, m, "its shard does not need it"));
             }
         }
     }
@@ -104,10 +105,13 @@ fn create_steps(v: &ClusterView<'_>, shard: Shard) -> impl Iterator<Item = Propo
 
 /// Returns the step that deletes a prestarted Pod, or `None` while it is unknown whether its node is
 /// running.
-fn delete_step(m: &Member<'_>, note: &str) -> Option<Proposal> {
+fn delete_step(v: &ClusterView<'_>, m: &Member<'_>, note: &str) -> Option<Proposal> {
     let only_if = match (&m.pod.phase, m.observed) {
         (Phase::Pending, _) => DeletionPrecondition::NotRunning,
-        (_, Observed::Unreachable(ProbeFailure::Refused)) => DeletionPrecondition::Unresponsive,
+        // A listed node has joined, and may have synced behind a firewall.
+        (_, Observed::Unreachable(ProbeFailure::Refused)) if !is_listed(v, m) => {
+            DeletionPrecondition::Unresponsive
+        }
         _ if m.is_unused() => DeletionPrecondition::Unused,
         (_, Observed::Reported(_)) => DeletionPrecondition::Empty,
         _ => return None,

@@ -73,7 +73,7 @@ fn has_served(member: &Member<'_>) -> bool {
 }
 
 /// Whether any responsive node lists a peer at this member's address.
-fn is_listed(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
+pub(crate) fn is_listed(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     member.pod.ip.is_some_and(|ip| v.peer_lists().has_address(ip))
 }
 
