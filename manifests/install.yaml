@@ -1979,11 +1979,15 @@ spec:
                       pointInTime:
                         description: >-
                           Recovery target covered by the journal, such as `2026-12-27T13:05:00Z`. If
-                          unset, `latest` replays the entire journal and a named backup replays none.
+                          unset, `latest` replays the entire journal, and a named backup only with
+                          `replayJournal`.
                         format: date-time
                         maxLength: 64
                         nullable: true
                         type: string
+                      replayJournal:
+                        description: Replays the journal of a named backup up to its last write.
+                        type: boolean
                       storage:
                         description: >-
                           Defaults to `spec.backup.storage`; one of the two is required. Set `path` to
@@ -3397,7 +3401,7 @@ spec:
                           type: string
                         reason:
                           description: |-
-                            What followed the backup: `ShardLost`, `WritesLost`, `KeysPurged`, `KeysVanished`,
+                            What followed the backup: `ShardLost`, `WritesLost`, `Refilled`, `KeysPurged`, `KeysVanished`,
                             `Restored`, `RestoreIncomplete`, `Rewound`, `StartedEmpty` or `Unknown`. `OtherCluster` means another
                             cluster shares the path.
                           type: string
@@ -3706,6 +3710,32 @@ spec:
                       description: Its config epoch when it was recorded.
                       format: int64
                       type: integer
+                    excluded:
+                      description: "With `Safe`: other members that need replicas to accept writes."
+                      items:
+                        description: In-sync member.
+                        properties:
+                          ip:
+                            description: Pod IP.
+                            type: string
+                          minReplicas:
+                            description: "With `Safe`: the replicas it needs to accept writes."
+                            format: int32
+                            nullable: true
+                            type: integer
+                          node:
+                            description: Node ID.
+                            type: string
+                          pod:
+                            description: Pod name.
+                            type: string
+                        required:
+                        - ip
+                        - node
+                        - pod
+                        type: object
+                      type: array
+                      x-kubernetes-list-type: atomic
                     members:
                       description: The primary and its in-sync replicas.
                       items:
@@ -3793,6 +3823,13 @@ spec:
                     type: string
                   reason:
                     description: "`ShardLost` (all keys in the slots), `WritesLost` (their latest writes) or `KeysPurged`. Losses of the same kind within a minute are merged."
+                    type: string
+                  refill:
+                    description: Progress of the refill after a loss.
+                    enum:
+                    - Pending
+                    - Complete
+                    nullable: true
                     type: string
                   slots:
                     description: Affected slots as inclusive ranges, such as `0-5460`.
@@ -3946,6 +3983,34 @@ spec:
               message:
                 description: What the reason means for this cluster, and what to do.
                 type: string
+              nodes:
+                description: >-
+                  Where each node runs or ran, so that it is still known after its Pod is gone.
+                  Empty above 1,000 nodes.
+                items:
+                  description: Where a node runs.
+                  properties:
+                    ip:
+                      description: Pod IP.
+                      type: string
+                    node:
+                      description: Node ID.
+                      type: string
+                    shard:
+                      description: Shard index.
+                      format: int32
+                      type: integer
+                    worker:
+                      description: Worker name.
+                      type: string
+                  required:
+                  - ip
+                  - node
+                  - shard
+                  - worker
+                  type: object
+                type: array
+                x-kubernetes-list-type: atomic
               observedGeneration:
                 description: >-
                   Spec generation that this status describes, or -1 until the operator sees the
@@ -4336,6 +4401,10 @@ spec:
                 items:
                   description: Current state of one shard.
                   properties:
+                    image:
+                      description: The image that wrote the shard's data, if it is not `status.image`.
+                      nullable: true
+                      type: string
                     primary:
                       description: The member that serves the slots.
                       nullable: true
@@ -5158,6 +5227,15 @@ spec:
         app.kubernetes.io/version: "0.4.0"
         valkey.io/operator: valkey-cluster-operator
     spec:
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+          - podAffinityTerm:
+              labelSelector:
+                matchLabels:
+                  valkey.io/operator: valkey-cluster-operator
+              topologyKey: topology.kubernetes.io/zone
+            weight: 100
       containers:
       - env:
         - name: POD_NAME

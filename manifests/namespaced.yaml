@@ -434,6 +434,15 @@ spec:
         app.kubernetes.io/version: "0.4.0"
         valkey.io/operator: valkey-cluster-operator
     spec:
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+          - podAffinityTerm:
+              labelSelector:
+                matchLabels:
+                  valkey.io/operator: valkey-cluster-operator
+              topologyKey: topology.kubernetes.io/zone
+            weight: 100
       containers:
       - env:
         - name: POD_NAME

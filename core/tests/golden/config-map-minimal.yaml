@@ -18,6 +18,10 @@ data:
     cluster-allow-replica-migration no
     cluster-replica-validity-factor 10
     
+    # A restarted container would come back empty under its old node ID. It fails here instead, because nodes.conf is no
+    # valid configuration. The pattern matches nothing at the first start.
+    include /dev/shm/nodes.con[f]
+    
     # No disk. The directory is read-only, because files would count as memory of the container.
     dir /etc/valkey
     save ""

@@ -2,6 +2,8 @@ apiVersion: v1
 kind: Pod
 metadata:
   annotations:
+    cluster-autoscaler.kubernetes.io/safe-to-evict: "false"
+    karpenter.sh/do-not-disrupt: "true"
     linkerd.io/inject: disabled
     valkey.io/follow: "false"
     valkey.io/given: "{\"annotations\":{\"linkerd.io/inject\":\"disabled\"},\"labels\":{\"istio.io/dataplane-mode\":\"none\",\"sidecar.istio.io/inject\":\"false\",\"velero.io/exclude-from-backup\":\"true\"}}"

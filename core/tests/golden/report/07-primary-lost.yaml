@@ -31,6 +31,27 @@ conditions:
   type: SlotsAssigned
 formed: true
 message: "No primary available for shard 1: reads and writes fail there"
+nodes:
+- ip: "10.0.0.0"
+  node: "0000000000000000000000000000000000000000"
+  shard: 0
+  worker: w0
+- ip: "10.0.0.1"
+  node: "0101010101010101010101010101010101010101"
+  shard: 0
+  worker: w1
+- ip: "10.0.1.1"
+  node: "1111111111111111111111111111111111111111"
+  shard: 1
+  worker: w2
+- ip: "10.0.2.0"
+  node: "2020202020202020202020202020202020202020"
+  shard: 2
+  worker: w2
+- ip: "10.0.2.1"
+  node: "2121212121212121212121212121212121212121"
+  shard: 2
+  worker: w0
 observedGeneration: 1
 operation:
   done: 2

@@ -31,6 +31,39 @@ conditions:
   type: KnownFault
 formed: true
 message: "Migrating slots: 2048 left"
+nodes:
+- ip: "10.0.0.0"
+  node: n0-0
+  shard: 0
+  worker: w1
+- ip: "10.0.0.1"
+  node: n0-1
+  shard: 0
+  worker: w2
+- ip: "10.0.1.0"
+  node: n1-0
+  shard: 1
+  worker: w2
+- ip: "10.0.1.1"
+  node: n1-1
+  shard: 1
+  worker: w3
+- ip: "10.0.2.0"
+  node: n2-0
+  shard: 2
+  worker: w3
+- ip: "10.0.2.1"
+  node: n2-1
+  shard: 2
+  worker: w1
+- ip: "10.0.3.0"
+  node: n3-0
+  shard: 3
+  worker: w1
+- ip: "10.0.3.1"
+  node: n3-1
+  shard: 3
+  worker: w2
 observedGeneration: 1
 operation:
   bytes:
