@@ -387,11 +387,11 @@ fn second_lost_shard_joins_finishing_refill() {
 fn returning_primary_cancels_refill() {
     let mut c = SimulatedCluster::new(&["cluster 3x1 healthy", "backup refill"]);
     c.after(&["transfer backup succeeded"]);
-    let before = c.snapshot.valkey.clone();
-    c.change(&["past lost", "dead 1-0 Refused", "node 1-1 keys=0"]);
+    let before = (c.snapshot.valkey.clone(), c.snapshot.kubernetes.workers.clone());
+    c.change(&["past lost", "dead 1-0 Refused", "worker w2 out-of-service", "node 1-1 keys=0"]);
     c.pass();
     assert_eq!(c.status.restore.as_ref().unwrap().shards, [1]);
-    c.snapshot.valkey = before;
+    (c.snapshot.valkey, c.snapshot.kubernetes.workers) = before;
     assert_eq!(c.after(&[]), NO_STEPS);
     assert_open(&c, ALL_NODES);
 }

@@ -31,13 +31,17 @@ use crate::plan::analysis::fences::safe::{may_have_rival_majority, minority_writ
 use crate::plan::analysis::in_sync::{has_only_excluded_replicas, has_unseen_successor, in_sync_set_for};
 use crate::plan::analysis::liveness::declared_dead;
 use crate::plan::analysis::liveness::{
-    Reachability, UnresponsiveNode, missing_primaries, possibly_alive_replicas, unresponsive_member_with_copy,
+    Liveness, Reachability, UnresponsiveNode, missing_primaries, possibly_alive_replicas,
+    unresponsive_member_with_copy,
 };
 use crate::plan::analysis::quorum::{count_votes, election_quorum, has_responding_majority, has_stale_epoch};
 use crate::plan::analysis::surviving_replicas::{Candidate, candidate_with_most_data, surviving_replicas};
 use crate::plan::analysis::takeover::{Takeover, decide_takeover, may_have_unreplicated_imports};
 use crate::plan::analysis::unproven::{explain_unconfirmed_failures, has_only_stale_copies};
 use crate::view::ClusterView;
+
+/// How long the kubelet may take to report an exit before the status asks for help, in milliseconds.
+const EXIT_REPORT_MS: i64 = 10_000;
 
 /// The number of nodes, apart from the other replicas, that are queried again before a failover is
 /// forced.
@@ -325,6 +329,10 @@ fn decide_unresponsive_copy(v: &ClusterView<'_>, primary: &UnresponsiveNode<'_, 
         return None;
     }
     let copy = unresponsive_member_with_copy(v, primary)?;
+    let unreachable_ms = v.snapshot.history.unreachable_for_ms(&copy.pod.uid, v.snapshot.now);
+    if Liveness::of(v, copy) == Liveness::PresumedStopped && unreachable_ms < EXIT_REPORT_MS {
+        return Some(Decision::Wait("waiting until Kubernetes reports that its replica has exited"));
+    }
     let advice = declared_dead::give_up_advice(v, copy, declared_dead::last_copy_warning(v.snapshot));
     Some(Decision::Blocked(format!(
         "Slots {} are unavailable: {} is not responding but may still have their keys; {advice}",
