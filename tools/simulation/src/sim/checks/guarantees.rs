@@ -311,11 +311,14 @@ impl World {
         ))
     }
 
-    /// Whether the cluster is healthy and has at least three primaries, all on different workers.
+    /// Whether the cluster is healthy and has at least three primaries, all on different workers, and no zone has most
+    /// of them.
     pub(crate) fn is_protected_by_majority(&self) -> bool {
         let workers: BTreeSet<_> = self.slot_owners().map(|node| &node.worker).collect();
         let is_reachable = |node: &Node| self.processes.iter().all(|process| self.can_query(process, node));
+        let in_domain = |domain| workers.iter().filter(|worker| self.domain(worker) == domain).count();
         workers.len() >= 3
+            && workers.iter().all(|worker| 2 * in_domain(self.domain(worker)) <= workers.len())
             && workers.len() == self.slot_owners().count()
             && self.is_settled()
             && self.has_acting_leader()

@@ -277,7 +277,9 @@ impl World {
             return Some(format!("{:?} differ from the spec", self.kube.drifted));
         }
         let stays_ready = |b: &Blocked| {
-            self.is_retry_in_round(b) || b.failure.as_ref().is_some_and(|failure| failure.is_for_address)
+            self.is_retry_in_round(b)
+                || b.code == BlockReason::AddressUnusable
+                || b.failure.as_ref().is_some_and(|failure| failure.is_for_address)
         };
         let is_tolerated = |b: &Blocked| self.is_expected_block(b.code) || (allow_leaving && stays_ready(b));
         if let Some(b) = plan.blocked.iter().find(|b| !is_tolerated(b)) {

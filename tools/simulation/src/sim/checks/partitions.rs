@@ -155,9 +155,16 @@ impl World {
     }
 
     /// Records that a primary is being replaced although it may keep accepting writes, as the spec
-    /// allows.
+    /// allows. If its side has a majority, that side can also elect its replicas of other shards.
     pub(crate) fn record_unfenced(&mut self, primary: &NodeId) {
-        let slots = self.valkey.nodes.get(primary).map(|node| node.slots.clone()).unwrap_or_default();
+        let Some(mut slots) = self.valkey.nodes.get(primary).map(|node| node.slots.clone()) else { return };
+        if self.valkey.reaches_majority(primary) {
+            for replica in self.valkey.nodes.values().filter(|node| self.valkey.is_out_of_contact(node)) {
+                if let Some(other) = replica.replica_of.as_ref().and_then(|id| self.valkey.nodes.get(id)) {
+                    slots = slots.or(&other.slots);
+                }
+            }
+        }
         self.checks.partitions.unfenced_slots = self.checks.partitions.unfenced_slots.or(&slots);
     }
 

@@ -63,9 +63,16 @@ impl World {
         let mode = self.resource.desired.failover.mode;
         let may_lack_fence = faults > 1 || self.checks.guarantees.had_unrecorded_primary_at_fault;
         lost.iter().any(|pod| self.has_no_reachable_copy(pod.shard))
+            || self.has_firewalled_primary_or_journal()
             || self.has_no_room()
             || (lacks_majority && (domains.len() > 1 || has_hung_node || mode == FailoverMode::Unfenced))
             || (lacks_majority && mode == FailoverMode::Safe && may_lack_fence)
+    }
+
+    fn has_firewalled_primary_or_journal(&self) -> bool {
+        let primaries = self.valkey.nodes.values().filter(|node| node.owns_slots()).map(|node| &node.worker);
+        let journals = self.transfers.pods.journals.iter().flatten().filter_map(|pod| pod.worker.as_ref());
+        primaries.chain(journals).any(|worker| self.valkey.rejecting.contains(worker))
     }
 
     /// Whether a worker is off or cut off, although its Node exists.
@@ -78,7 +85,8 @@ impl World {
         node.is_blocked() || self.is_lost(&node.worker)
     }
 
-    fn domain<'a>(&'a self, worker: &'a WorkerName) -> &'a str {
+    /// Returns the name of the worker's zone, or its own if it has none.
+    pub(super) fn domain<'a>(&'a self, worker: &'a WorkerName) -> &'a str {
         self.kube.workers[worker].worker.zone.as_ref().map_or(worker.as_str(), |zone| zone.as_str())
     }
 

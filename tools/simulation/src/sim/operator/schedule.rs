@@ -7,6 +7,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::mem::discriminant;
 
 use valkey_cluster_operator::controller::requeue::{PassEnd, requeue_delay};
+use valkey_cluster_operator::model::fence::WriteCondition;
 use valkey_cluster_operator::model::{Plan, Snapshot, StepResult};
 
 use crate::sim::state::operator::Operator;
@@ -78,7 +79,9 @@ impl World {
         for node in self.valkey.nodes.values().filter(|node| self.can_query(process, node)) {
             let awaits_fork = node.repl.waits_since.is_some();
             (node.id.as_str(), node.replica_of.is_some(), node.repl.up, awaits_fork).hash(state);
-            (node.fork.is_some(), node.lacks_replicas(self.now)).hash(state);
+            let needed_replicas =
+                WriteCondition::in_settings(&node.config).map(|condition| condition.replicas);
+            (node.fork.is_some(), needed_replicas > Some(0), node.lacks_replicas(self.now)).hash(state);
         }
         state.finish()
     }

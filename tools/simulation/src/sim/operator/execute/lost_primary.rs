@@ -40,6 +40,8 @@ impl World {
             at.is_some_and(|ip| self.valkey.firewall_resets_at(ip, self.acting_process().worker.as_ref()));
         if is_rejected && by == &FailoverBasis::WithoutVotes(DeathEvidence::Refused) {
             self.record_firewall_failover(dead, &on.node);
+        } else if is_rejected && by == &FailoverBasis::ConnectionRefused {
+            self.record_unfenced(dead);
         }
         let may_be_alive =
             needs_votes || is_rejected || is_given_up || matches!(by, FailoverBasis::WithoutMajority(_));

@@ -443,7 +443,7 @@ impl World {
             );
             self.checks.record_violation(self.now, why);
         }
-        if let Some(why) = self.poor_spread_after_deletion(shard, name) {
+        if let Some(why) = self.poor_spread_after_deletion(shard, name).filter(|_| !is_unreachable) {
             self.checks.record_violation(self.now, why);
         }
     }
