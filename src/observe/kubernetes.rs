@@ -246,6 +246,20 @@ mod tests {
     }
 
     #[test]
+    fn unknown_container_state_is_no_exit_until_sandbox_has_stopped() {
+        let has_exited = |phase: &str, is_sandbox_up: &str| {
+            let pod = pod_with_status(json!({ "phase": phase,
+                "conditions": [{ "type": "PodReadyToStartContainers", "status": is_sandbox_up }],
+                "containerStatuses": [{ "name": "server", "image": "", "imageID": "", "ready": false, "restartCount": 0,
+                    "state": { "terminated": { "exitCode": 137, "reason": "ContainerStatusUnknown" } } }] }));
+            assert_eq!(pod.disrupted, pod.phase == Phase::Running);
+            pod.phase != Phase::Running
+        };
+        assert!(!has_exited("Running", "True") && !has_exited("Failed", "True"));
+        assert!(has_exited("Failed", "False"));
+    }
+
+    #[test]
     fn converts_running_pod() {
         let p = pod_with_status(json!({
             "podIP": "10.0.0.7", "phase": "Running",

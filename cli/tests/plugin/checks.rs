@@ -360,7 +360,7 @@ fn finds_missing_prerequisites_despite_healthy_status() {
 
 #[test]
 fn finds_faults_despite_healthy_status() {
-    let cases: [(FactsChange, &str); 20] = [
+    let cases: [(FactsChange, &str); 21] = [
         (
             |f| {
                 let restore =
@@ -400,6 +400,13 @@ fn finds_faults_despite_healthy_status() {
         (|f| f.cluster.spec.replicas = 0, "each shard has one copy"),
         (|f| f.cluster.spec.resources = None, "there is no memory limit"),
         (|f| f.cluster.spec.config.clear(), "there are no backups"),
+        (
+            |f| {
+                let backup = json!({ "continuous": true, "storage": { "s3": { "bucket": "backups" } } });
+                f.cluster.spec.backup = serde_json::from_value(backup).unwrap();
+            },
+            "its latest data is not restored",
+        ),
         (|f| f.cluster.spec.users.clear(), "no password is needed for the user default"),
         (
             |f| f.cluster.spec.users[0].permissions.push_str(" nopass"),

@@ -448,6 +448,8 @@ fn plan_ignores_sizes_of_closed_shards() {
 #[test]
 fn plan_warns_about_ignored_restore() {
     let formed = merged(cluster_with_backup(), &json!({ "status": { "formed": true } }));
-    let impact = forecast(formed, &json!({ "restore": { "backup": {} } }));
+    let impact = forecast(formed.clone(), &json!({ "restore": { "backup": { "name": "earlier" } } }));
     assert!(notes_and_unchecked(&impact).contains("spec.restore has no effect"), "{impact:?}");
+    let for_recovery = forecast(formed, &json!({ "restore": { "backup": {} } }));
+    assert_eq!(notes_and_unchecked(&for_recovery), "");
 }

@@ -1,7 +1,8 @@
 //! Tests which shards `spec.canaryShards` holds back.
 
-use testkit::defaults;
+use testkit::{defaults, plan_world};
 use valkey_cluster_core::model::{Desired, Shard};
+use valkey_cluster_core::resources::rollout::add_rollout;
 use valkey_cluster_core::resources::rollout::canary::held_images;
 
 /// Returns the image that each shard should run, separated by spaces. `running` lists the current images in the same
@@ -48,4 +49,20 @@ fn rollback_is_not_held() {
 fn shards_without_pods_respect_limit() {
     assert_eq!(target_images("b - -", "b", Some(1)), "b a a");
     assert_eq!(target_images("- - -", "b", Some(1)), "b a a");
+}
+
+#[test]
+fn lost_shard_keeps_image_that_can_load_its_data() {
+    let held_after = |lines: &[&str]| {
+        let mut s = plan_world::parse_world(&["cluster 2x0 healthy", "backup continuous"]).unwrap();
+        plan_world::change_world(&mut s, lines).unwrap();
+        "valkey:8.1".clone_into(&mut s.desired.spec.template.image);
+        s.recorded.data_images =
+            [(Shard(0), "valkey:9.1".to_owned()), (Shard(1), "valkey:8.1".to_owned())].into();
+        add_rollout(&mut s);
+        s.rollout.held.into_iter().map(|(shard, held)| (shard.0, held.image)).collect::<Vec<_>>()
+    };
+    assert_eq!(held_after(&[]), []);
+    assert_eq!(held_after(&["pod 1-0 absent"]), []);
+    assert_eq!(held_after(&["pod 0-0 absent"]), [(0, "valkey:9.1".to_owned())]);
 }

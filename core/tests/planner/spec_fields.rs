@@ -122,6 +122,7 @@ const PREREQUISITES: &[(&str, &str)] = &[
         "restore.backup.storage.persistentVolumeClaim.",
         r#"{"restore": {"backup": {"storage": {"s3": null}}}}"#,
     ),
+    ("restore.backup.replayJournal", r#"{"restore": {"backup": {"name": "nightly"}}}"#),
     ("backup.storage.gcs", r#"{"backup": {"storage": {"s3": null}}}"#),
     (
         "backup.storage.azure.",

@@ -156,3 +156,12 @@ fn task_includes_only_module_limits() {
     let (_, task) = first_pod(&desired(json!({"config": config, "backup": {"storage": storage}})));
     assert_eq!(json!(task.module_limits), json!({"json.max-path-limit": "200"}));
 }
+
+#[test]
+fn loads_have_priority_of_members() {
+    for (name, mut desired) in transfer_specs() {
+        desired.template.scheduling.priority_class_name = Some("high".to_owned());
+        let priority = first_pod(&desired).0.spec.unwrap().priority_class_name;
+        assert_eq!(priority.as_deref(), (name != "backup").then_some("high"), "{name}");
+    }
+}

@@ -89,6 +89,31 @@ fn holds_pre_loss_backup_until_released() {
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
+fn complete_refill_does_not_block_latest() {
+    let mut fixture = Fixture::new();
+    let before = fixture.back_up_and_get_name("paid");
+    let (mark, last_good) = (Fingerprint::new("refill"), Some(before.clone()));
+    fixture.task.origin = Origin { mark, cause: LineageCause::Refilled, last_good, ..Origin::default() };
+    let (_, after) = (fixture.back_up("refilled"), fixture.back_up("shipped"));
+    assert_eq!(
+        (&after.held[0].backup.name, after.held[0].reason),
+        (&before, HoldReason::Before(LineageCause::Refilled))
+    );
+    assert_eq!(fixture.restore(&BackupChoice::Latest).unwrap().0, "shipped");
+
+    let mut client = fixture.cluster.client();
+    for i in 0..100 {
+        client.run(&format!("SET key:{i} value"));
+    }
+    fixture.task.origin.last_good = Some(fixture.back_up_and_get_name("full"));
+    client.run("FLUSHALL");
+    fixture.task.origin.mark = Fingerprint::new("refill after a flush");
+    fixture.back_up("flushed");
+    assert_refused(fixture.restore(&BackupChoice::Latest), "latest is ambiguous");
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
 fn unobserved_flush_starts_new_lineage() {
     let fixture = Fixture::new();
     let mut client = fixture.cluster.client();

@@ -3,7 +3,7 @@
 //! A shard's in-sync set lists the members that may be promoted.
 
 use valkey_cluster_core::model::lost_writes::StreamPosition;
-use valkey_cluster_core::model::transfer::journal::ConfirmedBranch;
+use valkey_cluster_core::model::transfer::journal::{CONFIRMATION_POLICY, ConfirmedBranch};
 use valkey_cluster_core::model::{ApiStep, FailureBackoff, NodeReport, Observed, PodUid, Snapshot, Step};
 use valkey_cluster_core::plan::plan;
 
@@ -32,6 +32,14 @@ pub(super) fn apply_line(s: &mut Snapshot, words: &[&str]) -> ParseResult {
         }
         // lacks <member> <confirmed bytes> <ms since their primary was seen>
         ["lacks", member, bytes, ms] => add_missing_writes(s, member, parse(bytes)?, parse(ms)?)?,
+        // unrelated <member>: the member's slots have confirmed writes on a stream that it never had.
+        ["unrelated", member] => {
+            add_missing_writes(s, member, 50, 1000)?;
+            node_mut(s, &PodUid::new(format!("u{member}")))?.write_history.branch = None;
+        }
+        ["unvouched", member] => {
+            drop(node_mut(s, &PodUid::new(format!("u{member}")))?.config.remove(CONFIRMATION_POLICY));
+        }
         ["accept-loss", member] => drop(s.requests.accept_loss.insert(id_at(member)?)),
         ["refill", member] => drop(s.requests.refill.insert(id_at(member)?)),
         _ => return Err("unknown line".to_owned()),

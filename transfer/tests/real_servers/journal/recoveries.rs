@@ -161,3 +161,21 @@ fn restore_into_stall_uses_last_complete_round() {
             && loaded.warning.unwrap().starts_with(&format!("restored {}", reached.rfc_3339()))
     );
 }
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn named_backup_replays_journal_or_says_that_it_does_not() {
+    let [source, target] = when_ready([(1, 0); 2].map(|shape| Cluster::start(&valkey("9."), shape, "")));
+    let folder = BackupFolder::new();
+    let pod = JournalPod::with_base_backup(&source, folder.plain());
+    assert!(is_confirmed(&source.primaries[0], "30000"));
+    pod.wait_until_stored();
+    let name = pod.report().newest_backup.unwrap();
+    let restore = |choice: BackupChoice| {
+        let loaded = restore_backup(&target.task(), &folder.plain(), (&choice, false)).unwrap();
+        (target.client().run("GET {b}count").text(), loaded.warning)
+    };
+    let (count, warning) = restore(BackupChoice::Named(name.clone()));
+    assert!(count.is_empty() && warning.unwrap().contains("spec.restore.backup.replayJournal"));
+    assert_eq!(restore(BackupChoice::NamedWithJournal(name)), ("1".to_owned(), None));
+}
