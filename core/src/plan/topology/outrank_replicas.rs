@@ -9,6 +9,11 @@ use crate::view::ClusterView;
 pub(crate) fn outrank_partitioned_replicas(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     let Some(above) = epoch_to_exceed(v) else { return plan };
+    // A leader without the API server may be on the side that loses, and must not make that side win.
+    let latest_loss = v.snapshot.history.unreachable_since.values().max();
+    if latest_loss.is_some_and(|since| !v.snapshot.has_reached_api_since(*since)) {
+        return plan;
+    }
     let primaries = || v.shards().filter_map(|(shard, _)| v.primary(shard));
     if primaries().all(|(_, node)| is_undisputed(v, node)) {
         let on = primaries().filter_map(|(member, _)| member.target()).collect();
