@@ -90,6 +90,8 @@ impl World {
     /// * An operator process exited, which closed the connection that kept the fence armed. The operator
     ///   sees an armed fence only as a blocked client, and mistook an unrelated blocked client for it.
     ///
+    /// * The fence could not be renewed at `maxclients`, and stays disarmed.
+    ///
     /// * The fence resets itself after a timeout, and since its last renewal, the operator has promoted a
     ///   node that is now out of contact. That can give this primary's side a majority of the primaries.
     ///
@@ -105,6 +107,11 @@ impl World {
         let Some(armed) = self.processes.iter().find_map(|process| process.fences.get(primary)) else {
             return self.valkey.has_blocked_clients;
         };
+        let was_reset_at_maxclients =
+            |node: &Node| node.no_connections_until > armed.renewed_at && node.accepts_writes(self.now);
+        if self.valkey.nodes.get(primary).is_some_and(was_reset_at_maxclients) {
+            return true;
+        }
         let is_new_and_partitioned = |(id, at): (&NodeId, &i64)| {
             *at >= armed.renewed_at
                 && self.valkey.nodes.get(id).is_some_and(|node| self.valkey.is_out_of_contact(node))
@@ -157,10 +164,13 @@ impl World {
     /// Records that a primary is being replaced although it may keep accepting writes, as the spec
     /// allows. If its side has a majority, that side can also elect its replicas of other shards.
     pub(crate) fn record_unfenced(&mut self, primary: &NodeId) {
-        let Some(mut slots) = self.valkey.nodes.get(primary).map(|node| node.slots.clone()) else { return };
+        let Some(unfenced) = self.valkey.nodes.get(primary) else { return };
+        let mut slots = unfenced.slots.clone();
+        let is_on_its_side = |node: &&Node| self.valkey.responds_to(node, Some(&unfenced.worker));
         if self.valkey.reaches_majority(primary) {
-            for replica in self.valkey.nodes.values().filter(|node| self.valkey.is_out_of_contact(node)) {
-                if let Some(other) = replica.replica_of.as_ref().and_then(|id| self.valkey.nodes.get(id)) {
+            for replica in self.valkey.nodes.values().filter(is_on_its_side) {
+                let other = replica.replica_of.as_ref().and_then(|id| self.valkey.nodes.get(id));
+                if let Some(other) = other.filter(|other| !is_on_its_side(other)) {
                     slots = slots.or(&other.slots);
                 }
             }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use valkey_cluster_operator::model::fence::{
     FenceOrder, LAST_WAIT_MS, LastContact, RENEW_WITHOUT_LEASE_MS, RENEWAL_MS, TRIPS_AFTER_MS,
 };
-use valkey_cluster_operator::model::{LeadershipState, NodeId, PodUid, WorkerName};
+use valkey_cluster_operator::model::{LeadershipState, NodeId, Phase, PodUid, WorkerName};
 
 use crate::sim::state::operator::Operator;
 use crate::sim::state::process::{ArmedFence, Process};
@@ -274,7 +274,8 @@ impl World {
 
     /// Returns the Pods that a process was connected to and whose workers no longer acknowledge TCP packets.
     pub(crate) fn lost_hosts(&self, process: &Process) -> BTreeSet<PodUid> {
-        let pods = self.kube.pods.values().map(|object| &object.pod);
+        let pods =
+            self.kube.pods.values().map(|object| &object.pod).filter(|pod| pod.phase == Phase::Running);
         let lost =
             pods.filter(|pod| pod.worker.as_ref().is_some_and(|w| self.gets_no_response_from(process, w)));
         lost.map(|pod| pod.uid.clone()).filter(|uid| process.contacts.contains_key(uid)).collect()

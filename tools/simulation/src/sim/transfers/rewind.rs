@@ -109,10 +109,10 @@ impl World {
     /// loaded.
     fn node_open_to_clients(&self) -> Option<String> {
         let mut nodes = self.valkey.nodes.values().filter(|node| node.cluster == 0 && !node.data.is_empty());
-        // A node that was replaced behind a partition may serve stale reads.
+        // A node that was replaced behind a partition may serve stale reads until it has been shut down.
         let is_replaced = |node: &Node| {
-            self.valkey.is_out_of_contact(node)
-                && self.kube.by_uid(&node.uid).is_none_or(|object| object.pod.terminating)
+            let object = self.kube.by_uid(&node.uid);
+            object.is_none_or(|object| object.pod.terminating && self.valkey.is_out_of_contact(node))
         };
         nodes
             .find(|node| !node.is_closed() && !is_replaced(node))
