@@ -31,6 +31,7 @@ pub mod spec;
 pub mod status;
 pub mod storage;
 mod tool_defaults;
+mod topology_status;
 mod transfer_run;
 pub mod transfer_status;
 #[cfg(feature = "crd")]

@@ -17,6 +17,7 @@ use super::in_sync_status::InSyncShard;
 use super::networking::AddressesSpec;
 use super::reported_status::Reported;
 use super::rewind_status::RewindStatus;
+pub use super::topology_status::{MemberRef, NodeRecord, ReplicaRef, ShardTopology};
 use super::transfer_status::{BackupStatus, LastRestore, LastVerification, RestoreStatus};
 
 /// State of the cluster as last observed. Written by the operator only.
@@ -247,23 +248,6 @@ pub enum RefillState {
     Complete,
 }
 
-/// Where a node runs.
-#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
-#[schemars(inline)]
-pub struct NodeRecord {
-    /// Node ID.
-    pub node: String,
-
-    /// Shard index.
-    pub shard: i32,
-
-    /// Pod IP.
-    pub ip: String,
-
-    /// Worker name.
-    pub worker: String,
-}
-
 /// A requested planned failover.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
@@ -467,61 +451,6 @@ impl fmt::Display for OperationKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(self, f)
     }
-}
-
-/// Current state of one shard.
-#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
-#[serde(rename_all = "camelCase")]
-#[schemars(inline)]
-pub struct ShardTopology {
-    /// Zero-based index, matching the `valkey.io/shard-index` Pod label.
-    pub shard: i32,
-
-    /// Slots as inclusive ranges, such as `0-100 200`.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub slots: String,
-
-    /// The image that wrote the shard's data, if it is not `status.image`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub image: Option<String>,
-
-    /// The member that serves the slots.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub primary: Option<MemberRef>,
-
-    /// The primary's replicas.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
-    pub replicas: Vec<ReplicaRef>,
-}
-
-/// A primary's Pod and worker.
-#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
-#[serde(rename_all = "camelCase")]
-#[schemars(inline)]
-pub struct MemberRef {
-    /// Pod name.
-    pub pod: String,
-
-    /// The Pod's worker node.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub worker: String,
-}
-
-/// A replica's Pod, worker and sync state.
-#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
-#[serde(rename_all = "camelCase")]
-#[schemars(inline)]
-pub struct ReplicaRef {
-    /// Pod name.
-    pub pod: String,
-
-    /// The Pod's worker node.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub worker: String,
-
-    /// Whether it has the primary's data and is replicating.
-    pub in_sync: bool,
 }
 
 /// Returns the schema of `conditions`. The list is keyed by type, so that field managers do not
