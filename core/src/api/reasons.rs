@@ -245,7 +245,7 @@ reasons! {
             request was ignored or refused.",
             "remove the field or annotation; to go back in time, run `kubectl valkey rewind NAME -n NAMESPACE --to TIME`";
         BackupHeld: "The last backup before a data loss, purge, rewind, incomplete restore or empty start is being \
-            held. Except after a rewind, restoring `latest` is blocked until it is released.",
+            held. Except after a rewind or a complete refill, restoring `latest` is blocked until it is released.",
             "restore the backup if you need its keys; in either case, finish with `kubectl valkey backup \
              release NAME -n NAMESPACE BACKUP`";
         BackupFolderShared: "Another cluster has written backups to the same path, so restoring `latest` is \
@@ -299,8 +299,8 @@ reasons! {
         VerificationFailed: "A backup could not be verified, so its integrity is unknown. If the newest backup fails \
             verification for any reason, the `BackupReady` condition reports this until the newest backup passes.",
             "repair the storage or take a new backup, and rerun `kubectl valkey backup verify NAME -n NAMESPACE`";
-        OlderBackupRestored: "`spec.restore.backup.name` selected an older backup, although newer ones exist \
-            at that path.",
+        OlderBackupRestored: "`spec.restore.backup.name` selected a backup, although newer ones exist at that \
+            path, or its journal has later writes.",
             "set the field back to `latest`; if you need the newer data, restore it into a new cluster";
         RestoreIncomplete: "Shards were opened without some or all of the source's keys, its search indexes \
             or its last journal writes, or were restored from an older backup because the latest is corrupt.",
