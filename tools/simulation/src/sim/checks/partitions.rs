@@ -162,17 +162,13 @@ impl World {
     }
 
     /// Records that a primary is being replaced although it may keep accepting writes, as the spec
-    /// allows. If its side has a majority, that side can also elect its replicas of other shards.
+    /// allows. Both sides can then have a majority, and elect their replicas of the other divided shards.
     pub(crate) fn record_unfenced(&mut self, primary: &NodeId) {
-        let Some(unfenced) = self.valkey.nodes.get(primary) else { return };
-        let mut slots = unfenced.slots.clone();
-        let is_on_its_side = |node: &&Node| self.valkey.responds_to(node, Some(&unfenced.worker));
-        if self.valkey.reaches_majority(primary) {
-            for replica in self.valkey.nodes.values().filter(is_on_its_side) {
-                let other = replica.replica_of.as_ref().and_then(|id| self.valkey.nodes.get(id));
-                if let Some(other) = other.filter(|other| !is_on_its_side(other)) {
-                    slots = slots.or(&other.slots);
-                }
+        let Some(mut slots) = self.valkey.nodes.get(primary).map(|node| node.slots.clone()) else { return };
+        for owner in self.valkey.nodes.values().filter(|node| node.owns_slots()) {
+            let mut copies = self.valkey.nodes.values().filter(|node| node.lineage == owner.lineage);
+            if copies.any(|copy| !self.valkey.responds_to(owner, Some(&copy.worker))) {
+                slots = slots.or(&owner.slots);
             }
         }
         self.checks.partitions.unfenced_slots = self.checks.partitions.unfenced_slots.or(&slots);

@@ -71,7 +71,6 @@ pub(crate) fn kind_of(action: &Action) -> Option<&'static str> {
         Action::Transfer(TransferAction::Kill) => "Pods of transfers killed",
         Action::Transfer(TransferAction::KillJournal) => "journal Pod killed",
         Action::Transfer(TransferAction::StorageUp(false)) => "storage outage",
-        Action::Transfer(TransferAction::StorageUp(true)) => return None,
         Action::RestartInPlace(_) => "container restarted in place",
         Action::Vanish(_) => "worker lost with its Node",
         Action::Memory(_) => "spec: memory limit",
@@ -145,7 +144,9 @@ pub(crate) fn kind_of(action: &Action) -> Option<&'static str> {
         Action::Transfer(TransferAction::ReplaceKey) => "encryption key replaced",
         Action::Operators(_)
         | Action::StartOperator
-        | Action::Transfer(TransferAction::ReturnKeys | TransferAction::PlaceJournal(_))
+        | Action::Transfer(
+            TransferAction::ReturnKeys | TransferAction::PlaceJournal(_) | TransferAction::StorageUp(true),
+        )
         | Action::Uncordon(_)
         | Action::Capacity(..)
         | Action::Quota(None)

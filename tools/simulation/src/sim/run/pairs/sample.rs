@@ -79,11 +79,10 @@ fn is_possible(pair: &Pair) -> bool {
     let (cluster, change) = (pair.cluster, pair.change.map(|(change, _)| change));
     let (shards, replicas) = cluster.size;
     let allows_change = match change {
-        None => true,
         Some(_) if cluster.workers == Workers::Full => false,
         Some(Change::ScaleIn) => shards > 1,
         Some(Change::Rewind) => cluster.has_journal(),
-        Some(Change::Update | Change::Drain | Change::ScaleOut) => true,
+        Some(Change::Update | Change::Drain | Change::ScaleOut) | None => true,
     };
     let allows_hit = |hit: &Hit| {
         let (_, fault, victim) = hit.fault;
