@@ -9,7 +9,7 @@
 //! partition started. It also wins if any primary has the same epoch, because Valkey resolves the collision by
 //! giving one of the two a new highest epoch (measured on 9.1.2).
 
-use super::liveness::may_serve_unseen;
+use super::liveness::{may_replicate_unseen, may_serve_unseen};
 use super::quorum::election_quorum;
 use crate::model::Shard;
 use crate::view::{ClusterView, Member};
@@ -28,7 +28,7 @@ pub(crate) fn epoch_to_exceed(v: &ClusterView<'_>) -> Option<u64> {
         return None;
     }
     let has_partitioned_replica =
-        surviving.iter().flat_map(|shard| v.members(*shard)).any(|m| may_serve_unseen(v, m));
+        surviving.iter().flat_map(|shard| v.members(*shard)).any(|m| may_replicate_unseen(v, m));
     let may_elect = lost.len() >= election_quorum(v) && has_partitioned_replica;
     // The operator raises epochs by bumping the primaries past each other, which takes at least two of them.
     let may_migrate = v.snapshot.history.was_migrating_at_loss && v.responding_owners().count() >= 2;
