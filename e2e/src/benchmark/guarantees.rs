@@ -1,6 +1,6 @@
-//! Measures the cost of the durability guarantees. In the `Fast` failover mode, compares the gap after a crash and
-//! the `WAITAOF` latency with those of the latest release. In the `Safe` mode, measures write stalls. Both the
-//! current and the released operator run as development builds.
+//! Measures the cost of the durability guarantees. In the `Fast` failover mode, compares the gaps after a crash and
+//! a lost worker, and the `WAITAOF` latency, with those of the latest release. In the `Safe` mode, measures write
+//! stalls. Both the current and the released operator run as development builds.
 //!
 //! A *gap* or *stall* is the time without an acknowledged write. "3×1" means three shards with one replica each.
 
@@ -13,6 +13,7 @@ use sandbox::images::{Profile, build_operator};
 use serde_json::json;
 use tokio::task::block_in_place;
 
+use crate::benchmark::failures::lost_worker::median_gap_after_power_loss;
 use crate::benchmark::measurement::{Measurement, Run};
 use crate::benchmark::operator_image::switch_operator;
 use crate::benchmark::table::{Figure, Goal, Row, Table};
@@ -46,6 +47,7 @@ const WRITES: usize = 30;
 struct Medians {
     one_shard_gap: Duration,
     three_shard_gap: Duration,
+    lost_worker_gap: Duration,
     /// Time for a `SET` and the `WAITAOF` that confirms it.
     confirmation_time: Duration,
 }
@@ -63,6 +65,7 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
             previous_release.one_shard_gap,
         ),
         ("the same in a 3×1", current.three_shard_gap, previous_release.three_shard_gap),
+        ("gap of a lost worker in a default 3×1", current.lost_worker_gap, previous_release.lost_worker_gap),
         ("`SET` and `WAITAOF` in a 1×1", current.confirmation_time, previous_release.confirmation_time),
     ] {
         let baseline_label = format!("the operator of {:.7}", GUARANTEES_BASELINE.commit);
@@ -100,6 +103,7 @@ async fn measure_fast(context: &TestContext, program: &Path) -> Result<Medians> 
     Ok(Medians {
         one_shard_gap: median(small_gaps),
         three_shard_gap: median(large_gaps),
+        lost_worker_gap: median_gap_after_power_loss(context).await?,
         confirmation_time: median(confirmations),
     })
 }

@@ -59,6 +59,12 @@ async fn measure_with_operator(context: &TestContext, table: &Table) -> Result<(
     Ok(())
 }
 
+/// Returns the median gap of a default cluster whose worker loses power.
+pub(in crate::benchmark) async fn median_gap_after_power_loss(context: &TestContext) -> Result<Duration> {
+    let [candidate, _] = median_outcomes(context, WorkerLoss::Power, ClusterVariant::default()).await?;
+    Ok(candidate.gap)
+}
+
 /// Compares the default node timeout with the baseline's 2 s. Both clusters are paused, so only Valkey reacts
 /// to the loss.
 async fn node_timeout_cost(context: &TestContext, table: &Table) -> Result<()> {

@@ -42,7 +42,7 @@ pub(crate) const SLOTS_BASELINE: EarlierBuild =
     EarlierBuild { commit: "cc1a9384a4d0211686cef7838354d2f590c1e001", is_release: true };
 
 /// The version that the crash and `WAITAOF` benchmarks compare against.
-pub(crate) const GUARANTEES_BASELINE: EarlierBuild = EarlierBuild { commit: RELEASE_0_3, is_release: false };
+pub(crate) const GUARANTEES_BASELINE: EarlierBuild = EarlierBuild { commit: LAST_RELEASE, is_release: false };
 
 /// The version that the `changes` benchmark compares against.
 pub(crate) const CHANGES_BASELINE: EarlierBuild = EarlierBuild { commit: RELEASE_0_2, is_release: false };
