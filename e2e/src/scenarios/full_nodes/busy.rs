@@ -4,9 +4,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
 use futures::future::try_join;
-use k8s_openapi::api::core::v1::Event;
-use kube::Api;
-use kube::api::ListParams;
 use serde_json::json;
 use valkey_cluster_operator::api::ValkeyCluster;
 
@@ -35,9 +32,7 @@ pub(super) async fn connection_storm(trial: &CaseRun<'_>) -> Result<()> {
     ensure!(!evictions.is_empty(), "the server's log has no eviction");
     let own = evictions.iter().find(|line| line.contains("user=_operator"));
     ensure!(own.is_none(), "a connection of the operator was evicted: {own:?}");
-    let events: Api<Event> = Api::namespaced(trial.context.client.clone(), &trial.namespace);
-    let lost = events.list(&ListParams::default().fields("reason=PrimaryLost")).await?;
-    ensure!(lost.items.is_empty(), "the primary was reported as lost");
+    ensure!(trial.event_messages("PrimaryLost").await?.is_empty(), "the primary was reported as lost");
     trial.wait_until_healthy(&cluster).await
 }
 

@@ -6,9 +6,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use futures::future::LocalBoxFuture;
-use k8s_openapi::api::core::v1::Event;
-use kube::Api;
-use kube::api::ListParams;
 
 use super::trial::CaseRun;
 use crate::harness::context::{Suite, TestContext};
@@ -129,9 +126,7 @@ async fn run_with_oom_watch(trial: &CaseRun<'_>, case: &impl Case) -> Result<()>
 
 /// Checks that the namespace has no `ShardLost` event.
 pub(super) async fn ensure_no_shard_lost(trial: &CaseRun<'_>) -> Result<()> {
-    let events: Api<Event> = Api::namespaced(trial.context.client.clone(), &trial.namespace);
-    let lost = events.list(&ListParams::default().fields("reason=ShardLost")).await?;
-    let messages: Vec<String> = lost.into_iter().map(|event| event.message.unwrap_or_default()).collect();
+    let messages = trial.event_messages("ShardLost").await?;
     ensure!(messages.is_empty(), "ShardLost: {}", messages.join("; "));
     Ok(())
 }

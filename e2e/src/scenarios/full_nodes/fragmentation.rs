@@ -5,9 +5,6 @@ use std::ops::Range;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
-use k8s_openapi::api::core::v1::Event;
-use kube::Api;
-use kube::api::ListParams;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use serde_json::Value;
@@ -141,10 +138,8 @@ async fn ensure_recovers(
     allocator: Allocator,
 ) -> Result<()> {
     trial.wait_for_usual_maxmemory(cluster).await?;
-    let events: Api<Event> = Api::namespaced(trial.context.client.clone(), &trial.namespace);
-    let events = events.list(&ListParams::default().fields("reason=MemoryPressure")).await?;
     let was_lowered =
-        events.into_iter().filter_map(|event| event.message).any(|text| text.contains("Lowered"));
+        trial.event_messages("MemoryPressure").await?.iter().any(|text| text.contains("Lowered"));
     let replaced = pods.difference(&cluster.uids().await?).count();
     trial.record_measurement(format_args!("{replaced} Pods replaced, maxmemory lowered: {was_lowered}"));
     if allocator == Allocator::Defragmenting && std::env::var_os(RATE_ENV_VAR).is_none() {

@@ -5,6 +5,9 @@ use std::fmt::Display;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use k8s_openapi::api::core::v1::Event;
+use kube::Api;
+use kube::api::ListParams;
 use ledger::cluster_check::Expected;
 use sandbox::images::{DEFRAGMENTING_VALKEY, has_defragmenting_valkey};
 use serde_json::{Value, json};
@@ -51,6 +54,13 @@ impl<'a> CaseRun<'a> {
         let cluster = self.context.apply(&self.namespace, "demo", spec).await?;
         self.wait_until_healthy(&cluster).await?;
         Ok(cluster)
+    }
+
+    /// Returns the messages of the namespace's events with this reason.
+    pub(super) async fn event_messages(&self, reason: &str) -> Result<Vec<String>> {
+        let events: Api<Event> = Api::namespaced(self.context.client.clone(), &self.namespace);
+        let matching = events.list(&ListParams::default().fields(&format!("reason={reason}"))).await?;
+        Ok(matching.into_iter().map(|event| event.message.unwrap_or_default()).collect())
     }
 
     /// Waits until the shards and replicas match the spec and the cluster is Ready.

@@ -4,10 +4,11 @@ use anyhow::{Context as _, Result, ensure};
 use futures::FutureExt;
 use serde_json::json;
 
-use super::steps::{LIMIT, create_filled_cluster, expect_refill, increment_durably, write_durably};
+use super::steps::{
+    LIMIT, create_filled_cluster, expect_refill, increment_durably, kill_shards, write_durably,
+};
 use crate::harness::backup_storage::BackupStorage;
 use crate::harness::context::TestContext;
-use crate::harness::fault_guard::kill_server;
 use crate::harness::load::pipelines::Pipelines;
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
@@ -64,6 +65,5 @@ async fn run(context: &TestContext) -> Result<()> {
 }
 
 async fn lose_shard(context: &TestContext, cluster: &Cluster, shard: u16) -> Result<()> {
-    let primary = cluster.primary_of(shard).await?;
-    expect_refill(cluster, kill_server(context, cluster, &primary)).await
+    expect_refill(cluster, kill_shards(context, cluster, &[shard])).await
 }

@@ -4,13 +4,10 @@ use std::time::Instant;
 
 use anyhow::{Result, ensure};
 use futures::FutureExt;
-use nix::sys::signal::Signal;
-use valkey_cluster_operator::api::ValkeyCluster;
 
-use super::steps::{LIMIT, wait_for_journal, write_durably};
+use super::steps::{LIMIT, expect_refill, kill_shards, wait_for_journal, write_durably};
 use crate::harness::backup_storage::BackupStorage;
 use crate::harness::context::TestContext;
-use crate::harness::fault_guard::running_server;
 use crate::harness::load::paced_client::PacedClient;
 use crate::harness::load::pipelines::Pipelines;
 use crate::harness::load::test_data::count_keys;
@@ -37,8 +34,7 @@ async fn run(context: &TestContext) -> Result<()> {
 }
 
 async fn shift_and_refill(trial: &CaseRun<'_>, allocator: Allocator) -> Result<()> {
-    let (context, sandbox) =
-        (trial.context, trial.context.require_sandbox("kills processes on the workers")?);
+    let context = trial.context;
     let volume = BackupStorage::volume(context, &trial.namespace, "backups", None).await?;
     let spec =
         with_field(&spec_with_memory_limit(1, 1, MEMORY_LIMIT), "backup", volume.continuous_backup("demo"));
@@ -53,17 +49,8 @@ async fn shift_and_refill(trial: &CaseRun<'_>, allocator: Allocator) -> Result<(
     write_durably(&mut Pipelines::new(&cluster, LIMIT).await?, "last", &[&["SET", "last", "1"]]).await?;
     let before = count_keys(&cluster).await?;
 
-    let mut copies = Vec::new();
-    for pod in cluster.addresses().await?.keys() {
-        copies.push(running_server(context, &cluster, pod).await?);
-    }
     let began = Instant::now();
-    for copy in &copies {
-        sandbox.signal_running(copy, Signal::SIGKILL)?;
-    }
-    let is_refilled =
-        |cr: &ValkeyCluster| cr.status.as_ref().is_some_and(|status| status.last_restore.is_some());
-    cluster.wait_for_status("the refill to end", LIMIT, is_refilled).await?;
+    expect_refill(&cluster, kill_shards(context, &cluster, &[0])).await?;
     let seconds = began.elapsed().as_secs_f64();
     context.say(format_args!("{allocator:?} allocator: {before} keys are refilled after {seconds:.1} s"));
     trial.wait_for_usual_maxmemory(&cluster).await?;

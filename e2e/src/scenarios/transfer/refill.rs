@@ -5,14 +5,11 @@ use std::time::Instant;
 
 use anyhow::Result;
 use futures::FutureExt;
-use nix::sys::signal::Signal;
 use serde_json::json;
-use valkey_cluster_operator::api::ValkeyCluster;
 
-use super::steps::{LIMIT, back_up, contents_when_ready, create_filled_cluster};
+use super::steps::{back_up, contents_when_ready, create_filled_cluster, expect_refill, kill_shards};
 use crate::harness::backup_storage::BackupStorage;
 use crate::harness::context::TestContext;
-use crate::harness::fault_guard::running_server;
 use crate::harness::load::bulk_data::{BulkData, FillLevel, Values};
 use crate::harness::load::every_type::Contents;
 use crate::scenarios::scenario::Scenario;
@@ -25,7 +22,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.require_sandbox("kills processes on the workers")?;
+    context.require_sandbox("kills processes on the workers")?;
     for replicas in [1, 0] {
         let namespace = context.namespace().await?;
         let volume = BackupStorage::volume(context, &namespace, "backups", None).await?;
@@ -43,17 +40,8 @@ async fn run(context: &TestContext) -> Result<()> {
             .fill(&cluster, FillLevel::Bytes(1_000_000))
             .await?;
         let before = Contents::of(&cluster).await?;
-        let mut copies = Vec::new();
-        for pod in cluster.pods().await?.keys().filter(|pod| pod.starts_with("valkey-demo-1-")) {
-            copies.push(running_server(context, &cluster, pod).await?);
-        }
         let began = Instant::now();
-        for copy in &copies {
-            sandbox.signal_running(copy, Signal::SIGKILL)?;
-        }
-        let is_refilled =
-            |cr: &ValkeyCluster| cr.status.as_ref().is_some_and(|status| status.last_restore.is_some());
-        cluster.wait_for_status("the refill to end", LIMIT, is_refilled).await?;
+        expect_refill(&cluster, kill_shards(context, &cluster, &[1])).await?;
         let took = began.elapsed().as_secs_f64();
         before.ensure_equal(&contents_when_ready(&cluster).await?)?;
         context.say(format_args!("3×{replicas}: the shard is refilled {took:.1} s after its loss"));

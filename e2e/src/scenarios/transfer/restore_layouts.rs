@@ -3,14 +3,12 @@
 
 use anyhow::Result;
 use futures::FutureExt;
-use nix::sys::signal::Signal;
 use serde_json::json;
 use valkey_cluster_operator::api::ValkeyCluster;
 
-use super::steps::{LIMIT, back_up, contents_when_ready, delete_cluster, patch};
+use super::steps::{LIMIT, back_up, contents_when_ready, delete_cluster, expect_refill, kill_shards, patch};
 use crate::harness::backup_storage::BackupStorage;
 use crate::harness::context::TestContext;
-use crate::harness::fault_guard::running_server;
 use crate::harness::load::bulk_data::{BulkData, FillLevel, Values};
 use crate::harness::load::every_type::Contents;
 use crate::scenarios::scenario::Scenario;
@@ -29,7 +27,7 @@ async fn run(context: &TestContext) -> Result<()> {
 
 /// Refills two shards of a scaled-out cluster. Their combined keys would not fit in one shard.
 async fn refill_after_scaling(context: &TestContext) -> Result<()> {
-    let sandbox = context.require_sandbox("kills processes on the workers")?;
+    context.require_sandbox("kills processes on the workers")?;
     let namespace = context.namespace().await?;
     let volume = BackupStorage::volume(context, &namespace, "backups", None).await?;
     let backup = json!({ "storage": volume.spec, "onShardLoss": "Refill" });
@@ -41,16 +39,7 @@ async fn refill_after_scaling(context: &TestContext) -> Result<()> {
     BulkData::of(Values::Strings(1000)).fill(&cluster, FillLevel::Bytes(90_000_000)).await?;
     let before = Contents::of(&cluster).await?;
     back_up(&cluster).await?;
-    let mut lost = Vec::new();
-    for shard in [0, 2] {
-        lost.push(running_server(context, &cluster, &cluster.primary_of(shard).await?).await?);
-    }
-    for server in &lost {
-        sandbox.signal_running(server, Signal::SIGKILL)?;
-    }
-    let is_refilled =
-        |cr: &ValkeyCluster| cr.status.as_ref().is_some_and(|status| status.last_restore.is_some());
-    cluster.wait_for_status("the refill to end", LIMIT, is_refilled).await?;
+    expect_refill(&cluster, kill_shards(context, &cluster, &[0, 2])).await?;
     before.ensure_equal(&contents_when_ready(&cluster).await?)
 }
 

@@ -6,12 +6,14 @@ use anyhow::{Context as _, Result, bail, ensure};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::api::{Patch, PatchParams};
 use ledger::resp::{Reply, key_slot};
+use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use valkey_cluster_operator::api::ValkeyCluster;
 use valkey_cluster_operator::api::journal_status::CONTINUOUS_BACKUP_READY;
 
 use crate::harness::backup_storage::BackupStorage;
 use crate::harness::context::TestContext;
+use crate::harness::fault_guard::running_server;
 use crate::harness::load::every_type::{Contents, write_every_type};
 use crate::harness::load::pipelines::{Command, Pipelines};
 use crate::harness::server::Server;
@@ -112,6 +114,18 @@ pub(super) async fn increment_durably(cluster: &Cluster, counters: &[&str], expe
         ensure!(replies == [Reply::Integer(expected)], "{key} should be {expected}, but is {replies:?}");
     }
     Ok(())
+}
+
+/// Kills every server of these shards at once, so that the operator cannot fail over in between.
+pub(super) async fn kill_shards(context: &TestContext, cluster: &Cluster, shards: &[u16]) -> Result<()> {
+    let sandbox = context.require_sandbox("kills processes on the workers")?;
+    let mut servers = Vec::new();
+    for pod in cluster.pods().await?.keys() {
+        if shards.iter().any(|shard| pod.starts_with(&format!("valkey-{}-{shard}-", cluster.name))) {
+            servers.push(running_server(context, cluster, pod).await?);
+        }
+    }
+    servers.iter().try_for_each(|server| sandbox.signal_running(server, Signal::SIGKILL))
 }
 
 /// Runs `fault`, and waits until a refill has ended without a warning.
