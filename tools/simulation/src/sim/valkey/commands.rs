@@ -77,9 +77,17 @@ impl Valkey {
             return Err(format!("Unknown node {id}"));
         }
         node.drop_entry(id, now);
-        // Gossip propagates the ban (7.2 and newer), so all nodes remove the ID within a second.
-        let peer_ids: Vec<NodeId> =
-            node.peers.iter().filter(|(_, e)| !e.handshake).map(|(i, _)| i.clone()).collect();
+        // Gossip propagates the ban (7.2 and newer), so all reachable nodes remove the ID within a second.
+        let node = &self.nodes[on];
+        let is_reachable = |peer: &NodeId| {
+            self.nodes.get(peer).is_some_and(|n| self.can_reach(&n.worker, Some(&node.worker)))
+        };
+        let peer_ids: Vec<NodeId> = node
+            .peers
+            .iter()
+            .filter(|(i, e)| !e.handshake && is_reachable(i))
+            .map(|(i, _)| i.clone())
+            .collect();
         for peer_id in peer_ids {
             if let Some(other) = self.nodes.get_mut(&peer_id)
                 && other.knows(on)
