@@ -12,9 +12,7 @@
 //!   primary while the replicas are being replaced;
 //! - immediately, if its worker is draining.
 
-use crate::model::{
-    BlockReason, Blocked, NodeStep, PlacementConstraints, Plan, Proposal, Reason, Shard, Stage,
-};
+use crate::model::{BlockReason, Blocked, PlacementConstraints, Plan, Reason, Shard, Stage};
 use crate::plan::analysis::addresses::reach;
 use crate::plan::analysis::closed_shards::closed_shards;
 use crate::plan::analysis::purge;
@@ -24,7 +22,8 @@ use crate::plan::analysis::{members, modules, prestarted, shards};
 use crate::plan::members::new_member;
 use crate::plan::members::removal_order::{copies_without_replacement, primary_successor};
 use crate::plan::placement::unschedulable;
-use crate::plan::steps::hand_over::{hand_over_before_join, hand_over_step};
+use crate::plan::steps::hand_over::hand_over_step;
+use crate::plan::steps::join::plan_join;
 use crate::view::{ClusterView, Member};
 
 pub(crate) fn replace_outdated_members(v: &ClusterView<'_>) -> Plan {
@@ -218,10 +217,8 @@ fn join_prestarted(v: &ClusterView<'_>, shard: Shard, turn: &mut PrestartJoinTur
         *turn = PrestartJoinTurn::HeldByEarlierShard;
         return;
     }
-    let Some(on) = next.target() else { return };
     let note = replacement_note(Reason::Upgrade, "the prestarted replacement is next");
-    plan.steps.extend(hand_over_before_join(v, next));
-    plan.steps.push(Proposal::new(NodeStep::EnableReplication { on }, Reason::Upgrade, note));
+    plan_join(v, next, Reason::Upgrade, note, plan);
 }
 
 fn replacement_note(reason: Reason, activity: &str) -> String {

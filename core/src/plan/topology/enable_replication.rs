@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use crate::model::ids::short_id;
-use crate::model::{BlockReason, NodeId, NodeReport, NodeStep, Plan, Proposal, Reason};
-use crate::plan::steps::hand_over::hand_over_before_join;
+use crate::model::{BlockReason, NodeId, NodeReport, Plan, Reason};
+use crate::plan::steps::join::plan_join;
 use crate::view::{ClusterView, Member};
 
 pub(crate) fn enable_replication(v: &ClusterView<'_>) -> Plan {
@@ -33,14 +33,9 @@ pub(crate) fn enable_replication(v: &ClusterView<'_>) -> Plan {
                     short_id(other)
                 ),
             );
-        } else if let Some(on) = member.target() {
+        } else {
             let reason = if v.snapshot.recorded.formation_complete { Reason::Capacity } else { Reason::Form };
-            plan.steps.extend(hand_over_before_join(v, member));
-            plan.steps.push(Proposal::new(
-                NodeStep::EnableReplication { on },
-                reason,
-                "no other node is listed under its address",
-            ));
+            plan_join(v, member, reason, "no other node is listed under its address", &mut plan);
         }
     }
     plan
