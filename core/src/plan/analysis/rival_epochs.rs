@@ -9,7 +9,7 @@
 //! partition started. It also wins if any primary has the same epoch, because Valkey resolves the collision by
 //! giving one of the two a new highest epoch (measured on 9.1.2).
 
-use super::liveness::{may_replicate_unseen, may_serve_unseen};
+use super::liveness::may_gain_epoch_unseen;
 use super::quorum::election_quorum;
 use crate::model::Shard;
 use crate::view::{ClusterView, Member};
@@ -21,14 +21,14 @@ const SPARE_EPOCHS: u64 = 4;
 /// replaced, the other side cannot gain an epoch, or all current primaries already exceed it.
 pub(crate) fn epoch_to_exceed(v: &ClusterView<'_>) -> Option<u64> {
     let epoch_before_loss = v.snapshot.history.epoch_before_loss?;
-    let (lost, surviving): (Vec<Shard>, Vec<Shard>) =
-        v.shards().map(|(shard, _)| shard).partition(|shard| has_lost_primary(v, *shard));
+    let lost: Vec<Shard> =
+        v.shards().map(|(shard, _)| shard).filter(|shard| has_lost_primary(v, *shard)).collect();
     let was_replaced = lost.iter().any(|shard| v.primary(*shard).is_some());
     if !was_replaced {
         return None;
     }
-    let has_partitioned_replica =
-        surviving.iter().flat_map(|shard| v.members(*shard)).any(|m| may_replicate_unseen(v, m));
+    let is_replica = |m: &Member<'_>| !lost.contains(&m.pod.shard) || is_listed_as_replica(v, m);
+    let has_partitioned_replica = v.all_members().any(|m| may_gain_epoch_unseen(v, m) && is_replica(m));
     let may_elect = lost.len() >= election_quorum(v) && has_partitioned_replica;
     // The operator raises epochs by bumping the primaries past each other, which takes at least two of them.
     let may_migrate = v.snapshot.history.was_migrating_at_loss && v.responding_owners().count() >= 2;
@@ -43,7 +43,7 @@ pub(crate) fn epoch_to_exceed(v: &ClusterView<'_>) -> Option<u64> {
 
 /// Whether the shard's current or previous primary is unresponsive and may still be running.
 fn has_lost_primary(v: &ClusterView<'_>, shard: Shard) -> bool {
-    v.members(shard).iter().any(|m| may_serve_unseen(v, m) && has_been_primary(v, m))
+    v.members(shard).iter().any(|m| may_gain_epoch_unseen(v, m) && has_been_primary(v, m))
 }
 
 /// Whether the member has a role label (primary or deposed), or stopped responding while it owned slots.
@@ -53,4 +53,14 @@ fn has_been_primary(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     }
     let Some(ip) = member.pod.ip else { return false };
     v.snapshot.history.copies.unresponsive_owners.iter().any(|id| v.peer_lists().address(id) == Some(ip))
+}
+
+/// Whether the shard's primary lists the member as its replica. The operator may have last seen that member as the
+/// primary, if the partition came right after a planned failover.
+fn is_listed_as_replica(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
+    let Some((_, primary)) = v.primary(member.pod.shard) else { return false };
+    primary
+        .peers
+        .values()
+        .any(|peer| peer.ip == member.pod.ip && peer.replica_of.as_ref() == Some(&primary.id))
 }

@@ -68,6 +68,12 @@ pub(crate) fn may_replicate_unseen(v: &ClusterView<'_>, member: &Member<'_>) -> 
     Liveness::of(v, member).may_be_running() && (has_served(member) || is_listed(v, member))
 }
 
+/// Whether the member may get a new config epoch on the other side of a partition. A refused connection does not rule
+/// that out in any mode: the member's side would win as soon as a firewall lets it through again.
+pub(crate) fn may_gain_epoch_unseen(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
+    Liveness::of(v, member).may_hold_data() && (has_served(member) || is_listed(v, member))
+}
+
 fn has_served(member: &Member<'_>) -> bool {
     member.is_in_service() || member.pod.is_labelled_primary()
 }
