@@ -54,7 +54,22 @@ pub(crate) fn has_only_excluded_replicas(v: &ClusterView<'_>, primary: &Unrespon
 /// Returns the unresponsive node that has, or may have, replaced the shard's responsive primary. After
 /// a partition, the old primary still believes that it owns the slots, and only the operator knows
 /// otherwise.
+///
+/// A primary that Valkey has elected since the last record does not count as newer while another responsive primary
+/// has been replaced. The votes may then have come from replaced primaries.
 pub(crate) fn unseen_successor<'a>(v: &ClusterView<'a>, shard: Shard) -> Option<&'a NodeId> {
+    if let Some(successor) = recorded_successor(v, shard) {
+        return Some(successor);
+    }
+    let (set, (_, primary)) = (recorded_set(v.snapshot, shard)?, v.primary(shard)?);
+    let is_doubtful = primary.id != set.primary
+        && is_unaccounted_for(v, set, &set.primary)
+        && v.shards().any(|(other, _)| recorded_successor(v, other).is_some());
+    is_doubtful.then_some(&set.primary)
+}
+
+/// Returns the unresponsive node that the operator knows as the successor of the shard's responsive primary.
+fn recorded_successor<'a>(v: &ClusterView<'a>, shard: Shard) -> Option<&'a NodeId> {
     let (set, (_, primary)) = (recorded_set(v.snapshot, shard)?, v.primary(shard)?);
     let mut successors = set.successor.iter().chain(v.snapshot.history.unrecorded_successors.get(&shard));
     if let Some(successor) = successors.find(|id| is_unaccounted_for(v, set, id)) {
