@@ -98,6 +98,7 @@ impl World {
             acknowledged: BTreeMap::new(),
             no_connections_until: 0,
             fence_renewed_at: None,
+            promoted_at: None,
             elected_at: None,
             resumed_at: None,
             stale_since: None,

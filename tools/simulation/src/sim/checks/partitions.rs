@@ -29,6 +29,9 @@ const SPLIT_BRAIN_MARGIN_MS: i64 = 2_500;
 /// Milliseconds for which `Safe` may reject writes after a replica crashes.
 const SAFE_STALL_MS: i64 = 2_000;
 
+/// Milliseconds for which the operator may renew the fences that it planned before a failover.
+const ROLE_CHANGE_MS: i64 = 500;
+
 /// Ticks that a healthy operator may take to notice a change and react.
 const REACTION_TICKS: i64 = 30;
 
@@ -92,8 +95,8 @@ impl World {
     ///
     /// * The fence could not be renewed at `maxclients`, and stays disarmed.
     ///
-    /// * The fence resets itself after a timeout, and since its last renewal, the operator has promoted a
-    ///   node that is now out of contact. That can give this primary's side a majority of the primaries.
+    /// * The fence resets itself after a timeout, and was last renewed before the operator had reacted to its promotion
+    ///   of a node that is now out of contact. That can give this primary's side a majority of the primaries.
     ///
     /// * A primary presumed dead is still running, so the isolated side has a majority and the standby
     ///   operator there resets that side's fences.
@@ -113,7 +116,7 @@ impl World {
             return true;
         }
         let is_new_and_partitioned = |(id, at): (&NodeId, &i64)| {
-            *at >= armed.renewed_at
+            *at + ticks(ROLE_CHANGE_MS) >= armed.renewed_at
                 && self.valkey.nodes.get(id).is_some_and(|node| self.valkey.is_out_of_contact(node))
         };
         armed.fence.expires_after_ms.is_some()

@@ -7,6 +7,7 @@ use valkey_cluster_operator::model::failover_settings::FailoverMode;
 use valkey_cluster_operator::model::in_sync::Recovery;
 use valkey_cluster_operator::model::{Phase, Pod, Shard, Slots, WorkerName};
 
+use crate::sim::ticks;
 use crate::sim::valkey::Node;
 use crate::sim::world::World;
 
@@ -61,7 +62,7 @@ impl World {
             self.kube.workers.keys().filter(|w| self.is_lost(w)).map(|w| self.domain(w)).collect();
         let has_hung_node = self.valkey.nodes.values().any(Node::is_blocked);
         let mode = self.resource.desired.failover.mode;
-        let may_lack_fence = faults > 1 || self.checks.guarantees.had_unrecorded_primary_at_fault;
+        let may_lack_fence = faults > 1 || self.checks.guarantees.had_new_primary_at_fault;
         lost.iter().any(|pod| self.has_no_reachable_copy(pod.shard))
             || self.has_firewalled_primary_or_journal()
             || self.has_no_room()
@@ -128,10 +129,8 @@ impl World {
         !usable.any(|o| o.capacity > 0)
     }
 
-    /// Whether `status.inSync` has yet to record some primary, so that its fences may be outdated.
-    pub(crate) fn has_unrecorded_primary(&self) -> bool {
-        let sets = self.in_sync_sets();
-        let mut owners = self.valkey.nodes.values().filter(|node| node.owns_slots());
-        owners.any(|node| !sets.values().any(|set| set.primary == node.id))
+    /// Whether a replica was promoted within the last second, so that the recorded fences may be outdated.
+    pub(crate) fn has_new_primary(&self) -> bool {
+        self.valkey.nodes.values().any(|node| node.promoted_at.is_some_and(|at| self.now - at < ticks(1000)))
     }
 }

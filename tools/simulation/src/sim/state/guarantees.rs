@@ -17,8 +17,8 @@ pub(crate) struct Guarantees {
     /// The replicas that were promoted because a firewall made their running primary look crashed. Each is
     /// listed until the status records it as a primary.
     pub unrecorded_successors: BTreeSet<NodeId>,
-    /// Whether a fault that never heals came between a failover and its record in `status.inSync`.
-    pub had_unrecorded_primary_at_fault: bool,
+    /// Whether a fault that never heals came within a second of a failover.
+    pub had_new_primary_at_fault: bool,
     /// Whether the status has ever listed a backup.
     pub has_listed_backup: bool,
     /// Whether the cluster must keep accepting writes while the operator is stopped. Set if, when it

@@ -99,6 +99,7 @@ impl Valkey {
         };
         node.stream.branch(epoch);
         node.branch_history(epoch);
+        node.promoted_at = Some(now);
         node.elected_at = None;
         node.election_at = None;
         if let Some(entry) = old.as_ref().and_then(|p| node.peers.get_mut(p)) {

@@ -193,6 +193,8 @@ pub struct Node {
     pub(crate) no_connections_until: i64,
     /// When an operator last renewed the node's fence (split-brain protection).
     pub(crate) fence_renewed_at: Option<i64>,
+    /// When the node was last promoted.
+    pub(crate) promoted_at: Option<i64>,
     /// When the node was last promoted, if that was by an automatic election.
     pub(crate) elected_at: Option<i64>,
     /// When the node last resumed after a stall.

@@ -86,7 +86,7 @@ fn events_of(world: &World, pair: &Pair, hit: Hit, (at, seconds): (i64, i64)) ->
 /// Applies the events, and then waits for the cluster to recover although a fault remains. `faults` counts all
 /// injected faults.
 fn run_without_healing(mut world: World, events: &[(i64, Action)], faults: usize) -> RunResult {
-    world.checks.guarantees.had_unrecorded_primary_at_fault = world.has_unrecorded_primary();
+    world.checks.guarantees.had_new_primary_at_fault = world.has_new_primary();
     for (at, action) in events {
         while world.now < *at {
             world.advance();
