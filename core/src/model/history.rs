@@ -192,6 +192,8 @@ pub struct SyncRecord {
     pub primary: NodeId,
     /// The replica's replication offset at that time, in bytes.
     pub offset: u64,
+    /// Since when the replica has been seen in sync without interruption.
+    pub since: Moment,
 }
 
 /// A series of Pod creations rejected by a `ResourceQuota`.

@@ -94,7 +94,10 @@ fn record_replication(history: &mut ObservationHistory, s: &Snapshot, reports: &
         let ip = addresses.get(&node.id);
         let online = by_id.get(of).zip(ip).is_some_and(|(p, ip)| p.online_replicas.contains(ip));
         if link.in_sync() && !node.loading && online {
-            let record = SyncRecord { primary: of.clone(), offset: link.offset };
+            let was_linked = !history.copies.unlinked_since.contains_key(&node.id);
+            let last = history.synced.get(&node.id).filter(|last| last.primary == *of && was_linked);
+            let since = last.map_or(s.now, |last| last.since);
+            let record = SyncRecord { primary: of.clone(), offset: link.offset, since };
             history.synced.insert(node.id.clone(), record);
             continue;
         }

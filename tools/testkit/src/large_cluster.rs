@@ -211,7 +211,7 @@ fn add_member(s: &mut Snapshot, shard: Shard, index: u16, revision: &str) {
     s.kubernetes.pods.insert(pod.name.clone(), pod);
     let node_id = id(shard, index);
     if index > 0 {
-        s.history.synced.insert(node_id, SyncRecord { primary: id(shard, 0), offset: 100 });
+        s.history.synced.insert(node_id, SyncRecord { primary: id(shard, 0), offset: 100, since: Moment(0) });
         if let Some(Observed::Reported(primary)) = s.valkey.nodes.get_mut(&uid(shard, 0)) {
             primary.online_replicas.insert(ip(shard, index));
         }

@@ -2,7 +2,7 @@
 //! fence will trip.
 
 use super::is_synced_copy_of;
-use crate::model::fence::{RENEW_WITHOUT_LEASE_MS, WriteCondition};
+use crate::model::fence::{RENEW_WITHOUT_LEASE_MS, RENEWAL_MS, WriteCondition};
 use crate::model::step::StopEvidence;
 use crate::model::{LeadershipState, NodeId, NodeReport, Observed, Peer, Shard, Snapshot, Worker};
 use crate::plan::analysis::failure_domains::FailureDomains;
@@ -163,7 +163,7 @@ fn has_effective_fence<'a>(
     let mut accounted_for = Vec::new();
     for replica in possibly_alive_replicas(v, primary) {
         let unresponsive = UnresponsiveNode::of(v, replica);
-        if !was_synced_copy_of(v, replica, primary.id)
+        if !was_counted_by_fence(v, replica, primary.id)
             || domains.of_missing(&unresponsive) != domains.of(member)
         {
             return false;
@@ -176,6 +176,15 @@ fn has_effective_fence<'a>(
         }
     }
     true
+}
+
+/// Whether the replica was in sync for long enough before its primary was lost that a renewal has added it to the
+/// fence.
+fn was_counted_by_fence(v: &ClusterView<'_>, replica: &NodeId, primary: &NodeId) -> bool {
+    let history = &v.snapshot.history;
+    let lost_at = history.lost_primaries.get(primary).copied().unwrap_or(v.snapshot.now);
+    let synced_ms = history.synced.get(replica).map_or(0, |record| lost_at.since(record.since));
+    was_synced_copy_of(v, replica, primary) && synced_ms >= RENEWAL_MS.cast_signed()
 }
 
 /// Whether the replica was seen in sync with this primary, and has not since lost its link while the primary kept
