@@ -217,3 +217,14 @@ pub(crate) fn check_serving(
         Err("not all primaries know it")
     }
 }
+
+/// Whether this member was the primary until it became unresponsive, and has not since been marked as
+/// stale or started a full sync.
+pub(crate) fn is_deposed(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+    match m.node() {
+        Some(node) => v.snapshot.history.copies.unresponsive_owners.contains(&node.id),
+        None if matches!(m.pod.phase, Phase::Finished { .. }) => false,
+        // Without a reply, rely on the label: both `primary` and `deposed` mean that it was the primary.
+        None => m.pod.role_label.is_some(),
+    }
+}

@@ -3,10 +3,11 @@
 
 use crate::model::pod::RoleLabel;
 use crate::model::{ApiStep, Phase, Plan, Proposal, Reason};
+use crate::plan::analysis::members::is_deposed;
 use crate::plan::analysis::replacement_backoff::is_kept_for_diagnosis;
 use crate::plan::analysis::shards::has_slots;
 use crate::resources::metadata::encode_added;
-use crate::view::{ClusterView, Member};
+use crate::view::ClusterView;
 
 /// Labels the members that the scheduler's anti-affinity applies to, if a shard's copies must be kept
 /// apart.
@@ -65,17 +66,6 @@ pub(crate) fn set_role_labels(v: &ClusterView<'_>) -> Plan {
         }
     }
     plan
-}
-
-/// Whether this member was the primary until it became unresponsive, and has not since been marked as
-/// stale or started a full sync.
-fn is_deposed(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
-    match m.node() {
-        Some(node) => v.snapshot.history.copies.unresponsive_owners.contains(&node.id),
-        None if matches!(m.pod.phase, Phase::Finished { .. }) => false,
-        // Without a reply, rely on the label: both `primary` and `deposed` mean that it was the primary.
-        None => m.pod.role_label.is_some(),
-    }
 }
 
 /// Applies the spec's labels and annotations to running Pods. Also restores a member's identifying

@@ -44,6 +44,11 @@ fn start_backup(v: &ClusterView<'_>) -> Option<Proposal> {
     if s.rewind_without_backup().is_some() {
         keep.pinned.extend(s.recorded.origin.source.clone());
     }
+    // A deposed primary may return with writes that are then lost. The Pod cannot learn of that, so it keeps the
+    // backup that `status.lastLoss` would name.
+    if v.all_members().any(|member| members::is_deposed(v, member)) {
+        keep.pinned.extend(s.recorded.backup.as_ref().and_then(|last| last.newest.clone()));
+    }
     start_step(
         v,
         Work::Backup { storage, keep, consistency },
