@@ -106,6 +106,9 @@ impl World {
     pub(crate) fn check_promotion(&mut self, target: &Target) {
         let (sets, replica) = (self.in_sync_sets(), &target.node);
         self.checks.guarantees.promoted_at.insert(replica.clone(), self.now);
+        if let Some(primary) = &self.valkey.nodes[replica].replica_of {
+            self.checks.guarantees.replaced_at.insert(primary.clone(), self.now);
+        }
         let is_excluded = sets.get(&target.shard).is_some_and(|set| !set.members.contains_key(replica));
         if is_excluded
             && self.resource.desired.records_in_sync_sets()
@@ -129,8 +132,8 @@ impl World {
     }
 
     /// Checks that a writable primary has every confirmed write, unless `Fast` has replaced it. A
-    /// missing write is not an immediate violation if Valkey elected the primary, or if the operator promoted
-    /// it and exited before updating the status (see `unrecorded_promotion_tick`). The write is then added to
+    /// missing write is not an immediate violation if Valkey elected the primary, or in the cases of
+    /// `unrecorded_promotion_tick` and `unnoticed_replacement_tick`. The write is then added to
     /// `missing`: a refill must restore it later, or the status must report its loss.
     fn missing_confirmed_write(&mut self) -> Option<String> {
         let is_fast = self.resource.desired.failover.mode != FailoverMode::Safe;
@@ -152,8 +155,8 @@ impl World {
                     branch.served_until = self.now;
                 }
             } else if self.lacks_write(owner, *slot, write) {
-                let Some(since) = owner.elected_at.or_else(|| self.unrecorded_promotion_tick(&owner.id))
-                else {
+                let since = owner.elected_at.or_else(|| self.unrecorded_promotion_tick(&owner.id));
+                let Some(since) = since.or_else(|| self.unnoticed_replacement_tick(owner)) else {
                     return Some(format!(
                         "WAITAOF: {} serves slot {slot} without the confirmed write {}",
                         owner.id, write.value
@@ -178,6 +181,14 @@ impl World {
             return None;
         }
         guarantees.promoted_at.get(id).copied().filter(|at| *at <= self.checks.partitions.restarted_at)
+    }
+
+    /// Returns the tick at which `Fast` replaced this primary, unless it has been promoted again since. It never learns of
+    /// its successor if all nodes that knew have died.
+    fn unnoticed_replacement_tick(&self, primary: &Node) -> Option<i64> {
+        let at = *self.checks.guarantees.replaced_at.get(&primary.id)?;
+        let is_fast = self.resource.desired.failover.mode != FailoverMode::Safe;
+        (is_fast && primary.promoted_at.is_none_or(|promoted_at| promoted_at < at)).then_some(at)
     }
 
     /// Whether some node knows of a newer owner of the slot, which may have died since.

@@ -14,6 +14,8 @@ pub(crate) struct Guarantees {
     pub missing: BTreeMap<u16, StaleBranch>,
     /// The tick in which the operator last forced each replica to take over.
     pub promoted_at: BTreeMap<NodeId, i64>,
+    /// The tick in which the operator last forced a replica to take over from each primary.
+    pub replaced_at: BTreeMap<NodeId, i64>,
     /// The replicas that were promoted because a firewall made their running primary look crashed. Each is
     /// listed until the status records it as a primary.
     pub unrecorded_successors: BTreeSet<NodeId>,

@@ -125,6 +125,9 @@ impl Valkey {
                     (MigrationState::Failed, now, "the data was flushed".to_owned());
             }
         }
+        for copy in self.nodes.values_mut().filter(|n| n.id == *id || n.replica_of.as_ref() == Some(id)) {
+            copy.stream.unreplicated_write = 0;
+        }
         let node = self.get_mut(id);
         let slots_with_keys = node.data.keys().map(|s| SlotRange { first: *s, last: *s });
         let slots = node.slots.or(&Slots::from_ranges(slots_with_keys));

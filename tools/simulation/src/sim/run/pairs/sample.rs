@@ -32,7 +32,7 @@ const MAX_STAGES: usize = 60;
 
 /// Pairs that are in every sample. Each passes only because of one specific rule in the operator, so a random sample
 /// would rarely catch a regression in that rule.
-const ALWAYS_SAMPLED: [&str; 16] = [
+const ALWAYS_SAMPLED: [&str; 18] = [
     "1x0/safe/scale-out@13/kill-last/0.1/no-api",
     "1x0/safe/restart-primary/25.0/no-storage",
     "3x1-zones/safe/update@10/power-primary!/25.0/none",
@@ -40,6 +40,8 @@ const ALWAYS_SAMPLED: [&str; 16] = [
     "3x1-zones/fast/drain@38/reject-primary!/0.2/none",
     "3x1-zones/safe/drain@40/reject-replica/1.5/cut-primary!",
     "3x1-zones/safe/drain@17/reject-primary/25.0/leader-exit",
+    "1x2/fast/update@53/cut-primary/0.1/reject-replica",
+    "2x1/fast/drain@45/cut-primary/0.2/key",
     "1x0/safe/maxclients/1.5/key",
     "1x1/fast/cut-primary/1.5/reject-replica",
     "1x1/fast/reject-primary/25.0/reject-replica",
