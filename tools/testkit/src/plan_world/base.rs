@@ -67,6 +67,9 @@ pub(super) fn parse_cluster_line(line: &str) -> Result<Snapshot, String> {
         rebuild_peer_lists(&mut s);
         let mut history = ObservationHistory::default();
         record_snapshot(&mut history, &s);
+        for record in history.synced.values_mut() {
+            record.since = Moment(0);
+        }
         s.history = history;
     }
     Ok(s)

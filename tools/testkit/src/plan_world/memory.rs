@@ -55,6 +55,10 @@ pub(super) fn apply_history(s: &mut Snapshot, words: &[&str]) -> ParseResult {
             let contact = LastContact { was_armed: true, changes: 0 };
             s.history.last_contacts.insert(PodUid::new(format!("u{shard}-{index}")), contact);
         }
+        ["synced", at, ms_ago] => {
+            let record = s.history.synced.get_mut(&parse_member_id(at)?);
+            record.ok_or("the member is not in sync")?.since = ago(ms_ago)?;
+        }
         ["epoch", epoch] => s.history.epoch_before_loss = Some(parse(epoch)?),
         ["api", ms] => s.api_silence_ms = parse(ms)?,
         ["expired"] => (s.leadership, s.api_silence_ms) = (LeadershipState::LeaseExpired, 15_000),

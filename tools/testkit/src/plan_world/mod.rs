@@ -115,6 +115,7 @@
 //! past unacknowledged 1-0        # The node's host does not acknowledge the operator's TCP packets.
 //! past cut-off 1-0 500           # Likewise, and this primary has been unreachable for 500 ms.
 //! past armed 1-0                 # The node's fence was armed at the last contact.
+//! past synced 1-1 500            # The replica finished its sync 500 ms ago.
 //! past epoch 3                   # The highest epoch when a primary was lost.
 //! past pressure 0-0 800          # The node has been close to its memory limit, with at least 800 MiB.
 //! past compacting 0-0            # The member is to be replaced with a fresh copy.
