@@ -250,7 +250,7 @@ impl World {
             if node.timeout_ms() != timeout_ms {
                 return Some(format!("{} runs with node-timeout {}", node.id, node.timeout_ms()));
             }
-            if let Some((key, value)) = self.wrong_setting(node) {
+            if let Some((key, value)) = self.wrong_setting(node, allow_leaving) {
                 return Some(format!("{} runs with {key} {value}, which the spec does not contain", node.id));
             }
             if let Some(why) = self.wrong_statistics(node) {
@@ -309,8 +309,9 @@ impl World {
 
     /// Returns a setting whose value differs from the spec, or from the default if the spec omits it. Only a
     /// few settings are checked. The spec value "nonsense", which the simulated server rejects, is ignored, as
-    /// are the settings of a recorded fence.
-    fn wrong_setting<'a>(&self, node: &'a Node) -> Option<(&'a String, &'a String)> {
+    /// are the settings of a recorded fence. `allow_lowered` accepts a `maxmemory` that memory pressure has lowered,
+    /// which leaves a cluster Ready.
+    fn wrong_setting<'a>(&self, node: &'a Node, allow_lowered: bool) -> Option<(&'a String, &'a String)> {
         let (initial, config) = (self.initial_config(), &self.resource.desired.config);
         let desired_value = |key: &String| {
             config.get(key).map(|v| normalize_config_value(v)).or_else(|| initial.get(key).cloned())
@@ -320,8 +321,10 @@ impl World {
         let has_fence = self.in_sync_sets().values().any(|set| set.fence_of(&node.id) > 0);
         let differs = |(k, v): &(&String, &String)| {
             let is_fence = has_fence && [MIN_REPLICAS, MAX_LAG].contains(&k.as_str());
+            let is_lowered = allow_lowered && *k == "maxmemory" && node.maxmemory().is_lowered();
             checked_keys.contains(&k.as_str())
                 && !is_fence
+                && !is_lowered
                 && desired_value(k).is_some_and(|w| w != **v && w != "nonsense")
         };
         node.config.iter().find(differs)
