@@ -77,7 +77,8 @@ async fn run(context: &TestContext) -> Result<()> {
         let periods = result.and(periods)?;
         let status =
             continuous_status(&cluster.get().await?).context("the status has no continuous backup")?;
-        ensure!(status.gaps.is_empty() && bucket.backups()?.len() == 1, "the journal has a gap: {status:?}");
+        ensure!(status.gaps.is_empty(), "the journal has a gap: {status:?}");
+        ensure!(bucket.backups()?.len() == 1, "the journal needed another backup: {status:?}");
         undo_flush(context, &cluster, &bucket, last_image).await?;
         compare_random_times(context, (&namespace, &bucket, last_image), &periods).await?;
         context.say(format_args!(
@@ -108,7 +109,8 @@ async fn run_all_changes(context: &TestContext, cluster: &Cluster, image: &str) 
         cluster.ready(Instant::now(), LIMIT).await?;
         cluster.wait_healthy(shards, 1, LIMIT).await.map(drop)
     };
-    let upgrade = json!({ "image": image, "resources": { "limits": { "memory": "256Mi" } } });
+    // The grace period replaces the members even if the image stays the same.
+    let upgrade = json!({ "image": image, "terminationGracePeriodSeconds": 120 });
     let members = cluster.uids().await?;
     patch(cluster, json!({ "spec": upgrade })).await?;
     eventually("all members to be replaced", LIMIT, async || {
