@@ -148,6 +148,24 @@ impl Clients {
         self.accept_losses_in(slots, valkey, &BTreeSet::from([old_primary.clone()]));
     }
 
+    /// Accepts the loss of the slots that this primary was migrating away, if none of its replicas has data and
+    /// survives. Its empty successor serves them, so new writes replace the keys that had already moved.
+    pub(crate) fn accept_losses_of_last_source(
+        &mut self,
+        valkey: &Valkey,
+        primary: &NodeId,
+        doomed: &BTreeSet<NodeId>,
+    ) {
+        let Some(node) = valkey.nodes.get(primary) else { return };
+        let mut replicas = valkey.nodes.values().filter(|n| n.replica_of.as_ref() == Some(primary));
+        if replicas.any(|n| !n.data.is_empty() && !doomed.contains(&n.id)) {
+            return;
+        }
+        let is_outgoing = |slot: &u16| node.slots.contains(*slot) && self.acknowledged.contains_key(slot);
+        let slots: Vec<u16> = node.open_slots.keys().copied().filter(is_outgoing).collect();
+        self.accept_losses_in(slots, valkey, &valkey.nodes.keys().cloned().collect());
+    }
+
     fn accept_losses_in(&mut self, slots: Vec<u16>, valkey: &Valkey, doomed: &BTreeSet<NodeId>) {
         for slot in slots {
             let surviving = highest_value(valkey, slot, doomed, true);

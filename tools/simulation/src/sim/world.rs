@@ -420,6 +420,7 @@ impl World {
         }
         doomed.insert(id.clone());
         self.clients.accept_losses(&self.valkey, &doomed);
+        self.clients.accept_losses_of_last_source(&self.valkey, id, &doomed);
     }
 
     /// Returns a Pod's Valkey process, if it is running.
