@@ -148,8 +148,8 @@ impl Clients {
         self.accept_losses_in(slots, valkey, &BTreeSet::from([old_primary.clone()]));
     }
 
-    /// Accepts the loss of the slots that this primary was migrating away, if none of its replicas has data and
-    /// survives. Its empty successor serves them, so new writes replace the keys that had already moved.
+    /// Accepts the loss of the slots that this primary was migrating away, if only empty replicas
+    /// survive. One of them serves those slots, so new writes replace the keys that had already moved.
     pub(crate) fn accept_losses_of_last_source(
         &mut self,
         valkey: &Valkey,
@@ -157,8 +157,9 @@ impl Clients {
         doomed: &BTreeSet<NodeId>,
     ) {
         let Some(node) = valkey.nodes.get(primary) else { return };
-        let mut replicas = valkey.nodes.values().filter(|n| n.replica_of.as_ref() == Some(primary));
-        if replicas.any(|n| !n.data.is_empty() && !doomed.contains(&n.id)) {
+        let survives = |n: &&Node| n.replica_of.as_ref() == Some(primary) && !doomed.contains(&n.id);
+        let replicas: Vec<&Node> = valkey.nodes.values().filter(survives).collect();
+        if replicas.is_empty() || replicas.iter().any(|n| !n.data.is_empty()) {
             return;
         }
         let is_outgoing = |slot: &u16| node.slots.contains(*slot) && self.acknowledged.contains_key(slot);
