@@ -183,8 +183,8 @@ impl World {
         guarantees.promoted_at.get(id).copied().filter(|at| *at <= self.checks.partitions.restarted_at)
     }
 
-    /// Returns the tick at which `Fast` replaced this primary, unless it has been promoted again since. It never learns of
-    /// its successor if all nodes that knew have died.
+    /// Returns the tick at which `Fast` replaced this primary, unless it has been promoted again since. It never
+    /// learns of its successor if all nodes that knew have died.
     fn unnoticed_replacement_tick(&self, primary: &Node) -> Option<i64> {
         let at = *self.checks.guarantees.replaced_at.get(&primary.id)?;
         let is_fast = self.resource.desired.failover.mode != FailoverMode::Safe;

@@ -11,6 +11,9 @@ use crate::sim::ticks;
 use crate::sim::valkey::Node;
 use crate::sim::world::World;
 
+/// Milliseconds after a failover in which the page of guarantees lets a permanent fault need a person.
+const NEW_PRIMARY_MS: i64 = 1_000;
+
 impl World {
     /// Describes what clients cannot do, if anything.
     pub(crate) fn outage(&self) -> Option<String> {
@@ -129,8 +132,9 @@ impl World {
         !usable.any(|o| o.capacity > 0)
     }
 
-    /// Whether a replica was promoted within the last second, so that the recorded fences may be outdated.
+    /// Whether a replica was promoted within [`NEW_PRIMARY_MS`], so that the recorded fences may be outdated.
     pub(crate) fn has_new_primary(&self) -> bool {
-        self.valkey.nodes.values().any(|node| node.promoted_at.is_some_and(|at| self.now - at < ticks(1000)))
+        let mut promotions = self.valkey.nodes.values().filter_map(|node| node.promoted_at);
+        promotions.any(|at| self.now - at < ticks(NEW_PRIMARY_MS))
     }
 }
