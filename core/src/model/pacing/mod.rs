@@ -5,18 +5,15 @@
 //! once a second, so reacting to reports would be too late. Instead, writes are paused by default and
 //! let through in short *admissions*, which spread the free memory over the rest of the fork.
 
-use std::collections::VecDeque;
-use std::fmt;
+mod cost;
+mod failure;
 
-use super::advice::Remedy;
-use super::resident::CODE_BYTES;
 use std::num::NonZeroU64;
 
-/// The copy-on-write cost of changing one key, in bytes. It covers pages in the hash table, the key and
-/// the allocator. Small values copied one to three 4 kB pages (measured on Valkey 9.1.2).
-const BYTES_PER_CHANGE: u64 = 16 << 10;
-/// A write can be in memory three times: in the client's buffer, the value and the replica buffer.
-const COPIES_PER_WRITE: u64 = 3;
+use self::cost::{BYTES_PER_CHANGE, Cost, Fork};
+pub use self::failure::GuardFailure;
+use super::resident::CODE_BYTES;
+
 /// The maximum memory growth rate, in bytes per millisecond: one page fault per microsecond.
 const FASTEST_GROWTH: u64 = 4 << 20;
 /// The factor by which copy-on-write increases the CPU time of writes.
@@ -31,6 +28,9 @@ const CHILD_OVERHEAD_BYTES: u64 = 2 << 20;
 pub const ASSUMED_SPEED: u64 = 50_000;
 /// The target interval between admissions, in milliseconds.
 const CYCLE_MS: u64 = 100;
+/// However cheap writes are expected to be, their charges take at least this many milliseconds to add up to the
+/// headroom. That leaves some of it for the time until the child's next report.
+const FASTEST_SPENDING_MS: u64 = 500;
 /// Longest admission, in milliseconds.
 const LONGEST_ADMISSION_MS: u64 = 50;
 /// Writes stay paused if the headroom (free memory and replica buffer) would last for fewer than this many
@@ -100,6 +100,11 @@ pub struct ForkSample {
 }
 
 impl ForkSample {
+    /// Returns the memory of the server process that the kernel cannot reclaim.
+    fn server_bytes(&self) -> u64 {
+        self.resident.saturating_sub(CODE_BYTES).max(self.allocated)
+    }
+
     /// Builds the sample for a fork on a replica, by combining the replica's memory and child with this
     /// primary's writes. The CPU time is scaled up, because the replica pays for copy-on-write and the
     /// primary does not.
@@ -147,54 +152,6 @@ pub enum Pace {
     Abort(GuardFailure),
 }
 
-/// Why a guarded fork did not complete.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum GuardFailure {
-    /// The fork does not fit into the memory limit, even without writes.
-    NoRoom,
-    /// Writes used up the free memory, and the transfer did not finish while they were paused.
-    TooSlow,
-    /// The primary stopped replying during its fork.
-    SourceLost,
-    /// A backup exhausted its budget for delaying writes.
-    SlowStorage,
-}
-
-impl GuardFailure {
-    /// Returns the fix that the message suggests.
-    pub fn remedy(self) -> Option<Remedy> {
-        matches!(self, Self::NoRoom | Self::SlowStorage).then_some(Remedy::RaiseMemoryLimit)
-    }
-}
-
-impl fmt::Display for GuardFailure {
-    /// Writes the cause and the remedy.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoRoom => f.write_str(
-                "its memory limit leaves too little free memory for a fork; raise \
-                 spec.resources.limits.memory, because deleting keys frees little if the memory is fragmented",
-            ),
-            Self::TooSlow => write!(
-                f,
-                "writes used up the free memory, and the transfer did not finish within a {} s write pause; \
-                 temporarily reduce the write load, and check network and replica performance",
-                ABORT_AFTER_PAUSE_MS / 1000
-            ),
-            Self::SourceLost => {
-                f.write_str("it stopped responding during its fork; check its log and its worker")
-            }
-            Self::SlowStorage => write!(
-                f,
-                "writes were throttled for too long because the backup was being stored at less than {} \
-                 MB/s; use faster storage, raise spec.resources.limits.memory, or schedule backups for a \
-                 time with fewer writes",
-                SLOWEST_STORAGE / 1000
-            ),
-        }
-    }
-}
-
 /// Computes a primary's write [`Pace`] from successive samples.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Pacer {
@@ -210,34 +167,6 @@ pub struct Pacer {
     /// Whether each admission during a fork runs only the writes that are already queued, instead of lasting for a
     /// set time. Such a batch counts as 1 ms of writing.
     is_batched: bool,
-}
-
-/// The memory and replica buffer that some writes have used, in bytes.
-#[derive(Clone, Copy)]
-struct Cost {
-    memory: u64,
-    buffer: u64,
-}
-
-impl Cost {
-    /// Returns an upper bound for the cost of the writes between two samples.
-    fn between(earlier: &ForkSample, later: &ForkSample, limits: &ForkLimits) -> Self {
-        let buffer = later.written.saturating_sub(earlier.written);
-        let pages = later.changes.saturating_sub(earlier.changes).saturating_mul(BYTES_PER_CHANGE);
-        let by_writes = pages.saturating_add(buffer.saturating_mul(COPIES_PER_WRITE));
-        let mut memory = by_writes;
-        // Many changes to one key, such as the fields of a small hash, copy its pages only once. The
-        // CPU time that was spent caps how much can have been copied.
-        if let (Some(earlier_us), Some(later_us)) = (earlier.cpu_us, later.cpu_us) {
-            let slowdown = if earlier.child.is_some() { 1 } else { FORK_SLOWDOWN };
-            let bytes_per_us = FASTEST_GROWTH / 1000 * slowdown;
-            memory = memory.min(later_us.saturating_sub(earlier_us).saturating_mul(bytes_per_us));
-        }
-        if limits.after_fork_failure {
-            memory = memory.saturating_mul(4);
-        }
-        Self { memory, buffer }
-    }
 }
 
 /// The [`Cost`] of one millisecond of writing.
@@ -265,22 +194,6 @@ impl Headroom {
         let by_memory = self.memory.checked_div(rate.memory_per_ms).unwrap_or(u64::MAX);
         let by_buffer = self.buffer.checked_div(rate.buffer_per_ms).unwrap_or(u64::MAX);
         by_memory.min(by_buffer)
-    }
-}
-
-/// A running fork.
-#[derive(Clone, PartialEq, Eq, Debug)]
-struct Fork {
-    number: u64,
-    /// The last sample before the fork.
-    start: ForkSample,
-    /// The `(at_ms, bytes)` estimates of memory used by writes that `Child::copied` may not include yet.
-    unreported: VecDeque<(u64, u64)>,
-}
-
-impl Fork {
-    fn unreported_memory(&self) -> u64 {
-        self.unreported.iter().map(|(_, bytes)| *bytes).fold(0, u64::saturating_add)
     }
 }
 
@@ -333,30 +246,12 @@ impl Pacer {
             self.rate.memory_per_ms = (cost.memory / admitted_ms).max(self.rate.memory_per_ms / 2);
             self.rate.buffer_per_ms = (cost.buffer / admitted_ms).max(self.rate.buffer_per_ms / 2);
         }
-        self.track_fork(&before, &sample, cost);
-    }
-
-    /// Charges `cost` to the running fork, and drops the estimates that the child's report now covers.
-    fn track_fork(&mut self, before: &ForkSample, sample: &ForkSample, cost: Cost) {
-        let Some(child) = sample.child else {
-            self.fork = None;
-            return;
-        };
-        let mut fork = match self.fork.take() {
-            Some(fork) if fork.number == child.number => fork,
-            _ => Fork { number: child.number, start: *before, unreported: VecDeque::new() },
-        };
-        if cost.memory > 0 {
-            fork.unreported.push_back((sample.at_ms, cost.memory));
+        let running = self.fork.take();
+        if let Some(child) = sample.child {
+            let running = running.filter(|fork| fork.number == child.number);
+            let fork = self.fork.insert(running.unwrap_or_else(|| Fork::new(child.number, before)));
+            fork.charge(cost.memory, &sample, child);
         }
-        let has_reported = child.copied > 0;
-        while has_reported
-            && let Some((written_at_ms, _)) = fork.unreported.front()
-            && written_at_ms + child.copied_age_ms <= sample.at_ms
-        {
-            fork.unreported.pop_front();
-        }
-        self.fork = Some(fork);
     }
 
     fn decide(&mut self, sample: &ForkSample, limits: &ForkLimits) -> Pace {
@@ -369,7 +264,7 @@ impl Pacer {
                 self.pace_without_child(sample, limits, headroom)
             };
         }
-        let server_bytes = sample.resident.saturating_sub(CODE_BYTES).max(sample.allocated);
+        let server_bytes = sample.server_bytes();
         let copied = sample.child.map_or(0, |child| child.copied);
         // Both processes have page tables: 8 bytes for each page of 4 kB.
         let Some(below_limit) =
@@ -398,7 +293,7 @@ impl Pacer {
             return self.hold_or_abort(sample);
         }
         match self.remaining_ms(sample, limits) {
-            Some(remaining_ms) => self.spread_admissions(sample, headroom, remaining_ms),
+            Some(remaining_ms) => self.spread_admissions(sample, limits, headroom, remaining_ms),
             None => self.pace_without_child(sample, limits, headroom),
         }
     }
@@ -428,8 +323,14 @@ impl Pacer {
     /// For example, if 200 ms of writing are affordable and the fork has 4000 ms to go, clients may
     /// write for a twentieth of the time. A backup waits 95 ms and admits for 5 ms, if that is within
     /// [`Headroom::max_safe_admission_ms`]. The operator's batches count as 1 ms, so it waits 19 ms before each.
-    fn spread_admissions(&self, sample: &ForkSample, headroom: Headroom, remaining_ms: u64) -> Pace {
-        let affordable_ms = headroom.affordable_ms(self.rate).max(1);
+    fn spread_admissions(
+        &self,
+        sample: &ForkSample,
+        limits: &ForkLimits,
+        headroom: Headroom,
+        remaining_ms: u64,
+    ) -> Pace {
+        let affordable_ms = headroom.affordable_ms(self.expected_rate(limits, remaining_ms)).max(1);
         let admit_ms = (affordable_ms.saturating_mul(CYCLE_MS) / remaining_ms)
             .clamp(1, self.longest_admission_ms(sample, headroom));
         let waited_ms = sample.at_ms.saturating_sub(self.admitted_at_ms);
@@ -438,6 +339,14 @@ impl Pacer {
         let longest_ms = if has_progress { LONGEST_WAIT_MS } else { EARLY_WAIT_MS };
         let wait_ms = period_ms.min(longest_ms).saturating_sub(admit_ms + waited_ms);
         if wait_ms > 2 * CYCLE_MS { Pace::Held } else { Pace::Slowed { wait_ms, admit_ms } }
+    }
+
+    /// Returns what a millisecond of writing is expected to have cost by the end of the fork. The child's reports
+    /// give back the rest of its charge.
+    fn expected_rate(&self, limits: &ForkLimits, remaining_ms: u64) -> CostRate {
+        let expected_percent = self.fork.as_ref().map_or(100, |fork| fork.expected_use_percent(limits));
+        let percent = expected_percent.max(FASTEST_SPENDING_MS * 100 / remaining_ms).min(100);
+        CostRate { memory_per_ms: self.rate.memory_per_ms.saturating_mul(percent) / 100, ..self.rate }
     }
 
     /// Keeps writes paused, or aborts the fork if none were admitted for [`ABORT_AFTER_PAUSE_MS`].

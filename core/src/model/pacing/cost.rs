@@ -1,0 +1,115 @@
+//! Accounts for the memory that writes use during a fork.
+//!
+//! A write is *charged* an upper bound for its cost until a report of the child covers it. Only charges decide
+//! whether writes may run. What the reports show is usually far less, and decides how quickly they run.
+
+use std::collections::VecDeque;
+
+use super::{Child, FASTEST_GROWTH, FORK_SLOWDOWN, ForkLimits, ForkSample};
+
+/// The copy-on-write cost of changing one key, in bytes. It covers pages in the hash table, the key and
+/// the allocator. Small values copied one to three 4 kB pages (measured on Valkey 9.1.2).
+pub(super) const BYTES_PER_CHANGE: u64 = 16 << 10;
+/// A write can be in memory three times: in the client's buffer, the value and the replica buffer.
+const COPIES_PER_WRITE: u64 = 3;
+/// The percentage of their charges that writes are expected to use until the child has reported on them. Random
+/// writes of 200 B used 20 to 45% (measured on Valkey 9.1.2).
+const ASSUMED_USE_PERCENT: u64 = 33;
+/// The lowest expected percentage, which leaves memory for a workload that becomes more expensive.
+const LOWEST_USE_PERCENT: u64 = 10;
+/// The assumed percentage has as much weight as reports on charges of the memory limit divided by this.
+const ASSUMPTION_DIVISOR: u64 = 32;
+
+/// The memory and replica buffer that some writes have used, in bytes.
+#[derive(Clone, Copy)]
+pub(super) struct Cost {
+    pub(super) memory: u64,
+    pub(super) buffer: u64,
+}
+
+impl Cost {
+    /// Returns an upper bound for the cost of the writes between two samples.
+    pub(super) fn between(earlier: &ForkSample, later: &ForkSample, limits: &ForkLimits) -> Self {
+        let buffer = later.written.saturating_sub(earlier.written);
+        let pages = later.changes.saturating_sub(earlier.changes).saturating_mul(BYTES_PER_CHANGE);
+        let by_writes = pages.saturating_add(buffer.saturating_mul(COPIES_PER_WRITE));
+        let mut memory = by_writes;
+        // Many changes to one key, such as the fields of a small hash, copy its pages only once. The
+        // CPU time that was spent caps how much can have been copied.
+        if let (Some(earlier_us), Some(later_us)) = (earlier.cpu_us, later.cpu_us) {
+            let slowdown = if earlier.child.is_some() { 1 } else { FORK_SLOWDOWN };
+            let bytes_per_us = FASTEST_GROWTH / 1000 * slowdown;
+            memory = memory.min(later_us.saturating_sub(earlier_us).saturating_mul(bytes_per_us));
+        }
+        if limits.after_fork_failure {
+            memory = memory.saturating_mul(4);
+        }
+        Self { memory, buffer }
+    }
+}
+
+/// The account of a running fork. Sizes are in bytes.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Fork {
+    /// [`Child::number`].
+    pub(super) number: u64,
+    /// The last sample before the fork.
+    pub(super) start: ForkSample,
+    /// The `(at_ms, bytes)` charges that [`Child::copied`] may not include yet.
+    unreported: VecDeque<(u64, u64)>,
+    /// The sum of all charges.
+    charged: u64,
+    last_report: Report,
+}
+
+/// The totals of a fork when a report of its child arrived, in bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+struct Report {
+    /// [`Child::copied`].
+    copied: u64,
+    /// The copied pages plus the growth of the server.
+    used: u64,
+    charged: u64,
+}
+
+impl Fork {
+    pub(super) fn new(number: u64, start: ForkSample) -> Self {
+        Self { number, start, unreported: VecDeque::new(), charged: 0, last_report: Report::default() }
+    }
+
+    /// Charges the writes that led to `sample`, and drops the charges that the child's report now covers.
+    pub(super) fn charge(&mut self, bytes: u64, sample: &ForkSample, child: Child) {
+        if bytes > 0 {
+            self.unreported.push_back((sample.at_ms, bytes));
+            self.charged = self.charged.saturating_add(bytes);
+        }
+        if child.copied != self.last_report.copied {
+            let growth = sample.server_bytes().saturating_sub(self.start.server_bytes());
+            let used = child.copied.saturating_add(growth);
+            self.last_report = Report { copied: child.copied, used, charged: self.charged };
+        }
+        let has_reported = child.copied > 0;
+        while has_reported
+            && let Some((written_at_ms, _)) = self.unreported.front()
+            && written_at_ms + child.copied_age_ms <= sample.at_ms
+        {
+            self.unreported.pop_front();
+        }
+    }
+
+    /// Returns an upper bound for the memory that the child has not reported yet.
+    pub(super) fn unreported_memory(&self) -> u64 {
+        self.unreported.iter().map(|(_, bytes)| *bytes).fold(0, u64::saturating_add)
+    }
+
+    /// Returns the percentage of their charges that further writes are expected to use.
+    pub(super) fn expected_use_percent(&self, limits: &ForkLimits) -> u64 {
+        if limits.after_fork_failure {
+            return 100;
+        }
+        let assumed_charges = limits.memory / ASSUMPTION_DIVISOR;
+        let used = self.last_report.used.saturating_add(assumed_charges / 100 * ASSUMED_USE_PERCENT);
+        let charged = self.last_report.charged.saturating_add(assumed_charges);
+        (used / (charged / 100).max(1)).clamp(LOWEST_USE_PERCENT, 100)
+    }
+}
