@@ -3,7 +3,7 @@
 //! Fields use the same values as metric labels: `step` matches the `step` label, and `reason` matches `why` for
 //! a planned step or `code` for a blocked one.
 
-use crate::model::{Outcome, Plan, StepResult};
+use crate::model::{BlockReason, Outcome, Plan, StepResult};
 use crate::state::LastPublished;
 
 /// Logs a planned step with its Pod, shard and reason as fields. This is a macro because the log level must
@@ -36,7 +36,11 @@ fn log_plan(plan: &Plan) {
     for proposal in &plan.steps {
         step!(info, proposal, detail = proposal.note, "step planned");
     }
-    for blocked in &plan.blocked {
+    // During a rolling update, every remaining shard waits for its turn. Logging each of them with every plan would
+    // take a number of lines that is quadratic in the number of shards.
+    let (queued, others): (Vec<_>, Vec<_>) =
+        plan.blocked.iter().partition(|blocked| blocked.code == BlockReason::DisruptionBudget);
+    for blocked in others.into_iter().chain(queued.into_iter().take(1)) {
         let (step, shard) = (blocked.failure.as_ref().map(|f| f.kind.label()), blocked.shard.map(|s| s.0));
         tracing::info!(step, shard, reason = ?blocked.code, detail = blocked.message, "step blocked");
     }
@@ -65,7 +69,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::model::{ApiStep, BlockReason, PodName, PodRef, PodUid, Proposal, Reason, Shard};
+    use crate::model::{ApiStep, PodName, PodRef, PodUid, Proposal, Reason, Shard};
 
     fn capture_logs(emit_logs: impl FnOnce()) -> Vec<Value> {
         let (reader, writer) = std::io::pipe().unwrap();
