@@ -24,7 +24,7 @@ use crate::valkey::connection::{ConnectOptions, Connection, Connector};
 use crate::valkey::pool::ConnectionPool;
 use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::protocol::reply::Reply;
-use crate::valkey::protocol::{ClusterInfo, Info, Replication, SLOT_STATS, parse_owned_slots};
+use crate::valkey::protocol::{ClusterInfo, Info, Replication, SLOT_STATS, parse_own_line, parse_owned_slots};
 
 /// Options for querying a cluster's nodes.
 pub struct ProbeOptions<'a> {
@@ -76,7 +76,7 @@ pub async fn observe_sampled(
         if first_round.needs_full_report.contains(uid) {
             QueryDepth::FullReport
         } else {
-            QueryDepth::SummaryOnly { is_slot_owner: sampler.owns_slots(uid) }
+            QueryDepth::SummaryOnly(SlotQuery::cheapest(sampler.slot_count(uid), probes.len()))
         }
     };
     let replies = options.probe_all(probes.iter().map(|p| (p, depth_for(&p.uid))).collect()).await;
@@ -94,9 +94,41 @@ pub async fn observe_sampled(
 enum QueryDepth {
     FullReport,
     /// A summary only. For a slot owner, it includes slots and memory usage.
-    SummaryOnly {
-        is_slot_owner: bool,
-    },
+    SummaryOnly(Option<SlotQuery>),
+}
+
+/// How a slot owner is asked for its slots.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum SlotQuery {
+    /// `CLUSTER SLOT-STATS`, whose reply has a nested entry for each of its slots.
+    SlotStats,
+    /// `CLUSTER NODES`, whose reply has a line for each node. Only the owner's line is parsed.
+    OwnLine,
+}
+
+impl SlotQuery {
+    /// Returns the query whose reply has fewer entries, or `None` for a node without slots.
+    fn cheapest(slots: usize, nodes: usize) -> Option<Self> {
+        match slots {
+            0 => None,
+            _ if slots < nodes => Some(Self::SlotStats),
+            _ => Some(Self::OwnLine),
+        }
+    }
+
+    fn command(self) -> Vec<&'static str> {
+        match self {
+            Self::SlotStats => SLOT_STATS.to_vec(),
+            Self::OwnLine => vec!["CLUSTER", "NODES"],
+        }
+    }
+
+    fn parse(self, reply: &Reply) -> Result<Slots, ValkeyError> {
+        match self {
+            Self::SlotStats => parse_owned_slots(reply),
+            Self::OwnLine => Ok(parse_own_line(reply.text()?)?.slots),
+        }
+    }
 }
 
 impl ProbeOptions<'_> {
@@ -139,8 +171,8 @@ impl ProbeOptions<'_> {
         depth: QueryDepth,
     ) -> Result<ProbeResult, ValkeyError> {
         let node = self.connection_pool.connector(self.connector).connect(addr, access).await?;
-        if let QueryDepth::SummaryOnly { is_slot_owner } = depth {
-            match read_summary(node.as_ref(), self.settings, is_slot_owner).await {
+        if let QueryDepth::SummaryOnly(slot_query) = depth {
+            match read_summary(node.as_ref(), self.settings, slot_query).await {
                 Ok(summary) => return Ok(ProbeResult::Summary(Box::new(summary))),
                 Err(why) if why.is_connection_error() => return Err(why),
                 // The node may not support or permit these commands, so fall back to a full report.
@@ -157,13 +189,13 @@ impl ProbeOptions<'_> {
 async fn read_summary(
     node: &dyn Connection,
     setting_names: &[String],
-    is_slot_owner: bool,
+    slot_query: Option<SlotQuery>,
 ) -> Result<NodeSummary, ValkeyError> {
     let mut pipeline =
         vec![vec!["CLUSTER", "MYID"], vec!["CLUSTER", "INFO"], vec!["INFO", "replication", "keyspace"]];
-    if is_slot_owner {
+    if let Some(query) = slot_query {
         pipeline.push(vec!["INFO", "memory", "keyspace", "errorstats"]);
-        pipeline.push(SLOT_STATS.to_vec());
+        pipeline.push(query.command());
     }
     pipeline.push(config_get_command(setting_names));
     let replies: Result<Vec<Reply>, ValkeyError> = node.call_many(&pipeline).await.into_iter().collect();
@@ -173,8 +205,10 @@ async fn read_summary(
     let id = NodeId::new(next_reply()?.text()?);
     let cluster = ClusterInfo::parse(next_reply()?.text()?)?;
     let info = Info::parse(&next_reply()?.lossy_text()?)?;
-    let memory = if is_slot_owner { Info::parse(&next_reply()?.lossy_text()?)?.memory() } else { None };
-    let slots = if is_slot_owner { parse_owned_slots(&next_reply()?)? } else { Slots::none() };
+    let (memory, slots) = match slot_query {
+        Some(query) => (Info::parse(&next_reply()?.lossy_text()?)?.memory(), query.parse(&next_reply()?)?),
+        None => (None, Slots::none()),
+    };
     let mut config = next_reply()?.text_fields()?;
     let replication = info.replication()?;
     Ok(NodeSummary {

@@ -111,7 +111,7 @@ impl ReportSampler {
         self.rotation = self.rotation.wrapping_add(1);
         self.now = now;
         let is_known_settled = |uid: &&PodUid| self.last_reports.get(*uid).is_some_and(|k| !k.is_due);
-        let is_owner = |uid: &&PodUid| self.owns_slots(uid);
+        let is_owner = |uid: &&PodUid| self.slot_count(uid) > 0;
         let owners: Vec<&PodUid> = uids.iter().filter(is_known_settled).filter(is_owner).collect();
         let sample: BTreeSet<PodUid> = self.next_in_rotation(&owners, sampling.owners).cloned().collect();
         let all_uids: Vec<&PodUid> = uids.iter().collect();
@@ -244,9 +244,9 @@ impl ReportSampler {
         reports
     }
 
-    /// Returns whether the node owned slots in its last full report.
-    pub fn owns_slots(&self, uid: &PodUid) -> bool {
-        self.last_reports.get(uid).is_some_and(|cached| !cached.report.slots().is_empty())
+    /// Returns how many slots the node owned in its last full report.
+    pub fn slot_count(&self, uid: &PodUid) -> usize {
+        self.last_reports.get(uid).map_or(0, |cached| cached.report.slots().len().into())
     }
 
     /// Stores a full report.

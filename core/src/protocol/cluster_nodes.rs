@@ -132,6 +132,19 @@ pub fn parse_cluster_nodes(text: &str) -> Result<Vec<NodeLine>, ValkeyError> {
     Ok(nodes)
 }
 
+/// Parses only the line of the node that replied.
+///
+/// # Errors
+/// If that line is missing or invalid.
+pub fn parse_own_line(text: &str) -> Result<NodeLine, ValkeyError> {
+    let is_own = |line: &&str| {
+        let flags = line.split_ascii_whitespace().nth(2).unwrap_or_default();
+        flags.split(',').any(|flag| parse_flag(flag) == Some(Flag::Myself))
+    };
+    let missing = || ValkeyError::Protocol("CLUSTER NODES has no myself line".to_owned());
+    parse_line(text.lines().find(is_own).ok_or_else(missing)?)
+}
+
 fn parse_line(text: &str) -> Result<NodeLine, ValkeyError> {
     try_parse_line(text).ok_or_else(|| {
         let start: String = text.chars().take(120).collect();
@@ -245,6 +258,15 @@ mod tests {
             );
             assert_eq!((nodes[0].port, nodes[0].bus_port, nodes[0].epoch), (7000, 17000, 0));
         }
+    }
+
+    #[test]
+    fn parses_only_own_line() {
+        for version in VERSIONS {
+            let own = read(version, "nodes-formed").into_iter().find(|node| node.has_flag(Flag::Myself));
+            assert_eq!(parse_own_line(&recorded(version, "nodes-formed")).ok(), own);
+        }
+        assert!(parse_own_line("").is_err());
     }
 
     #[test]

@@ -23,7 +23,7 @@ pub mod writes;
 
 pub use acl::{AclUser, parse_acl_list};
 pub use cluster_info::ClusterInfo;
-pub use cluster_nodes::{Direction, Flag, NodeLine, OpenSlot, parse_cluster_nodes};
+pub use cluster_nodes::{Direction, Flag, NodeLine, OpenSlot, parse_cluster_nodes, parse_own_line};
 pub use info::Info;
 pub use info_replication::{ReplicaLine, Replication};
 pub use slot_migrations::parse_slot_migrations;
