@@ -67,6 +67,8 @@ pub struct GuardState {
     pub is_running: bool,
     /// Whether the next full sync may fork.
     pub allows_sync: bool,
+    /// The memory limit for the fork that is running or expected, in bytes; `None` if there is no such fork.
+    pub fork_limit: Option<u64>,
     /// Whether the guard has delayed any writes.
     pub slows_writers: bool,
     /// Why the fork did not complete.

@@ -87,6 +87,7 @@ impl ForkGuards {
             shard: target.shard,
             is_running: true,
             allows_sync: false,
+            fork_limit: Some(request.limits.memory),
             slows_writers: false,
             failure,
         };

@@ -17,6 +17,7 @@ use crate::model::pacing::GuardFailure;
 use crate::model::valkey_config::{GUARD_MARKER_SETTING, is_marked_by_guard};
 use crate::util::mutex::lock;
 use crate::valkey::connection::{ConnectOptions, Connection, Connector};
+use crate::valkey::protocol::Info;
 use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::protocol::guard_commands::{self, SECTIONS};
 use crate::valkey::release::Releaser;
@@ -68,6 +69,8 @@ struct GuardTask {
     primary: Primary,
     /// Lets paused writers through one batch at a time. Created for the first batch.
     releaser: Option<Releaser>,
+    /// The node's state after a batch, if that was the last action. It serves as the next reading.
+    info_after_batch: Option<Info>,
     /// The dead man's switch: commands queued on the node that abort the fork unless this guard renews them
     /// in time. Dropping it closes its connection, which disarms it.
     switch: Option<AbortOnDropHandle<()>>,
@@ -97,6 +100,7 @@ pub(super) async fn run_fork_guard(
     let mut task = GuardTask {
         primary,
         releaser: None,
+        info_after_batch: None,
         switch: None,
         is_switch_renewed: false,
         shared,
@@ -124,6 +128,7 @@ pub(super) async fn run_fork_guard(
     task.shared.update(|state| {
         state.is_running = false;
         state.allows_sync = false;
+        state.fork_limit = None;
         state.slows_writers = false;
         state.failure = failure.or(state.failure);
     });
@@ -156,6 +161,7 @@ impl GuardTask {
                 actions.extend(self.guard.stop());
             }
             self.shared.update(|state| {
+                state.fork_limit = self.guard.fork_limit();
                 state.slows_writers = self.guard.delayed_ms() > 0;
                 if self.guard.has_completed_fork() {
                     state.failure = None;
@@ -166,9 +172,12 @@ impl GuardTask {
         Ok(())
     }
 
-    async fn read(&self) -> Result<Reading, ValkeyError> {
+    async fn read(&mut self) -> Result<Reading, ValkeyError> {
         let node = self.primary.node.as_ref();
-        let info = commands::info(node, &SECTIONS).await?;
+        let info = match self.info_after_batch.take() {
+            Some(info) => info,
+            None => commands::info(node, &SECTIONS).await?,
+        };
         let at_ms = u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX);
         let mut reading = guard_commands::reading_from_info(&info, at_ms);
         if self.guard.needs_export_state(at_ms) {
@@ -191,6 +200,7 @@ impl GuardTask {
     }
 
     async fn execute(&mut self, action: Action) -> Result<(), ValkeyError> {
+        self.info_after_batch = None;
         let node = self.primary.node.as_ref();
         match action {
             Action::Sleep(ms) => sleep(Duration::from_millis(ms)).await,
@@ -235,7 +245,7 @@ impl GuardTask {
             Some(existing) => existing,
             None => Releaser::connect(node.as_ref(), connector.as_ref(), *addr, access).await?,
         };
-        releaser.release(node.as_ref(), pause_ms).await?;
+        self.info_after_batch = Some(releaser.release(node.as_ref(), pause_ms).await?);
         self.releaser = Some(releaser);
         Ok(())
     }

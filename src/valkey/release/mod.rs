@@ -19,7 +19,9 @@ use std::net::SocketAddr;
 use super::commands;
 use super::connection::{ConnectOptions, Connection, Connector, byte_args};
 use super::held_burst::{BLOCKING_WAIT, BurstConnection, HeldBurst};
+use super::protocol::Info;
 use super::protocol::error::ValkeyError;
+use super::protocol::guard_commands::SECTIONS;
 
 /// The two connections that release the writers of one node.
 pub struct Releaser {
@@ -53,15 +55,19 @@ impl Releaser {
     /// Runs the waiting writes and replaces the pause with one of `pause_ms` milliseconds. If a planned
     /// failover or the final phase of a slot migration has also paused the node, the writes keep waiting.
     ///
+    /// Returns the guard's `INFO` sections as of just after the writes, which saves it a round trip.
+    ///
     /// # Errors
     /// If a connection fails. The releaser must then be dropped, and the node stays paused.
-    pub async fn release(&mut self, node: &dyn Connection, pause_ms: u64) -> Result<(), ValkeyError> {
+    pub async fn release(&mut self, node: &dyn Connection, pause_ms: u64) -> Result<Info, ValkeyError> {
         let (pauser_id, unpauser_id) = (self.pauser.id().to_owned(), self.unpauser.id().to_owned());
         let pause_ms = pause_ms.to_string();
+        let info_command = [&["INFO"], SECTIONS.as_slice()].concat();
         let pauser = self.pauser.hold(vec![
             byte_args(&["CLIENT", "UNBLOCK", &unpauser_id]),
             byte_args(&BLOCKING_WAIT),
             byte_args(&["CLIENT", "PAUSE", &pause_ms, "WRITE"]),
+            byte_args(&info_command),
         ]);
         let unpauser = self
             .unpauser
@@ -70,13 +76,22 @@ impl Releaser {
             tokio::try_join!(wait_until_received(&pauser, node), wait_until_received(&unpauser, node))?;
             pauser.unblock(node).await
         };
-        tokio::try_join!(send(&pauser), send(&unpauser), start_release).map(drop)
+        let (info, (), ()) = tokio::try_join!(send_pause(&pauser), send(&unpauser), start_release)?;
+        Ok(info)
     }
 }
 
 /// Sends a burst. Only the last command has to succeed: `WAIT` fails on a node that has become a replica.
 async fn send(burst: &HeldBurst<'_>) -> Result<(), ValkeyError> {
     burst.send().await.pop().ok_or(ValkeyError::Reset)?.map(drop)
+}
+
+/// Sends the pauser's burst, which ends with the pause and `INFO`. Both have to succeed.
+async fn send_pause(burst: &HeldBurst<'_>) -> Result<Info, ValkeyError> {
+    let mut replies = burst.send().await;
+    let info = replies.pop().ok_or(ValkeyError::Reset)?;
+    replies.pop().ok_or(ValkeyError::Reset)??;
+    Info::parse(&info?.lossy_text()?)
 }
 
 async fn wait_until_received(burst: &HeldBurst<'_>, node: &dyn Connection) -> Result<(), ValkeyError> {

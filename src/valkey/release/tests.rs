@@ -89,7 +89,7 @@ impl Guard {
     }
 
     async fn release(&mut self, pause_ms: u64) -> Result<(), ValkeyError> {
-        self.1.release(self.0.as_ref(), pause_ms).await
+        self.1.release(self.0.as_ref(), pause_ms).await.map(drop)
     }
 }
 

@@ -237,6 +237,11 @@ impl ForkGuard {
         self.fork.is_some()
     }
 
+    /// Returns the memory limit for the fork that is running or expected, in bytes.
+    pub fn fork_limit(&self) -> Option<u64> {
+        (self.has_fork() && !self.has_ended()).then_some(self.request.limits.memory)
+    }
+
     /// Whether a child process was running at the last reading.
     pub fn is_forked(&self) -> bool {
         self.fork == Some(Fork::Running)

@@ -60,6 +60,8 @@ pub(super) struct WriteThrottle {
     changes_at_admission: u64,
     /// How long writes have waited since the last admission, in milliseconds.
     waited_ms: u64,
+    /// When the last wait and admission would have ended, if round trips and scheduling took no time.
+    planned_end_ms: Option<u64>,
     /// When the running child was first seen.
     forked_at_ms: Option<u64>,
     /// [`Reading::sent`] when the guard began.
@@ -100,6 +102,7 @@ impl WriteThrottle {
             next_reading: NextReading::DecidesPace,
             changes_at_admission: 0,
             waited_ms: 0,
+            planned_end_ms: None,
             forked_at_ms: None,
             sent_at_start: None,
             delayed_ms: 0,
@@ -149,13 +152,16 @@ impl WriteThrottle {
     /// admission is left to [`Self::check_queues`], which first checks how much clients have queued.
     fn decide_pace(&mut self, sample: &ForkSample, limits: &ForkLimits) -> Result<Vec<Action>, GuardFailure> {
         self.pace = self.pacer.pace(*sample, limits);
+        let overrun_ms = self.planned_end_ms.take().map_or(0, |end_ms| sample.at_ms.saturating_sub(end_ms));
         let mut actions = self.update_pause(sample, limits)?;
         if let Pace::Slowed { wait_ms, admit_ms } = self.pace
             && !self.has_foreign_pause
         {
-            if wait_ms > 0 {
-                actions.push(self.delay_writes(wait_ms));
-            }
+            // Clients have already waited for the overrun.
+            let sleep_ms = wait_ms.saturating_sub(overrun_ms);
+            self.planned_end_ms = Some(sample.at_ms + sleep_ms + admit_ms);
+            self.record_delay(wait_ms);
+            actions.extend((sleep_ms > 0).then_some(Action::Sleep(sleep_ms)));
             if !sample.is_replication_only && self.must_check_queues() {
                 self.next_reading = NextReading::ChecksQueues;
             } else {
@@ -193,7 +199,8 @@ impl WriteThrottle {
             Pace::Free => actions.extend(self.lift()),
             Pace::Held => {
                 actions.extend(self.renew_pause(sample, self.pause_ms(sample, limits)));
-                actions.push(self.delay_writes(POLL_MS));
+                self.record_delay(POLL_MS);
+                actions.push(Action::Sleep(POLL_MS));
             }
             Pace::Slowed { .. } => {
                 let pause_ms = self.pause_ms(sample, limits);
@@ -292,10 +299,9 @@ impl WriteThrottle {
         actions
     }
 
-    fn delay_writes(&mut self, ms: u64) -> Action {
+    fn record_delay(&mut self, ms: u64) {
         self.delayed_ms += ms;
         self.waited_ms += ms;
-        Action::Sleep(ms)
     }
 
     /// Whether clients have waited so long that their queued writes must be measured before an admission.
@@ -318,12 +324,12 @@ impl WriteThrottle {
         if !self.is_batched(sample) {
             return vec![Action::Admit { admit_ms, pause_ms }];
         }
-        if has_waited {
-            return vec![Action::AdmitBatch(pause_ms)];
+        // A batch does not block, so without writes the guard would spin. With writes it must not sleep, because a
+        // client that does not pipeline gets only one write in each batch.
+        if is_idle && !has_waited {
+            return vec![Action::Sleep(IDLE_MS), Action::AdmitBatch(pause_ms)];
         }
-        // A batch does not block, so the guard would spin without this sleep.
-        let sleep_ms = if is_idle { IDLE_MS } else { 1 };
-        vec![Action::Sleep(sleep_ms), Action::AdmitBatch(pause_ms)]
+        vec![Action::AdmitBatch(pause_ms)]
     }
 
     /// Whether writes are admitted in batches instead of for a time. An operator that is

@@ -60,6 +60,8 @@ pub(super) struct Fork {
     /// The sum of all charges.
     charged: u64,
     last_report: Report,
+    /// The percentage of their charges that the writes between the last two reports used; 0 until it is known.
+    recent_use_percent: u64,
 }
 
 /// The totals of a fork when a report of its child arrived, in bytes.
@@ -74,7 +76,14 @@ struct Report {
 
 impl Fork {
     pub(super) fn new(number: u64, start: ForkSample) -> Self {
-        Self { number, start, unreported: VecDeque::new(), charged: 0, last_report: Report::default() }
+        Self {
+            number,
+            start,
+            unreported: VecDeque::new(),
+            charged: 0,
+            last_report: Report::default(),
+            recent_use_percent: 0,
+        }
     }
 
     /// Charges the writes that led to `sample`, and drops the charges that the child's report now covers.
@@ -86,7 +95,12 @@ impl Fork {
         if child.copied != self.last_report.copied {
             let growth = sample.server_bytes().saturating_sub(self.start.server_bytes());
             let used = child.copied.saturating_add(growth);
+            let previous = self.last_report;
             self.last_report = Report { copied: child.copied, used, charged: self.charged };
+            if previous.copied > 0 {
+                let (used, charged) = (used.saturating_sub(previous.used), self.charged - previous.charged);
+                self.recent_use_percent = used.checked_div(charged / 100).unwrap_or(0);
+            }
         }
         let has_reported = child.copied > 0;
         while has_reported
@@ -102,7 +116,8 @@ impl Fork {
         self.unreported.iter().map(|(_, bytes)| *bytes).fold(0, u64::saturating_add)
     }
 
-    /// Returns the percentage of their charges that further writes are expected to use.
+    /// Returns the percentage of their charges that further writes are expected to use: the average so far, or
+    /// the latest value if writes have become more expensive.
     pub(super) fn expected_use_percent(&self, limits: &ForkLimits) -> u64 {
         if limits.after_fork_failure {
             return 100;
@@ -110,6 +125,6 @@ impl Fork {
         let assumed_charges = limits.memory / ASSUMPTION_DIVISOR;
         let used = self.last_report.used.saturating_add(assumed_charges / 100 * ASSUMED_USE_PERCENT);
         let charged = self.last_report.charged.saturating_add(assumed_charges);
-        (used / (charged / 100).max(1)).clamp(LOWEST_USE_PERCENT, 100)
+        (used / (charged / 100).max(1)).max(self.recent_use_percent).clamp(LOWEST_USE_PERCENT, 100)
     }
 }

@@ -61,6 +61,20 @@ pub const DELAY_BUDGET_MS: u64 = 30_000;
 /// Minimum storage throughput that keeps a backup within its delay budget, in bytes per millisecond: a quarter of
 /// the slowest measured fork throughput.
 pub const SLOWEST_STORAGE: u64 = 10_000;
+/// A fork leaves the memory limit divided by this unused.
+const MARGIN_DIVISOR: u64 = 32;
+
+/// Returns the lowest memory limit at which a server of this size forks without throttling. All sizes are in bytes.
+pub fn unthrottled_limit(server_bytes: u64, replica_buffer: u64) -> u64 {
+    let peak = forked_bytes(server_bytes).saturating_add(server_bytes).saturating_add(replica_buffer);
+    peak.saturating_add(peak.div_ceil(MARGIN_DIVISOR - 1))
+}
+
+/// Returns the memory of a server and its child before any page is copied. Both have page tables: 8 bytes for each
+/// page of 4 kB.
+fn forked_bytes(server_bytes: u64) -> u64 {
+    server_bytes.saturating_add(server_bytes / 256 + CHILD_OVERHEAD_BYTES)
+}
 
 /// The limits that a fork must stay within. Sizes are in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -266,13 +280,10 @@ impl Pacer {
         }
         let server_bytes = sample.server_bytes();
         let copied = sample.child.map_or(0, |child| child.copied);
-        // Both processes have page tables: 8 bytes for each page of 4 kB.
-        let Some(below_limit) =
-            limits.memory.checked_sub(server_bytes + server_bytes / 256 + CHILD_OVERHEAD_BYTES + copied)
-        else {
+        let Some(below_limit) = limits.memory.checked_sub(forked_bytes(server_bytes) + copied) else {
             return Pace::Abort(GuardFailure::NoRoom);
         };
-        let safety_margin = limits.memory / 32;
+        let safety_margin = limits.memory / MARGIN_DIVISOR;
         let usable = below_limit.saturating_sub(safety_margin);
         let can_copy_all_pages = usable.saturating_add(copied) >= server_bytes + limits.replica_buffer;
         let unreported = self.fork.as_ref().map_or(0, Fork::unreported_memory).min(server_bytes);

@@ -22,6 +22,8 @@ struct Scenario {
     /// The child's throughput, in bytes per millisecond.
     speed: u64,
     after_fork_failure: bool,
+    /// For how many milliseconds each write copies only one page instead of three.
+    cheap_ms: u64,
 }
 
 /// The result of a simulated full sync.
@@ -37,7 +39,7 @@ struct Run {
     aborted: Option<GuardFailure>,
 }
 
-/// Simulates a full sync that forks after 10 ms. Each write copies three pages plus its value.
+/// Simulates a full sync that forks after 10 ms. Each write copies its value and, by default, three pages.
 fn copy(load: Scenario) -> Run {
     let budget = MemoryBudget::new(load.limit, &BTreeMap::new());
     let data = budget.data / 100 * load.fill_percent;
@@ -68,7 +70,8 @@ fn copy(load: Scenario) -> Run {
         now.changes += writes;
         now.written += writes * load.value_bytes;
         if now.at_ms >= 10 {
-            copied = data.min(copied + writes * (3 * 4096 + load.value_bytes));
+            let page_bytes = if now.at_ms < load.cheap_ms { 4096 } else { 3 * 4096 };
+            copied = data.min(copied + writes * (page_bytes + load.value_bytes));
             run.buffered += writes * load.value_bytes;
             run.peak = run.peak.max(now.resident - CODE_BYTES + copied);
             let child = now.child.get_or_insert_default();
@@ -89,6 +92,7 @@ const FULL_MEMORY: Scenario = Scenario {
     queued: 0,
     speed: 50_000,
     after_fork_failure: false,
+    cheap_ms: 0,
 };
 
 #[test]
@@ -103,6 +107,41 @@ fn bounds_memory_buffer_and_write_latency() {
                 assert!(run.buffered <= buffer && run.longest_gap_ms < 1000, "{load:?}: {run:?}");
             }
         }
+    }
+}
+
+#[test]
+fn cheap_writes_use_most_of_the_free_memory() {
+    let run = copy(Scenario { cheap_ms: u64::MAX, ..FULL_MEMORY });
+    let before = copy(Scenario { writes: 0, ..FULL_MEMORY }).peak;
+    let used_percent = (run.peak - before) * 100 / (FULL_MEMORY.limit - before);
+    assert!((60..95).contains(&used_percent), "{used_percent}%: {run:?}");
+}
+
+#[test]
+fn writes_that_become_expensive_still_fit() {
+    for limit in [128 * MIB, 1024 * MIB, 16 << 30] {
+        let copy_ms = MemoryBudget::new(limit, &BTreeMap::new()).data / FULL_MEMORY.speed;
+        for percent in (5..100).step_by(7) {
+            let load = Scenario { limit, cheap_ms: copy_ms * percent / 100, ..FULL_MEMORY };
+            let run = copy(load);
+            assert!(run.aborted.is_none() && run.peak < limit - limit / MARGIN_DIVISOR, "{load:?}: {run:?}");
+            assert!(run.longest_gap_ms < 2000, "{load:?}: {run:?}");
+        }
+    }
+}
+
+#[test]
+fn unthrottled_limit_matches_the_pacer() {
+    for server in [20 * MIB, 690 * MIB, 40 << 30] {
+        let (buffer, sample) = (server / 5, ForkSample { allocated: server, ..ForkSample::default() });
+        let pace = |memory| {
+            let limits =
+                ForkLimits { memory, replica_buffer: buffer, copy: server, after_fork_failure: false };
+            Pacer::default().pace(sample, &limits)
+        };
+        assert_eq!(pace(unthrottled_limit(server, buffer)), Pace::Free);
+        assert_ne!(pace(unthrottled_limit(server, buffer) - 4096), Pace::Free);
     }
 }
 

@@ -53,6 +53,7 @@ impl World {
                 return Err(failure);
             }
             task.guard.replace_request(request);
+            task.state.fork_limit = Some(limits.memory);
             return Ok(());
         }
         let failure = self.guards.get(&key).and_then(|task| task.state.failure);
@@ -63,6 +64,7 @@ impl World {
                 shard: on.shard,
                 is_running: true,
                 allows_sync: false,
+                fork_limit: Some(limits.memory),
                 slows_writers: false,
                 failure,
             },
@@ -114,6 +116,7 @@ impl World {
         }
         if task.actions.is_empty() {
             task.actions = task.guard.next_actions(&self.reading_for(task)).into();
+            task.state.fork_limit = task.guard.fork_limit();
             task.state.slows_writers = task.guard.delayed_ms() > 0;
             task.state.failure = task.state.failure.filter(|_| !task.guard.has_completed_fork());
         }
@@ -223,7 +226,13 @@ impl GuardTask {
 
     fn end(&mut self, failure: Option<GuardFailure>) {
         let failure = failure.or(self.state.failure);
-        self.state =
-            GuardState { is_running: false, allows_sync: false, slows_writers: false, failure, ..self.state };
+        self.state = GuardState {
+            is_running: false,
+            allows_sync: false,
+            fork_limit: None,
+            slows_writers: false,
+            failure,
+            ..self.state
+        };
     }
 }
