@@ -119,8 +119,10 @@ fn continue_with(mut world: World, script: &Script) -> RunResult {
             let pass = world.pass(0);
             // Keep waiting if this pass found work or more is coming. The operator relocates members only
             // after a quiet minute, and a retry backoff or the rebalancing cooldown can also last longer
-            // than `QUIET_TICKS`.
-            let has_pending_work = will_retry_step(&world, &pass) || world.awaits_round();
+            // than `QUIET_TICKS`. So can the backoff before a fragmented member is replaced again.
+            let awaits_compaction = world.valkey.nodes.values().any(|node| node.maxmemory().is_lowered());
+            let has_pending_work =
+                will_retry_step(&world, &pass) || world.awaits_round() || awaits_compaction;
             if (is_busy(&pass) || has_pending_work) && world.now - last_event <= timeout {
                 quiet_since = world.now;
                 continue;
