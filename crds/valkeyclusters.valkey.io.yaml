@@ -1096,6 +1096,11 @@ spec:
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
+              maxBorrowedMemory:
+                description: "How much memory a Pod may borrow while it forks, so that writes are not throttled: a percentage of its limit (`100%` is enough) or a quantity. Off by default. Requires Kubernetes 1.34 or newer. Applied live."
+                maxLength: 16
+                pattern: ^([0-9]{1,3}%|[0-9]+(\.[0-9]+)?[MGT]i?)$
+                type: string
               maxDisruptedShards:
                 default: 1
                 description: >-

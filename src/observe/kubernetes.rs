@@ -71,7 +71,7 @@ pub fn observed_pod(pod: &KubePod) -> Option<Pod> {
         in_ambient_mesh: ambient_mesh::is_in_mesh(pod.labels(), pod.annotations()),
         image: requested_image(pod).unwrap_or_default().to_owned(),
         module_paths: annotation(labels::MODULES).unwrap_or_default().lines().map(str::to_owned).collect(),
-        memory_limit: spec.and_then(|s| pod_resources::memory_limit(s, &status)),
+        memory_limit: pod_resources::memory_limit(pod, &status),
         resources: pod_resources::pod_resources(pod),
         mislabelled: !pod_identity::altered_labels(pod).is_empty(),
         created: pod.metadata.creation_timestamp.as_ref().map_or_else(Moment::default, |t| to_moment(t.0)),

@@ -24,7 +24,9 @@ use crate::valkey::connection::{ConnectOptions, Connection, Connector};
 use crate::valkey::pool::ConnectionPool;
 use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::protocol::reply::Reply;
-use crate::valkey::protocol::{ClusterInfo, Info, Replication, SLOT_STATS, parse_own_line, parse_owned_slots};
+use crate::valkey::protocol::{
+    ClusterInfo, Info, Replication, SLOT_STATS, parse_own_line, parse_owned_slots,
+};
 
 /// Options for querying a cluster's nodes.
 pub struct ProbeOptions<'a> {

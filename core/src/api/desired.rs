@@ -13,7 +13,10 @@ use super::networking::{
     STANDALONE_CLIENTS, TlsSpec, desired_egress,
 };
 use super::spec::{DisruptionBudgetMode, ValkeyCluster, ValkeyClusterSpec};
-use super::{backup, balance, failover, pod_template, restore, scheduling, tool_defaults, users, valkey_io};
+use super::{
+    backup, balance, failover, memory_loan, pod_template, restore, scheduling, tool_defaults, users,
+    valkey_io,
+};
 use crate::api::annotations;
 use crate::model::addresses::external::Access;
 use crate::model::ambient_mesh::DATAPLANE_MODE;
@@ -94,6 +97,7 @@ pub fn desired(cr: &ValkeyCluster) -> Result<Desired, String> {
         },
         max_disrupted_shards: max_disrupted(&spec.max_disrupted_shards, spec.shards)?,
         canary_shards: canary_shards(spec)?,
+        max_borrowed_memory: memory_loan::loan_limit(spec.max_borrowed_memory.as_deref())?,
         budget: spec.pod_disruption_budget.mode == DisruptionBudgetMode::Cluster,
         config: with_canonical_names(spec.config.clone()),
         purge: spec.purge_keys_on_rebalance,

@@ -17,6 +17,7 @@ pub mod import_status;
 pub mod in_sync_status;
 pub mod journal_status;
 pub mod lenient;
+mod memory_loan;
 pub mod modules;
 pub mod networking;
 pub mod pod_template;

@@ -235,7 +235,7 @@ reasons! {
             "restore the replicas' network and the operator's access to the API server; the `ValkeyFenceTripped` \
              runbook describes a manual reset";
         WritesSlowed: "The operator is throttling writes to a full or very busy node.",
-            "wait for the sync or snapshot to finish; if throttling persists, add memory or shards";
+            "wait for the sync or snapshot to finish; set spec.maxBorrowedMemory, or add memory or shards";
         ModulesNotLoaded: "The image is `valkey-bundle`, but the spec loads none of its modules.",
             "list the modules in `spec.modules`, or use the `valkey` image";
         ModuleLimited: "A module may prevent replicas from syncing, or searches cover only one shard.",

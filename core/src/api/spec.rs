@@ -155,6 +155,13 @@ pub struct ValkeyClusterSpec {
     #[schemars(schema_with = "resources_schema")]
     pub resources: Option<ResourceRequirements>,
 
+    /// How much memory a Pod may borrow while it forks, so that writes are not throttled: a
+    /// percentage of its limit (`100%` is enough) or a quantity. Off by default. Requires Kubernetes
+    /// 1.34 or newer. Applied live.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "super::memory_loan::schema")]
+    pub max_borrowed_memory: Option<String>,
+
     /// Overrides the defaults field by field: `runAsNonRoot`, the `RuntimeDefault` seccomp profile,
     /// and 999 for `runAsUser`, `runAsGroup` and `fsGroup` (the namespace's IDs on OpenShift).
     /// Triggers a rolling update.
@@ -313,6 +320,7 @@ impl Default for ValkeyClusterSpec {
             users: Vec::new(),
             acl: None,
             resources: None,
+            max_borrowed_memory: None,
             pod_security_context: None,
             service_account_name: None,
             max_disrupted_shards: default_max_disrupted(),

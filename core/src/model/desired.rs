@@ -15,6 +15,7 @@ use super::balance::BalanceSettings;
 use super::certificates::ClientCertificates;
 use super::failover_settings::{FailoverMode, FailoverSettings};
 use super::ids::{ClusterKey, Shard, Zone};
+use super::memory_loan::LoanLimit;
 use super::modules::Module;
 use super::spec_source::SpecSource;
 use super::transfer::{BackupChoice, BackupSettings, RestoreSettings, Work};
@@ -38,6 +39,8 @@ pub struct Desired {
     pub max_disrupted_shards: u16,
     /// How many shards may get a new image; `None` means all.
     pub canary_shards: Option<u16>,
+    /// How much memory a Pod may borrow for a fork; `None` means none.
+    pub max_borrowed_memory: Option<LoanLimit>,
     /// Whether each shard gets a `PodDisruptionBudget`.
     pub budget: bool,
     /// The Pod template.

@@ -209,6 +209,11 @@ impl QuotaRefusals {
     /// A rejection after a gap of this many milliseconds starts a new series. Pod creation is retried
     /// at least every 30 s.
     const SERIES_GAP_MS: i64 = 120_000;
+
+    /// Whether a Pod is still being rejected.
+    pub fn is_ongoing(&self, now: Moment) -> bool {
+        now.since(self.last) < Self::SERIES_GAP_MS
+    }
 }
 
 impl ObservationHistory {
@@ -227,7 +232,7 @@ impl ObservationHistory {
         match outcome {
             Outcome::Done => self.quota_refusals = None,
             Outcome::Failed(error) if error.contains(super::plan::EXCEEDED_QUOTA) => {
-                let series = self.quota_refusals.filter(|s| now.since(s.last) < QuotaRefusals::SERIES_GAP_MS);
+                let series = self.quota_refusals.filter(|s| s.is_ongoing(now));
                 self.quota_refusals =
                     Some(QuotaRefusals { first: series.map_or(now, |s| s.first), last: now });
             }

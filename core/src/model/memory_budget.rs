@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use super::pacing::unthrottled_limit;
+use super::resident::Resident;
 use super::setting_values::{buffer_limits, parse_bytes, without_quotes};
 use super::valkey_config::{
     BACKLOG, BUFFER_LIMITS, BUS_BUFFER, CLIENT_MEMORY, MAXMEMORY, TRACKED_KEYS, UNCOUNTED_REPLIES,
@@ -111,6 +113,17 @@ impl MemoryBudget {
     /// all its buffers are full.
     pub fn has_room_for_fork(&self, used: u64) -> bool {
         used.saturating_mul(2) <= self.data.saturating_add(self.fork_reserve())
+    }
+
+    /// Returns how many more bytes a node with this memory usage needs to fork without throttling; 0 if its own limit
+    /// is enough. The result is in whole MiB, and allows for the replica buffer to fill halfway during the fork.
+    pub fn fork_shortfall(&self, resident: &Resident) -> u64 {
+        let server_bytes = resident.total.max(resident.allocated);
+        if unthrottled_limit(server_bytes, self.replica_buffer) <= self.limit {
+            return 0;
+        }
+        let needed = unthrottled_limit(server_bytes + self.replica_buffer / 2, self.replica_buffer);
+        (needed - self.limit).div_ceil(1 << 20) << 20
     }
 
     /// Returns the limit for the messages that are queued for one peer on the cluster bus, in bytes. Peers share

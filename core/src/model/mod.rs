@@ -28,6 +28,7 @@ pub mod leadership;
 pub mod liveness;
 pub mod lost_writes;
 pub mod memory_budget;
+pub mod memory_loan;
 pub mod memory_pressure;
 pub mod modules;
 pub mod node;

@@ -71,7 +71,7 @@ pub struct Pod {
     /// Paths of the modules that the Pod was created with.
     pub module_paths: Vec<String>,
     /// The `server` container's effective memory limit in bytes, if any. It can differ from the spec
-    /// because of a `LimitRange`, a webhook or an in-place resize.
+    /// because of a `LimitRange`, a webhook or an in-place resize. It never includes borrowed memory.
     pub memory_limit: Option<u64>,
     /// The `server` container's requests and limits.
     pub resources: PodResources,

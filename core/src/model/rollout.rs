@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::ids::{Moment, PodUid, Revision, Shard};
+use super::memory_loan::Loan;
 
 /// How a Pod template change is rolled out. By default, every Pod with a different revision is
 /// replaced.
@@ -33,6 +34,8 @@ pub enum Resize {
     /// The resize has not been requested yet. Contains the old resources, from which the Pod's revision was
     /// computed.
     Due(Resources),
+    /// The Pod first has to return borrowed memory.
+    AwaitsLoan,
     /// The kubelet has not applied the resize yet.
     Requested,
     /// The container has the new resources, and only the Pod's revision is left to update.
@@ -66,6 +69,8 @@ pub struct PodResources {
     pub attempt: Option<ResizeAttempt>,
     /// What the kubelet reports about an unfinished resize.
     pub condition: Option<ResizeCondition>,
+    /// The memory that the Pod borrows for a fork (`valkey.io/memory-loan`).
+    pub loan: Option<Loan>,
 }
 
 /// A resize that the operator has started. It is stored on the Pod, so it survives an operator restart.

@@ -272,6 +272,12 @@ impl Snapshot {
         Some(PressureLevels::new(budget.limit, budget.data))
     }
 
+    /// Whether the Pod's node can do without borrowed memory; `None` if it has not reported its memory usage.
+    pub fn fits_own_limit(&self, pod: &Pod) -> Option<bool> {
+        let memory = self.valkey.nodes.get(&pod.uid)?.reported()?.memory?;
+        Some(memory.resident.total < self.pressure_levels(pod)?.critical)
+    }
+
     /// Returns the last rewind, ignoring a record that was copied from another cluster.
     pub fn rewind(&self) -> Option<&RewindRecord> {
         self.recorded.rewind.as_ref().filter(|record| record.request.uid == self.desired.key.uid)

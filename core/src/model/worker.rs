@@ -31,6 +31,8 @@ pub struct Worker {
     pub avoid: bool,
     /// Whether Karpenter created the worker.
     pub is_karpenter_managed: bool,
+    /// Whether the kubelet can lower the memory limit of a running container.
+    pub can_shrink_pods: bool,
     /// How many members the worker's allocatable resources could hold if nothing else ran on it; `None` if
     /// unknown.
     pub capacity: Option<usize>,

@@ -61,6 +61,8 @@ pub const REVISION: &str = "valkey.io/revision";
 pub const RESOURCES: &str = "valkey.io/resources";
 /// Pod annotation: the in-place resize in progress, as JSON.
 pub const RESIZE: &str = "valkey.io/resize";
+/// Pod annotation: the memory that the Pod borrows for a fork, as JSON.
+pub const MEMORY_LOAN: &str = "valkey.io/memory-loan";
 /// Pod annotation: how many Pods in a row failed at startup before this one replaced them.
 pub const FAILURES: &str = "valkey.io/failures";
 /// System Secret annotation: a copy of `status.formed`.

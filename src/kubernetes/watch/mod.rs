@@ -14,7 +14,9 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
 use k8s_openapi::NamespaceResourceScope;
-use k8s_openapi::api::core::v1::{ConfigMap, Namespace, Node, NodeStatus, Pod, Secret, Service};
+use k8s_openapi::api::core::v1::{
+    ConfigMap, Namespace, Node, NodeStatus, NodeSystemInfo, Pod, Secret, Service,
+};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -275,12 +277,16 @@ fn strip_secret(secret: &mut SecretMeta) {
     }
 }
 
-/// Strips a worker's status down to its conditions and allocatable resources. The full status is large
-/// because it lists every image.
+/// Strips a worker's status down to its conditions, allocatable resources and kubelet version. The full status is
+/// large because it lists every image.
 fn strip_worker(worker: &mut Node) {
     worker.status = worker.status.take().map(|s| NodeStatus {
         conditions: s.conditions,
         allocatable: s.allocatable,
+        node_info: s.node_info.map(|info| NodeSystemInfo {
+            kubelet_version: info.kubelet_version,
+            ..NodeSystemInfo::default()
+        }),
         ..NodeStatus::default()
     });
 }

@@ -22,6 +22,7 @@ pub fn worker(name: &str, zone: Option<Zone>) -> Worker {
         out_of_service: false,
         avoid: false,
         is_karpenter_managed: false,
+        can_shrink_pods: true,
         capacity: None,
         excluded_by: None,
     }

@@ -88,6 +88,7 @@ fn scheduling_spec() -> Value {
     json!({
         "shards": 2, "replicas": 1, "maxDisruptedShards": 1, "paused": false, "purgeKeysOnRebalance": false,
         "canaryShards": 1, "deletionProtection": false, "restartedAt": "today", "terminationGracePeriodSeconds": 60,
+        "maxBorrowedMemory": "100%",
         "config": { "maxmemory-policy": "noeviction" }, "podDisruptionBudget": { "mode": "Cluster" },
         "failoverPolicy": { "mode": "Fast", "fencing": false, "giveUpShardAfterSeconds": 600 },
         "balance": { "by": "CPU", "mode": "Report", "tolerancePercent": 25, "windowSeconds": 300 },

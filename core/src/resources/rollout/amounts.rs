@@ -12,7 +12,7 @@ use crate::model::rollout::Resources;
 use crate::resources::pod::sidecars::sidecar_containers;
 use crate::resources::quantity::parse_thousandths;
 
-const MEMORY: &str = "memory";
+pub(super) const MEMORY: &str = "memory";
 
 /// The resources that Kubernetes can resize.
 pub(super) const RESIZABLE: [&str; 2] = ["cpu", MEMORY];

@@ -2,6 +2,7 @@
 
 pub mod amounts;
 pub mod canary;
+mod loan;
 pub mod resize;
 
 use crate::model::Snapshot;

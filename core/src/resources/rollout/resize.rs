@@ -26,7 +26,12 @@ pub(super) fn resizes(s: &Snapshot) -> BTreeMap<PodUid, Resize> {
         }
         let key = (&pod.revision, revision, &pod.resources.recorded, &pod.resources.requested);
         if let Some(from) = earlier_resources.entry(key).or_insert_with(|| resources_before_resize(s, pod)) {
-            resizes.insert(pod.uid.clone(), resize_state(&pod.resources, from, &desired, s.now));
+            let state = if pod.resources.has_outstanding_loan() && !s.fits_own_limit(pod).unwrap_or(true) {
+                Resize::Failed("it cannot return the memory that it has borrowed".to_owned())
+            } else {
+                resize_state(&pod.resources, from, &desired, s.now)
+            };
+            resizes.insert(pod.uid.clone(), state);
         }
     }
     resizes
@@ -37,7 +42,7 @@ pub(super) fn resizes(s: &Snapshot) -> BTreeMap<PodUid, Resize> {
 fn resources_before_resize(s: &Snapshot, pod: &Pod) -> Option<Resources> {
     let candidates = match &pod.resources.recorded {
         Some(recorded) => vec![recorded.clone()],
-        None => possible_spec_resources(&pod.resources.requested),
+        None => possible_spec_resources(&pod.resources.requested_without_loan()),
     };
     let mut earlier_spec = s.spec_of(pod.shard);
     for from in candidates {
@@ -71,6 +76,9 @@ fn possible_spec_resources(requested: &Resources) -> Vec<Resources> {
 /// Returns the state of a resize to the desired resources. `from` is the `spec.resources` that the Pod's
 /// revision was computed from.
 pub fn resize_state(pod: &PodResources, from: &Resources, desired: &Resources, now: Moment) -> Resize {
+    if pod.loan.is_some() {
+        return Resize::AwaitsLoan;
+    }
     // `applied` is what the container status reports. It is `None` if the kubelet cannot resize Pods.
     let applied = pod.applied.as_ref().unwrap_or(&pod.requested);
     // The attempt was accepted if the Pod spec has its values, even if the kubelet has not applied them yet.

@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::{Node, NodeCondition, Taint, Toleration};
 use kube::ResourceExt;
 
 use super::pod::scheduling::ZONE;
-use crate::model::{Moment, Template, Worker, WorkerName, Zone};
+use crate::model::{Moment, Template, Version, Worker, WorkerName, Zone};
 
 pub use fit::runs_linux;
 
@@ -35,6 +35,14 @@ pub const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 /// Returns a worker's `Ready` condition.
 pub fn ready_condition(n: &Node) -> Option<&NodeCondition> {
     n.status.iter().flat_map(|s| s.conditions.iter().flatten()).find(|c| c.type_ == "Ready")
+}
+
+/// Whether the worker's kubelet can lower the memory limit of a running container, which requires Kubernetes 1.34.
+/// The API server is never older than a kubelet.
+pub fn can_shrink_pods(n: &Node) -> bool {
+    let info = n.status.as_ref().and_then(|status| status.node_info.as_ref());
+    let version = info.and_then(|info| info.kubelet_version.trim_start_matches('v').parse::<Version>().ok());
+    version.is_some_and(|version| (version.major, version.minor) >= (1, 34))
 }
 
 /// Converts a Kubernetes node into a worker, evaluating its eligibility and capacity for Pods built
@@ -67,6 +75,7 @@ pub fn worker_from_node(n: &Node, template: &Template) -> Worker {
         avoid: spec.taints.iter().flatten().any(|t| AVOIDED_TAINTS.contains(&t.key.as_str()))
             || has_soft_taint,
         is_karpenter_managed: labels.contains_key(KARPENTER_POOL_LABEL),
+        can_shrink_pods: can_shrink_pods(n),
         capacity: fit::member_capacity(n, &template.resources),
         out_of_service: spec.taints.iter().flatten().any(|t| t.key == OUT_OF_SERVICE),
         excluded_by,

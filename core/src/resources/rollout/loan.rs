@@ -1,0 +1,90 @@
+//! Reads the state of a [memory loan](crate::model::memory_loan) from a Pod's resources.
+
+use std::collections::BTreeMap;
+
+use super::amounts::MEMORY;
+use crate::model::memory_loan::{Loan, LoanStage, LoanState, MemorySize};
+use crate::model::rollout::{PodResources, Resources};
+use crate::resources::quantity::{format_binary, parse_whole_units};
+
+impl Resources {
+    /// Returns the memory limit and request, if there is a limit.
+    pub fn memory(&self) -> Option<MemorySize> {
+        let bytes = |amounts: &BTreeMap<String, String>| parse_whole_units(amounts.get(MEMORY)?);
+        let limit = bytes(&self.limits)?;
+        Some(MemorySize { limit, request: bytes(&self.requests).unwrap_or(limit) })
+    }
+
+    /// Returns these resources with another memory limit and request.
+    #[must_use]
+    pub fn with_memory(&self, size: MemorySize) -> Self {
+        let mut resized = self.clone();
+        resized.limits.insert(MEMORY.to_owned(), format_binary(size.limit));
+        resized.requests.insert(MEMORY.to_owned(), format_binary(size.request));
+        resized
+    }
+}
+
+impl PodResources {
+    /// Returns the Pod's loan and how far it has come.
+    pub fn loan_stage(&self) -> Option<(Loan, LoanStage)> {
+        let loan = self.loan?;
+        let (requested, applied) = (self.requested_limit(), self.applied_limit());
+        let is_open = loan.state == LoanState::Open;
+        let stage = if requested == Some(loan.own.limit) {
+            match (is_open, applied > requested) {
+                (true, _) => LoanStage::Recorded,
+                (false, true) => LoanStage::Shrinking,
+                (false, false) => LoanStage::Repaid,
+            }
+        } else if requested == Some(loan.grown().limit) {
+            match (is_open, applied >= requested) {
+                (true, true) => LoanStage::Usable,
+                (true, false) => LoanStage::Growing,
+                (false, _) => LoanStage::Owed,
+            }
+        } else {
+            LoanStage::Superseded
+        };
+        Some((loan, stage))
+    }
+
+    /// Whether the Pod has a loan that has yet to be repaid.
+    pub fn has_outstanding_loan(&self) -> bool {
+        self.loan_stage().is_some_and(|(_, stage)| stage != LoanStage::Repaid)
+    }
+
+    /// Returns the memory limit that a fork may use thanks to an open loan, in bytes: the lower of the requested and
+    /// the applied limit.
+    pub fn borrowed_limit(&self) -> Option<u64> {
+        let loan = self.loan.filter(|loan| loan.state == LoanState::Open)?;
+        self.requested_limit().min(self.applied_limit()).filter(|limit| *limit > loan.own.limit)
+    }
+
+    /// Returns the memory limit of the running container, in bytes; `None` if the kubelet reports none.
+    pub fn applied_limit(&self) -> Option<u64> {
+        Some(self.applied.as_ref()?.memory()?.limit)
+    }
+
+    fn requested_limit(&self) -> Option<u64> {
+        Some(self.requested.memory()?.limit)
+    }
+
+    /// Returns the resources in the Pod spec as they are without the loan.
+    pub(super) fn requested_without_loan(&self) -> Resources {
+        self.loan.map_or_else(|| self.requested.clone(), |loan| self.requested.with_memory(loan.own))
+    }
+}
+
+impl Loan {
+    /// Returns the record after the API server has answered the request for this loan with the `actual` resources,
+    /// if they are not the requested ones. An admission webhook may have set any limit, which is then returned too.
+    pub fn after_mismatch(self, actual: &Resources) -> Option<Self> {
+        let limit = actual.memory().map_or(self.own.limit, |size| size.limit);
+        (limit != self.grown().limit).then(|| Self {
+            bytes: limit.saturating_sub(self.own.limit),
+            state: LoanState::Withdrawn,
+            ..self
+        })
+    }
+}
