@@ -1,9 +1,11 @@
 //! Tracks a transfer's progress.
 
+use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
+use valkey_cluster_core::model::NodeId;
 use valkey_cluster_core::model::transfer::journal::JournalReport;
 use valkey_cluster_core::model::transfer::{ImportReport, TransferPhase, TransferProgress};
 
@@ -22,6 +24,7 @@ pub struct Progress {
     lag: Mutex<Option<(u64, Instant)>>,
     import: Mutex<Option<ImportReport>>,
     journal: Mutex<JournalReport>,
+    released_loans: Mutex<BTreeSet<NodeId>>,
 }
 
 impl Progress {
@@ -36,6 +39,7 @@ impl Progress {
             total,
             lag_bytes,
             import: locked(&self.import).clone(),
+            released_loans: locked(&self.released_loans).clone(),
         }
     }
 
@@ -70,6 +74,11 @@ impl Progress {
     pub(crate) fn follow(&self, lag_bytes: Option<u64>) {
         *locked(&self.phase) = (TransferPhase::Following, self.keys_done.load(Relaxed));
         *locked(&self.lag) = lag_bytes.map(|bytes| (bytes, Instant::now()));
+    }
+
+    /// Tells the operator that it may take back these nodes' borrowed memory.
+    pub(crate) fn release_loans(&self, nodes: impl IntoIterator<Item = NodeId>) {
+        locked(&self.released_loans).extend(nodes);
     }
 
     pub(crate) fn set_import_report(&self, report: ImportReport) {

@@ -51,6 +51,7 @@ fn loaded_layout(
         tls: false,
         memory: Some(NodeMemory { limit: budget.limit, data: budget.data, replica_buffer: 0 }),
         slots: current.iter().fold(Slots::none(), |all, slots| all.or(slots)),
+        loans: BTreeMap::new(),
         reshard_to: Some(target.shards).filter(|shards| usize::from(*shards) != current.len()),
         origin: Origin::default(),
         module_limits: BTreeMap::new(),

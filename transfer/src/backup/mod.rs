@@ -50,6 +50,7 @@ pub fn back_up(
     let write = || {
         let journal = run.journal_start()?;
         let (shards, pause) = run.store_shards(consistency)?;
+        progress.release_loans(task.loans.keys().cloned());
         let manifest = Manifest {
             format: Manifest::lowest_format_for(&shards),
             cluster: task.cluster.clone(),
@@ -130,7 +131,11 @@ impl BackupRun<'_> {
             PartsInFlight::for_copying(self.archive.memory_limit, MAX_STREAMS.min(shards.len()));
         let files = map_parallel(shards.iter().enumerate(), MAX_STREAMS, |(index, shard), stop| {
             with_retries(|| {
-                self.store(index, self.open_current_nodes(shard)?.snapshot()?, max_in_flight, stop)
+                let source = self.open_current_nodes(shard)?;
+                let borrower = source.borrower();
+                let file = self.store(index, source.snapshot()?, max_in_flight, stop)?;
+                self.progress.release_loans(borrower);
+                Ok(file)
             })
         });
         Ok((files?, None))
@@ -142,8 +147,7 @@ impl BackupRun<'_> {
         let shards = survey_shards(self.task, self.access)?;
         self.begin_copying(&shards);
         let count = shards.len();
-        let sources =
-            map_parallel(shards, count, |shard, _| Source::open(shard, self.access, self.task.memory))?;
+        let sources = map_parallel(shards, count, |shard, _| Source::open(shard, self.access, self.task))?;
         let (snapshots, pause) = take_cluster_wide_snapshots(sources)?;
         tracing::info!(pause_ms = pause.as_millis(), "paused writes for a cluster-wide snapshot");
         let (numbered, max_in_flight) =
@@ -165,7 +169,7 @@ impl BackupRun<'_> {
         match &find_shards(&self.task.seeds, self.access, slots)?[..] {
             [nodes] if nodes.slots == *slots => {
                 let shard = SurveyedShard { nodes: nodes.clone(), ..surveyed.clone() };
-                Source::open(shard, self.access, self.task.memory)
+                Source::open(shard, self.access, self.task)
             }
             _ => Err(Error::Refused(format!("slots have moved to or from the shard that had {slots}"))),
         }

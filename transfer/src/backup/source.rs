@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use valkey_cluster_core::model::NodeId;
 use valkey_cluster_core::model::lost_writes::StreamPosition;
-use valkey_cluster_core::model::transfer::NodeMemory;
+use valkey_cluster_core::model::transfer::{NodeMemory, Task};
 use valkey_cluster_core::protocol::{Info, Replication};
 
 use super::guarded_nodes::{GuardedNodes, ShardDetails};
@@ -30,6 +31,8 @@ pub(super) struct Source {
     info: Info,
     /// The primary's modules, all of which are also loaded on the chosen node.
     modules: BTreeSet<String>,
+    /// The node's ID, if it forks on borrowed memory.
+    borrower: Option<NodeId>,
 }
 
 /// A snapshot in progress.
@@ -41,42 +44,51 @@ pub(super) struct Snapshot {
 }
 
 impl Source {
-    /// Chooses an in-sync replica, falling back to the primary. Backing up a primary delays full syncs
-    /// and slot migrations, and its fork delays clients.
+    /// Chooses an in-sync replica, preferably one with borrowed memory, falling back to the primary. Backing up a
+    /// primary delays full syncs and slot migrations, and its fork delays clients.
     ///
     /// Skips replicas that lack a module, because they appear in sync but have none of that module's keys, and
     /// replicas with a newer version, whose snapshot the primary's version could not load after a rollback.
     /// Also uses the primary if all of the shard's slots are migrating. On a replica, the timer that aborts the
     /// fork if this process hangs is a blocking command, which needs a key in a slot that is not migrating.
-    pub(super) fn open(shard: SurveyedShard, access: &Access, memory: Option<NodeMemory>) -> Result<Self> {
+    pub(super) fn open(shard: SurveyedShard, access: &Access, task: &Task) -> Result<Self> {
         let mut primary = Connection::open(&shard.nodes.primary, access)?;
         check_slots(&mut primary, &shard)?;
         let (modules, slots) = (primary.modules()?, shard.stable_slots());
         let version = primary.info(&["server"])?.version()?;
-        // Compare node IDs, because a replica's stable address may currently lead to the primary or another node.
-        let primary_id = Some(shard.nodes.id.clone());
-        let mut replica = shard.nodes.replicas.iter().filter(|_| !slots.is_empty()).find_map(|address| {
-            let mut replica = Connection::open(address, access).ok()?;
-            own_id(&mut replica).ok().filter(|id| *id != primary_id)?;
+        let mut replicas = if slots.is_empty() { Vec::new() } else { connect_to_replicas(&shard, access) };
+        replicas.sort_by_key(|(id, _)| !task.loans.contains_key(id));
+        let chosen = replicas.into_iter().find_map(|(id, mut replica)| {
             replica.modules().ok().filter(|replica_modules| replica_modules.is_superset(&modules))?;
             let replica_version = replica.info(&["server"]).ok()?.version().ok()?;
             if replica_version.line() > version.line() {
                 return None;
             }
-            wait_for_writes(&mut replica, &primary.info(&["replication"]).ok()?).ok().map(|()| replica)
+            wait_for_writes(&mut replica, &primary.info(&["replication"]).ok()?).ok().map(|()| (id, replica))
         });
+        let (id, replica) = match chosen {
+            Some((id, replica)) => (id, Some(replica)),
+            None => (shard.nodes.id.clone(), None),
+        };
         let mut stream = Connection::open(replica.as_ref().unwrap_or(&primary).address(), access)?;
-        if own_id(&mut stream)? != replica.as_mut().map_or(Ok(primary_id), own_id)? {
+        if own_id(&mut stream)?.as_ref() != Some(&id) {
             return Err(
                 stream.failure(Error::Interrupted("its address now points to another node".to_owned()))
             );
         }
         let info = stream.info(&["server", "memory"])?;
         replica_handshake(&mut stream, true)?;
+        let borrowed_limit = task.loans.get(&id).copied();
+        let memory = task.memory.map(|own| NodeMemory { limit: borrowed_limit.unwrap_or(own.limit), ..own });
         let details = ShardDetails { access, slots: &slots, memory, size: info.count("used_memory") };
         let guard = GuardedNodes::prepare(primary, replica, &stream, details)
             .map_err(|error| stream.failure(error))?;
-        Ok(Self { shard, stream, guard, info, modules })
+        Ok(Self { shard, stream, guard, info, modules, borrower: borrowed_limit.map(|_| id) })
+    }
+
+    /// Returns the node's ID, if it forks on borrowed memory.
+    pub(super) fn borrower(&self) -> Option<NodeId> {
+        self.borrower.clone()
     }
 
     /// Starts the snapshot by making the node fork.
@@ -111,6 +123,17 @@ impl Source {
     fn primary_state(&mut self) -> Result<Info> {
         self.guard.primary.info(&["replication", "persistence"])
     }
+}
+
+/// Connects to the shard's responsive replicas. Compares node IDs, because a replica's stable address may currently
+/// lead to the primary or another node.
+fn connect_to_replicas(shard: &SurveyedShard, access: &Access) -> Vec<(NodeId, Connection)> {
+    let connect = |address: &String| {
+        let mut replica = Connection::open(address, access).ok()?;
+        let id = own_id(&mut replica).ok()?.filter(|id| *id != shard.nodes.id)?;
+        Some((id, replica))
+    };
+    shard.nodes.replicas.iter().filter_map(connect).collect()
 }
 
 /// Forks all sources while writes are paused on every primary. Also returns the duration of the pause.

@@ -3,9 +3,11 @@
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 
-use valkey_cluster_core::model::transfer::{Consistency, NodeMemory, Task};
+use valkey_cluster_core::model::NodeId;
+use valkey_cluster_core::model::transfer::{Consistency, NodeMemory, Retention, Task};
 use valkey_cluster_core::model::valkey_config::{POSTPONE_SYNCS, SYNC_DELAY};
-use valkey_cluster_transfer::Error;
+use valkey_cluster_core::resources::system_users::BACKUP_USER;
+use valkey_cluster_transfer::{Error, Progress};
 
 use crate::support::{
     BackupFolder, Cluster, assert_equal, assert_refused, back_up, call, contents, count, fill, fill_large,
@@ -191,4 +193,24 @@ fn low_memory_throttles_writers_or_prevents_fork() {
         folder.interrupt(FIRST_PART, |archive| back_up(&task, archive, Consistency::Shard), wait)
     });
     assert!(report.unwrap().recent[0].keys >= 48 && !is_paused());
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn forks_on_the_replica_with_a_loan_and_releases_it() {
+    let [source] = when_ready([Cluster::start(&valkey("9."), (1, 2), "")]);
+    source.client().run("SET key value");
+    source.wait_until_ready();
+    // No fork fits the nodes' own limit.
+    let memory = Some(NodeMemory { limit: 1 << 20, data: 1 << 20, replica_buffer: 1 << 20 });
+    for borrower in &source.replicas {
+        let id = NodeId::new(call(borrower, "CLUSTER MYID").text());
+        let task = Task { memory, loans: [(id.clone(), 1 << 30)].into(), ..source.task() };
+        let (folder, progress, forks) =
+            (BackupFolder::new(), Progress::default(), count(borrower, "total_forks"));
+        let (access, settings) = (Cluster::access(BACKUP_USER), (&Retention::new(2, 0), Consistency::Shard));
+        valkey_cluster_transfer::back_up(&task, &access, &folder.plain(), settings, &progress).unwrap();
+        assert_eq!(count(borrower, "total_forks"), forks + 1);
+        assert_eq!(progress.current().released_loans, [id].into());
+    }
 }

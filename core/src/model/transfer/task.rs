@@ -28,6 +28,10 @@ pub struct Task {
     /// The memory budget of the smallest member in the shards that own `slots`; `None` if there are no
     /// memory limits.
     pub memory: Option<NodeMemory>,
+    /// The nodes that have borrowed memory for this backup, each with the memory limit that its fork may use, in
+    /// bytes.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub loans: BTreeMap<NodeId, u64>,
     /// The slots to read or to load.
     pub slots: Slots,
     /// The number of shards to load the data into, if `slots` are not yet spread over exactly those shards. The Pod
@@ -130,6 +134,9 @@ pub struct TransferProgress {
     /// The state of an import in follow mode, reported once it starts loading keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub import: Option<ImportReport>,
+    /// The nodes in [`Task::loans`] whose loan the backup will never use again.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub released_loans: BTreeSet<NodeId>,
 }
 
 impl TransferProgress {

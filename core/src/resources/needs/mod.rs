@@ -156,6 +156,7 @@ fn placeholder_task(desired: &Desired, work: Work) -> Task {
         tls: desired.template.tls.is_some(),
         memory: None,
         slots: Slots::all(),
+        loans: BTreeMap::new(),
         reshard_to: None,
         origin: Origin::default(),
         module_limits: BTreeMap::new(),

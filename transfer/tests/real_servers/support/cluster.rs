@@ -193,6 +193,7 @@ impl Cluster {
             tls: false,
             memory: None,
             slots: Slots::all(),
+            loans: BTreeMap::new(),
             reshard_to: None,
             origin: Origin::default(),
             module_limits: BTreeMap::new(),
