@@ -11,6 +11,7 @@ use crate::api::{State, ValkeyClusterStatus};
 use crate::model::backoff::doubled_delay;
 use crate::model::failover_settings::FailoverMode;
 use crate::model::fence::FenceOrder;
+use crate::model::memory_loan::RESIZE_TIMEOUT_MS;
 use crate::model::{
     BlockReason, Blocked, LeadershipState, ObservationHistory, Outcome, Phase, Plan, Pod, Snapshot, Stage,
     StepKind, StepResult,
@@ -107,6 +108,11 @@ pub fn requeue_delay(snapshot: &Snapshot, plan: &Plan, results: &[StepResult], e
     // Monitors only report changes in memory, but a node that stays fragmented is replaced.
     if !snapshot.history.memory.pressure.is_empty() {
         delay = delay.min(MAX_POLL_INTERVAL);
+    }
+    // No event announces the end of a fork or of the wait for a kubelet, either of which ends a memory loan.
+    for pod in snapshot.kubernetes.pods.values().filter(|pod| pod.resources.has_outstanding_loan()) {
+        let is_recent = pod.resources.loan.is_some_and(|loan| loan.age_ms(snapshot.now) < RESIZE_TIMEOUT_MS);
+        delay = delay.min(if is_recent { SHORT_RETRY_DELAY } else { MAX_POLL_INTERVAL });
     }
     let rewind = end.status.and_then(|status| status.rewind.as_ref());
     if let Some(rewind) = rewind.filter(|rewind| rewind.uid == snapshot.desired.key.uid)

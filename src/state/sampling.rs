@@ -8,7 +8,7 @@
 //! - nodes that have not given a full report yet, or have been sent a command since their last one
 //! - nodes whose monitor has seen their memory change near the limit
 //! - nodes whose self-reported state the sample does not confirm
-//! - all members of a shard in which a member is unreachable, unsettled, missing or stopping
+//! - all members of a shard in which a member is unreachable, unsettled, missing, stopping or borrowing memory
 //! - a majority of the slot owners while a node has to be proven dead
 //!
 //! A node is *settled* if it owns slots or is an in-sync replica, and nothing about it is changing.
@@ -344,7 +344,7 @@ fn lists_as_alive(lines: &PeerEntries, address: Option<&IpAddr>) -> bool {
 }
 
 /// Maps Pods to shards, and tracks unsettled shards, which have the wrong member count or a Pod that is
-/// stopping or not running.
+/// stopping, is not running or has borrowed memory.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ShardMembership {
     /// Each Pod's shard.
@@ -362,7 +362,9 @@ impl ShardMembership {
             shards.of.insert(pod.uid.clone(), pod.shard);
             shards.addresses.extend(pod.ip.map(|ip| (pod.uid.clone(), ip)));
             *counts.entry(pod.shard).or_default() += 1;
-            if pod.terminating || pod.disrupted || pod.phase != Phase::Running {
+            // A summary does not show a fork, which a loan must outlast.
+            let has_loan = pod.resources.has_outstanding_loan();
+            if pod.terminating || pod.disrupted || pod.phase != Phase::Running || has_loan {
                 shards.unsettled_shards.insert(pod.shard);
             }
         }

@@ -117,6 +117,7 @@ const SLOT_LAYOUT: &[Rule] = &[
 /// This precedes the optimisations because redundancy matters more than an even distribution.
 const MEMBERS: &[Rule] = &[
     ("anti-affinity label", members::pod_labels::set_anti_affinity_labels),
+    ("memory loans", members::memory_loans::settle_loans),
     ("resize in place", members::resize::resize_members),
     ("replace outdated members", members::upgrade_and_drain::replace_outdated_members),
     ("requested hand-over", failover::requested_hand_over::hand_over_on_request),

@@ -4,9 +4,11 @@ use super::health::Health;
 use crate::api::StatusReason;
 use crate::model::{Outcome, Step, StepFailure, StepKind, StepResult};
 
-/// Returns the steps that have failed in this pass, except backups and optional Pods.
+/// Returns the steps that have failed in this pass, except backups, optional Pods and borrowing memory.
 pub(super) fn failures_in_this_pass(step_results: &[StepResult]) -> impl Iterator<Item = StepFailure> {
-    let is_needed = |step: &Step| !step.is_for_backup() && !step.creates_optional_pod();
+    let is_needed = |step: &Step| {
+        !step.is_for_backup() && !step.creates_optional_pod() && step.kind() != StepKind::BorrowMemory
+    };
     step_results.iter().filter(move |result| is_needed(&result.proposal.step)).filter_map(|result| {
         match &result.outcome {
             Outcome::Failed(error) => Some(StepFailure::new(&result.proposal.step, error)),
@@ -30,7 +32,7 @@ pub(super) fn actionable_reason(failure: &StepFailure) -> Option<StatusReason> {
         _ if failure.is_for_address => StatusReason::AddressUnusable,
         StepKind::CreatePod => StatusReason::PodCreateFailed,
         StepKind::DeletePod => StatusReason::PodDeleteFailed,
-        StepKind::SetMetadata | StepKind::ResizePod | StepKind::CompleteResize => {
+        StepKind::SetMetadata | StepKind::ResizePod | StepKind::CompleteResize | StepKind::ReturnMemory => {
             StatusReason::PodUpdateFailed
         }
         StepKind::Apply

@@ -124,10 +124,14 @@ fn grace_period_too_short(v: &ClusterView<'_>) -> Option<String> {
 fn throttled_writes_message(v: &ClusterView<'_>) -> Option<String> {
     let slowed: BTreeSet<_> =
         v.snapshot.history.guards.values().filter(|g| g.slows_writers).map(|g| g.shard).collect();
+    let borrowing = match v.snapshot.desired.max_borrowed_memory {
+        None => "set spec.maxBorrowedMemory to 100%",
+        Some(_) => "check that spec.maxBorrowedMemory, the workers and the quota leave room to borrow",
+    };
     (!slowed.is_empty()).then(|| {
         format!(
             "Writes to shard {} are throttled to keep a fork or the replication buffer within the memory \
-             limit; if this persists, raise spec.resources.limits.memory or add shards",
+             limit; {borrowing}, raise spec.resources.limits.memory or add shards",
             super::types::short_list(slowed.iter().map(ToString::to_string).collect())
         )
     })

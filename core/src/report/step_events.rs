@@ -165,6 +165,8 @@ fn event_for_api_step(step: &ApiStep, proposal: &Proposal, is_new_cluster: bool)
         | ApiStep::CutOver { .. }
         | ApiStep::PurgeKeys { .. }
         | ApiStep::ResizePod { .. }
+        | ApiStep::BorrowMemory { .. }
+        | ApiStep::ReturnMemory { .. }
         | ApiStep::SetGate { .. }
         | ApiStep::SaveOriginalSetting { .. }
         | ApiStep::NotifyKubelet { .. }

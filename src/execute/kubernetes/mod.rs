@@ -3,6 +3,7 @@
 mod addresses;
 mod generated_secrets;
 mod in_sync;
+mod memory_loan;
 mod objects;
 mod pod_patches;
 pub(super) mod pods;
@@ -23,7 +24,6 @@ use super::valkey::guard;
 use crate::api::ValkeyCluster;
 use crate::kubernetes::watch::triggers::owning_cluster;
 use crate::model::pod::RoleLabel;
-use crate::model::transfer::TransferKind;
 use crate::model::{ApiStep, Object, Outcome, PodName, PodRef, PodUid, PublishedCertificates};
 use crate::resources::{self, PodPlan, labels};
 use crate::util::mutex::lock;
@@ -69,14 +69,13 @@ impl Executor<'_> {
             }
             ApiStep::RotatePasswords => self.rotate_passwords().await,
             ApiStep::CreatePod { name, shard, index, worker, constraints, failures } => {
+                let hostname = worker.as_ref().and_then(|w| self.snapshot.kubernetes.preferred_hostname(w));
                 self.create_pod(PodPlan {
                     name: name.clone(),
                     shard: *shard,
                     index: *index,
                     worker: worker.clone(),
-                    worker_hostname: worker
-                        .as_ref()
-                        .and_then(|w| self.snapshot.kubernetes.preferred_hostname(w)),
+                    worker_hostname: hostname,
                     ids: self.ctx.pod_ids(&self.snapshot.desired.key.namespace),
                     constraints: constraints.clone(),
                     failures: *failures,
@@ -86,6 +85,9 @@ impl Executor<'_> {
             ApiStep::DeletePod { pod, only_if } => self.delete_pod(&pod.name, &pod.uid, *only_if).await,
             ApiStep::ResizePod { pod, from } => Box::pin(self.resize_pod(pod, from)).await,
             ApiStep::CompleteResize { pod } => self.complete_resize(pod).await,
+            ApiStep::BorrowMemory { pod, write } | ApiStep::ReturnMemory { pod, write } => {
+                self.write_loan(pod, *write).await
+            }
             ApiStep::SetGate { pod, ready } => self.set_gate(&pod.name, &pod.uid, *ready).await,
             ApiStep::SetRole { pod: PodRef { name, uid, .. }, role } => {
                 self.set_label(name, uid, labels::ROLE, role.map(RoleLabel::as_str)).await
@@ -103,10 +105,7 @@ impl Executor<'_> {
             ApiStep::PurgeKeys { on, shape: layout } => self.purge_keys(on, layout).await,
             ApiStep::StartTransfer(task) => self.start_transfer(task).await,
             ApiStep::StopTransfer { kind, uid, at_once } => self.stop_transfer(*kind, uid, *at_once).await,
-            ApiStep::CutOver { uid, follow } => {
-                let name = labels::transfer_pod_name(&self.snapshot.desired.key.name, TransferKind::Restore);
-                self.set_annotation(&PodName::new(name), uid, labels::FOLLOW, follow.annotation()).await
-            }
+            ApiStep::CutOver { uid, follow } => self.set_follow_mode(uid, *follow).await,
         };
         result.unwrap_or_else(|error| Outcome::Failed(error_message(&error)))
     }

@@ -19,6 +19,16 @@ use crate::resources::rollout::resize::resize_state;
 /// the subresource does not exist, or the change is invalid.
 const REJECTION_CODES: [u16; 5] = [400, 403, 404, 405, 422];
 
+/// The API server's reply to a resize request.
+pub(super) enum ResizeReply {
+    /// Contains the updated Pod. An admission webhook may have changed the requested resources.
+    Accepted(Box<Pod>),
+    /// The Pod has changed since it was read.
+    Conflict,
+    /// Contains the reason, for the user.
+    Rejected(String),
+}
+
 impl Executor<'_> {
     /// Records the attempt in a Pod annotation and then requests the resize. A rejection is recorded too, so
     /// that the planner falls back to a rolling update. `previous` holds the Pod's resources before the resize.
@@ -33,29 +43,33 @@ impl Executor<'_> {
             return Ok(stale_outcome(pod));
         };
 
-        let request = json!({
-            "metadata": { "resourceVersion": live.resource_version() },
-            "spec": { "containers": [{ "name": SERVER, "resources": attempt.to.to_request() }] },
-        });
-        let api = self.api::<Pod>();
-        let result = api
-            .patch_subresource("resize", pod.name.as_str(), &patch_params(), &Patch::Strategic(request))
-            .await;
-        attempt.rejection = Some(match result {
-            Ok(resized) if pod_resources(&resized).requested.satisfies(&attempt.to) => {
+        attempt.rejection = Some(match self.request_resize(&live, &attempt.to.to_request()).await? {
+            ResizeReply::Accepted(resized) if pod_resources(&resized).requested.satisfies(&attempt.to) => {
                 return Ok(Outcome::Done);
             }
-            Ok(_) => "an admission webhook changed the requested resources".to_owned(),
-            Err(kube::Error::Api(status)) if status.is_conflict() => return Ok(stale_outcome(pod)),
-            Err(kube::Error::Api(status)) if REJECTION_CODES.contains(&status.code) => {
-                format!(
-                    "the API server rejected the resize: {}",
-                    status.message.lines().next().unwrap_or_default()
-                )
-            }
-            Err(error) => return Err(error),
+            ResizeReply::Accepted(_) => "an admission webhook changed the requested resources".to_owned(),
+            ResizeReply::Conflict => return Ok(stale_outcome(pod)),
+            ResizeReply::Rejected(why) => why,
         });
         self.set_annotation(&pod.name, &pod.uid, labels::RESIZE, &json!(attempt).to_string()).await
+    }
+
+    /// Sets these requests and limits on the `server` container, unless the Pod has changed since it was read.
+    pub(super) async fn request_resize(&self, pod: &Pod, resources: &Resources) -> kube::Result<ResizeReply> {
+        let request = Patch::Strategic(json!({
+            "metadata": { "resourceVersion": pod.resource_version() },
+            "spec": { "containers": [{ "name": SERVER, "resources": resources }] },
+        }));
+        match self.api::<Pod>().patch_subresource("resize", &pod.name_any(), &patch_params(), &request).await
+        {
+            Ok(resized) => Ok(ResizeReply::Accepted(Box::new(resized))),
+            Err(kube::Error::Api(status)) if status.is_conflict() => Ok(ResizeReply::Conflict),
+            Err(kube::Error::Api(status)) if REJECTION_CODES.contains(&status.code) => {
+                let why = status.message.lines().next().unwrap_or_default();
+                Ok(ResizeReply::Rejected(format!("the API server rejected the resize: {why}")))
+            }
+            Err(error) => Err(error),
+        }
     }
 
     /// Once the resize has been applied, annotates the Pod with its new revision and resources, and removes the
@@ -96,7 +110,11 @@ impl Executor<'_> {
 
     /// Returns the annotated Pod, or `None` if it has changed since it was read. Like all
     /// [Pod patches](super::pod_patches), this one goes to `pods/status`.
-    async fn annotate_if_unchanged(&self, pod: &Pod, annotations: Value) -> kube::Result<Option<Pod>> {
+    pub(super) async fn annotate_if_unchanged(
+        &self,
+        pod: &Pod,
+        annotations: Value,
+    ) -> kube::Result<Option<Pod>> {
         let body =
             json!({ "metadata": { "resourceVersion": pod.resource_version(), "annotations": annotations } });
         match self.api::<Pod>().patch_status(&pod.name_any(), &patch_params(), &Patch::Merge(body)).await {
@@ -107,6 +125,6 @@ impl Executor<'_> {
     }
 }
 
-fn stale_outcome(pod: &PodRef) -> Outcome {
+pub(super) fn stale_outcome(pod: &PodRef) -> Outcome {
     Outcome::Stale(format!("{} has just changed", pod.name))
 }

@@ -6,8 +6,8 @@ use kube::api::{DeleteParams, PostParams, Preconditions};
 
 use crate::api::ValkeyCluster;
 use crate::execute::Executor;
-use crate::model::transfer::{RestoreReason, Task, TransferKind, Work};
-use crate::model::{Outcome, PodUid, RecordedState};
+use crate::model::transfer::{Follow, RestoreReason, Task, TransferKind, Work};
+use crate::model::{Outcome, PodName, PodUid, RecordedState};
 use crate::report::recorded_state;
 use crate::resources::labels::{self, transfer_pod_name};
 use crate::resources::pod::transfer::build_transfer_pod;
@@ -83,6 +83,12 @@ impl Executor<'_> {
         } else {
             Outcome::Failed(format!("another Pod is already named {name}; delete it"))
         })
+    }
+
+    /// Tells the import Pod with this UID whether to keep following its source.
+    pub(super) async fn set_follow_mode(&self, uid: &PodUid, follow: Follow) -> kube::Result<Outcome> {
+        let name = labels::transfer_pod_name(&self.snapshot.desired.key.name, TransferKind::Restore);
+        self.set_annotation(&PodName::new(name), uid, labels::FOLLOW, follow.annotation()).await
     }
 
     pub(super) async fn stop_transfer(

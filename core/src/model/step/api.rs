@@ -12,6 +12,7 @@ use crate::model::certificates::PublishedCertificates;
 use crate::model::data_layout::DataLayout;
 use crate::model::generated_secret::SecretChange;
 use crate::model::ids::{Fingerprint, PodName, PodRef, PodUid, Shard, WorkerName};
+use crate::model::memory_loan::LoanWrite;
 use crate::model::placement::PlacementConstraints;
 use crate::model::pod::RoleLabel;
 use crate::model::rollout::Resources;
@@ -98,6 +99,20 @@ pub enum ApiStep {
     CompleteResize {
         /// The Pod.
         pod: PodRef,
+    },
+    /// Records a memory loan for a fork, or grows the Pod by it.
+    BorrowMemory {
+        /// The Pod.
+        pod: PodRef,
+        /// The write, which requires the Pod's resources to be as observed.
+        write: LoanWrite,
+    },
+    /// Closes a memory loan, shrinks the Pod to its own size, or removes the record.
+    ReturnMemory {
+        /// The Pod.
+        pod: PodRef,
+        /// The write, which requires the Pod's resources to be as observed.
+        write: LoanWrite,
     },
     /// Sets the readiness gate of a Pod.
     SetGate {
@@ -192,6 +207,8 @@ impl ApiStep {
             Self::DeletePod { pod, .. }
             | Self::ResizePod { pod, .. }
             | Self::CompleteResize { pod }
+            | Self::BorrowMemory { pod, .. }
+            | Self::ReturnMemory { pod, .. }
             | Self::SetGate { pod, .. }
             | Self::SaveOriginalSetting { pod, .. }
             | Self::NotifyKubelet { pod, .. }
@@ -237,6 +254,8 @@ impl ApiStep {
             Self::CreatePod { .. } => "Creating Pod",
             Self::DeletePod { .. } => "Deleting Pod",
             Self::ResizePod { .. } | Self::CompleteResize { .. } => "Resizing Pod",
+            Self::BorrowMemory { .. } => "Borrowing memory for",
+            Self::ReturnMemory { .. } => "Returning the memory borrowed for",
             Self::SetGate { .. } => "Setting the readiness gate of",
             Self::SaveOriginalSetting { .. }
             | Self::NotifyKubelet { .. }
@@ -257,6 +276,8 @@ impl ApiStep {
             Self::CreatePod { shard, .. } => format!("create in shard {shard}"),
             Self::SaveOriginalSetting { pod, .. } => format!("note {}", pod.uid),
             Self::NotifyKubelet { pod, .. } => format!("notify {}", pod.uid),
+            Self::BorrowMemory { pod, .. } => format!("borrow for {}", pod.uid),
+            Self::ReturnMemory { pod, .. } => format!("return for {}", pod.uid),
             Self::RecordInSync(_) => "record in-sync sets".to_owned(),
             Self::PublishCertificates(_) => "publish certificates".to_owned(),
             Self::PurgeKeys { shape, .. } => format!("purge for {shape}"),
@@ -320,6 +341,8 @@ impl fmt::Display for ApiStep {
             Self::DeletePod { pod: PodRef { name, .. }, only_if } => write!(f, "delete {name} ({only_if:?})"),
             Self::ResizePod { pod, .. } => write!(f, "resize {}", pod.name),
             Self::CompleteResize { pod } => write!(f, "complete the resize of {}", pod.name),
+            Self::BorrowMemory { pod, write } => write!(f, "borrow for {}: {write}", pod.name),
+            Self::ReturnMemory { pod, write } => write!(f, "return for {}: {write}", pod.name),
             Self::SetGate { pod: PodRef { name, .. }, ready } => write!(f, "gate {name} {ready}"),
             Self::SaveOriginalSetting { pod: PodRef { name, .. }, before } => {
                 let notes = before.iter().map(|(key, value)| match value {

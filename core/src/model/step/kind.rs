@@ -56,6 +56,8 @@ step_kinds! {
         DeletePod = "DeletePod", "Deletes a Pod";
         ResizePod = "ResizePod", "Requests new resources for a running Pod";
         CompleteResize = "CompleteResize", "Updates the revision of a resized Pod";
+        BorrowMemory = "BorrowMemory", "Raises the memory limit of a Pod for a fork";
+        ReturnMemory = "ReturnMemory", "Restores the memory limit of a Pod after a fork";
         SetGate = "SetGate", "Sets the readiness gate of a Pod";
         SaveOriginalSetting = "Note", "Records a setting's original value on a Pod";
         NotifyKubelet = "Nudge", "Makes a kubelet update the mounted certificates";

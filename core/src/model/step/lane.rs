@@ -29,6 +29,8 @@ impl Step {
         match self {
             Step::Api(
                 ApiStep::Apply(Object::Budget | Object::Policy | Object::Endpoints)
+                | ApiStep::BorrowMemory { .. }
+                | ApiStep::ReturnMemory { .. }
                 | ApiStep::PurgeKeys { .. }
                 | ApiStep::RotatePasswords
                 | ApiStep::DropPreviousPassword,
@@ -87,6 +89,8 @@ impl Step {
                     | ApiStep::DeletePod { .. }
                     | ApiStep::ResizePod { .. }
                     | ApiStep::CompleteResize { .. }
+                    | ApiStep::BorrowMemory { .. }
+                    | ApiStep::ReturnMemory { .. }
                     | ApiStep::PurgeKeys { .. }
                     | ApiStep::Apply(_)
                     | ApiStep::PublishCertificates(_)

@@ -17,7 +17,7 @@ use std::fmt;
 
 use super::addresses::announcement::announced_address_in;
 use super::ids::{PodName, Shard, WorkerName};
-use super::transfer::TransferKind;
+use super::transfer::{TransferKind, Work};
 
 pub use api::ApiStep;
 pub use kind::StepKind;
@@ -67,6 +67,11 @@ impl Step {
     /// cluster, which stays Ready regardless of their outcome.
     pub fn is_for_backup(&self) -> bool {
         matches!(self.transfer_kind(), Some(TransferKind::Backup | TransferKind::Journal(_)))
+    }
+
+    /// Whether the step creates a Pod that takes a backup, as opposed to verifying one.
+    pub fn starts_backup(&self) -> bool {
+        matches!(self, Self::Api(ApiStep::StartTransfer(task)) if matches!(task.work, Work::Backup { .. }))
     }
 
     /// Returns the kind of transfer Pod that the step starts or stops.
@@ -124,7 +129,7 @@ impl Step {
         self.is_for_backup()
             || self.is_for_address()
             || self.only_keeps_serving()
-            || self.kind() == StepKind::EnableDefrag
+            || matches!(self.kind(), StepKind::EnableDefrag | StepKind::BorrowMemory | StepKind::ReturnMemory)
     }
 
     /// Whether the step may run without the Lease. This holds for a forced failover that the other primaries must

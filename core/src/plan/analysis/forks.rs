@@ -11,6 +11,11 @@ pub(crate) fn member_budget(m: &Member<'_>, desired: &Desired) -> Option<MemoryB
     m.pod.memory_limit.map(|limit| MemoryBudget::new(limit, &desired.config))
 }
 
+/// Returns the memory limit that the member's next fork must stay within, in bytes, including an open loan.
+pub(crate) fn fork_limit(m: &Member<'_>) -> Option<u64> {
+    m.pod.resources.borrowed_limit().or(m.pod.memory_limit)
+}
+
 /// Whether this member's full syncs wait for the operator's approval. They do if its Pod has a memory limit, except
 /// during formation, when there is no data to protect.
 pub(crate) fn are_syncs_gated(v: &ClusterView<'_>, m: &Member<'_>) -> bool {

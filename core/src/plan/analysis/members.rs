@@ -88,9 +88,7 @@ pub(crate) fn recently_lacked_capacity(v: &ClusterView<'_>) -> bool {
     if s.history.quota_refusals.is_some_and(|refusals| s.now.since(refusals.first) < BACKUP_YIELD_MS) {
         return true;
     }
-    // Ignore optional Pods: those created ahead of their turn in a rolling update, or only to relocate a member.
-    let mut required_members =
-        v.all_members().filter(|m| !m.is_prestarted() && m.pod.placement.replaces.is_none());
+    let mut required_members = v.all_members().filter(|m| !m.is_optional());
     required_members.any(|m| m.pod.is_unschedulable() && s.now.since(m.pod.created) < BACKUP_YIELD_MS)
 }
 

@@ -21,6 +21,7 @@ pub(crate) mod layout_check;
 pub mod liveness;
 pub mod load;
 pub(crate) mod members;
+pub(crate) mod memory_loans;
 pub(crate) mod missing_writes;
 pub(crate) mod modules;
 pub(crate) mod prestarted;

@@ -16,6 +16,7 @@ mod hand_overs;
 mod in_sync;
 mod incomplete_input;
 mod leadership;
+mod memory_loans;
 mod migrations;
 mod ownership;
 mod pause;
@@ -58,6 +59,7 @@ const LIMITS: &[Limit] = &[
     balance::postpone_round,
     hand_overs::allow_one_at_a_time,
     prestarts::leave_capacity_for_needed_pods,
+    memory_loans::coordinate_forks_and_loans,
     duplicates::remove_duplicates,
     // The plan is now complete. These limits decide whether this process may execute it yet.
     upgrade_warning::wait_for_warning,

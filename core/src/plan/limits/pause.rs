@@ -4,14 +4,16 @@
 
 use super::review::Review;
 use crate::model::transfer::TransferKind;
-use crate::model::{ApiStep, BlockReason, NodeStep, Object, Proposal, Reason, Step};
+use crate::model::{ApiStep, BlockReason, NodeStep, Object, Proposal, Reason, Step, StepKind};
 use crate::view::ClusterView;
 
 pub(super) fn stop_changes(v: &ClusterView<'_>, review: &mut Review<'_>) {
     let desired = &v.snapshot.desired;
     if desired.paused {
         review.block_all_except(BlockReason::Paused, desired.pause_message(), |proposal| {
-            protects_clients(proposal) || protects_data(v, proposal)
+            // Borrowed memory is returned, because other workloads may need it.
+            let returns_memory = proposal.step.kind() == StepKind::ReturnMemory;
+            protects_clients(proposal) || protects_data(v, proposal) || returns_memory
         });
     }
 }

@@ -109,9 +109,12 @@ impl<'a> Review<'a> {
 }
 
 /// Whether a rejection of this step is shown in the status. Backups have a condition of their own. A
-/// prestart (creating a replacement Pod ahead of its turn) is only an optimization, and so is defragmentation.
+/// prestart (creating a replacement Pod ahead of its turn) is only an optimization, and so are defragmentation and
+/// borrowing memory.
 fn is_rejection_reported(step: &Step) -> bool {
-    !step.is_for_backup() && !step.is_prestart() && step.kind() != StepKind::EnableDefrag
+    !step.is_for_backup()
+        && !step.is_prestart()
+        && !matches!(step.kind(), StepKind::EnableDefrag | StepKind::BorrowMemory)
 }
 
 /// Whether optional work can run alongside this step.

@@ -21,10 +21,11 @@ pub(crate) fn guard_full_syncs(v: &ClusterView<'_>) -> Plan {
         if is_backup_sole_receiver(v, node) {
             continue;
         }
-        if node.syncs.is_forked && guard.is_none() {
+        let has_suitable_guard = guard.is_some_and(|guard| guard.fork_limit <= forks::fork_limit(source));
+        if node.syncs.is_forked && !has_suitable_guard {
             plan.steps.extend(fork_guard::guard_step(v, source, GuardPurpose::Running, Reason::Repair));
         } else if !node.syncs.is_forked && !node.syncs.receivers.is_empty() {
-            plan.steps.extend(fork_guard::allow_sync_step(v, source, Reason::Repair));
+            plan.steps.extend(fork_guard::allow_sync_steps(v, source, Reason::Repair));
         }
         if node.syncs.is_forked && guard.is_some_and(|guard| guard.slows_writers) && !has_just_migrated(node)
         {

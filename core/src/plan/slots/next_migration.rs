@@ -15,7 +15,7 @@ use crate::plan::analysis::slot_sizes::{
     bytes_in, data_size, first_slots_within, has_headroom, max_bytes_in, migration_bytes,
     sole_source_migration_bytes,
 };
-use crate::plan::steps::fork_guard::{self, GuardPurpose};
+use crate::plan::steps::fork_guard;
 use crate::view::{ClusterView, Member};
 
 /// The delay after a failed migration, in milliseconds. It doubles with each further failure in a
@@ -122,15 +122,15 @@ pub(crate) fn propose_migrations(
                 &on,
                 &to,
             ));
-            let doublings = u32::try_from(failures.len() - 1).unwrap_or(u32::MAX);
-            let pause_ms = doubled_delay(INITIAL_BACKOFF_MS, doublings, MAX_BACKOFF_MS);
+            let pause_ms = backoff_ms(failures.len());
             let yields_to_backup = is_backing_up && failures.len() >= STUCK_AFTER_FAILURES;
             usize::from(last.age_ms >= pause_ms && !is_exporting_to(node, &to) && !yields_to_backup)
         }
     };
-    // A single slot can exceed the target migration size.
-    let purpose = GuardPurpose::Migration(bytes.max(size));
-    plan.steps.extend(fork_guard::guard_step(v, m.source, purpose, Reason::Scale).filter(|_| budget > 0));
+    if budget > 0 {
+        // A single slot can exceed the target migration size.
+        plan.steps.extend(fork_guard::migration_steps(v, m.source, bytes.max(size)));
+    }
     let (mut started, mut remaining) = (0, m.slots.clone());
     while started < budget && !remaining.is_empty() {
         let slots = first_slots_within(v, node, &remaining, bytes);
@@ -143,6 +143,12 @@ pub(crate) fn propose_migrations(
         started += 1;
     }
     started
+}
+
+/// Returns the delay after this many failures in a row, in milliseconds.
+fn backoff_ms(failures: usize) -> i64 {
+    let doublings = u32::try_from(failures.saturating_sub(1)).unwrap_or(u32::MAX);
+    doubled_delay(INITIAL_BACKOFF_MS, doublings, MAX_BACKOFF_MS)
 }
 
 /// Returns the bytes that other shards are sending to this target, including migrations in this plan.

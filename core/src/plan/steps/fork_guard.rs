@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use super::memory_loan::borrow_step;
 use crate::model::full_sync::SyncPermission;
 use crate::model::pacing::{ForkLimits, GuardFailure};
 use crate::model::{NodeReport, NodeStep, Observed, Proposal, Reason, Shard};
@@ -17,15 +18,27 @@ pub(crate) enum GuardPurpose {
     FullSync,
     /// To guard slot migrations of this many bytes each.
     Migration(u64),
-    /// To guard a running fork that a previous operator process approved or a client started.
+    /// To guard a running fork that a previous operator process approved or a client started, or whose memory
+    /// limit has been lowered.
     Running,
     /// To lift a write pause left behind by the guard of a killed operator process.
     Abandoned,
 }
 
-/// Returns the step that allows one full sync from this member, unless one is already allowed or
-/// must wait.
-pub(crate) fn allow_sync_step(v: &ClusterView<'_>, source: &Member<'_>, reason: Reason) -> Option<Proposal> {
+/// Returns the steps that allow one full sync from this member and borrow memory for it, unless a sync is already
+/// allowed or must wait.
+pub(crate) fn allow_sync_steps(v: &ClusterView<'_>, source: &Member<'_>, reason: Reason) -> Vec<Proposal> {
+    let Some(allow) = allow_sync_step(v, source, reason) else { return Vec::new() };
+    borrow_step(v, source, reason).into_iter().chain([allow]).collect()
+}
+
+/// Returns the steps that borrow memory for slot migrations of this many bytes each, and guard their forks.
+pub(crate) fn migration_steps(v: &ClusterView<'_>, source: &Member<'_>, bytes: u64) -> Vec<Proposal> {
+    let guard = guard_step(v, source, GuardPurpose::Migration(bytes), Reason::Scale);
+    borrow_step(v, source, Reason::Scale).into_iter().chain(guard).collect()
+}
+
+fn allow_sync_step(v: &ClusterView<'_>, source: &Member<'_>, reason: Reason) -> Option<Proposal> {
     let node = source.node()?;
     let is_already_allowed = forks::running_guard(v, source).is_some_and(|guard| guard.allows_sync);
     if is_already_allowed || is_backing_off(v, node) {
@@ -59,7 +72,7 @@ pub(crate) fn guard_step(
         GuardPurpose::Abandoned => (all_data, "a previous fork guard left writes paused"),
     };
     let limits = ForkLimits {
-        memory: budget.limit,
+        memory: forks::fork_limit(source)?,
         replica_buffer: budget.replica_buffer,
         copy: copied_bytes,
         after_fork_failure: has_lost_a_primary_during_fork(v, source.pod.shard),

@@ -4,4 +4,5 @@ pub(super) mod fork_guard;
 pub(super) mod hand_over;
 pub(crate) mod in_sync;
 pub(super) mod join;
+pub(super) mod memory_loan;
 pub(super) mod transfers;

@@ -1,15 +1,17 @@
 //! Builds the steps that start and stop backup, restore and journal Pods.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use crate::model::setting_values::{parse_bytes, without_quotes};
 use crate::model::transfer::{
     Findings, Follow, JournalLink, LastRun, NodeMemory, Task, TransferKind, Trigger, Work,
 };
-use crate::model::{ApiStep, Fingerprint, Proposal, Reason, Shard, Slots, Snapshot, Worker};
+use crate::model::{ApiStep, Fingerprint, NodeId, Proposal, Reason, Shard, Slots, Snapshot, Worker};
 use crate::plan::analysis::backups::JOURNAL_REQUEST_REASON;
 use crate::plan::analysis::closed_layout::ClosedLayout;
 use crate::plan::analysis::journal::{journal_settings, storage_and_keys_fingerprint};
+use crate::plan::analysis::memory_loans::{backup_sources, is_recalled};
 use crate::plan::analysis::transfers::is_result_recorded;
 use crate::plan::analysis::{forks, tls};
 use crate::resources::valkey_conf::CLIENT_PORT;
@@ -48,6 +50,7 @@ pub(crate) fn start_step(
         seeds: seed_addresses(v, &slots, u16::try_from(CLIENT_PORT).ok()?),
         tls: s.desired.template.tls.is_some(),
         memory: smallest_memory(v, &slots),
+        loans: loans_for(v, &work),
         slots,
         reshard_to,
         origin: s.recorded.origin.clone(),
@@ -106,6 +109,15 @@ fn smallest_memory(v: &ClusterView<'_>, slots: &Slots) -> Option<NodeMemory> {
     let budgets = members.filter_map(|member| forks::member_budget(member, &v.snapshot.desired));
     let smallest = budgets.min_by_key(|budget| budget.limit)?;
     Some(NodeMemory { limit: smallest.limit, data: smallest.data, replica_buffer: smallest.replica_buffer })
+}
+
+/// Returns the open memory loans that a backup may use, as memory limits by node.
+fn loans_for(v: &ClusterView<'_>, work: &Work) -> BTreeMap<NodeId, u64> {
+    if !matches!(work, Work::Backup { .. }) {
+        return BTreeMap::new();
+    }
+    let sources = backup_sources(v).filter(|source| !is_recalled(v, source));
+    sources.filter_map(|m| Some((m.node()?.id.clone(), m.pod.resources.borrowed_limit()?))).collect()
 }
 
 /// Whether this is a numeric setting of a module, such as `json.max-document-size`.

@@ -27,11 +27,9 @@ pub(crate) fn attach_replicas(v: &ClusterView<'_>) -> Plan {
                     members.iter().filter_map(|m| replicate_step(v, m, primary, uses_host_names)).collect();
                 // Allow the full sync before attaching the replicas. The primary then forks as soon as they
                 // connect, instead of up to a second later.
-                plan.steps.extend(
-                    replicate_steps
-                        .first()
-                        .and_then(|p| fork_guard::allow_sync_step(v, primary_member, p.why)),
-                );
+                if let Some(first) = replicate_steps.first() {
+                    plan.steps.extend(fork_guard::allow_sync_steps(v, primary_member, first.why));
+                }
                 plan.steps.extend(replicate_steps);
                 plan.waiting.extend(waiting_for_sync(v, shard, primary));
             }

@@ -6,14 +6,16 @@
 //! backup. A backup also yields to full syncs. Verification does not touch the nodes.
 
 use crate::model::transfer::{BackupSettings, LATEST, TransferKind, TransferPod, Work, fingerprint_of};
-use crate::model::{Fingerprint, Plan, Proposal, Slots};
+use crate::model::{Fingerprint, Plan, Proposal, Reason, Slots};
 use crate::plan::analysis::backups::{next_backup, verified_storage};
 use crate::plan::analysis::in_sync::is_missing_writes;
 use crate::plan::analysis::journal::is_journal_starting;
 use crate::plan::analysis::members;
+use crate::plan::analysis::memory_loans::{backup_sources, has_backup_lost_a_loan};
 use crate::plan::analysis::rewind::blocks_backups;
 use crate::plan::analysis::slot_ownership::is_migrating_slots;
 use crate::plan::analysis::transfers::has_different_settings;
+use crate::plan::steps::memory_loan::borrow_step;
 use crate::plan::steps::transfers::{start_step, stop_step};
 use crate::view::ClusterView;
 
@@ -27,7 +29,23 @@ pub(crate) fn make_backups(v: &ClusterView<'_>) -> Plan {
         Some(pod) => stop_backup(v, pod),
         None => start_verification(v).or_else(|| start_backup(v)),
     };
-    Plan { steps: step.into_iter().collect(), ..Plan::default() }
+    let starts_backup = step.as_ref().is_some_and(|proposal| proposal.step.starts_backup());
+    let loans = if starts_backup { borrow_steps(v) } else { Vec::new() };
+    Plan { steps: loans.into_iter().chain(step).collect(), ..Plan::default() }
+}
+
+/// Returns the steps that borrow memory for a backup's forks.
+fn borrow_steps(v: &ClusterView<'_>) -> Vec<Proposal> {
+    // If the last backup Pod could not be created, the loans may have used up its quota.
+    if v.snapshot
+        .recorded
+        .backup
+        .as_ref()
+        .is_some_and(|last| last.run.failures > 0 && last.run.pod.is_empty())
+    {
+        return Vec::new();
+    }
+    backup_sources(v).filter_map(|source| borrow_step(v, source, Reason::Transfer)).collect()
 }
 
 fn start_backup(v: &ClusterView<'_>) -> Option<Proposal> {
@@ -71,6 +89,7 @@ fn stop_backup(v: &ClusterView<'_>, pod: &TransferPod) -> Option<Proposal> {
         Some(_) if pod.task.as_ref().is_some_and(|task| task.origin.mark != s.recorded.origin.mark) => {
             Some("data was lost after it started")
         }
+        Some(_) if has_backup_lost_a_loan(v) => Some("borrowed memory is no longer available"),
         Some(_) => backup_blocker(v),
     };
     stop_step(v, TransferKind::Backup, s.recorded.backup.as_ref().map(|last| &last.run), cancel_reason)

@@ -1,0 +1,67 @@
+//! Writes the steps of a [memory loan](crate::model::memory_loan) to a Pod. Each write is conditional on the version
+//! of the Pod that was just compared with the snapshot, so an operator with an outdated view changes nothing.
+
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt;
+use serde_json::json;
+
+use super::resize::{ResizeReply, stale_outcome};
+use crate::execute::Executor;
+use crate::model::memory_loan::{Loan, LoanState, LoanWrite, MemorySize};
+use crate::model::rollout::Resources;
+use crate::model::{Outcome, PodRef};
+use crate::observe::pod_resources::pod_resources;
+use crate::resources::labels;
+
+impl Executor<'_> {
+    /// Makes one write for a loan, if the Pod's resources are still as observed.
+    pub(super) async fn write_loan(&self, pod: &PodRef, write: LoanWrite) -> kube::Result<Outcome> {
+        let Some(live) = self.read_unchanged(pod).await? else { return Ok(stale_outcome(pod)) };
+        match write {
+            LoanWrite::Record(loan) => self.record_loan(pod, &live, Some(loan)).await,
+            LoanWrite::Forget => self.record_loan(pod, &live, None).await,
+            LoanWrite::Resize(size) => self.resize_for_loan(pod, &live, size).await,
+        }
+    }
+
+    /// Grows or shrinks the Pod. If it may not grow, the loan is withdrawn, which is not a failure.
+    async fn resize_for_loan(&self, pod: &PodRef, live: &Pod, size: MemorySize) -> kube::Result<Outcome> {
+        let open_loan = pod_resources(live).loan.filter(|loan| loan.state == LoanState::Open);
+        let reply = self.request_resize(live, &Resources::default().with_memory(size)).await?;
+        match (reply, open_loan) {
+            (ResizeReply::Conflict, _) => Ok(stale_outcome(pod)),
+            (ResizeReply::Accepted(_), None) => Ok(Outcome::Done),
+            (ResizeReply::Rejected(why), None) => Ok(Outcome::Failed(why)),
+            (ResizeReply::Accepted(resized), Some(loan)) => {
+                let Some(withdrawn) = loan.after_mismatch(&pod_resources(&resized).requested) else {
+                    return Ok(Outcome::Done);
+                };
+                // Unconditional: without this record, the Pod would keep the limit that it was given.
+                self.set_annotation(&pod.name, &pod.uid, labels::MEMORY_LOAN, &json!(withdrawn).to_string())
+                    .await
+            }
+            (ResizeReply::Rejected(why), Some(loan)) => {
+                tracing::info!(pod = %pod.name, why, "cannot borrow memory");
+                self.record_loan(pod, live, Some(loan.entering(LoanState::Withdrawn, self.snapshot.now)))
+                    .await
+            }
+        }
+    }
+
+    async fn record_loan(&self, pod: &PodRef, live: &Pod, loan: Option<Loan>) -> kube::Result<Outcome> {
+        let record = loan.map(|loan| json!(loan).to_string());
+        let annotated = self.annotate_if_unchanged(live, json!({ labels::MEMORY_LOAN: record })).await?;
+        Ok(annotated.map_or_else(|| stale_outcome(pod), |_| Outcome::Done))
+    }
+
+    /// Reads the Pod. Returns `None` if it is gone, or if its resources or its termination differ from the snapshot.
+    async fn read_unchanged(&self, pod: &PodRef) -> kube::Result<Option<Pod>> {
+        let Some(observed) = self.snapshot.kubernetes.pods.get(&pod.name) else { return Ok(None) };
+        let live = self.api::<Pod>().get_opt(pod.name.as_str()).await?;
+        Ok(live.filter(|live| {
+            live.uid().as_deref() == Some(pod.uid.as_str())
+                && live.metadata.deletion_timestamp.is_some() == observed.terminating
+                && pod_resources(live) == observed.resources
+        }))
+    }
+}
