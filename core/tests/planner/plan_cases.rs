@@ -35,6 +35,9 @@ fn cases_match_expected_plans() {
             if file == FENCES_FILE {
                 write_fences(&mut out, &actual, &snapshot);
             }
+            if file == LOANS_FILE {
+                write_fork_limits(&mut out, &actual);
+            }
         }
         Ok(out)
     });
@@ -55,6 +58,22 @@ fn write_fences(out: &mut String, plan: &Plan, snapshot: &Snapshot) {
             }
         };
         writeln!(out, "fence of {} | {action}", pod.name).unwrap();
+    }
+}
+
+/// The case file whose output also lists the memory limit that each planned fork counts on.
+const LOANS_FILE: &str = "memory_loans";
+
+fn write_fork_limits(out: &mut String, plan: &Plan) {
+    for proposal in &plan.steps {
+        if let Step::Node(NodeStep::GuardFork { on, limits, .. }) = &proposal.step {
+            writeln!(out, "fork of {} | within {} MiB", on.pod, limits.memory >> 20).unwrap();
+        }
+        if let Step::Api(ApiStep::StartTransfer(task)) = &proposal.step {
+            for (id, limit) in &task.loans {
+                writeln!(out, "backup of {id} | within {} MiB", limit >> 20).unwrap();
+            }
+        }
     }
 }
 

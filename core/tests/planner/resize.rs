@@ -1,6 +1,7 @@
 //! Tests when Pods are resized in place, and when a rolling update takes over.
 
 use testkit::plan_world::{change_world, parse_world};
+use valkey_cluster_core::model::memory_loan::{Loan, LoanState};
 use valkey_cluster_core::model::rollout::{PodResources, Resize, ResizeAttempt, ResizeCondition, Resources};
 use valkey_cluster_core::model::{DataLayout, FailureBackoff, PodName, Snapshot, StepKind};
 use valkey_cluster_core::plan::plan;
@@ -140,6 +141,18 @@ fn primary_follows_its_replica() {
     assert_eq!(steps(&mut s), []);
     apply_resize(pod(&mut s, REPLICA));
     assert_eq!(steps(&mut s), [StepKind::ResizePod, StepKind::CompleteResize]);
+}
+
+#[test]
+fn resize_waits_for_a_loan() {
+    let mut s = with_changed_resources(SMALL_LIMIT, "limits.memory=320Mi");
+    let (since, replica) = (s.now, pod(&mut s, REPLICA));
+    let own = replica.requested.memory().unwrap();
+    let loan = Loan { own, bytes: 200 << 20, state: LoanState::Open, since };
+    (replica.loan, replica.requested) = (Some(loan), replica.requested.with_memory(loan.grown()));
+    apply_resize(replica);
+    assert_eq!(resize_failure(&mut s, REPLICA), None, "the loan should not count as a larger limit");
+    assert!(!steps(&mut s).contains(&StepKind::ResizePod));
 }
 
 #[test]

@@ -83,6 +83,7 @@ const EGRESS_RULES: &str = r#"[{"to": [{"podSelector": {}}], "ports": [{"port": 
 const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     ("scheduling.node.spread.primaries.mode", "the plan cases `spread_primaries` and `placement`"),
     ("scheduling.zone.spread.primaries.mode", "the plan cases `spread_primaries` and `placement`"),
+    ("maxBorrowedMemory", "the plan cases `memory_loans`"),
     ("canaryShards", "the tests in `canary`"),
     ("failoverPolicy.fencing", "the plan cases `fences`"),
     ("failoverPolicy.mode", "the plan cases `takeover`"),

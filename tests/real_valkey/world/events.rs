@@ -95,6 +95,7 @@ impl World {
             | Action::RefuseLayouts(_)
             | Action::Transfer(_)
             | Action::Canary(_)
+            | Action::Borrow(_)
             | Action::Resizes(..)
             | Action::Memory(_)
             | Action::AddWorker

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use rand::Rng;
+use valkey_cluster_operator::model::memory_loan::LoanLimit;
 use valkey_cluster_operator::model::{NodeId, Object, PodName, PodUid, Shard, WorkerName};
 use valkey_cluster_operator::resources::valkey_conf::memory_limit;
 
@@ -74,6 +75,7 @@ impl World {
             | Action::User(..)
             | Action::MaxDisruptedShards(_)
             | Action::Canary(_)
+            | Action::Borrow(_)
             | Action::Memory(_)
             | Action::Failover(_)
             | Action::Purge(_) => {
@@ -297,6 +299,7 @@ impl World {
                 desired.canary_shards = *limit;
                 self.checks.invalidated_at = self.now;
             }
+            Action::Borrow(percent) => desired.max_borrowed_memory = Some(LoanLimit::Percent(*percent)),
             Action::Failover(settings) => desired.failover = *settings,
             Action::Purge(enabled) => desired.purge = *enabled,
             Action::MaxDisruptedShards(n) => desired.max_disrupted_shards = *n,

@@ -14,6 +14,7 @@ mod faults;
 mod generated_secrets;
 pub mod kubernetes;
 mod machines;
+mod memory_loans;
 pub mod operator;
 mod operator_network;
 mod plain_client;

@@ -3,7 +3,6 @@
 
 use valkey_cluster_operator::model::rollout::{Resize, ResizeAttempt, ResizeCondition, Resources};
 use valkey_cluster_operator::model::{Phase, Pod, PodRef, Snapshot};
-use valkey_cluster_operator::resources::quantity::parse_whole_units;
 use valkey_cluster_operator::resources::rollout::resize::resize_state;
 
 use crate::sim::kubernetes::ResizeOutcome;
@@ -60,12 +59,13 @@ impl World {
             .ok_or_else(|| format!("{} has changed", pod.name))
     }
 
-    /// Lets each reachable kubelet process its Pods' resize requests. Lowering a memory limit in place
-    /// is a violation.
+    /// Lets each reachable kubelet process its Pods' resize requests. A lower memory limit always fits, but
+    /// may only return a loan.
     pub(crate) fn run_resizes(&mut self) {
         if self.kube.unreachable || self.now % RESIZE_INTERVAL_TICKS != 0 {
             return;
         }
+        let mut shrunk = Vec::new();
         for pod in self.kube.pods.values_mut().map(|object| &mut object.pod) {
             let resources = &mut pod.resources;
             if pod.phase != Phase::Running || resources.applied.as_ref() == Some(&resources.requested) {
@@ -75,17 +75,21 @@ impl World {
             if worker.offline_since.is_some() {
                 continue;
             }
-            if worker.resizes != ResizeOutcome::Applied {
+            let limit = resources.requested.memory().map(|size| size.limit);
+            let lower_limit = limit.filter(|limit| *limit < resources.applied_limit().unwrap_or(u64::MAX));
+            if worker.resizes != ResizeOutcome::Applied && lower_limit.is_none() {
                 let is_infeasible = worker.resizes == ResizeOutcome::Infeasible;
                 resources.condition = Some(ResizeCondition { is_infeasible, message: "no room".to_owned() });
                 continue;
             }
-            let limit = resources.requested.limits.get("memory").and_then(|text| parse_whole_units(text));
-            if limit.unwrap_or(u64::MAX) < pod.memory_limit.unwrap_or(u64::MAX) {
-                self.checks.record_violation(self.now, format!("{} loses memory in place", pod.name));
-            }
             (resources.applied, resources.condition) = (Some(resources.requested.clone()), None);
-            pod.memory_limit = limit;
+            // As in a real observation, the limit excludes a loan.
+            pod.memory_limit = resources.loan.map(|loan| loan.own.limit).or(limit);
+            self.kube.resized_limits.extend(limit.map(|limit| (pod.uid.clone(), limit)));
+            shrunk.extend(lower_limit.map(|limit| (pod.clone(), limit)));
+        }
+        for (pod, limit) in shrunk {
+            self.check_shrink(&pod, limit);
         }
     }
 }

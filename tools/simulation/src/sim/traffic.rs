@@ -96,7 +96,9 @@ impl World {
     /// its kubelet is about to kill it anyway.
     fn kill_if_above_limit(&mut self, id: &NodeId, load: Load) {
         let footprint = self.valkey.nodes[id].footprint();
-        let pod_limit = || self.kube.by_uid(&self.valkey.nodes[id].uid)?.pod.memory_limit;
+        let uid = &self.valkey.nodes[id].uid;
+        let pod_limit =
+            || self.kube.resized_limits.get(uid).copied().or_else(|| self.kube.by_uid(uid)?.pod.memory_limit);
         // For a node without a Pod, use the spec's current limit. Runs only raise it, so it is never too low.
         let limit = || pod_limit().or(memory_limit(&self.resource.desired)).unwrap_or(load.limit());
         if footprint.total() > load.limit() && footprint.total() > limit() {

@@ -27,7 +27,7 @@ use super::modules::parse_spec_modules;
 use super::nodes::{apply_node, parse_probe_failure};
 use super::places::{apply_request, apply_spread};
 use super::words::{ParseResult, parse, parse_member, split_pair};
-use super::{in_sync, transfers};
+use super::{in_sync, memory_loans, transfers};
 
 pub(super) fn apply_line(s: &mut Snapshot, line: &str) -> ParseResult {
     let words: Vec<&str> = line.split_whitespace().collect();
@@ -40,6 +40,8 @@ pub(super) fn apply_line(s: &mut Snapshot, line: &str) -> ParseResult {
         // request <pod or shard> from=<s>-<i> done
         ["request", wanted, rest @ ..] => apply_request(s, wanted, rest),
         ["in-sync", rest @ ..] => in_sync::apply_line(s, rest),
+        ["borrowing", percent] => memory_loans::allow_borrowing(s, percent),
+        ["loan", member, rest @ ..] => memory_loans::apply_loan(s, member, rest),
         ["past", rest @ ..] => apply_history(s, rest),
         // refused <setting>=<value> <error that every node returns>
         ["refused", setting, error @ ..] => {
@@ -128,17 +130,16 @@ pub(super) fn apply_line(s: &mut Snapshot, line: &str) -> ParseResult {
             Ok(())
         }
         // gone <member>: all nodes have forgotten the member's node
-        ["gone", member] => {
-            let (shard, index) = parse_member(member)?;
-            let id = node_id(shard, index);
-            s.valkey.nodes.values_mut().for_each(|observed| {
-                if let Observed::Reported(n) = observed {
-                    n.peers.entries_mut().remove(&id);
-                }
-            });
-            Ok(())
-        }
+        ["gone", member] => parse_member(member).map(|member| forget_everywhere(s, member)),
         other => transfers::apply_line(s, other),
+    }
+}
+
+fn forget_everywhere(s: &mut Snapshot, (shard, index): (Shard, u16)) {
+    for observed in s.valkey.nodes.values_mut() {
+        if let Observed::Reported(node) = observed {
+            node.peers.entries_mut().remove(&node_id(shard, index));
+        }
     }
 }
 
@@ -201,6 +202,7 @@ fn apply_worker(s: &mut Snapshot, name: &str, word: &str) -> ParseResult {
         "lost" => entry.unreachable_since = Some(Moment(NOW - parse::<i64>(value)?)),
         "out-of-service" => entry.out_of_service = true,
         "karpenter" => entry.is_karpenter_managed = true,
+        "old" => entry.can_shrink_pods = false,
         "shunned" => entry.avoid = true,
         "room" => entry.capacity = Some(parse(value)?),
         // selector=<label>=<value>: the spec asks for this label, and the worker does not have it

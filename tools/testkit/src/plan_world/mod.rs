@@ -26,6 +26,10 @@
 //! worker w4 open zone=a          # A schedulable worker. Also: closed (unschedulable), cordoned, shunned
 //!                                # (to be avoided), karpenter, room=<Pods>, lost=<ms ago>, back=<ms ago>,
 //!                                # out-of-service, removed, selector=<missing label>=<value>.
+//! worker w1 old                  # The kubelet cannot shrink Pods.
+//! borrowing 100                  # All members are full 1Gi nodes, and may borrow this percentage.
+//! loan 0-0 closed age=500        # The Pod has a loan of 700 MiB. Also: withdrawn, infeasible, requested=<MiB>,
+//!                                # applied=<MiB>.
 //! unpodded 1-0                   # The Pod object is gone, but its node still responds.
 //! ```
 //!
@@ -160,6 +164,7 @@ mod host_names;
 mod in_sync;
 mod load;
 mod memory;
+mod memory_loans;
 mod modules;
 mod nodes;
 mod places;

@@ -184,13 +184,27 @@ fn apply_transfer(s: &mut Snapshot, kind: TransferKind, word: &str) -> ParseResu
         *findings.replicas.entry("old:6379".to_owned()).or_default() += 1;
         ImportReport { findings, ..ImportReport::default() }
     });
-    let progress = |phase| TransferProgress { phase, done: 5, total: 30, lag_bytes: Some(7), import };
+    let progress = |phase| TransferProgress {
+        phase,
+        done: 5,
+        total: 30,
+        lag_bytes: Some(7),
+        import,
+        ..TransferProgress::default()
+    };
     match split_pair(word) {
         ("absent", "") => return Ok(()),
         ("terminating", "") => pod.terminating = true,
         ("worker", name) => pod.worker = Some(WorkerName::new(name)),
         ("stuck", "") => pod.state = TransferState::Pending(Some("no such volume".to_owned())),
         ("copying", "") => pod.state = TransferState::Running(progress(TransferPhase::Copying)),
+        ("released", "") => {
+            let released_loans = pod.task.iter().flat_map(|task| task.loans.keys().cloned()).collect();
+            pod.state = TransferState::Running(TransferProgress {
+                released_loans,
+                ..progress(TransferPhase::Verifying)
+            });
+        }
         ("following", "") => pod.state = TransferState::Running(progress(TransferPhase::Following)),
         ("silent", "") => {
             let mut progress = TransferProgress { lag_bytes: None, ..progress(TransferPhase::Following) };

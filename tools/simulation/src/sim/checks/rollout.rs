@@ -48,8 +48,8 @@ impl World {
         }
     }
 
-    /// Returns an error if a Pod lacks the desired image or memory limit, or is still being resized. Any image is
-    /// accepted while `spec.canaryShards` is set.
+    /// Returns an error if a Pod lacks the desired image or memory limit, is still being resized, or has
+    /// borrowed memory. Any image is accepted while `spec.canaryShards` is set.
     pub(crate) fn unfinished_rollout(&self) -> Option<String> {
         let desired = &self.resource.desired;
         let outdated = self.kube.pods.values().find(|object| {
@@ -57,7 +57,8 @@ impl World {
             !has_image
                 || object.pod.memory_limit != memory_limit(desired)
                 || object.pod.resources.attempt.is_some()
+                || object.pod.resources.has_outstanding_loan()
         });
-        outdated.map(|object| format!("{} lacks the image or the memory of the spec", object.pod.name))
+        outdated.map(|object| format!("{} differs from the spec in its image or memory", object.pod.name))
     }
 }

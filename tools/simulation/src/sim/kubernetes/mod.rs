@@ -97,6 +97,8 @@ pub struct Kubernetes {
     pub(crate) budgets: BTreeMap<Shard, PodDisruptionBudgetSpec>,
     /// The Pod limit in the namespace's `ResourceQuota`.
     pub(crate) quota: Option<usize>,
+    /// The memory limits of resized containers, in bytes. A container can outlive its Pod object.
+    pub(crate) resized_limits: BTreeMap<PodUid, u64>,
     next_uid: u64,
     next_ip: u32,
     free_ips: Vec<IpAddr>,

@@ -1,4 +1,4 @@
-//! Generates canary rollouts and in-place resizes for random runs.
+//! Generates canary rollouts, in-place resizes and memory loans for random runs.
 
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -9,8 +9,8 @@ use crate::sim::run::full_nodes::NODES_FULL_TICK;
 use crate::sim::run::script::{Action, When};
 use crate::sim::state::start::Start;
 
-/// Returns a canary rollout for one run in eight, and a memory limit increase for half of the runs with
-/// a load.
+/// Returns a canary rollout for one run in eight, and both a memory limit increase and memory loans for half of the
+/// runs with a load.
 pub(super) fn random_events(start: &Start, span: i64) -> Vec<(When, Action)> {
     let rng = &mut StdRng::seed_from_u64(start.seed ^ 0xCA7A);
     let earliest = if start.load.is_some() { NODES_FULL_TICK } else { 0 };
@@ -39,6 +39,10 @@ pub(super) fn random_events(start: &Start, span: i64) -> Vec<(When, Action)> {
             When::At(at + rng.random_range(1..400)),
             follow_ups.choose(rng).expect("the list should not be empty").clone(),
         ));
+    }
+    if start.load.is_some() && rng.random_bool(0.5) {
+        let percent = *[20, 100, 100, 100].choose(rng).expect("the list should not be empty");
+        events.push((When::At(earliest), Action::Borrow(percent)));
     }
     events
 }

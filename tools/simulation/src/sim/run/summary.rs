@@ -37,6 +37,8 @@ const LISTED_STEPS: &[StepKind] = &[
     StepKind::SwitchTlsMode,
     StepKind::PublishCertificates,
     StepKind::GuardFork,
+    StepKind::BorrowMemory,
+    StepKind::ReturnMemory,
     StepKind::CancelRetirement,
 ];
 

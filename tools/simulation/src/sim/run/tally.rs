@@ -74,6 +74,7 @@ pub(crate) fn kind_of(action: &Action) -> Option<&'static str> {
         Action::RestartInPlace(_) => "container restarted in place",
         Action::Vanish(_) => "worker lost with its Node",
         Action::Memory(_) => "spec: memory limit",
+        Action::Borrow(_) => "spec: borrowed memory",
         Action::Canary(_) => "spec: canary",
         Action::Resizes(..) => "worker answers resizes differently",
         Action::AddWorker => "worker added",

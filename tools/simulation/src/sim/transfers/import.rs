@@ -43,8 +43,7 @@ impl World {
             phase: TransferPhase::Following,
             lag_bytes: Some(0),
             import,
-            done: 0,
-            total: 0,
+            ..TransferProgress::default()
         };
         if std::mem::replace(progress, reported.clone()) != reported {
             self.wake();

@@ -44,6 +44,9 @@ impl World {
             ApiStep::CreatePod { .. } => self.create(step, snapshot)?,
             ApiStep::ResizePod { pod, from } => self.request_resize(pod, from, snapshot).map_err(stale)?,
             ApiStep::CompleteResize { pod } => self.complete_resize(pod, snapshot).map_err(stale)?,
+            ApiStep::BorrowMemory { pod, write } | ApiStep::ReturnMemory { pod, write } => {
+                self.write_loan(pod, *write, snapshot).map_err(stale)?;
+            }
             ApiStep::DeletePod { pod: PodRef { name, uid, shard }, only_if } => {
                 self.check_delete_precondition(name, uid, *only_if).map_err(stale)?;
                 self.check_deletion(name, uid, (*shard, *only_if), desired);

@@ -111,6 +111,8 @@ pub enum Action {
     MaxDisruptedShards(u16),
     /// Sets `spec.canaryShards`.
     Canary(Option<u16>),
+    /// Sets `spec.maxBorrowedMemory`, in percent.
+    Borrow(u16),
     /// Sets the outcome of Pod resize requests on this worker.
     Resizes(u16, ResizeOutcome),
     /// Sets `spec.purgeKeysOnRebalance`: whether changing the shard count or image drops all keys.
@@ -297,6 +299,7 @@ impl Action {
                     TransferAction::BackUp | TransferAction::BackUpContinuously | TransferAction::Verify
                 )
                 | Action::Canary(_)
+                | Action::Borrow(_)
                 | Action::Resizes(..)
                 | Action::Memory(_)
                 | Action::AddWorker
@@ -450,6 +453,7 @@ impl fmt::Display for Action {
             }
             Action::Canary(Some(n)) => write!(f, "canary {n}"),
             Action::Canary(None) => write!(f, "canary off"),
+            Action::Borrow(percent) => write!(f, "borrow {percent}"),
             Action::Resizes(w, outcome) => write!(f, "resizes {w} {outcome:?}"),
             Action::Memory(mib) => write!(f, "memory {mib}"),
             Action::AddWorker => write!(f, "add a worker"),

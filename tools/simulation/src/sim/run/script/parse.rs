@@ -171,6 +171,7 @@ fn parse_action(text: &str) -> Result<Action, String> {
             let variant = ResizeOutcome::ALL.into_iter().find(|variant| format!("{variant:?}") == *outcome);
             Action::Resizes(u16_at(1)?, variant.ok_or_else(|| format!("unknown resize outcome {outcome}"))?)
         }
+        ["borrow", _] => Action::Borrow(u16_at(1)?),
         ["memory", _] => Action::Memory(u16_at(1)?.into()),
         ["add", "a", "worker"] => Action::AddWorker,
         ["follow", "advice", _] => Action::FollowAdvice(usize_at(2)?),
