@@ -18,6 +18,7 @@ use super::clients::{check_client_access, check_client_path};
 use super::facts::{ClusterFacts, Known};
 use super::failover::check_failover;
 use super::loading::{are_all_shards_closed, check_loading, is_shard_closed};
+use super::memory_loans::check_borrowing;
 use super::needs::check_prerequisites;
 use super::services::check_services;
 use super::{Finding, Level};
@@ -83,6 +84,7 @@ pub fn check_cluster(facts: &ClusterFacts, workers: &Known<Vec<Node>>, now: Time
     }
     // If the spec is invalid, the status already explains why.
     if let Ok(desired) = desired(&in_effect(&facts.cluster)) {
+        findings.extend(workers.as_ref().ok().and_then(|workers| check_borrowing(&desired, status, workers)));
         if desired.replicas == 0 {
             findings.push(single_copy_warning(&name));
         } else {
@@ -402,10 +404,7 @@ fn check_spread(name: &str, status: &ValkeyClusterStatus) -> Option<Finding> {
 fn check_cordoned_workers(name: &str, status: &ValkeyClusterStatus, workers: &[Node]) -> Option<Finding> {
     let cordoned = |n: &&Node| n.spec.as_ref().is_some_and(|spec| spec.unschedulable == Some(true));
     let cordoned: Vec<String> = workers.iter().filter(cordoned).map(kube::ResourceExt::name_any).collect();
-    let shards = || status.topology.iter();
-    let member_workers = shards()
-        .flat_map(|s| s.primary.iter().map(|p| &p.worker).chain(s.replicas.iter().map(|r| &r.worker)));
-    let mut names: Vec<&String> = member_workers.filter(|worker| cordoned.contains(worker)).collect();
+    let mut names: Vec<&String> = member_workers(status).filter(|worker| cordoned.contains(worker)).collect();
     names.sort();
     names.dedup();
     let names: Vec<&str> = names.into_iter().map(String::as_str).collect();
@@ -414,6 +413,12 @@ fn check_cordoned_workers(name: &str, status: &ValkeyClusterStatus, workers: &[N
         Finding::new(name, Level::Warning, text)
             .with_next_step("wait until they have moved, or uncordon the workers")
     })
+}
+
+/// Returns the worker of each member.
+pub(super) fn member_workers(status: &ValkeyClusterStatus) -> impl Iterator<Item = &String> {
+    let shards = status.topology.iter();
+    shards.flat_map(|s| s.primary.iter().map(|p| &p.worker).chain(s.replicas.iter().map(|r| &r.worker)))
 }
 
 /// Checks that the admission policy for `spec.deletionProtection` is installed. Without it, the field

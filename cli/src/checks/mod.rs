@@ -10,6 +10,7 @@ mod failover;
 pub(crate) mod foreign_selectors;
 pub mod installation;
 mod loading;
+mod memory_loans;
 mod needs;
 mod services;
 

@@ -4,6 +4,7 @@ mod addresses;
 pub mod change;
 mod failover;
 pub mod fields;
+pub mod forks;
 mod journal;
 pub mod manifest;
 pub mod obstacles;
@@ -19,6 +20,7 @@ use serde_json::Value;
 use valkey_cluster_core::api::working_spec::in_effect;
 use valkey_cluster_core::api::{OperationKind, ValkeyCluster, ValkeyClusterSpec, desired};
 use valkey_cluster_core::model::modules::SEARCH;
+use valkey_cluster_core::model::valkey_config::SLOT_MIGRATION_SINCE;
 use valkey_cluster_core::model::{Desired, Version, known_faults};
 use valkey_cluster_core::plan::algorithms::headroom::Shortage;
 use valkey_cluster_core::resources::valkey_conf::memory_limit;
@@ -137,6 +139,9 @@ pub fn forecast_change(
     let slots = forecast_slots(old, (&before, &after), measured, drops_keys);
     let unchecked = unchecked_aspects(Some(&before), &after, replaces_pods || after.members() > kept);
     let restore = restore::for_change(old, (&before, &after));
+    let forks_for_slots =
+        slots.count > 0 && running_version.is_none_or(|version| version >= SLOT_MIGRATION_SINCE);
+    let forks = !drops_keys && (replaces_pods || after.replicas > before.replicas || forks_for_slots);
     Forecast {
         live,
         replacing,
@@ -157,6 +162,7 @@ pub fn forecast_change(
             .notes
             .into_iter()
             .chain(pods.notes)
+            .chain(forks::throttling_note(&before, &after, &measured.sizes).filter(|_| forks))
             .chain(restore.note)
             .chain(rewind::for_change(old, new))
             .chain(change_notes(old, &before, &after))
@@ -165,7 +171,7 @@ pub fn forecast_change(
             .collect(),
         unchecked: slots.unchecked.into_iter().chain(restore.unchecked).chain(unchecked).collect(),
         creates: false,
-        bytes: slots.bytes.filter(|_| !restore.has_empty_shards),
+        bytes: slots.bytes.filter(|_| !restore.has_empty_shards && slots::may_move_slots(old, new)),
         drops_keys,
     }
 }

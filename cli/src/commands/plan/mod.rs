@@ -19,6 +19,7 @@ use super::status::print_document;
 use crate::args::{Output, PlanArguments};
 use crate::connection::{Connection, check_name, lacks_permission};
 use crate::failure::Failure;
+use crate::forecast::forks::may_throttle_writes;
 use crate::forecast::slots::{Measurements, MemoryByShard, may_move_slots, needs_load};
 use crate::forecast::{Forecast, change, fields, forecast_change, forecast_creation, manifest, with_spec};
 use crate::in_pod::Nodes;
@@ -199,9 +200,10 @@ async fn dry_run_patch(
     }
 }
 
-/// Returns the primaries' memory usage. The result is empty if no slots would move or the query fails.
+/// Returns the primaries' memory usage. The result is empty if the change moves no slots and throttles no writes, or if
+/// the query fails.
 async fn read_shard_sizes(nodes: &Nodes, old: &ValkeyCluster, new: &ValkeyCluster) -> MemoryByShard {
-    if !may_move_slots(old, new) {
+    if !may_move_slots(old, new) && !may_throttle_writes(old, new) {
         return MemoryByShard::new();
     }
     let memory = nodes.memory(old).await.unwrap_or_else(|error| {
