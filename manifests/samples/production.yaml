@@ -20,6 +20,8 @@ spec:
     # The memory request equals the limit, so the memory is reserved on the worker. There is no CPU
     # limit, because throttling adds latency for every client.
     requests: {cpu: "1", memory: 4Gi}
+  # A Pod grows by up to this share of its limit while it forks, so that writes are not throttled.
+  maxBorrowedMemory: 100%
   config:
     # When memory is full, reject writes instead of evicting keys. For a cache, use allkeys-lru.
     maxmemory-policy: noeviction

@@ -5,9 +5,10 @@
 # cluster and deletes the previous one, including its data.
 name: ""
 
-# `cache` or `store`. Both set a memory limit of 1Gi, disable the default user, and generate passwords for
-# the users `app` and `admin` in the Secrets `valkey-NAME-app` and `valkey-NAME-admin`. A cache evicts keys
-# when it is full. A store adds `Safe` failover, deletion protection and a continuous backup, and requires
+# `cache` or `store`. Both set a memory limit of 1Gi, let Pods borrow memory for forks, disable the default
+# user, and generate passwords for the users `app` and `admin` in the Secrets `valkey-NAME-app` and
+# `valkey-NAME-admin`. A cache evicts keys when it is full.
+# A store adds `Safe` failover, deletion protection and a continuous backup, and requires
 # `spec.backup.storage`. Anything in `spec` overrides the preset.
 preset: ""
 

@@ -23,6 +23,7 @@
 resources:
   limits: {memory: 1Gi}
   requests: {cpu: 100m}
+maxBorrowedMemory: 100%
 users:
   # Some client libraries need INFO, which is in the @dangerous category.
   - name: app
