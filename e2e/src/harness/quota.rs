@@ -1,4 +1,4 @@
-//! A `ResourceQuota` that limits the number of Pods or Services in a namespace.
+//! A `ResourceQuota` that limits the number of Pods or Services, or the memory, in a namespace.
 
 use std::time::Duration;
 
@@ -24,6 +24,11 @@ pub(crate) async fn limit_pods(context: &TestContext, namespace: &str, pods: usi
 /// Limits the number of Services and waits until the quota is enforced.
 pub(crate) async fn limit_services(context: &TestContext, namespace: &str, services: usize) -> Result<()> {
     limit(context, namespace, json!({ "services": services.to_string() })).await
+}
+
+/// Limits the sum of the Pods' memory limits and waits until the quota is enforced.
+pub(crate) async fn limit_memory(context: &TestContext, namespace: &str, quantity: &str) -> Result<()> {
+    limit(context, namespace, json!({ "limits.memory": quantity })).await
 }
 
 async fn limit(context: &TestContext, namespace: &str, hard: Value) -> Result<()> {

@@ -198,11 +198,13 @@ impl BulkData {
 
     /// Returns the slot and key name for each key number.
     fn keys(&self, numbers: impl Iterator<Item = usize>) -> Vec<(u16, String)> {
-        let key = |number: usize| {
-            let tag = self.tags.get(number % self.tags.len())?;
-            Some((tag.slot, format!("bulk:{{{}}}:{number}", tag.number)))
-        };
-        numbers.filter_map(key).collect()
+        numbers.filter_map(|number| self.key(number)).collect()
+    }
+
+    /// Returns the slot and the name of a key; `None` if there are no hash tags.
+    pub(crate) fn key(&self, number: usize) -> Option<(u16, String)> {
+        let tag = self.tags.get(number.checked_rem(self.tags.len())?)?;
+        Some((tag.slot, format!("bulk:{{{}}}:{number}", tag.number)))
     }
 }
 

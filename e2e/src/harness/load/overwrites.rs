@@ -40,6 +40,11 @@ impl Overwrites {
         Ok(this)
     }
 
+    /// Returns the number of acknowledged commands so far.
+    pub(crate) fn acknowledged(&self) -> usize {
+        *self.acknowledged.borrow()
+    }
+
     /// Stops the client after the current pipeline and returns its rate in acknowledged commands per
     /// second.
     pub(crate) async fn stop(self) -> Result<u128> {

@@ -41,7 +41,7 @@ pub(crate) struct EarlierBuild {
 pub(crate) const SLOTS_BASELINE: EarlierBuild =
     EarlierBuild { commit: "cc1a9384a4d0211686cef7838354d2f590c1e001", is_release: true };
 
-/// The version that the crash and `WAITAOF` benchmarks compare against.
+/// The version that the benchmarks of crashes, `WAITAOF` and write throttling compare against.
 pub(crate) const GUARANTEES_BASELINE: EarlierBuild = EarlierBuild { commit: LAST_RELEASE, is_release: false };
 
 /// The version that the `changes` benchmark compares against.

@@ -15,6 +15,7 @@ use crate::harness::context::TestContext;
 use crate::harness::environment::RunningChecker;
 use crate::harness::fault_guard::{cordon_worker, kill_server, partition_worker};
 use crate::harness::load::bulk_data::{BulkData, FillLevel};
+use crate::harness::load::fork_throughput::measure_forks;
 use crate::harness::load::outage_report::wait_for_new_primary;
 use crate::harness::load::overwrites::Overwrites;
 use crate::harness::load::test_data::count_keys;
@@ -62,10 +63,15 @@ impl Case for Row {
             data.bulk.shrink_to(&cluster, data.bulk.count / 4).await?;
             data.keys = i64::try_from(data.bulk.count)?;
         }
-        let (overwrites, began) = (Overwrites::start(&cluster, &data.bulk).await?, Instant::now());
-        apply_change(trial, &cluster, self, &target).await?;
-        trial.record_measurement(format_args!("recovered after {:.1} s", began.elapsed().as_secs_f64()));
-        trial.record_measurement(format_args!("{} overwrites/s", overwrites.stop().await?));
+        let overwrites = Overwrites::start(&cluster, &data.bulk).await?;
+        let change = async {
+            let began = Instant::now();
+            apply_change(trial, &cluster, self, &target).await?;
+            trial.record_measurement(format_args!("recovered after {:.1} s", began.elapsed().as_secs_f64()));
+            Ok(())
+        };
+        trial.record_measurement(measure_forks(&cluster, || overwrites.acknowledged(), change).await?);
+        overwrites.stop().await?;
         check_writes(trial, checker, self.change).await?;
         match (self.usage, self.change) {
             (Usage::Store, _) => trial.ensure_recovers_with_keys(&cluster, data.keys).await,
@@ -200,7 +206,7 @@ async fn apply_change(trial: &CaseRun<'_>, cluster: &Cluster, row: &Row, target:
     trial.wait_until_healthy(cluster).await
 }
 
-async fn drain(trial: &CaseRun<'_>, worker: &str) -> Result<()> {
+pub(crate) async fn drain(trial: &CaseRun<'_>, worker: &str) -> Result<()> {
     let cordoned = cordon_worker(trial.context, worker).await?;
     let timeout = format!("--timeout={}s", trial.limit.as_secs());
     trial.context.kubectl(&["drain", worker, "--ignore-daemonsets", &timeout]).await?;
