@@ -95,6 +95,7 @@ pub fn all_scenarios() -> Vec<Scenario> {
         full_nodes::memory_pressure::SCENARIO,
         full_nodes::aging::SCENARIO,
         full_nodes::resize::SCENARIO,
+        full_nodes::memory_loans::SCENARIO,
         transfer::backup_and_restore::SCENARIO,
         transfer::backup_after_loss::SCENARIO,
         transfer::backup_failures::SCENARIO,

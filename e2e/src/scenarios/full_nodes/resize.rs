@@ -85,7 +85,7 @@ async fn full_worker(trial: &CaseRun<'_>) -> Result<()> {
     let (cluster, data) = create_full_cache(trial).await?;
     let workers = cluster.workers().await?;
     let worker = workers.values().next().context("no Pod has a worker")?;
-    reserve_memory(trial, &cluster, worker).await?;
+    reserve_memory(trial, &cluster, worker, UNRESERVED_BYTES).await?;
     let unresizable = workers.values().filter(|other| *other == worker).count();
     raise_memory_limit(trial, &cluster, &data, unresizable, async || Ok(())).await
 }
@@ -158,11 +158,16 @@ async fn count_forks(cluster: &Cluster) -> Result<u64> {
     Ok(total)
 }
 
-/// Starts an idle Pod that requests most of the worker's memory.
-async fn reserve_memory(trial: &CaseRun<'_>, cluster: &Cluster, worker: &str) -> Result<()> {
+/// Starts an idle Pod that requests all of the worker's memory but `unreserved` bytes.
+pub(super) async fn reserve_memory(
+    trial: &CaseRun<'_>,
+    cluster: &Cluster,
+    worker: &str,
+    unreserved: u64,
+) -> Result<()> {
     let node = Api::<Node>::all(trial.context.client.clone()).get(worker).await?;
     let allocatable = node.status.and_then(|status| parse_whole_units(&status.allocatable?.get("memory")?.0));
-    let request = allocatable.context("the worker reports no memory")?.saturating_sub(UNRESERVED_BYTES);
+    let request = allocatable.context("the worker reports no memory")?.saturating_sub(unreserved);
     let pod = json!({ "metadata": { "name": "filler" }, "spec": {
         "nodeName": worker, "terminationGracePeriodSeconds": 1,
         "securityContext": { "runAsNonRoot": true, "runAsUser": 999, "seccompProfile": { "type": "RuntimeDefault" } },
