@@ -5,6 +5,7 @@ mod addresses;
 mod changes;
 mod failures;
 mod fleet;
+mod fork_writes;
 mod guarantees;
 mod idle;
 mod job_queues;
@@ -48,6 +49,9 @@ const MEASUREMENTS: &[Measurement] = &[
     changes::MEASUREMENT,
     upgrades::EMPTY,
     upgrades::WITH_DATA,
+    fork_writes::WITH_LOAN,
+    fork_writes::WITH_LOAN_LARGE,
+    fork_writes::WITHOUT_LOAN,
     slots::EMPTY,
     slots::BY_KEY,
     slots::WHOLE_SLOTS,

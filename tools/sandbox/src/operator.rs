@@ -39,6 +39,17 @@ pub fn install(sandbox: &Sandbox) -> Result<()> {
     Ok(())
 }
 
+/// Gives the operator the CPU request of the manifests, or else the sandbox's own, and waits for its new Pods.
+///
+/// # Errors
+/// If the Pods do not become Ready.
+pub fn use_default_cpu_request(sandbox: &Sandbox, is_default: bool) -> Result<()> {
+    let request = if is_default { CPU_REQUEST.0 } else { CPU_REQUEST.1 };
+    let requests = format!("--requests={}", request.replace(": ", "="));
+    sandbox.kubectl(["set", "resources", "deployment", DEPLOYMENT, "-n", NAMESPACE, &requests])?;
+    wait_for_rollout(sandbox)
+}
+
 /// Installs the operator, or restarts it with the current image, and waits until it is available.
 ///
 /// # Errors
