@@ -200,7 +200,9 @@ fn low_memory_throttles_writers_or_prevents_fork() {
 fn forks_on_the_replica_with_a_loan_and_releases_it() {
     let [source] = when_ready([Cluster::start(&valkey("9."), (1, 2), "")]);
     source.client().run("SET key value");
-    source.wait_until_ready();
+    let is_in_sync = |replica| call(replica, "DBSIZE") == call(&source.primaries[0], "DBSIZE");
+    wait_until("both replicas are in sync", || source.replicas.iter().all(is_in_sync));
+    source.wait_for_forks();
     // No fork fits the nodes' own limit.
     let memory = Some(NodeMemory { limit: 1 << 20, data: 1 << 20, replica_buffer: 1 << 20 });
     for borrower in &source.replicas {

@@ -153,7 +153,7 @@ impl Cluster {
         for primary in self.primaries.iter().take(self.replicas.len()) {
             wait_until("the replica is online", || {
                 call(primary, "INFO replication").text().contains("state=online")
-                    && call(primary, "WAIT 1 100") == Value::Number(1)
+                    && matches!(call(primary, "WAIT 1 100"), Value::Number(1..))
             });
         }
         self.wait_for_forks();
