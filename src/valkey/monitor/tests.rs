@@ -159,7 +159,8 @@ async fn reports_only_slow_minority() {
     let monitors = HealthMonitors::new(settings, sender);
     let slow_script = |argv: &[String]| {
         if is_poll(argv) {
-            std::thread::sleep(Duration::from_millis(150));
+            // The other servers' tasks must not be stuck behind this thread.
+            tokio::task::block_in_place(|| std::thread::sleep(Duration::from_millis(150)));
         }
         None
     };
