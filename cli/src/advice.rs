@@ -13,8 +13,8 @@ use valkey_cluster_core::model::addresses::external::ExternalMode;
 use valkey_cluster_core::model::advice::Advice;
 use valkey_cluster_core::model::certificates::CertificateLogin;
 use valkey_cluster_core::model::memory_pressure::defrag::ACTIVE_DEFRAG;
+use valkey_cluster_core::model::quantity::parse_thousandths;
 use valkey_cluster_core::model::setting_values::without_quotes;
-use valkey_cluster_core::resources::quantity::parse_thousandths;
 use valkey_cluster_core::resources::valkey_conf::memory_limit;
 
 use crate::network_policies::contains;

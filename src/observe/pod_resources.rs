@@ -4,9 +4,10 @@ use k8s_openapi::api::core::v1::{Container, ContainerStatus, Pod, PodSpec, PodSt
 use kube::ResourceExt;
 
 use crate::model::memory_loan::Loan;
+use crate::model::quantity;
 use crate::model::rollout::{PodResources, ResizeCondition, Resources};
+use crate::resources::labels;
 use crate::resources::pod::plan::SERVER;
-use crate::resources::{labels, quantity};
 
 pub(crate) fn pod_resources(pod: &Pod) -> PodResources {
     let requested = pod.spec.as_ref().and_then(|spec| server_of(spec)?.resources.as_ref());

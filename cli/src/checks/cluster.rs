@@ -15,6 +15,7 @@ use valkey_cluster_core::resources::valkey_conf;
 use super::backups::{check_backups, check_missing_backup, check_self_restore};
 use super::certificate::check_certificate;
 use super::clients::{check_client_access, check_client_path};
+use super::facts::member_workers;
 use super::facts::{ClusterFacts, Known};
 use super::failover::check_failover;
 use super::loading::{are_all_shards_closed, check_loading, is_shard_closed};
@@ -413,12 +414,6 @@ fn check_cordoned_workers(name: &str, status: &ValkeyClusterStatus, workers: &[N
         Finding::new(name, Level::Warning, text)
             .with_next_step("wait until they have moved, or uncordon the workers")
     })
-}
-
-/// Returns the worker of each member.
-pub(super) fn member_workers(status: &ValkeyClusterStatus) -> impl Iterator<Item = &String> {
-    let shards = status.topology.iter();
-    shards.flat_map(|s| s.primary.iter().map(|p| &p.worker).chain(s.replicas.iter().map(|r| &r.worker)))
 }
 
 /// Checks that the admission policy for `spec.deletionProtection` is installed. Without it, the field

@@ -316,3 +316,9 @@ fn certificate_secret(cluster: &ValkeyCluster) -> Option<&str> {
     let tls = cluster.spec.networking.as_ref()?.tls.as_ref()?;
     Some(&tls.certificates.server.secret_name)
 }
+
+/// Returns the worker of each member.
+pub(super) fn member_workers(status: &ValkeyClusterStatus) -> impl Iterator<Item = &String> {
+    let shards = status.topology.iter();
+    shards.flat_map(|s| s.primary.iter().map(|p| &p.worker).chain(s.replicas.iter().map(|r| &r.worker)))
+}

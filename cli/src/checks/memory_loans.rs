@@ -7,7 +7,7 @@ use valkey_cluster_core::model::Desired;
 use valkey_cluster_core::resources::valkey_conf::memory_limit;
 use valkey_cluster_core::resources::worker::can_shrink_pods;
 
-use super::cluster::member_workers;
+use super::facts::member_workers;
 use super::{Finding, Level};
 
 /// Returns whether the workers that run the cluster's members let them borrow; `None` if the spec does not ask for it.

@@ -1,19 +1,11 @@
 //! Forecasts whether the forks of a change throttle writes, using the operator's own calculation. Does no I/O.
 
-use valkey_cluster_core::api::{ValkeyCluster, desired};
 use valkey_cluster_core::model::Desired;
 use valkey_cluster_core::model::memory_budget::MemoryBudget;
 use valkey_cluster_core::resources::valkey_conf::memory_limit;
 
-use super::forecast_change;
-use super::slots::{Measurements, MemoryByShard};
+use super::slots::MemoryByShard;
 use crate::render::text::format_bytes;
-
-/// Whether the change creates Pods that sync from a primary with a memory limit.
-pub fn may_throttle_writes(old: &ValkeyCluster, new: &ValkeyCluster) -> bool {
-    let forecast = forecast_change(old, new, &Measurements::default(), None);
-    forecast.replaced + forecast.added > 0 && desired(old).is_ok_and(|before| memory_limit(&before).is_some())
-}
 
 /// Returns a note on write throttling for a change that makes primaries fork, if any of them is too full to fork
 /// within its own memory limit. The running Pods have the limit of `before`, and `after` says what they may borrow.

@@ -4,7 +4,7 @@ mod addresses;
 pub mod change;
 mod failover;
 pub mod fields;
-pub mod forks;
+mod forks;
 mod journal;
 pub mod manifest;
 pub mod obstacles;
@@ -174,6 +174,12 @@ pub fn forecast_change(
         bytes: slots.bytes.filter(|_| !restore.has_empty_shards && slots::may_move_slots(old, new)),
         drops_keys,
     }
+}
+
+/// Whether the change creates Pods that sync from a primary with a memory limit.
+pub fn may_throttle_writes(old: &ValkeyCluster, new: &ValkeyCluster) -> bool {
+    let forecast = forecast_change(old, new, &Measurements::default(), None);
+    forecast.replaced + forecast.added > 0 && desired(old).is_ok_and(|before| memory_limit(&before).is_some())
 }
 
 /// Lists what cannot be checked without applying the change.

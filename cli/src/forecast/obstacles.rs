@@ -6,13 +6,14 @@ use k8s_openapi::api::core::v1::{Node, Secret};
 use k8s_openapi::jiff::Timestamp;
 use valkey_cluster_core::api::external::OPEN;
 use valkey_cluster_core::model::addresses::external::CLIENT_PORTS_SINCE;
+use valkey_cluster_core::model::quantity;
 use valkey_cluster_core::model::valkey_config::MAXMEMORY;
 use valkey_cluster_core::model::{
     Desired, Moment, SpreadMode, Version, Worker, harmful_settings, known_faults, setting_values,
 };
 use valkey_cluster_core::plan::algorithms::setting_spelling::corrected_spelling;
 use valkey_cluster_core::resources::tls::certificates::{check_external_names, read_desired_certificates};
-use valkey_cluster_core::resources::{labels, quantity, valkey_conf, worker};
+use valkey_cluster_core::resources::{labels, valkey_conf, worker};
 
 use super::journal;
 

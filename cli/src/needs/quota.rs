@@ -3,8 +3,8 @@
 use k8s_openapi::api::core::v1::ResourceQuota;
 use kube::ResourceExt as _;
 use valkey_cluster_core::model::Desired;
+use valkey_cluster_core::model::quantity::{format_binary, parse_thousandths};
 use valkey_cluster_core::resources::needs::{Needs, Purpose, Usage};
-use valkey_cluster_core::resources::quantity::{format_binary, parse_thousandths};
 
 /// A cluster's quota usage. The default is zero, for a cluster that does not exist yet.
 #[derive(Default)]

@@ -3,7 +3,7 @@
 use console::measure_text_width;
 use k8s_openapi::jiff::Timestamp;
 use valkey_cluster_core::model::Moment;
-pub use valkey_cluster_core::resources::quantity::format_bytes;
+pub use valkey_cluster_core::model::quantity::format_bytes;
 
 use super::{Style, Tone};
 

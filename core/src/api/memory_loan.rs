@@ -3,7 +3,7 @@
 use schemars::{Schema, SchemaGenerator, json_schema};
 
 use crate::model::memory_loan::LoanLimit;
-use crate::resources::quantity::parse_whole_units;
+use crate::model::quantity::parse_whole_units;
 
 /// Returns the field's schema. A quantity needs a unit, so that `100` is not taken for bytes instead of percent.
 pub(super) fn schema(_: &mut SchemaGenerator) -> Schema {

@@ -40,6 +40,7 @@ pub mod placement;
 pub mod plan;
 pub mod pod;
 pub mod progress;
+pub mod quantity;
 pub mod repeats;
 pub mod resident;
 pub mod rollout;

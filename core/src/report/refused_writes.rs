@@ -6,13 +6,13 @@ use crate::model::advice::Remedy;
 use crate::model::failover_settings::FailoverMode;
 use crate::model::fence::MAX_REPLICA_PAUSE_MS;
 use crate::model::pacing::LONGEST_PAUSE_MS;
+use crate::model::quantity::format_bytes;
 use crate::model::valkey_config::{MAXMEMORY, is_marked_by_guard};
 use crate::model::writes::{MIN_REPLICAS, WriteRefusal};
 use crate::model::{NodeReport, Shard};
 use crate::plan::analysis::fences::fast::is_tripped;
 use crate::plan::analysis::forks;
 use crate::plan::analysis::settings::has_lowered_maxmemory;
-use crate::resources::quantity::format_bytes;
 use crate::resources::valkey_conf;
 use crate::view::{ClusterView, Member};
 

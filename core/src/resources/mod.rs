@@ -13,7 +13,6 @@ pub mod network_policy;
 pub mod objects;
 pub mod ownership;
 pub mod pod;
-pub mod quantity;
 pub mod revision;
 pub mod rollout;
 pub mod start_settings;

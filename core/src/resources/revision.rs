@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use super::quantity;
+use crate::model::quantity;
 use crate::model::{Desired, Exporter, Revision, Scheduling, valkey_config};
 
 /// Length of a revision in hex digits. 48 bits is ample for the number of revisions that a cluster goes

@@ -7,11 +7,11 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use super::quantity;
 use super::tls::secret;
 use crate::model::certificates::AUTH_CLIENTS;
 use crate::model::memory_budget::{DEFAULT_BACKLOG, MemoryBudget};
 use crate::model::modules::Module;
+use crate::model::quantity;
 use crate::model::valkey_config::REPLICATION_TIMEOUT_S;
 use crate::model::{Desired, EffectiveSpec, valkey_config};
 

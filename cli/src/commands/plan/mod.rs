@@ -19,9 +19,10 @@ use super::status::print_document;
 use crate::args::{Output, PlanArguments};
 use crate::connection::{Connection, check_name, lacks_permission};
 use crate::failure::Failure;
-use crate::forecast::forks::may_throttle_writes;
 use crate::forecast::slots::{Measurements, MemoryByShard, may_move_slots, needs_load};
-use crate::forecast::{Forecast, change, fields, forecast_change, forecast_creation, manifest, with_spec};
+use crate::forecast::{
+    Forecast, change, fields, forecast_change, forecast_creation, manifest, may_throttle_writes, with_spec,
+};
 use crate::in_pod::Nodes;
 use crate::kube_selection::KubeSelection;
 use crate::load::read_load;

@@ -5,13 +5,15 @@
 
 use std::collections::VecDeque;
 
-use super::{Child, FASTEST_GROWTH, FORK_SLOWDOWN, ForkLimits, ForkSample};
+use super::sample::{Child, FORK_SLOWDOWN, ForkLimits, ForkSample};
 
 /// The copy-on-write cost of changing one key, in bytes. It covers pages in the hash table, the key and
 /// the allocator. Small values copied one to three 4 kB pages (measured on Valkey 9.1.2).
 pub(super) const BYTES_PER_CHANGE: u64 = 16 << 10;
 /// A write can be in memory three times: in the client's buffer, the value and the replica buffer.
 const COPIES_PER_WRITE: u64 = 3;
+/// The maximum memory growth rate, in bytes per millisecond: one page fault per microsecond.
+pub(super) const FASTEST_GROWTH: u64 = 4 << 20;
 /// The percentage of their charges that writes are expected to use until the child has reported on them. Random
 /// writes of 200 B used 20 to 45% (measured on Valkey 9.1.2).
 const ASSUMED_USE_PERCENT: u64 = 33;

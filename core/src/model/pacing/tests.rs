@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::*;
 use crate::model::memory_budget::MemoryBudget;
+use crate::model::resident::CODE_BYTES;
 
 const MIB: u64 = 1 << 20;
 

@@ -1,6 +1,6 @@
 //! Suggests a valid spelling for a setting value that Valkey rejects.
 
-use crate::resources::quantity;
+use crate::model::quantity;
 
 /// Returns a corrected spelling of `value`, or `None` if no better one is known.
 ///

@@ -2,9 +2,9 @@
 
 use crate::model::Shard;
 use crate::model::balance::{LoadFacts, Measure, covers_all_slots_once};
+use crate::model::quantity::parse_thousandths;
 use crate::plan::analysis::layout_check::headroom_for;
 use crate::plan::analysis::slot_ownership::owners_after_migration;
-use crate::resources::quantity::parse_thousandths;
 use crate::view::ClusterView;
 
 /// The minimum CPU usage that justifies a round, as a percentage of one core or of the CPU limit if lower.

@@ -12,6 +12,7 @@ use crate::model::memory_budget::MemoryBudget;
 use crate::model::memory_pressure::defrag::defrag_settings;
 use crate::model::memory_pressure::lowered_maxmemory::recorded_maxmemory;
 use crate::model::modules::is_module_setting;
+use crate::model::quantity;
 use crate::model::transfer::journal::CONFIRMATION_POLICY;
 use crate::model::transfer::{BackupChoice, RestoreReason, Work};
 use crate::model::valkey_config::{
@@ -22,7 +23,7 @@ use crate::model::valkey_config::{
 };
 use crate::model::{NodeReport, harmful_settings, setting_values};
 use crate::plan::algorithms::setting_spelling::corrected_spelling;
-use crate::resources::{quantity, start_settings, valkey_conf};
+use crate::resources::{start_settings, valkey_conf};
 use crate::view::{ClusterView, Member};
 
 /// The action needed to apply a setting from the spec to a node.

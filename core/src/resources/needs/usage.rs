@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{Container, Pod, Service};
 
-use crate::resources::quantity::parse_thousandths;
+use crate::model::quantity::parse_thousandths;
 
 /// Usage by quota resource name, in milli-units.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use super::amounts::MEMORY;
 use crate::model::memory_loan::{Loan, LoanStage, LoanState, MemorySize};
+use crate::model::quantity::{format_binary, parse_whole_units};
 use crate::model::rollout::{PodResources, Resources};
-use crate::resources::quantity::{format_binary, parse_whole_units};
 
 impl Resources {
     /// Returns the memory limit and request, if there is a limit.

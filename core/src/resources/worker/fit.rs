@@ -9,8 +9,8 @@ use k8s_openapi::api::core::v1::{
 use kube::ResourceExt;
 
 use crate::model::Scheduling;
+use crate::model::quantity;
 use crate::resources::pod::scheduling::{LINUX, OS};
-use crate::resources::quantity;
 
 /// Prefixes of the taints that Kubernetes and autoscalers use to signal a worker's state. The spec is not
 /// expected to tolerate them, so `exclusion_reason` ignores them.

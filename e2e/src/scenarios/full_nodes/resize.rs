@@ -11,7 +11,7 @@ use kube::Api;
 use kube::api::PostParams;
 use kubectl_valkey::forecast::Forecast;
 use serde_json::json;
-use valkey_cluster_operator::resources::quantity::parse_whole_units;
+use valkey_cluster_operator::model::quantity::parse_whole_units;
 
 use super::cases::{FnCase, fn_case, run_selected};
 use super::changes_when_full::start_write_checker;

@@ -12,7 +12,7 @@ use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
 use kube::Api;
 use kube::api::PostParams;
 use serde_json::{Value, json};
-use valkey_cluster_operator::resources::quantity::parse_thousandths;
+use valkey_cluster_operator::model::quantity::parse_thousandths;
 
 use super::scale_shards::{LIMIT, check_even_slots, check_scale_selector};
 use crate::harness::context::Suite;

@@ -5,8 +5,8 @@ use valkey_cluster_core::model::rollout::{ResizeCondition, Resources};
 use valkey_cluster_core::model::valkey_config::{POSTPONE_SYNCS, SYNC_DELAY};
 use valkey_cluster_core::model::{Moment, Snapshot};
 
-use super::apply::apply_line;
 use super::base::{NOW, pod_name};
+use super::nodes::apply_node;
 use super::words::{ParseResult, parse, parse_member, split_pair};
 
 /// The memory of every Pod without a loan, in MiB.
@@ -29,9 +29,14 @@ pub(super) fn allow_borrowing(s: &mut Snapshot, percent: &str) -> ParseResult {
         pod.memory_limit = Some(OWN_MIB << 20);
         (pod.resources.requested, pod.resources.applied) = (resources(OWN_MIB), Some(resources(OWN_MIB)));
     }
-    apply_line(s, "spec config.maxmemory=640mb")?;
-    apply_line(s, &format!("all nodes config.{SYNC_DELAY}={POSTPONE_SYNCS}"))?;
-    apply_line(s, "all nodes maxmemory=640/640 resident=690/640")
+    s.desired.config.insert("maxmemory".to_owned(), "640mb".to_owned());
+    let postponed = format!("config.{SYNC_DELAY}={POSTPONE_SYNCS}");
+    for uid in s.valkey.nodes.keys().cloned().collect::<Vec<_>>() {
+        for word in [postponed.as_str(), "maxmemory=640/640", "resident=690/640"] {
+            apply_node(s, &uid, word)?;
+        }
+    }
+    Ok(())
 }
 
 /// Records a loan on a member's Pod. By default, it is open, applied and 10 s old.
