@@ -27,7 +27,11 @@ impl Executor<'_> {
     /// Grows or shrinks the Pod. If it may not grow, the loan is withdrawn, which is not a failure.
     async fn resize_for_loan(&self, pod: &PodRef, live: &Pod, size: MemorySize) -> kube::Result<Outcome> {
         let open_loan = pod_resources(live).loan.filter(|loan| loan.state == LoanState::Open);
-        let reply = self.request_resize(live, &Resources::default().with_memory(size)).await?;
+        let resources = Resources::default().with_memory(size);
+        let reply = match open_loan {
+            Some(loan) => self.grow(live, loan, &resources).await?,
+            None => self.request_resize(live, &resources).await?,
+        };
         match (reply, open_loan) {
             (ResizeReply::Conflict, _) => Ok(stale_outcome(pod)),
             (ResizeReply::Accepted(_), None) => Ok(Outcome::Done),
@@ -45,6 +49,18 @@ impl Executor<'_> {
                 self.record_loan(pod, live, Some(loan.entering(LoanState::Withdrawn, self.snapshot.now)))
                     .await
             }
+        }
+    }
+
+    /// Requests the resources for a loan, unless a dry run shows that the Pod would get another limit. The record
+    /// would then be wrong until it is corrected, and this process may stop before that.
+    async fn grow(&self, live: &Pod, loan: Loan, resources: &Resources) -> kube::Result<ResizeReply> {
+        match self.preview_resize(live, resources).await? {
+            ResizeReply::Accepted(pod) if loan.after_mismatch(&pod_resources(&pod).requested).is_some() => {
+                Ok(ResizeReply::Rejected("an admission webhook would change the memory limit".to_owned()))
+            }
+            ResizeReply::Accepted(_) => self.request_resize(live, resources).await,
+            refusal => Ok(refusal),
         }
     }
 

@@ -3,7 +3,7 @@
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
-use kube::api::Patch;
+use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 
 use super::patch_params;
@@ -56,12 +56,25 @@ impl Executor<'_> {
 
     /// Sets these requests and limits on the `server` container, unless the Pod has changed since it was read.
     pub(super) async fn request_resize(&self, pod: &Pod, resources: &Resources) -> kube::Result<ResizeReply> {
+        self.patch_resources(pod, resources, &patch_params()).await
+    }
+
+    /// Returns the reply that [`Self::request_resize`] would get, without changing the Pod.
+    pub(super) async fn preview_resize(&self, pod: &Pod, resources: &Resources) -> kube::Result<ResizeReply> {
+        self.patch_resources(pod, resources, &patch_params().dry_run()).await
+    }
+
+    async fn patch_resources(
+        &self,
+        pod: &Pod,
+        resources: &Resources,
+        params: &PatchParams,
+    ) -> kube::Result<ResizeReply> {
         let request = Patch::Strategic(json!({
             "metadata": { "resourceVersion": pod.resource_version() },
             "spec": { "containers": [{ "name": SERVER, "resources": resources }] },
         }));
-        match self.api::<Pod>().patch_subresource("resize", &pod.name_any(), &patch_params(), &request).await
-        {
+        match self.api::<Pod>().patch_subresource("resize", &pod.name_any(), params, &request).await {
             Ok(resized) => Ok(ResizeReply::Accepted(Box::new(resized))),
             Err(kube::Error::Api(status)) if status.is_conflict() => Ok(ResizeReply::Conflict),
             Err(kube::Error::Api(status)) if REJECTION_CODES.contains(&status.code) => {
