@@ -8,9 +8,9 @@ use super::ClusterMemory;
 use super::context::Ctx;
 use crate::model::ClusterKey;
 use crate::model::node_timeout::minority_stops_after_ms;
+use crate::model::snapshot::API_UNRESPONSIVE_MS;
 
-/// The API server counts as unresponsive once a Lease request, which is sent every 2 s, is a second overdue.
-const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(3);
+const UNRESPONSIVE_AFTER: Duration = Duration::from_millis(API_UNRESPONSIVE_MS.unsigned_abs());
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Limits how long a pass waits for the API server.

@@ -1,5 +1,8 @@
 //! Parses and formats Kubernetes quantities (512Mi, 1.5G, 500m, 1e3).
 
+/// The resource name for memory in limits and requests.
+pub const MEMORY: &str = "memory";
+
 /// Parses a quantity into milli-units, rounding up as Kubernetes does. Returns `None` if it is invalid
 /// or too large.
 ///

@@ -34,6 +34,10 @@ use crate::model::node::{NodeReport, Observed};
 use crate::model::pod::{Phase, Pod};
 use crate::model::worker::{NodeLocation, Worker};
 
+/// The API server counts as unresponsive after this many milliseconds without an answer. A Lease request, which is
+/// sent every 2 s, is then a second overdue.
+pub const API_UNRESPONSIVE_MS: i64 = 3000;
+
 /// The planner's complete input, grouped by source.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Snapshot {

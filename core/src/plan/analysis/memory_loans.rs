@@ -2,6 +2,7 @@
 
 use super::forks;
 use crate::model::memory_loan::{LoanStage, LoanState, RESIZE_TIMEOUT_MS};
+use crate::model::snapshot::API_UNRESPONSIVE_MS;
 use crate::model::transfer::TransferState;
 use crate::model::{NodeId, Phase};
 use crate::view::{ClusterView, Member};
@@ -9,9 +10,6 @@ use crate::view::{ClusterView, Member};
 /// No further fork starts on a loan that is this old, in milliseconds. A series of slot migrations would otherwise
 /// keep the memory from other workloads for hours.
 const LONGEST_LOAN_MS: i64 = 60_000;
-/// The API server counts as unavailable after this many milliseconds without an answer. Lease requests are sent
-/// every 2 s.
-const API_SILENCE_MS: i64 = 3000;
 
 /// Returns how many bytes the member borrows before its next fork; `None` if it needs no loan or can get none.
 pub(crate) fn bytes_to_borrow(v: &ClusterView<'_>, m: &Member<'_>) -> Option<u64> {
@@ -36,7 +34,7 @@ fn can_borrow(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
         && resources.requested.memory().map(|size| size.limit) == m.pod.memory_limit;
     let has_able_kubelet =
         s.worker_of(m.pod).is_some_and(|worker| worker.can_shrink_pods && !worker.is_given_up());
-    has_settled_size && has_able_kubelet && !is_stopping(m) && s.api_silence_ms < API_SILENCE_MS
+    has_settled_size && has_able_kubelet && !is_stopping(m) && s.api_silence_ms < API_UNRESPONSIVE_MS
 }
 
 /// Whether the Pod has stopped or is about to. Its kubelet then ignores a resize.

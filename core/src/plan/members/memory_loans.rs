@@ -22,7 +22,8 @@ pub(crate) fn settle_loans(v: &ClusterView<'_>) -> Plan {
             LoanStage::Usable => close(v, member, loan),
             LoanStage::Owed => shrink(v, member, loan),
             LoanStage::Shrinking => None,
-            LoanStage::Repaid | LoanStage::Superseded => forget(v, member, loan, stage),
+            LoanStage::Repaid => (!delays_next_loan(v, member, loan)).then(|| forget(member)),
+            LoanStage::Superseded => (!may_concern_backup(v, member)).then(|| forget(member)),
         };
         plan.steps.extend(step);
     }
@@ -66,23 +67,23 @@ fn shrink(v: &ClusterView<'_>, m: &Member<'_>, loan: Loan) -> Option<Proposal> {
     let was_never_applied = m.pod.resources.applied_limit() <= Some(loan.own.limit);
     let is_unused = m.node().is_some_and(|node| !may_be_forked(v, m, node) && !is_held_by_backup(v, node))
         && v.snapshot.fits_own_limit(m.pod) == Some(true);
-    (was_never_applied || is_unused)
-        .then(|| return_step(m, LoanWrite::Resize(loan.own), "its loan has ended"))
+    let size = loan.repayment(&m.pod.resources.requested);
+    (was_never_applied || is_unused).then(|| return_step(m, LoanWrite::Resize(size), "its loan has ended"))
 }
 
-fn forget(v: &ClusterView<'_>, m: &Member<'_>, loan: Loan, stage: LoanStage) -> Option<Proposal> {
+/// Whether the record of a repaid loan has to stay, because it keeps the Pod from borrowing again too soon.
+fn delays_next_loan(v: &ClusterView<'_>, m: &Member<'_>, loan: Loan) -> bool {
     let s = v.snapshot;
-    let prevents_new_loan = stage == LoanStage::Repaid
-        && loan.state == LoanState::Withdrawn
-        && loan.age_ms(s.now) < RETRY_DELAY_MS
-        && !s.is_resizing(m.pod);
-    // The record shows whether a backup has lost its loan.
-    let is_held =
-        m.node().is_none_or(|node| is_held_by_backup(v, node)) && s.kubernetes.transfers.is_backing_up();
-    if prevents_new_loan || (is_held && stage == LoanStage::Superseded) {
-        return None;
-    }
-    Some(return_step(m, LoanWrite::Forget, "it has no borrowed memory"))
+    loan.state == LoanState::Withdrawn && loan.age_ms(s.now) < RETRY_DELAY_MS && !s.is_resizing(m.pod)
+}
+
+/// Whether a running backup may count on the member's loan. The record then shows that it has lost that loan.
+fn may_concern_backup(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+    m.node().is_none_or(|node| is_held_by_backup(v, node)) && v.snapshot.kubernetes.transfers.is_backing_up()
+}
+
+fn forget(m: &Member<'_>) -> Proposal {
+    return_step(m, LoanWrite::Forget, "it has no borrowed memory")
 }
 
 /// Whether the node has forked, or can fork without a further step of this operator.

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
 use crate::model::memory_budget::MemoryBudget;
+use crate::model::quantity::MEMORY;
 use crate::model::valkey_config::MAXMEMORY;
 use crate::model::{Desired, Memory, Phase, Pod, PodName, PodUid};
 use crate::resources::{pod_revision, valkey_conf};
@@ -15,9 +16,6 @@ use crate::resources::{pod_revision, valkey_conf};
 /// A node's memory overhead, in bytes (13 to 18 MB on Valkey 8.0.1 and 9.1.2 with 190 to 340 MB of
 /// data).
 const SERVER_OVERHEAD: u64 = 16 << 20;
-
-/// The resource name for memory in limits and requests.
-const MEMORY: &str = "memory";
 
 /// If the spec lowers the memory limit below what a shard's data needs, returns the desired state with
 /// the members' current limit, and a message for the user.

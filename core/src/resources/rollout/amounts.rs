@@ -8,11 +8,9 @@ use k8s_openapi::api::core::v1::ResourceRequirements;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
 use crate::model::Desired;
-use crate::model::quantity::parse_thousandths;
+use crate::model::quantity::{MEMORY, parse_thousandths};
 use crate::model::rollout::Resources;
 use crate::resources::pod::sidecars::sidecar_containers;
-
-pub(super) const MEMORY: &str = "memory";
 
 /// The resources that Kubernetes can resize.
 pub(super) const RESIZABLE: [&str; 2] = ["cpu", MEMORY];

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::amounts::MEMORY;
 use crate::model::memory_loan::{Loan, LoanStage, LoanState, MemorySize};
-use crate::model::quantity::{format_binary, parse_whole_units};
+use crate::model::quantity::{MEMORY, format_binary, parse_whole_units};
 use crate::model::rollout::{PodResources, Resources};
 
 impl Resources {
@@ -77,6 +76,14 @@ impl PodResources {
 }
 
 impl Loan {
+    /// Returns the size that repays the loan of a Pod with the `requested` resources. A memory request that someone
+    /// else has set meanwhile is kept, provided that it is below the limit and so keeps the quality-of-service class.
+    pub fn repayment(self, requested: &Resources) -> MemorySize {
+        let request = requested.memory().map(|size| size.request);
+        let foreign = request.filter(|request| *request != self.grown().request && *request < self.own.limit);
+        MemorySize { request: foreign.unwrap_or(self.own.request), ..self.own }
+    }
+
     /// Returns the record after the API server has answered the request for this loan with the `actual` resources,
     /// if they are not the requested ones. An admission webhook may have set any limit, which is then returned too.
     pub fn after_mismatch(self, actual: &Resources) -> Option<Self> {
@@ -86,5 +93,20 @@ impl Loan {
             state: LoanState::Withdrawn,
             ..self
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::Moment;
+
+    #[test]
+    fn repayment_keeps_foreign_request() {
+        let own = MemorySize { limit: 1000, request: 400 };
+        let loan = Loan { own, bytes: 500, state: LoanState::Closed, since: Moment(0) };
+        let repay =
+            |request| loan.repayment(&Resources::default().with_memory(MemorySize { limit: 1500, request }));
+        assert_eq!([900, 700, 1200].map(|request| repay(request).request), [400, 700, 400]);
     }
 }
