@@ -56,9 +56,13 @@ impl Source {
         check_slots(&mut primary, &shard)?;
         let (modules, slots) = (primary.modules()?, shard.stable_slots());
         let version = primary.info(&["server"])?.version()?;
-        let mut replicas = if slots.is_empty() { Vec::new() } else { connect_to_replicas(&shard, access) };
-        replicas.sort_by_key(|(id, _)| !task.loans.contains_key(id));
-        let chosen = replicas.into_iter().find_map(|(id, mut replica)| {
+        let addresses = if slots.is_empty() { &[][..] } else { &shard.nodes.replicas };
+        let mut replicas = addresses.iter().filter_map(|address| connect_to_replica(address, &shard, access));
+        // Only a loan is a reason to connect to all replicas, as each unreachable one adds a timeout.
+        let mut preferred: Vec<_> =
+            if task.loans.is_empty() { Vec::new() } else { replicas.by_ref().collect() };
+        preferred.sort_by_key(|(id, _)| !task.loans.contains_key(id));
+        let chosen = preferred.into_iter().chain(replicas).find_map(|(id, mut replica)| {
             replica.modules().ok().filter(|replica_modules| replica_modules.is_superset(&modules))?;
             let replica_version = replica.info(&["server"]).ok()?.version().ok()?;
             if replica_version.line() > version.line() {
@@ -125,15 +129,12 @@ impl Source {
     }
 }
 
-/// Connects to the shard's responsive replicas. Compares node IDs, because a replica's stable address may currently
+/// Connects to one of the shard's replicas. Compares node IDs, because a replica's stable address may currently
 /// lead to the primary or another node.
-fn connect_to_replicas(shard: &SurveyedShard, access: &Access) -> Vec<(NodeId, Connection)> {
-    let connect = |address: &String| {
-        let mut replica = Connection::open(address, access).ok()?;
-        let id = own_id(&mut replica).ok()?.filter(|id| *id != shard.nodes.id)?;
-        Some((id, replica))
-    };
-    shard.nodes.replicas.iter().filter_map(connect).collect()
+fn connect_to_replica(address: &str, shard: &SurveyedShard, access: &Access) -> Option<(NodeId, Connection)> {
+    let mut replica = Connection::open(address, access).ok()?;
+    let id = own_id(&mut replica).ok()?.filter(|id| *id != shard.nodes.id)?;
+    Some((id, replica))
 }
 
 /// Forks all sources while writes are paused on every primary. Also returns the duration of the pause.
