@@ -7,13 +7,13 @@ use async_trait::async_trait;
 use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
-    ReqwestConnector,
 };
 use reqwest::StatusCode;
 use reqwest::header::CONTENT_RANGE;
 use serde::Deserialize;
 
 use super::failure::{ErrorResponse, NoResponse};
+use super::late_requests::RepeatingClient;
 use super::retry::RetryPolicy;
 
 /// An error response body: XML from S3, Google, Azure or AWS STS, or JSON from OAuth.
@@ -48,14 +48,14 @@ pub(super) struct Connector {
 
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        let client = ReqwestConnector::default().connect(options)?;
+        let client = RepeatingClient::connect(options)?;
         Ok(HttpClient::new(Client { client, storage: self.clone() }))
     }
 }
 
 #[derive(Debug)]
 struct Client {
-    client: HttpClient,
+    client: RepeatingClient,
     storage: Connector,
 }
 
