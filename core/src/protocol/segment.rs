@@ -64,8 +64,11 @@ impl Segment {
 /// If the header is malformed or its chunk lengths do not add up to `chunk_bytes`.
 pub fn parse_header(line: &[u8], chunk_bytes: u64) -> Result<Header, String> {
     let (header, _): (Header, _) = parse_first_line(line)?;
-    let listed = header.chunks.iter().map(|chunk| chunk.length).fold(0, u64::saturating_add);
-    if listed == chunk_bytes { Ok(header) } else { Err("its size does not match its header".to_owned()) }
+    if header.data_len() == chunk_bytes {
+        Ok(header)
+    } else {
+        Err("its size does not match its header".to_owned())
+    }
 }
 
 /// Returns a value as a line of JSON.

@@ -11,12 +11,8 @@ pub struct PeakMemory(Vec<(Slots, u64)>);
 impl PeakMemory {
     /// Updates the peak from the next journal segment, whose header has one *track* per replication stream.
     pub fn add(&mut self, header: &Header) {
-        // Count only the most recently seen streams, because a segment also lists those of former primaries.
-        let latest = header.tracks.iter().map(|track| track.seen_at).max();
         let mut usage = Self::default();
-        for track in
-            header.tracks.iter().filter(|track| Some(track.seen_at) == latest && !track.slots.is_empty())
-        {
+        for track in header.owner_tracks() {
             // Usage above the limit is client buffers, which a replay does not need.
             let limit = track.maxmemory.filter(|limit| *limit > 0).unwrap_or(u64::MAX);
             usage.0.push((track.slots.clone(), track.used_memory.min(limit)));

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::bookmark::SegmentId;
 use super::confirmed::{ConfirmedBranch, ConfirmedWrites};
+use super::downtime::Downtime;
 use super::timeline::{Flush, Span};
 use crate::model::ids::{Moment, NodeId};
 
@@ -35,6 +36,8 @@ pub struct JournalReport {
     pub windows: Vec<Span>,
     /// The restorable time windows of earlier clusters with the same namespace and name.
     pub earlier_windows: Vec<Span>,
+    /// The estimated downtime of a rewind, for each backup, oldest first.
+    pub downtimes: Vec<Downtime>,
     /// The `FLUSHALL` and `FLUSHDB` commands within `windows`.
     pub flushes: Vec<Flush>,
     /// For each replication ID, the offset up to which all writes are included in a restore to the end of the last

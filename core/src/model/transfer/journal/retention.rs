@@ -31,6 +31,13 @@ impl NeededSegments {
         self.starts.iter().any(is_cut_short)
     }
 
+    /// Whether one snapshot needs all the segments from `first` to `last`.
+    pub fn needs_all_between(&self, first: &SegmentId, last: &SegmentId) -> bool {
+        self.starts
+            .iter()
+            .any(|start| start <= first && self.end_after(start).is_none_or(|end| end.segment >= *last))
+    }
+
     /// Whether any of the segments from `first` to `last` is needed.
     pub fn needs_any_between(&self, first: &SegmentId, last: &SegmentId) -> bool {
         self.starts

@@ -113,7 +113,7 @@ struct SlotState {
     owner: Route,
     /// For a partly migrated slot, the target's route and the offset before which its data is ignored.
     importer: Option<(Route, u64)>,
-    /// The time of the slot's claim, and the run (one journal Pod's lifetime) that recorded it.
+    /// The time of the slot's claim, and the run (a series of one journal Pod's segments) that recorded it.
     claim: Option<(Moment, String)>,
 }
 
@@ -180,6 +180,14 @@ impl Routes {
 
     /// Processes the next segment.
     pub fn add(&mut self, header: &Header) {
+        self.add_writes(header);
+        if self.until.is_none() {
+            self.stale_streams = header.stale_streams().cloned().collect();
+        }
+    }
+
+    /// Like [`Self::add`], but cheaper, for a segment in which the state of the shards has not changed.
+    pub fn add_writes(&mut self, header: &Header) {
         self.extend_routes(header);
         for track in &header.tracks {
             let Some(empty) = track.empty else { continue };
@@ -195,9 +203,6 @@ impl Routes {
             self.apply(claim, &header.bookmark.segment.run);
         }
         self.is_at_start = false;
-        if self.until.is_none() {
-            self.stale_streams = header.stale_streams().cloned().collect();
-        }
     }
 
     /// Extends each stream's route with the segment's chunks that continue it without a gap.

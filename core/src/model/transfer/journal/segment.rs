@@ -1,12 +1,14 @@
 //! The segment header format. Later releases must be able to read every field, and readers ignore
 //! unknown fields.
 
+use std::cmp::Reverse;
+
 use serde::{Deserialize, Serialize};
 
 use super::bookmark::Bookmark;
 use super::confirmed::{Ancestry, ConfirmedWrites};
 use super::timeline::Timeline;
-use super::track::Track;
+use super::track::{BaseSnapshot, Track};
 use crate::model::ids::Moment;
 use crate::model::lost_writes::StreamPosition;
 use crate::model::slots::Slots;
@@ -32,6 +34,11 @@ pub struct Header {
 }
 
 impl Header {
+    /// Returns the size of all chunks, in bytes.
+    pub fn data_len(&self) -> u64 {
+        self.chunks.iter().map(|chunk| chunk.length).fold(0, u64::saturating_add)
+    }
+
     /// Returns the replication ids of the streams whose primaries are missing some of their shard's confirmed
     /// writes.
     pub fn stale_streams(&self) -> impl Iterator<Item = &String> {
@@ -39,6 +46,32 @@ impl Header {
             self.confirmed.missing_from(&Ancestry::of_primary(&track.ancestors, &track.id)).is_some()
         };
         self.tracks.iter().filter(is_stale).map(|track| &track.id)
+    }
+
+    /// Returns the tracks of the primaries that own slots. Omits former primaries, whose slots a more recently
+    /// seen stream has.
+    pub(super) fn owner_tracks(&self) -> Vec<&Track> {
+        let mut tracks: Vec<&Track> = self.tracks.iter().collect();
+        tracks.sort_by_key(|track| Reverse(track.seen_at));
+        let mut owned = Slots::none();
+        tracks.retain(|track| {
+            let is_owner = !track.slots.is_subset(&owned);
+            owned = owned.or(&track.slots);
+            is_owner
+        });
+        tracks
+    }
+
+    /// Whether a replay from `base` leads to this segment without a gap, and still fits the cluster. A newer
+    /// snapshot then adds nothing to the recovery window.
+    pub fn continues(&self, base: &BaseSnapshot) -> bool {
+        let owners = self.owner_tracks();
+        let is_restorable = |track: &&Track| {
+            track.is_reached_from(base) && !track.has_shrunk_since(base) && !track.was_downgraded_since(base)
+        };
+        owners.len() >= base.shards.len()
+            && owners.iter().all(is_restorable)
+            && !self.timeline.has_gap_after(&base.start)
     }
 }
 
