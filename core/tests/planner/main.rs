@@ -23,6 +23,7 @@ mod initial_primaries;
 mod journal_histories;
 mod load_layouts;
 mod load_rounds;
+mod long_journals;
 mod plan_cases;
 mod resize;
 mod restore_layouts;

@@ -13,7 +13,7 @@ use valkey_cluster_operator::model::transfer::Task;
 use valkey_cluster_operator::model::transfer::journal::{
     BaseSnapshot, Bookmark, Chunk, JournalReport, NeededSegments, Primary, Routes, SegmentId, Snapshot, Start,
 };
-use valkey_cluster_operator::model::{Moment, NodeId, Slots};
+use valkey_cluster_operator::model::{ClusterKey, Moment, NodeId, Slots};
 use valkey_cluster_operator::resources::system_users::JOURNAL_USER;
 
 use crate::sim::state::transfers::{Backup, Counters, Folder, JournalProcess, Segment};
@@ -115,14 +115,7 @@ impl World {
         let (cluster, at) = (self.cluster_key(), self.moment());
         let folder = self.transfers.folder(&process.storage);
         let newest = folder.catalog.made_by(&cluster).next();
-        process.recorder.set_base(newest.and_then(|backup| {
-            let shards = folder.data[&backup.name]
-                .snapshots
-                .iter()
-                .map(|snapshot| snapshot.position.clone())
-                .collect();
-            Some(BaseSnapshot { start: backup.journal.clone()?, shards })
-        }));
+        process.recorder.set_base(base_snapshot(folder, &cluster));
         process.recorder.note_key_use(&process.key.to_string(), at);
         process.recorder.check_keys(|id| id.parse().is_ok_and(|key: u32| key >= process.oldest_key));
         let segment = SegmentId { run: String::new(), sequence: folder.segments.len() as u64 };
@@ -139,6 +132,7 @@ impl World {
             wants_backup: process.recorder.needs_snapshot().then(|| "the journal has a gap".to_owned()),
             newest_backup: newest.map(|backup| backup.name.clone()),
             windows: folder.catalog.windows(&cluster, &header.timeline, &needed),
+            downtimes: folder.catalog.downtimes(&cluster, &header.bookmark),
             restorable: process.recorder.restorable_offsets(&header),
             confirmed: header.confirmed.clone(),
             stale: process.recorder.stale_primaries(),
@@ -161,6 +155,7 @@ impl World {
             != (JournalReport {
                 windows,
                 confirmed,
+                downtimes: report.downtimes.clone(),
                 restorable: report.restorable.clone(),
                 at,
                 ..previous_report
@@ -178,8 +173,11 @@ impl World {
 
     /// Returns the journal position at which a backup starts, if there is a journal.
     pub(super) fn journal_start(&self, task: &Task) -> Option<Start> {
-        let bookmark = self.folder_of(task).segments.last()?.header.bookmark.clone();
-        Some(Start { bookmark, is_extra: task.journal.as_ref()?.is_extra })
+        let (folder, is_extra) = (self.folder_of(task), task.journal.as_ref()?.is_extra);
+        let last = &folder.segments.last()?.header;
+        let is_shortcut =
+            is_extra && base_snapshot(folder, &task.cluster).is_some_and(|base| last.continues(&base));
+        Some(Start { bookmark: last.bookmark.clone(), is_extra, is_shortcut })
     }
 
     /// Returns the snapshot positions of these primaries. Empty if there is no journal.
@@ -260,4 +258,12 @@ impl World {
         self.has_inconsistent_restore()
             .then_some("a restore to a point in time mixes the states of different times")
     }
+}
+
+/// Returns the cluster's newest backup, if it has a journal position.
+fn base_snapshot(folder: &Folder, cluster: &ClusterKey) -> Option<BaseSnapshot> {
+    let newest = folder.catalog.made_by(cluster).next()?;
+    let shards =
+        folder.data[&newest.name].snapshots.iter().map(|snapshot| snapshot.position.clone()).collect();
+    Some(BaseSnapshot { start: newest.journal.clone()?, shards })
 }
