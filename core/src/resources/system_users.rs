@@ -82,7 +82,7 @@ const REPLICATION_PERMISSIONS: &str = "resetchannels -@all +psync +sync +replcon
 /// Permission for the preStop hook to ask a replica to take over. `Safe` mode withholds it, because
 /// promotions must go through `status.inSync`.
 pub const HAND_OVER_PERMISSION: &str = "+cluster|failover";
-/// Permission for the preStop hook to list the replicas.
+/// Permission for the preStop hook to list the replicas, and for the journal to check an idle node cheaply.
 pub const ROLE_PERMISSION: &str = "+role";
 /// Permissions to read metrics only. Excludes `config|get`, which reveals the replication password, and
 /// `slowlog|get`, which reveals client commands. Exporters can be configured to work without them
@@ -133,7 +133,7 @@ pub fn user_permissions(user: &str) -> impl Iterator<Item = &'static str> + use<
             NO_EVICT_PERMISSION,
         ],
         RESTORE_USER => &[RESTORE_PERMISSIONS, REPLAY_PERMISSIONS, READ_PERMISSIONS, PURGE_PERMISSION],
-        JOURNAL_USER => &[JOURNAL_PERMISSIONS, NO_EVICT_PERMISSION],
+        JOURNAL_USER => &[JOURNAL_PERMISSIONS, ROLE_PERMISSION, NO_EVICT_PERMISSION],
         _ => &[EXPORTER_PERMISSIONS],
     };
     permissions.iter().flat_map(|group| group.split_whitespace())

@@ -10,7 +10,8 @@ use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use valkey_cluster_core::model::lost_writes::StreamPosition;
 use valkey_cluster_core::model::transfer::journal::{
-    BaseSnapshot, Bookmark, Chunk, Header, Primary, Recorder, Routes, SegmentId, SlotRoute, Snapshot, Start,
+    BaseSnapshot, Bookmark, Chunk, Header, Indexer, Primary, Recorder, Routes, SegmentId, SlotRoute,
+    Snapshot, Start,
 };
 use valkey_cluster_core::model::{Moment, NodeId, Slots, Version};
 
@@ -202,7 +203,12 @@ impl History {
     fn poll_primaries(&mut self) {
         let mut observed = Vec::new();
         let first = self.random.random_range(0..SHARDS);
-        for shard_index in (0..SHARDS).map(|shard_index| (shard_index + first) % SHARDS) {
+        // A round for a waiting client covers only some primaries.
+        let is_partial = self.pod.recorder.are_shards_independent() && self.random.random_bool(0.5);
+        let count = if is_partial { self.random.random_range(1..SHARDS) } else { SHARDS };
+        let skipped: Vec<String> =
+            (count..SHARDS).map(|index| self.shards[(index + first) % SHARDS].id.clone()).collect();
+        for shard_index in (0..count).map(|shard_index| (shard_index + first) % SHARDS) {
             observed.extend(self.random.random_bool(0.9).then(|| (shard_index, self.primary(shard_index))));
             self.advance_cluster();
         }
@@ -217,6 +223,7 @@ impl History {
         let (linked, unlinked): (Vec<Primary>, _) =
             observed.into_iter().map(|(_, primary)| primary).partition(is_linked);
         self.pod.recorder.observe(&linked, &rechecked, self.now);
+        self.pod.recorder.note_skipped(|id| skipped.iter().any(|skipped| skipped == id));
         for primary in unlinked {
             let from = self.pod.recorder.resume(&primary, self.now).unwrap();
             self.pod.read_offsets.insert(primary.end.id.clone(), from);
@@ -265,7 +272,7 @@ impl History {
 
     fn back_up(&mut self) {
         let Some((last, _)) = self.segments.last() else { return };
-        let start = Start { bookmark: last.bookmark.clone(), is_extra: false };
+        let start = Start { bookmark: last.bookmark.clone(), is_extra: false, is_shortcut: false };
         let primaries = (0..SHARDS)
             .map(|shard_index| (shard_index, self.primary(shard_index)))
             .filter(|(_, primary)| !primary.is_empty);
@@ -335,6 +342,28 @@ impl History {
             legs.flat_map(|leg| self.replay_leg(leg, states, first)).collect(),
             replay.unrecoverable_slots.is_empty(),
         ))
+    }
+
+    /// Asserts that an index of all segments leads to the same replays as their headers.
+    fn assert_index_is_enough(&self, context: &str) {
+        let Some((base, snapshots, _)) = &self.backup else { return };
+        let (mut indexer, mut rebuilt) = (Indexer::default(), Header::default());
+        let untils = [None, Some(self.now.plus_ms(-300))];
+        let [mut expected, mut actual] = [(); 2].map(|()| untils.map(|until| Routes::new(snapshots, until)));
+        for (header, _) in &self.segments {
+            let has_new_state = indexer.entry_for(header).apply_to(&mut rebuilt);
+            let (id, start) = (&header.bookmark.segment, &base.start.bookmark.segment);
+            for (expected, actual) in expected.iter_mut().zip(&mut actual).filter(|_| id >= start) {
+                expected.add(header);
+                if has_new_state || id == start {
+                    actual.add(&rebuilt);
+                } else {
+                    actual.add_writes(&rebuilt);
+                }
+                assert_eq!(actual.replay(&Slots::all()), expected.replay(&Slots::all()), "{context}");
+                assert_eq!(rebuilt.timeline, header.timeline, "{context}");
+            }
+        }
     }
 
     /// Describes a slot's recent segments for a failure message.
@@ -412,6 +441,9 @@ fn confirmed_writes_survive_power_failure() {
         let mut history = History::new(seed);
         for step in 0..400 {
             history.step();
+            if step % 50 == 49 {
+                history.assert_index_is_enough(&format!("seed {seed}, step {step}"));
+            }
             let Some((counters, _)) = history.restored_counters() else { continue };
             for (slot, value) in &history.confirmed {
                 assert!(

@@ -67,6 +67,8 @@ struct Stream {
     inherited_offset: u64,
     /// The last observation round for which writes were confirmed as durable.
     confirmed_round: u64,
+    /// The number of rounds that left out the stream's primary because it had no writes.
+    skipped_rounds: u64,
     /// The offset up to which the stream is in closed segments; `None` until this Pod closes a chunk of it.
     closed_offset: Option<u64>,
     /// The end offset and command name of each flush that is not in the timeline yet.
@@ -79,6 +81,8 @@ struct Stream {
 #[derive(Clone, Debug)]
 struct Observation {
     round: u64,
+    /// Like `round`, but without the rounds that skipped this primary.
+    turn: u64,
     at: Moment,
     primary: Primary,
     claims: Vec<Claim>,
@@ -267,9 +271,14 @@ impl Recorder {
         self.connected_streams().any(|(stream, _)| stream.last_write > stream.track.end)
     }
 
-    /// Whether a stream has had writes since its primary was last observed.
-    pub fn has_unobserved_writes(&self) -> bool {
-        self.connected_streams().any(|(stream, primary)| stream.last_write > primary.end.offset)
+    /// Whether each primary's writes can be confirmed without observing the others. That is not so while slots are
+    /// moving, or until the writes to slots that have moved are confirmed.
+    pub fn are_shards_independent(&self) -> bool {
+        self.connected_streams().all(|(stream, primary)| {
+            primary.incoming.is_empty()
+                && primary.outgoing.is_empty()
+                && stream.track.written_to == primary.slots
+        })
     }
 
     /// Whether this primary's stream has been read up to its observed end.
@@ -360,7 +369,7 @@ impl Recorder {
 
     /// Returns the slots whose streams are being recorded.
     pub fn recorded_slots(&self) -> Slots {
-        self.connected_streams().fold(Slots::none(), |all, (_, primary)| all.or(&primary.slots))
+        Slots::from_ranges(self.connected_streams().flat_map(|(_, primary)| primary.slots.ranges()).copied())
     }
 
     /// Returns the tracks of the connected primaries that own or are importing slots.

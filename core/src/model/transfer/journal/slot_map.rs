@@ -40,6 +40,6 @@ impl<T: PartialEq> SlotMap<T> {
     /// Returns the slots whose values satisfy the predicate.
     pub(super) fn slots_where(&self, predicate: impl Fn(&T) -> bool) -> Slots {
         let groups = self.0.iter().filter(|(_, value)| predicate(value));
-        groups.fold(Slots::none(), |all, (group, _)| all.or(group))
+        Slots::from_ranges(groups.flat_map(|(group, _)| group.ranges()).copied())
     }
 }

@@ -49,6 +49,14 @@ impl Recorder {
         }
     }
 
+    /// Records that the last round left out the streams for which `was_skipped` holds, because they had delivered
+    /// no writes. Unlike a missing reply, that does not make the time of their next write uncertain.
+    pub fn note_skipped(&mut self, was_skipped: impl Fn(&str) -> bool) {
+        for (id, stream) in &mut self.streams {
+            stream.skipped_rounds += u64::from(was_skipped(id));
+        }
+    }
+
     /// Builds a primary's claims: one for its slots that are not migrating, and one per group of migrating slots.
     /// Slots that a primary with a higher epoch also reports are left out.
     fn observation_of(&self, primary: &Primary, importers: &[Primary], at: Moment) -> Observation {
@@ -79,8 +87,10 @@ impl Recorder {
         }
         claims.retain(|claim| !claim.slots.is_empty());
         let is_superseded = owned != primary.slots;
+        let skipped_rounds = self.streams.get(&primary.end.id).map_or(0, |stream| stream.skipped_rounds);
         Observation {
             round: self.round,
+            turn: self.round.saturating_sub(skipped_rounds),
             at,
             primary: primary.clone(),
             claims,
@@ -144,7 +154,7 @@ impl Recorder {
         let has_writes = stream.last_write > track.end;
         // A settled track without a last observation was recorded earlier, such as by the previous Pod.
         let has_missed_round = match &stream.last {
-            Some(last) => observation.round > last.round + 1,
+            Some(last) => observation.turn > last.turn + 1,
             None => track.is_settled,
         };
         let unobserved_ms = observation.at.since(track.seen_at);

@@ -3,18 +3,22 @@
 
 use std::collections::BTreeMap;
 
-use super::{Confirmations, Recorder};
+use super::{Confirmations, Recorder, Stream};
 use crate::model::ids::NodeId;
 use crate::model::lost_writes::StreamPosition;
 use crate::model::transfer::journal::confirmed::{Ancestry, ConfirmedBranch};
 use crate::model::transfer::journal::primary::Primary;
 
 impl Recorder {
-    /// Returns the offsets to confirm once the current segment is stored.
+    /// Returns the offsets to confirm once the current segment is stored. Omits the streams that have not been
+    /// observed since their last confirmation.
     pub(super) fn confirm(&mut self) -> Confirmations {
         let is_first = self.confirmed.is_empty();
         let mut confirmations = Confirmations::new();
-        let ids: Vec<String> = self.streams.keys().cloned().collect();
+        let has_news =
+            |stream: &Stream| stream.last.as_ref().is_some_and(|last| last.round > stream.confirmed_round);
+        let ids: Vec<String> =
+            self.streams.iter().filter(|(_, stream)| has_news(stream)).map(|(id, _)| id.clone()).collect();
         for id in ids {
             if self.is_recoverable(&id)
                 && let Some(offset) = self.confirm_stream(&id, is_first)
@@ -65,7 +69,7 @@ impl Recorder {
             if has_new_slots || !primary.incoming.is_empty() { primary.end.offset } else { offset };
         let stream = self.streams.get_mut(id)?;
         stream.track.written_to = primary.slots.or(&primary.incoming);
-        if stream.confirmed_round < observation.round && !stream.track.written_to.is_empty() {
+        if !stream.track.written_to.is_empty() {
             stream.confirmed_round = observation.round;
             // Stop at the last write, so that a replica that only lacks later heartbeats does not count as stale.
             let end = StreamPosition {
