@@ -16,6 +16,7 @@
 
 pub mod archive;
 mod backup;
+mod capacity;
 mod error;
 mod import;
 mod journal;

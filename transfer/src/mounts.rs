@@ -9,9 +9,10 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
 use valkey_cluster_core::model::transfer::{Follow, Place, SecretUse, Server, Storage, Task, secret_keys};
-use valkey_cluster_core::resources::pod::transfer::{folders, secret_directory};
+use valkey_cluster_core::resources::pod::transfer::{MAX_STREAMS_ENV, folders, secret_directory};
 
 use crate::archive::{Archive, Keys};
+use crate::capacity::{Capacity, MAX_STREAMS};
 use crate::error::{Error, Result};
 use crate::import::ImportedServer;
 use crate::node::{Access, Login, Tls};
@@ -71,11 +72,13 @@ impl Mounts {
                 &secret.entries.values().cloned().collect::<Vec<_>>(),
             )
         });
+        let Capacity { memory_limit, max_streams } = self.capacity();
         Ok(Archive {
             storage: Box::new(self.folder(storage)?),
             folder: storage.to_string(),
             keys: keys.transpose()?,
-            memory_limit: self.memory_limit(),
+            memory_limit,
+            max_streams,
         })
     }
 
@@ -106,10 +109,14 @@ impl Mounts {
         Ok(Some(secret))
     }
 
-    /// Returns the memory limit of the container in bytes; 0 if it is not known.
-    fn memory_limit(&self) -> u64 {
+    /// Returns what the container's resources allow.
+    pub(crate) fn capacity(&self) -> Capacity {
         let text = fs::read_to_string(self.directory.join(folders::TASK).join(folders::MEMORY_FILE));
-        text.ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0)
+        let max_streams = self.variables.get(MAX_STREAMS_ENV).and_then(|text| text.parse().ok());
+        Capacity {
+            memory_limit: text.ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0),
+            max_streams: max_streams.unwrap_or(MAX_STREAMS).min(MAX_STREAMS),
+        }
     }
 
     /// Returns the server to import, with its credentials and certificates.

@@ -6,7 +6,7 @@ use testkit::{golden, plan_world};
 use valkey_cluster_core::api;
 use valkey_cluster_core::model::Desired;
 use valkey_cluster_core::model::transfer::{BackupChoice, Task, Transfers, Work};
-use valkey_cluster_core::resources::pod::transfer::build_transfer_pod;
+use valkey_cluster_core::resources::pod::transfer::{MAX_STREAMS_ENV, build_transfer_pod};
 use valkey_cluster_core::resources::{self, PodIds, labels};
 
 fn desired(mut spec: Value) -> Desired {
@@ -164,4 +164,19 @@ fn loads_have_priority_of_members() {
         let priority = first_pod(&desired).0.spec.unwrap().priority_class_name;
         assert_eq!(priority.as_deref(), (name != "backup").then_some("high"), "{name}");
     }
+}
+
+#[test]
+fn streams_follow_cpu_limit_and_memory_request() {
+    let max_streams = |resources: Value| {
+        let backup =
+            json!({"storage": {"persistentVolumeClaim": {"claimName": "backups"}}, "resources": resources});
+        let (pod, _) = first_pod(&desired(json!({ "backup": backup })));
+        let mut variables = pod.spec.unwrap().containers.remove(0).env.unwrap().into_iter();
+        variables.find(|variable| variable.name == MAX_STREAMS_ENV).and_then(|variable| variable.value)
+    };
+    assert_eq!(max_streams(json!({"limits": {"memory": "8Gi"}})), None);
+    assert_eq!(max_streams(json!({"limits": {"memory": "8Gi", "cpu": "3"}})).unwrap(), "24");
+    assert_eq!(max_streams(json!({"requests": {"memory": "2Gi"}})).unwrap(), "16");
+    assert_eq!(max_streams(json!({"requests": {"cpu": "1"}})).unwrap(), "8");
 }

@@ -22,39 +22,12 @@ const PART_BYTES: usize = 8 << 20;
 /// zstd compression level. Favours speed, because the node's fork lasts until the last part is read.
 const ZSTD_LEVEL: i32 = 1;
 
-/// The number of concurrent part uploads or downloads per snapshot.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct PartsInFlight(u64);
-
-impl PartsInFlight {
-    /// The maximum. Four parts in flight sustain 300 MB/s per shard at a storage latency of 100 ms.
-    const MAX: u64 = 4;
-
-    /// Returns the limit for each of `streams` snapshots in a backup or verification, reserving 64 MiB for
-    /// the rest of the process.
-    pub(crate) fn for_copying(memory_limit: u64, streams: usize) -> Self {
-        Self::fitting(memory_limit.saturating_sub(64 << 20), streams)
-    }
-
-    /// Returns the limit for each of `streams` snapshots in a restore, reserving 256 MiB plus room for the
-    /// largest value.
-    pub(crate) fn for_loading(memory_limit: u64, streams: usize, largest_value: u64) -> Self {
-        Self::fitting(memory_limit.saturating_sub(256 << 20).saturating_sub(largest_value), streams)
-    }
-
-    /// Returns the highest limit that fits into `spare_bytes`. A part can use twice its size during
-    /// compression or download.
-    fn fitting(spare_bytes: u64, streams: usize) -> Self {
-        Self((spare_bytes / (streams.max(1) * 2 * PART_BYTES) as u64).clamp(1, Self::MAX))
-    }
-}
-
 /// The parts of one snapshot.
 pub(crate) struct Parts<'a> {
     storage: &'a dyn Storage,
     backup: &'a str,
     shard: usize,
-    max_in_flight: PartsInFlight,
+    max_in_flight: u64,
     cipher: Option<Cipher>,
     stored: StoredParts,
 }
@@ -66,7 +39,7 @@ impl<'a> Parts<'a> {
         keys: Option<&Keys>,
         backup: &'a str,
         shard: usize,
-        max_in_flight: PartsInFlight,
+        max_in_flight: u64,
     ) -> Result<Self> {
         let (cipher, salt) = keys.map(Keys::new_cipher).transpose()?.unzip();
         let stored = StoredParts { salt, ..StoredParts::default() };
@@ -80,7 +53,7 @@ impl<'a> Parts<'a> {
         backup: &'a str,
         manifest: &Manifest,
         file: &ShardFile,
-        max_in_flight: PartsInFlight,
+        max_in_flight: u64,
     ) -> Result<Self> {
         let cipher = manifest.encryption.as_ref().map(|encryption| {
             let salt = file.stored.salt.as_deref().unwrap_or_default();
@@ -125,7 +98,7 @@ impl<'a> Parts<'a> {
             for plain in parts {
                 let number = stored.parts;
                 // Once the limit is reached, wait for one upload to finish before starting another.
-                if number >= self.max_in_flight.0 {
+                if number >= self.max_in_flight {
                     results.iter().next().transpose()?;
                 }
                 let mut bytes = compressor.compress(&plain)?;
@@ -139,7 +112,7 @@ impl<'a> Parts<'a> {
                 let (path, result_sender) = (self.part_path(number), result_sender.clone());
                 scope.spawn(move || {
                     // Report panics as errors, or the loop would wait forever for the result.
-                    let result = catch_unwind(AssertUnwindSafe(|| storage.put(&path, bytes)));
+                    let result = catch_unwind(AssertUnwindSafe(|| storage.put(&path, bytes.into())));
                     drop(result_sender.send(
                         result.unwrap_or_else(|_| Err(Error::Refused("an upload panicked".to_owned()))),
                     ));
@@ -166,7 +139,7 @@ impl<'a> Parts<'a> {
         std::thread::scope(|scope| {
             let (mut downloads, mut next_part) = (VecDeque::new(), 0);
             for number in 0..self.stored.parts {
-                while next_part < self.stored.parts.min(number + self.max_in_flight.0) {
+                while next_part < self.stored.parts.min(number + self.max_in_flight) {
                     downloads.push_back(scope.spawn(move || self.download(next_part)));
                     next_part += 1;
                 }

@@ -30,18 +30,10 @@ use crate::error::Result;
 use crate::parallel::Stop;
 use crate::progress::Progress;
 
-/// Size in bytes above which a value counts as large. A large value's buffer is freed after use, and
-/// snapshots are read one at a time if any of them contains such a value.
+/// Size in bytes above which a value's buffer is freed after use.
 const LARGE_VALUE_BYTES: usize = 16 << 20;
-/// Maximum number of snapshots to read concurrently.
-const MAX_STREAMS: usize = 4;
 /// Number of words in `RESTORE key ttl value ABSTTL REPLACE IDLETIME seconds`.
 const MAX_RESTORE_ARGS: usize = 8;
-
-/// Returns how many snapshots to read concurrently. Each reader buffers a whole value.
-pub(crate) fn count_streams(snapshots: usize, largest_value: u64) -> usize {
-    if largest_value > LARGE_VALUE_BYTES as u64 { 1 } else { MAX_STREAMS.min(snapshots) }
-}
 
 /// Sends the selected entries of a snapshot to their shards.
 pub(crate) fn load_snapshot<R: BufRead, W: Write>(

@@ -1,7 +1,7 @@
 //! The primaries that receive data while their shards are closed to clients. Checks that the data fits
 //! before a load, and that they still have it afterwards.
 
-use std::sync::OnceLock;
+use std::sync::{Mutex, OnceLock};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -45,6 +45,8 @@ pub(super) struct Target {
     evicted: u64,
     /// Why writing to this primary was stopped, if it was.
     pub(super) interruption: OnceLock<String>,
+    /// Held while a stream sends a large value, so that the primary and its replicas buffer only one at a time.
+    pub(super) large_value_turn: Mutex<()>,
 }
 
 /// The requirements that the nodes must meet to load the data.
@@ -79,7 +81,14 @@ impl<'a> Targets<'a> {
             let mut node = Connection::open(&shard.primary, access)?;
             let (epoch, info) = (own_line(&mut node, &shard)?.epoch, node.info(&["server", "stats"])?);
             let (version, evicted) = (info.version()?, info.count("evicted_keys"));
-            Ok(Target { shard, epoch, version, evicted, interruption: OnceLock::new() })
+            Ok(Target {
+                shard,
+                epoch,
+                version,
+                evicted,
+                interruption: OnceLock::new(),
+                large_value_turn: Mutex::new(()),
+            })
         })?;
         let owner =
             |slot| all.iter().position(|target| target.shard.slots.contains(slot)).unwrap_or(usize::MAX);

@@ -7,6 +7,7 @@ use valkey_cluster_core::protocol::rdb::quoted_key;
 use super::targets::{Target, Targets, missing_database, wait_for_replicas};
 use crate::error::{Error, Result};
 use crate::node::{Connection, Value, error_replies, read_command, write_command};
+use crate::parallel::locked;
 
 /// Total batch size across all primaries, in bytes.
 const TOTAL_BATCH_BYTES: usize = 4 << 20;
@@ -18,6 +19,8 @@ const BATCH_BYTES: std::ops::RangeInclusive<usize> = (8 << 10)..=(128 << 10);
 const MAX_UNREPLICATED_BYTES: u64 = 64 << 20;
 /// Size in bytes at which a command may block a node long enough to miss pings.
 const LARGE_COMMAND_BYTES: usize = 16 << 20;
+/// Size in bytes from which the streams take turns to send a command to the same primary.
+const ONE_AT_A_TIME_BYTES: usize = 1 << 20;
 /// Interval between keepalive commands.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -65,6 +68,8 @@ impl<'a> Writer<'a> {
         self.keep_alive()?;
         let index = self.targets.owner_of(slot).unwrap_or(usize::MAX);
         self.last_index = index;
+        let target = self.targets.all.get(index).filter(|_| size_of_all(args) >= ONE_AT_A_TIME_BYTES);
+        let _turn = target.map(|target| locked(&target.large_value_turn));
         self.with_pipe(index, |pipe| pipe.select(database).and_then(|()| pipe.send(args)))
     }
 
@@ -225,7 +230,7 @@ impl Pipeline {
     }
 
     fn send(&mut self, args: &[impl AsRef<[u8]>]) -> Result<()> {
-        let size: usize = args.iter().map(|arg| arg.as_ref().len()).sum();
+        let size = size_of_all(args);
         self.total_bytes += size as u64;
         if size >= LARGE_COMMAND_BYTES {
             self.last_large_command = Some(describe_command(args));
@@ -255,7 +260,7 @@ impl Pipeline {
         self.send_batch()?;
         self.read_replies()?;
         let reply = self.node.call(args).map_err(|error| self.with_command_and_remedy(error, args))?;
-        self.unreplicated_bytes += args.iter().map(|arg| arg.as_ref().len() as u64).sum::<u64>();
+        self.unreplicated_bytes += size_of_all(args) as u64;
         self.sync_with_replicas_if_due()?;
         Ok(reply)
     }
@@ -320,6 +325,10 @@ impl Pipeline {
             (error, _) => error,
         }
     }
+}
+
+fn size_of_all(args: &[impl AsRef<[u8]>]) -> usize {
+    args.iter().map(|arg| arg.as_ref().len()).sum()
 }
 
 /// Returns the name of a command and its first argument, which is nearly always its key.

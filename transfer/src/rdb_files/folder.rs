@@ -153,7 +153,7 @@ impl BufRead for RangeReader<'_> {
         if self.range.fill_buf()?.is_empty() && self.next_offset < self.file.size {
             let end = self.file.size.min(self.next_offset + RANGE_BYTES);
             self.range = Cursor::new(
-                self.storage.read_range(self.file, self.next_offset..end).map_err(io::Error::other)?,
+                self.storage.read_range(&self.file.path, self.next_offset..end).map_err(io::Error::other)?,
             );
             self.next_offset = end;
         }

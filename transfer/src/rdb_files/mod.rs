@@ -8,9 +8,7 @@ use valkey_cluster_core::model::transfer::{Loaded, RdbFiles, Task, TransferPhase
 use self::folder::{find_files, read_file};
 use self::survey::{RdbFileStats, load_requirements};
 use crate::error::{Result, with_retries};
-use crate::load::{
-    KeyValidator, Selection, SourceModules, Targets, Writer, count_streams, load_snapshot, summarize_load,
-};
+use crate::load::{KeyValidator, Selection, SourceModules, Targets, Writer, load_snapshot, summarize_load};
 use crate::mounts::Mounts;
 use crate::node::Access;
 use crate::parallel::map_parallel;
@@ -43,7 +41,8 @@ pub fn load_rdb_files(
     validator.check()?;
     let requirements = load_requirements(&surveys);
 
-    let streams = count_streams(files.len(), requirements.data.largest_value);
+    let streams =
+        mounts.capacity().for_loading(surveys.iter().map(|survey| survey.largest_value).collect()).count;
     with_retries(|| {
         let targets = Targets::find(task, access, &task.slots)?;
         targets.check(task, &requirements)?;

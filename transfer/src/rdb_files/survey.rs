@@ -24,7 +24,7 @@ const MAX_EXPANSION: u64 = 10;
 /// Statistics about the keys to load from one file.
 pub(super) struct RdbFileStats {
     pub(super) keys: u64,
-    largest_value: u64,
+    pub(super) largest_value: u64,
     databases: u64,
     version: Option<Version>,
     /// Estimated memory usage per non-empty slot, in bytes.

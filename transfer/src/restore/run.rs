@@ -12,11 +12,12 @@ use valkey_cluster_core::protocol::rdb::{self, Reader};
 
 use super::replay::{LegReplayer, replay};
 use super::source::Source;
-use crate::archive::{Archive, JournalScan, Manifest, PartsInFlight, ShardFile, sum_by_slot};
+use crate::archive::{Archive, JournalScan, Manifest, ShardFile, sum_by_slot};
+use crate::capacity::Streams;
 use crate::error::{Error, Result, with_retries};
 use crate::load::{
-    LoadedShard, Requirements, Router, Selection, SourceModules, Targets, Writer, count_streams,
-    load_snapshot, summarize_load,
+    LoadedShard, Requirements, Router, Selection, SourceModules, Targets, Writer, load_snapshot,
+    summarize_load,
 };
 use crate::node::Access;
 use crate::parallel::map_parallel;
@@ -218,9 +219,8 @@ impl RestoreRun<'_> {
     /// Loads the selected part of each file. Returns the database that each file's replication stream
     /// had selected.
     fn load_files(&self, targets: &Targets<'_>, files: &[(&ShardFile, Selection<'_>)]) -> Result<Vec<u64>> {
-        let largest_value = files.iter().map(|(file, _)| file.largest_value).max().unwrap_or(0);
-        let streams = count_streams(files.len(), largest_value);
-        let parts_in_flight = PartsInFlight::for_loading(self.archive.memory_limit, streams, largest_value);
+        let largest_values = files.iter().map(|(file, _)| file.largest_value).collect();
+        let Streams { count: streams, parts_in_flight } = self.archive.capacity().for_loading(largest_values);
         map_parallel(files, streams, |(file, selection), stop| {
             let (mut writer, mut database) = (Writer::new(targets, streams, self.scan.is_some()), 0);
             self.archive.open_parts(self.name, self.manifest, file, parts_in_flight)?.load(|stream| {

@@ -3,6 +3,7 @@
 mod answers;
 mod buckets;
 mod failure;
+mod late_requests;
 mod retry;
 
 use std::ops::Range;
@@ -10,6 +11,7 @@ use std::path::{Path as LocalPath, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
+use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
@@ -26,9 +28,11 @@ use crate::error::{Error, Result};
 /// Access to the files in one directory. Paths are relative and slash-separated.
 pub trait Storage: Send + Sync {
     /// Writes a file atomically.
-    fn put(&self, path: &str, bytes: Vec<u8>) -> Result<()>;
+    fn put(&self, path: &str, bytes: Bytes) -> Result<()>;
     /// Reads a file; `None` if it does not exist.
     fn get(&self, path: &str) -> Result<Option<StoredFile>>;
+    /// Reads a byte range of a file that is expected to exist.
+    fn get_range(&self, path: &str, range: Range<u64>) -> Result<Vec<u8>>;
     /// Deletes a file if it exists.
     fn delete(&self, path: &str) -> Result<()>;
     /// Lists a directory's direct children. A missing directory is empty, and the empty path is the
@@ -95,12 +99,17 @@ impl ObjectStorage {
     }
 
     fn new(store: Box<dyn ObjectStore>, retry_policy: Arc<RetryPolicy>) -> Result<Self> {
+        // These threads move the bytes of all connections, and decrypt them.
+        let threads = std::thread::available_parallelism().map_or(2, |cores| cores.get().clamp(2, 8));
         Ok(Self {
             store,
             with_checksums: None,
             rejects_checksums: AtomicBool::new(false),
             retry_policy,
-            runtime: tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?,
+            runtime: tokio::runtime::Builder::new_multi_thread()
+                .worker_threads(threads)
+                .enable_all()
+                .build()?,
             local: None,
             secrets: Vec::new(),
         })
@@ -161,9 +170,9 @@ impl ObjectStorage {
     }
 
     /// Reads a byte range from a file.
-    pub(crate) fn read_range(&self, file: &LargeFile, range: Range<u64>) -> Result<Vec<u8>> {
-        let read = self.run(async || self.store.get_range(&file.path, range.clone()).await);
-        read.map(Vec::from).map_err(|failure| self.error(failure, "read", file.path.as_ref()))
+    pub(crate) fn read_range(&self, path: &Path, range: Range<u64>) -> Result<Vec<u8>> {
+        let read = self.run(async || self.store.get_range(path, range.clone()).await);
+        read.map(Vec::from).map_err(|failure| self.error(failure, "read", path.as_ref()))
     }
 
     fn error(&self, failure: Failure, verb: &str, object: &str) -> Error {
@@ -172,7 +181,7 @@ impl ObjectStorage {
 }
 
 impl Storage for ObjectStorage {
-    fn put(&self, path: &str, bytes: Vec<u8>) -> Result<()> {
+    fn put(&self, path: &str, bytes: Bytes) -> Result<()> {
         self.upload(&Path::from(path), &bytes.into()).map_err(|failure| self.error(failure, "write", path))
     }
 
@@ -191,6 +200,10 @@ impl Storage for ObjectStorage {
             }
             Err(failure) => Err(self.error(failure, "read", path)),
         }
+    }
+
+    fn get_range(&self, path: &str, range: Range<u64>) -> Result<Vec<u8>> {
+        self.read_range(&Path::from(path), range)
     }
 
     fn delete(&self, path: &str) -> Result<()> {

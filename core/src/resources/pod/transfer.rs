@@ -18,6 +18,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use super::ids::PodIds;
 use super::scheduling::{LINUX, OS};
 use super::{container_security, pod_security, unless_empty};
+use crate::model::quantity::{MEMORY, parse_whole_units};
 use crate::model::transfer::{Follow, Place, PodSettings, SecretUse, Task, TransferKind, Work};
 use crate::model::{Desired, WorkerName};
 use crate::resources::labels::{self, FOLLOW, TASK, TRANSFER_OF};
@@ -64,6 +65,13 @@ pub mod folders {
 /// Environment variable that makes glibc return freed buffers of 1 MiB or more to the kernel
 /// (`mallopt(3)`). Otherwise they stay in per-thread arenas, and memory usage grows with the data.
 pub const MMAP_THRESHOLD_ENV: (&str, &str) = ("MALLOC_MMAP_THRESHOLD_", "1048576");
+
+/// Environment variable with the most snapshots to transfer at once. Without it, the memory limit alone decides.
+pub const MAX_STREAMS_ENV: &str = "VALKEY_TRANSFER_MAX_STREAMS";
+/// The memory that a Pod needs for each snapshot that it copies at full speed, in bytes.
+pub const MEMORY_PER_STREAM: u64 = 128 << 20;
+/// The number of streams that the default resources allow, and that one CPU core is shared among.
+pub const DEFAULT_STREAMS: u64 = 8;
 
 /// Label that opts a Pod in to the Microsoft Entra Workload ID webhook.
 const AZURE_IDENTITY: &str = "azure.workload.identity/use";
@@ -112,11 +120,7 @@ pub fn build_transfer_pod(
         image: Some(image),
         image_pull_policy: Some("IfNotPresent".to_owned()),
         args: Some(vec![TRANSFER.to_owned()]),
-        env: Some(vec![EnvVar {
-            name: MMAP_THRESHOLD_ENV.0.to_owned(),
-            value: Some(MMAP_THRESHOLD_ENV.1.to_owned()),
-            value_from: None,
-        }]),
+        env: Some(variables(settings)),
         resources: Some(settings.resources.clone().unwrap_or_else(default_resources)),
         security_context: Some(container_security()),
         termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
@@ -161,6 +165,30 @@ pub fn build_transfer_pod(
         ..PodSpec::default()
     };
     Pod { metadata, spec: Some(spec), status: None }
+}
+
+fn variables(settings: &PodSettings) -> Vec<EnvVar> {
+    let variable =
+        |name: &str, value: String| EnvVar { name: name.to_owned(), value: Some(value), value_from: None };
+    let mut variables = vec![variable(MMAP_THRESHOLD_ENV.0, MMAP_THRESHOLD_ENV.1.to_owned())];
+    let streams = settings.resources.as_ref().and_then(max_streams);
+    variables.extend(streams.map(|streams| variable(MAX_STREAMS_ENV, streams.to_string())));
+    variables
+}
+
+/// Returns the most streams that these resources support, if the memory limit does not tell. Streams that compete
+/// for a CPU limit only prolong each other's forks. Without a memory limit, the Pod sees its worker's memory, but is
+/// only entitled to its request.
+fn max_streams(resources: &ResourceRequirements) -> Option<u64> {
+    let amount = |amounts: &Option<BTreeMap<String, Quantity>>, name: &str| {
+        parse_whole_units(&amounts.as_ref()?.get(name)?.0)
+    };
+    let by_cpu = amount(&resources.limits, "cpu").map(|cores| cores.saturating_mul(DEFAULT_STREAMS));
+    let by_request = match amount(&resources.limits, MEMORY) {
+        Some(_) => None,
+        None => Some(amount(&resources.requests, MEMORY).unwrap_or(0) / MEMORY_PER_STREAM),
+    };
+    by_cpu.into_iter().chain(by_request).min().map(|streams| streams.max(DEFAULT_STREAMS))
 }
 
 /// Returns a node affinity term that avoids unresponsive workers. The scheduler keeps using a dead
