@@ -2,61 +2,46 @@
 //!
 //! ```text
 //! journal/<UID prefix>/<run>/<sequence divided by 100>/<sequence>.seg
+//! journal/<UID prefix>/<run>/merged/<first sequence>-<last sequence>.index and .data
 //! journal/<UID prefix>/trims/<run>_<sequence>_<time>
 //! ```
 //!
-//! A run is the series of segments written by one journal Pod. Segments are grouped into directories of 100,
+//! A run is a series of segments written by one journal Pod. Segments are grouped into directories of 100,
 //! so that finding the last segment takes few requests, and old segments can be deleted in bulk. A trim is a
 //! marker file for a deleted backup. It names the segment at which replaying the journal onto that backup
 //! would have started, because the segments from there on may have been deleted too.
 
-use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
-use std::ops::{ControlFlow, RangeInclusive};
-use std::sync::mpsc::sync_channel;
+use std::io::{self, BufRead as _, BufReader, Read as _};
+use std::ops::RangeInclusive;
 
+use bytes::Bytes;
 use ring::rand::{SecureRandom as _, SystemRandom};
-use valkey_cluster_core::model::transfer::journal::{Bookmark, Header, NeededSegments, SegmentId};
+use valkey_cluster_core::model::transfer::journal::{Bookmark, Header, SegmentId};
 use valkey_cluster_core::model::{ClusterKey, Moment};
-use valkey_cluster_core::protocol::segment::{
-    Envelope, FORMAT, Segment, json_line, parse_first_line, parse_header,
-};
-use zstd::zstd_safe::get_frame_content_size;
+use valkey_cluster_core::protocol::segment::{Segment, json_line, parse_header};
 
 use super::Archive;
-use super::encryption::missing_key_message;
-use super::manifest::Encryption;
-use super::names::UID_PREFIX_LEN;
+use super::names::uid_prefix;
+use super::sealed::{MAX_CONTENT_BYTES, decompress, seal, unseal};
 use crate::error::{Error, Result};
-use crate::parallel::map_parallel;
 
-/// Maximum amount of replication stream data per segment, in bytes.
-pub(crate) const MAX_SEGMENT_BYTES: usize = 16 << 20;
-/// Maximum decompressed size of a segment, including its header, in bytes.
-const MAX_DECOMPRESSED_BYTES: u64 = 128 << 20;
 /// Number of segments per directory.
-const SEGMENTS_PER_FOLDER: u64 = 100;
-/// zstd compression level. Favours speed, because a client may be waiting for the segment to be stored.
-const ZSTD_LEVEL: i32 = 1;
+pub(super) const SEGMENTS_PER_FOLDER: u64 = 100;
 /// Maximum number of damaged segments to skip at the end of a run when looking for a header.
 const MAX_SKIPPED_SEGMENTS: u64 = 8;
-/// Memory budget per concurrent segment read, in bytes.
-const MEMORY_PER_READ: u64 = 128 << 20;
 
 /// Consecutive segments of one run.
 pub(crate) type SegmentRange = (String, RangeInclusive<u64>);
 
 /// The journal of one cluster.
 pub(crate) struct Journal<'a> {
-    archive: &'a Archive,
-    root: String,
+    pub(super) archive: &'a Archive,
+    pub(super) root: String,
 }
 
 impl Archive {
     pub(crate) fn cluster_journal(&self, cluster: &ClusterKey) -> Journal<'_> {
-        Journal {
-            archive: self,
-            root: format!("journal/{}", cluster.uid.chars().take(UID_PREFIX_LEN).collect::<String>()),
-        }
+        Journal { archive: self, root: format!("journal/{}", uid_prefix(&cluster.uid)) }
     }
 }
 
@@ -79,14 +64,15 @@ impl Journal<'_> {
         Ok(format!("{number:08}-{}", hex::encode(random)))
     }
 
-    fn segment_path(&self, id: &SegmentId) -> String {
-        format!("{}/{}", self.root, segment_name(id))
+    /// Returns the path of the file or directory with this name, which is relative to the journal's root.
+    pub(super) fn path(&self, name: &str) -> String {
+        format!("{}/{name}", self.root)
     }
 
     /// Returns the sequence number of a run's last segment, or `None` if the run is empty.
     pub(crate) fn last_sequence(&self, run: &str) -> Result<Option<u64>> {
-        let (storage, run) = (&self.archive.storage, format!("{}/{run}", self.root));
-        for folder in storage.list(&run)?.folders.iter().rev() {
+        let (storage, run) = (&self.archive.storage, self.path(run));
+        for folder in storage.list(&run)?.folders.iter().rev().filter(|name| name.parse::<u64>().is_ok()) {
             let files = storage.list(&format!("{run}/{folder}"))?.files;
             if let Some(last) = files.iter().rev().find_map(|name| name.strip_suffix(".seg")?.parse().ok()) {
                 return Ok(Some(last));
@@ -101,7 +87,8 @@ impl Journal<'_> {
         for run in runs.iter().rev() {
             let Some(last) = self.last_sequence(run)? else { continue };
             for sequence in (last.saturating_sub(MAX_SKIPPED_SEGMENTS)..=last).rev() {
-                match self.read_header(&SegmentId { run: run.clone(), sequence }) {
+                let id = SegmentId { run: run.clone(), sequence };
+                match self.download(&segment_name(&id)).and_then(|file| self.decode_header(&id, file)) {
                     Err(Error::Damaged(why)) => tracing::warn!(why, "skipping a segment"),
                     read => return Ok((Some(read?), is_damaged)),
                 }
@@ -130,44 +117,46 @@ impl Journal<'_> {
 
     /// Encodes a segment file. `chunks` holds the stream data that the header describes, split
     /// arbitrarily.
-    pub(crate) fn pack(&self, header: &Header, chunks: &[Vec<u8>]) -> Result<Vec<u8>> {
-        let (line, mut encoder) = (json_line(header), zstd::Encoder::new(Vec::new(), ZSTD_LEVEL)?);
-        encoder.include_checksum(true)?;
-        encoder.set_pledged_src_size(Some(
-            [&line].into_iter().chain(chunks).map(|bytes| bytes.len() as u64).sum(),
-        ))?;
-        [&line].into_iter().chain(chunks).try_for_each(|bytes| encoder.write_all(bytes))?;
-        let (mut content, mut envelope) =
-            (encoder.finish()?, Envelope { format: FORMAT, ..Envelope::default() });
-        if let Some(keys) = &self.archive.keys {
-            let (cipher, salt) = keys.new_cipher()?;
-            cipher.seal(0, &segment_name(&header.bookmark.segment), &mut content)?;
-            (envelope.key_id, envelope.salt) = (Some(keys.encryption()?.key_id), Some(salt));
+    pub(crate) fn pack(&self, header: &Header, chunks: &[Vec<u8>]) -> Result<Bytes> {
+        let line = json_line(header);
+        let parts: Vec<&[u8]> = [&line].into_iter().chain(chunks).map(Vec::as_slice).collect();
+        seal(self.archive.keys.as_ref(), &segment_name(&header.bookmark.segment), &parts).map(Bytes::from)
+    }
+
+    /// Stores a segment file.
+    pub(crate) fn write(&self, id: &SegmentId, file: &Bytes) -> Result<()> {
+        self.upload(&segment_name(id), file)
+    }
+
+    /// Stores a file. Storage with a retention lock may reject the upload because an earlier attempt has arrived
+    /// after all, so a rejection is no error if the file is there.
+    pub(super) fn upload(&self, name: &str, file: &Bytes) -> Result<()> {
+        match self.archive.storage.put(&self.path(name), file.clone()) {
+            Err(Error::Refused(_)) if self.download(name).is_ok_and(|stored| stored == *file) => Ok(()),
+            result => result,
         }
-        Ok([json_line(&envelope), content].concat())
     }
 
-    pub(crate) fn write(&self, id: &SegmentId, file: Vec<u8>) -> Result<()> {
-        self.archive.storage.put(&self.segment_path(id), file)
+    /// Reads a file. A missing file is damage.
+    pub(super) fn download(&self, name: &str) -> Result<Vec<u8>> {
+        let path = self.path(name);
+        let file = self.archive.storage.get(&path)?;
+        Ok(file.ok_or_else(|| Error::Damaged(format!("{path} is missing")))?.bytes)
     }
 
-    /// Reads a segment and verifies its integrity.
-    pub(crate) fn read(&self, id: &SegmentId) -> Result<Segment> {
-        let segment = self.unpack(id, |frame| {
-            let size =
-                get_frame_content_size(frame).ok().flatten().filter(|size| *size <= MAX_DECOMPRESSED_BYTES);
-            let size = size.and_then(|size| usize::try_from(size).ok()).ok_or("its size is invalid")?;
-            Segment::parse(zstd::bulk::decompress(frame, size).map_err(|error| error.to_string())?)
-        })?;
+    /// Decodes a segment file and verifies its integrity.
+    pub(super) fn decode(&self, id: &SegmentId, mut file: Vec<u8>) -> Result<Segment> {
+        let segment =
+            self.unseal(&segment_name(id), &mut file, |frame| Segment::parse(decompress(frame)?))?;
         self.check_name(id, &segment.header).map(|()| segment)
     }
 
-    /// Like [`Self::read`], but discards the stream data to save memory.
-    pub(crate) fn read_header(&self, id: &SegmentId) -> Result<Header> {
-        let header = self.unpack(id, |frame| {
+    /// Like [`Self::decode`], but discards the stream data to save memory.
+    pub(super) fn decode_header(&self, id: &SegmentId, mut file: Vec<u8>) -> Result<Header> {
+        let header = self.unseal(&segment_name(id), &mut file, |frame| {
             let mut line = Vec::new();
             let data_len = zstd::Decoder::with_buffer(frame).and_then(|decoder| {
-                let mut content = BufReader::with_capacity(1 << 17, decoder.take(MAX_DECOMPRESSED_BYTES));
+                let mut content = BufReader::with_capacity(1 << 17, decoder.take(MAX_CONTENT_BYTES));
                 content.read_until(b'\n', &mut line)?;
                 io::copy(&mut content, &mut io::sink())
             });
@@ -182,40 +171,18 @@ impl Journal<'_> {
         if actual == id {
             Ok(())
         } else {
-            Err(Error::Damaged(format!("{} is damaged: it contains {actual}", self.segment_path(id))))
+            Err(Error::Damaged(format!("{} is damaged: it contains {actual}", self.path(&segment_name(id)))))
         }
     }
 
-    /// Reads and decrypts a segment, and passes its zstd frame to `parse`. Parse errors are reported as
-    /// damage.
-    fn unpack<T>(
+    /// Calls [`unseal`] for one of this journal's files.
+    pub(super) fn unseal<T>(
         &self,
-        id: &SegmentId,
+        name: &str,
+        file: &mut [u8],
         parse: impl FnOnce(&[u8]) -> std::result::Result<T, String>,
     ) -> Result<T> {
-        let path = self.segment_path(id);
-        let damaged = |reason: &dyn std::fmt::Display| Error::Damaged(format!("{path} is damaged: {reason}"));
-        let file = self.archive.storage.get(&path)?;
-        let mut file = file.ok_or_else(|| Error::Damaged(format!("{path} is missing")))?.bytes;
-        let (envelope, size): (Envelope, _) = parse_first_line(&file).map_err(|reason| damaged(&reason))?;
-        if envelope.format > FORMAT {
-            return Err(Error::Refused(format!(
-                "{path} was written in format {} by a newer release; upgrade the operator",
-                envelope.format
-            )));
-        }
-        let stored = file.get_mut(size..).unwrap_or_default();
-        let frame = match envelope.key_id {
-            None => &*stored,
-            Some(key_id) => {
-                let (keys, salt) = (self.archive.keys.as_ref(), envelope.salt.unwrap_or_default());
-                let cipher = keys
-                    .and_then(|keys| keys.cipher_for(&Encryption { key_id }, &salt))
-                    .ok_or_else(|| Error::UnknownKey(missing_key_message(&path, keys)))?;
-                cipher.open(0, &segment_name(id), stored).ok_or_else(|| damaged(&"it cannot be decrypted"))?
-            }
-        };
-        parse(frame).map_err(|reason| damaged(&reason))
+        unseal(self.archive.keys.as_ref(), (&self.root, name), file, parse)
     }
 
     /// Returns the segment ranges expected from `first` to `last`, or to the end of the journal if
@@ -239,41 +206,6 @@ impl Journal<'_> {
         Ok(ranges)
     }
 
-    /// Passes segments to `on_segment` in order until it returns `Break`, prefetching in the background.
-    pub(crate) fn read_all<T: Send>(
-        &self,
-        segment_ranges: &[SegmentRange],
-        read: fn(&Self, &SegmentId) -> Result<T>,
-        mut on_segment: impl FnMut(&T) -> Result<ControlFlow<()>>,
-    ) -> Result<()> {
-        let concurrency =
-            usize::try_from(self.archive.memory_limit / MEMORY_PER_READ).unwrap_or(0).clamp(1, 16);
-        let mut ids = segment_ranges
-            .iter()
-            .flat_map(|(run, range)| range.clone().map(|sequence| SegmentId { run: run.clone(), sequence }));
-        let (sender, batches) = sync_channel(0);
-        std::thread::scope(|scope| {
-            scope.spawn(move || {
-                loop {
-                    let batch: Vec<SegmentId> = ids.by_ref().take(concurrency).collect();
-                    // Wrap each result, so that the segments before a failed read are still delivered.
-                    let results = map_parallel(&batch, concurrency, |id, _| Ok(read(self, id)));
-                    if batch.is_empty() || sender.send(results).is_err() {
-                        return;
-                    }
-                }
-            });
-            for batch in batches {
-                for segment in batch? {
-                    if on_segment(&segment?)?.is_break() {
-                        return Ok(());
-                    }
-                }
-            }
-            Ok(())
-        })
-    }
-
     /// Returns the trim markers. Segments after a marker may have been deleted along with its backup.
     pub(crate) fn trims(&self) -> Result<Vec<Bookmark>> {
         let files = self.archive.storage.list(&format!("{}/trims", self.root))?.files;
@@ -281,42 +213,16 @@ impl Journal<'_> {
     }
 
     pub(crate) fn add_trim(&self, trim: &Bookmark) -> Result<()> {
-        self.archive.storage.put(&self.trim_path(trim), b"\n".to_vec())
+        self.archive.storage.put(&self.trim_path(trim), Bytes::from_static(b"\n"))
     }
 
-    fn trim_path(&self, Bookmark { segment, at, .. }: &Bookmark) -> String {
+    pub(super) fn trim_path(&self, Bookmark { segment, at, .. }: &Bookmark) -> String {
         format!("{}/trims/{}_{}_{}", self.root, segment.run, segment.sequence, at.0)
-    }
-
-    /// Deletes the directories that contain no needed segments, oldest first. Then deletes each trim marker
-    /// that no longer matters, because every retained backup starts its replay at or after the marker.
-    pub(crate) fn delete_all_but(&self, needed: &NeededSegments) -> Result<()> {
-        let storage = &self.archive.storage;
-        for run in self.runs()? {
-            let (path, id) =
-                (format!("{}/{run}", self.root), |sequence| SegmentId { run: run.clone(), sequence });
-            if !needed.needs_any_between(&id(0), &id(u64::MAX)) {
-                storage.delete_folder(&path)?;
-                continue;
-            }
-            for folder in storage.list(&path)?.folders {
-                let Ok(first) = folder.parse().map(|number: u64| number.saturating_mul(SEGMENTS_PER_FOLDER))
-                else {
-                    continue;
-                };
-                if !needed.needs_any_between(&id(first), &id(first.saturating_add(SEGMENTS_PER_FOLDER - 1))) {
-                    storage.delete_folder(&format!("{path}/{folder}"))?;
-                }
-            }
-        }
-        let mut unused =
-            needed.trims.iter().filter(|trim| needed.starts.iter().all(|start| *start >= trim.segment));
-        unused.try_for_each(|trim| storage.delete(&self.trim_path(trim)))
     }
 }
 
 /// Returns a segment's path relative to the journal root.
-fn segment_name(id: &SegmentId) -> String {
+pub(super) fn segment_name(id: &SegmentId) -> String {
     format!("{}/{:08}/{:010}.seg", id.run, id.sequence / SEGMENTS_PER_FOLDER, id.sequence)
 }
 

@@ -9,7 +9,7 @@ use valkey_cluster_core::model::balance::{PerSlot, mul_div};
 use valkey_cluster_core::model::lost_writes::StreamPosition;
 use valkey_cluster_core::model::transfer::Consistency;
 use valkey_cluster_core::model::transfer::catalog::{Backup, ContentSummary, Ledger, Lineage};
-use valkey_cluster_core::model::transfer::journal::{Snapshot, Start};
+use valkey_cluster_core::model::transfer::journal::{BaseSnapshot, Snapshot, Start};
 use valkey_cluster_core::model::{ClusterKey, Moment, Slots};
 
 use crate::error::{Error, Result};
@@ -172,6 +172,12 @@ impl Manifest {
             imported_slots: file.imported_slots.clone(),
         };
         self.shards.iter().map(snapshot).collect()
+    }
+
+    /// Returns where a replay onto this backup begins; `None` if the cluster had no journal.
+    pub(crate) fn as_base(&self) -> Option<BaseSnapshot> {
+        let shards = self.snapshots().into_iter().map(|snapshot| snapshot.position).collect();
+        Some(BaseSnapshot { start: self.journal.clone()?, shards })
     }
 
     /// Returns each shard's slots and key count, and each slot's size, for detecting data loss between backups.

@@ -2,12 +2,16 @@
 //!
 //! docs/reference/backup-format.md describes the format.
 
+mod cleanup;
 mod encryption;
 mod journal;
+mod journal_reader;
 mod manifest;
+mod merged;
 mod names;
 mod parts;
 mod scan;
+mod sealed;
 mod windows;
 
 use std::collections::BTreeMap;
@@ -20,12 +24,16 @@ use valkey_cluster_core::model::transfer::catalog::{Catalog, Ledger};
 pub use encryption::Keys;
 pub use manifest::{Encryption, Manifest, ShardFile, StoredParts};
 
-pub(crate) use journal::{Journal, MAX_SEGMENT_BYTES};
+pub(crate) use cleanup::Cleanup;
+pub(crate) use journal::Journal;
+pub(crate) use journal_reader::NeededStreams;
 pub(crate) use manifest::sum_by_slot;
+pub(crate) use merged::{LARGE_SEGMENT_BYTES, Merge};
 pub(crate) use names::BackupName;
-pub(crate) use parts::{Parts, PartsInFlight};
+pub(crate) use parts::Parts;
 pub(crate) use scan::JournalScan;
 
+use crate::capacity::Capacity;
 use crate::error::{Error, Result};
 use crate::parallel::{locked, map_parallel};
 use crate::progress::Progress;
@@ -35,8 +43,6 @@ use crate::storage::Storage;
 const MANIFEST: &str = "manifest.json";
 /// Maximum number of concurrent manifest reads.
 const MANIFEST_READERS: usize = 16;
-/// Maximum number of snapshots to verify concurrently.
-const VERIFY_CONCURRENCY: usize = 4;
 
 /// The backups in one storage directory.
 pub struct Archive {
@@ -48,9 +54,15 @@ pub struct Archive {
     pub keys: Option<Keys>,
     /// The Pod's memory limit in bytes. It bounds how many files are uploaded or downloaded at once.
     pub memory_limit: u64,
+    /// The most snapshots to transfer at once, whatever the memory.
+    pub max_streams: u64,
 }
 
 impl Archive {
+    pub(crate) fn capacity(&self) -> Capacity {
+        Capacity { memory_limit: self.memory_limit, max_streams: self.max_streams }
+    }
+
     /// Returns the names of all backups, complete or not, in ascending order.
     pub(crate) fn names(&self) -> Result<Vec<BackupName>> {
         let mut names: Vec<_> =
@@ -78,8 +90,13 @@ impl Archive {
     /// # Errors
     /// Fails if the storage is unreachable. An unreadable manifest is recorded in the catalog instead.
     pub fn catalog(&self) -> Result<Catalog> {
+        self.catalog_of(self.names()?)
+    }
+
+    /// Like [`Self::catalog`], for these backups only.
+    pub(crate) fn catalog_of(&self, names: Vec<BackupName>) -> Result<Catalog> {
         let ledger = Mutex::new(Ledger::default());
-        let results = map_parallel(self.names()?, MANIFEST_READERS, |name, _| {
+        let results = map_parallel(names, MANIFEST_READERS, |name, _| {
             let name = name.to_string();
             match self.stored_manifest(&name) {
                 Ok(Some((manifest, stored_at))) => {
@@ -108,7 +125,7 @@ impl Archive {
         &'a self,
         name: &'a str,
         shard: usize,
-        max_in_flight: PartsInFlight,
+        max_in_flight: u64,
     ) -> Result<Parts<'a>> {
         self.storage.delete_folder(&format!("{name}/{shard}"))?;
         Parts::create(&*self.storage, self.keys.as_ref(), name, shard, max_in_flight)
@@ -120,7 +137,7 @@ impl Archive {
         name: &'a str,
         manifest: &Manifest,
         file: &ShardFile,
-        max_in_flight: PartsInFlight,
+        max_in_flight: u64,
     ) -> Result<Parts<'a>> {
         Parts::open(&*self.storage, self.keys.as_ref(), name, manifest, file, max_in_flight)
     }
@@ -134,11 +151,10 @@ impl Archive {
         progress: &Progress,
     ) -> Result<()> {
         progress.begin(TransferPhase::Verifying, ShardFile::count_keys(files));
-        let streams = VERIFY_CONCURRENCY.min(files.len());
-        let max_in_flight = PartsInFlight::for_copying(self.memory_limit, streams);
-        let verified = map_parallel(files, streams, |file, stop| {
+        let streams = self.capacity().for_copying(files.len());
+        let verified = map_parallel(files, streams.count, |file, stop| {
             let keys_per_part = file.keys / file.stored.parts.max(1);
-            self.open_parts(name, manifest, file, max_in_flight)?
+            self.open_parts(name, manifest, file, streams.parts_in_flight)?
                 .verify(stop, || progress.add_keys(keys_per_part))
         });
         verified.map(drop)
@@ -149,18 +165,10 @@ impl Archive {
     pub(crate) fn write_manifest(&self, name: &str, manifest: &Manifest) -> Result<Moment> {
         let path = format!("{name}/{MANIFEST}");
         let json = serde_json::to_vec(manifest).map_err(|error| Error::Refused(error.to_string()))?;
-        self.storage.put(&path, json.clone())?;
+        self.storage.put(&path, json.clone().into())?;
         let file = self.storage.get(&path)?.filter(|file| file.bytes == json);
         file.map(|file| file.stored_at)
             .ok_or_else(|| Error::Damaged(format!("{path} does not match what was written")))
-    }
-
-    /// Deletes the incomplete backups left behind by the cluster with this UID.
-    pub(crate) fn delete_leftovers(&self, names: &[BackupName], uid: &str, catalog: &Catalog) -> Result<()> {
-        let own_names = names.iter().filter(|name| name.belongs_to(uid)).map(BackupName::to_string);
-        let mut incomplete =
-            own_names.filter(|name| catalog.find(name).is_none() && !catalog.unreadable().contains_key(name));
-        incomplete.try_for_each(|name| self.delete(&name))
     }
 
     /// Deletes a backup, starting with the manifest so that a partially deleted backup is never listed.

@@ -9,9 +9,14 @@ use jiff::tz::Offset;
 /// The format of the time in a name.
 const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 /// Length of the cluster UID prefix in a name.
-pub(super) const UID_PREFIX_LEN: usize = 8;
+const UID_PREFIX_LEN: usize = 8;
 /// Tolerated clock skew between workers, in seconds.
 const MAX_SKEW_S: i64 = 60;
+
+/// Returns the part of a cluster's UID that appears in names.
+pub(super) fn uid_prefix(uid: &str) -> String {
+    uid.chars().take(UID_PREFIX_LEN).collect()
+}
 
 /// A backup name. Names sort by timestamp.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -31,10 +36,7 @@ impl BackupName {
                 second = other + 1;
             }
         }
-        Self {
-            time: Timestamp::from_second(second).unwrap_or(now),
-            uid: uid.chars().take(UID_PREFIX_LEN).collect(),
-        }
+        Self { time: Timestamp::from_second(second).unwrap_or(now), uid: uid_prefix(uid) }
     }
 
     /// Parses a directory name. Returns `None` if it is not a backup name.
