@@ -1,8 +1,9 @@
 //! Runs a transfer's streams in parallel.
 
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
-use std::thread::ScopedJoinHandle;
+use std::thread::{Scope, ScopedJoinHandle};
 
 use crate::error::{Error, Result};
 
@@ -61,6 +62,28 @@ pub(crate) fn map_parallel_cancellable<I: Send, T: Send>(
     });
     results.sort_by_key(|(index, _)| *index);
     failure.into_inner().map_or_else(|| Ok(results.into_iter().map(|(_, result)| result).collect()), Err)
+}
+
+/// Like `items.map(work)`, but works ahead on further threads, as far as the items' total `cost` fits into `budget`.
+pub(crate) fn map_ahead<'scope, I: Send + 'scope, T: Send + 'scope>(
+    scope: &'scope Scope<'scope, '_>,
+    items: impl Iterator<Item = I>,
+    (budget, cost): (u64, impl Fn(&I) -> u64),
+    work: impl Fn(I) -> T + Copy + Send + 'scope,
+) -> impl Iterator<Item = T> {
+    let (mut items, mut running, mut spent) = (items.peekable(), VecDeque::new(), 0_u64);
+    std::iter::from_fn(move || {
+        while let Some(item) =
+            items.next_if(|item| running.is_empty() || spent.saturating_add(cost(item)) <= budget)
+        {
+            let item_cost = cost(&item);
+            spent += item_cost;
+            running.push_back((item_cost, scope.spawn(move || work(item))));
+        }
+        let (item_cost, thread) = running.pop_front()?;
+        spent -= item_cost;
+        Some(join_thread(thread))
+    })
 }
 
 /// Joins a thread and propagates its panic.

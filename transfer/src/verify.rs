@@ -42,12 +42,14 @@ fn verify_backup(archive: &Archive, name: &str, progress: &Progress) -> Result<V
     if let Some(start) = &manifest.journal {
         let scan = archive.scan((&manifest, start), (&Slots::all(), None), progress)?;
         let snapshot_time = Moment(manifest.finished_at.as_millisecond());
-        let Some(last) = &scan.last else { return Err(Error::Damaged(scan.damage.unwrap_or_default())) };
-        let window = last.timeline.window_of(start, snapshot_time, None);
+        let Some(timeline) = &scan.timeline else {
+            return Err(Error::Damaged(scan.damage.unwrap_or_default()));
+        };
+        let window = timeline.window_of(start, snapshot_time, None);
         verified.journal = Some((scan.segments(), window.map_or(snapshot_time, |window| window.until)));
         // `unrecoverable_slots` holds the slots whose latest writes cannot be replayed. That only counts as damage if the
         // journal did not record a gap itself. A recorded gap just limits how far the backup can be replayed.
-        let has_gap = last.timeline.has_gap_after(start);
+        let has_gap = timeline.has_gap_after(start);
         let unrecoverable_slots = Some(&scan.replay.unrecoverable_slots)
             .filter(|unrecoverable_slots| !unrecoverable_slots.is_empty() && !has_gap);
         verified.damage = scan

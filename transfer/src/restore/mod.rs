@@ -180,7 +180,7 @@ fn refill_from<'a>(shards: ClosedShards<'_>, sources: Sources<'a>, backup: &'a B
     // only as far as that restore did, because this cluster never had the later writes.
     let extent = match task.origin.replayed_until {
         _ if is_own => ReplayExtent::LastWrite,
-        Some(time) => ReplayExtent::Until(time),
+        Some(time) => ReplayExtent::AsRestored(time),
         None => ReplayExtent::Snapshot,
     };
     let source = sources.open_or_fall_back(backup, extent)?;

@@ -8,7 +8,7 @@ use valkey_cluster_core::model::transfer::TransferPhase;
 use valkey_cluster_core::model::transfer::journal::{Chunk, Piece, SlotRoute};
 use valkey_cluster_core::protocol::replication_stream::split_command;
 
-use crate::archive::{Journal, JournalScan};
+use crate::archive::{Journal, JournalScan, NeededStreams};
 use crate::error::{Error, Result};
 use crate::load::{MemoryGuard, Routed, Router, Targets, Writer};
 use crate::progress::Progress;
@@ -47,13 +47,14 @@ pub(super) fn replay(
     progress.begin(TransferPhase::Replaying, scan.segments());
     let mut output =
         Output { targets, writer: Writer::new(targets, 1, true), memory: MemoryGuard::new(targets) };
-    journal.read_all(&scan.segment_ranges, Journal::read, |segment| {
-        for (chunk, bytes) in segment.chunks() {
+    let needed = NeededStreams::of(replayers.iter().map(|replayer| replayer.leg));
+    journal.read_data((&scan.segment_ranges, &scan.merges), &needed, &mut |chunks, segments| {
+        for (chunk, bytes) in chunks {
             replayers.iter_mut().try_for_each(|replayer| replayer.replay_chunk(chunk, bytes, &mut output))?;
         }
         output.writer.keep_alive()?;
         // In this phase, the progress counts segments rather than keys.
-        progress.add_keys(1);
+        progress.add_keys(segments);
         Ok(if replayers.iter().all(LegReplayer::has_ended) {
             ControlFlow::Break(())
         } else {

@@ -21,6 +21,9 @@ pub(super) enum ReplayExtent {
     Until(Moment),
     /// Replay up to the last stored write, if the backup has a journal.
     LastWrite,
+    /// Replay as far as an earlier restore did, which ended at this time. If that restore went up to the last stored
+    /// write, only some shards were observed at that time.
+    AsRestored(Moment),
 }
 
 /// A backup to load, with the journal to replay after it.
@@ -80,7 +83,7 @@ impl<'a> Sources<'a> {
         };
         let scan = match extent {
             ReplayExtent::Snapshot => None,
-            ReplayExtent::Until(time) => scan(Some(time)),
+            ReplayExtent::Until(time) | ReplayExtent::AsRestored(time) => scan(Some(time)),
             ReplayExtent::LastWrite => scan(None),
         };
         Ok(Source { backup, scan: scan.transpose()?, manifest, extent })
@@ -183,7 +186,11 @@ impl Source<'_> {
     /// time that the journal is known to have reached.
     pub(super) fn damage(&self, stored_until: Option<Moment>) -> Option<String> {
         let scan = self.scan.as_ref()?;
-        let required = if let ReplayExtent::Until(time) = self.extent { Some(time) } else { stored_until };
+        let required = match self.extent {
+            ReplayExtent::AsRestored(time) if scan.replay.last_write == Some(time) => None,
+            ReplayExtent::Until(time) | ReplayExtent::AsRestored(time) => Some(time),
+            ReplayExtent::Snapshot | ReplayExtent::LastWrite => stored_until,
+        };
         let reached = scan.complete_until().max(Some(self.backup.finished_at));
         let unreached_time = required.filter(|required| reached < Some(*required));
         scan.damage
@@ -208,7 +215,7 @@ impl Source<'_> {
     /// writes have no timestamps. Uses the header of the first segment after `time`, where the scan stopped,
     /// because later headers merge old periods into longer ones.
     pub(super) fn untimed_around(&self, time: Moment) -> Option<Span> {
-        self.scan.as_ref()?.last.as_ref()?.timeline.untimed_around(time)
+        self.scan.as_ref()?.timeline.as_ref()?.untimed_around(time)
     }
 
     /// Returns a warning if the journal has a gap after the backup.
@@ -224,15 +231,14 @@ impl Source<'_> {
     pub(super) fn replayed_until(&self) -> Option<Moment> {
         let scan = self.scan.as_ref()?;
         match self.extent {
-            ReplayExtent::Until(time) if scan.damage.is_none() => Some(time),
+            ReplayExtent::Until(time) | ReplayExtent::AsRestored(time) if scan.damage.is_none() => Some(time),
             _ => scan.replay.last_write.max(scan.complete_until()).max(Some(self.backup.finished_at)),
         }
     }
 
     /// Returns the last time that can be restored completely.
     pub(super) fn last_restorable_time(&self) -> Option<Moment> {
-        let (start, timeline) =
-            (self.manifest.journal.as_ref()?, &self.scan.as_ref()?.last.as_ref()?.timeline);
+        let (start, timeline) = (self.manifest.journal.as_ref()?, self.scan.as_ref()?.timeline.as_ref()?);
         // Subtract 1 ms, because a replay needs a segment that is strictly later than its target time.
         let until = timeline.window_of(start, self.backup.finished_at, None)?.until.plus_ms(-1);
         (until >= self.backup.finished_at).then_some(until)
