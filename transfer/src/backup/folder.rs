@@ -4,9 +4,10 @@
 use jiff::Timestamp;
 use valkey_cluster_core::model::Moment;
 use valkey_cluster_core::model::transfer::catalog::{Catalog, ClockReadings};
+use valkey_cluster_core::model::transfer::journal::{Header, Start};
 use valkey_cluster_core::model::transfer::{BackedUp, Retention, Task};
 
-use crate::archive::{Archive, BackupName, Manifest};
+use crate::archive::{Archive, BackupName, Cleanup, Manifest};
 use crate::error::Result;
 
 /// Maximum number of backups that the status lists. They must fit into the Pod's termination message.
@@ -20,23 +21,33 @@ pub(super) struct Folder<'a> {
     task: &'a Task,
     retention: &'a Retention,
     catalog: Catalog,
+    cleanup: Cleanup<'a>,
     now: ClockReadings,
 }
 
 impl<'a> Folder<'a> {
     /// Writes the manifest once a backup's parts are stored. Reads the catalog as late as possible,
-    /// because another cluster may have written to the directory during the backup.
+    /// because another cluster may have written to the directory during the backup. `last_segment` is the journal's
+    /// last segment from before the first fork.
     pub(super) fn with_new_backup(
         archive: &'a Archive,
         task: &'a Task,
         retention: &'a Retention,
         name: &str,
-        mut manifest: Manifest,
+        (mut manifest, last_segment): (Manifest, Option<Header>),
     ) -> Result<Self> {
-        let mut catalog = archive.catalog()?;
+        let mut cleanup = Cleanup::open(archive, &task.cluster);
+        cleanup.recheck(&retention.pinned);
+        let mut catalog = cleanup.catalog()?;
         let previous =
             catalog.predecessor(&task.cluster, &task.origin).map(|previous| archive.manifest(&previous.name));
         let previous = previous.transpose()?.flatten();
+        let is_extra = task.journal.as_ref().is_some_and(|link| link.is_extra);
+        manifest.journal = last_segment.map(|last| {
+            let base = previous.as_ref().and_then(Manifest::as_base);
+            let is_shortcut = is_extra && base.is_some_and(|base| last.continues(&base));
+            Start { bookmark: last.bookmark, is_extra, is_shortcut }
+        });
         let has_lost_keys =
             previous.is_some_and(|previous| manifest.contents().has_lost_keys_of(&previous.contents()));
         manifest.finished_at = Timestamp::now();
@@ -51,13 +62,17 @@ impl<'a> Folder<'a> {
             task,
             retention,
             catalog,
+            cleanup,
             now: ClockReadings { pod: pod_time, operator: task.order.at, storage: storage_time },
         })
     }
 
-    /// Deletes the backups that have expired, and returns the state of the directory.
-    pub(super) fn clean_up(mut self) -> BackedUp {
+    /// Deletes the backups that have expired, and the incomplete ones among `earlier`. Returns the state of the
+    /// directory.
+    pub(super) fn clean_up(mut self, earlier: &[BackupName]) -> BackedUp {
+        log_failed_cleanup(self.cleanup.delete_leftovers(earlier, &self.catalog));
         let warning = self.delete_expired().err().map(|error| error.to_string());
+        self.cleanup.save();
         let (cluster, catalog) = (&self.task.cluster, &self.catalog);
         let findings = [
             self.missing_pin_warning(),
@@ -105,7 +120,7 @@ impl<'a> Folder<'a> {
             self.catalog.remove(&name);
         }
         if has_journal && self.knows_needed_segments() {
-            journal.delete_all_but(&self.catalog.needed_segments(cluster, trims))?;
+            self.cleanup.delete_segments(&self.catalog.needed_segments(cluster, trims))?;
         }
         Ok(())
     }
@@ -160,5 +175,13 @@ impl<'a> Folder<'a> {
             "backup {name} has a future timestamp in its name; check the clocks on the workers and the \
              storage"
         ))
+    }
+}
+
+/// Logs a cleanup error instead of failing, so that backups still work on storage that forbids
+/// deletion.
+pub(super) fn log_failed_cleanup(result: Result<()>) {
+    if let Err(error) = result {
+        tracing::warn!(%error, "failed to delete an incomplete backup");
     }
 }

@@ -14,21 +14,18 @@ use valkey_cluster_core::model::SLOTS;
 use valkey_cluster_core::model::pacing::GuardFailure;
 use valkey_cluster_core::model::slots::slot_of;
 use valkey_cluster_core::model::transfer::catalog::Ledger;
-use valkey_cluster_core::model::transfer::journal::Start;
+use valkey_cluster_core::model::transfer::journal::Header;
 use valkey_cluster_core::model::transfer::{BackedUp, Consistency, Retention, Task, TransferPhase};
 use valkey_cluster_core::protocol::rdb::Entry;
 
-use self::folder::Folder;
+use self::folder::{Folder, log_failed_cleanup};
 use self::source::{Snapshot, Source, take_cluster_wide_snapshots};
 use self::survey::{SurveyedShard, survey_shards};
-use crate::archive::{Archive, BackupName, Keys, Manifest, PartsInFlight, ShardFile};
+use crate::archive::{Archive, BackupName, Cleanup, Keys, Manifest, ShardFile};
 use crate::error::{Error, Result, with_retries};
 use crate::node::{Access, Connection, find_shards, read_snapshot};
 use crate::parallel::{Stop, join_thread, map_parallel};
 use crate::progress::Progress;
-
-/// Maximum number of shards to read concurrently. A cluster-wide snapshot reads all shards at once.
-const MAX_STREAMS: usize = 8;
 
 /// Backs up the task's cluster. The backup is either stored and verified completely, or deleted. For a
 /// cluster-wide snapshot, also returns how long writes were paused.
@@ -45,10 +42,9 @@ pub fn back_up(
 ) -> Result<(BackedUp, Option<Duration>)> {
     let (uid, started_at, names) = (&task.cluster.uid, Timestamp::now(), archive.names()?);
     let name = BackupName::next(&names, uid, started_at).to_string();
-    log_failed_cleanup(archive.delete_leftovers(&names, uid, &archive.catalog()?));
     let run = BackupRun { task, access, archive, name: &name, progress };
     let write = || {
-        let journal = run.journal_start()?;
+        let last_segment = run.last_segment()?;
         let (shards, pause) = run.store_shards(consistency)?;
         progress.release_loans(task.loans.keys().cloned());
         let manifest = Manifest {
@@ -61,15 +57,20 @@ pub fn back_up(
             module_settings: task.module_limits.clone(),
             lineage: None,
             ledger: Ledger::default(),
-            journal,
+            journal: None,
             shards,
         };
         archive.verify(&name, &manifest, &manifest.shards.iter().collect::<Vec<_>>(), progress)?;
-        Ok((Folder::with_new_backup(archive, task, retention, &name, manifest)?, pause))
+        let folder = Folder::with_new_backup(archive, task, retention, &name, (manifest, last_segment))?;
+        Ok((folder, pause))
     };
-    let (folder, pause) =
-        write().inspect_err(|_| log_failed_cleanup(archive.delete(&name))).map_err(as_read_back_error)?;
-    Ok((folder.clean_up(), pause))
+    match write() {
+        Ok((folder, pause)) => Ok((folder.clean_up(&names), pause)),
+        Err(error) => {
+            log_failed_cleanup(run.clean_up_after_failure(&names));
+            Err(as_read_back_error(error))
+        }
+    }
 }
 
 /// Reports damage to a freshly written backup as a storage problem.
@@ -83,14 +84,6 @@ fn as_read_back_error(error: Error) -> Error {
     }
 }
 
-/// Logs a cleanup error instead of failing, so that backups still work on storage that forbids
-/// deletion.
-fn log_failed_cleanup(result: Result<()>) {
-    if let Err(error) = result {
-        tracing::warn!(%error, "failed to delete an incomplete backup");
-    }
-}
-
 /// A backup in progress.
 struct BackupRun<'a> {
     task: &'a Task,
@@ -101,21 +94,31 @@ struct BackupRun<'a> {
 }
 
 impl BackupRun<'_> {
+    /// Deletes this backup, and the incomplete ones among `earlier`, which may be what has filled a volume.
+    fn clean_up_after_failure(&self, earlier: &[BackupName]) -> Result<()> {
+        self.archive.delete(self.name)?;
+        let mut cleanup = Cleanup::open(self.archive, &self.task.cluster);
+        cleanup.delete_leftovers(earlier, &cleanup.catalog()?)?;
+        cleanup.save();
+        Ok(())
+    }
+
     /// Returns the journal's last segment, where replay will start. Must be called before the first
     /// fork.
-    fn journal_start(&self) -> Result<Option<Start>> {
-        let Some(link) = &self.task.journal else { return Ok(None) };
+    fn last_segment(&self) -> Result<Option<Header>> {
+        if self.task.journal.is_none() {
+            return Ok(None);
+        }
         let journal = self.archive.cluster_journal(&self.task.cluster);
-        let last = match journal.last_header(&journal.runs()?) {
+        match journal.last_header(&journal.runs()?) {
             // An unreadable journal must not prevent the backup.
             Err(Error::Refused(why) | Error::UnknownKey(why)) => {
                 tracing::warn!(why, "taking a backup without a journal");
-                None
+                Ok(None)
             }
-            Err(error) => return Err(error),
-            Ok((last, is_damaged)) => last.filter(|_| !is_damaged),
-        };
-        Ok(last.map(|last| Start { bookmark: last.bookmark, is_extra: link.is_extra }))
+            Err(error) => Err(error),
+            Ok((last, is_damaged)) => Ok(last.filter(|_| !is_damaged)),
+        }
     }
 
     /// Stores a snapshot of every shard. Also returns how long writes were paused, if at all.
@@ -127,13 +130,12 @@ impl BackupRun<'_> {
             return with_retries(|| self.store_cluster_wide()).map(|(files, pause)| (files, Some(pause)));
         }
         self.begin_copying(&shards);
-        let max_in_flight =
-            PartsInFlight::for_copying(self.archive.memory_limit, MAX_STREAMS.min(shards.len()));
-        let files = map_parallel(shards.iter().enumerate(), MAX_STREAMS, |(index, shard), stop| {
+        let streams = self.archive.capacity().for_copying(shards.len());
+        let files = map_parallel(shards.iter().enumerate(), streams.count, |(index, shard), stop| {
             with_retries(|| {
                 let source = self.open_current_nodes(shard)?;
                 let borrower = source.borrower();
-                let file = self.store(index, source.snapshot()?, max_in_flight, stop)?;
+                let file = self.store(index, source.snapshot()?, streams.parts_in_flight, stop)?;
                 self.progress.release_loans(borrower);
                 Ok(file)
             })
@@ -150,9 +152,8 @@ impl BackupRun<'_> {
         let sources = map_parallel(shards, count, |shard, _| Source::open(shard, self.access, self.task))?;
         let (snapshots, pause) = take_cluster_wide_snapshots(sources)?;
         tracing::info!(pause_ms = pause.as_millis(), "paused writes for a cluster-wide snapshot");
-        let (numbered, max_in_flight) =
-            (snapshots.into_iter().enumerate(), PartsInFlight::for_copying(self.archive.memory_limit, count));
-        let files = map_parallel(numbered, count, |(index, snapshot), stop| {
+        let max_in_flight = self.archive.capacity().for_copying_all(count).parts_in_flight;
+        let files = map_parallel(snapshots.into_iter().enumerate(), count, |(index, snapshot), stop| {
             self.store(index, snapshot, max_in_flight, stop)
         })?;
         Ok((files, pause))
@@ -177,13 +178,7 @@ impl BackupRun<'_> {
 
     /// Stores a snapshot, while a second thread throttles writers to keep the node's fork within its memory
     /// limit.
-    fn store(
-        &self,
-        shard: usize,
-        snapshot: Snapshot,
-        max_in_flight: PartsInFlight,
-        stop: &Stop,
-    ) -> Result<ShardFile> {
+    fn store(&self, shard: usize, snapshot: Snapshot, max_in_flight: u64, stop: &Stop) -> Result<ShardFile> {
         let Snapshot { mut stream, mut guard, mut file } = snapshot;
         let (socket, snapshot_read, address) =
             (stream.handle(), Stop::default(), stream.address().to_owned());
