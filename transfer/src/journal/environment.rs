@@ -23,14 +23,14 @@ pub trait Environment: Send + Sync {
 
 /// An event that wakes the main loop.
 pub(super) enum Event {
-    /// A replication stream reader has connected, has received `REPLCONF GETACK`, or has buffered enough
-    /// data for a full journal segment.
+    /// A replication stream reader has connected, has received `REPLCONF GETACK`, or has buffered more
+    /// data, perhaps enough for a full journal segment.
     Wake,
     /// An attempt to connect to the node at this address has finished.
     Dialed(String, Result<Connection>),
     /// The reader for this replication ID has stopped.
     Disconnected(String),
-    /// The current segment has been stored.
+    /// The oldest closed segment has been stored.
     Stored,
     /// The upload failed and will be retried.
     UploadFailed(String),
@@ -51,6 +51,4 @@ pub(super) struct BackupSummary {
     pub(super) earlier_windows: Vec<Span>,
     /// The newest backup, if it records the journal position at which its replay starts.
     pub(super) base: Option<BaseSnapshot>,
-    /// The size of the keys in that backup, in bytes.
-    pub(super) base_bytes: u64,
 }

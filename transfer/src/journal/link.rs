@@ -2,7 +2,7 @@
 //! disconnects if too much data is buffered.
 
 use std::io::{BufRead as _, ErrorKind};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::SeqCst};
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
@@ -12,7 +12,6 @@ use valkey_cluster_core::protocol::replication_stream::{Kind, Scanner};
 use valkey_cluster_socket::SocketHandle;
 
 use super::environment::{Environment, Event};
-use crate::archive::MAX_SEGMENT_BYTES;
 use crate::error::{Error, Result};
 use crate::node::{Connection, PSYNC, continue_stream, request_snapshot};
 use crate::parallel::locked;
@@ -28,6 +27,8 @@ const TLS_RECORD_TIMEOUT: Duration = Duration::from_millis(5);
 const BATCH_DELAY: Duration = Duration::from_millis(1);
 /// Reads below this many bytes count as small.
 const SMALL_READ_BYTES: usize = 4096;
+/// The main loop is woken each time this many more bytes are buffered, in case they fill a segment.
+const WAKE_BYTES: usize = 1 << 20;
 /// Memory overhead per [`Piece`], in bytes.
 const PIECE_OVERHEAD: usize = 256;
 
@@ -55,7 +56,7 @@ impl Piece {
     }
 }
 
-/// The channels and memory budget that all readers share.
+/// The channels and memory budget that all readers and the uploader share.
 pub(super) struct ReaderContext {
     pub(super) environment: Arc<dyn Environment>,
     pub(super) pieces: Sender<Piece>,
@@ -64,16 +65,18 @@ pub(super) struct ReaderContext {
     pub(super) buffered_bytes: AtomicUsize,
     /// The upper limit for `buffered_bytes`.
     pub(super) limit: usize,
+    /// The number of this Pod's segments whose merged copies are stored.
+    pub(super) merged_segments: AtomicU64,
 }
 
 impl ReaderContext {
     /// Sends a piece to the main loop. Wakes the loop if the piece requests an acknowledgement, signals a new
-    /// connection or fills a segment. Fails if the memory budget is exceeded.
+    /// connection or may fill a segment. Fails if the memory budget is exceeded.
     fn forward(&self, piece: Piece) -> Result<()> {
         let (memory, is_urgent) = (piece.memory(), piece.asks_for_ack || piece.bytes.is_empty());
         let already_buffered = self.buffered_bytes.fetch_add(memory, SeqCst);
         self.pieces.send(piece).map_err(|_| Error::Refused("stopped".to_owned()))?;
-        if is_urgent || (already_buffered..already_buffered + memory).contains(&MAX_SEGMENT_BYTES) {
+        if is_urgent || already_buffered % WAKE_BYTES + memory >= WAKE_BYTES {
             drop(self.events.send(Event::Wake));
         }
         if already_buffered + memory > self.limit {

@@ -1,37 +1,42 @@
-//! Assembles the data from all replication streams into segments (journal files), and uploads one
-//! segment at a time on a dedicated thread.
+//! Assembles the data from all replication streams into segments (journal files), and tracks them until
+//! they are stored.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
-use std::sync::mpsc::{Sender, channel};
-use std::time::{Duration, Instant};
+use std::sync::mpsc::Sender;
+use std::time::Instant;
 
 use valkey_cluster_core::model::transfer::journal::{Bookmark, Chunk, Confirmations, Header, Recorder};
 use valkey_cluster_core::model::{ClusterKey, Moment};
 
-use super::environment::Event;
 use super::link::{Piece, ReaderContext};
-use crate::archive::MAX_SEGMENT_BYTES;
-use crate::error::Result;
+use super::uploader::{ClosedSegment, start_uploader};
 
-/// Delay before retrying a failed upload.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Bounds for the stream data in one segment, in bytes.
+const SEGMENT_BOUNDS: (usize, usize) = (16 << 20, 64 << 20);
+/// A segment exceeds the lower bound by the buffer's size divided by this. Release 0.4.0 can still replay such
+/// segments in a Pod of the same size.
+const SEGMENT_DIVISOR: usize = 32;
 
 /// The stream data that is waiting to be stored.
 pub(super) struct Outbox {
     context: Arc<ReaderContext>,
-    uploads: Sender<(Header, Vec<Vec<u8>>)>,
+    uploads: Sender<ClosedSegment>,
+    /// The most stream data in one segment, in bytes.
+    max_segment_bytes: usize,
     /// Pieces that are not in a segment yet, with their arrival times.
     queue: VecDeque<(Instant, Piece)>,
     queued_bytes: usize,
     /// The next segment's ID, and the journal's total number of segments and bytes so far.
     next: Bookmark,
-    /// The segment that is being stored.
-    pub(super) upload: Option<Upload>,
+    /// The number of merged segments in the runs of earlier Pods.
+    inherited_merged: u64,
+    /// The segments that are being stored, oldest first.
+    pub(super) in_flight: VecDeque<Upload>,
 }
 
-/// A segment whose contents are final and whose upload has started.
+/// A segment whose contents are final and that is on its way to the storage.
 pub(super) struct Upload {
     pub(super) header: Header,
     /// For each stream, the offset that may be acknowledged once this segment is stored.
@@ -48,23 +53,16 @@ pub(super) struct Upload {
 
 impl Outbox {
     pub(super) fn new(cluster: ClusterKey, first: Bookmark, context: Arc<ReaderContext>) -> Self {
-        let (uploads, segments) = channel::<(Header, Vec<Vec<u8>>)>();
-        let shared = Arc::clone(&context);
-        std::thread::spawn(move || {
-            for (header, chunks) in segments {
-                // Retry forever, because later segments are useless without this one.
-                while let Err(error) = store(&shared, &cluster, &header, &chunks) {
-                    tracing::warn!(%error, "failed to store a segment");
-                    if shared.events.send(Event::UploadFailed(error.to_string())).is_err() {
-                        return;
-                    }
-                    std::thread::sleep(RETRY_DELAY);
-                }
-                drop(chunks);
-                drop(shared.events.send(Event::Stored));
-            }
-        });
-        Self { context, uploads, queue: VecDeque::new(), queued_bytes: 0, next: first, upload: None }
+        Self {
+            uploads: start_uploader(cluster, Arc::clone(&context)),
+            max_segment_bytes: (SEGMENT_BOUNDS.0 + context.limit / SEGMENT_DIVISOR).min(SEGMENT_BOUNDS.1),
+            context,
+            queue: VecDeque::new(),
+            queued_bytes: 0,
+            inherited_merged: first.merged_segments,
+            next: first,
+            in_flight: VecDeque::new(),
+        }
     }
 
     pub(super) fn push(&mut self, piece: Piece) {
@@ -74,12 +72,18 @@ impl Outbox {
 
     /// Whether the queue holds a full segment or a quarter of the memory budget.
     pub(super) fn is_full(&self) -> bool {
-        self.queued_bytes >= MAX_SEGMENT_BYTES.min(self.context.limit / 4)
+        self.queued_bytes >= self.max_segment_bytes.min(self.context.limit / 4)
+    }
+
+    /// Whether another segment may be closed. A full one is compressed while its predecessor is uploaded. Any other
+    /// stays open until then, so that it includes the writes of as many waiting clients as possible.
+    pub(super) fn has_room(&self) -> bool {
+        self.in_flight.is_empty() || (self.in_flight.len() == 1 && self.is_full())
     }
 
     /// Returns the arrival time of the oldest unstored write.
     pub(super) fn oldest_write(&self) -> Option<Instant> {
-        self.upload.as_ref().and_then(|upload| upload.first_write).or_else(|| self.first_queued_write())
+        self.in_flight.iter().find_map(|upload| upload.first_write).or_else(|| self.first_queued_write())
     }
 
     /// Returns the arrival time of the oldest write that is not in a segment yet.
@@ -87,11 +91,11 @@ impl Outbox {
         self.queue.iter().find(|(_, piece)| piece.last_write > 0).map(|(arrived, _)| *arrived)
     }
 
-    /// Builds a segment from the oldest pieces and starts uploading it.
-    pub(super) fn close_segment(&mut self, recorder: &mut Recorder, at: Moment) -> &Header {
+    /// Builds a segment from the oldest pieces and starts storing it.
+    pub(super) fn close_segment(&mut self, recorder: &mut Recorder, at: Moment) -> Header {
         let (first_write, mut memory) = (self.first_queued_write(), 0);
         let mut chunks: Vec<(Chunk, Vec<Vec<u8>>)> = Vec::new();
-        while let Some((_, piece)) = self.queue.pop_front_if(|_| memory < MAX_SEGMENT_BYTES) {
+        while let Some((_, piece)) = self.queue.pop_front_if(|_| memory < self.max_segment_bytes) {
             memory += piece.memory();
             let Piece { id, from, bytes, .. } = piece;
             let length = bytes.len() as u64;
@@ -111,26 +115,26 @@ impl Outbox {
         let (chunks, pieces): (Vec<Chunk>, Vec<Vec<Vec<u8>>>) = chunks.into_iter().unzip();
         self.next.segments += 1;
         self.next.bytes += chunks.iter().map(|chunk| chunk.length).sum::<u64>();
+        self.next.merged_segments = self.inherited_merged + self.context.merged_segments.load(SeqCst);
         let (header, confirmations) = recorder.close_segment(Bookmark { at, ..self.next.clone() }, chunks);
-        self.next.segment.sequence += 1;
+        self.next.segment = self.next.segment.next();
         drop(self.uploads.send((header.clone(), pieces.into_iter().flatten().collect())));
         let (closed_at, needs_snapshot) = (Instant::now(), recorder.needs_snapshot());
-        &self
-            .upload
-            .insert(Upload { header, confirmations, closed_at, needs_snapshot, first_write, memory })
-            .header
+        self.in_flight.push_back(Upload {
+            header: header.clone(),
+            confirmations,
+            closed_at,
+            needs_snapshot,
+            first_write,
+            memory,
+        });
+        header
     }
 
-    /// Completes the current upload, releases its memory budget, and returns it.
+    /// Completes the oldest upload, releases its memory budget, and returns it.
     pub(super) fn take_stored(&mut self) -> Option<Upload> {
-        let upload = self.upload.take()?;
+        let upload = self.in_flight.pop_front()?;
         self.context.buffered_bytes.fetch_sub(upload.memory, SeqCst);
         Some(upload)
     }
-}
-
-fn store(context: &ReaderContext, cluster: &ClusterKey, header: &Header, chunks: &[Vec<u8>]) -> Result<()> {
-    let archive = context.environment.archive()?;
-    let journal = archive.cluster_journal(cluster);
-    journal.write(&header.bookmark.segment, journal.pack(header, chunks)?)
 }

@@ -2,7 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use valkey_cluster_core::model::transfer::journal::{ConfirmedWrites, JournalReport, Recorder, Span};
+use valkey_cluster_core::model::transfer::catalog::Backup;
+use valkey_cluster_core::model::transfer::journal::{
+    ConfirmedWrites, Downtime, JournalReport, Recorder, Span,
+};
 use valkey_cluster_core::model::{ClusterKey, Moment};
 
 use super::environment::BackupSummary;
@@ -10,13 +13,6 @@ use super::outbox::{Outbox, Upload};
 
 /// The storage is reported as slow if a segment upload takes longer than this.
 const SLOW_UPLOAD: Duration = Duration::from_secs(5);
-/// A new backup is requested once the journal is this many times larger than the snapshot, because
-/// replaying it would take much longer than loading a new snapshot.
-const REPLAY_FACTOR: u64 = 4;
-/// A journal below this size in bytes replays in seconds, so its size never triggers a backup.
-const SHORT_REPLAY_BYTES: u64 = 1 << 30;
-/// A new backup is also requested after this many segments, which take about a minute to fetch.
-const MAX_REPLAY_SEGMENTS: u64 = 10_000;
 
 /// The journal's progress and current problems.
 pub(super) struct StatusTracker {
@@ -50,14 +46,13 @@ impl StatusTracker {
             };
             return Some(why);
         }
-        let (first, last) = (&backup_summary.base.as_ref()?.start.bookmark, &stored.header.bookmark);
         if recorder.has_scaled_in() {
             return Some("the newest backup has more shards than the cluster");
         }
-        let max_bytes = backup_summary.base_bytes.saturating_mul(REPLAY_FACTOR).max(SHORT_REPLAY_BYTES);
-        let is_long = last.bytes.saturating_sub(first.bytes) > max_bytes
-            || last.segments.saturating_sub(first.segments) > MAX_REPLAY_SEGMENTS;
-        is_long.then_some("replaying the journal would take too long")
+        let newest = backup_summary.catalog.made_by(&self.cluster).next()?;
+        newest
+            .is_worth_replacing(&stored.header.bookmark)
+            .then_some("replaying the journal would take too long")
     }
 
     pub(super) fn report(&self, recorder: &Recorder, outbox: &Outbox, now: Moment) -> JournalReport {
@@ -102,12 +97,13 @@ impl StatusTracker {
             is_whole,
             followed: recorder.followed().cloned().collect(),
             lag_ms,
-            problem: self.problem(outbox.upload.as_ref().map(|upload| upload.closed_at)),
+            problem: self.problem(outbox.in_flight.front().map(|upload| upload.closed_at)),
             wants_backup: self.backup_reason(recorder).map(str::to_owned),
             newest_backup: newest.map(|backup| backup.name.clone()),
-            backup_took_ms: newest.map_or(0, |backup| backup.finished_at.since(backup.started_at)),
+            backup_took_ms: newest.map_or(0, Backup::duration_ms),
             flushes: flushes.cloned().collect(),
             windows,
+            downtimes: self.downtimes(),
             earlier_windows: self
                 .backup_summary
                 .as_ref()
@@ -124,6 +120,13 @@ impl StatusTracker {
             unrecoverable: recorder.unrecoverable().cloned().collect(),
             at: now,
         }
+    }
+
+    fn downtimes(&self) -> Vec<Downtime> {
+        let Some((stored, summary)) = self.stored.as_ref().zip(self.backup_summary.as_ref()) else {
+            return Vec::new();
+        };
+        summary.catalog.downtimes(&self.cluster, &stored.header.bookmark)
     }
 
     fn problem(&self, upload_since: Option<Instant>) -> Option<String> {

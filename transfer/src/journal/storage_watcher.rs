@@ -8,10 +8,9 @@ use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
 use valkey_cluster_core::model::ClusterKey;
-use valkey_cluster_core::model::transfer::journal::BaseSnapshot;
 
 use super::environment::{BackupSummary, Environment, Event};
-use crate::archive::{Archive, BackupName};
+use crate::archive::{Archive, BackupName, Cleanup};
 use crate::error::Result;
 
 /// Interval for checking whether a poll is due.
@@ -36,8 +35,8 @@ pub(super) struct Expectations {
 
 pub(super) struct StorageWatcher {
     pub(super) cluster: ClusterKey,
-    /// The name of this Pod's run: the series of journal segments that it writes. Later Pods' runs sort
-    /// after it.
+    /// The name of this Pod's first run (series of segments). It is a prefix of its further runs, and later Pods'
+    /// runs sort after those.
     pub(super) run: String,
     pub(super) environment: Arc<dyn Environment>,
     pub(super) expectations: Arc<Expectations>,
@@ -126,16 +125,11 @@ impl StorageWatcher {
         if known_backups.as_ref() == Some(&finished_names) {
             return Ok(None);
         }
-        let catalog = archive.catalog()?;
+        let catalog = Cleanup::open(archive, &self.cluster).catalog()?;
         let needed = catalog.needed_segments(&self.cluster, archive.cluster_journal(&self.cluster).trims()?);
         let newest = catalog.made_by(&self.cluster).next();
         let manifest = newest.map(|backup| archive.manifest(&backup.name)).transpose()?.flatten();
-        let sizes = manifest.iter().flat_map(|manifest| &manifest.shards).flat_map(|file| &file.slot_bytes);
-        let base_bytes = sizes.copied().fold(0, u64::saturating_add);
-        let base = manifest.and_then(|manifest| {
-            let shards = manifest.snapshots().into_iter().map(|snapshot| snapshot.position).collect();
-            Some(BaseSnapshot { start: manifest.journal?, shards })
-        });
+        let base = manifest.and_then(|manifest| manifest.as_base());
         // Read the time ranges that can be restored from an earlier cluster's journal in this directory. They are
         // only informational, so an error must not block this cluster's journal.
         let earlier_windows = archive
@@ -143,13 +137,7 @@ impl StorageWatcher {
             .inspect_err(|error| tracing::warn!(%error, "failed to read the journal of an earlier cluster"))
             .unwrap_or_default();
         *known_backups = Some(finished_names);
-        Ok(Some(Event::CatalogRead(Box::new(BackupSummary {
-            catalog,
-            needed,
-            earlier_windows,
-            base,
-            base_bytes,
-        }))))
+        Ok(Some(Event::CatalogRead(Box::new(BackupSummary { catalog, needed, earlier_windows, base }))))
     }
 
     /// Reads the previous Pod's last segment header, so that this Pod can continue from it.
@@ -163,7 +151,7 @@ impl StorageWatcher {
     /// Returns `Superseded` once a later Pod has stored a segment.
     fn look_for_successor(&self, archive: &Archive) -> Result<Option<Event>> {
         let journal = archive.cluster_journal(&self.cluster);
-        for run in journal.runs()?.iter().filter(|run| **run > self.run) {
+        for run in journal.runs()?.iter().filter(|run| **run > self.run && !run.starts_with(&self.run)) {
             if journal.last_sequence(run)?.is_some() {
                 return Ok(Some(Event::Superseded));
             }
