@@ -1,7 +1,7 @@
 //! Follows each primary: starts and stops its stream reader, detects clients blocked in `WAITAOF`, and
 //! acknowledges their writes once they are stored.
 //!
-//! A *round* is one poll of all primaries. A journal segment is *closed* once its contents are final
+//! A *round* is one poll of all primaries, or of the busy ones. A journal segment is *closed* once its contents are final
 //! and its upload starts. The *fence* is the operator's split-brain protection, which keeps a client
 //! blocked in `WAIT`.
 
@@ -48,6 +48,8 @@ struct Follower {
     retry_at: Instant,
     /// When the primary last replied in a round.
     seen_at: Instant,
+    /// The offset up to which the bytes that were read may be writes.
+    written_offset: u64,
     /// The end offset of the last write before the latest `REPLCONF GETACK`, which a primary sends when a client
     /// blocks in `WAIT` or `WAITAOF`. The next round clears it, and adds it to `awaited` if the client seems to be
     /// in `WAITAOF`.
@@ -131,6 +133,11 @@ impl Followers {
         let Some(follower) = self.all.get_mut(&piece.id) else { return };
         // A reader sends an empty piece to signal that it has connected.
         follower.is_connected |= piece.bytes.is_empty();
+        // The bytes from before the connection are unknown, and so is a command that has not ended yet.
+        let end = piece.from + piece.bytes.len() as u64;
+        let may_end_in_write = piece.bytes.is_empty() || piece.read < end;
+        follower.written_offset =
+            follower.written_offset.max(if may_end_in_write { end } else { piece.last_write });
         if piece.asks_for_ack {
             follower.requested_offset = Some(recorder.last_write(&piece.id));
         }
@@ -146,6 +153,17 @@ impl Followers {
     /// Whether this primary's stream is being read.
     pub(super) fn is_connected(&self, observed: &ObservedPrimary) -> bool {
         self.all.get(&observed.primary.end.id).is_some_and(|follower| follower.is_connected)
+    }
+
+    /// Whether the stream with this replication ID is being read, and all writes that it has delivered are
+    /// acknowledged. Every other primary is *busy*.
+    pub(super) fn is_idle(&self, id: &str) -> bool {
+        self.all.get(id).is_some_and(|follower| {
+            follower.is_connected
+                && follower.written_offset <= follower.last_ack.0
+                && follower.awaited.is_none()
+                && follower.requested_offset.is_none_or(|offset| offset <= follower.closed_offset)
+        })
     }
 
     /// Starts, updates or stops a primary's reader, based on a fresh observation.
@@ -182,8 +200,8 @@ impl Followers {
         }
     }
 
-    /// Stops and then removes the readers of long-unresponsive primaries. A primary that missed the
-    /// round started at `round_start` gets no acknowledgements and triggers no early segment.
+    /// Stops and then removes the readers of long-unresponsive primaries. A primary that was not read afresh in
+    /// the round started at `round_start` gets no acknowledgements and triggers no early segment.
     pub(super) fn prune(&mut self, round_start: Instant) {
         for unresponsive in self.all.values_mut().filter(|follower| follower.seen_at < round_start) {
             (unresponsive.confirmable, unresponsive.may_acknowledge) = (0, false);
@@ -264,6 +282,7 @@ impl Follower {
             is_connected: false,
             retry_at,
             seen_at: retry_at,
+            written_offset: 0,
             requested_offset: None,
             awaited: None,
             confirmable: 0,

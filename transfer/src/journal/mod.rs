@@ -1,8 +1,9 @@
 //! Records the journal: reads every primary's replication stream, and stores the streams in segments.
 //!
-//! The main loop owns the [`Recorder`]. In each *round* it queries all primaries for their offsets and
-//! slots, and then acknowledges the stored writes. *Closing* a segment finalizes its contents and starts
-//! its upload. Anything that can block for long runs on a separate thread.
+//! The main loop owns the [`Recorder`]. In each *round* it queries primaries for their offsets and slots, and then
+//! acknowledges the stored writes. Routine rounds cover all primaries. The further rounds for a client in `WAITAOF`
+//! cover only those with unacknowledged writes. *Closing* a segment finalizes its contents and starts its upload.
+//! Anything that can block for long runs on a separate thread.
 
 mod clock;
 mod environment;
@@ -11,11 +12,14 @@ mod link;
 mod nodes;
 mod observed_primary;
 mod outbox;
+mod poller;
 mod status_tracker;
 mod storage_watcher;
+mod times;
+mod uploader;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
@@ -34,30 +38,16 @@ use self::observed_primary::ObservedPrimary;
 use self::outbox::Outbox;
 use self::status_tracker::StatusTracker;
 use self::storage_watcher::{Expectations, StorageWatcher};
+use self::times::{ROUND_INTERVAL, Round, SEARCH_ROUND_INTERVAL, Times};
 use crate::archive::Journal;
 use crate::error::{Error, Result};
 use crate::progress::Progress;
 
-/// Interval between rounds while clients are writing. This is the precision of point-in-time recovery.
-const ROUND_INTERVAL: Duration = Duration::from_millis(100);
-/// Interval between rounds while the cluster is idle.
-const IDLE_ROUND_INTERVAL: Duration = Duration::from_millis(500);
-/// Interval between rounds after a primary is lost. The new primary must be found quickly, because its
-/// backlog may be small.
-const SEARCH_ROUND_INTERVAL: Duration = Duration::from_millis(40);
-/// How long to keep using [`SEARCH_ROUND_INTERVAL`].
-const SEARCH_DURATION: Duration = Duration::from_secs(30);
-/// Maximum interval between rounds just after a client's write has started waiting for a replica. The write
-/// can only be acknowledged once a round shows that the replica has it.
-const URGENT_ROUND_INTERVAL: Duration = Duration::from_millis(2);
 /// Maximum age of the last round for acknowledging a newly stored segment's writes without running another
 /// round. The replies within a single round can already be older than this.
 const MAX_ROUND_AGE: Duration = Duration::from_millis(20);
 /// How long to wait for the streams to reach the round's offsets before closing a segment.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(20);
-/// Minimum and maximum interval between an idle cluster's heartbeat segments, which prove that there
-/// were no writes. The interval grows with the time since the last write.
-const HEARTBEAT_BOUNDS: (Duration, Duration) = (Duration::from_secs(2), Duration::from_mins(1));
 /// How long a new Pod waits to be reading from all primaries before it stores its first segment anyway. The
 /// previous journal Pod exits when it sees that segment.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -116,25 +106,11 @@ struct JournalLoop {
     outbox: Outbox,
     status: StatusTracker,
     times: Times,
-    /// Whether to run the next round immediately.
-    wants_round: bool,
+    /// The round to run immediately, if any.
+    wanted_round: Option<Round>,
     /// Whether to close the next segment immediately, to record a state change.
     wants_segment: bool,
     shutdown: Option<Shutdown>,
-}
-
-/// Timestamps used to schedule rounds and segments.
-struct Times {
-    start: Instant,
-    /// When the last round started.
-    round: Instant,
-    /// When the last segment was closed.
-    segment: Instant,
-    /// When the last write arrived. Initially the Pod's start time.
-    write: Instant,
-    /// When a reader last stopped, which starts the search for its primary's successor. Initially the Pod's start
-    /// time.
-    search: Instant,
 }
 
 /// A shutdown in progress: the Pod stores its buffered writes and then exits.
@@ -159,6 +135,7 @@ impl JournalLoop {
             pieces: piece_sender,
             events: event_sender.clone(),
             buffered_bytes: AtomicUsize::new(0),
+            merged_segments: AtomicU64::new(0),
             limit: (archive.memory_limit / 4)
                 .clamp(BUFFER_BOUNDS.0, BUFFER_BOUNDS.1)
                 .try_into()
@@ -176,7 +153,7 @@ impl JournalLoop {
         let totals = last.as_ref().map(|last| last.bookmark.clone()).unwrap_or_default();
         let mut clock = Clock::after(totals.at);
         let started_at = clock.now();
-        let (first, start) = (Bookmark { segment: SegmentId { run, sequence: 0 }, ..totals }, Instant::now());
+        let first = Bookmark { segment: SegmentId { run, sequence: 0 }, ..totals };
         Ok(Self {
             environment: Arc::clone(environment),
             interval,
@@ -197,8 +174,8 @@ impl JournalLoop {
                 upload_error: None,
                 follow_problem: None,
             },
-            times: Times { start, round: start, segment: start, write: start, search: start },
-            wants_round: true,
+            times: Times::starting_now(),
+            wanted_round: Some(Round::All),
             wants_segment: false,
             shutdown: None,
         })
@@ -207,9 +184,7 @@ impl JournalLoop {
     /// Sleeps until an event arrives or a round may be due, and then processes pending pieces and
     /// events.
     fn wait(&mut self) {
-        let due = self.times.round + self.round_interval();
-        let pause =
-            if self.wants_round { Duration::ZERO } else { due.saturating_duration_since(Instant::now()) };
+        let pause = self.next_round().1.saturating_duration_since(Instant::now());
         let first = self.events.recv_timeout(pause.min(ROUND_INTERVAL)).ok();
         let events: Vec<Event> = first.into_iter().chain(self.events.try_iter()).collect();
         // Process pieces first, because a reader's last pieces must precede its `Disconnected` event.
@@ -227,7 +202,9 @@ impl JournalLoop {
 
     fn take_piece(&mut self, piece: Piece) {
         // An empty piece signals that a reader has connected.
-        self.wants_round |= piece.bytes.is_empty();
+        if piece.bytes.is_empty() {
+            self.wanted_round = Some(Round::All);
+        }
         if piece.last_write > 0 {
             self.times.write = Instant::now();
         }
@@ -239,7 +216,9 @@ impl JournalLoop {
         match event {
             Event::Wake => {}
             Event::Dialed(address, connection) => {
-                self.wants_round |= connection.is_ok();
+                if connection.is_ok() {
+                    self.wanted_round = Some(Round::All);
+                }
                 self.nodes.note_connection_attempt(&address, connection);
             }
             Event::Disconnected(id) => {
@@ -248,7 +227,7 @@ impl JournalLoop {
                 // The shard may have lost all its nodes. Store its last writes now, so that it can be
                 // restored with them.
                 self.wants_segment |= self.outbox.first_queued_write().is_some();
-                (self.times.search, self.wants_round) = (Instant::now(), true);
+                (self.times.search, self.wanted_round) = (Instant::now(), Some(Round::All));
             }
             Event::Stored => {
                 let Some(upload) = self.outbox.take_stored() else { return };
@@ -259,7 +238,7 @@ impl JournalLoop {
                 if self.times.round.elapsed() < MAX_ROUND_AGE {
                     self.followers.acknowledge();
                 } else {
-                    self.wants_round = true;
+                    self.wanted_round.get_or_insert(Round::Busy);
                 }
             }
             Event::UploadFailed(why) => self.status.upload_error = Some(why),
@@ -292,7 +271,7 @@ impl JournalLoop {
     fn step(&mut self) -> Option<Result<()>> {
         let deadline = self.environment.deadline();
         self.check_for_shutdown(deadline);
-        let no_upload = self.outbox.upload.is_none();
+        let no_upload = self.outbox.in_flight.is_empty();
         let is_drained = no_upload && self.outbox.first_queued_write().is_none();
         if let Some(shutdown) = &self.shutdown {
             // Under load the queue never drains, so leave newer writes to the next Pod.
@@ -304,17 +283,16 @@ impl JournalLoop {
                 return Some(shutdown.result.clone());
             }
         }
-        let may_close = no_upload && (self.is_segment_due() || self.followers.is_ack_requested());
-        if self.wants_round || may_close || self.times.round.elapsed() >= self.round_interval() {
-            let mut primaries = self.run_round();
-            if no_upload && self.is_segment_due() {
-                // Writes on a primary that is importing slots can only be confirmed one round late. Run
-                // that round now, so that this segment can confirm them.
-                if primaries.iter().any(|primary| !primary.incoming.is_empty()) {
-                    primaries = self.run_round();
-                }
-                self.close_segment(&primaries);
+        let round = self.due_round()?;
+        let mut primaries = self.run_round(round);
+        let has_waiter = self.status.stored.is_some() && self.followers.has_waiter_for_next_segment();
+        if self.may_close_segment() && (has_waiter || self.is_routine_segment_due()) {
+            // Writes on a primary that is importing slots can only be confirmed one round late. Run
+            // that round now, so that this segment can confirm them.
+            if primaries.iter().any(|primary| !primary.incoming.is_empty()) {
+                primaries = self.run_round(Round::All);
             }
+            self.close_segment(&primaries);
         }
         None
     }
@@ -345,23 +323,36 @@ impl JournalLoop {
         self.followers.is_connecting() || !self.recorder.recorded_slots().is_all()
     }
 
-    fn round_interval(&self) -> Duration {
-        let replica_wait = self.followers.shortest_replica_wait();
-        if let Some(waited) = replica_wait.filter(|waited| *waited < ROUND_INTERVAL) {
-            waited.min(URGENT_ROUND_INTERVAL)
-        } else if self.is_searching() && self.times.search.elapsed() < SEARCH_DURATION {
-            SEARCH_ROUND_INTERVAL
-        } else if self.recorder.has_unobserved_writes() || replica_wait.is_some() {
-            ROUND_INTERVAL
-        } else {
-            IDLE_ROUND_INTERVAL
+    /// Returns the next scheduled round and when it is due.
+    fn next_round(&self) -> (Round, Instant) {
+        match self.wanted_round {
+            Some(round) => (round, self.times.round),
+            None => self.times.next_round(self.followers.shortest_replica_wait(), self.is_searching()),
         }
     }
 
-    /// Whether to close a segment now. The first segment normally waits until all primaries are being read. Later
-    /// ones are due for a state change, a shutdown, a full queue or a client in `WAITAOF`, after `interval` if
-    /// there were writes, and otherwise as a heartbeat.
-    fn is_segment_due(&self) -> bool {
+    /// Returns the round to run now, if any. Every segment is preceded by one.
+    fn due_round(&self) -> Option<Round> {
+        let has_room = self.may_close_segment();
+        let has_waiter = self.followers.is_ack_requested() || self.followers.has_waiter_for_next_segment();
+        let (scheduled, at) = self.next_round();
+        let round = [
+            (at <= Instant::now()).then_some(scheduled),
+            (has_room && has_waiter).then_some(Round::Busy),
+            (has_room && self.is_routine_segment_due()).then_some(Round::All),
+        ];
+        let round = round.into_iter().flatten().max()?;
+        Some(if self.recorder.are_shards_independent() && !self.is_searching() { round } else { Round::All })
+    }
+
+    fn may_close_segment(&self) -> bool {
+        self.outbox.has_room() && !self.shutdown.as_ref().is_some_and(|shutdown| shutdown.has_final_segment)
+    }
+
+    /// Whether to close a segment now, even if no client waits for it. The first segment normally waits until all
+    /// primaries are being read. Later ones are due for a state change, a shutdown or a full queue, after
+    /// `interval` if there were writes, and otherwise as a heartbeat.
+    fn is_routine_segment_due(&self) -> bool {
         // `status.stored` is `None` until this Pod has stored its first segment.
         if self.status.stored.is_none() && self.shutdown.is_none() {
             let has_waited =
@@ -374,22 +365,20 @@ impl JournalLoop {
         has_state_change
             || (self.shutdown.is_some() && waited >= SEARCH_ROUND_INTERVAL)
             || self.outbox.is_full()
-            || self.followers.has_waiter_for_next_segment()
             || ((has_writes || self.outbox.first_queued_write().is_some()) && waited >= self.interval)
-            || waited
-                >= self
-                    .times
-                    .segment
-                    .saturating_duration_since(self.times.write)
-                    .clamp(HEARTBEAT_BOUNDS.0, HEARTBEAT_BOUNDS.1)
-                    .max(self.interval)
+            || waited >= self.times.heartbeat_interval().max(self.interval)
     }
 
-    /// Observes all primaries, and returns those whose streams are being read.
-    fn run_round(&mut self) -> Vec<Primary> {
-        (self.times.round, self.wants_round) = (Instant::now(), false);
-        let observations = self.nodes.survey(self.is_searching());
-        let importers = self.nodes.poll_again(&migration_targets(&observations));
+    /// Observes the primaries, and returns those whose streams are being read.
+    fn run_round(&mut self, round: Round) -> Vec<Primary> {
+        (self.times.round, self.wanted_round) = (Instant::now(), None);
+        let is_busy = |observed: &ObservedPrimary| !self.followers.is_idle(&observed.primary.end.id);
+        let observations = match round {
+            Round::All => self.nodes.survey(self.is_searching(), is_busy),
+            Round::Busy => self.nodes.poll_primaries(is_busy),
+        };
+        let targets = migration_targets(&observations);
+        let importers = self.nodes.poll_primaries(|observed| targets.contains(&observed.primary.node));
         let (at, followers) = (self.clock.now(), &self.followers);
         let followed = |polled: &[ObservedPrimary]| -> Vec<Primary> {
             polled
@@ -400,9 +389,26 @@ impl JournalLoop {
         };
         let primaries = followed(&observations);
         self.recorder.observe(&primaries, &followed(&importers), at);
+        match round {
+            Round::All => self.note_full_round(&observations),
+            Round::Busy => self.recorder.note_skipped(|id| {
+                followers.is_idle(id) && primaries.iter().all(|primary| primary.end.id != id)
+            }),
+        }
+        for observed in observations.iter().filter(|observed| observed.is_fresh) {
+            self.followers.update(observed, &mut self.recorder, at);
+        }
+        self.followers.prune(self.times.round);
+        self.followers.acknowledge();
+        primaries
+    }
+
+    /// Draws the conclusions that need a view of all primaries.
+    fn note_full_round(&mut self, observations: &[ObservedPrimary]) {
+        self.times.full_round = self.times.round;
         let has_other_reader = observations
             .iter()
-            .any(|observed| observed.readers > u64::from(followers.is_connected(observed)));
+            .any(|observed| observed.readers > u64::from(self.followers.is_connected(observed)));
         // Another reader may be the previous or the next journal Pod, which the storage watcher then looks for.
         // Only clear the flag if all primaries replied, because an unresponsive primary may still have another
         // reader.
@@ -419,12 +425,6 @@ impl JournalLoop {
                 observed.primary.slots
             )
         });
-        for observed in &observations {
-            self.followers.update(observed, &mut self.recorder, at);
-        }
-        self.followers.prune(self.times.round);
-        self.followers.acknowledge();
-        primaries
     }
 
     /// Tells the recorder which encryption keys the Secret currently holds. An unusable Secret is
@@ -452,7 +452,7 @@ impl JournalLoop {
         let at = self.clock.now();
         self.check_keys(at);
         let header = self.outbox.close_segment(&mut self.recorder, at);
-        self.followers.note_closed(header);
+        self.followers.note_closed(&header);
         (self.times.segment, self.wants_segment) = (Instant::now(), false);
         if let Some(shutdown) = &mut self.shutdown {
             let is_covered = |end: &StreamPosition| {

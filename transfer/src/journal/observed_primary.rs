@@ -1,4 +1,4 @@
-//! Reads the node state that the journal needs, in a single pipeline.
+//! The state of a primary that the journal needs, and how to derive it from the replies.
 
 use std::collections::BTreeMap;
 
@@ -10,12 +10,16 @@ use valkey_cluster_core::model::transfer::journal::{
 use valkey_cluster_core::model::valkey_config::MAXMEMORY_RECORD;
 use valkey_cluster_core::model::writes::{MAX_LAG, MIN_REPLICAS};
 use valkey_cluster_core::model::{Fingerprint, NodeId, Slots};
-use valkey_cluster_core::protocol::{Direction, Flag, Info, NodeLine, Replication, parse_cluster_nodes};
+use valkey_cluster_core::protocol::{Direction, Info, NodeLine, Replication};
 
 use crate::error::{Error, Result};
-use crate::node::{Connection, Value, node_address};
+
+/// The command that reads the settings for [`ObservedPrimary::parse`].
+pub(super) const GET_SETTINGS: [&str; 6] =
+    ["CONFIG", "GET", MIN_REPLICAS, MAX_LAG, CONFIRMATION_POLICY, MAXMEMORY_RECORD];
 
 /// A primary's self-reported state.
+#[derive(Clone)]
 pub(super) struct ObservedPrimary {
     pub(super) address: String,
     pub(super) primary: Primary,
@@ -25,6 +29,9 @@ pub(super) struct ObservedPrimary {
     /// Whether the primary is shutting down and waiting for its replicas.
     pub(super) is_shutting_down: bool,
     pub(super) clients: WaitaofStats,
+    /// Whether all of this was read in the current round. Otherwise the round has only shown that the primary's offset
+    /// and its list of replicas are unchanged, which is not enough to acknowledge anything.
+    pub(super) is_fresh: bool,
 }
 
 /// Statistics that indicate whether a client is blocked in `WAITAOF`.
@@ -39,64 +46,51 @@ pub(super) struct WaitaofStats {
     pub(super) kill_calls: u64,
 }
 
-/// The parsed reply from a primary or replica.
-pub(super) struct NodeReply {
-    pub(super) id: NodeId,
-    /// The IDs and addresses of the nodes in the `CLUSTER NODES` reply.
-    pub(super) listed: Vec<(NodeId, String)>,
-    /// The primary's state, or `None` for a replica.
-    pub(super) observed: Option<ObservedPrimary>,
+impl ObservedPrimary {
+    /// Builds the state of the node at `address`; `None` if it is a replica. `myself` is its own line in `CLUSTER
+    /// NODES`, which lists `listed` replicas for it. `storage` is the fingerprint of this Pod's storage location.
+    pub(super) fn parse(
+        address: &str,
+        (info, settings): (&Info, &BTreeMap<String, String>),
+        (myself, listed): (&NodeLine, usize),
+        storage: &Fingerprint,
+    ) -> Result<Option<Self>> {
+        let Replication::Primary { replicas, .. } = info.replication()? else { return Ok(None) };
+        let readers = info.count("connected_slaves").saturating_sub(replicas.len() as u64);
+        let online = replicas.iter().filter(|replica| replica.online);
+        let replicas = Replicas {
+            online: online
+                .map(|line| Replica {
+                    ip: line.ip,
+                    offset: line.offset,
+                    lag_s: line.lag.max(0).unsigned_abs(),
+                })
+                .collect(),
+            listed,
+            confirm_policy: ConfirmationPolicy::in_settings(settings),
+            condition: WriteCondition::in_settings(settings).ok_or_else(incomplete_reply)?,
+        };
+        let mut primary = parse_primary(myself, info, &replicas, storage)?;
+        // A refill gets the usual `maxmemory`, so one that is only lowered for a while needs no new backup.
+        primary.maxmemory = recorded_maxmemory(settings).unwrap_or(primary.maxmemory);
+        Ok(Some(Self {
+            address: address.to_owned(),
+            primary,
+            replicas,
+            readers,
+            is_shutting_down: info.get("shutdown_in_milliseconds").is_some(),
+            clients: WaitaofStats {
+                blocked: info.count("blocked_clients"),
+                waitaof_calls: info.calls("waitaof"),
+                kill_calls: info.calls("client|kill"),
+            },
+            is_fresh: true,
+        }))
+    }
 }
 
-/// Sends the queries in one packet, so that the offset and the slots are read at the same instant.
-pub(super) fn send_queries(node: &mut Connection) -> Result<()> {
-    let commands: [&[&str]; 3] = [
-        &["INFO", "server", "clients", "memory", "replication", "keyspace", "commandstats"],
-        &["CLUSTER", "NODES"],
-        &["CONFIG", "GET", MIN_REPLICAS, MAX_LAG, CONFIRMATION_POLICY, MAXMEMORY_RECORD],
-    ];
-    node.send_all(commands)
-}
-
-/// Reads the replies to [`send_queries`]. `storage` is the fingerprint of this Pod's storage location.
-pub(super) fn read_reply(node: &mut Connection, storage: &Fingerprint) -> Result<NodeReply> {
-    let info = Info::parse(&node.expect_reply()?.text())?;
-    let lines = parse_cluster_nodes(&node.expect_reply()?.text())?;
-    let config_items: Vec<String> = node.expect_reply()?.items().iter().map(Value::text).collect();
-    let settings = config_items.as_chunks::<2>().0.iter().cloned().map(<(_, _)>::from).collect();
-    let incomplete = || Error::Interrupted("its reply is incomplete".to_owned());
-    let myself = lines.iter().find(|line| line.has_flag(Flag::Myself)).ok_or_else(incomplete)?;
-    let known_nodes = lines.iter().filter(|line| !line.has_flag(Flag::Handshake));
-    let listed = known_nodes.filter_map(|line| Some((line.id.clone(), node_address(line, node)?))).collect();
-    let Replication::Primary { replicas, .. } = info.replication()? else {
-        return Ok(NodeReply { id: myself.id.clone(), listed, observed: None });
-    };
-    let readers = info.count("connected_slaves").saturating_sub(replicas.len() as u64);
-    let online = replicas.iter().filter(|replica| replica.online);
-    let replicas = Replicas {
-        online: online
-            .map(|line| Replica { ip: line.ip, offset: line.offset, lag_s: line.lag.max(0).unsigned_abs() })
-            .collect(),
-        listed: lines.iter().filter(|line| line.primary.as_ref() == Some(&myself.id)).count(),
-        confirm_policy: ConfirmationPolicy::in_settings(&settings),
-        condition: WriteCondition::in_settings(&settings).ok_or_else(incomplete)?,
-    };
-    let mut primary = parse_primary(myself, &info, &replicas, storage)?;
-    // A refill gets the usual `maxmemory`, so one that is only lowered for a while needs no new backup.
-    primary.maxmemory = recorded_maxmemory(&settings).unwrap_or(primary.maxmemory);
-    let observed = ObservedPrimary {
-        address: node.address().to_owned(),
-        primary,
-        replicas,
-        readers,
-        is_shutting_down: info.get("shutdown_in_milliseconds").is_some(),
-        clients: WaitaofStats {
-            blocked: info.count("blocked_clients"),
-            waitaof_calls: info.calls("waitaof"),
-            kill_calls: info.calls("client|kill"),
-        },
-    };
-    Ok(NodeReply { id: myself.id.clone(), listed, observed: Some(observed) })
+pub(super) fn incomplete_reply() -> Error {
+    Error::Interrupted("its reply is incomplete".to_owned())
 }
 
 fn parse_primary(
