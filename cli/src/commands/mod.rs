@@ -72,7 +72,7 @@ pub async fn run(arguments: Arguments) -> Result<bool> {
         Command::Logs { name, follow, shard, tail, operator } => {
             logs::run(&connection, &name, logs::LogSelection { follow, shard, tail, operator }).await
         }
-        Command::Top { name, slots: false } => top::run(&connection, &name).await,
+        Command::Top { name, slots: false } => Box::pin(top::run(&connection, &name)).await,
         Command::Top { name, slots: true } => top::show_slots(&connection, &name).await,
         Command::Bundle { name, output } => bundle::run(&connection, &name, output).await,
         Command::Probe(arguments) => probe::run(&connection, &arguments).await,

@@ -9,7 +9,7 @@ use valkey_cluster_core::report::recorded_state;
 
 use crate::render::journal::JournalView;
 use crate::render::status::cluster_arguments;
-use crate::render::text::format_age;
+use crate::render::text::{format_age, format_duration};
 
 /// Returns the warnings to show before rewinding to `to`.
 ///
@@ -44,20 +44,39 @@ pub fn describe_discarded(
     {
         warnings.push(format!("That includes the {} just after {}.", flush.command, flush.before));
     }
-    warnings.push(
-        "Clients get errors until the data is loaded. A second rewind can bring the writes back.".to_owned(),
-    );
+    warnings.push(format!(
+        "Clients get errors {}. A second rewind can bring the writes back.",
+        describe_downtime(cluster, to)
+    ));
     Ok(warnings)
+}
+
+/// Says for how long a rewind to `to` closes the cluster, with an estimate if the status has one.
+fn describe_downtime(cluster: &ValkeyCluster, to: Timestamp) -> String {
+    let journal = cluster.status.as_ref().and_then(JournalView::of);
+    let estimate = match journal.and_then(|journal| journal.downtime_seconds(to)) {
+        Some((likely, highest)) if highest > 2 * likely => format!(
+            ", which takes about {} (up to {} if writes came in bursts)",
+            format_duration(likely),
+            format_duration(highest)
+        ),
+        Some((likely, _)) => format!(", which takes about {}", format_duration(likely)),
+        None => String::new(),
+    };
+    format!("until the data is loaded{estimate}")
 }
 
 /// Returns a note if a manifest sets the rewind annotation.
 pub(super) fn for_change(old: &ValkeyCluster, new: &ValkeyCluster) -> Option<String> {
     let last = old.status.as_ref().and_then(|status| recorded_state(status).rewind);
     match new_request(new.annotations().get(REWIND)?, &old.uid()?, last.as_ref()) {
-        Ok(request) => Some(format!(
-            "the {REWIND} annotation discards all writes since {}, and clients get errors until the data is loaded",
-            request?.to.rfc_3339()
-        )),
+        Ok(request) => {
+            let to = Timestamp::from_millisecond(request?.to.0).ok()?;
+            let downtime = describe_downtime(old, to);
+            Some(format!(
+                "the {REWIND} annotation discards all writes since {to}, and clients get errors {downtime}"
+            ))
+        }
         Err(why) => Some(format!("the {REWIND} annotation is ignored because {why}")),
     }
 }

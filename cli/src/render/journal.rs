@@ -48,6 +48,20 @@ impl<'a> JournalView<'a> {
                 .any(|gap| time.as_second() > gap.from.0.as_second() && is_before(&gap.until))
     }
 
+    /// Returns the likely and the highest downtime of a rewind to `time`, in seconds. The likely one assumes that
+    /// the writes between two backups were spread evenly.
+    pub fn downtime_seconds(&self, time: Timestamp) -> Option<(i64, i64)> {
+        let downtimes = &self.status.rewind_downtimes;
+        let index = downtimes.partition_point(|downtime| downtime.from.0 <= time).saturating_sub(1);
+        let downtime = downtimes.get(index)?;
+        let until =
+            downtimes.get(index + 1).map(|next| &next.from).or(self.status.last_restorable_time.as_ref())?;
+        let period = (until.0.as_second() - downtime.from.0.as_second()).max(1);
+        let elapsed = (time.as_second() - downtime.from.0.as_second()).clamp(0, period);
+        let replay = (downtime.max_seconds - downtime.min_seconds).saturating_mul(elapsed) / period;
+        Some((downtime.min_seconds + replay, downtime.max_seconds))
+    }
+
     /// Returns the recent `FLUSHALL` and `FLUSHDB` calls, oldest first.
     pub fn flushes(&self) -> &[Flush] {
         &self.status.flushes

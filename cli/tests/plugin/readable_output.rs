@@ -84,11 +84,20 @@ fn rewind_describes_discarded_writes() {
         "lastRestorableTime": at("09:00:00"),
         "gaps": [{ "from": at("02:00:00"), "until": at("03:00:00") }],
         "flushes": [{ "command": "FLUSHALL", "before": at("04:00:00.5") }],
+        "rewindDowntimes": [
+            { "from": at("01:00:00"), "minSeconds": 10, "maxSeconds": 12 },
+            { "from": at("05:00:00"), "minSeconds": 20, "maxSeconds": 420 },
+        ],
     } }))
     .unwrap();
     let describe =
         |time| describe_discarded(&cluster, at(time).parse().unwrap(), at("10:00:00").parse().unwrap());
     assert!(describe("04:00:00.5").unwrap()[1].contains("includes the FLUSHALL"));
+    for (time, estimate) in
+        [("04:30:00", "about 11 s."), ("05:36:00", "about 80 s (up to 7 min"), ("09:30:00", "about 7 min.")]
+    {
+        assert!(describe(time).unwrap()[1].contains(estimate), "{:?}", describe(time));
+    }
     assert!(describe("02:00:00.9").is_ok(), "the last partial second of a window should be accepted");
     for (time, why) in [("00:59:00", "outside"), ("02:30:00", "outside"), ("11:00:00", "in the future")] {
         assert!(describe(time).unwrap_err().contains(why), "{time}");

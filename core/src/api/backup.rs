@@ -62,9 +62,9 @@ pub struct BackupSpec {
     pub service_account_name: Option<String>,
 
     /// Resources for backup and journal Pods. By default they request 100m CPU and 128Mi, with a
-    /// 1Gi limit (minimum 32Mi), a quarter of which buffers the journal. A backup needs 64Mi plus
-    /// 24Mi per shard read in parallel (up to eight, or all with `consistency: Cluster`). 64Mi per
-    /// shard allows four parallel uploads.
+    /// 1Gi limit (minimum 32Mi), a quarter of which buffers the journal. A backup reads one shard
+    /// per 128Mi in parallel, up to 64, or eight per core of a CPU limit. `consistency: Cluster`
+    /// reads all, and needs 64Mi plus 24Mi per shard.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "super::spec::resources_schema")]
     pub resources: Option<ResourceRequirements>,
@@ -79,7 +79,7 @@ pub struct KeepSpec {
     #[schemars(range(min = 1, max = 10000))]
     pub last: i32,
 
-    /// Keeps all backups up to this age (default 0).
+    /// Keeps backups up to this age (default 0), and with `continuous`, a recovery window this long.
     #[serde(default)]
     #[schemars(range(min = 0, max = 36500))]
     pub days: i32,

@@ -47,6 +47,11 @@ pub struct ContinuousStatus {
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub flushes: Vec<Flush>,
 
+    /// Estimated downtime of a rewind, by the backup that it starts from, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
+    pub rewind_downtimes: Vec<RewindDowntime>,
+
     /// Why the last Pod failed. Cleared on recovery.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_error: Option<String>,
@@ -79,6 +84,22 @@ pub struct Flush {
 
     /// The `pointInTime` just before the flush.
     pub before: String,
+}
+
+/// Estimate for the times from one backup to the next.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+#[schemars(inline)]
+pub struct RewindDowntime {
+    /// First such time.
+    #[schemars(with = "embedded::Time")]
+    pub from: Time,
+
+    /// Downtime for the first time.
+    pub min_seconds: i64,
+
+    /// Downtime for the last time.
+    pub max_seconds: i64,
 }
 
 impl ContinuousStatus {

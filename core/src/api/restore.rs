@@ -46,8 +46,8 @@ pub struct RestoreSpec {
     #[schemars(length(min = 1, max = 253))]
     pub service_account_name: Option<String>,
 
-    /// Resources for the restore Pod, which needs 256Mi plus the largest value. Inherited from
-    /// `spec.backup`, with the same defaults.
+    /// Resources for the restore Pod, which needs 256Mi plus the largest value. Each further
+    /// 96Mi loads one shard in parallel. Inherited from `spec.backup`, with the same defaults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "super::spec::resources_schema")]
     pub resources: Option<ResourceRequirements>,

@@ -5,11 +5,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use super::names::{condition_reason, event_reason};
 use super::transfer_runs::{EndedRun, ended_run, recorded_run};
 use super::types::{api_time, moment_of};
-use crate::api::journal_status::{CONTINUOUS_BACKUP_READY, ContinuousStatus, Flush, Period};
+use crate::api::journal_status::{CONTINUOUS_BACKUP_READY, ContinuousStatus, Flush, Period, RewindDowntime};
 use crate::api::{StatusReason, ValkeyClusterStatus};
 use crate::model::event::EventNote;
 use crate::model::in_sync::InSyncSet;
-use crate::model::transfer::journal::{JournalReport, SegmentId, Span};
+use crate::model::transfer::journal::{Downtime, JournalReport, SegmentId, Span};
 use crate::model::transfer::{
     JOURNAL_TIMEOUT_MS, JournalRecord, RestoreReason, TransferKind, TransferResult, TransferState, Work,
 };
@@ -56,7 +56,7 @@ pub(super) fn continuous_status(
     Some(status)
 }
 
-/// Updates `status.last_segment`, the newest journal segment known to be stored. A run is the series of segments
+/// Updates `status.last_segment`, the newest journal segment known to be stored. A run is a series of segments
 /// written by one journal Pod.
 ///
 /// While all slots are being recorded and can be replayed (`is_whole`), the field is only updated when the last
@@ -93,8 +93,8 @@ fn rounded_windows(report: &JournalReport) -> Vec<(Time, Time)> {
     earlier.chain(&report.windows).filter_map(round_inwards).collect()
 }
 
-/// Copies the restorable times, gaps and flushes into the status. If the journal is healthy and only the last
-/// restorable time has advanced, that is deferred until it has advanced by `MIN_STATUS_ADVANCE_MS`.
+/// Copies the restorable times, gaps, flushes and downtimes into the status. If the journal is healthy and only the
+/// last restorable time has advanced, that is deferred until it has advanced by `MIN_STATUS_ADVANCE_MS`.
 fn update_windows(status: &mut ContinuousStatus, report: &JournalReport) {
     let windows = rounded_windows(report);
     // If rounding to whole seconds leaves no window, report one exact time instead.
@@ -118,12 +118,20 @@ fn update_windows(status: &mut ContinuousStatus, report: &JournalReport) {
         flushes: flushes.collect(),
         ..status.clone()
     };
+    let rewind_downtimes: Vec<_> = report.downtimes.iter().map(rewind_downtime).collect();
+    let newest_backup = |downtimes: &[RewindDowntime]| downtimes.last().map(|newest| newest.from.clone());
+    let has_new_backup = newest_backup(&rewind_downtimes) != newest_backup(&status.rewind_downtimes);
     let recorded = status.last_restorable_time.as_ref().map(moment_of);
     let is_recent = recorded
         .is_some_and(|recorded| (0..MIN_STATUS_ADVANCE_MS).contains(&moment_of(last).since(recorded)));
-    if new != *status || !is_recent || !report.is_whole || report.problem.is_some() {
-        *status = ContinuousStatus { last_restorable_time: Some(last.clone()), ..new };
+    if new != *status || has_new_backup || !is_recent || !report.is_whole || report.problem.is_some() {
+        *status = ContinuousStatus { last_restorable_time: Some(last.clone()), rewind_downtimes, ..new };
     }
+}
+
+fn rewind_downtime(downtime: &Downtime) -> RewindDowntime {
+    let (min_seconds, max_seconds) = (downtime.min_ms / 1000, downtime.max_ms / 1000);
+    RewindDowntime { from: api_time(downtime.from), min_seconds, max_seconds }
 }
 
 /// Reads the journal state back from the status.

@@ -2,7 +2,7 @@
 
 use valkey_cluster_core::api::ValkeyClusterStatus;
 use valkey_cluster_core::api::rewind_status::RewindState;
-use valkey_cluster_core::model::transfer::journal::{JournalReport, Span};
+use valkey_cluster_core::model::transfer::journal::{Downtime, JournalReport, Span};
 use valkey_cluster_core::model::transfer::{RewindRequest, TransferResult, TransferState};
 use valkey_cluster_core::model::{Moment, RecordedState};
 
@@ -207,6 +207,17 @@ fn windows_reflect_storage_contents() {
     );
     c.change(&["journal gap"]);
     assert_eq!(reported_windows(&mut c), [], "no window should remain without a base backup");
+}
+
+#[test]
+fn downtimes_are_written_for_each_new_backup() {
+    let mut c = cluster_with_journal();
+    let mut reported = |from, max_ms| {
+        journal(&mut c).downtimes = vec![Downtime { from: Moment(from), min_ms: 9000, max_ms }];
+        c.pass();
+        c.status.backup.as_ref().unwrap().continuous.as_ref().unwrap().rewind_downtimes[0].max_seconds
+    };
+    assert_eq!([reported(800_000, 9000), reported(800_000, 10_000), reported(900_000, 11_000)], [9, 9, 11]);
 }
 
 #[test]

@@ -325,7 +325,9 @@ versions:
                   properties:
                     days:
                       default: 0
-                      description: Keeps all backups up to this age (default 0).
+                      description: >-
+                        Keeps backups up to this age (default 0), and with `continuous`, a recovery
+                        window this long.
                       format: int32
                       maximum: 36500.0
                       minimum: 0.0
@@ -377,7 +379,7 @@ versions:
                   - Refill
                   type: string
                 resources:
-                  description: "Resources for backup and journal Pods. By default they request 100m CPU and 128Mi, with a 1Gi limit (minimum 32Mi), a quarter of which buffers the journal. A backup needs 64Mi plus 24Mi per shard read in parallel (up to eight, or all with `consistency: Cluster`). 64Mi per shard allows four parallel uploads."
+                  description: "Resources for backup and journal Pods. By default they request 100m CPU and 128Mi, with a 1Gi limit (minimum 32Mi), a quarter of which buffers the journal. A backup reads one shard per 128Mi in parallel, up to 64, or eight per core of a CPU limit. `consistency: Cluster` reads all, and needs 64Mi plus 24Mi per shard."
                   properties:
                     limits:
                       additionalProperties:
@@ -2499,8 +2501,9 @@ versions:
                     rule: "!has(self.storage.encryption)"
                 resources:
                   description: >-
-                    Resources for the restore Pod, which needs 256Mi plus the largest value.
-                    Inherited from `spec.backup`, with the same defaults.
+                    Resources for the restore Pod, which needs 256Mi plus the largest value. Each
+                    further 96Mi loads one shard in parallel. Inherited from `spec.backup`, with the
+                    same defaults.
                   properties:
                     limits:
                       additionalProperties:
@@ -3342,6 +3345,30 @@ versions:
                       description: Name of the journal Pod.
                       nullable: true
                       type: string
+                    rewindDowntimes:
+                      description: Estimated downtime of a rewind, by the backup that it starts from, oldest first.
+                      items:
+                        description: Estimate for the times from one backup to the next.
+                        properties:
+                          from:
+                            description: First such time.
+                            format: date-time
+                            type: string
+                          maxSeconds:
+                            description: Downtime for the last time.
+                            format: int64
+                            type: integer
+                          minSeconds:
+                            description: Downtime for the first time.
+                            format: int64
+                            type: integer
+                        required:
+                        - from
+                        - maxSeconds
+                        - minSeconds
+                        type: object
+                      type: array
+                      x-kubernetes-list-type: atomic
                   type: object
                 failedVerification:
                   description: >-
