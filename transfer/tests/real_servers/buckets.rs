@@ -26,7 +26,7 @@ use crate::support::{
 #[track_caller]
 pub(crate) fn assert_usable(archive: &Archive) {
     let storage = &archive.storage;
-    storage.put("a/0/file", b"content".to_vec()).unwrap();
+    storage.put("a/0/file", "content".into()).unwrap();
     assert!(storage.list("").map(|listing| listing.folders).unwrap().contains(&"a".to_owned()));
     assert_eq!(storage.get("a/0/file").unwrap().unwrap().bytes, b"content");
     storage.delete("a/other").unwrap();
@@ -213,7 +213,7 @@ fn azure_authenticates_with_workload_identity() {
         .with_variable("AZURE_AUTHORITY_HOST", &format!("{}/", server.endpoint))
         .with_variable("AZURE_TENANT_ID", "tenant")
         .with_variable("AZURE_CLIENT_ID", "client");
-    pod.open(&storage).unwrap().storage.put("file", b"content".to_vec()).unwrap();
+    pod.open(&storage).unwrap().storage.put("file", "content".into()).unwrap();
     assert_eq!(server.count_objects(), 1);
 }
 
@@ -279,7 +279,7 @@ fn distinguishes_gateway_404_from_missing_file() {
     });
     let storage = bucket.archive().storage;
     assert_eq!(storage.get("a/file"), Ok(None));
-    storage.put("a/file", b"content".to_vec()).unwrap();
+    storage.put("a/file", "content".into()).unwrap();
     assert!(matches!(storage.get("a/file"), Err(Error::Unreachable(_))));
 }
 

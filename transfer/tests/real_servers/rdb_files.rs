@@ -147,7 +147,7 @@ fn retries_failed_range_requests() {
     let bucket = Bucket::start(move |request| {
         (request.is("GET", ".rdb") && requests.fetch_add(1, SeqCst) % 5 == 1).then_some(Fault::BrokenBody)
     });
-    bucket.archive().storage.put("dump.rdb", save_rdb(&source.primaries[0])).unwrap();
+    bucket.archive().storage.put("dump.rdb", save_rdb(&source.primaries[0]).into()).unwrap();
     let bucket_root = Storage { path: String::new(), ..s3_storage(s3_bucket(&bucket.endpoint)) };
     let loaded = pod_with_s3_key()
         .load_files(&target, bucket_root, &["shop/cache/*.rdb"], KeyFilter::default())

@@ -156,7 +156,7 @@ fn by_hand_waitaof_vs_storage_write() {
             };
             median((0..200).map(timed).collect())
         };
-        let baseline = median_ms(Box::new(|| archive.storage.put("probe", vec![0; 1000]).unwrap()));
+        let baseline = median_ms(Box::new(|| archive.storage.put("probe", vec![0; 1000].into()).unwrap()));
         for clients in [1, 16] {
             let client = || {
                 let mut node = connect(cluster.primaries[0].addr());

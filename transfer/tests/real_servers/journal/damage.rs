@@ -18,20 +18,25 @@ use crate::support::{
 
 /// Returns all segment files under a directory, sorted.
 pub(super) fn segments_in(folder: &Path) -> Vec<PathBuf> {
-    let mut segments = Vec::new();
+    files_with(folder, "seg")
+}
+
+/// Returns all files with this extension under a directory, sorted.
+pub(super) fn files_with(folder: &Path, extension: &str) -> Vec<PathBuf> {
+    let mut files = Vec::new();
     for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
         if path.is_dir() {
-            segments.extend(segments_in(&path));
-        } else if path.extension().is_some_and(|extension| extension == "seg") {
-            segments.push(path);
+            files.extend(files_with(&path, extension));
+        } else if path.extension().is_some_and(|actual| actual == extension) {
+            files.push(path);
         }
     }
-    segments.sort();
-    segments
+    files.sort();
+    files
 }
 
 /// Increments a key `count` times. Waiting for each confirmation puts each write in its own segment.
-pub(super) fn write_segments(source: &Cluster, count: usize) {
+pub(crate) fn write_segments(source: &Cluster, count: usize) {
     let mut node = connect(source.primaries[0].addr());
     for _ in 0..count {
         durable_increment(&mut node, "count", "30000").unwrap();

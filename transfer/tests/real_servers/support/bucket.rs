@@ -7,6 +7,7 @@ use std::fmt::Write as _;
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use jiff::Timestamp;
 use reqwest::Url;
@@ -28,6 +29,8 @@ pub(crate) struct Request {
     pub(crate) url: Url,
     /// Headers, keyed by lowercase name.
     pub(crate) headers: BTreeMap<String, String>,
+    /// The client's port, which identifies the connection.
+    pub(crate) port: u16,
 }
 
 impl Request {
@@ -53,6 +56,10 @@ pub(crate) enum Fault {
     BrokenBody,
     /// The upload is stored with one corrupted byte.
     ChangedByte,
+    /// The request is carried out, but never answered.
+    NoResponse,
+    /// The connection carries only this many bytes per second.
+    Throttled(u32),
 }
 
 impl Fault {
@@ -67,8 +74,32 @@ impl Fault {
     }
 }
 
-/// Each object's content and modification time, by key.
-type Objects = BTreeMap<String, (Arc<Vec<u8>>, Timestamp)>;
+/// The contents of a bucket.
+#[derive(Default)]
+struct Objects {
+    /// Each object's content and modification time, by key.
+    by_key: BTreeMap<String, (Arc<Vec<u8>>, Timestamp)>,
+    /// The keys of deleted objects, if their directories stay listed.
+    delete_markers: Option<BTreeSet<String>>,
+    /// The number of requests, and the bytes in their responses.
+    traffic: (usize, usize),
+}
+
+impl Objects {
+    fn count_response(&mut self, bytes: usize) {
+        self.traffic = (self.traffic.0 + 1, self.traffic.1 + bytes);
+    }
+
+    /// Returns whether the object existed.
+    fn delete(&mut self, key: &str) -> bool {
+        let deleted = self.by_key.remove_entry(key).map(|(key, _)| key);
+        if let Some(markers) = &mut self.delete_markers {
+            markers.extend(deleted.clone());
+        }
+        deleted.is_some()
+    }
+}
+
 type FaultInjector = dyn Fn(&Request) -> Option<Fault> + Send + Sync;
 
 /// A server on loopback. It runs until the tests end.
@@ -98,11 +129,34 @@ impl Bucket {
     }
 
     pub(crate) fn count_objects(&self) -> usize {
-        self.objects.lock().unwrap().len()
+        self.objects.lock().unwrap().by_key.len()
+    }
+
+    /// Returns the total size of the objects whose keys end with `suffix`, in bytes.
+    pub(crate) fn stored_bytes(&self, suffix: &str) -> usize {
+        let objects = self.objects.lock().unwrap();
+        objects
+            .by_key
+            .iter()
+            .filter(|(key, _)| key.ends_with(suffix))
+            .map(|(_, (bytes, _))| bytes.len())
+            .sum()
+    }
+
+    /// Runs `work`, and returns the number of requests and of downloaded bytes meanwhile.
+    pub(crate) fn traffic_of(&self, work: impl FnOnce()) -> (usize, usize) {
+        self.objects.lock().unwrap().traffic = (0, 0);
+        work();
+        self.objects.lock().unwrap().traffic
+    }
+
+    /// Keeps listing the directories of these keys and of all that are deleted later, as a versioned `MinIO` does.
+    pub(crate) fn add_delete_markers(&self, keys: impl IntoIterator<Item = String>) {
+        self.objects.lock().unwrap().delete_markers.get_or_insert_default().extend(keys);
     }
 
     pub(crate) fn clear(&self) {
-        self.objects.lock().unwrap().clear();
+        self.objects.lock().unwrap().by_key.clear();
     }
 }
 
@@ -134,6 +188,7 @@ fn serve(stream: TcpStream, objects: &Mutex<Objects>, injector: &FaultInjector) 
         if let Some(Fault::ChangedByte) = fault {
             body[5] ^= 1;
         }
+        let uploaded = body.len();
         let (status, body, modified) = match &fault {
             Some(Fault::Reset) => return Ok(()),
             Some(Fault::Reply(status, text)) => {
@@ -153,6 +208,14 @@ fn serve(stream: TcpStream, objects: &Mutex<Objects>, injector: &FaultInjector) 
             }
             None => (status, String::new(), &body[..]),
         };
+        match fault {
+            Some(Fault::NoResponse) => return io::copy(&mut stream, &mut io::sink()).map(drop),
+            Some(Fault::Throttled(rate)) => {
+                std::thread::sleep(Duration::from_secs_f64((uploaded + body.len()) as f64 / f64::from(rate)));
+            }
+            _ => {}
+        }
+        objects.lock().unwrap().count_response(body.len());
         let (length, modified) = (body.len(), modified.strftime("%a, %d %b %Y %H:%M:%S GMT"));
         let head = format!(
             "HTTP/1.1 {status} -\r\n{content_range}Content-Length: {length}\r\nETag: \"0\"\r\nLast-Modified: {modified}\r\n\r\n"
@@ -188,7 +251,8 @@ pub(crate) fn read_request(stream: &mut BufReader<TcpStream>) -> io::Result<(Req
     let url = Url::parse(&format!("http://{}", headers["host"])).unwrap().join(parsed.path.unwrap()).unwrap();
     let mut body = vec![0; headers.get("content-length").map_or(0, |length| length.parse().unwrap())];
     stream.read_exact(&mut body)?;
-    Ok((Request { method: parsed.method.unwrap().to_owned(), url, headers }, body))
+    let port = stream.get_ref().peer_addr()?.port();
+    Ok((Request { method: parsed.method.unwrap().to_owned(), url, headers, port }, body))
 }
 
 /// Handles a request. Returns the status, the body and the object's modification time.
@@ -196,12 +260,12 @@ fn handle_request(request: &Request, body: Vec<u8>, objects: &mut Objects) -> (u
     let (key, now) = (request.key(), Timestamp::now());
     match request.method.as_str() {
         "PUT" => {
-            objects.insert(key, (Arc::new(body), now));
+            objects.by_key.insert(key, (Arc::new(body), now));
             (200, Arc::default(), now)
         }
-        "DELETE" => (objects.remove(&key).map_or(404, |_| 204), Arc::default(), now),
+        "DELETE" => (if objects.delete(&key) { 204 } else { 404 }, Arc::default(), now),
         _ if key.is_empty() => (200, Arc::new(listing(request, objects).into_bytes()), now),
-        _ => objects.get(&key).map_or((404, Arc::default(), now), |(bytes, modified_at)| {
+        _ => objects.by_key.get(&key).map_or((404, Arc::default(), now), |(bytes, modified_at)| {
             (200, Arc::clone(bytes), *modified_at)
         }),
     }
@@ -210,8 +274,12 @@ fn handle_request(request: &Request, body: Vec<u8>, objects: &mut Objects) -> (u
 fn listing(request: &Request, objects: &Objects) -> String {
     let query: BTreeMap<_, _> = request.url.query_pairs().collect();
     let (prefix, mut folders, mut xml) = (&*query["prefix"], BTreeSet::new(), String::new());
-    for (key, (bytes, modified_at)) in objects {
-        let Some(rest) = key.strip_prefix(prefix) else { continue };
+    for key in objects.delete_markers.iter().flatten().filter(|_| query.contains_key("delimiter")) {
+        folders
+            .extend(key.strip_prefix(prefix).and_then(|rest| rest.split_once('/')).map(|(folder, _)| folder));
+    }
+    for (key, (bytes, modified_at)) in objects.by_key.range(prefix.to_owned()..) {
+        let Some(rest) = key.strip_prefix(prefix) else { break };
         if let Some((folder, _)) = rest.split_once('/').filter(|_| query.contains_key("delimiter")) {
             folders.insert(folder);
         } else {

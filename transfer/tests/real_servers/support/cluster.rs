@@ -113,6 +113,9 @@ impl Cluster {
         }
         if replicas > 0 && !is_standalone {
             config = config.with_lines("cluster-ping-interval 200");
+        } else if shards > 3 {
+            // Otherwise some nodes wait half the node timeout to learn each other's slots.
+            config = config.with_lines("cluster-ping-interval 1000");
         }
         let mut subnet = Subnet::claim(PORT);
         let mut start = |_| Server::start(Command::new(program), (subnet.next_ip(), PORT).into(), &config);

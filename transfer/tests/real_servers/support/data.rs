@@ -3,6 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ring::digest::{Context, SHA256};
+use ring::rand::{SecureRandom as _, SystemRandom};
+use valkey_cluster_core::model::Slots;
+use valkey_cluster_core::model::slots::slot_of;
 use valkey_cluster_transfer::{Connection, Value};
 
 use super::{Client, Cluster};
@@ -159,4 +162,28 @@ fn digest(values: &[Vec<u8>]) -> String {
         hash.update(value);
     }
     hex::encode(&hash.finish().as_ref()[..8])
+}
+
+/// Returns a hash tag, with its braces, that maps to a shard of a cluster whose slots have not moved.
+pub(crate) fn tag_of(cluster: &Cluster, shard: usize) -> String {
+    let slots = Slots::share(shard.try_into().unwrap(), cluster.primaries.len().try_into().unwrap());
+    (0..u16::MAX)
+        .map(|number| format!("{{{number}}}"))
+        .find(|tag| slots.contains(slot_of(tag.as_bytes())))
+        .unwrap()
+}
+
+/// Returns bytes that cannot be compressed.
+pub(crate) fn random_bytes(count: usize) -> Vec<u8> {
+    let mut bytes = vec![0; count];
+    SystemRandom::new().fill(&mut bytes).unwrap();
+    bytes
+}
+
+/// Writes `count` keys to a shard, each with `size` bytes that cannot be compressed.
+pub(crate) fn fill_shard(cluster: &Cluster, shard: usize, (count, size): (usize, usize)) {
+    let (tag, mut node) = (tag_of(cluster, shard), super::connect(cluster.primaries[shard].addr()));
+    for number in 0..count {
+        node.call(&[b"SET", format!("{tag}{size}:{number}").as_bytes(), &random_bytes(size)]).unwrap();
+    }
 }

@@ -1,11 +1,13 @@
 //! A backup directory that lets tests fail or block storage requests.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::{Mutex, mpsc};
 use std::time::Duration;
 
+use bytes::Bytes;
 use tempfile::TempDir;
 use valkey_cluster_core::model::transfer::{
     self, BackedUp, BackupChoice, Consistency, KeyFilter, Loaded, RdbFiles, Retention, Task,
@@ -193,12 +195,16 @@ struct HookedStorage<H> {
 }
 
 impl<H: Fn(&str) -> Result<()> + Send + Sync> Storage for HookedStorage<H> {
-    fn put(&self, path: &str, bytes: Vec<u8>) -> Result<()> {
+    fn put(&self, path: &str, bytes: Bytes) -> Result<()> {
         (self.hook)(&format!("put {path}")).and_then(|()| self.files.put(path, bytes))
     }
 
     fn get(&self, path: &str) -> Result<Option<StoredFile>> {
         (self.hook)(&format!("get {path}")).and_then(|()| self.files.get(path))
+    }
+
+    fn get_range(&self, path: &str, range: Range<u64>) -> Result<Vec<u8>> {
+        (self.hook)(&format!("get {path}")).and_then(|()| self.files.get_range(path, range))
     }
 
     fn delete(&self, path: &str) -> Result<()> {

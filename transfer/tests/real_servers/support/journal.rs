@@ -1,15 +1,15 @@
 //! Runs the journal Pod as a thread, with the test acting as the operator.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use valkey_cluster_core::model::Moment;
 use valkey_cluster_core::model::transfer::journal::JournalReport;
 use valkey_cluster_core::model::transfer::{BackupChoice, Consistency, JournalLink, Loaded, Retention, Task};
-use valkey_cluster_core::resources::system_users::JOURNAL_USER;
+use valkey_cluster_core::resources::system_users::{BACKUP_USER, JOURNAL_USER};
 use valkey_cluster_transfer::archive::Archive;
-use valkey_cluster_transfer::{Access, Environment, Progress, Result, record_journal};
+use valkey_cluster_transfer::{Access, Environment, Progress, Result, check_rewind, record_journal};
 
 use super::{Cluster, back_up_retaining, restore_backup, wait_until};
 
@@ -27,8 +27,16 @@ pub(crate) fn restore_at(target: &Cluster, archive: &Archive, time: Moment) -> R
     restore_backup(&target.task(), archive, (&BackupChoice::At(time, Box::new(BackupChoice::Latest)), false))
 }
 
+/// Checks and loads a rewind to `time`, as the two Pods of a rewind do.
+pub(crate) fn rewind(cluster: &Cluster, archive: &Archive, time: Moment) {
+    let task = with_journal(cluster.task());
+    check_rewind(&task, &Cluster::access(BACKUP_USER), archive, time, &Progress::default()).unwrap();
+    let choice = BackupChoice::At(time, Box::new(BackupChoice::LatestOwn));
+    assert_eq!(restore_backup(&task, archive, (&choice, false)).unwrap().warning, None);
+}
+
 struct TestEnvironment {
-    archive: Arc<Archive>,
+    archive: Mutex<Arc<Archive>>,
     /// When the Pod must exit. Setting it starts the shutdown.
     deadline: OnceLock<Instant>,
 }
@@ -39,7 +47,7 @@ impl Environment for TestEnvironment {
     }
 
     fn archive(&self) -> Result<Arc<Archive>> {
-        Ok(Arc::clone(&self.archive))
+        Ok(Arc::clone(&self.archive.lock().unwrap()))
     }
 
     fn deadline(&self) -> Option<Instant> {
@@ -62,7 +70,8 @@ impl JournalPod {
     }
 
     pub(crate) fn from_task(task: Task, archive: Archive, interval: Duration) -> Self {
-        let environment = Arc::new(TestEnvironment { archive: Arc::new(archive), deadline: OnceLock::new() });
+        let environment =
+            Arc::new(TestEnvironment { archive: Mutex::new(Arc::new(archive)), deadline: OnceLock::new() });
         let (task, progress) = (with_journal(task), Arc::new(Progress::default()));
         let (thread_task, thread_environment, thread_progress) =
             (task.clone(), Arc::clone(&environment) as Arc<dyn Environment>, Arc::clone(&progress));
@@ -79,6 +88,11 @@ impl JournalPod {
         this
     }
 
+    /// Simulates a change of the mounted Secrets.
+    pub(crate) fn switch_to(&self, archive: Archive) {
+        *self.environment.archive.lock().unwrap() = Arc::new(archive);
+    }
+
     pub(crate) fn report(&self) -> JournalReport {
         self.progress.journal()
     }
@@ -88,7 +102,7 @@ impl JournalPod {
     pub(crate) fn back_up_on_request(&self) {
         wait_until("the journal asks for a backup", || self.report().wants_backup.is_some());
         let settings = (&Retention::new(9, 0), Consistency::Shard);
-        back_up_retaining(&self.task, &self.environment.archive, settings).unwrap();
+        back_up_retaining(&self.task, &self.environment.archive().unwrap(), settings).unwrap();
         self.wait_until_ready();
     }
 

@@ -13,7 +13,9 @@ use std::time::{Duration, Instant};
 use valkey_cluster_transfer::Result;
 
 pub(crate) use cluster::{Client, Cluster, call, connect, count, redis, save_rdb, valkey, when_ready};
-pub(crate) use data::{assert_equal, contents, contents_at, fill, fill_large, fill_valkey_9};
+pub(crate) use data::{
+    assert_equal, contents, contents_at, fill, fill_large, fill_shard, fill_valkey_9, random_bytes, tag_of,
+};
 pub(crate) use folder::{
     BackupFolder, KEY, PodMounts, back_up, back_up_pausing, back_up_retaining, on_volume, restore,
     restore_backup,
