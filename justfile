@@ -72,10 +72,11 @@ bench:
 bench-transfer:
     cargo test --workspace {{ optimised_transfer }} --test real_servers benchmark -- --ignored --nocapture --test-threads 1
 
-# Back up to Azurite and to fake-gcs-server; needs VALKEY_SERVERS, npm, Go and openssl
+# Back up to Azurite, fake-gcs-server and MinIO; needs VALKEY_SERVERS, npm, Go, micromamba, curl and openssl
 emulators:
     npm install --prefix target/emulators --no-audit --no-fund azurite@3.35.0 @azure/storage-blob@12.27.0
     GOBIN="$PWD/target/emulators" go install github.com/fsouza/fake-gcs-server@v1.56.1
+    micromamba create --yes --prefix "$PWD/target/emulators/minio" --channel conda-forge minio-server
     EMULATORS="$PWD/target/emulators" cargo test --workspace --test real_servers by_hand_emulator -- --ignored
 
 # Load every RDB file under a directory and compare the result with what a server loads; needs VALKEY_SERVERS, REDIS_7 and REDIS_8

@@ -1,20 +1,22 @@
-//! Tests backups against the Azure Blob Storage and Google Cloud Storage emulators. `just emulators`
-//! installs them and runs these tests.
+//! Tests backups against the Azure Blob Storage and Google Cloud Storage emulators, and against `MinIO`. `just
+//! emulators` installs them and runs these tests.
 
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
 
 use valkey_cluster_core::model::transfer::Consistency::Shard;
-use valkey_cluster_core::model::transfer::{AzureContainer, GcsBucket, Place, secret_keys};
+use valkey_cluster_core::model::transfer::{AzureContainer, GcsBucket, Place, Retention, secret_keys};
 use valkey_cluster_core::resources::pod::transfer::folders;
 use valkey_cluster_transfer::archive::Archive;
 
 use crate::buckets::assert_usable;
-use crate::support::bucket::{BUCKET, read_request, storage_in};
+use crate::journal::damage::write_segments;
+use crate::support::bucket::{BUCKET, SECRET_KEY, read_request, s3_bucket, s3_storage, storage_in};
+use crate::support::journal::{JournalPod, now, rewind, with_journal};
 use crate::support::{
-    Cluster, PodMounts, assert_equal, assert_refused, back_up, contents, fill, fill_large, restore, valkey,
-    wait_until, when_ready,
+    Cluster, PodMounts, assert_equal, assert_refused, back_up, back_up_retaining, contents, fill, fill_large,
+    restore, valkey, wait_until, when_ready,
 };
 
 /// Creates the container, and prints a shared access signature for it.
@@ -24,6 +26,14 @@ const [url, key, name] = process.argv.slice(1);
 const container = new BlobServiceClient(url, new StorageSharedKeyCredential('account', key)).getContainerClient(name);
 const terms = {permissions: ContainerSASPermissions.parse('rwdl'), expiresOn: new Date(Date.now() + 3600e3)};
 container.create().then(() => container.generateSasUrl(terms)).then(url => console.log(url.split('?')[1]));";
+
+/// Creates a versioned bucket whose objects nobody can delete for a day. Takes the bucket's URL and `KEY:SECRET`.
+const PREPARE_LOCKED_BUCKET: &str = r#"
+url=$1 login=$2
+put() { curl -fsS --noproxy '*' --retry 20 --retry-all-errors --retry-delay 1 -X PUT --aws-sigv4 aws:amz:us-east-1:s3 -u "$login" -H x-amz-content-sha256:UNSIGNED-PAYLOAD "$@"; }
+lock='<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention><Mode>COMPLIANCE</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration>'
+put -H x-amz-bucket-object-lock-enabled:true "$url"
+put -H "Content-MD5:$(printf %s "$lock" | openssl md5 -binary | base64)" --data-binary "$lock" "$url?object-lock=""#;
 
 struct Emulator(Child);
 
@@ -182,4 +192,46 @@ fn by_hand_emulator_gcs() {
         &key.to_string(),
     );
     assert_round_trip(&pod.open(&storage_in(Place::Gcs(place))).unwrap());
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS and EMULATORS"]
+fn by_hand_emulator_minio_with_object_lock() {
+    let data = tempfile::tempdir().unwrap();
+    let (_server, url) = Emulator::start("minio/bin/minio", |command, port| {
+        command.envs([("MINIO_ROOT_USER", "tester"), ("MINIO_ROOT_PASSWORD", SECRET_KEY)]);
+        command.envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off")]);
+        command.args(["server", "--address", &format!("127.0.0.1:{port}")]).arg(data.path())
+    });
+    let arguments =
+        ["-ec", PREPARE_LOCKED_BUCKET, "sh", &format!("{url}/{BUCKET}"), &format!("tester:{SECRET_KEY}")];
+    run_for_stdout(Command::new("sh").args(arguments));
+    let pod =
+        PodMounts::new().with_default_memory().with_file(folders::LOGIN, secret_keys::S3_KEY_ID, "tester");
+    let pod = pod.with_file(folders::LOGIN, secret_keys::S3_SECRET, SECRET_KEY);
+    let open = || pod.open(&s3_storage(s3_bucket(&url))).unwrap();
+    let [cluster] = when_ready([Cluster::start(&valkey("9."), (1, 0), "")]);
+    fill(&cluster);
+    let (journal, archive) = (JournalPod::with_base_backup(&cluster, open()), open());
+    for _ in 0..3 {
+        write_segments(&cluster, 510);
+        cluster.wait_for_forks();
+        let report =
+            back_up_retaining(&with_journal(cluster.task()), &archive, (&Retention::new(1, 0), Shard))
+                .unwrap();
+        assert_eq!((report.recent.len(), report.warning, report.findings), (1, None, Vec::new()));
+    }
+    write_segments(&cluster, 510);
+    let (time, expected) = (now(), contents(&cluster));
+    journal.wait_until_stored();
+    cluster.call_all("FLUSHALL");
+    journal.wait_until_stored();
+    let run = format!("journal/0123abcd/{}", journal.report().last_segment.unwrap().run);
+    drop(journal);
+    let merged = archive.storage.list(&format!("{run}/merged")).unwrap().files;
+    assert!(merged.first().is_some_and(|oldest| oldest.as_str() > "0000001000"), "{merged:?}");
+    assert_eq!(archive.storage.list(&format!("{run}/00000000")).unwrap().files, [""; 0]);
+    assert_eq!(archive.storage.list("").unwrap().files, ["emptied-0123abcd.json"]);
+    rewind(&cluster, &archive, time);
+    assert_equal(&cluster, &expected);
 }

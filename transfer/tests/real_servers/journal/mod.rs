@@ -2,8 +2,12 @@
 
 mod benchmark;
 mod confirmations;
-mod damage;
+mod costs;
+pub(crate) mod damage;
 mod history;
 mod incomplete_copy;
+mod merges;
+mod polling;
 mod recoveries;
 mod rewind;
+mod uploads;
