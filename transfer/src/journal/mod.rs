@@ -298,9 +298,9 @@ impl JournalLoop {
     }
 
     fn check_for_shutdown(&mut self, deadline: Option<Instant>) {
-        // Measure up to the last round, so that time during which this process was suspended does not
-        // count.
-        let silence = self.times.round.saturating_duration_since(self.nodes.last_reply_at);
+        // Measure up to the last round that asked all primaries, so that time during which this process was
+        // suspended does not count.
+        let silence = self.times.full_round.saturating_duration_since(self.nodes.last_reply_at);
         match deadline {
             Some(deadline)
                 if deadline <= Instant::now() + LAST_SEGMENT_MARGIN
@@ -366,7 +366,7 @@ impl JournalLoop {
             || (self.shutdown.is_some() && waited >= SEARCH_ROUND_INTERVAL)
             || self.outbox.is_full()
             || ((has_writes || self.outbox.first_queued_write().is_some()) && waited >= self.interval)
-            || waited >= self.times.heartbeat_interval().max(self.interval)
+            || waited >= self.times.heartbeat_interval(self.interval)
     }
 
     /// Observes the primaries, and returns those whose streams are being read.
@@ -454,6 +454,7 @@ impl JournalLoop {
         let header = self.outbox.close_segment(&mut self.recorder, at);
         self.followers.note_closed(&header);
         (self.times.segment, self.wants_segment) = (Instant::now(), false);
+        self.times.is_segment_partial = !all_replied;
         if let Some(shutdown) = &mut self.shutdown {
             let is_covered = |end: &StreamPosition| {
                 header.tracks.iter().any(|track| track.id == end.id && track.end >= end.offset)

@@ -36,6 +36,8 @@ pub(super) struct Times {
     pub(super) full_round: Instant,
     /// When the last segment was closed.
     pub(super) segment: Instant,
+    /// Whether that segment followed a round that did not cover all primaries.
+    pub(super) is_segment_partial: bool,
     /// When the last write arrived.
     pub(super) write: Instant,
     /// When a reader last stopped, which starts the search for its primary's successor.
@@ -45,7 +47,15 @@ pub(super) struct Times {
 impl Times {
     pub(super) fn starting_now() -> Self {
         let start = Instant::now();
-        Self { start, round: start, full_round: start, segment: start, write: start, search: start }
+        Self {
+            start,
+            round: start,
+            full_round: start,
+            segment: start,
+            is_segment_partial: false,
+            write: start,
+            search: start,
+        }
     }
 
     /// Returns the next round and when it is due. `replica_wait` is the shortest time that a client's write has been
@@ -66,8 +76,13 @@ impl Times {
         }
     }
 
-    /// Returns how long after the last segment an idle cluster needs the next one.
-    pub(super) fn heartbeat_interval(&self) -> Duration {
-        self.segment.saturating_duration_since(self.write).clamp(HEARTBEAT_BOUNDS.0, HEARTBEAT_BOUNDS.1)
+    /// Returns how long after the last segment an idle cluster needs the next one. After a partial segment,
+    /// that is soon despite a long configured `interval`, because the recovery window lacks its writes.
+    pub(super) fn heartbeat_interval(&self, interval: Duration) -> Duration {
+        if self.is_segment_partial {
+            return HEARTBEAT_BOUNDS.0;
+        }
+        let idle = self.segment.saturating_duration_since(self.write);
+        idle.clamp(HEARTBEAT_BOUNDS.0, HEARTBEAT_BOUNDS.1).max(interval)
     }
 }

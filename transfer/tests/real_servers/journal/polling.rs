@@ -1,5 +1,7 @@
 //! Tests that a confirmation costs the idle shards nothing, and that reusing node lists hides no change of slots.
 
+use std::time::Duration;
+
 use testkit::valkey::Server;
 use valkey_cluster_core::model::slots::slot_of;
 use valkey_cluster_core::resources::system_users::JOURNAL_USER;
@@ -20,7 +22,9 @@ fn confirmations_poll_only_written_shard() {
     const CONFIRMATIONS: u64 = 300;
     let [source, target] = when_ready([(3, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
     let folder = BackupFolder::new();
-    let pod = JournalPod::with_base_backup(&source, folder.plain());
+    // With this interval, only the confirmations themselves can extend the recovery window.
+    let pod = JournalPod::start(&source, folder.plain(), Duration::from_hours(1));
+    pod.back_up_on_request();
     source.call_all("CONFIG RESETSTAT");
     assert!((0..CONFIRMATIONS).all(|_| is_confirmed(&source.primaries[0], "30000")));
     assert!(calls(&source.primaries[0], "cluster|nodes") < CONFIRMATIONS / 2);
@@ -30,14 +34,18 @@ fn confirmations_poll_only_written_shard() {
     let (time, before) = (now(), contents(&source));
     wait_until("that time has passed", || now() > time);
     assert!(durable_increment(&mut connect(source.primaries[2].addr()), "a", "30000").is_some());
-    pod.wait_until_stored();
+    let wait_for_window =
+        |time| wait_until("the window covers the write", || pod.report().windows[0].until > time);
+    wait_for_window(time);
     assert_eq!(restore_at(&target, &folder.plain(), time).unwrap().warning, None);
     assert_equal(&target, &before);
 
     // After an upgrade, the operator may not have granted the permission for `ROLE` yet.
     source.call_all(&format!("ACL SETUSER {JOURNAL_USER} -role"));
+    let time = now();
+    wait_until("that time has passed", || now() > time);
     assert!(is_confirmed(&source.primaries[0], "30000"));
-    pod.wait_until_stored();
+    wait_for_window(time);
 }
 
 #[test]
