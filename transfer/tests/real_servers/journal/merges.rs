@@ -44,7 +44,8 @@ pub(super) fn rewind_across(cluster: &Cluster, count: usize) -> (usize, Duration
 fn rewind_reads_few_objects() {
     let [cluster] = when_ready([Cluster::start(&valkey("9."), (1, 0), "")]);
     let (requests, _) = rewind_across(&cluster, 1010);
-    assert!(requests < 200, "{requests} requests");
+    // Up to 99 segments may be unmerged. Without merges, each of the 1,010 would be read four times.
+    assert!(requests < 500, "{requests} requests");
 }
 
 /// Removes a file, or corrupts one of its bytes, while `check` runs.
@@ -160,7 +161,15 @@ fn refill_downloads_little_more_than_its_shard() {
         fill_shard(&source, shard, (1, SHARD_BYTES / 2));
         confirm(shard);
     }
-    wait_until("most segments are merged", || bucket.stored_bytes(".data") > 2 * SHARD_BYTES);
+    let last_sequence = |suffix| {
+        let key = bucket.keys().into_iter().rfind(|key| key.ends_with(suffix))?;
+        key.strip_suffix(suffix)?.rsplit(['/', '-']).next()?.parse::<u64>().ok()
+    };
+    let last_written = last_sequence(".seg");
+    wait_until("those segments are merged", || {
+        confirm(0);
+        last_sequence(".index") >= last_written
+    });
     drop(pod);
     let (expected, task) =
         (contents(&source), with_journal(Task { slots: Slots::share(0, 6), ..source.task() }));

@@ -55,7 +55,7 @@ fn unanswered_upload_is_repeated_before_any_later_one() {
             |request: &Request| (request.url.clone(), request.headers["x-amz-checksum-sha256"].clone());
         assert_eq!(identity(&uploads[0]), identity(&uploads[1]));
         assert_ne!(uploads[0].port, uploads[1].port);
-        assert!(uploads[1..].is_sorted_by(|a, b| a.url < b.url));
+        assert!(uploads[1..].is_sorted_by_key(|upload| upload.url.clone()));
         restore(&target.task(), &bucket.archive()).unwrap();
         assert_equal(&target, &contents(&source));
     }

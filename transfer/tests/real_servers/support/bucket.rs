@@ -132,15 +132,9 @@ impl Bucket {
         self.objects.lock().unwrap().by_key.len()
     }
 
-    /// Returns the total size of the objects whose keys end with `suffix`, in bytes.
-    pub(crate) fn stored_bytes(&self, suffix: &str) -> usize {
-        let objects = self.objects.lock().unwrap();
-        objects
-            .by_key
-            .iter()
-            .filter(|(key, _)| key.ends_with(suffix))
-            .map(|(_, (bytes, _))| bytes.len())
-            .sum()
+    /// Returns the keys of all objects, in order.
+    pub(crate) fn keys(&self) -> Vec<String> {
+        self.objects.lock().unwrap().by_key.keys().cloned().collect()
     }
 
     /// Runs `work`, and returns the number of requests and of downloaded bytes meanwhile.
