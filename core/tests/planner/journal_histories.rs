@@ -487,3 +487,15 @@ fn empty_shard_restart_requires_new_snapshot() {
         assert!(history.pod.recorder.needs_snapshot());
     }
 }
+
+#[test]
+fn first_confirmation_after_failover_needs_all_shards() {
+    let mut history = History::new(0);
+    history.settle();
+    assert!(history.pod.recorder.are_shards_independent());
+    history.fail_over(0);
+    let promoted = history.primary(0);
+    history.pod.recorder.resume(&promoted, history.now);
+    history.pod.recorder.observe(&[promoted], &[], history.now);
+    assert!(!history.pod.recorder.are_shards_independent());
+}

@@ -285,6 +285,10 @@ impl JournalLoop {
         }
         let round = self.due_round()?;
         let mut primaries = self.run_round(round);
+        // The round itself may have shown a change that makes confirmations depend on other shards.
+        if round == Round::Busy && !self.recorder.are_shards_independent() {
+            primaries = self.run_round(Round::All);
+        }
         let has_waiter = self.status.stored.is_some() && self.followers.has_waiter_for_next_segment();
         if self.may_close_segment() && (has_waiter || self.is_routine_segment_due()) {
             // Writes on a primary that is importing slots can only be confirmed one round late. Run

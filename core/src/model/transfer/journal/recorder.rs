@@ -272,12 +272,11 @@ impl Recorder {
     }
 
     /// Whether each primary's writes can be confirmed without observing the others. That is not so while slots are
-    /// moving, or until the writes to slots that have moved are confirmed.
+    /// moving, or until the writes from before a change of slots or epoch are confirmed.
     pub fn are_shards_independent(&self) -> bool {
-        self.connected_streams().all(|(stream, primary)| {
-            primary.incoming.is_empty()
-                && primary.outgoing.is_empty()
-                && stream.track.written_to == primary.slots
+        self.connected_streams().all(|(Stream { track, .. }, primary)| {
+            let is_moving_slots = !primary.incoming.is_empty() || !primary.outgoing.is_empty();
+            !is_moving_slots && track.epoch == primary.epoch && track.written_to == primary.slots
         })
     }
 
