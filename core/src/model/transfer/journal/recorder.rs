@@ -214,6 +214,8 @@ impl Recorder {
             let mut track = Track::beginning_at(&primary.end, now);
             // It is unknown when these slots started migrating in, so the whole stream is relevant.
             track.note_incoming(&primary.incoming, 0);
+            // The primary may write to these slots and give them away before its first claim.
+            track.written_to = primary.slots.or(&primary.incoming);
             // Treat the missed bytes as a write. That forces a claim into the next segment, and a replay detects
             // the gap because it cannot reach that claim.
             Stream {
