@@ -1,5 +1,6 @@
 //! The Secret with a user's generated password and connection details. Its keys follow
-//! <https://servicebinding.io/spec/core/1.1.0/#well-known-secret-entries>.
+//! <https://servicebinding.io/spec/core/1.1.0/#well-known-secret-entries>. Spring Cloud Bindings ignores `uri` and
+//! `username`, and reads `url` and `cluster.nodes` instead.
 
 use std::collections::BTreeMap;
 
@@ -24,6 +25,8 @@ const PREVIOUS_PASSWORD: &str = "previous-password";
 /// Secret key for a new password that has not reached all nodes yet.
 const NEXT_PASSWORD: &str = "next-password";
 const CA: &str = "ca.crt";
+/// Secret key whose presence makes Spring use a cluster client.
+const CLUSTER_NODES: &str = "cluster.nodes";
 
 /// Returns the DNS name that applications inside Kubernetes connect to.
 pub fn client_host(desired: &Desired) -> String {
@@ -148,7 +151,13 @@ impl Binding<'_> {
             let scheme = if has_tls { "rediss" } else { "redis" };
             let [user, password] =
                 [self.user.as_bytes(), &password.0].map(|part| percent_encode(part, NON_ALPHANUMERIC));
-            entries.push(("uri", format!("{scheme}://{user}:{password}@{host}:{CLIENT_PORT}")));
+            let uri = format!("{scheme}://{user}:{password}@{host}:{CLIENT_PORT}");
+            entries.extend([("uri", uri.clone()), ("url", uri)]);
+        }
+        if self.desired.access.has_standalone_clients {
+            data.remove(CLUSTER_NODES);
+        } else {
+            entries.push((CLUSTER_NODES, format!("{host}:{CLIENT_PORT}")));
         }
         if has_tls {
             entries.extend(self.ca.map(|ca| (CA, ca.to_owned())));
