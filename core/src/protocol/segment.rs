@@ -50,11 +50,7 @@ impl Segment {
     /// Returns the chunks with their bytes.
     pub fn chunks(&self) -> impl Iterator<Item = (&Chunk, &[u8])> {
         let mut rest = self.content.get(self.header_size..).unwrap_or_default();
-        self.header.chunks.iter().filter_map(move |chunk| {
-            let (bytes, later) = rest.split_at_checked(usize::try_from(chunk.length).ok()?)?;
-            rest = later;
-            Some((chunk, bytes))
-        })
+        self.header.chunks.iter().filter_map(move |chunk| Some((chunk, chunk.cut_from(&mut rest)?)))
     }
 }
 

@@ -266,7 +266,7 @@ impl Journal<'_> {
             }));
         }
         for entry in large.iter().filter(|entry| range.contains(&entry.sequence)) {
-            let size = entry.chunks.iter().map(|chunk| chunk.length).fold(0, u64::saturating_add);
+            let size = Chunk::total_len(&entry.chunks);
             let is_needed = entry.chunks.iter().any(|chunk| needed.includes(chunk));
             reads.push(if is_needed { Read::Original(id(entry.sequence), Some(size)) } else { Read::Skip });
         }
@@ -317,8 +317,7 @@ impl Copies {
         let mut rests: BTreeMap<&str, &[u8]> = ids.zip(streams.iter().map(Vec::as_slice)).collect();
         let mut chunks = Vec::new();
         for (sequence, chunk) in &self.chunks {
-            let length = usize::try_from(chunk.length).unwrap_or(usize::MAX);
-            let bytes = rests.get_mut(chunk.id.as_str()).and_then(|rest| rest.split_off(..length));
+            let bytes = rests.get_mut(chunk.id.as_str()).and_then(|rest| chunk.cut_from(rest));
             let bytes = bytes
                 .ok_or_else(|| Error::Damaged(format!("the copy of {} is too short", self.merge.first)))?;
             if self.range.contains(sequence) {

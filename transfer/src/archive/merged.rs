@@ -134,8 +134,7 @@ impl Merge {
         }
         self.copied += 1;
         for chunk in &header.chunks {
-            let length = usize::try_from(chunk.length).unwrap_or(usize::MAX);
-            let bytes = data.split_off(..length).unwrap_or_default();
+            let bytes = chunk.cut_from(&mut data).unwrap_or_default();
             match self.streams.iter_mut().find(|(id, _)| *id == chunk.id) {
                 Some((_, stream)) => stream.extend_from_slice(bytes),
                 None => self.streams.push((chunk.id.clone(), bytes.to_vec())),

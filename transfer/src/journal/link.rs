@@ -65,7 +65,7 @@ pub(super) struct ReaderContext {
     pub(super) buffered_bytes: AtomicUsize,
     /// The upper limit for `buffered_bytes`.
     pub(super) limit: usize,
-    /// The number of this Pod's segments whose merged copies are stored.
+    /// The number of the journal's segments whose merged copies are stored.
     pub(super) merged_segments: AtomicU64,
 }
 

@@ -130,12 +130,13 @@ impl JournalLoop {
         let (run, last) = (Journal::next_run_name(&runs)?, journal.header_to_continue(&runs)?);
         tracing::info!(run, "recording the journal");
         let ((event_sender, events), (piece_sender, pieces)) = (channel(), channel());
+        let totals = last.as_ref().map(|last| last.bookmark.clone()).unwrap_or_default();
         let context = Arc::new(ReaderContext {
             environment: Arc::clone(environment),
             pieces: piece_sender,
             events: event_sender.clone(),
             buffered_bytes: AtomicUsize::new(0),
-            merged_segments: AtomicU64::new(0),
+            merged_segments: AtomicU64::new(totals.merged_segments),
             limit: (archive.memory_limit / 4)
                 .clamp(BUFFER_BOUNDS.0, BUFFER_BOUNDS.1)
                 .try_into()
@@ -150,7 +151,6 @@ impl JournalLoop {
             events: event_sender.clone(),
         };
         std::thread::spawn(move || watcher.run());
-        let totals = last.as_ref().map(|last| last.bookmark.clone()).unwrap_or_default();
         let mut clock = Clock::after(totals.at);
         let started_at = clock.now();
         let first = Bookmark { segment: SegmentId { run, sequence: 0 }, ..totals };

@@ -30,8 +30,6 @@ pub(super) struct Outbox {
     queued_bytes: usize,
     /// The next segment's ID, and the journal's total number of segments and bytes so far.
     next: Bookmark,
-    /// The number of merged segments in the runs of earlier Pods.
-    inherited_merged: u64,
     /// The segments that are being stored, oldest first.
     pub(super) in_flight: VecDeque<Upload>,
 }
@@ -59,7 +57,6 @@ impl Outbox {
             context,
             queue: VecDeque::new(),
             queued_bytes: 0,
-            inherited_merged: first.merged_segments,
             next: first,
             in_flight: VecDeque::new(),
         }
@@ -114,8 +111,8 @@ impl Outbox {
         self.queued_bytes -= memory;
         let (chunks, pieces): (Vec<Chunk>, Vec<Vec<Vec<u8>>>) = chunks.into_iter().unzip();
         self.next.segments += 1;
-        self.next.bytes += chunks.iter().map(|chunk| chunk.length).sum::<u64>();
-        self.next.merged_segments = self.inherited_merged + self.context.merged_segments.load(SeqCst);
+        self.next.bytes += Chunk::total_len(&chunks);
+        self.next.merged_segments = self.context.merged_segments.load(SeqCst);
         let (header, confirmations) = recorder.close_segment(Bookmark { at, ..self.next.clone() }, chunks);
         self.next.segment = self.next.segment.next();
         drop(self.uploads.send((header.clone(), pieces.into_iter().flatten().collect())));

@@ -36,7 +36,7 @@ pub struct Header {
 impl Header {
     /// Returns the size of all chunks, in bytes.
     pub fn data_len(&self) -> u64 {
-        self.chunks.iter().map(|chunk| chunk.length).fold(0, u64::saturating_add)
+        Chunk::total_len(&self.chunks)
     }
 
     /// Returns the replication ids of the streams whose primaries are missing some of their shard's confirmed
@@ -88,6 +88,16 @@ pub struct Chunk {
 }
 
 impl Chunk {
+    /// Returns the size of these chunks, in bytes.
+    pub fn total_len(chunks: &[Self]) -> u64 {
+        chunks.iter().map(|chunk| chunk.length).fold(0, u64::saturating_add)
+    }
+
+    /// Cuts this chunk's bytes off the start of `data`. Returns `None` if that is too short.
+    pub fn cut_from<'a>(&self, data: &mut &'a [u8]) -> Option<&'a [u8]> {
+        data.split_off(..usize::try_from(self.length).ok()?)
+    }
+
     /// Returns the end offset.
     pub fn end(&self) -> u64 {
         self.from.saturating_add(self.length)
