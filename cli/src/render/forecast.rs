@@ -40,7 +40,7 @@ pub fn render_forecast(forecast: &Forecast, style: &Style) -> Vec<String> {
 fn describe_pods(forecast: &Forecast) -> String {
     let mut parts = Vec::new();
     if forecast.replaced > 0 {
-        let at_once = format_count(forecast.at_once.into(), "shard");
+        let at_once = format_count(forecast.at_once, "shard");
         let why = forecast.replacing.join(", ");
         parts.push(format!("{} replaced for {why}, {at_once} at a time", forecast.replaced));
     }

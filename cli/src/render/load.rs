@@ -51,7 +51,7 @@ pub fn render_moving_slots(cluster: &ValkeyCluster, style: &Style) -> Option<Vec
     let message = format!(
         "{activity} has been under way for {}, with {} left to move",
         format_age(record.planned_at.0, style.now),
-        format_count(moves.iter().map(|m| usize::from(m.slots.len())).sum(), "slot")
+        format_count(moves.iter().map(|m| m.slots.len()).sum::<u16>(), "slot")
     );
     let mut entries = vec![Entry::new(Tone::Busy, VERDICT_LABEL, message)];
     entries.extend(move_entries(&moves, describe_move));
@@ -184,7 +184,7 @@ fn round_entries(facts: &LoadFacts, layout: &Layout) -> Vec<Entry> {
         "would take the busiest shard from {} to {} of the mean, and move {} with about {}",
         busiest(&facts.owners),
         busiest(layout),
-        format_count(moves.iter().map(|m| usize::from(m.slots.len())).sum(), "slot"),
+        format_count(moves.iter().map(|m| m.slots.len()).sum::<u16>(), "slot"),
         format_bytes(moves.iter().map(|m| facts.load.bytes.sum(&m.slots)).sum())
     );
     let with_size = |m: &SlotMove| {

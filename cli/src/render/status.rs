@@ -78,7 +78,7 @@ fn addresses_line(cluster: &ValkeyCluster) -> Option<String> {
         if access.has_standalone_clients { ", and planned failovers disconnect them" } else { "" };
     Some(format!(
         "Clients connect to {}:{CLIENT_PORT} and are given {kind}{standalone_hint}{failover_hint}",
-        client_host(&desired)
+        client_host(&desired.key, access.has_standalone_clients)
     ))
 }
 

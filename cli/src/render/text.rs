@@ -3,7 +3,7 @@
 use console::measure_text_width;
 use k8s_openapi::jiff::Timestamp;
 use valkey_cluster_core::model::Moment;
-pub use valkey_cluster_core::model::quantity::format_bytes;
+pub use valkey_cluster_core::model::quantity::{format_bytes, format_count};
 
 use super::{Style, Tone};
 
@@ -90,9 +90,4 @@ pub fn format_duration(seconds: i64) -> String {
     let units = [(86_400, "d"), (3600, "h"), (60, "min")];
     let unit = units.into_iter().find(|(length, _)| seconds >= 2 * length);
     unit.map_or_else(|| format!("{seconds} s"), |(length, name)| format!("{} {name}", seconds / length))
-}
-
-/// Returns a number with its unit, such as `1 Pod` or `3 Pods`.
-pub fn format_count(number: usize, unit: &str) -> String {
-    format!("{number} {unit}{}", if number == 1 { "" } else { "s" })
 }

@@ -1,5 +1,7 @@
 //! Parses and formats Kubernetes quantities (512Mi, 1.5G, 500m, 1e3).
 
+use std::fmt::Display;
+
 /// The resource name for memory in limits and requests.
 pub const MEMORY: &str = "memory";
 
@@ -37,6 +39,12 @@ pub fn format_binary(bytes: u64) -> String {
     let units = [(30, "Gi"), (20, "Mi"), (10, "Ki")];
     let exact_unit = units.into_iter().find(|(shift, _)| bytes > 0 && bytes.trailing_zeros() >= *shift);
     exact_unit.map_or_else(|| bytes.to_string(), |(shift, unit)| format!("{}{unit}", bytes >> shift))
+}
+
+/// Returns a number with its unit, such as `1 Pod` or `3 Pods`.
+pub fn format_count(number: impl Display, unit: &str) -> String {
+    let number = number.to_string();
+    format!("{number} {unit}{}", if number == "1" { "" } else { "s" })
 }
 
 /// Formats a byte count with one decimal place, such as `4.8 GiB`.

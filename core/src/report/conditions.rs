@@ -16,6 +16,7 @@ use crate::api::journal_status::CONTINUOUS_BACKUP_READY;
 use crate::api::transfer_status::{BackupStatus, LastVerification};
 use crate::api::{State, StatusReason, ValkeyClusterStatus};
 use crate::model::advice::PROBLEM_SEPARATOR;
+use crate::model::quantity::format_count;
 use crate::model::transfer::RestoreReason;
 use crate::model::{BlockReason, Moment, SLOTS, Stage};
 use crate::plan::analysis::users;
@@ -339,7 +340,11 @@ fn users_condition(health: &Health<'_, '_>) -> Option<ConditionDraft> {
             format!("All {desired_count} users are configured on every node"),
         ),
         (1, _) => draft(false, condition_reason::APPLYING_USERS, "Configuring users on 1 node".to_owned()),
-        (n, _) => draft(false, condition_reason::APPLYING_USERS, format!("Configuring users on {n} nodes")),
+        (n, _) => draft(
+            false,
+            condition_reason::APPLYING_USERS,
+            format!("Configuring users on {}", format_count(n, "node")),
+        ),
     }
 }
 

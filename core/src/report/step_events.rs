@@ -6,6 +6,7 @@ use super::event_notes::{EventWithPod, event_note, normal_event, warning_event};
 use super::failed_steps::actionable_reason;
 use super::names::event_reason;
 use crate::api::{StatusReason, ValkeyClusterStatus};
+use crate::model::quantity::format_count;
 use crate::model::step::DeletionPrecondition;
 use crate::model::transfer::Work;
 use crate::model::{
@@ -180,9 +181,7 @@ fn event_for_node_step(step: &NodeStep, proposal: &Proposal) -> Option<StepEvent
     let Proposal { why, note, .. } = proposal;
     let noted = |on: &Target| format!("{} ({note})", on.pod);
     Some(match step {
-        NodeStep::Meet { on, with } => {
-            (2, event_reason::CLUSTER_MEET, "Introduced", format!("{} to {} nodes", on.pod, with.len()))
-        }
+        NodeStep::Meet { on, with } => meet_event(on, with.len()),
         NodeStep::AssignSlots { on, slots } => {
             (3, event_reason::PRIMARY_CREATED, "Assigned slots:", format!("{slots} to {}", on.pod))
         }
@@ -259,6 +258,10 @@ fn event_for_node_step(step: &NodeStep, proposal: &Proposal) -> Option<StepEvent
     })
 }
 
+fn meet_event(on: &Target, nodes: usize) -> StepEvent {
+    (2, event_reason::CLUSTER_MEET, "Introduced", format!("{} to {}", on.pod, format_count(nodes, "node")))
+}
+
 fn settings_event(on: &Target, names: &str) -> StepEvent {
     (5, event_reason::SETTINGS_APPLIED, "Applied without restart:", format!("{names} ({})", on.pod))
 }
@@ -268,7 +271,7 @@ fn tls_switch_event(nodes: usize, to: TlsMode) -> StepEvent {
         TlsMode::Tls => (event_reason::TLS_SWITCHED_ON, "Enabled TLS on"),
         TlsMode::Plain => (event_reason::TLS_SWITCHED_OFF, "Disabled TLS on"),
     };
-    (5, reason, prefix, format!("{nodes} nodes"))
+    (5, reason, prefix, format_count(nodes, "node"))
 }
 
 fn event_reason_for_object(object: Object, is_new_cluster: bool) -> Option<&'static str> {

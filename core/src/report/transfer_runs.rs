@@ -5,6 +5,7 @@ use super::types::{api_count, api_time, moment_of};
 use crate::api::transfer_status::TransferRun;
 use crate::api::{Operation, OperationKind, ValkeyClusterStatus};
 use crate::model::plan::EXCEEDED_QUOTA;
+use crate::model::quantity::format_count;
 use crate::model::transfer::{
     LastRun, Task, TransferKind, TransferPhase, TransferProgress, TransferResult, TransferState, Work,
 };
@@ -99,7 +100,7 @@ pub(super) fn progress_text(progress: &TransferProgress) -> String {
     match phase {
         TransferPhase::Preparing => format!("{phase:?}"),
         // RDB files do not say how many keys they have.
-        TransferPhase::Verifying if *total == 0 => format!("{phase:?} {done} keys"),
+        TransferPhase::Verifying if *total == 0 => format!("{phase:?} {}", format_count(done, "key")),
         TransferPhase::Verifying | TransferPhase::Copying => {
             format!("{phase:?} {}/{total} keys", done.min(total))
         }

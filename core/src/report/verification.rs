@@ -5,6 +5,7 @@ use super::transfer_runs::{EndedRun, ended_run, recorded_run};
 use crate::api::transfer_status::{BackupStatus, LastVerification, VerificationResult};
 use crate::api::{StatusReason, ValkeyClusterStatus};
 use crate::model::event::EventNote;
+use crate::model::quantity::format_count;
 use crate::model::transfer::{LATEST, TransferResult, VerificationRecord, Verified, Work};
 use crate::model::{Snapshot, StepResult};
 
@@ -52,8 +53,11 @@ fn to_verification_status(EndedRun { task, result, run }: EndedRun<'_>) -> Optio
                     until.rfc_3339()
                 )
             });
-            let message =
-                format!("Backup {name} is intact and contains {keys} keys{}", journal.unwrap_or_default());
+            let message = format!(
+                "Backup {name} is intact and contains {}{}",
+                format_count(keys, "key"),
+                journal.unwrap_or_default()
+            );
             (name, VerificationResult::Intact, message)
         }
         TransferResult::Verified(Verified { name, damage: Some(why), .. }) => {

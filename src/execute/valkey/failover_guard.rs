@@ -1,6 +1,7 @@
 //! Validates a forced failover immediately before it runs, using fresh state from the running nodes.
 
 use crate::execute::valkey::guard::NodeFacts;
+use crate::model::quantity::format_count;
 use crate::model::step::{DeathEvidence, FailoverBasis};
 use crate::model::{NodeId, ReplicationLink, Slots};
 use crate::valkey::protocol::{Flag, NodeLine};
@@ -99,7 +100,7 @@ pub fn check_forced_failover(
         FailoverBasis::WithoutVotes(_) | FailoverBasis::WithoutData(_) => Ok(()),
     }?;
     if matches!(request.by, FailoverBasis::WithoutData(_)) && facts.candidate.keys > 0 {
-        return Err(format!("it now holds {} keys", facts.candidate.keys));
+        return Err(format!("it now holds {}", format_count(facts.candidate.keys, "key")));
     }
     Ok(Some(()))
 }

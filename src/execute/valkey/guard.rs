@@ -20,6 +20,7 @@ pub use self::removal::{
     check_empty, check_enough_copies, check_holds_data, check_isolated, check_obsolete, check_replica,
     check_retired, check_unused,
 };
+use crate::model::quantity::format_count;
 use crate::model::{NodeId, Pod, PodName, PodUid, ReplicationLink, Slots, Target};
 use crate::valkey::connection::Connection;
 use crate::valkey::protocol::error::ValkeyError;
@@ -135,7 +136,7 @@ pub fn check_assign_slots(facts: &NodeFacts, slots: &Slots) -> Result<Option<Slo
         return Err(format!("it has become a replica of {primary}"));
     }
     if facts.keys > 0 {
-        return Err(format!("it holds {} keys, so it is not new", facts.keys));
+        return Err(format!("it holds {}, so it is not new", format_count(facts.keys, "key")));
     }
     match facts.known_peers().find(|node| node.slots.overlaps(&missing)) {
         Some(owner) => Err(format!("it lists slots {} for node {}", owner.slots.and(&missing), owner.id)),
@@ -247,7 +248,9 @@ pub fn check_replicate(facts: &NodeFacts, primary: &NodeId) -> Result<Option<()>
         return Err(format!("it lists {primary} as a replica"));
     }
     match &facts.own.primary {
-        None if facts.keys > 0 => Err(format!("it is a primary and holds {} keys", facts.keys)),
+        None if facts.keys > 0 => {
+            Err(format!("it is a primary and holds {}", format_count(facts.keys, "key")))
+        }
         Some(current_primary)
             if facts.keys > 0
                 && facts.find_peer(current_primary).is_some_and(|node| !node.slots.is_empty()) =>
@@ -344,7 +347,7 @@ pub fn check_all_pods_seen<'a>(
 /// node that holds keys.
 pub fn check_configure(facts: &NodeFacts, only_empty: bool) -> Result<(), String> {
     if only_empty && facts.keys > 0 {
-        return Err(format!("it now holds {} keys", facts.keys));
+        return Err(format!("it now holds {}", format_count(facts.keys, "key")));
     }
     Ok(())
 }

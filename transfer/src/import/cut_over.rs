@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use valkey_cluster_core::model::quantity::format_count;
 use valkey_cluster_core::protocol::rdb::quoted_key;
 
 use super::lane::StreamState;
@@ -253,7 +254,11 @@ impl KeyCounts {
 
     fn describe(&self) -> String {
         let excluded = if self.has_exclusions { " including excluded ones" } else { "" };
-        format!("{} keys at the source{excluded}, {} in the cluster", self.at_source, self.in_cluster)
+        format!(
+            "{} at the source{excluded}, {} in the cluster",
+            format_count(self.at_source, "key"),
+            self.in_cluster
+        )
     }
 }
 

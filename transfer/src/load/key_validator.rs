@@ -7,6 +7,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use valkey_cluster_core::model::Version;
+use valkey_cluster_core::model::quantity::format_count;
 use valkey_cluster_core::model::transfer::KeyFilter;
 use valkey_cluster_core::protocol::rdb::{Key, Reader, first_release_with, is_empty_collection, quoted_key};
 
@@ -147,7 +148,7 @@ impl RefusedKeys {
             patterns.pop();
         }
         let others = if patterns.len() < self.patterns.len() { " and others" } else { "" };
-        format!("{} keys like {}{others}", self.count, patterns.join(", "))
+        format!("{} like {}{others}", format_count(self.count, "key"), patterns.join(", "))
     }
 }
 

@@ -4,6 +4,7 @@ use std::fmt;
 
 use super::node::{NodeStep, settings_text};
 use super::target::{Clients, Target};
+use crate::model::quantity::format_count;
 
 impl fmt::Display for NodeStep {
     /// Omits ACL rules, because they contain password hashes.
@@ -60,10 +61,10 @@ impl fmt::Display for NodeStep {
                 write!(f, "release {} ({only_if:?})", on.pod)
             }
             Self::AllowTermination { on, only_if: None } => write!(f, "release {}", on.pod),
-            Self::Forget { id, on } => write!(f, "forget {id} on {} nodes", on.len()),
+            Self::Forget { id, on } => write!(f, "forget {id} on {}", format_count(on.len(), "node")),
             Self::ForceFailover { on, dead, by, .. } => write!(f, "promote {} for {dead} ({by:?})", on.pod),
             Self::ForgetLostPrimary { id, on, .. } => {
-                write!(f, "forget lost primary {id} on {} nodes", on.len())
+                write!(f, "forget lost primary {id} on {}", format_count(on.len(), "node"))
             }
             Self::ReassignLostSlots { on, slots } => write!(f, "assign lost slots to {} {slots}", on.pod),
             Self::RestoreSlots { on, slots } => write!(f, "restore slots of {} {slots}", on.pod),

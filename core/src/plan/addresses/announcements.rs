@@ -12,6 +12,7 @@ use crate::model::addresses::announcement::{
 };
 use crate::model::addresses::endpoint::Endpoint;
 use crate::model::addresses::probes::Verdict;
+use crate::model::quantity::format_count;
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason, Stage};
 use crate::plan::analysis::addresses;
 use crate::plan::analysis::addresses::endpoints::DesiredEndpoints;
@@ -42,7 +43,7 @@ pub(crate) fn update_announcements(v: &ClusterView<'_>) -> Plan {
         plan.wait(
             None,
             Stage::SwitchingEndpoints,
-            format!("Switching clients to {name_kind} names: {remaining} nodes left"),
+            format!("Switching clients to {name_kind} names: {} left", format_count(remaining, "node")),
         );
     }
     plan
@@ -119,7 +120,7 @@ fn switch_endpoint_type(v: &ClusterView<'_>, endpoints: &DesiredEndpoints<'_>, p
             }
         }
     }
-    let message = format!("Switching clients to {noun}: {remaining} nodes left");
+    let message = format!("Switching clients to {noun}: {} left", format_count(remaining, "node"));
     plan.wait(None, Stage::SwitchingEndpoints, message);
 }
 

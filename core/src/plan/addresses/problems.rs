@@ -2,6 +2,7 @@
 
 use crate::model::addresses::external::ServiceTarget;
 use crate::model::addresses::probes::Verdict;
+use crate::model::quantity::format_count;
 use crate::model::{BlockReason, Object, Plan, Shard, Stage};
 use crate::plan::analysis::addresses::{self, Address, host_names, reach};
 use crate::resources::addresses::services::service_name;
@@ -100,7 +101,11 @@ fn report_members_awaiting_address(v: &ClusterView<'_>, plan: &mut Plan) {
             || (first.is_in_service() && first.node().is_some_and(|node| node.announced_ip().is_none()));
         let stage = if is_mode_switch { Stage::SwitchingEndpoints } else { Stage::Agreeing };
         let kind = if addresses::are_enabled(v) { "stable addresses" } else { "Pod addresses" };
-        plan.wait(None, stage, format!("Switching clients to {kind}: {} nodes left", switching.len()));
+        plan.wait(
+            None,
+            stage,
+            format!("Switching clients to {kind}: {} left", format_count(switching.len(), "node")),
+        );
     }
     if let Some(member) = overdue.first() {
         let cause = match addresses::desired_for(v, member) {

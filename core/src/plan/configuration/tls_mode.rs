@@ -13,6 +13,7 @@
 //! that time (see docs/contribute/valkey-behaviour.md), so another operator process can finish an interrupted
 //! switch.
 
+use crate::model::quantity::format_count;
 use crate::model::{NodeStep, Plan, Proposal, Reason, Stage, TlsMode, Waiting};
 use crate::plan::analysis::tls::{current_tls_mode, members_not_in_mode, switch_obstacle, target_tls_mode};
 use crate::view::ClusterView;
@@ -48,7 +49,7 @@ pub(crate) fn switch_tls_mode(v: &ClusterView<'_>) -> Plan {
             TlsMode::Plain => "the spec no longer enables TLS",
         };
         plan.steps.push(Proposal::new(NodeStep::SwitchTlsMode { on, to: goal }, Reason::Settings, note));
-        format!("Switching {} nodes to {goal}", members.len())
+        format!("Switching {} to {goal}", format_count(members.len(), "node"))
     };
     plan.wait(None, Stage::SwitchingTls, message);
     plan

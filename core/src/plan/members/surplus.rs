@@ -5,6 +5,7 @@
 //! replacing, the surplus member is their replacement, and one of them is removed instead.
 
 use super::removal_order::{Removal, is_replacing, never_started, next_removal};
+use crate::model::quantity::format_count;
 use crate::model::step::DeletionPrecondition;
 use crate::model::{
     ApiStep, BlockReason, Blocked, NodeReport, NodeStep, Plan, Proposal, Reason, Shard, Stage,
@@ -37,7 +38,7 @@ pub(crate) fn remove_surplus_members(v: &ClusterView<'_>) -> Plan {
 fn remove_empty_shard(v: &ClusterView<'_>, shard: Shard, plan: &mut Plan) {
     let remaining_pods = v.staying(shard).count();
     if remaining_pods > 0 {
-        let message = format!("Removing {remaining_pods} Pods from empty shard {shard}");
+        let message = format!("Removing {} from empty shard {shard}", format_count(remaining_pods, "Pod"));
         plan.wait(Some(shard), Stage::RemovingPods, message);
     }
     for member in v.staying(shard).filter(|m| holds_nothing(v, m)) {

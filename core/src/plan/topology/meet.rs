@@ -13,6 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use crate::model::quantity::format_count;
 use crate::model::{
     BlockReason, Blocked, NodeId, NodeReport, NodeStep, Plan, PodName, Proposal, Reason, Stage, Target,
 };
@@ -190,11 +191,17 @@ fn refuse_isolated_node_with_data(v: &ClusterView<'_>, m: &Member<'_>, n: &NodeR
         || v.responding().any(|(o, other)| o.pod.uid != m.pod.uid && !is_in_empty_group(v, other));
     let must_not_join =
         v.snapshot.recorded.formation_complete && n.is_isolated() && !m.is_unused() && has_other_data();
-    must_not_join.then(|| Blocked::new(BlockReason::NotEmpty, Some(m.pod.shard), format!(
-            "{} is isolated but has {} slots and {} keys, so it cannot join the cluster; delete the Pod to \
+    must_not_join.then(|| {
+        Blocked::new(
+            BlockReason::NotEmpty,
+            Some(m.pod.shard),
+            format!(
+                "{} is isolated but has {} and {}, so it cannot join the cluster; delete the Pod to \
              replace it",
-            m.pod.name,
-            n.slots().len(),
-            n.keys
-        )))
+                m.pod.name,
+                format_count(n.slots().len(), "slot"),
+                format_count(n.keys, "key")
+            ),
+        )
+    })
 }

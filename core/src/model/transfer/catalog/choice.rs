@@ -4,6 +4,7 @@ use serde_json::json;
 
 use super::{Backup, Catalog};
 use crate::model::ids::ClusterKey;
+use crate::model::quantity::format_count;
 use crate::model::transfer::origin::{LineageCause, Origin};
 
 /// The maximum number of backups listed in an error message.
@@ -63,7 +64,7 @@ impl Catalog {
                 Some(cause) => format!("the last before {}", cause.event()),
                 None => "the newest".to_owned(),
             };
-            format!("{} ({} keys, {position}{source_cluster})", end.name, end.keys)
+            format!("{} ({}, {position}{source_cluster})", end.name, format_count(end.keys, "key"))
         };
         let mut descriptions: Vec<String> = candidates.iter().take(MAX_LISTED).map(describe).collect();
         if candidates.len() > MAX_LISTED {

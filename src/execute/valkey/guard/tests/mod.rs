@@ -30,7 +30,7 @@ fn assigns_unowned_slots_to_empty_primaries() {
     assert_eq!(check_assign_slots(&facts(0, &["a1 master 0-4"]), &slots("0-9")), Ok(Some(slots("5-9"))));
     assert_eq!(check_assign_slots(&facts(7, &["a1 master 0-9"]), &slots("0-9")), Ok(None));
     let rejection = |f: NodeFacts| check_assign_slots(&f, &slots("0-9")).unwrap_err();
-    assert_eq!(rejection(facts(1, &["a1 master"])), "it holds 1 keys, so it is not new");
+    assert_eq!(rejection(facts(1, &["a1 master"])), "it holds 1 key, so it is not new");
     assert!(rejection(facts(0, &["a1 slave:b", "b2 master"])).starts_with("it has become a replica"));
     assert!(
         rejection(facts(0, &["a1 master", "b2 master 9-20"])).starts_with("it lists slots 9 for node bbbb")
