@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
 use valkey_cluster_core::model::transfer::{Follow, Place, SecretUse, Server, Storage, Task, secret_keys};
 use valkey_cluster_core::resources::pod::transfer::{MAX_STREAMS_ENV, folders, secret_directory};
+use valkey_cluster_core::resources::tls::external_server::config_trusting;
 
 use crate::archive::{Archive, Keys};
 use crate::capacity::{Capacity, MAX_STREAMS};
@@ -141,15 +141,8 @@ impl Mounts {
         let refused = |why: &dyn std::fmt::Display| Error::Refused(format!("spec.restore.server.tls: {why}"));
         let secret = server.ca_secret.as_ref().map(|name| self.secret(folders::AUTHORITY, name));
         let ca_certificates = secret.as_ref().map(Secret::ca_certificates).transpose()?;
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(
-            ca_certificates.unwrap_or_else(|| webpki_root_certs::TLS_SERVER_ROOT_CERTS.to_vec()),
-        );
-        let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
-        let builder = builder
-            .with_safe_default_protocol_versions()
-            .map_err(|why| refused(&why))?
-            .with_root_certificates(roots);
+        let trusted = ca_certificates.unwrap_or_else(|| webpki_root_certs::TLS_SERVER_ROOT_CERTS.to_vec());
+        let builder = config_trusting(trusted).map_err(|why| refused(&why))?;
         let config = match secret
             .as_ref()
             .and_then(|secret| secret.bytes("tls.crt").ok().zip(secret.bytes("tls.key").ok()))

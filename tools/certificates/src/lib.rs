@@ -3,8 +3,8 @@
 //! Certificates effectively never expire unless a test sets an expiry date, so tests do not depend on
 //! the current date.
 
-use rcgen::{BasicConstraints, DnType, Error, IsCa, Issuer, KeyPair, KeyUsagePurpose};
-pub use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, date_time_ymd};
+pub use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, date_time_ymd};
+use rcgen::{DnType, Error, Issuer, KeyPair, KeyUsagePurpose};
 
 /// A certificate authority.
 pub struct Ca {
@@ -34,6 +34,15 @@ pub fn request(common_name: &str, dns: &[String]) -> Result<CertificateParams, E
     // Python 3.13 and later reject certificates without this extension.
     params.use_authority_key_identifier_extension = true;
     Ok(params)
+}
+
+/// Signs the requested certificate with a new key of its own.
+///
+/// # Errors
+/// If a key cannot be generated.
+pub fn self_signed(request: &CertificateParams) -> Result<Issued, Error> {
+    let key = KeyPair::generate()?;
+    Ok(Issued { pem: request.self_signed(&key)?.pem(), key: key.serialize_pem() })
 }
 
 impl Ca {

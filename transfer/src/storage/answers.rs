@@ -10,9 +10,11 @@ use object_store::client::{
 };
 use reqwest::StatusCode;
 use reqwest::header::CONTENT_RANGE;
+use rustls::ClientConfig;
 use serde::Deserialize;
 
 use super::failure::{ErrorResponse, NoResponse};
+use super::http_client::ClientSettings;
 use super::late_requests::RepeatingClient;
 use super::retry::RetryPolicy;
 
@@ -44,11 +46,14 @@ pub(super) struct Connector {
     /// The URL prefix that distinguishes storage requests from token requests.
     pub(super) base_url: String,
     pub(super) retry_policy: Arc<RetryPolicy>,
+    /// See [`ClientSettings::tls`].
+    pub(super) tls: Option<Arc<ClientConfig>>,
 }
 
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        let client = RepeatingClient::connect(options)?;
+        let client =
+            RepeatingClient::connect(ClientSettings { options: options.clone(), tls: self.tls.clone() })?;
         Ok(HttpClient::new(Client { client, storage: self.clone() }))
     }
 }

@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
@@ -14,21 +13,20 @@ use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::prefix::PrefixStore;
 use object_store::{Certificate, ClientOptions, ObjectStore, RetryConfig};
 use reqwest::Url;
+use rustls::ClientConfig;
 use valkey_cluster_core::model::transfer::{
     AzureContainer, Bucket, GcsBucket, Place, Proxy, ServerSideEncryption, Storage, secret_keys,
 };
+use valkey_cluster_core::resources::tls::external_server::config_trusting;
 
 use super::ObjectStorage;
 use super::answers::Connector;
 use super::failure::Failure;
+use super::http_client::REQUEST_TIMEOUT;
 use super::retry::RetryPolicy;
 use crate::error::{Error, Result};
 use crate::secret::Secret;
 
-/// Request timeout. If an upload hangs, the backup stops reading its snapshot, and the node disconnects it after 20
-/// s. This timeout is longer, so a temporary storage hang ends in a retried snapshot rather than in a storage
-/// error.
-const REQUEST_TIMEOUT: Duration = Duration::from_mins(2);
 /// Token services that are local to the worker, and must bypass the proxy.
 const LOCAL_HOSTS: &str = "169.254.0.0/16,fd00:ec2::23,metadata.google.internal";
 
@@ -59,6 +57,7 @@ pub(crate) fn open_bucket(storage: &Storage, credentials: &Credentials<'_>) -> R
     let _ = rustls::crypto::ring::default_provider().install_default();
     let mut client = Client {
         options: client_options(storage.proxy.as_ref(), credentials)?,
+        tls: credentials.authority.as_ref().map(custom_tls).transpose()?,
         retry_policy: Arc::new(RetryPolicy::default()),
         path: &storage.path,
         secrets: credentials.storage.iter().flat_map(Secret::values).collect(),
@@ -85,6 +84,7 @@ pub(crate) fn open_bucket(storage: &Storage, credentials: &Credentials<'_>) -> R
 /// Client settings shared by all cloud providers.
 struct Client<'a> {
     options: ClientOptions,
+    tls: Option<Arc<ClientConfig>>,
     retry_policy: Arc<RetryPolicy>,
     /// The directory within the bucket.
     path: &'a str,
@@ -95,8 +95,11 @@ struct Client<'a> {
 impl Client<'_> {
     /// Returns the client options and connector for this endpoint.
     fn for_endpoint(&self, url: &Url) -> (ClientOptions, Connector) {
-        let connector =
-            Connector { base_url: trimmed_url(url), retry_policy: Arc::clone(&self.retry_policy) };
+        let connector = Connector {
+            base_url: trimmed_url(url),
+            retry_policy: Arc::clone(&self.retry_policy),
+            tls: self.tls.clone(),
+        };
         (self.options.clone().with_allow_http(url.scheme() == "http"), connector)
     }
 
@@ -113,13 +116,18 @@ fn no_retries() -> RetryConfig {
     RetryConfig { max_retries: 0, ..RetryConfig::default() }
 }
 
+/// Returns the TLS settings that trust the certificates in this Secret, in addition to the built-in roots.
+fn custom_tls(authority: &Secret<'_>) -> Result<Arc<ClientConfig>> {
+    let trusted = [webpki_root_certs::TLS_SERVER_ROOT_CERTS, &authority.ca_certificates()?].concat();
+    let builder = config_trusting(trusted).map_err(|why| Error::Refused(format!("caSecretName: {why}")))?;
+    Ok(Arc::new(builder.with_no_client_auth()))
+}
+
 /// Returns the HTTP client options, using built-in root certificates because the image has no CA
 /// bundle.
 fn client_options(proxy: Option<&Proxy>, credentials: &Credentials<'_>) -> Result<ClientOptions> {
-    let custom_roots =
-        credentials.authority.as_ref().map(Secret::ca_certificates).transpose()?.unwrap_or_default();
     let mut options = ClientOptions::new().with_no_system_certificates(true).with_timeout(REQUEST_TIMEOUT);
-    for root in webpki_root_certs::TLS_SERVER_ROOT_CERTS.iter().chain(&custom_roots) {
+    for root in webpki_root_certs::TLS_SERVER_ROOT_CERTS {
         let root = Certificate::from_der(root)
             .map_err(|error| Failure::classify(&error).into_error("read", "a CA", &[]))?;
         options = options.with_root_certificate(root);

@@ -190,10 +190,7 @@ impl Failure {
                     advice_for(refusal, verb)
                 )
             }
-            Self::NoResponse { host, cause, is_tls_error: true } => format!(
-                "the TLS connection to {host} failed ({}); check the endpoint and the CA in caSecretName",
-                quoted(cause)
-            ),
+            Self::NoResponse { host, cause, is_tls_error: true } => describe_tls_error(host, &quoted(cause)),
             Self::NoResponse { host, cause, .. } => format!(
                 "{host} cannot be reached to {verb} {object} ({}); check the endpoint, the proxy, and that the \
                  Pod is allowed to connect to them",
@@ -232,6 +229,16 @@ impl Failure {
     }
 }
 
+fn describe_tls_error(host: &str, cause: &str) -> String {
+    if cause.contains("CaUsedAsEndEntity") {
+        return format!(
+            "the certificate of {host} is self-signed or marked as a CA, and is not trusted; put that very \
+             certificate into ca.crt in caSecretName, or reissue it with CA:FALSE"
+        );
+    }
+    format!("the TLS connection to {host} failed ({cause}); check the endpoint and the CA in caSecretName")
+}
+
 /// Extracts a `rustls` error from one or two layers of `io::Error`.
 fn tls_error(error: &io::Error) -> Option<&rustls::Error> {
     let inner = error.get_ref()?;
@@ -247,6 +254,10 @@ fn advice_for(refusal: &ErrorResponse, verb: &str) -> String {
         (407, ..) => "check the credentials in storage.proxy.secretName",
         _ if !refusal.is_from_storage => "check the ServiceAccount and the identity that it is bound to",
         _ if is_missing_bucket(refusal) => "create the bucket or container, or correct its name",
+        // The storage has taken a part of the URL for the bucket, and the bucket for a file.
+        (_, "NoSuchKey" | "BlobNotFound", _) if verb == "list" => {
+            "remove the bucket's name from the endpoint, which must have only the scheme, host and port"
+        }
         (301 | 400, _, Some(region)) => return format!("set storage.s3.region to {region}"),
         (301, ..) | (_, "AuthorizationHeaderMalformed", _) => "check storage.s3.region",
         (_, "RequestTimeTooSkewed", _) => "correct the clock on the worker or the storage",

@@ -4,14 +4,12 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use object_store::ClientOptions;
-use object_store::client::{
-    HttpClient, HttpConnector as _, HttpError, HttpRequest, HttpResponse, ReqwestConnector,
-};
+use object_store::client::{HttpClient, HttpError, HttpRequest, HttpResponse};
 use reqwest::Method;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
+use super::http_client::ClientSettings;
 use crate::parallel::locked;
 
 /// How long a request may take before it counts as late, as Amazon's S3 performance guide advises.
@@ -25,7 +23,7 @@ const LARGE_BODY_BYTES: usize = 1 << 20;
 #[derive(Debug)]
 pub(super) struct RepeatingClient {
     client: HttpClient,
-    options: ClientOptions,
+    settings: ClientSettings,
     repeats: Semaphore,
     /// How long the last small request took.
     small_took: Mutex<Duration>,
@@ -34,10 +32,10 @@ pub(super) struct RepeatingClient {
 }
 
 impl RepeatingClient {
-    pub(super) fn connect(options: &ClientOptions) -> object_store::Result<Self> {
+    pub(super) fn connect(settings: ClientSettings) -> object_store::Result<Self> {
         Ok(Self {
-            client: ReqwestConnector::default().connect(options)?,
-            options: options.clone(),
+            client: settings.connect()?,
+            settings,
             repeats: Semaphore::new(MAX_REPEATS),
             small_took: Mutex::default(),
             large_took: Mutex::default(),
@@ -69,7 +67,7 @@ impl RepeatingClient {
         let _permit = self.repeats.acquire().await.ok()?;
         tracing::info!(path = request.uri().path(), ?delay, "repeating a late storage request");
         // Use a new client, because the pooled connections may lead to the same stalled server.
-        let client = ReqwestConnector::default().connect(&self.options).ok()?;
+        let client = self.settings.connect().ok()?;
         timed(&client, request).await.ok()
     }
 }

@@ -273,6 +273,14 @@ fn reports_wrong_endpoint_protocol() {
 }
 
 #[test]
+fn reports_bucket_name_in_endpoint() {
+    let bucket = Bucket::start(|_| Some(Fault::error(404, "NoSuchKey")));
+    let storage = s3_storage(s3_bucket(&format!("{}/{BUCKET}", bucket.endpoint)));
+    let listing = pod_with_s3_key().open(&storage).unwrap().storage.list("");
+    assert_refused(listing.map(drop), "remove the bucket's name from the endpoint");
+}
+
+#[test]
 fn distinguishes_gateway_404_from_missing_file() {
     let bucket = Bucket::start(|request| {
         request.is("GET", "/file").then(|| Fault::Reply(404, "no backend".to_owned()))

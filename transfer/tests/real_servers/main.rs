@@ -26,6 +26,7 @@ mod rdb_files;
 mod restore_failures;
 mod restore_layouts;
 mod round_trips;
+mod self_signed;
 mod stopped_backup;
 mod streams;
 mod support;

@@ -2,4 +2,5 @@
 
 pub mod any_certificate;
 pub mod certificates;
+pub mod external_server;
 pub mod secret;
