@@ -1,8 +1,8 @@
 //! Tracks a transfer's progress.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use valkey_cluster_core::model::NodeId;
@@ -10,6 +10,7 @@ use valkey_cluster_core::model::transfer::journal::JournalReport;
 use valkey_cluster_core::model::transfer::{ImportReport, TransferPhase, TransferProgress};
 
 use crate::parallel::locked;
+use crate::storage::{OutageDetector, Storage};
 
 /// How long a lag measurement stays valid. The lag is measured several times per second.
 const MAX_LAG_AGE: Duration = Duration::from_secs(2);
@@ -25,6 +26,7 @@ pub struct Progress {
     import: Mutex<Option<ImportReport>>,
     journal: Mutex<JournalReport>,
     released_loans: Mutex<BTreeSet<NodeId>>,
+    outages: Mutex<Option<Arc<OutageDetector>>>,
 }
 
 impl Progress {
@@ -40,12 +42,18 @@ impl Progress {
             lag_bytes,
             import: locked(&self.import).clone(),
             released_loans: locked(&self.released_loans).clone(),
+            problem: locked(&self.outages).as_ref().and_then(|outages| outages.outage()),
         }
     }
 
     /// Returns the journal report, which is only filled in by a journal Pod.
     pub fn journal(&self) -> JournalReport {
         locked(&self.journal).clone()
+    }
+
+    /// Includes this storage's outages in the progress.
+    pub(crate) fn watch(&self, storage: &dyn Storage) {
+        *locked(&self.outages) = storage.outages();
     }
 
     pub(crate) fn set_journal_report(&self, report: JournalReport) {

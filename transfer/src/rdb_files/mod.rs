@@ -28,6 +28,7 @@ pub fn load_rdb_files(
     progress: &Progress,
 ) -> Result<Loaded> {
     let (storage, modules) = (mounts.folder(&requested.storage)?, SourceModules::default());
+    progress.watch(&storage);
     let files = find_files(&storage, requested)?;
     let targets = with_retries(|| Targets::find(task, access, &task.slots))?;
 

@@ -36,6 +36,7 @@ pub fn restore(
     (choice, may_be_missing): (&BackupChoice, bool),
     progress: &Progress,
 ) -> Result<Loaded> {
+    progress.watch(&*archive.storage);
     let (shards, catalog) = (ClosedShards { task, access, archive, progress }, archive.catalog()?);
     let sources = Sources { task, archive, catalog: &catalog, progress };
     let loaded = match choice {

@@ -3,7 +3,9 @@
 mod answers;
 mod buckets;
 mod failure;
+mod http_client;
 mod late_requests;
+mod outage;
 mod retry;
 
 use std::ops::Range;
@@ -22,6 +24,7 @@ use valkey_cluster_core::model::Moment;
 
 pub(crate) use self::buckets::{Credentials, open_bucket};
 use self::failure::Failure;
+pub(crate) use self::outage::OutageDetector;
 use self::retry::RetryPolicy;
 use crate::error::{Error, Result};
 
@@ -40,6 +43,10 @@ pub trait Storage: Send + Sync {
     fn list(&self, path: &str) -> Result<Listing>;
     /// Deletes all files below a directory.
     fn delete_folder(&self, path: &str) -> Result<()>;
+    /// Returns what notices an outage, if requests are retried.
+    fn outages(&self) -> Option<Arc<OutageDetector>> {
+        None
+    }
 }
 
 /// The names in a directory, in ascending order.
@@ -181,6 +188,10 @@ impl ObjectStorage {
 }
 
 impl Storage for ObjectStorage {
+    fn outages(&self) -> Option<Arc<OutageDetector>> {
+        Some(Arc::clone(&self.retry_policy.outages))
+    }
+
     fn put(&self, path: &str, bytes: Bytes) -> Result<()> {
         self.upload(&Path::from(path), &bytes.into()).map_err(|failure| self.error(failure, "write", path))
     }

@@ -1,12 +1,14 @@
 //! Retries storage requests: for a few seconds until the storage first responds, since the endpoint may
 //! be wrong, and for minutes after that.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::failure::Failure;
+use super::outage::OutageDetector;
 
 /// Timeout for the storage's first response. It is short enough that a wrong endpoint is reported within 15 s,
 /// including the Pod's startup.
@@ -20,23 +22,33 @@ const MAX_BACKOFF: Duration = Duration::from_secs(2);
 
 /// Tracks whether the storage has responded, which determines how long to retry.
 #[derive(Debug, Default)]
-pub(super) struct RetryPolicy(AtomicBool);
+pub(super) struct RetryPolicy {
+    has_responded: AtomicBool,
+    pub(super) outages: Arc<OutageDetector>,
+}
 
 impl RetryPolicy {
     pub(super) fn already_responded() -> Self {
-        Self(AtomicBool::new(true))
+        Self { has_responded: AtomicBool::new(true), ..Self::default() }
     }
 
     pub(super) fn mark_responded(&self) {
-        self.0.store(true, Relaxed);
+        self.has_responded.store(true, Relaxed);
     }
 
     fn has_responded(&self) -> bool {
-        self.0.load(Relaxed)
+        self.has_responded.load(Relaxed)
     }
 
     /// Retries a request until it succeeds, fails permanently or times out.
     pub(super) async fn retry<T>(&self, request: impl AsyncFn() -> Result<T, Failure>) -> Result<T, Failure> {
+        self.outages.note_start();
+        let result = self.repeat(request).await;
+        self.outages.note_end();
+        result
+    }
+
+    async fn repeat<T>(&self, request: impl AsyncFn() -> Result<T, Failure>) -> Result<T, Failure> {
         let (began, mut pause, mut last_failure) = (Instant::now(), INITIAL_BACKOFF, Failure::no_response());
         loop {
             let failure = tokio::select! {
@@ -53,10 +65,11 @@ impl RetryPolicy {
             if began.elapsed() >= RETRY_TIMEOUT {
                 // Treat the storage as if it had never responded, so that later requests, such as cleanups,
                 // give up after `FIRST_CONTACT_TIMEOUT`.
-                self.0.store(false, Relaxed);
+                self.has_responded.store(false, Relaxed);
                 return Err(failure);
             }
             tracing::warn!(failure = failure.summary(), ?pause, "retrying a storage request");
+            self.outages.note_failed_attempt(failure.summary());
             sleep(pause).await;
             (pause, last_failure) = (MAX_BACKOFF.min(pause * 2), failure);
         }
@@ -91,6 +104,22 @@ mod tests {
     async fn wrong_endpoint_fails_fast() {
         for latency in [Duration::ZERO, Duration::from_mins(2)] {
             assert_eq!(outcome(&RetryPolicy::default(), latency, Duration::MAX).await, (false, 9));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn outage_is_reported_while_it_lasts() {
+        let policy = RetryPolicy::already_responded();
+        for (latency_s, fails_for_s, expected) in [(0, 45, "failing (no response)"), (45, 0, "unresponsive")]
+        {
+            let request = outcome(&policy, Duration::from_secs(latency_s), Duration::from_secs(fails_for_s));
+            let outage_at = async |seconds| {
+                sleep(Duration::from_secs(seconds)).await;
+                policy.outages.outage()
+            };
+            let (_, early, late) = tokio::join!(request, outage_at(5), outage_at(40));
+            assert!(early.is_none() && late.unwrap().contains(expected));
+            assert_eq!(policy.outages.outage(), None);
         }
     }
 

@@ -137,6 +137,9 @@ pub struct TransferProgress {
     /// The nodes in [`Task::loans`] whose loan the backup will never use again.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub released_loans: BTreeSet<NodeId>,
+    /// Why a load is stalled although it keeps trying, and what to do.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
 }
 
 impl TransferProgress {
