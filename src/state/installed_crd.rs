@@ -39,7 +39,11 @@ impl InstalledCrd {
     pub fn prune_status(self, status: &ValkeyClusterStatus) -> ValkeyClusterStatus {
         let mut status = status.clone();
         if self <= Self::WithoutNodes {
-            status.nodes = Vec::new();
+            (status.nodes, status.earlier_specs) = (Vec::new(), Vec::new());
+            status.backup.iter_mut().for_each(|backup| backup.oldest_finished_at = None);
+            if let Some(continuous) = status.backup.as_mut().and_then(|backup| backup.continuous.as_mut()) {
+                (continuous.rewind_downtimes, continuous.untimed) = (Vec::new(), Vec::new());
+            }
             status.topology.iter_mut().for_each(|shard| shard.image = None);
             status.last_loss.iter_mut().for_each(|loss| loss.refill = None);
         }

@@ -49,9 +49,10 @@ pub async fn run(connection: &Connection, arguments: &RewindArguments) -> Result
     if wait.no_wait {
         return Ok(true);
     }
-    let mut final_status = None;
+    let (mut final_status, mut last_restore) = (None, None);
     let check_done = |cluster: &ValkeyCluster| {
         final_status = finished_rewind(cluster, &request).cloned();
+        last_restore = cluster.status.as_ref().and_then(|status| status.last_restore.clone());
         final_status.as_ref().map(|_| true)
     };
     follow_until(connection, name, "the rewind, which continues", Some(wait.timeout), check_done).await?;
@@ -64,6 +65,10 @@ pub async fn run(connection: &Connection, arguments: &RewindArguments) -> Result
     patch_cluster(connection, name, annotation_patch(REWIND, None)).await?;
     if final_status.phase == RewindState::Refused {
         return Err(Failure::Refused(format!("no data was changed: {}", final_status.message)).into());
+    }
+    if let Some(why) = last_restore.filter(|restore| !restore.complete).and_then(|restore| restore.warning) {
+        print_sentence(&format!("The rewind is incomplete: {why}"));
+        return Ok(false);
     }
     Ok(true)
 }

@@ -83,8 +83,13 @@ impl<'a> JournalView<'a> {
     /// Returns the tables that `kubectl valkey backup list` prints, each after an empty line.
     pub fn render(&self, style: &Style) -> Vec<String> {
         let flushes = self.status.flushes.iter().map(|flush| [flush.command.clone(), flush.before.clone()]);
+        let untimed = self.status.untimed.iter().filter_map(|period| period.split_once('/'));
         let tables = [
             (["RESTORABLE FROM", "UNTIL"], self.windows()),
+            (
+                ["NO EXACT TIME AFTER", "BEFORE"],
+                untimed.map(|(from, until)| [from, until].map(str::to_owned)).collect(),
+            ),
             (["COMMAND", "POINT IN TIME BEFORE IT"], flushes.collect()),
         ];
         let mut lines = Vec::new();

@@ -42,6 +42,11 @@ pub struct ContinuousStatus {
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub gaps: Vec<Period>,
 
+    /// Recent periods whose writes have no timestamps, as `FROM/UNTIL`. Only their ends can be restored exactly.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
+    pub untimed: Vec<String>,
+
     /// Up to 32 recent flushes that a restore can undo, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]

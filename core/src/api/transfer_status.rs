@@ -9,6 +9,7 @@ use super::embedded;
 use super::import_status::{ImportStatus, ReadinessReport};
 use super::journal_status::ContinuousStatus;
 pub use super::transfer_run::TransferRun;
+use crate::model::quantity::format_count;
 
 /// State of the backups.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
@@ -23,6 +24,11 @@ pub struct BackupStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub recent: Vec<RecentBackup>,
+
+    /// When the oldest stored backup finished, as of the last success.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<embedded::Time>")]
+    pub oldest_finished_at: Option<Time>,
 
     /// The latest backup's lineage: the name of the first backup since the last loss, restore or
     /// empty start.
@@ -298,7 +304,7 @@ impl LastRestore {
         let journal = self.point_in_time.as_ref().map(|time| format!(" and its journal up to {time}"));
         let excluded = self.excluded_keys.map(|keys| format!(", not counting {keys} excluded by the spec"));
         let (journal, excluded) = (journal.unwrap_or_default(), excluded.unwrap_or_default());
-        format!("{} keys from {}{origin}{journal}{excluded}", self.keys, self.source)
+        format!("{} from {}{origin}{journal}{excluded}", format_count(self.keys, "key"), self.source)
     }
 }
 

@@ -7,6 +7,7 @@ use super::verification::record_failed_verification;
 use crate::api::transfer_status::{BackupStatus, HeldBackup, OTHER_CLUSTER, RecentBackup, RefillFrom};
 use crate::api::{StatusReason, ValkeyClusterStatus};
 use crate::model::event::EventNote;
+use crate::model::quantity::format_count;
 use crate::model::transfer::{
     self, BackedUp, BackupEntry, BackupRecord, HoldReason, RefillSource, TransferKind, TransferResult,
     TransferState, Work, fingerprint_of, next_scheduled,
@@ -72,7 +73,11 @@ fn record_finished_backup(status: &mut BackupStatus, EndedRun { task, result, ru
         status.last_scheduled = Some(api_time(task.order.at));
     }
     match result {
-        TransferResult::BackedUp(BackedUp { recent, lineage, held, findings, .. }) => {
+        TransferResult::BackedUp(BackedUp {
+            recent, oldest_finished_at, lineage, held, findings, ..
+        }) => {
+            // Round up, like the start of a recovery window.
+            status.oldest_finished_at = oldest_finished_at.map(|at| api_time(at.plus_ms(999)));
             status.recent = recent.into_iter().map(recent_backup).collect();
             status.held = held.into_iter().map(held_backup).collect();
             status.lineage = Some(lineage).filter(|lineage| !lineage.is_empty());
@@ -126,7 +131,7 @@ fn held_backup(held: transfer::HeldBackup) -> HeldBackup {
             "belongs to another cluster with the same namespace and name".to_owned(),
         ),
     };
-    let message = format!("Backup {name} with {keys} keys {description}");
+    let message = format!("Backup {name} with {} {description}", format_count(keys, "key"));
     HeldBackup { name, finished_at, keys, bytes, cluster, reason, message }
 }
 
@@ -185,7 +190,7 @@ fn schedule_error(s: &Snapshot) -> Option<String> {
 }
 
 fn describe_backup(backup: &RecentBackup) -> String {
-    format!("Backup {} contains {} keys ({} bytes)", backup.name, backup.keys, backup.bytes)
+    format!("Backup {} contains {} ({} bytes)", backup.name, format_count(backup.keys, "key"), backup.bytes)
 }
 
 /// Returns the events for a backup that has just finished.

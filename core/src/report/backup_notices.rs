@@ -25,12 +25,18 @@ pub(super) fn backup_notices(
         join_sentences(chosen.take(MAX_LISTED).map(|held| held.message.clone()))
     };
     let [rewound, refilled] = [LineageCause::Rewound, LineageCause::Refilled].map(|cause| cause.to_string());
+    let key = &v.snapshot.desired.key;
+    let backup = match status.held.as_slice() {
+        [only] => only.name.as_str(),
+        _ => "BACKUP",
+    };
+    let release = format!("run kubectl valkey backup release {} -n {} {backup}", key.name, key.namespace);
     let effect = if status.held.iter().any(|held| held.reason != rewound && held.reason != refilled) {
-        "and blocks restoring from latest"
+        "and blocks restoring from latest".to_owned()
     } else if status.held.iter().any(|held| held.reason == rewound) {
-        "so that the rewind can be undone"
+        format!("so that the rewind can be undone; {release} once you no longer need the discarded writes")
     } else {
-        "but does not block restoring from latest"
+        "but does not block restoring from latest".to_owned()
     };
     let held_notice = held(false).map(|text| format!("{text}. It is held until you release it, {effect}"));
     let shared_path_notice = held(true)

@@ -25,10 +25,11 @@ const MIN_STATUS_ADVANCE_MS: i64 = 30_000;
 /// Tolerated lag beyond the journal interval, for example during a failover, in milliseconds.
 const TOLERATED_LAG_MS: u64 = 15_000;
 
-/// Returns `status.backup.continuous` after this pass.
+/// Returns `status.backup.continuous` after this pass. `oldest_backup` is when the oldest stored backup finished.
 pub(super) fn continuous_status(
     s: &Snapshot,
     step_results: &[StepResult],
+    oldest_backup: Option<&Time>,
     previous: Option<&ValkeyClusterStatus>,
 ) -> Option<ContinuousStatus> {
     journal_settings(s)?;
@@ -49,7 +50,7 @@ pub(super) fn continuous_status(
         }
         // During a storage change, keep describing the old storage, which refills still read from.
         if !is_changing_storage(s) {
-            update_windows(&mut status, report);
+            update_windows(&mut status, report, oldest_backup);
             record_last_segment(&mut status, report, &s.recorded.journal);
         }
     }
@@ -86,22 +87,25 @@ fn round_inwards(window: &Span) -> Option<(Time, Time)> {
 }
 
 /// Returns the cluster's own recovery windows (restorable time spans), preceded by those of earlier clusters
-/// with the same name.
-fn rounded_windows(report: &JournalReport) -> Vec<(Time, Time)> {
+/// with the same name. None starts before the oldest backup: the journal Pod takes a minute to notice a deletion.
+fn rounded_windows(report: &JournalReport, oldest_backup: Option<&Time>) -> Vec<(Time, Time)> {
     let Some((first, _)) = report.windows.iter().find_map(round_inwards) else { return Vec::new() };
     let earlier = report.earlier_windows.iter().filter(|window| window.until < moment_of(&first));
-    earlier.chain(&report.windows).filter_map(round_inwards).collect()
+    let start = oldest_backup.map(moment_of).unwrap_or_default();
+    let kept = earlier.chain(&report.windows).map(|window| Span { from: window.from.max(start), ..*window });
+    kept.filter_map(|window| round_inwards(&window)).collect()
 }
 
 /// Copies the restorable times, gaps, flushes and downtimes into the status. If the journal is healthy and only the
 /// last restorable time has advanced, that is deferred until it has advanced by `MIN_STATUS_ADVANCE_MS`.
-fn update_windows(status: &mut ContinuousStatus, report: &JournalReport) {
-    let windows = rounded_windows(report);
+fn update_windows(status: &mut ContinuousStatus, report: &JournalReport, oldest_backup: Option<&Time>) {
+    let windows = rounded_windows(report, oldest_backup);
     // If rounding to whole seconds leaves no window, report one exact time instead.
     status.only_restorable_time =
         report.windows.last().filter(|_| windows.is_empty()).map(|window| window.until.rfc_3339());
     if windows.is_empty() && (report.wants_backup.is_some() || !report.windows.is_empty()) {
         (status.first_restorable_time, status.gaps, status.flushes) = (None, Vec::new(), Vec::new());
+        status.untimed.clear();
     }
     // A new journal Pod reports no windows until it has read the backups.
     let (Some((first, _)), Some((_, last))) = (windows.first(), windows.last()) else { return };
@@ -111,10 +115,16 @@ fn update_windows(status: &mut ContinuousStatus, report: &JournalReport) {
     let flushes = report
         .flushes
         .iter()
+        .filter(|flush| flush.before >= moment_of(first).plus_ms(-999))
         .map(|flush| Flush { command: flush.command.clone(), before: flush.before.rfc_3339() });
     let new = ContinuousStatus {
         first_restorable_time: Some(first.clone()),
         gaps,
+        untimed: report
+            .untimed
+            .iter()
+            .map(|span| format!("{}/{}", span.from.rfc_3339(), span.until.rfc_3339()))
+            .collect(),
         flushes: flushes.collect(),
         ..status.clone()
     };

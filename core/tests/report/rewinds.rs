@@ -3,7 +3,10 @@
 use valkey_cluster_core::api::ValkeyClusterStatus;
 use valkey_cluster_core::api::rewind_status::RewindState;
 use valkey_cluster_core::model::transfer::journal::{Downtime, JournalReport, Span};
-use valkey_cluster_core::model::transfer::{RewindRequest, TransferResult, TransferState};
+use valkey_cluster_core::model::transfer::{
+    BackedUp, BackupEntry, HeldBackup, HoldReason, LineageCause, RewindRequest, TransferPhase,
+    TransferProgress, TransferResult, TransferState,
+};
 use valkey_cluster_core::model::{Moment, RecordedState};
 
 use super::passes::SimulatedCluster;
@@ -207,6 +210,45 @@ fn windows_reflect_storage_contents() {
     );
     c.change(&["journal gap"]);
     assert_eq!(reported_windows(&mut c), [], "no window should remain without a base backup");
+}
+
+/// Runs a requested backup that ends with this result.
+fn finish_backup(c: &mut SimulatedCluster, result: BackedUp) {
+    assert_eq!(c.after(&["backup request=a"]), ["start backup of 0-16383"]);
+    c.snapshot.kubernetes.transfers.backup.as_mut().unwrap().state =
+        TransferState::Ended(TransferResult::BackedUp(result));
+    c.after(&[]);
+}
+
+#[test]
+fn windows_never_start_before_oldest_backup() {
+    let mut c = cluster_with_journal();
+    finish_backup(&mut c, BackedUp { oldest_finished_at: Some(Moment(900_000)), ..BackedUp::default() });
+    let journal = c.status.backup.unwrap().continuous.unwrap();
+    assert_eq!(journal.first_restorable_time.unwrap().0.as_second(), 900);
+}
+
+#[test]
+fn backup_held_for_undo_is_not_offered_for_restore() {
+    let mut c = cluster_with_journal();
+    let backup = BackupEntry { name: "old".to_owned(), keys: 1, ..BackupEntry::default() };
+    let held = vec![HeldBackup { backup, reason: HoldReason::Before(LineageCause::Rewound) }];
+    finish_backup(&mut c, BackedUp { held, ..BackedUp::default() });
+    let notice = c.condition("BackupHeld");
+    assert!(
+        notice.contains("with 1 key is") && notice.contains("; run kubectl valkey backup release"),
+        "{notice}"
+    );
+}
+
+#[test]
+fn reports_storage_outage_during_load() {
+    let mut c = loading();
+    let problem = Some("the storage has been failing".to_owned());
+    let progress = TransferProgress { phase: TransferPhase::Copying, problem, ..TransferProgress::default() };
+    c.snapshot.kubernetes.transfers.restore.as_mut().unwrap().state = TransferState::Running(progress);
+    c.after(&[]);
+    assert!(c.status.message.contains("the storage has been failing"), "{}", c.status.message);
 }
 
 #[test]

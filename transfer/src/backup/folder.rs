@@ -25,6 +25,15 @@ pub(super) struct Folder<'a> {
     now: ClockReadings,
 }
 
+/// Returns where a replay onto the task's backup starts. `last` is the journal's last segment from before the first
+/// fork, and `previous` is the manifest of the preceding backup.
+fn replay_start(task: &Task, last: Header, previous: Option<&Manifest>) -> Start {
+    let is_extra = task.journal.as_ref().is_some_and(|link| link.is_extra);
+    let is_shortcut =
+        is_extra && previous.and_then(Manifest::as_base).is_some_and(|base| last.continues(&base));
+    Start { bookmark: last.bookmark, is_extra, is_shortcut }
+}
+
 impl<'a> Folder<'a> {
     /// Writes the manifest once a backup's parts are stored. Reads the catalog as late as possible,
     /// because another cluster may have written to the directory during the backup. `last_segment` is the journal's
@@ -42,12 +51,7 @@ impl<'a> Folder<'a> {
         let previous =
             catalog.predecessor(&task.cluster, &task.origin).map(|previous| archive.manifest(&previous.name));
         let previous = previous.transpose()?.flatten();
-        let is_extra = task.journal.as_ref().is_some_and(|link| link.is_extra);
-        manifest.journal = last_segment.map(|last| {
-            let base = previous.as_ref().and_then(Manifest::as_base);
-            let is_shortcut = is_extra && base.is_some_and(|base| last.continues(&base));
-            Start { bookmark: last.bookmark, is_extra, is_shortcut }
-        });
+        manifest.journal = last_segment.map(|last| replay_start(task, last, previous.as_ref()));
         let has_lost_keys =
             previous.is_some_and(|previous| manifest.contents().has_lost_keys_of(&previous.contents()));
         manifest.finished_at = Timestamp::now();
@@ -86,6 +90,7 @@ impl<'a> Folder<'a> {
                 .take(MAX_LISTED_BACKUPS)
                 .map(|backup| backup.entry(cluster))
                 .collect(),
+            oldest_finished_at: catalog.newest_first().map(|backup| backup.finished_at).min(),
             warning,
             lineage: catalog
                 .newest_first()

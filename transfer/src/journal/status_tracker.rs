@@ -90,6 +90,7 @@ impl StatusTracker {
             .iter()
             .flat_map(|stored_timeline| &stored_timeline.flushes)
             .filter(|flush| is_in_window(flush.before));
+        let untimed = timeline.iter().flat_map(|stored_timeline| stored_timeline.recent_untimed());
         let newest =
             self.backup_summary.as_ref().and_then(|summary| summary.catalog.made_by(&self.cluster).next());
         JournalReport {
@@ -102,6 +103,7 @@ impl StatusTracker {
             newest_backup: newest.map(|backup| backup.name.clone()),
             backup_took_ms: newest.map_or(0, Backup::duration_ms),
             flushes: flushes.cloned().collect(),
+            untimed: untimed.filter(|period| is_in_window(period.until)).copied().collect(),
             windows,
             downtimes: self.downtimes(),
             earlier_windows: self

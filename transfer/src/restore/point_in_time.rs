@@ -35,7 +35,8 @@ impl<'a> Sources<'a> {
     }
 
     /// Like `read_at`, for one backup. If `time` falls in a period whose writes have no timestamps, uses the
-    /// start of that period instead and returns a warning.
+    /// start of that period instead and returns a warning. A rewind is refused instead, because it would discard
+    /// more than was confirmed.
     fn read_from<T>(
         self,
         backup: &'a Backup,
@@ -49,11 +50,16 @@ impl<'a> Sources<'a> {
         }
         let Some(period) = source.untimed_around(time) else { return Ok((read(&source)?, None)) };
         let why = format!("the journal has no timestamps for some writes from {period}");
+        let (advice, later) = (how_to_choose_time(choice), period.until.rfc_3339());
         if let Err(Error::Refused(_)) = self.backups_at(period.from, choice) {
             return Err(Error::Refused(format!(
-                "{why}, and the time before that cannot be restored; {} {} or later",
-                how_to_choose_time(choice),
-                period.until.rfc_3339()
+                "{why}, and the time before that cannot be restored; {advice} {later} or later"
+            )));
+        }
+        if *choice == BackupChoice::LatestOwn {
+            return Err(Error::Refused(format!(
+                "{why}; {advice} {}, which discards them, or to {later}, which keeps them",
+                period.from.rfc_3339()
             )));
         }
         let (result, _) = self.read_at(period.from, choice, read)?;

@@ -70,6 +70,9 @@ impl TransferResult {
 pub struct BackedUp {
     /// The newest backups in the directory, starting with this backup.
     pub recent: Vec<BackupEntry>,
+    /// When the oldest backup in the directory finished.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub oldest_finished_at: Option<Moment>,
     /// Why old backups could not be deleted.
     pub warning: Option<String>,
     /// The ID of this backup's lineage: the series of backups with no data loss between them.

@@ -2,12 +2,13 @@
 //! rewind that could not be loaded or undone.
 
 use std::fs;
+use std::time::Duration;
 
 use valkey_cluster_core::resources::system_users::BACKUP_USER;
 use valkey_cluster_transfer::{Progress, check_rewind};
 
 use super::damage::{segments_in, write_segments};
-use crate::support::journal::{JournalPod, now, with_journal};
+use crate::support::journal::{JournalPod, now, rewind, with_journal};
 use crate::support::{BackupFolder, Cluster, assert_equal, assert_refused, contents, valkey, when_ready};
 
 #[test]
@@ -39,4 +40,50 @@ fn check_covers_both_directions() {
     fs::remove_file(&segments[segments.len() - 2]).unwrap();
     assert_refused(check(time), "could not be undone");
     assert_equal(&cluster, &before);
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn refuses_time_without_timestamps() {
+    let [cluster] = when_ready([Cluster::start(&valkey("9."), (1, 0), "")]);
+    let folder = BackupFolder::new();
+    let pod = JournalPod::with_base_backup(&cluster, folder.plain());
+    pod.wait_until_stored();
+    drop(pod);
+    cluster.client().run("SET before 1");
+    let time = now();
+    cluster.client().run("SET after 1");
+    let pod = JournalPod::start(&cluster, folder.plain(), Duration::from_secs(1));
+    pod.wait_until_stored();
+    let period = *pod.report().untimed.last().unwrap();
+    assert!(period.from < time && time < period.until, "{period} should contain {time:?}");
+
+    let task = with_journal(cluster.task());
+    let check =
+        check_rewind(&task, &Cluster::access(BACKUP_USER), &folder.plain(), time, &Progress::default());
+    let (from, until) = (period.from.rfc_3339(), period.until.rfc_3339());
+    assert_refused(check, &format!("{from}, which discards them, or to {until}, which keeps them"));
+    drop(pod);
+    for (offered, keys) in [(period.from, 0), (period.until, 2)] {
+        rewind(&cluster, &folder.plain(), offered);
+        assert_eq!(contents(&cluster).len(), keys);
+    }
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn load_is_not_listed_as_flush() {
+    let [cluster] = when_ready([Cluster::start(&valkey("9."), (1, 0), "")]);
+    let folder = BackupFolder::new();
+    let pod = JournalPod::with_base_backup(&cluster, folder.plain());
+    cluster.client().run("SET key 1");
+    pod.wait_until_stored();
+    let time = now();
+    pod.wait_until_stored();
+    rewind(&cluster, &folder.plain(), time);
+    pod.wait_until_stored();
+    assert_eq!(pod.report().flushes, []);
+    cluster.client().run("flushall");
+    pod.wait_until_stored();
+    assert_eq!(pod.report().flushes.len(), 1);
 }

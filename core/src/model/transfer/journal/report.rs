@@ -40,6 +40,8 @@ pub struct JournalReport {
     pub downtimes: Vec<Downtime>,
     /// The `FLUSHALL` and `FLUSHDB` commands within `windows`.
     pub flushes: Vec<Flush>,
+    /// The periods within `windows` whose writes have no timestamps.
+    pub untimed: Vec<Span>,
     /// For each replication ID, the offset up to which all writes are included in a restore to the end of the last
     /// window.
     pub restorable: BTreeMap<String, u64>,

@@ -109,6 +109,11 @@ impl Timeline {
         self.untimed.iter().copied().find(|period| period.from < time && time < period.until)
     }
 
+    /// Returns the untimed periods whose bounds are exact. In a full list, the oldest stands for all earlier ones.
+    pub fn recent_untimed(&self) -> &[Span] {
+        self.untimed.get(usize::from(self.untimed.len() == MAX_ENTRIES)..).unwrap_or_default()
+    }
+
     /// Merges another Pod's timeline.
     pub(super) fn merge(&mut self, other: &Self) {
         self.complete_until = self.complete_until.max(other.complete_until);
