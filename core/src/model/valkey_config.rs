@@ -158,6 +158,8 @@ pub const SETTINGS_WITHOUT_SWAPDB: [(&str, &str); 2] = [(SYNC_LOAD, "on-empty-db
 /// Setting that suspends key expiration (Valkey 8.1 and later). It is used during an import, where the source
 /// decides when keys expire and sends the deletions.
 pub const IMPORT_MODE: &str = "import-mode";
+/// The setting for keyspace notifications. It is empty while a shard is being loaded.
+pub const KEYSPACE_EVENTS: &str = "notify-keyspace-events";
 
 /// Setting that controls whether a disconnected replica serves reads. With `no`, it replies
 /// `MASTERDOWN`, even to `PING`.
@@ -241,6 +243,7 @@ pub fn settings_to_read<'a>(desired: &'a Desired, pods: impl IntoIterator<Item =
         CONFIRMATION_POLICY,
         STOP_AFTER_FAILED_SNAPSHOT,
         IMPORT_MODE,
+        KEYSPACE_EVENTS,
         ON_WRITE_ERROR,
         DUAL_CHANNEL,
         SERVE_STALE_DATA,

@@ -7,6 +7,12 @@ const MAX_LINE_BYTES: usize = 23;
 /// How many bytes of a command name are needed to determine its [`Kind`].
 const MAX_NAME_BYTES: usize = 9;
 
+/// `FLUSHALL` as a load sends it. Valkey ignores the case but replicates the spelling, so the journal can tell it from
+/// a client's flush, which users may want to undo.
+pub const LOADER_FLUSHALL: &str = "fLuShAlL";
+/// Like [`LOADER_FLUSHALL`], for `FLUSHDB`.
+pub const LOADER_FLUSHDB: &str = "fLuShDb";
+
 /// The kinds of commands that the continuous backup's journal distinguishes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
@@ -15,7 +21,7 @@ pub enum Kind {
     /// `REPLCONF GETACK`, sent when a client is blocked in `WAIT` or `WAITAOF`, or the server is
     /// shutting down.
     AckRequest,
-    /// `FLUSHALL` or `FLUSHDB`. Contains the command name.
+    /// A client's `FLUSHALL` or `FLUSHDB`. Contains the command name.
     Flush(&'static str),
     /// Any other command.
     Write,
@@ -26,8 +32,8 @@ impl Kind {
         let is = |known: &str| name.eq_ignore_ascii_case(known.as_bytes());
         match name.len() {
             4 if is("PING") => Self::Heartbeat,
-            7 if is("FLUSHDB") => Self::Flush("FLUSHDB"),
-            8 if is("FLUSHALL") => Self::Flush("FLUSHALL"),
+            7 if is("FLUSHDB") && name != LOADER_FLUSHDB.as_bytes() => Self::Flush("FLUSHDB"),
+            8 if is("FLUSHALL") && name != LOADER_FLUSHALL.as_bytes() => Self::Flush("FLUSHALL"),
             8 if is("REPLCONF") => Self::AckRequest,
             _ => Self::Write,
         }

@@ -1,6 +1,7 @@
 //! Lists and deletes keys by slot, because a target primary may hold slots from several source shards.
 
 use valkey_cluster_core::model::Slots;
+use valkey_cluster_core::protocol::replication_stream::LOADER_FLUSHDB;
 
 use super::selection::KeySet;
 use super::targets::{Targets, wait_for_free_memory, wait_for_replicas};
@@ -49,7 +50,7 @@ impl Targets<'_> {
                 if affected == target.shard.slots {
                     // Flush asynchronously, because freeing many keys would stop the node from
                     // answering pings.
-                    node.call(&["FLUSHDB", "ASYNC"])?;
+                    node.call(&[LOADER_FLUSHDB, "ASYNC"])?;
                     wait_for_free_memory(node)?;
                 } else {
                     delete_by_slot(node, affected.iter().collect())?;

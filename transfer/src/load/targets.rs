@@ -6,12 +6,14 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use valkey_cluster_core::model::memory_budget::percent_of;
+use valkey_cluster_core::model::quantity::format_count;
 use valkey_cluster_core::model::transfer::journal::PeakMemory;
 use valkey_cluster_core::model::transfer::{EncodedLayout, Loaded, NodeMemory, Task, owners_fingerprint};
 use valkey_cluster_core::model::valkey_config::IMPORT_MODE;
 use valkey_cluster_core::model::{NodeId, SLOTS, Slots, Version};
 use valkey_cluster_core::plan::algorithms::restore_layout::{LayoutChoice, SourceData, choose_layout};
 use valkey_cluster_core::protocol::rdb::KNOWN_RELEASE;
+use valkey_cluster_core::protocol::replication_stream::LOADER_FLUSHALL;
 use valkey_cluster_core::resources::system_users::RESTORE_USER;
 
 use crate::error::{Error, Result};
@@ -185,7 +187,7 @@ impl<'a> Targets<'a> {
         let emptied = self.on_each(|_, node| {
             // A previous Pod may still be writing from a worker that Kubernetes considers lost.
             node.call(&["CLIENT", "KILL", "USER", RESTORE_USER, "SKIPME", "yes"])?;
-            node.call(&["FLUSHALL", "ASYNC"])?;
+            node.call(&[LOADER_FLUSHALL, "ASYNC"])?;
             if libraries {
                 node.call(&["FUNCTION", "FLUSH"])?;
             }
@@ -252,8 +254,13 @@ impl Target {
 /// Summarizes a load from `source`. `skipped` is an optional warning about skipped data.
 pub(crate) fn summarize_load(source: String, shards: &[LoadedShard], skipped: Option<String>) -> Loaded {
     let evicted: u64 = shards.iter().map(|shard| shard.evicted).sum();
-    let eviction =
-        (evicted > 0).then(|| format!("{evicted} keys were evicted while the data was being loaded"));
+    let eviction = (evicted > 0).then(|| {
+        format!(
+            "{} {} evicted while the data was being loaded",
+            format_count(evicted, "key"),
+            if evicted == 1 { "was" } else { "were" }
+        )
+    });
     let warning = eviction.into_iter().chain(skipped).reduce(|first, second| format!("{first}; {second}"));
     Loaded {
         source,

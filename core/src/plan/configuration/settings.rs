@@ -17,8 +17,8 @@ use crate::model::certificates::{AUTH_CLIENTS, AUTH_CLIENTS_USER, CertificateLog
 use crate::model::modules::{ON_WRITE_ERROR, PANIC_ON_REPLICAS};
 use crate::model::setting_names::canonical_name;
 use crate::model::valkey_config::{
-    self, FORMING_TIMEOUT_LARGE_MS, FORMING_TIMEOUT_MS, NODE_TIMEOUT, PING_INTERVAL, SERVE_STALE_DATA,
-    SLOT_STATISTICS, is_in_effect, managed_settings,
+    self, FORMING_TIMEOUT_LARGE_MS, FORMING_TIMEOUT_MS, KEYSPACE_EVENTS, NODE_TIMEOUT, PING_INTERVAL,
+    SERVE_STALE_DATA, SLOT_STATISTICS, is_in_effect, managed_settings,
 };
 use crate::model::{
     ApiStep, BlockReason, Blocked, NodeReport, NodeStep, Plan, Proposal, Reason, Step, Version,
@@ -185,8 +185,8 @@ fn stale_data_step(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) 
     Some(Proposal::new(step, Reason::Capacity, "only a replica with data may serve reads"))
 }
 
-/// Returns the node's settings from the spec: `spec.config`, plus settings required by `spec.balance`
-/// or by a change to `spec.modules`.
+/// Returns the node's settings from the spec: `spec.config`, plus settings required by `spec.balance`, by a change to
+/// `spec.modules`, or by a load. Each is undone once it is no longer listed.
 fn spec_settings<'a>(
     v: &ClusterView<'a>,
     member: &Member<'_>,
@@ -196,11 +196,16 @@ fn spec_settings<'a>(
     let statistics = wants_statistics(desired, node).then_some((SLOT_STATISTICS, "yes"));
     let exit_on_error =
         must_exit_on_write_error(v, member, node).then_some((ON_WRITE_ERROR, PANIC_ON_REPLICAS));
+    // Subscribers would take the loaded keys and the replayed writes for new ones.
+    let is_loading =
+        node.config.contains_key(KEYSPACE_EVENTS) && closed_shards(v).contains(&member.pod.shard);
+    let overrides = [exit_on_error, is_loading.then_some((KEYSPACE_EVENTS, ""))];
+    let is_overridden = move |key: &str| overrides.iter().flatten().any(|(other, _)| *other == key);
     let configured = desired.config.iter().map(|(key, value)| (key.as_str(), value.as_str()));
     configured
-        .filter(move |(key, _)| exit_on_error.is_none() || *key != ON_WRITE_ERROR)
+        .filter(move |(key, _)| !is_overridden(key))
         .chain(statistics)
-        .chain(exit_on_error)
+        .chain(overrides.into_iter().flatten())
 }
 
 /// Returns the spec field that one of the [`spec_settings`] comes from.
@@ -208,6 +213,9 @@ fn source_field(v: &ClusterView<'_>, key: &str, value: &str) -> &'static str {
     match v.snapshot.desired.config.get(key) {
         configured if key == ON_WRITE_ERROR && configured.is_none_or(|configured| configured != value) => {
             "a change to spec.modules"
+        }
+        configured if key == KEYSPACE_EVENTS && configured.is_none_or(|configured| configured != value) => {
+            "a load"
         }
         Some(_) => "spec.config",
         None => "spec.balance",

@@ -11,7 +11,7 @@ use crate::model::balance::Layout;
 use crate::model::transfer::{
     Follow, RestoreReason, RestoreRecord, TransferKind, TransferPod, TransferState, Work,
 };
-use crate::model::valkey_config::is_in_effect;
+use crate::model::valkey_config::{KEYSPACE_EVENTS, is_in_effect};
 use crate::model::{ApiStep, BlockReason, NodeReport, Plan, Proposal, Reason, Shard, Stage};
 use crate::plan::algorithms::slot_moves::moves_between;
 use crate::plan::analysis::closed_layout::{ClosedLayout, all_slots, shards_joining_refill};
@@ -164,12 +164,14 @@ fn cut_over_refusal<'a>(v: &ClusterView<'a>) -> Option<&'a str> {
     }
 }
 
-/// Returns why the shards are not loaded yet: the problem that keeps the Pod pending, or else the last recorded
+/// Returns why the shards are not loaded yet: the problem that keeps the Pod pending or stalls it, or else the last recorded
 /// error. That error no longer applies once a Pod is loading data.
 fn last_failure(v: &ClusterView<'_>, record: &RestoreRecord) -> Option<String> {
     match v.snapshot.kubernetes.transfers.restore.as_ref().map(|pod| &pod.state) {
         Some(TransferState::Pending(Some(problem))) => Some(problem.clone()),
-        Some(TransferState::Running(progress)) if progress.is_loading() => None,
+        Some(TransferState::Running(progress)) if progress.is_loading() || progress.problem.is_some() => {
+            progress.problem.clone()
+        }
         _ => record.error.clone(),
     }
 }
@@ -212,7 +214,8 @@ fn is_prepared(
     member: &Member<'_>,
     node: &NodeReport,
 ) -> bool {
-    if restore_user_enabled(node) != Some(true) || !users.has_all_users(node) {
+    let publishes_events = node.config.get(KEYSPACE_EVENTS).is_some_and(|events| !events.is_empty());
+    if restore_user_enabled(node) != Some(true) || !users.has_all_users(node) || publishes_events {
         return false;
     }
     settings::restore_settings(v, member, node, true)
