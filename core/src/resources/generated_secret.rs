@@ -8,15 +8,16 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt as _;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
+use serde_json::json;
 
 use super::addresses::services::service_name;
-use super::labels::{self, GENERATED_FOR, ROTATED};
+use super::labels::{self, GENERATED_FOR, ROTATED, ROTATED_BEFORE};
 use super::system_users::password_digest;
 use super::valkey_conf::CLIENT_PORT;
-use crate::model::Desired;
 use crate::model::acl::Digest;
 use crate::model::addresses::external::ServiceTarget;
-use crate::model::generated_secret::{GeneratedSecret, SecretChange};
+use crate::model::generated_secret::{ConnectionDetails, GeneratedSecret, SecretChange};
+use crate::model::{ClusterKey, Desired, TlsMode};
 
 /// Secret key for the current password, which applications use.
 pub const PASSWORD: &str = "password";
@@ -27,11 +28,14 @@ const NEXT_PASSWORD: &str = "next-password";
 const CA: &str = "ca.crt";
 /// Secret key whose presence makes Spring use a cluster client.
 const CLUSTER_NODES: &str = "cluster.nodes";
+const HOST: &str = "host";
+const SSL: &str = "ssl";
+/// The most bytes of earlier rotation requests that a Secret remembers. That is over 700 timestamps.
+const MAX_HISTORY_BYTES: usize = 16 << 10;
 
 /// Returns the DNS name that applications inside Kubernetes connect to.
-pub fn client_host(desired: &Desired) -> String {
-    let key = &desired.key;
-    let service = if desired.access.has_standalone_clients {
+pub fn client_host(key: &ClusterKey, is_standalone: bool) -> String {
+    let service = if is_standalone {
         service_name(&key.name, ServiceTarget::Primary)
     } else {
         labels::common_name(&key.name)
@@ -55,6 +59,26 @@ fn digest_of(secret: &Secret, key: &str) -> Option<Digest> {
     (!password.is_empty()).then(|| password_digest(password))
 }
 
+fn earlier_rotations(secret: &Secret) -> Vec<String> {
+    let history = secret.annotations().get(ROTATED_BEFORE);
+    history.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
+}
+
+/// Stores a new password under `key`, and records the request that it was made for.
+fn with_password(mut secret: Secret, key: &str, password: &str, request: &str) -> Secret {
+    let mut history = earlier_rotations(&secret);
+    let last = secret.annotations_mut().insert(ROTATED.to_owned(), request.to_owned());
+    if let Some(last) = last.filter(|last| !last.is_empty()) {
+        history.insert(0, last);
+        while history.iter().map(String::len).sum::<usize>() > MAX_HISTORY_BYTES {
+            history.pop();
+        }
+        secret.annotations_mut().insert(ROTATED_BEFORE.to_owned(), json!(history).to_string());
+    }
+    secret.data.get_or_insert_default().insert(key.to_owned(), ByteString(password.into()));
+    secret
+}
+
 /// Builds and updates one user's Service Binding Secret. Holds all inputs other than the passwords.
 pub struct Binding<'a> {
     /// The cluster.
@@ -71,10 +95,18 @@ impl Binding<'_> {
         if live.annotations().get(GENERATED_FOR) != Some(&self.generated_for_value()) {
             return GeneratedSecret::Foreign;
         }
+        let has_value =
+            |key, value: &str| live.data.iter().flatten().any(|(k, v)| k == key && v.0 == value.as_bytes());
+        let details = ConnectionDetails {
+            tls: if has_value(SSL, "true") { TlsMode::Tls } else { TlsMode::Plain },
+            is_standalone: has_value(HOST, &client_host(&self.desired.key, true)),
+        };
         GeneratedSecret::Present {
             rotation: live.annotations().get(ROTATED).cloned().unwrap_or_default(),
+            earlier_rotations: earlier_rotations(live),
+            details,
             next: digest_of(live, NEXT_PASSWORD),
-            is_outdated: self.with_current_details(live.clone()) != *live,
+            is_outdated: self.with_details(live.clone(), details) != *live,
         }
     }
 
@@ -88,21 +120,22 @@ impl Binding<'_> {
         request: &str,
         password: &str,
     ) -> Option<Secret> {
-        let with_password = |mut secret: Secret, key: &str| {
-            secret.annotations_mut().insert(ROTATED.to_owned(), request.to_owned());
-            secret.data.get_or_insert_default().insert(key.to_owned(), ByteString(password.into()));
-            secret
-        };
         let Some(live) = live else {
-            let secret = self.empty_secret().filter(|_| *change == SecretChange::Create)?;
-            return Some(self.with_current_details(with_password(secret, PASSWORD)));
+            let SecretChange::Create(details) = change else { return None };
+            let secret = with_password(self.empty_secret()?, PASSWORD, password, request);
+            return Some(self.with_details(secret, *details));
         };
-        let GeneratedSecret::Present { rotation, next, .. } = self.state_of(live) else { return None };
+        let GeneratedSecret::Present { rotation, earlier_rotations, mut details, next, .. } =
+            self.state_of(live)
+        else {
+            return None;
+        };
+        let is_new_request = rotation != request && earlier_rotations.iter().all(|used| used != request);
         let mut secret = live.clone();
         match change {
-            SecretChange::Refresh => {}
-            SecretChange::StartRotation if next.is_none() && rotation != request => {
-                secret = with_password(secret, NEXT_PASSWORD);
+            SecretChange::Refresh(new_details) => details = *new_details,
+            SecretChange::StartRotation if next.is_none() && is_new_request => {
+                secret = with_password(secret, NEXT_PASSWORD, password, request);
             }
             SecretChange::FinishRotation(digest) if next.as_ref() == Some(digest) => {
                 let data = secret.data.as_mut()?;
@@ -111,11 +144,11 @@ impl Binding<'_> {
                     data.insert(PREVIOUS_PASSWORD.to_owned(), old);
                 }
             }
-            SecretChange::Create | SecretChange::StartRotation | SecretChange::FinishRotation(_) => {
+            SecretChange::Create(_) | SecretChange::StartRotation | SecretChange::FinishRotation(_) => {
                 return None;
             }
         }
-        Some(self.with_current_details(secret))
+        Some(self.with_details(secret, details))
     }
 
     /// Returns the `GENERATED_FOR` annotation value, which marks a Secret as generated for this cluster and
@@ -132,20 +165,20 @@ impl Binding<'_> {
     }
 
     /// Updates the owner and the connection details, and keeps all other keys.
-    fn with_current_details(&self, mut secret: Secret) -> Secret {
+    fn with_details(&self, mut secret: Secret, details: ConnectionDetails) -> Secret {
         if !secret.owner_references().iter().any(|owner| owner.uid == self.desired.key.uid) {
             secret.metadata.owner_references = Some(labels::owned_by(&self.desired.key));
         }
-        let has_tls = self.desired.template.tls.is_some();
-        let host = client_host(self.desired);
+        let has_tls = details.tls == TlsMode::Tls;
+        let host = client_host(&self.desired.key, details.is_standalone);
         let data = secret.data.get_or_insert_default();
         let mut entries = vec![
             ("type", "redis".to_owned()),
             ("provider", "valkey".to_owned()),
-            ("host", host.clone()),
+            (HOST, host.clone()),
             ("port", CLIENT_PORT.to_string()),
             ("username", self.user.to_owned()),
-            ("ssl", has_tls.to_string()),
+            (SSL, has_tls.to_string()),
         ];
         if let Some(password) = data.get(PASSWORD) {
             let scheme = if has_tls { "rediss" } else { "redis" };
@@ -154,7 +187,7 @@ impl Binding<'_> {
             let uri = format!("{scheme}://{user}:{password}@{host}:{CLIENT_PORT}");
             entries.extend([("uri", uri.clone()), ("url", uri)]);
         }
-        if self.desired.access.has_standalone_clients {
+        if details.is_standalone {
             data.remove(CLUSTER_NODES);
         } else {
             entries.push((CLUSTER_NODES, format!("{host}:{CLIENT_PORT}")));

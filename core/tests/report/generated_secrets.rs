@@ -90,6 +90,51 @@ fn rotation_keeps_previous_password() {
 }
 
 #[test]
+fn reverted_request_does_not_rotate() {
+    let mut namespace = Namespace::with_secret(None);
+    for request in ["2026-q4", "2027-q1", "2026-q4", "2027-q1"] {
+        namespace.rotate(request);
+    }
+    assert!(namespace.accepts("2026-q4"), "applications that have not restarted should keep their access");
+    assert_eq!(namespace.secret_value("password"), "2027-q1");
+    namespace.rotate("2026-q4");
+    assert_eq!(namespace.secret_value("password"), "2027-q1");
+    assert_eq!(namespace.cluster.status.generated_secrets["valkey-c-app"], "2026-q4");
+}
+
+#[test]
+fn secret_switches_to_tls_with_the_nodes() {
+    let mut namespace = Namespace::with_secret(None);
+    namespace.cluster.change(&["tls wanted=a/l given=a/l", "all nodes speaks=plain", "all pods bare"]);
+    namespace.settle("unused");
+    assert!(namespace.secret_value("ssl") == "false" && namespace.secret_value("uri").starts_with("redis:"));
+    namespace.cluster.snapshot.kubernetes.pods.values_mut().for_each(|pod| pod.has_certificates = true);
+    namespace.cluster.change(&["all nodes speaks=tls"]);
+    namespace.settle("unused");
+    assert!(namespace.secret_value("ssl") == "true" && namespace.secret_value("uri").starts_with("rediss:"));
+}
+
+#[test]
+fn secret_keeps_cluster_address_until_there_is_one_primary() {
+    let mut namespace = Namespace::with_secret(None);
+    let host = namespace.secret_value("host").to_owned();
+    namespace.cluster.snapshot.desired.access.has_standalone_clients = true;
+    namespace.settle("unused");
+    assert_eq!(namespace.secret_value("host"), host);
+}
+
+#[test]
+fn reports_that_deleted_password_is_lost() {
+    let mut namespace = Namespace::with_secret(None);
+    namespace.secret = None;
+    namespace.settle("unused");
+    assert!(namespace.cluster.condition("UsersReady").contains("still accept its password"));
+    namespace.cluster.change(&[&format!("all nodes lacks={USER}")]);
+    namespace.settle("unused");
+    assert!(namespace.cluster.condition("UsersReady").contains("so logins fail"));
+}
+
+#[test]
 fn deleted_secret_is_replaced_only_on_request() {
     let mut namespace = Namespace::with_secret(None);
     namespace.secret = None;

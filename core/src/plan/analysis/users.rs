@@ -244,7 +244,7 @@ pub fn user_acl_rules(spec: &User, digests: &[Digest]) -> Vec<String> {
 /// enforced.
 pub(crate) fn user_problems(v: &ClusterView<'_>) -> Vec<Blocked> {
     let errors = v.snapshot.secrets.user_passwords.values().filter_map(|p| p.as_ref().err());
-    let errors = errors.cloned().chain(generated_secrets::problems(v.snapshot));
+    let errors = errors.cloned().chain(generated_secrets::problems(v));
     let missing = errors.map(|message| Blocked::new(BlockReason::UserRefused, None, message));
     missing.chain(unenforceable_limits(v)).collect()
 }

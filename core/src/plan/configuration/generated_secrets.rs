@@ -5,7 +5,7 @@
 use crate::model::acl::password_digests;
 use crate::model::generated_secret::{GeneratedSecret, SecretChange};
 use crate::model::{ApiStep, Plan, Proposal, Reason};
-use crate::plan::analysis::generated_secrets::{is_rotation_requested, may_create_secret};
+use crate::plan::analysis::generated_secrets::{current_details, is_rotation_requested, may_create_secret};
 use crate::plan::analysis::liveness::may_serve_unseen;
 use crate::view::ClusterView;
 
@@ -14,18 +14,24 @@ pub(crate) fn write_generated_secrets(v: &ClusterView<'_>) -> Plan {
     for (user, state) in &s.secrets.generated {
         let (change, note) = match state {
             GeneratedSecret::Missing if may_create_secret(s, user) => {
-                (SecretChange::Create, "generated a password")
+                (SecretChange::Create(current_details(v, None)), "generated a password")
             }
             GeneratedSecret::Present { next: Some(next), .. } if is_accepted_everywhere(v, user, next) => {
                 (SecretChange::FinishRotation(next.clone()), "published the new password")
             }
-            GeneratedSecret::Present { rotation, next: None, .. } if is_rotation_requested(s, rotation) => {
+            GeneratedSecret::Present { rotation, earlier_rotations, next: None, .. }
+                if is_rotation_requested(s, rotation, earlier_rotations) =>
+            {
                 (SecretChange::StartRotation, "started a password rotation")
             }
-            GeneratedSecret::Present { is_outdated: true, .. } => {
-                (SecretChange::Refresh, "updated the connection details")
+            GeneratedSecret::Present { details, is_outdated, .. } => {
+                let current = current_details(v, Some(*details));
+                if current == *details && !is_outdated {
+                    continue;
+                }
+                (SecretChange::Refresh(current), "updated the connection details")
             }
-            GeneratedSecret::Missing | GeneratedSecret::Foreign | GeneratedSecret::Present { .. } => continue,
+            GeneratedSecret::Missing | GeneratedSecret::Foreign => continue,
         };
         let step = ApiStep::WriteUserSecret { user: user.clone(), change };
         plan.steps.push(Proposal::new(step, Reason::Settings, note));
