@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 
 use super::kubernetes::STARTUP_REASONS;
 use crate::kubernetes::watch::triggers::owning_cluster;
+use crate::model::pod::START_GRACE_MS;
 use crate::model::transfer::{
     Follow, JournalContact, JournalTurn, TransferKind, TransferPod, TransferProgress, TransferResult,
     TransferState, Transfers,
@@ -20,10 +21,6 @@ use crate::resources::pod::transfer::{JOURNAL_PATH, STATUS_PATH, TRANSFER, impor
 use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
 use crate::state::progress_poll::ProgressPoll;
-
-/// How long a Pod may be pending before it is reported as stuck, in milliseconds. A timeout is needed
-/// because volume mount failures only appear in events.
-const SLOW_START_MS: i64 = 60_000;
 
 /// How long a Pod may be unresponsive before the replication lag that it last reported is treated as
 /// unknown.
@@ -131,9 +128,10 @@ fn transfer_state(name: &str, status: &PodStatus, age_ms: i64) -> TransferState 
         status.conditions.iter().flatten().find(|c| c.type_ == "PodScheduled" && c.status == "False");
     let unscheduled = unscheduled.map(|c| explain_unscheduled_transfer(&describe(&c.reason, &c.message)));
     let problem = waiting.map(|w| describe(&w.reason, &w.message)).or(unscheduled);
+    // A timeout is needed because volume mount failures only appear in events.
     let slow_start =
-        || format!("it is still being created after a minute; kubectl describe pod {name} shows why");
-    let problem = problem.or_else(|| (age_ms > SLOW_START_MS).then(slow_start));
+        || format!("it is still being created after 5 minutes; kubectl describe pod {name} shows why");
+    let problem = problem.or_else(|| (age_ms > START_GRACE_MS).then(slow_start));
     TransferState::Pending(problem.map(|problem| format!("Pod {name} cannot start: {problem}")))
 }
 
@@ -227,7 +225,7 @@ mod tests {
     fn reports_pending_pod_only_when_stuck() {
         let waiting = |reason| state_of(container(&json!({ "waiting": { "reason": reason } })));
         assert_eq!(waiting("ContainerCreating"), TransferState::Pending(None));
-        let slow_start = transfer_state("p", &PodStatus::default(), SLOW_START_MS + 1);
+        let slow_start = transfer_state("p", &PodStatus::default(), START_GRACE_MS + 1);
         assert!(
             matches!(slow_start, TransferState::Pending(Some(why)) if why.contains("kubectl describe pod p"))
         );

@@ -408,7 +408,7 @@ async fn reports_latest_warning_for_stuck_pod() {
     let problem = |reason: &str, message: &str| {
         Some(PodProblem { reason: reason.to_owned(), message: message.to_owned() })
     };
-    let slow_start = problem("SlowStart", "it has not started after 10 s");
+    let slow_start = problem("SlowStart", "it is waiting for its worker's kubelet");
     let event_requests = || server.calls().iter().filter(|c| c.resource == "events").count();
     assert_eq!(problems().await, [problem("FailedMount", "FailedMount it is"), slow_start.clone(), None]);
     assert_eq!(event_requests(), 1, "one request should cover all Pods");

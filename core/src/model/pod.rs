@@ -9,6 +9,11 @@ use crate::model::rollout::PodResources;
 /// The startup timeout for a Pod created only to relocate a member, in milliseconds, including the image pull.
 const MOVE_START_TIMEOUT_MS: i64 = 120_000;
 
+/// How long a scheduled Pod may take to start without a warning, in milliseconds. It allows for a first image pull.
+pub const START_GRACE_MS: i64 = 300_000;
+/// The reason of a [`PodProblem`] that only says what a Pod is waiting for.
+pub const SLOW_START: &str = "SlowStart";
+
 /// A Pod as the API server reports it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
@@ -23,6 +28,8 @@ pub struct Pod {
     pub index: u16,
     /// The revision that the Pod was created with or resized to.
     pub revision: Revision,
+    /// The hash of the whole template that the Pod was created from. Releases up to 0.4.0 did not record it.
+    pub template: Option<Fingerprint>,
     /// How many of this Pod's predecessors in a row failed soon after starting (`valkey.io/failures`). Determines
     /// the backoff before the next replacement.
     pub failures: u16,
@@ -116,6 +123,7 @@ impl Pod {
             shard,
             index,
             revision,
+            template: None,
             failures: 0,
             worker: None,
             ip: None,
@@ -144,6 +152,27 @@ impl Pod {
             created: Moment::default(),
             problem: None,
             killed: false,
+        }
+    }
+
+    /// Whether the Pod is scheduled and pending, and nothing suggests yet that it will not start.
+    pub fn is_starting(&self, now: Moment) -> bool {
+        self.phase == Phase::Pending
+            && self.worker.is_some()
+            && self.problem.as_ref().is_none_or(|problem| problem.reason == SLOW_START)
+            && now.since(self.created) <= START_GRACE_MS
+    }
+
+    /// Returns the Pod's problem, unless it is merely [starting](Self::is_starting).
+    pub fn start_problem(&self, now: Moment) -> Option<&PodProblem> {
+        self.problem.as_ref().filter(|_| !self.is_starting(now))
+    }
+
+    /// Says that a pending Pod has not started, and what it is waiting for if that is known.
+    pub fn describe_wait(&self) -> String {
+        match self.problem.as_ref().filter(|problem| problem.reason == SLOW_START) {
+            Some(problem) => format!("{} has not started: {}", self.name, problem.message),
+            None => format!("{} has not started", self.name),
         }
     }
 

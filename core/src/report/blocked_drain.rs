@@ -59,14 +59,15 @@ fn remedy(health: &Health<'_, '_>) -> Option<String> {
 }
 
 /// Returns what to do about a problem; `None` if it does not keep a new member from starting.
-fn advice_for(reason: &StatusReason) -> Option<&'static str> {
+pub(super) fn advice_for(reason: &StatusReason) -> Option<&'static str> {
     use StatusReason::{
         CrashLoop, ImagePullBackOff, NoWorker, Other, PodCreateFailed, PodNotStarted, PodUnschedulable,
+        SlowStart,
     };
     match reason {
         NoWorker | PodUnschedulable => Some("add a worker with capacity for another Pod"),
         PodCreateFailed => Some("raise the quota, or fix the policy that rejects the new Pod"),
-        ImagePullBackOff | CrashLoop | PodNotStarted | Other(_) => {
+        ImagePullBackOff | CrashLoop | PodNotStarted | SlowStart | Other(_) => {
             Some("fix whatever prevents the new Pod from starting")
         }
         _ => None,

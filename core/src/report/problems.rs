@@ -9,10 +9,11 @@ use super::health::Health;
 use super::lockout::expired_certificate;
 use super::refused_writes::refused_writes;
 use super::restore::refilling_problem;
-use super::scheduler_messages::with_related_fields;
+use super::scheduler_messages::{advice_for_size, with_related_fields};
 use super::stalls::{failing_step, no_progress, undone_step};
 use crate::api::{Severity, StatusReason};
 use crate::model::plan::EXCEEDED_QUOTA;
+use crate::model::pod::START_GRACE_MS;
 use crate::model::{
     BlockReason, Blocked, Moment, Observed, Outcome, Phase, Pod, ProbeFailure, Proposal, Scheduling, Shard,
     Stage, StepFailure, StepKind, StepResult,
@@ -21,7 +22,7 @@ use crate::report::types::{Problem, short_list};
 use crate::resources::needs;
 use crate::view::{ClusterView, Member};
 
-/// How long a node may be unhealthy, or a Pod may be pending with no reason from Kubernetes, before it is
+/// How long a node may be unhealthy, or a Pod may be unscheduled with no reason from Kubernetes, before it is
 /// reported, in milliseconds.
 const REPORT_GRACE_MS: i64 = 10_000;
 
@@ -339,7 +340,8 @@ fn stuck_pods(view: &ClusterView<'_>) -> Vec<Problem> {
         .filter(|m| !(m.is_prestarted() && m.pod.is_unschedulable()))
         .filter(|m| !is_for_optional_move(view, m.pod))
         .map(|m| m.pod)
-        .filter(|p| (p.phase == Phase::Pending || has_sidecar_problem(p)) && !p.terminating);
+        .filter(|p| (p.phase == Phase::Pending || has_sidecar_problem(p)) && !p.terminating)
+        .filter(|p| !p.is_starting(view.snapshot.now));
     for problem in waiting.filter_map(|pod| stuck_pod_problem(view, pod)) {
         match problems.iter_mut().find(|(known, _)| known.reason == problem.reason) {
             Some((_, extra_pods)) => *extra_pods += 1,
@@ -374,7 +376,7 @@ fn stuck_pod_problem(view: &ClusterView<'_>, pod: &Pod) -> Option<Problem> {
         return (view.snapshot.now.since(pod.created) > REPORT_GRACE_MS).then(|| {
             let message = format!(
                 "Pod {name} did not start within {} s; to see why, run: kubectl describe pod {name} -n {}",
-                REPORT_GRACE_MS / 1000,
+                if pod.worker.is_some() { START_GRACE_MS } else { REPORT_GRACE_MS } / 1000,
                 view.snapshot.desired.key.namespace,
                 name = pod.name
             );
@@ -391,10 +393,13 @@ fn stuck_pod_problem(view: &ClusterView<'_>, pod: &Pod) -> Option<Problem> {
     let description = match (pod.phase, &reason) {
         (Phase::Running, _) => "is only partially running",
         (_, StatusReason::PodUnschedulable) => "is unschedulable",
+        (_, StatusReason::SlowStart) => "has not started",
         _ => "cannot start",
     };
     let detail = if problem.message.is_empty() { problem.reason.as_str() } else { problem.message.as_str() };
-    let detail = with_related_fields(detail, &view.snapshot.desired.template.scheduling);
+    let template = &view.snapshot.desired.template;
+    let detail =
+        with_related_fields(detail, &template.scheduling) + &advice_for_size(detail, &template.resources);
     Some(Problem::new(reason, format!("Pod {} {description}: {detail}", pod.name)))
 }
 

@@ -1,11 +1,26 @@
 //! Adds the relevant spec fields to Kubernetes scheduling and admission errors. Does no I/O.
 
+use k8s_openapi::api::core::v1::ResourceRequirements;
+
 use crate::model::{Scheduling, SpreadMode};
 
 /// Appends the relevant spec fields to a Kubernetes error message.
 pub(super) fn with_related_fields(text: &str, scheduling: &Scheduling) -> String {
     let fields = related_fields(text, scheduling);
     if fields.is_empty() { text.to_owned() } else { format!("{text} (see {})", fields.join(" and ")) }
+}
+
+/// Returns advice to append if the scheduler lacks a resource whose request the spec sets only through a limit.
+pub(super) fn advice_for_size(text: &str, resources: &ResourceRequirements) -> String {
+    let is_requested = |name: &String| resources.requests.as_ref().is_some_and(|all| all.contains_key(name));
+    let mut limits = resources.limits.iter().flatten().map(|(name, _)| name);
+    let lacking = limits.find(|name| text.contains(&format!("Insufficient {name}")) && !is_requested(name));
+    let advice = |name| {
+        format!(
+            "; lower spec.resources.limits.{name}, which is also the request, or add a worker with room for it"
+        )
+    };
+    lacking.map(advice).unwrap_or_default()
 }
 
 /// Returns the spec fields relevant to a message. The matched phrases come from the scheduler plugins

@@ -4,6 +4,7 @@ use super::failed_steps::{actionable_reason, failing_steps};
 use super::health::Health;
 use super::types::{Problem, short_list};
 use crate::api::StatusReason;
+use crate::model::pod::START_GRACE_MS;
 use crate::model::{BlockReason, NodeStep, Outcome, Shard, Stage, Step};
 use crate::view::ClusterView;
 
@@ -78,12 +79,15 @@ fn stall_timeout_s(health: &Health<'_, '_>) -> i64 {
     let grace_s =
         v.snapshot.desired.template.termination_grace_period_seconds.saturating_add(DEFAULT_TIMEOUT_S);
     let termination_timeout = v.all_members().any(|m| m.pod.terminating).then_some(grace_s);
+    let is_starting = v.all_members().any(|m| m.pod.is_starting(v.snapshot.now));
+    let start_timeout = is_starting.then_some(START_GRACE_MS / 1000 + DEFAULT_TIMEOUT_S);
     health
         .plan
         .waiting
         .iter()
         .map(|waiting| stage_timeout(waiting.stage))
         .chain(termination_timeout)
+        .chain(start_timeout)
         .max()
         .unwrap_or(DEFAULT_TIMEOUT_S)
 }

@@ -35,6 +35,7 @@ mod remedies;
 mod restores;
 mod rewinds;
 mod slot_moves;
+mod slow_starts;
 mod stalls;
 mod status;
 mod users;

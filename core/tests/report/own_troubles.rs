@@ -90,7 +90,7 @@ fn slow_optional_move_does_not_degrade() {
     let moving = "pod 0-2 worker=w4 asked=w4 instead-of=0-1 age=30000 trouble=SlowStart";
     let mut s = parse_world(&["cluster 3x1 healthy", "worker w4 open", "pod 0-2 pending", moving]).unwrap();
     assert_eq!(condition(&report_for(&s, None).status, "Degraded"), None);
-    change_world(&mut s, &["dead 0-1 Refused"]).unwrap();
+    change_world(&mut s, &["dead 0-1 Refused", "pod 0-2 age=301000"]).unwrap();
     assert_eq!(
         report_for(&s, None).status.reason,
         "SlowStart",

@@ -56,14 +56,14 @@ fn reports_unschedulable_pod() {
 }
 
 #[test]
-fn reports_pending_pods_after_ten_seconds() {
+fn reports_pending_pods_after_five_minutes() {
     let mut s = pending_cluster(0);
-    s.now = Moment(START + 10_000);
+    s.now = Moment(START + 300_000);
     assert!(report_for(&s, None).status.conditions.iter().all(|c| c.type_ != "Degraded"));
-    s.now = Moment(START + 10_001);
+    s.now = Moment(START + 300_001);
     let first = report_for(&s, None);
     golden("04-not-started", &first);
-    s.now = Moment(START + 60_000);
+    s.now = Moment(START + 350_000);
     assert_eq!(
         report_for(&s, Some(&first.status)).status,
         first.status,

@@ -4,6 +4,7 @@
 //! empty. The rule resumes where an earlier pass or another operator process left off, and keeps existing
 //! assignments.
 
+use crate::model::quantity::format_count;
 use crate::model::{
     ApiStep, BlockReason, Blocked, NodeStep, Observed, Phase, Plan, Proposal, Reason, Slots, Stage, Target,
     Waiting,
@@ -27,9 +28,13 @@ pub(crate) fn form_cluster(v: &ClusterView<'_>) -> Plan {
     if !all_nodes_respond(v) {
         let responding = forming_nodes(v).count();
         let desired = v.snapshot.desired.members();
-        let message = match unresponsive_stopping_member(v) {
-            Some(m) => format!("{} is terminating and may own slots, but is not responding", m.pod.name),
-            None => format!("{responding} of {desired} nodes are responding"),
+        let slow = v.all_members().find(|m| m.pod.is_starting(v.snapshot.now) && m.pod.problem.is_some());
+        let message = match (unresponsive_stopping_member(v), slow) {
+            (Some(m), _) => format!("{} is terminating and may own slots, but is not responding", m.pod.name),
+            (None, Some(m)) => {
+                format!("{responding} of {desired} nodes are responding; {}", m.pod.describe_wait())
+            }
+            (None, None) => format!("{responding} of {desired} nodes are responding"),
         };
         plan.wait(None, Stage::AddingPods, message);
         plan.blocked.extend(v.all_members().filter_map(|m| unreachable_member_problem(v, m)));
@@ -72,9 +77,10 @@ fn not_empty_problem(v: &ClusterView<'_>) -> Option<Blocked> {
             BlockReason::NotEmpty,
             Some(m.pod.shard),
             format!(
-                "{} already has {} keys, so slots cannot be assigned. Delete the Pod if the data can be \
+                "{} already has {}, so slots cannot be assigned. Delete the Pod if the data can be \
                  discarded",
-                m.pod.name, n.keys
+                m.pod.name,
+                format_count(n.keys, "key")
             ),
         )
     })

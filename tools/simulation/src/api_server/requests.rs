@@ -13,7 +13,7 @@ use kube::core::{Selector, SelectorExt};
 use serde_json::{Value, json};
 
 use super::objects::{ApiError, Change, Key, ObjectPart, PatchType};
-use super::selectors::{parse_field_selector, parse_label_selector};
+use super::selectors::{FieldRequirement, parse_field_selector, parse_label_selector};
 use super::{ApiServer, Call, Fault};
 
 type Reply = Response<UnsyncBoxBody<Bytes, Infallible>>;
@@ -184,8 +184,7 @@ struct ParsedRequest {
     key: Key,
     part: ObjectPart,
     labels: Selector,
-    /// The field selector, as JSON pointers (`/metadata/name`) and their required values.
-    fields: Vec<(String, String)>,
+    fields: Vec<FieldRequirement>,
     /// The resource version after which a watch starts.
     from: u64,
     is_dry_run: bool,
@@ -255,10 +254,7 @@ impl ParsedRequest {
         key.group_version == self.key.group_version
             && key.plural == self.key.plural
             && (self.key.namespace.is_empty() || key.namespace == self.key.namespace)
-            && self
-                .fields
-                .iter()
-                .all(|(path, requested)| object.pointer(path).is_some_and(|v| v == requested))
+            && self.fields.iter().all(|requirement| requirement.is_met_by(object))
             && self.labels.matches(&labels())
     }
 

@@ -1,12 +1,30 @@
 //! Parses the label and field selectors that our clients send.
 
 use kube::core::{Expression, Selector};
+use serde_json::Value;
 
-/// Parses a field selector such as `a.b=c,d=e`.
-pub(crate) fn parse_field_selector(text: &str) -> Vec<(String, String)> {
-    assert!(!text.contains("!="), "the fake API server does not support this field selector: {text}");
-    let pairs = text.split(',').filter_map(|part| part.split_once('='));
-    pairs.map(|(path, expected)| (format!("/{}", path.replace('.', "/")), expected.to_owned())).collect()
+/// One requirement of a field selector.
+pub(crate) struct FieldRequirement {
+    /// The field, as a JSON pointer such as `/metadata/name`.
+    pointer: String,
+    value: String,
+    is_negated: bool,
+}
+
+impl FieldRequirement {
+    pub(crate) fn is_met_by(&self, object: &Value) -> bool {
+        object.pointer(&self.pointer).is_some_and(|actual| *actual == self.value) != self.is_negated
+    }
+}
+
+/// Parses a field selector such as `a.b=c,d!=e`.
+pub(crate) fn parse_field_selector(text: &str) -> Vec<FieldRequirement> {
+    let requirement = |(path, value): (&str, &str)| FieldRequirement {
+        pointer: format!("/{}", path.trim_end_matches('!').replace('.', "/")),
+        value: value.to_owned(),
+        is_negated: path.ends_with('!'),
+    };
+    text.split(',').filter_map(|part| part.split_once('=')).map(requirement).collect()
 }
 
 /// Parses a label selector such as `a=b,c!=d,e,!f`.
