@@ -210,8 +210,8 @@ async fn try_read_spec_certificates(
     let mut contents = match live {
         Some(secret) => certificates::read_desired_certificates(&secret, required_domain, now),
         None => Err(format!(
-            "there is no Secret {name} in this namespace: create it with ca.crt, tls.crt and tls.key, or \
-             fix spec.networking.tls"
+            "there is no Secret {name} in this namespace: {}",
+            certificates::missing_secret_advice(&desired.key.namespace)
         )),
     };
     let mut client_only_cas = BTreeSet::new();

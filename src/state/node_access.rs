@@ -187,6 +187,7 @@ impl CertificateState {
         let is_outdated = self.node_secret.as_ref().is_some_and(|r| r.has_old_metadata);
         let needs_rewrite = published_certs.is_some() && (self.version().is_none() || is_outdated);
         Certificates {
+            is_self_signed: wanted.as_ref().is_ok_and(|set| cert_store.is_self_signed(&set.leaf)),
             wanted,
             uncovered_names,
             uncovered_external_names: None,

@@ -12,7 +12,9 @@ use valkey_cluster_core::model::{
     Desired, Moment, SpreadMode, Version, Worker, harmful_settings, known_faults, setting_values,
 };
 use valkey_cluster_core::plan::algorithms::setting_spelling::corrected_spelling;
-use valkey_cluster_core::resources::tls::certificates::{check_external_names, read_desired_certificates};
+use valkey_cluster_core::resources::tls::certificates::{
+    check_external_names, read_desired_certificates, self_signed_advice,
+};
 use valkey_cluster_core::resources::{labels, valkey_conf, worker};
 
 use super::journal;
@@ -78,6 +80,12 @@ pub fn certificate_obstacle(desired: &Desired, secret: &Secret, now: Timestamp) 
     };
     let why = check_external_names(&store, &trust.leaf, &desired.access.external.as_ref()?.domain).err()?;
     Some(format!("the Secret {} cannot be used: {why}", secret.metadata.name.as_deref().unwrap_or_default()))
+}
+
+/// Returns a warning if the certificate in this Secret works now, but will not survive its renewal.
+pub fn certificate_warning(secret: &Secret, now: Timestamp) -> Option<String> {
+    let (store, trust) = read_desired_certificates(secret, None, Moment(now.as_millisecond())).ok()?;
+    store.is_self_signed(&trust.leaf).then(|| self_signed_advice().to_string())
 }
 
 /// Returns why the member Pods would be unschedulable even if these workers were empty.

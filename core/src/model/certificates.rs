@@ -90,6 +90,9 @@ pub struct Certificates {
     pub needs_rewrite: bool,
     /// The earliest expiry time in the published certificate's chain of trust.
     pub expires: Option<Moment>,
+    /// Whether the desired certificate is its own CA. Its successor then has the same subject, and Valkey trusts only
+    /// the first of two such CAs.
+    pub is_self_signed: bool,
 }
 
 impl PublishedCertificates {

@@ -18,6 +18,7 @@ use crate::model::valkey_config::MAXMEMORY;
 use crate::plan::analysis::faults::{running_faults, upgrade_faults};
 use crate::plan::analysis::forks;
 use crate::plan::analysis::shard_memory::{overfull_member, smallest_limit};
+use crate::resources::tls::certificates::self_signed_advice;
 use crate::view::ClusterView;
 
 /// Returns all current notices. Each notice's reason is also its condition type.
@@ -31,7 +32,8 @@ pub(super) fn current_notices(health: &Health<'_, '_>) -> impl Iterator<Item = P
         (StatusReason::MemoryPressure, memory_pressure_message(v)),
         (StatusReason::ClientsEvicted, evicted_clients_message(v)),
         (StatusReason::GracePeriodTooShort, grace_period_too_short(v)),
-        (StatusReason::ResizeFailed, failed_resize(v)),
+        (StatusReason::ResizeFailed, failed_resize(health)),
+        (StatusReason::SelfSignedCertificate, self_signed_certificate(v)),
         (StatusReason::DrainBlocked, blocked_drain(health)),
         (StatusReason::FenceTripped, tripped_fences(health)),
         (StatusReason::WritesSlowed, throttled_writes_message(v)),
@@ -49,6 +51,10 @@ pub(super) fn known_faults(health: &Health<'_, '_>) -> Vec<Warning> {
         faults.extend(running_faults(health.view));
     }
     faults
+}
+
+fn self_signed_certificate(v: &ClusterView<'_>) -> Option<String> {
+    v.snapshot.secrets.certificates.as_ref()?.is_self_signed.then(|| self_signed_advice().to_string())
 }
 
 /// Returns a message if primaries have different versions of a function library, and it is unclear

@@ -260,3 +260,13 @@ fn older_status_repeats_no_events() {
     status.reported = Reported::default();
     assert_eq!(count_warnings(&report_for(&s, Some(&status))), [0; 3]);
 }
+
+#[test]
+fn self_signed_certificate_is_only_a_warning() {
+    let mut s = parse_world(&["cluster 1x1 healthy", "tls wanted=a/l given=a/l"]).unwrap();
+    let before = report_for(&s, None).status;
+    s.secrets.certificates.as_mut().unwrap().is_self_signed = true;
+    let status = report_for(&s, None).status;
+    assert_eq!(status.state, before.state);
+    assert!(status.conditions.iter().any(|c| c.reason == "SelfSignedCertificate"), "{status:?}");
+}

@@ -9,6 +9,7 @@ use crate::model::acl::Passwords;
 use crate::model::advice::Advice;
 use crate::model::transfer::{RequiredSecret, SecretUse, Work};
 use crate::resources::labels;
+use crate::resources::tls::certificates::missing_secret_advice;
 
 /// The required keys in the TLS Secret.
 const TLS_KEYS: [&str; 3] = ["tls.crt", "tls.key", "ca.crt"];
@@ -177,7 +178,9 @@ pub(super) fn operator_references(desired: &Desired) -> Vec<Reference> {
         }
     }
     if let Some(secret) = desired.template.tls.as_ref().and_then(|tls| tls.secret.as_ref()) {
-        references.push(Reference::new(ReferenceKind::Secret, secret).with_keys(&TLS_KEYS));
+        let mut reference = Reference::new(ReferenceKind::Secret, secret).with_keys(&TLS_KEYS);
+        reference.advice_if_missing.next = missing_secret_advice(&desired.key.namespace);
+        references.push(reference);
     }
     for source in &desired.template.client_certificates.authorities {
         let kind = if source.is_config_map { ReferenceKind::ConfigMap } else { ReferenceKind::Secret };

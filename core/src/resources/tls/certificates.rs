@@ -26,6 +26,7 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::FromDer;
 use x509_parser::x509::X509Version;
 
+use crate::model::advice::Advice;
 use crate::model::certificates::AuthoritySource;
 use crate::model::{CertificateSet, Fingerprint, Moment};
 use crate::resources::revision::to_hex;
@@ -102,6 +103,12 @@ impl CertificateStore {
         chain.min().into_iter().chain(authorities.max()).min()
     }
 
+    /// Whether this certificate is signed with its own key rather than by a CA.
+    pub fn is_self_signed(&self, leaf: &Fingerprint) -> bool {
+        let first = self.leaves.get(leaf).and_then(|leaf| leaf.chain.first());
+        first.is_some_and(|first| self.authorities.values().any(|authority| authority.der == *first))
+    }
+
     /// Adds the CAs from a PEM bundle and returns their fingerprints.
     pub fn add_authorities(&mut self, text: &str) -> Result<BTreeSet<Fingerprint>, String> {
         let mut ids = BTreeSet::new();
@@ -132,6 +139,24 @@ impl CertificateStore {
         self.leaves.insert(id.clone(), leaf);
         Ok(id)
     }
+}
+
+/// Returns what to do if the TLS Secret does not exist.
+pub fn missing_secret_advice(namespace: &str) -> String {
+    format!(
+        "check the Certificate that should issue it, and its issuer, with kubectl describe \
+         certificate,certificaterequest -n {namespace}; without cert-manager, create the Secret with {CA}, \
+         {CERTIFICATE} and {KEY}, or fix spec.networking.tls"
+    )
+}
+
+/// Returns the warning about a [self-signed](CertificateStore::is_self_signed) certificate.
+pub fn self_signed_advice() -> Advice {
+    Advice::new(
+        "the TLS certificate is self-signed, so its renewal will break connections between the nodes and lock out \
+         running applications",
+        "issue it from a CA (with cert-manager, from a CA issuer rather than a SelfSigned one)",
+    )
 }
 
 /// Reads the desired certificate set from the user's Secret, along with a store that holds it. If
@@ -228,7 +253,8 @@ fn check_certificates(
     if roots.is_empty() {
         return Err(format!(
             "{CA} has no self-signed CA that is still valid: add the root CA, since Valkey trusts only root \
-             CAs"
+             CAs; if an issuer writes this Secret, add the root to the issuer's own chain instead, because each \
+             renewal overwrites {CA}"
         ));
     }
     // Intermediate certificates may be in either `tls.crt` or `ca.crt`.
@@ -410,7 +436,7 @@ fn is_self_signed(der: &CertificateDer<'_>) -> bool {
     parse_x509(der).is_some_and(|c| c.issuer().as_raw() == c.subject().as_raw())
 }
 
-fn validity_period(der: &CertificateDer<'_>) -> Option<(Moment, Moment)> {
+pub(super) fn validity_period(der: &CertificateDer<'_>) -> Option<(Moment, Moment)> {
     let validity = parse_x509(der)?.validity().clone();
     let moment = |seconds: i64| Moment(seconds.saturating_mul(1000));
     Some((moment(validity.not_before.timestamp()), moment(validity.not_after.timestamp())))

@@ -30,6 +30,7 @@ pub(super) fn apply_tls(s: &mut Snapshot, word: &str) -> ParseResult {
         uncovered_external_names: None,
         published: None,
         needs_rewrite: false,
+        is_self_signed: false,
         expires: None,
     });
     match split_pair(word) {

@@ -79,6 +79,7 @@ impl World {
                     published: None,
                     needs_rewrite: false,
                     expires: None,
+                    is_self_signed: false,
                 });
             }
         }
