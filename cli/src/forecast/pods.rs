@@ -1,7 +1,7 @@
 //! Forecasts which Pods a change replaces, resizes in place or holds back for a canary. A shard is *held* if
 //! `spec.canaryShards` keeps it on its old image. Does no I/O.
 
-use valkey_cluster_core::api::ValkeyCluster;
+use valkey_cluster_core::api::{ValkeyCluster, desired};
 use valkey_cluster_core::model::valkey_config::{DATABASES, is_live_on};
 use valkey_cluster_core::model::{Desired, Version};
 use valkey_cluster_core::resources::pod_revision;
@@ -72,6 +72,23 @@ pub(super) fn pod_changes(
         );
     }
     changes
+}
+
+/// Returns the changes if `after` takes back an unfinished resize.
+pub(super) fn undone_resize(
+    old: &ValkeyCluster,
+    after: &Desired,
+    measured: &Measurements,
+) -> Option<PodChanges> {
+    let spec = serde_json::from_str(old.status.as_ref()?.last_working_spec.as_ref()?).ok()?;
+    let working = desired(&ValkeyCluster { spec, ..old.clone() }).ok()?;
+    (measured.resizing_pods > 0 && pod_revision(&working) == pod_revision(after)).then(|| PodChanges {
+        replaced: 0,
+        resized: measured.resizing_pods,
+        notes: vec![
+            "the unfinished resize is undone in place, but a Pod that cannot shrink is replaced".to_owned(),
+        ],
+    })
 }
 
 /// Returns the spec with this image, and without the config settings that never require a new Pod: those that Valkey

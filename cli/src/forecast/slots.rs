@@ -28,6 +28,8 @@ pub struct Measurements {
     pub sizes: MemoryByShard,
     /// The load, or why it is unknown; `None` if it was not queried.
     pub load: Option<Result<LoadFacts, String>>,
+    /// The number of Pods with an unfinished resize.
+    pub resizing_pods: usize,
     /// The image that each shard runs; empty unless `spec.canaryShards` is set.
     pub images: BTreeMap<Shard, String>,
 }

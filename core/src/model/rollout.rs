@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::ids::{Moment, PodUid, Revision, Shard};
+use super::ids::{Fingerprint, Moment, PodUid, Revision, Shard};
 use super::memory_loan::Loan;
 
 /// How a Pod template change is rolled out. By default, every Pod with a different revision is
@@ -17,6 +17,8 @@ pub struct Rollout {
     pub held: BTreeMap<Shard, HeldImage>,
     /// The Pods that could be brought up to date by an in-place resize.
     pub resizes: BTreeMap<PodUid, Resize>,
+    /// The hash of the whole Pod template. It is `None` unless the template is in doubt, because hashing is slow.
+    pub template: Option<Fingerprint>,
 }
 
 /// The image and revision for the Pods of a shard that a canary keeps on an earlier image.
@@ -40,8 +42,20 @@ pub enum Resize {
     Requested,
     /// The container has the new resources, and only the Pod's revision is left to update.
     Applied,
+    /// The container has the new resources, but other members do not. The Pod keeps its revision until they do, so that
+    /// the resize can still be undone.
+    AwaitsOthers,
+    /// The Pod has grown for a change that was taken back. It returns the excess as this closed loan.
+    Undo(Loan),
     /// The Pod is replaced instead, for this reason.
     Failed(String),
+}
+
+impl Resize {
+    /// Whether the Pod is about to be changed in place.
+    pub fn is_in_progress(&self) -> bool {
+        !matches!(self, Self::AwaitsOthers | Self::Failed(_))
+    }
 }
 
 /// The requests and limits of a container, as Kubernetes quantities by resource name.

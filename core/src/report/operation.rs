@@ -1,4 +1,4 @@
-//! Builds `status.operation`, whose progress counter never goes backwards.
+//! Builds `status.operation`, whose progress counter only goes backwards if a member is lost or the spec changes.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
@@ -7,7 +7,7 @@ use super::transfer_runs::{progress_of, transfer_operation};
 use super::types::api_time;
 use crate::api::{Operation, OperationBytes, OperationKind, ValkeyClusterStatus};
 use crate::model::transfer::TransferKind;
-use crate::model::{BlockReason, Reason, SLOTS, Stage};
+use crate::model::{BlockReason, Reason, SLOTS, SpecSource, Stage};
 use crate::plan::analysis::addresses::endpoints::DesiredEndpoints;
 use crate::plan::analysis::addresses::external;
 use crate::plan::analysis::addresses::host_names;
@@ -48,7 +48,10 @@ pub(super) fn current_operation(
     // other work per stage.
     let same_counter = same_kind.filter(|b| (replacing || b.stage == stage_name) && b.unit == unit);
     let total = same_counter.map_or(current_total, |b| b.total.max(current_total));
-    let done = (total - remaining).max(same_counter.map_or(0, |b| b.done)).clamp(0, total);
+    let has_same_spec = previous.is_some_and(|p| p.observed_generation == Some(s.desired.generation));
+    let has_all_members = health.view.responding().count() >= s.desired.members();
+    let kept_progress = same_counter.filter(|_| !replacing || (has_same_spec && has_all_members));
+    let done = (total - remaining).max(kept_progress.map_or(0, |b| b.done)).clamp(0, total);
     let now = api_time(health.view.snapshot.now);
     let since = same_kind.and_then(|b| b.since.clone()).unwrap_or_else(|| now.clone());
     let same_stage = same_kind.filter(|b| b.stage == stage_name);
@@ -112,8 +115,11 @@ fn operation_kind(
     if stage == Stage::SwitchingTls {
         return OperationKind::SwitchingTls;
     }
-    if let Some(kind) = replacement_kind(health, previous) {
-        return kind;
+    match replacement_kind(health, previous) {
+        Some(OperationKind::Evacuating) => return OperationKind::Evacuating,
+        _ if s.desired.source == SpecSource::PreviousTemplate => return OperationKind::Repairing,
+        Some(kind) => return kind,
+        None => {}
     }
     if stage == Stage::ResizingPods {
         return OperationKind::Upgrading;
@@ -201,14 +207,16 @@ fn replacement_kind(
     }
 }
 
-/// Returns the number of members left to replace or resize, the total member count, and the unit.
+/// Returns the number of members left to replace, resize or create, the total member count, and the unit.
 fn replacement_counts(v: &ClusterView<'_>) -> (i64, i64, &'static str) {
     let count = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);
     let awaits_update = |m: &&Member<'_>| {
         m.node().is_some()
             && (m.is_stopping() || v.replacement_reason(m).is_some() || v.snapshot.is_resizing(m.pod))
     };
-    (count(v.all_members().filter(awaits_update).count()), count(v.snapshot.desired.members()), "pods")
+    let total = v.snapshot.desired.members();
+    let missing = total.saturating_sub(v.responding().count());
+    (count(v.all_members().filter(awaits_update).count() + missing), count(total), "pods")
 }
 
 /// Returns the stage's remaining work, its total work, and the unit.

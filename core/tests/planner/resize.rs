@@ -3,7 +3,7 @@
 use testkit::plan_world::{change_world, parse_world};
 use valkey_cluster_core::model::memory_loan::{Loan, LoanState};
 use valkey_cluster_core::model::rollout::{PodResources, Resize, ResizeAttempt, ResizeCondition, Resources};
-use valkey_cluster_core::model::{DataLayout, FailureBackoff, PodName, Snapshot, StepKind};
+use valkey_cluster_core::model::{DataLayout, FailureBackoff, PodName, Snapshot, SpecSource, StepKind};
 use valkey_cluster_core::plan::plan;
 use valkey_cluster_core::resources::pod_revision;
 use valkey_cluster_core::resources::rollout::add_rollout;
@@ -140,7 +140,9 @@ fn primary_follows_its_replica() {
     request_resize(&mut s, REPLICA);
     assert_eq!(steps(&mut s), []);
     apply_resize(pod(&mut s, REPLICA));
-    assert_eq!(steps(&mut s), [StepKind::ResizePod, StepKind::CompleteResize]);
+    assert_eq!(steps(&mut s), [StepKind::ResizePod], "the resize can be undone until all members have it");
+    apply_resize(request_resize(&mut s, PRIMARY));
+    assert_eq!(steps(&mut s), [StepKind::CompleteResize; 2]);
 }
 
 #[test]
@@ -179,12 +181,54 @@ fn fallback_names_its_cause() {
 }
 
 #[test]
-fn revert_cancels_request_without_shrinking() {
+fn revert_cancels_request_or_returns_memory() {
     let mut s = with_changed_resources(SMALL_LIMIT, SMALL_LIMIT);
     request_resize(&mut s, REPLICA);
     assert_eq!(steps(&mut s), [StepKind::ResizePod]);
     apply_resize(pod(&mut s, REPLICA));
+    assert_eq!(steps(&mut s), [StepKind::ReturnMemory]);
+}
+
+#[test]
+fn pod_with_added_request_shrinks_before_it_is_replaced() {
+    let mut s = with_changed_resources(SMALL_LIMIT, SMALL_LIMIT);
+    let replica = request_resize(&mut s, REPLICA);
+    let to = resources("limits.memory=1Gi requests.cpu=1");
+    replica.requested = to.with_default_requests();
+    replica.attempt.as_mut().unwrap().to = to;
+    apply_resize(replica);
+    assert_eq!(steps(&mut s), [StepKind::ReturnMemory]);
+    pod(&mut s, REPLICA).requested = resources("limits.memory=256Mi requests.cpu=1").with_default_requests();
+    apply_resize(pod(&mut s, REPLICA));
     assert_eq!(steps(&mut s), [StepKind::CreatePod]);
+}
+
+#[test]
+fn revert_replaces_pod_that_cannot_shrink() {
+    for (lines, why) in [
+        (["pod 0-1 memory=1073741824", "worker w1 old"], "Kubernetes 1.34"),
+        (["pod 0-1 memory=1073741824", "node 0-1 used=500000000 config.maxmemory=600000000"], "outgrown"),
+    ] {
+        let mut s = with_changed_resources(SMALL_LIMIT, SMALL_LIMIT);
+        change_world(&mut s, &["pod 0-1 worker=w1"]).unwrap();
+        change_world(&mut s, &lines).unwrap();
+        apply_resize(request_resize(&mut s, REPLICA));
+        assert!(resize_failure(&mut s, REPLICA).unwrap().contains(why));
+        assert!(!steps(&mut s).contains(&StepKind::ReturnMemory));
+    }
+}
+
+#[test]
+fn repair_never_uses_template_that_is_too_small() {
+    let plan_with = |primary: &str| {
+        let mut s = with_changed_resources(LARGE_LIMIT, SMALL_LIMIT);
+        s.desired.source = SpecSource::PreviousTemplate;
+        change_world(&mut s, &["pod 0-0 memory=1073741824", "pod 0-1 absent", primary]).unwrap();
+        plan_text(&mut s)
+    };
+    assert!(plan_with("node 0-0 used=1000000 config.maxmemory=600000000").contains("create valkey-c-0-"));
+    let outgrown = plan_with("node 0-0 used=500000000 config.maxmemory=600000000");
+    assert!(!outgrown.contains("create valkey-c-0-") && outgrown.contains("has outgrown"), "{outgrown}");
 }
 
 #[test]

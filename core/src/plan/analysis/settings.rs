@@ -239,7 +239,7 @@ pub(crate) fn is_overridden(v: &ClusterView<'_>, member: &Member<'_>, key: &str)
         MAXMEMORY => {
             maxmemory_for_replay(v, member).is_some()
                 || waits_for_smaller_member(v, member)
-                || v.snapshot.is_resizing(member.pod)
+                || awaits_larger_limit(v, member)
                 || has_lowered_maxmemory(member)
         }
         MAXMEMORY_RECORD => has_lowered_maxmemory(member),
@@ -251,6 +251,32 @@ pub(crate) fn is_overridden(v: &ClusterView<'_>, member: &Member<'_>, key: &str)
     }
 }
 
+/// Whether the spec's `maxmemory` is meant for a memory limit that the member is about to get in place.
+fn awaits_larger_limit(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
+    v.snapshot.is_resizing(member.pod)
+        && member.pod.memory_limit < valkey_conf::memory_limit(&v.snapshot.desired)
+}
+
+/// Whether the operator has yet to lower the member's `maxmemory`.
+pub(crate) fn awaits_lower_maxmemory(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
+    let Some(node) = member.node() else { return false };
+    let is_closed = closed_shards(v).contains(&member.pod.shard);
+    let from_spec = || {
+        let value =
+            v.snapshot.desired.config.get(MAXMEMORY).filter(|_| !is_overridden(v, member, MAXMEMORY))?;
+        match setting_change(v, member, node, MAXMEMORY, value) {
+            SettingChange::Set(value) => Some(value),
+            SettingChange::InEffect | SettingChange::Refused(_) => None,
+        }
+    };
+    let next = restore_settings(v, member, node, is_closed)
+        .remove(MAXMEMORY)
+        .or_else(|| memory_settings(v, member, node).remove(MAXMEMORY))
+        .or_else(from_spec);
+    let bytes = |value: Option<&String>| setting_values::parse_bytes(value?);
+    bytes(next.as_ref()).zip(bytes(node.config.get(MAXMEMORY))).is_some_and(|(next, current)| next < current)
+}
+
 /// Whether the member's `maxmemory` is lowered because of memory pressure. Other changes wait until it is restored.
 pub(crate) fn has_lowered_maxmemory(member: &Member<'_>) -> bool {
     member.node().is_some_and(|node| recorded_maxmemory(&node.config).is_some())
@@ -258,7 +284,7 @@ pub(crate) fn has_lowered_maxmemory(member: &Member<'_>) -> bool {
 
 /// Whether `maxmemory` is derived from the memory limit: the spec sets none, or the spec's value exceeds the memory
 /// limit of another member of the shard. If the spec's value is rejected, the current value is kept unless it is
-/// unlimited or above `limit`.
+/// unlimited, or above `limit` or that of another member.
 fn maxmemory_follows_limit(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport, limit: u64) -> bool {
     let Some(requested) =
         v.snapshot.desired.config.get(MAXMEMORY).map(|value| setting_values::without_quotes(value))
@@ -268,8 +294,9 @@ fn maxmemory_follows_limit(v: &ClusterView<'_>, member: &Member<'_>, node: &Node
     let is_accepted = setting_values::parse_bytes(requested).is_some()
         && maxmemory_refusal(v, member, MAXMEMORY, requested).is_none();
     let current = node.config.get(MAXMEMORY).and_then(|current| setting_values::parse_bytes(current));
+    let smallest = smallest_limit(v, member.pod.shard).map_or(limit, |smallest| smallest.min(limit));
     waits_for_smaller_member(v, member)
-        || (!is_accepted && !current.is_some_and(|current| (1..=limit).contains(&current)))
+        || (!is_accepted && !current.is_some_and(|current| (1..=smallest).contains(&current)))
 }
 
 /// Whether the spec's `maxmemory` fits this member but exceeds another shard member's memory limit.

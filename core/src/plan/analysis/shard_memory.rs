@@ -8,7 +8,7 @@ use crate::model::memory_budget::MemoryBudget;
 use crate::model::memory_pressure::lowered_maxmemory::Maxmemory;
 use crate::model::setting_values::parse_bytes;
 use crate::model::valkey_config::{BACKLOG, MAXMEMORY};
-use crate::model::{NodeReport, Shard};
+use crate::model::{NodeReport, Phase, Shard};
 use crate::view::{ClusterView, Member};
 
 /// Returns the lowest memory limit among the shard's members, in bytes. A departing member counts as
@@ -44,8 +44,9 @@ pub(crate) fn default_maxmemory(v: &ClusterView<'_>, member: &Member<'_>, limit:
         Some(current) => current,
         None => maxmemory_for_limit(smallest_limit(v, shard).unwrap_or(limit)),
     };
-    // Do not raise `maxmemory` while a replica is missing: its memory limit is unknown until its Pod exists.
-    if v.staying(shard).filter(|member| !is_leaving(member)).count() < v.snapshot.desired.copies() {
+    // Do not raise `maxmemory` while a replica is missing: its memory limit is unknown until its Pod runs.
+    let running = v.staying(shard).filter(|member| !is_leaving(member) && member.pod.phase == Phase::Running);
+    if running.count() < v.snapshot.desired.copies() {
         cap = current_maxmemory(member).map_or(cap, |current| current.min(cap));
     }
     cap.min(maxmemory_for_limit(limit))

@@ -6,6 +6,7 @@ use crate::model::valkey_config::{POSTPONE_SYNCS, SYNC_DELAY};
 use crate::model::{ApiStep, MigrationState, NodeReport, Phase, Plan, Proposal, Reason};
 use crate::plan::analysis::forks;
 use crate::plan::analysis::memory_loans::{held_by_backup, is_capacity_needed, is_recalled, is_stopping};
+use crate::plan::analysis::settings::awaits_lower_maxmemory;
 use crate::view::{ClusterView, Member};
 
 /// How long a Pod does not borrow again after a loan was withdrawn, in milliseconds. Each attempt may delay a fork.
@@ -66,9 +67,18 @@ fn close(v: &ClusterView<'_>, m: &Member<'_>, loan: Loan) -> Option<Proposal> {
 fn shrink(v: &ClusterView<'_>, m: &Member<'_>, loan: Loan) -> Option<Proposal> {
     let was_never_applied = m.pod.resources.applied_limit() <= Some(loan.own.limit);
     let is_unused = m.node().is_some_and(|node| !may_be_forked(v, m, node) && !is_held_by_backup(v, node))
-        && v.snapshot.fits_own_limit(m.pod) == Some(true);
+        && v.snapshot.fits_own_limit(m.pod) == Some(true)
+        && !is_sized_for_undone_resize(v, m);
     let size = loan.repayment(&m.pod.resources.requested);
     (was_never_applied || is_unused).then(|| return_step(m, LoanWrite::Resize(size), "its loan has ended"))
+}
+
+/// Whether the loan undoes a resize, and something still counts on the larger limit. Unlike borrowed memory, that
+/// limit determined the shard's `maxmemory`, and a running backup was told of it.
+fn is_sized_for_undone_resize(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+    m.pod.resources.attempt.is_some()
+        && (v.snapshot.kubernetes.transfers.is_backing_up()
+            || v.members(m.pod.shard).iter().any(|member| awaits_lower_maxmemory(v, member)))
 }
 
 /// Whether the record of a repaid loan has to stay, because it keeps the Pod from borrowing again too soon.

@@ -2,7 +2,9 @@
 //! `maxmemory`.
 //!
 //! A resize disrupts nothing, so all shards proceed at once. A Pod whose resize fails counts as outdated.
+//! An unfinished resize is undone by recording the excess as a loan, which the rule for loans then returns.
 
+use crate::model::memory_loan::LoanWrite;
 use crate::model::rollout::Resize;
 use crate::model::{ApiStep, Plan, Proposal, Reason, Stage};
 use crate::view::{ClusterView, Member};
@@ -20,6 +22,11 @@ pub(crate) fn resize_members(v: &ClusterView<'_>) -> Plan {
             Some(Resize::Applied) => {
                 let step = ApiStep::CompleteResize { pod };
                 plan.steps.push(Proposal::new(step, Reason::Upgrade, "its container has the new resources"));
+            }
+            // Without a report, it is unknown whether the data fits.
+            Some(Resize::Undo(loan)) if member.node().is_some() => {
+                let step = ApiStep::ReturnMemory { pod, write: LoanWrite::Record(*loan) };
+                plan.steps.push(Proposal::new(step, Reason::Upgrade, "its resize is being undone"));
             }
             _ => {}
         }

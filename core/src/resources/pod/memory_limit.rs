@@ -10,7 +10,7 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use crate::model::memory_budget::MemoryBudget;
 use crate::model::quantity::MEMORY;
 use crate::model::valkey_config::MAXMEMORY;
-use crate::model::{Desired, Memory, Phase, Pod, PodName, PodUid};
+use crate::model::{Desired, Memory, Phase, Pod, PodName, PodUid, SpecSource};
 use crate::resources::{pod_revision, valkey_conf};
 
 /// A node's memory overhead, in bytes (13 to 18 MB on Valkey 8.0.1 and 9.1.2 with 190 to 340 MB of
@@ -20,10 +20,12 @@ const SERVER_OVERHEAD: u64 = 16 << 20;
 /// If the spec lowers the memory limit below what a shard's data needs, returns the desired state with
 /// the members' current limit, and a message for the user.
 ///
-/// There are two exceptions:
+/// There are three exceptions:
 ///
 /// - With `spec.purgeKeysOnRebalance`, the new limit applies, because the keys are deleted first.
-/// - A rolling update that is in progress continues, because reverting it would also replace members.
+/// - A rolling update that is in progress continues, because reverting it would also replace members. A resize is
+///   not undone, however.
+/// - A repair from an earlier template is judged by the planner, because only the repaired shard has to fit.
 ///
 /// `memory_of` returns the memory usage of a Pod's node, if that node owns slots.
 #[must_use]
@@ -32,7 +34,8 @@ pub fn with_sufficient_limit(
     pods: &BTreeMap<PodName, Pod>,
     memory_of: impl Fn(&PodUid) -> Option<Memory>,
 ) -> (Desired, Option<String>) {
-    let Some(limit) = valkey_conf::memory_limit(&desired).filter(|_| !desired.purge) else {
+    let is_exempt = desired.purge || desired.source == SpecSource::PreviousTemplate;
+    let Some(limit) = valkey_conf::memory_limit(&desired).filter(|_| !is_exempt) else {
         return (desired, None);
     };
     let usage = pods.values().filter_map(|p| Some((p, memory_of(&p.uid)?)));
@@ -43,7 +46,8 @@ pub fn with_sufficient_limit(
         return (desired, None);
     };
     let desired_revision = pod_revision(&desired);
-    if pods.values().any(|p| p.revision == desired_revision && !matches!(p.phase, Phase::Finished { .. })) {
+    let is_updated = |p: &Pod| p.revision == desired_revision && !matches!(p.phase, Phase::Finished { .. });
+    if pods.values().any(is_updated) && pod.resources.attempt.is_none() {
         return (desired, None);
     }
     let alternative =
@@ -56,6 +60,13 @@ pub fn with_sufficient_limit(
         memory.used >> 20,
         minimum.div_ceil(1 << 20),
     );
+    if let Some(attempt) =
+        pod.resources.attempt.as_ref().filter(|attempt| pod.resources.requested.satisfies(&attempt.to))
+    {
+        let mut resized = desired;
+        resized.template.resources = (&attempt.to).into();
+        return (resized, Some(message));
+    }
     // The Pod's revision is a hash of the spec that it was created from. If it matches a spec without a limit, any
     // limit on the Pod came from a LimitRange. Then leave the limit unset, because copying it into the spec would
     // change the revision and make the Pod outdated.

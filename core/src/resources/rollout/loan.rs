@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::model::Moment;
 use crate::model::memory_loan::{Loan, LoanStage, LoanState, MemorySize};
 use crate::model::quantity::{MEMORY, format_binary, parse_whole_units};
 use crate::model::rollout::{PodResources, Resources};
@@ -76,6 +77,13 @@ impl PodResources {
 }
 
 impl Loan {
+    /// Returns the closed loan that takes a Pod from the `requested` memory limit down to the `desired` one.
+    pub(super) fn of_excess(requested: &Resources, desired: &Resources, now: Moment) -> Option<Self> {
+        let own = desired.to_request().memory()?;
+        let bytes = requested.memory()?.limit.checked_sub(own.limit).filter(|bytes| *bytes > 0)?;
+        Some(Self { own, bytes, state: LoanState::Closed, since: now })
+    }
+
     /// Returns the size that repays the loan of a Pod with the `requested` resources. A memory request that someone
     /// else has set meanwhile is kept, provided that it is below the limit and so keeps the quality-of-service class.
     pub fn repayment(self, requested: &Resources) -> MemorySize {
@@ -99,7 +107,6 @@ impl Loan {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::Moment;
 
     #[test]
     fn repayment_keeps_foreign_request() {
