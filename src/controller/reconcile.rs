@@ -13,13 +13,14 @@ use super::namespace_deletion::delete_pods_of_terminating_namespace;
 use super::publish::{count_slot_moves, publish, publish_invalid_spec};
 use super::requeue::{DELAY_AFTER_INVALID_SPEC, PassEnd, requeue_delay};
 use super::{log, standby};
-use crate::api::{ValkeyCluster, working_spec};
+use crate::api::ValkeyCluster;
 use crate::error::{Error, Result};
 use crate::execute::execute;
 use crate::model::Desired;
 use crate::observe::observe;
 use crate::plan::plan;
 use crate::report::report;
+use crate::resources::working_spec;
 use crate::state::ClusterMemory;
 use crate::state::api_wait::ApiWait;
 use crate::state::context::Ctx;
@@ -76,13 +77,7 @@ pub async fn reconcile(cluster: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Act
     // a status write if later steps depend on it.
     let mut report = report(&snapshot, &plan, &results, memory.published.last_status(cluster));
     // Keep `status.lastWorkingSpec` current. Repairs use it while the spec is invalid or its Pods cannot start.
-    let working_spec_json = &mut report.status.last_working_spec;
-    *working_spec_json = working_spec::to_store(
-        cluster,
-        working_spec_json.as_deref(),
-        &snapshot.desired.source,
-        snapshot.proven_template(),
-    );
+    working_spec::record(cluster, &snapshot, &mut report.status);
     let api_wait = ApiWait::new(ctx, &snapshot.desired.key, snapshot.desired.node_timeout_ms(), memory);
     api_wait.run(Box::pin(publish(ctx, cluster, &plan, &results, report, memory))).await.transpose()?;
 
@@ -92,7 +87,7 @@ pub async fn reconcile(cluster: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Act
 }
 
 /// Returns the spec to act on. This is the current spec, unless it is invalid or its Pods cannot start. In those
-/// cases, the spec or its Pod template is taken from `status.lastWorkingSpec`.
+/// cases, the spec or its Pod template is taken from the status.
 ///
 /// # Errors
 /// The validation message, if neither spec is usable.
@@ -101,10 +96,9 @@ pub(super) fn choose_spec(
     cluster: &ValkeyCluster,
     memory: &ClusterMemory,
 ) -> Result<Desired, String> {
-    let stored = memory.published.last_status(cluster).and_then(|status| status.last_working_spec.as_deref());
     let generation = cluster.metadata.generation.unwrap_or_default();
-    let needs_previous_template = memory.history.observations.template_fallback.is_needed(generation);
-    let mut spec = working_spec::choose(cluster, stored, needs_previous_template)?;
+    let depth = memory.history.observations.template_fallback.depth(generation);
+    let mut spec = working_spec::choose(cluster, memory.published.last_status(cluster), depth)?;
     spec.deleting |= memory.is_namespace_deleted;
     spec.network_defaults.clone_from(&ctx.network_defaults);
     Ok(spec)

@@ -39,6 +39,7 @@ pub fn observed_pod(pod: &KubePod) -> Option<Pod> {
         shard,
         index,
         revision: Revision::new(annotation(labels::REVISION).unwrap_or_default()),
+        template: annotation(labels::TEMPLATE).map(Fingerprint::new),
         failures: annotation(labels::FAILURES).and_then(|t| t.parse().ok()).unwrap_or(0),
         worker: spec.and_then(|s| s.node_name.as_deref()).map(WorkerName::new),
         ip: pod_address(&status),

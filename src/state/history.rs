@@ -2,9 +2,7 @@
 //! the operator.
 
 use super::sampling::{ReportSampler, ShardMembership};
-use crate::model::{
-    FailureBackoff, Moment, ObservationHistory, Outcome, Phase, Plan, Snapshot, SpecSource, StepResult,
-};
+use crate::model::{FailureBackoff, Moment, ObservationHistory, Outcome, Phase, Plan, Snapshot, StepResult};
 use crate::view::history::record_snapshot;
 
 /// Observations and step outcomes from earlier passes.
@@ -18,9 +16,8 @@ pub struct PassHistory {
     pub sampler: ReportSampler,
     /// The spec generation that `failures` applies to.
     generation: i64,
-    /// Whether `failures` was recorded while the operator used the last Pod template that worked, rather than the
-    /// one in the spec.
-    had_previous_template: bool,
+    /// How many changes back the Pod template was that `failures` applies to.
+    template_depth: usize,
     /// The number of Pods at the last observation, and how many of them had exited.
     pod_counts: (usize, usize),
 }
@@ -29,13 +26,11 @@ impl PassHistory {
     /// Records a snapshot. A spec change clears the backoff, so that a corrected value is tried
     /// immediately.
     pub fn record_observation(&mut self, snapshot: &Snapshot) {
+        let generation = snapshot.desired.generation;
+        let template_depth = self.observations.template_fallback.depth(generation);
         record_snapshot(&mut self.observations, snapshot);
-        let has_previous_template = snapshot.desired.source == SpecSource::PreviousTemplate;
-        if self.generation != snapshot.desired.generation
-            || self.had_previous_template != has_previous_template
-        {
-            self.had_previous_template = has_previous_template;
-            self.generation = snapshot.desired.generation;
+        if (self.generation, self.template_depth) != (generation, template_depth) {
+            (self.generation, self.template_depth) = (generation, template_depth);
             self.failures.clear();
         }
         // A Pod's share of the `ResourceQuota` is freed at some point between its exit and its removal, so

@@ -125,7 +125,7 @@ pub fn redacted_yaml(object: impl serde::Serialize) -> Result<String> {
 }
 
 /// Redacts environment variable and HTTP header values. Removes `managedFields` and the copies of the spec in
-/// `LAST_APPLIED_ANNOTATION` and `lastWorkingSpec`. Also redacts commands and arguments, except in the server
+/// `LAST_APPLIED_ANNOTATION` and the status. Also redacts commands and arguments, except in the server
 /// container, where the operator generates them.
 fn redact_secrets(value: &mut Value, in_server_container: bool) {
     match value {
@@ -135,6 +135,7 @@ fn redact_secrets(value: &mut Value, in_server_container: bool) {
             fields.remove("managedFields");
             fields.remove(LAST_APPLIED_ANNOTATION);
             fields.remove("lastWorkingSpec");
+            fields.remove("earlierSpecs");
             for list in ["env", "httpHeaders"] {
                 let variables = fields.get_mut(list).and_then(Value::as_array_mut);
                 let values = variables.into_iter().flatten().filter_map(|variable| variable.get_mut("value"));

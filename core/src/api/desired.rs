@@ -71,6 +71,7 @@ pub fn desired(cr: &ValkeyCluster) -> Result<Desired, String> {
         key,
         generation: cr.metadata.generation.unwrap_or_default(),
         source: SpecSource::Current,
+        has_earlier_template: false,
         shards: in_range("shards", spec.shards, 1, 1000)?,
         replicas,
         template: Template {

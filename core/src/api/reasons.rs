@@ -139,13 +139,15 @@ reasons! {
         PrimariesUneven: "`spread.primaries` is `Required`, and no planned failover can satisfy it.",
             "add replicas, or set `spread.primaries` to `Preferred`";
         PodUnschedulable: "A Pod cannot be scheduled on any worker.",
-            "add a worker, lower `spec.resources.requests`, or relax `spec.scheduling`";
+            "add a worker, lower `spec.resources`, or relax `spec.scheduling`";
         ImagePullBackOff: "An image, possibly the exporter's, cannot be pulled.",
             "correct the image or the pull secret";
-        PodNotStarted: "A Pod has not started after 10 s, and Kubernetes gives no reason.",
+        PodNotStarted: "A Pod has not been scheduled after 10 s or started after 5 minutes, and Kubernetes gives no \
+            reason.",
             "check the Pod's events: `kubectl get events -n NAMESPACE`";
-        SlowStart: "A Pod has not started after 10 s. The message includes its latest event.",
-            "wait, or check the Pod's events: `kubectl get events -n NAMESPACE`";
+        SlowStart: "A Pod has not started after 5 minutes, although it has no warning. The message says what it is \
+            waiting for. Until then, the cluster is only `Progressing`.",
+            "wait for a large image, or check the Pod's worker and events: `kubectl get events -n NAMESPACE`";
         PodCreateFailed: "The API server rejected a new Pod.",
             "adjust either the spec or the quota, LimitRange, policy or webhook that rejects the Pod; create \
              any missing ServiceAccount or PriorityClass";
@@ -225,7 +227,10 @@ reasons! {
         GracePeriodTooShort: "A full sync takes longer than a terminating Pod keeps serving.",
             "raise `spec.terminationGracePeriodSeconds`";
         ResizeFailed: "Kubernetes rejected or deferred an in-place resize, so the Pod is replaced instead.",
-            "wait for the rolling update, which needs capacity for one extra Pod";
+            "wait for the rolling update, which needs capacity for one extra Pod, or revert `spec.resources`";
+        SelfSignedCertificate: "The nodes' certificate is its own CA, as with a SelfSigned issuer. At its renewal, \
+            nodes cannot connect to each other for a while, and applications need the new `ca.crt`.",
+            "issue the certificate from a CA, and have the applications trust that CA first";
         DrainBlocked: "A member on a cordoned worker cannot be evicted because its shard has no spare copy \
             and no replacement can start.",
             "allow a replacement to start: add a worker, raise the quota, or resume the cluster if it is \

@@ -160,6 +160,11 @@ pub struct ValkeyClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_working_spec: Option<String>,
 
+    /// Its predecessors, newest first, while members may still have their Pod templates.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
+    pub earlier_specs: Vec<String>,
+
     /// Subjects of the current warnings, which the operator uses to avoid repeating them.
     #[serde(default, skip_serializing_if = "Reported::is_empty")]
     pub reported: Reported,

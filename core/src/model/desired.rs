@@ -23,7 +23,7 @@ use super::transfer::{BackupChoice, BackupSettings, RestoreSettings, Work};
 /// The desired cluster. Built from the custom resource by `api::desired`; constructed directly only in
 /// tests.
 #[derive(Clone, PartialEq, Debug, Default)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a field of the spec")]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Desired {
     /// Namespace, name and UID of the custom resource.
     pub key: ClusterKey,
@@ -31,6 +31,8 @@ pub struct Desired {
     pub generation: i64,
     /// Whether this is the current spec or a fallback.
     pub source: SpecSource,
+    /// Whether the status has an earlier Pod template that a repair could fall back to.
+    pub has_earlier_template: bool,
     /// Number of shards, at least 1.
     pub shards: u16,
     /// Replicas per shard. With 0, losing a primary loses its data.

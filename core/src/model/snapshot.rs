@@ -22,8 +22,9 @@ use super::in_sync::InSyncSets;
 use super::leadership::LeadershipState;
 use super::memory_budget::MemoryBudget;
 use super::memory_pressure::PressureLevels;
+use super::memory_pressure::lowered_maxmemory::Maxmemory;
 use super::rollout::{Resize, Rollout};
-use super::spec_source::ProvenTemplate;
+use super::spec_source::{ProvenTemplate, SpecSource};
 use super::step::Object;
 use super::transfer::{
     BackupRecord, JournalRecord, Origin, RefillSource, RestoreRecord, RewindPhase, RewindRecord, Transfers,
@@ -334,6 +335,17 @@ impl Snapshot {
     /// Whether the Pod must be replaced, because it comes from an earlier spec and cannot be resized to
     /// match, or because an earlier release created it without the hostname that the spec needs.
     pub fn is_outdated(&self, pod: &Pod) -> bool {
+        if pod.phase == Phase::Running && self.desired.source == SpecSource::PreviousTemplate {
+            // A repair neither continues nor reverts the update.
+            return false;
+        }
+        // Not every part of a template can be changed on a Pod, and any part may be what keeps it from starting.
+        if pod.phase == Phase::Pending
+            && pod.start_problem(self.now).is_some()
+            && !self.has_current_template(pod)
+        {
+            return true;
+        }
         let needs_new_revision = match self.rollout.resizes.get(&pod.uid) {
             Some(resize) => matches!(resize, Resize::Failed(_)),
             None => pod.revision != *self.revision_of(pod.shard),
@@ -343,7 +355,7 @@ impl Snapshot {
 
     /// Whether the Pod is being resized in place, or is about to be.
     pub fn is_resizing(&self, pod: &Pod) -> bool {
-        self.rollout.resizes.contains_key(&pod.uid) && !self.is_outdated(pod)
+        self.rollout.resizes.get(&pod.uid).is_some_and(Resize::is_in_progress) && !self.is_outdated(pod)
     }
 
     /// Returns when the nodes' certificate or its CA expired, if it has.
@@ -351,24 +363,56 @@ impl Snapshot {
         self.secrets.certificates.as_ref()?.expires.filter(|at| *at < self.now)
     }
 
-    /// Whether any Pod created from the current spec is in service, meaning that its readiness gate is true.
-    pub fn is_revision_in_service(&self) -> bool {
-        self.has_pod_in_service(&self.revision)
+    /// Whether the Pod has the template that new Pods of its shard get, as far as that is recorded.
+    pub fn has_current_template(&self, pod: &Pod) -> bool {
+        let hashes = pod.template.as_ref().zip(self.rollout.template.as_ref());
+        pod.revision == *self.revision_of(pod.shard) && hashes.is_none_or(|(own, current)| own == current)
     }
 
     /// Returns how much of the current Pod template is known to work.
     pub fn proven_template(&self) -> ProvenTemplate {
-        if self.is_revision_in_service() {
+        let has_produced_pod = |revision: &Revision| {
+            let mut in_service = self.kubernetes.pods.values().filter(|pod| pod.gate == Some(true));
+            in_service.any(|pod| pod.revision == *revision && pod.template == self.rollout.template)
+        };
+        if has_produced_pod(&self.revision) {
             ProvenTemplate::All
-        } else if self.rollout.held.values().any(|held| self.has_pod_in_service(&held.revision)) {
+        } else if self.rollout.held.values().any(|held| has_produced_pod(&held.revision)) {
             ProvenTemplate::AllButImage
+        } else if self.has_only_current_members() {
+            ProvenTemplate::Revision
         } else {
             ProvenTemplate::Nothing
         }
     }
 
-    fn has_pod_in_service(&self, revision: &Revision) -> bool {
-        self.kubernetes.pods.values().any(|pod| pod.revision == *revision && pod.gate == Some(true))
+    /// Whether no member is missing, and all have the revision of the spec.
+    pub fn has_only_current_members(&self) -> bool {
+        self.are_all_members(|pod| pod.revision == self.revision)
+    }
+
+    /// Whether no member is missing, and `is_done` holds for all that are running and not terminating.
+    pub fn are_all_members(&self, is_done: impl Fn(&Pod) -> bool) -> bool {
+        let members =
+            || self.kubernetes.pods.values().filter(|pod| pod.phase == Phase::Running && !pod.terminating);
+        members().filter(|pod| pod.gate.is_some()).count() >= self.desired.members() && members().all(is_done)
+    }
+
+    /// Whether a node with this memory limit, in bytes, is sized for the shard's data. A shard that is larger
+    /// only by what its `maxmemory` is about to evict still fits.
+    pub fn fits_shard(&self, shard: Shard, limit: u64) -> bool {
+        let capacity = MemoryBudget::new(limit, &self.desired.config).data;
+        let larger = self
+            .kubernetes
+            .pods
+            .values()
+            .filter(|pod| pod.shard == shard && pod.memory_limit.is_none_or(|own| own > limit));
+        let mut nodes = larger.filter_map(|pod| self.valkey.nodes.get(&pod.uid)?.reported());
+        nodes.all(|node| {
+            let maxmemory =
+                Maxmemory::in_settings(&node.config).map_or(u64::MAX, |max| max.restored().room());
+            node.memory.is_none_or(|memory| memory.used.min(maxmemory) <= capacity)
+        })
     }
 
     /// Returns the Pod IPs of the nodes that announce stable addresses.

@@ -8,9 +8,9 @@ pub enum SpecSource {
     /// The current spec.
     #[default]
     Current,
-    /// The current spec, but its Pod template has not produced a serving Pod yet.
+    /// The current spec, but its Pod template is not [proven](ProvenTemplate) yet.
     UntriedTemplate,
-    /// The spec with the last Pod template that worked, for the duration of a repair.
+    /// The spec with an earlier Pod template that worked, for the duration of a repair.
     PreviousTemplate,
     /// The last working spec. Contains the current spec's validation error.
     LastWorking(String),
@@ -19,6 +19,11 @@ pub enum SpecSource {
 }
 
 impl SpecSource {
+    /// Whether this is not what the spec asks for.
+    pub fn is_fallback(&self) -> bool {
+        !matches!(self, Self::Current | Self::UntriedTemplate)
+    }
+
     /// Returns why the current spec is invalid, if it is.
     pub fn error(&self) -> Option<&str> {
         match self {
@@ -36,25 +41,29 @@ pub enum ProvenTemplate {
     /// Everything but the image, because the only Pods in service with this template are in shards that a canary
     /// keeps on the earlier image.
     AllButImage,
-    /// The whole template.
+    /// What the revision covers, because every member was created with it or resized to it.
+    Revision,
+    /// The whole template, because a Pod that was created from it is in service.
     All,
 }
 
-/// Tracks whether repairs use the previous Pod template. The new template is tried first because it may
-/// fix the problem, for example by adding memory.
+/// Tracks which Pod template repairs use. The newest is tried first because it may fix the problem, for example by
+/// adding memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct TemplateFallback {
     /// Whether the API server rejected the last new Pod.
     pub(crate) was_rejected: bool,
     /// The spec generation that this state applies to.
     pub(crate) generation: i64,
-    /// When repairs began to use the previous template; `None` if they do not.
-    pub(crate) since: Option<Moment>,
+    /// How many changes back the template is; 0 for the spec's own.
+    pub(crate) depth: usize,
+    /// When repairs began to use that template.
+    pub(crate) since: Moment,
 }
 
 impl TemplateFallback {
-    /// Whether the previous template is needed with this generation of the spec.
-    pub fn is_needed(&self, generation: i64) -> bool {
-        self.since.is_some() && self.generation == generation
+    /// Returns how many changes back the template for this generation of the spec is.
+    pub fn depth(&self, generation: i64) -> usize {
+        if self.generation == generation { self.depth } else { 0 }
     }
 }

@@ -76,9 +76,7 @@ pub fn report(
     let mut health = Health::new(&view, plan, step_results);
     health.problems = problems::all_problems(&health);
     health.known_faults = notices::known_faults(&health);
-    let continuous = journal::continuous_status(snapshot, step_results, previous);
-    let backup = backup::backup_status(snapshot, step_results, previous)
-        .map(|status| BackupStatus { continuous, ..status });
+    let backup = backup_and_journal_status(snapshot, step_results, previous);
     let (restore, last_restore) = restore::restore_status(&health, previous);
     let last_rewind = previous.and_then(|previous| previous.rewind.as_ref());
     let rewind = rewind::rewind_status(&health, restore.is_none(), last_rewind);
@@ -134,6 +132,7 @@ pub fn report(
         functions: snapshot.valkey.functions.common_state(),
         generated_secrets: generated_secrets::rotations_to_record(snapshot),
         last_working_spec: previous.and_then(|previous| previous.last_working_spec.clone()),
+        earlier_specs: previous.map(|previous| previous.earlier_specs.clone()).unwrap_or_default(),
         reported,
         nodes: nodes::node_records(&view),
         topology: topology::cluster_topology(&health, previous),
@@ -152,6 +151,19 @@ pub fn report(
     let unwanted_losses = losses.iter().filter(|loss| loss.reason != StatusReason::KeysPurged).count();
     let problems = conditions::listed_problems(&health).into_iter().cloned().collect();
     Report { status, events, gauges, unwanted_losses, load: health.load, problems, refusal_remedies }
+}
+
+fn backup_and_journal_status(
+    snapshot: &Snapshot,
+    step_results: &[StepResult],
+    previous: Option<&ValkeyClusterStatus>,
+) -> Option<BackupStatus> {
+    let status = backup::backup_status(snapshot, step_results, previous)?;
+    let oldest_backup = status.oldest_finished_at.as_ref();
+    Some(BackupStatus {
+        continuous: journal::continuous_status(snapshot, step_results, oldest_backup, previous),
+        ..status
+    })
 }
 
 /// Whether it is safe to write the status after these steps. False after a failed `PurgeKeys` step (which deletes

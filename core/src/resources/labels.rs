@@ -57,6 +57,8 @@ pub const REPLACES: &str = "valkey.io/instead-of";
 pub const PRESTARTED: &str = "valkey.io/prestarted";
 /// Pod annotation: identifies the version of the spec that the Pod runs, to detect outdated Pods.
 pub const REVISION: &str = "valkey.io/revision";
+/// Pod annotation: a hash of the whole template that the Pod was created from. It never changes.
+pub const TEMPLATE: &str = "valkey.io/template";
 /// Pod annotation: the `spec.resources` that the revision was computed from, as JSON.
 pub const RESOURCES: &str = "valkey.io/resources";
 /// Pod annotation: the in-place resize in progress, as JSON.
@@ -73,6 +75,8 @@ pub const CERTIFICATES: &str = "valkey.io/certificates";
 /// Secret annotation: the [`ROTATE`](crate::api::annotations::ROTATE) value that the passwords were
 /// generated for.
 pub const ROTATED: &str = "valkey.io/rotated";
+/// Annotation of a generated Secret: the earlier values of [`ROTATED`] as a JSON list, newest first.
+pub const ROTATED_BEFORE: &str = "valkey.io/rotated-before";
 /// Annotation on a generated Secret: `CLUSTER/USER`. It has no UID, so that a restored cluster keeps its passwords.
 pub const GENERATED_FOR: &str = "valkey.io/generated-for";
 /// System Secret annotation: when the exporter password was generated, in Unix milliseconds.

@@ -17,9 +17,11 @@ pub mod revision;
 pub mod rollout;
 pub mod start_settings;
 pub mod system_users;
+mod template_fields;
 pub mod tls;
 pub mod valkey_conf;
 pub mod worker;
+pub mod working_spec;
 
 pub use diff::has_drifted;
 pub use network_policy::{build_network_policy, build_transfer_policy};

@@ -65,9 +65,14 @@ pub fn pod_revision(desired: &Desired) -> Revision {
         service_account: template.service_account.as_deref(),
         modules: template.modules.iter().map(|m| (m.path.as_str(), m.args.as_slice())).collect(),
     };
+    Revision::new(short_hash(&serde_json::to_value(&input).unwrap_or_default()))
+}
+
+/// Hashes a value, ignoring the order of its keys and its empty fields.
+pub(super) fn short_hash(value: &Value) -> String {
     let mut text = String::new();
-    write_canonical(&serde_json::to_value(&input).unwrap_or_default(), &mut text);
-    Revision::new(to_hex(&Sha256::digest(text.as_bytes())).get(..REVISION_DIGITS).unwrap_or_default())
+    write_canonical(value, &mut text);
+    to_hex(&Sha256::digest(text.as_bytes())).get(..REVISION_DIGITS).unwrap_or_default().to_owned()
 }
 
 fn hashed_scheduling(scheduling: &Scheduling) -> BTreeMap<&str, Value> {

@@ -7,6 +7,7 @@ metadata:
       registry.example/valkey@sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef
     valkey.io/resources: "{\"limits\":{\"memory\":\"1Gi\"},\"requests\":{\"cpu\":\"250m\",\"memory\":\"1Gi\"}}"
     valkey.io/revision: cb7c98d27ec2
+    valkey.io/template: 645c59d77c97
   labels:
     app.kubernetes.io/component: server
     app.kubernetes.io/instance: c

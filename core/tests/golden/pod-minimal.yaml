@@ -6,6 +6,7 @@ metadata:
     valkey.io/image: docker.io/valkey/valkey:9.1.2
     valkey.io/resources: "{}"
     valkey.io/revision: c76420fa7f08
+    valkey.io/template: 0b1d91fd549a
     valkey.io/worker: node-3
   labels:
     app.kubernetes.io/component: server

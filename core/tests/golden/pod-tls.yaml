@@ -6,6 +6,7 @@ metadata:
     valkey.io/image: docker.io/valkey/valkey:9.1.2
     valkey.io/resources: "{}"
     valkey.io/revision: fd2019d20751
+    valkey.io/template: 93ffc499cbd8
     valkey.io/worker: node-3
   labels:
     app.kubernetes.io/component: server

@@ -12,7 +12,7 @@ use serde_json::json;
 
 use crate::api::{self, ValkeyCluster};
 use crate::execute::Executor;
-use crate::model::{DataLayout, Desired, Outcome, SpecSource, Target};
+use crate::model::{DataLayout, Desired, Outcome, Target};
 use crate::resources::{self, labels};
 
 /// Maximum number of attempts to record the purge. Another client may edit the object concurrently, so
@@ -37,7 +37,7 @@ pub(crate) fn check_purge_request(
         return Err("the spec no longer requests it".to_owned());
     }
     // The plan may have used the last working spec or Pod template instead of the current one.
-    let is_fallback = !matches!(planned_spec.source, SpecSource::Current | SpecSource::UntriedTemplate);
+    let is_fallback = planned_spec.source.is_fallback();
     if is_fallback || requested.generation != planned_spec.generation {
         return Err("it was planned for an earlier spec".to_owned());
     }
@@ -138,7 +138,8 @@ mod tests {
     #[test]
     fn does_not_purge_for_fallback_template() {
         let cluster = live(|_| ());
-        let fallback = Desired { source: SpecSource::PreviousTemplate, ..api::desired(&cluster).unwrap() };
+        let fallback =
+            Desired { source: crate::model::SpecSource::PreviousTemplate, ..api::desired(&cluster).unwrap() };
         let layout = DataLayout { shards: 4, revision: resources::pod_revision(&fallback) };
         assert!(check_purge_request(&cluster, &fallback, &layout).is_err());
     }

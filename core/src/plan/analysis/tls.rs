@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::model::{CertificateSet, NodeReport, Observed, Phase, TlsMode, valkey_config};
+use crate::model::quantity::format_count;
+use crate::model::{CertificateSet, NodeReport, Observed, Phase, SpecSource, TlsMode, valkey_config};
 use crate::resources::tls::secret;
 use crate::view::{ClusterView, Member};
 
@@ -114,6 +115,9 @@ pub(crate) fn members_not_in_mode<'v, 'a>(
 /// Switching back to plain text does not wait for healthy shards, because lost members are recreated without
 /// certificates and cannot join until the switch.
 pub(crate) fn switch_obstacle(v: &ClusterView<'_>, to: TlsMode) -> Option<String> {
+    if v.snapshot.desired.source == SpecSource::PreviousTemplate {
+        return Some("TLS change is waiting for a repair".to_owned());
+    }
     let history = &v.snapshot.history;
     let electing =
         history.primary_missing_since.is_some_and(|since| v.snapshot.now.since(since) < ELECTION_WINDOW_MS);
@@ -159,6 +163,7 @@ pub(crate) fn certificate_obstacle(v: &ClusterView<'_>) -> Option<String> {
         return Some("TLS change is waiting until the nodes have the certificate from the spec".to_owned());
     }
     let outdated_count = nodes_with_old_certificates(v);
-    (outdated_count > 0)
-        .then(|| format!("TLS change is waiting for {outdated_count} nodes to load the certificates"))
+    (outdated_count > 0).then(|| {
+        format!("TLS change is waiting for {} to load the certificates", format_count(outdated_count, "node"))
+    })
 }

@@ -22,6 +22,7 @@ mod ownership;
 mod pause;
 mod prerequisites;
 mod prestarts;
+mod repairs_first;
 mod review;
 mod spread_primaries;
 mod tls_mode;
@@ -42,6 +43,7 @@ const LIMITS: &[Limit] = &[
     spread_primaries::wait_until_idle,
     migrations::avoid_interrupted_migrations,
     tls_mode::wait_for_cluster_bus,
+    repairs_first::leave_quota_to_repairs,
     // Blocked steps, starting with the broadest cause.
     ownership::respect_other_owner,
     deletion::stop_changes,

@@ -2,12 +2,12 @@
 //!
 //! Pod names are deterministic, so creating a member twice yields one Pod. Names still in use are skipped.
 
-use crate::model::{Phase, Plan, Reason, Shard, SpecSource, Stage, Waiting};
+use crate::model::{BlockReason, Blocked, Phase, Plan, Reason, Shard, SpecSource, Stage, Waiting};
 use crate::plan::analysis::layout_check::target_shard_count;
 use crate::plan::analysis::members;
 use crate::plan::analysis::replacement_backoff;
 use crate::plan::analysis::shards::{count_shards_with_slots, has_slots};
-use crate::plan::members::new_member::create_step;
+use crate::plan::members::new_member::{create_step, is_template_too_small};
 use crate::view::{ClusterView, Member};
 
 pub(crate) fn create_missing_members(v: &ClusterView<'_>) -> Plan {
@@ -33,6 +33,7 @@ pub(crate) fn create_missing_members(v: &ClusterView<'_>) -> Plan {
     if v.snapshot.desired.source == SpecSource::PreviousTemplate {
         let message = "Repairing with the previous Pod template, because Pods with the new one do not start";
         plan.wait(None, Stage::AddingPods, message.to_owned());
+        plan.blocked.extend(v.snapshot.desired.shards().find_map(|shard| outgrown_template(v, shard)));
     }
     let missing_count = plan.steps.len();
     if missing_count > 0 {
@@ -45,16 +46,27 @@ pub(crate) fn create_missing_members(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
+/// Reports a shard that needs a Pod, but has outgrown the earlier template.
+fn outgrown_template(v: &ClusterView<'_>, shard: Shard) -> Option<Blocked> {
+    let remaining = members::expected_members(v, shard).filter(|m| v.replacement_reason(m).is_none());
+    (remaining.count() < v.snapshot.desired.copies() && is_template_too_small(v, shard)).then(|| {
+        let message = format!(
+            "Shard {shard} has outgrown its previous Pods, and Pods with the new template do not start; raise the \
+             quota or add a worker for them, or correct the spec but keep its memory limit"
+        );
+        Blocked::new(BlockReason::WouldNotFit, Some(shard), message)
+    })
+}
+
 /// Reports a Pod that has not started or is unresponsive. The cluster is not settled until its node
 /// responds.
 fn wait_for_member(m: &Member<'_>) -> Option<Waiting> {
-    let state = match m.pod.phase {
+    let message = match m.pod.phase {
         _ if m.pod.terminating => return None,
-        Phase::Pending => "has not started",
-        Phase::Running if m.node().is_none() => "is not responding",
+        Phase::Pending => m.pod.describe_wait(),
+        Phase::Running if m.node().is_none() => format!("{} is not responding", m.pod.name),
         Phase::Running | Phase::Finished { .. } => return None,
     };
-    let message = format!("{} {state}", m.pod.name);
     Some(Waiting { shard: Some(m.pod.shard), stage: Stage::AddingPods, message })
 }
 

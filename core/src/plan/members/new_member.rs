@@ -1,13 +1,14 @@
 //! Builds the step that creates a member, shared by the rules for missing, outdated and unreachable members.
 
 use crate::model::addresses::external::ServiceTarget;
-use crate::model::{ApiStep, PlacementConstraints, Proposal, Reason, Shard, known_faults};
+use crate::model::{ApiStep, PlacementConstraints, Proposal, Reason, Shard, SpecSource, known_faults};
 use crate::plan::analysis::addresses;
 use crate::plan::analysis::addresses::{external, services};
 use crate::plan::analysis::replacement_backoff;
 use crate::resources::addresses::external::has_external_services;
 use crate::resources::addresses::services::baseline_indexes;
 use crate::resources::labels::pod_name;
+use crate::resources::valkey_conf::memory_limit;
 use crate::view::ClusterView;
 
 /// Returns the step for the `nth` new member of the shard in this pass. `placement::assign` chooses
@@ -19,6 +20,9 @@ pub(crate) fn create_step(
     reason: Reason,
     note: String,
 ) -> Option<Proposal> {
+    if is_template_too_small(v, shard) {
+        return None;
+    }
     let index = next_index(v, shard, nth, reason)?;
     let name = pod_name(&v.snapshot.desired.key.name, shard, index);
     let failures = replacement_backoff::failures_before_next_pod(v, shard);
@@ -31,6 +35,13 @@ pub(crate) fn create_step(
         failures,
     };
     Some(Proposal::new(step, reason, note))
+}
+
+/// Whether new Pods come from an earlier template, whose memory limit the shard has outgrown.
+pub(crate) fn is_template_too_small(v: &ClusterView<'_>, shard: Shard) -> bool {
+    let s = v.snapshot;
+    s.desired.source == SpecSource::PreviousTemplate
+        && memory_limit(&s.desired).is_some_and(|limit| !s.fits_shard(shard, limit))
 }
 
 /// Returns the Pod index (the last number in the Pod's name) of the `nth` new member, or `None` if the member must

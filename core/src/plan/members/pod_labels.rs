@@ -2,7 +2,7 @@
 //! annotations from the spec.
 
 use crate::model::pod::RoleLabel;
-use crate::model::{ApiStep, Phase, Plan, Proposal, Reason};
+use crate::model::{ApiStep, Phase, Plan, Pod, Proposal, Reason};
 use crate::plan::analysis::members::is_deposed;
 use crate::plan::analysis::replacement_backoff::is_kept_for_diagnosis;
 use crate::plan::analysis::shards::has_slots;
@@ -73,10 +73,10 @@ pub(crate) fn set_role_labels(v: &ClusterView<'_>) -> Plan {
 pub(crate) fn set_spec_metadata(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     let spec_metadata = encode_added(&v.snapshot.desired.template.metadata);
-    for m in v
-        .all_members()
-        .filter(|m| m.is_staying() && (m.pod.applied_metadata != spec_metadata || m.pod.mislabelled))
-    {
+    // A fallback may predate labels that the running Pods have had for long.
+    let is_stale =
+        |pod: &Pod| pod.applied_metadata != spec_metadata && !v.snapshot.desired.source.is_fallback();
+    for m in v.all_members().filter(|m| m.is_staying() && (is_stale(m.pod) || m.pod.mislabelled)) {
         let step = ApiStep::SetMetadata { pod: m.pod.reference(), added: spec_metadata.clone() };
         let note = if m.pod.mislabelled {
             "its identifying labels were changed"

@@ -190,7 +190,7 @@ fn add_replacement(v: &ClusterView<'_>, shard: Shard, reason: Reason, plan: &mut
     let note = replacement_note(reason, "create the replacement first");
     if let Some(step) = new_member::create_step(v, shard, 0, reason, note) {
         plan.steps.push(step);
-    } else {
+    } else if !new_member::is_template_too_small(v, shard) {
         let message = format!(
             "The next Pod for shard {shard} is on hold until external clients would be able to reach it"
         );

@@ -19,21 +19,23 @@ use k8s_openapi::api::core::v1::{
     SecretVolumeSource, SecurityContext, Volume, VolumeMount,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::ResourceExt as _;
 use serde_json::json;
 
 use super::labels::{
     ANTI_AFFINITY, FAILURES, IMAGE, MODULES, PRESTARTED, READINESS_GATE, REPLACES, RESOURCES, REVISION,
-    WORKER, all_nodes_name, alternate_host_name, certificates_name, common_name, member_labels,
+    TEMPLATE, WORKER, all_nodes_name, alternate_host_name, certificates_name, common_name, member_labels,
     object_metadata, owned_by, secret_name,
 };
 use super::metadata::add_metadata;
+use super::revision::short_hash;
 use super::tls::secret;
 use super::valkey_conf::{
     ACCESS_DIR, BUS_PORT, CLIENT_PORT, CONFIG_DIR, CONFIG_FILE, PRIMARY_FILE, USERS_FILE,
     load_module_argument,
 };
 use crate::model::rollout::Resources;
-use crate::model::{Desired, Revision};
+use crate::model::{Desired, Fingerprint, PodName, Revision, Shard};
 use crate::resources::pod::ids::PodIds;
 use crate::resources::pod::plan::{PodPlan, SERVER};
 
@@ -42,6 +44,26 @@ pub const CERTIFICATES: &str = "certificates";
 
 /// Builds a member's Pod.
 pub fn build_pod(desired: &Desired, revision: &Revision, plan: &PodPlan) -> Pod {
+    let mut pod = pod_without_template_hash(desired, revision, plan);
+    pod.annotations_mut().insert(TEMPLATE.to_owned(), template_hash(desired).to_string());
+    pod
+}
+
+/// Returns what the builder makes of a spec, apart from what differs between members.
+pub(super) fn template_pod(desired: &Desired) -> Pod {
+    let plan = PodPlan::anywhere(PodName::new("member"), Shard(0), 0);
+    pod_without_template_hash(desired, &Revision::default(), &plan)
+}
+
+/// Hashes all that the builder puts into a Pod, including what the revision leaves out, such as labels. The images of
+/// the server and the exporter are left to the revision, because a canary and the executor substitute them.
+pub fn template_hash(desired: &Desired) -> Fingerprint {
+    let mut desired = sidecars::with_built_in_exporter(desired.clone(), String::new());
+    desired.template.image.clear();
+    Fingerprint::new(short_hash(&json!(template_pod(&desired))))
+}
+
+fn pod_without_template_hash(desired: &Desired, revision: &Revision, plan: &PodPlan) -> Pod {
     let (key, place) = (&desired.key, (plan.shard, plan.index));
     let mut pod_labels = member_labels(&key.name, &key.uid, &desired.template.image, place);
     if desired.template.scheduling.is_strict() && !plan.constraints.skips_anti_affinity {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use crate::model::known_faults::oldest_image_version;
 use crate::model::rollout::HeldImage;
-use crate::model::{Desired, Observed, Pod, Shard, Snapshot, Version};
+use crate::model::{Desired, Observed, Pod, Shard, Snapshot, SpecSource, Version};
 use crate::resources::pod_revision;
 
 /// The image of each shard that has had a Pod in service.
@@ -51,10 +51,13 @@ pub(super) fn held_shards(s: &Snapshot) -> BTreeMap<Shard, HeldImage> {
     if s.desired.canary_shards.is_some() {
         images = held_images(&s.desired, &running_images(s), stable_image(s));
     }
-    // A lost shard needs an image that can load its backup, even during a rollback.
+    // A lost shard needs an image that can load its backup, even during a rollback. Nor does a repair from an earlier
+    // template downgrade a shard.
     for (shard, needed) in &s.recorded.data_images {
         let next = images.get(shard).copied().unwrap_or(&s.desired.template.image);
-        if s.desired.refills_lost_shards() && is_newer_release(needed, next) && awaits_refill(s, *shard) {
+        let is_refill = || s.desired.refills_lost_shards() && awaits_refill(s, *shard);
+        if is_newer_release(needed, next) && (s.desired.source == SpecSource::PreviousTemplate || is_refill())
+        {
             images.insert(*shard, needed);
         }
     }
