@@ -28,8 +28,17 @@ pub(crate) fn canary_advice(cluster: &ValkeyCluster) -> Option<Advice> {
     let (new_image, shards) = (&cluster.spec.image, cluster.spec.shards);
     let limit = cluster.spec.canary_shards.filter(|limit| *limit < shards)?;
     let old_image = cluster.status.as_ref()?.image.as_ref().filter(|old_image| *old_image != new_image)?;
+    let topology = cluster.status.iter().flat_map(|status| &status.topology);
+    let updated = topology.filter(|shard| shard.image.as_ref() == Some(new_image)).count();
+    let problem = if usize::try_from(limit).is_ok_and(|limit| updated > limit) {
+        format!(
+            "{new_image} already runs on {updated} of {shards} shards, and spec.canaryShards holds back the others"
+        )
+    } else {
+        format!("spec.canaryShards limits {new_image} to {limit} of {shards} shards")
+    };
     Some(Advice::new(
-        format!("spec.canaryShards limits {new_image} to {limit} of {shards} shards"),
+        problem,
         format!("raise or remove it to continue, or set spec.image to {old_image} to roll back"),
     ))
 }
@@ -58,6 +67,21 @@ pub(crate) fn memory_request_advice(desired: &Desired) -> Option<Advice> {
             format!("set spec.resources.requests.memory to {limit}"),
         )
     })
+}
+
+/// Returns a note if the spec has users but omits `default`, because that manifest requires a password elsewhere.
+pub(crate) fn undeclared_default_note(desired: &Desired) -> Option<&'static str> {
+    (!desired.users.is_empty() && !desired.users.contains_key("default")).then_some(
+        "valkey-io 0.9.0 and later disable a default user that spec.users does not list, but here it stays open",
+    )
+}
+
+/// Returns that note with its remedy.
+pub(crate) fn undeclared_default_advice(desired: &Desired) -> Option<Advice> {
+    Some(Advice::new(
+        undeclared_default_note(desired)?,
+        "add {name: default, enabled: false} to require a password",
+    ))
 }
 
 /// Returns warnings about spec mistakes that break clients or backups. `clients` are the network policy peers that

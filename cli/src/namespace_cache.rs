@@ -15,11 +15,14 @@ use tokio::sync::{Mutex, OnceCell};
 use valkey_cluster_core::resources::PodIds;
 
 use crate::connection::{Connection, Known, value_or_reason};
+use crate::forecast::manifest::PlannedObjects;
 
 /// Objects in the selected namespace. Each is read on first use, and errors are cached too.
 pub struct NamespaceCache {
     /// The connection, for requests that are not cached.
     pub connection: Connection,
+    /// The objects that are about to be created along with the cluster.
+    pub planned: PlannedObjects,
     pod_ids: OnceCell<PodIds>,
     policies: OnceCell<Known<Vec<NetworkPolicy>>>,
     services: OnceCell<Known<Vec<Service>>>,
@@ -32,6 +35,7 @@ impl NamespaceCache {
     pub fn new(connection: &Connection) -> Self {
         Self {
             connection: connection.clone(),
+            planned: PlannedObjects::new(),
             pod_ids: OnceCell::new(),
             policies: OnceCell::new(),
             services: OnceCell::new(),

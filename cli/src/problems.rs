@@ -9,9 +9,10 @@ use valkey_cluster_core::model::advice::{Advice, PROBLEM_SEPARATOR};
 /// Verbs that mark the start of the advice in a message. They only affect layout: a message without one
 /// is shown unsplit, followed by the generic remedy for its reason.
 const ADVICE_VERBS: &[&str] = &[
-    "add", "allow", "apply", "bring", "check", "choose", "copy", "correct", "create", "extract", "fix",
-    "generate", "give", "grant", "issue", "load", "lower", "make", "put", "raise", "remove", "renew",
-    "repair", "restore", "resume", "rewind", "run", "set", "store", "take", "upgrade", "use",
+    "add", "allow", "apply", "bring", "change", "check", "choose", "copy", "correct", "create", "expand",
+    "extract", "fix", "generate", "give", "grant", "issue", "load", "lower", "make", "put", "raise",
+    "remove", "renew", "repair", "restore", "resume", "rewind", "run", "set", "specify", "stop", "store",
+    "take", "uncordon", "upgrade", "use",
 ];
 
 /// One problem that the status reports.

@@ -23,7 +23,7 @@ use super::memory_loans::check_borrowing;
 use super::needs::check_prerequisites;
 use super::services::check_services;
 use super::{Finding, Level};
-use crate::advice::{canary_advice, memory_request_advice, point_in_time_advice};
+use crate::advice::{canary_advice, memory_request_advice, point_in_time_advice, undeclared_default_note};
 use crate::check_result::{EvictionResult, WriteResult};
 use crate::problems::{Problem, cluster_problems, remedy_for};
 use crate::render::status::{cluster_arguments, describe_loss, pause_condition};
@@ -364,12 +364,10 @@ fn check_passwordless_access(name: &str, desired: &Desired) -> Option<Finding> {
     let passwordless: Vec<&str> =
         implicit_default.into_iter().chain(listed_users.map(|(name, _)| name.as_str())).collect();
     (!passwordless.is_empty() && !needs_certificate).then(|| {
-        Finding::new(
-            name,
-            Level::Warning,
-            format!("no password is needed for the user {}", passwordless.join(", ")),
-        )
-        .with_next_step("list the user in spec.users, with a passwordSecret or with enabled: false")
+        let problem = format!("no password is needed for the user {}", passwordless.join(", "));
+        let note = undeclared_default_note(desired).map(|note| format!(" ({note})")).unwrap_or_default();
+        Finding::new(name, Level::Warning, problem + &note)
+            .with_next_step("list the user in spec.users, with a passwordSecret or with enabled: false")
     })
 }
 

@@ -74,7 +74,7 @@ pub async fn run(arguments: Arguments) -> Result<bool> {
         }
         Command::Top { name, slots: false } => Box::pin(top::run(&connection, &name)).await,
         Command::Top { name, slots: true } => top::show_slots(&connection, &name).await,
-        Command::Bundle { name, output } => bundle::run(&connection, &name, output).await,
+        Command::Bundle { name, output } => Box::pin(bundle::run(&connection, &name, output)).await,
         Command::Probe(arguments) => probe::run(&connection, &arguments).await,
         Command::Rights { .. } | Command::Completion => Ok(true),
     }

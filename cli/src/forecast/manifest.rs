@@ -1,5 +1,7 @@
 //! Parses a file as kubectl does, and finds a cluster's manifest in it. Does no I/O.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Result, anyhow, bail, ensure};
 use encoding_rs::UTF_8;
 use kube::api::ObjectMeta;
@@ -125,6 +127,18 @@ pub fn select_cluster(documents: &[Value], name: Option<&str>, namespace: Option
         "one of its documents has no kind, so kubectl rejects it; look for a stray --- line"
     );
     Ok(only.clone())
+}
+
+/// The kinds and names of the objects that applying an input would create.
+pub type PlannedObjects = BTreeSet<(String, String)>;
+
+/// Returns the objects in these documents. A cert-manager Certificate stands for the Secret that it issues.
+pub fn planned_objects(documents: &[Value]) -> PlannedObjects {
+    let kind_and_name = |object| match text_at(object, "/kind")? {
+        "Certificate" => Some(("Secret".to_owned(), text_at(object, "/spec/secretName")?.to_owned())),
+        kind => Some((kind.to_owned(), text_at(object, "/metadata/name")?.to_owned())),
+    };
+    documents.iter().flat_map(contained_objects).filter_map(kind_and_name).collect()
 }
 
 /// Returns the items of a `List`, as printed by `kubectl get -o yaml`, or else the document itself.

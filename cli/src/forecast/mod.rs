@@ -25,7 +25,7 @@ use valkey_cluster_core::model::{Desired, Version, known_faults};
 use valkey_cluster_core::plan::algorithms::headroom::Shortage;
 use valkey_cluster_core::resources::valkey_conf::memory_limit;
 
-use crate::advice::{memory_request_advice, spec_advice, unchecked_gateway_note};
+use crate::advice::{memory_request_advice, spec_advice, unchecked_gateway_note, undeclared_default_advice};
 use crate::layouts::is_rebalancing;
 use crate::network_policies::spec_allowed_clients;
 use crate::render::text::format_bytes;
@@ -122,7 +122,8 @@ pub fn forecast_change(
         (Ok(before), Ok(after)) => (before, after),
         (_, Err(why)) | (Err(why), _) => return Forecast { refused: vec![why], ..Forecast::default() },
     };
-    let pods = pod_changes(old, &before, &after, measured, running_version);
+    let pods = pods::undone_resize(old, &after, measured)
+        .unwrap_or_else(|| pod_changes(old, &before, &after, measured, running_version));
     let replaces_pods = pods.replaced > 0;
     let (live, replacing) = changed_fields(old, new, |desired| {
         // `desired` has only one field changed. A new image alone may replace no Pods, because the old
@@ -219,6 +220,7 @@ fn advice_notes(desired: &Desired) -> impl Iterator<Item = String> {
     spec_advice(desired, spec_allowed_clients(desired))
         .into_iter()
         .chain(memory_request_advice(desired))
+        .chain(undeclared_default_advice(desired))
         .map(|advice| advice.to_string())
 }
 

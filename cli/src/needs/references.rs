@@ -33,7 +33,16 @@ pub(super) async fn try_reference(cache: &NamespaceCache, reference: &Reference)
             read_and_check(&cache.connection, reference, |_: ServiceAccount| CheckResult::Allowed).await
         }
     };
+    let (kind, name) = (reference.kind.to_string(), reference.name.clone());
     match outcome {
+        CheckResult::Refused(why)
+            if why == reference.advice_if_missing && cache.planned.contains(&(kind, name)) =>
+        {
+            CheckResult::Skipped(format!(
+                "the {} {}, which this input creates",
+                reference.kind, reference.name
+            ))
+        }
         CheckResult::Refused(why) if reference.is_optional => CheckResult::Doubtful(why),
         other => other,
     }

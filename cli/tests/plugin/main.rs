@@ -212,6 +212,46 @@ fn lowered_canary_counts_updated_shards() {
 }
 
 #[test]
+fn status_counts_shards_beyond_lowered_canary() {
+    let mut held = healthy_cluster();
+    let status = held.status.as_mut().unwrap();
+    status.image = Some(held.spec.image.clone());
+    status.topology[0].image = Some("valkey:next".to_owned());
+    (held.spec.image, held.spec.canary_shards) = ("valkey:next".to_owned(), Some(0));
+    let text = render_status(&held, None, &style()).join("\n");
+    assert!(text.contains("valkey:next already runs on 1 of 3 shards"), "{text}");
+}
+
+#[test]
+fn reverted_resize_replaces_nothing() {
+    let with_limit = |limit: &str| {
+        let resources = serde_json::from_value(json!({ "limits": { "memory": limit } })).unwrap();
+        let mut cluster = healthy_cluster();
+        cluster.spec.resources = resources;
+        cluster
+    };
+    let (original, mut resizing) = (with_limit("1Gi"), with_limit("2Gi"));
+    resizing.status.as_mut().unwrap().last_working_spec = serde_json::to_string(&original.spec).ok();
+    let measured = Measurements { sizes: sizes(), resizing_pods: 2, ..Measurements::default() };
+    assert_eq!(forecast_change(&resizing, &original, &measured, None).replaced, 0);
+}
+
+#[test]
+fn warns_about_undeclared_default_user() {
+    let warns = |users: Value| {
+        let mut cluster = checks::facts(&json!([]));
+        let mut spec = serde_json::to_value(&cluster.cluster.spec).unwrap();
+        spec["users"] = users;
+        cluster.cluster.spec = serde_json::from_value(spec).unwrap();
+        let texts = [forecast_creation(&cluster.cluster).notes.concat(), checks::problem_text(&cluster)];
+        texts.map(|text| text.contains("valkey-io 0.9.0"))
+    };
+    let app = json!({ "name": "app", "passwordSecret": { "name": "app" } });
+    assert_eq!(warns(json!([app])), [true; 2]);
+    assert_eq!(warns(json!([app, { "name": "default", "enabled": false }])), [false; 2]);
+}
+
+#[test]
 fn creation_forecast_matches_golden_file() {
     let new = ValkeyCluster { status: None, ..healthy_cluster() };
     assert_golden("creation", &render::forecast::render_forecast(&forecast_creation(&new), &style()));

@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
 use kubectl_valkey::effective_spec::spec_to_check;
 use kubectl_valkey::egress::egress_obstacle;
-use kubectl_valkey::forecast::obstacles::certificate_obstacle;
+use kubectl_valkey::forecast::obstacles::{certificate_obstacle, certificate_warning};
 use kubectl_valkey::needs::quota::{Footprint, QuotaVerdict, check_quotas};
 use serde_json::{Value, json};
 use valkey_cluster_core::model::Desired;
@@ -148,6 +148,50 @@ fn backup_requires_egress_rule() {
     }
 }
 
+fn tls_secret(ca: &str, issued: &certificates::Issued) -> Secret {
+    let files = [("ca.crt", ca), ("tls.crt", &issued.pem), ("tls.key", &issued.key)];
+    let data = files.map(|(key, pem)| (key.to_owned(), ByteString(pem.into())));
+    Secret { data: Some(data.into()), ..Secret::default() }
+}
+
+#[test]
+fn warns_about_self_signed_certificate() {
+    let request = certificates::request("demo", &["demo".to_owned()]).unwrap();
+    let ca = certificates::Ca::new("ca").unwrap();
+    let from_ca = tls_secret(&ca.pem, &ca.issue(&request).unwrap());
+    assert_eq!(certificate_warning(&from_ca, Timestamp::now()), None);
+    let own = certificates::self_signed(&request).unwrap();
+    assert!(
+        certificate_warning(&tls_secret(&own.pem, &own), Timestamp::now()).unwrap().contains("self-signed")
+    );
+}
+
+#[test]
+fn plan_expects_secret_of_certificate_in_same_input() {
+    let server = MockApiServer::with_bodies(|method, path, body| match (method, path) {
+        ("POST", _) if path.contains("valkeyclusters") => (201, body.to_owned()),
+        ("GET", _) if path.ends_with("/demo") || path.ends_with("/tls") => {
+            (404, json!({ "status": "Failure", "reason": "NotFound", "code": 404 }).to_string())
+        }
+        _ => refusal(403, r#"forbidden: User "u" cannot list resource "others""#),
+    });
+    let mut cluster = demo_cluster();
+    cluster["spec"]["networking"] =
+        json!({ "tls": { "certificates": { "server": { "secretName": "tls" } } } });
+    let certificate = json!({ "apiVersion": "cert-manager.io/v1", "kind": "Certificate",
+        "metadata": { "name": "demo" }, "spec": { "secretName": "tls" } });
+    let file = std::env::temp_dir().join(format!("with-certificate-{}.yaml", std::process::id()));
+    for (input, code, expected) in [
+        (cluster.to_string(), 1, "check the Certificate that should issue it, and its issuer"),
+        (format!("{cluster}\n---\n{certificate}"), 0, "the Secret tls, which this input creates"),
+    ] {
+        std::fs::write(&file, input).unwrap();
+        let (exit_code, text) = server.run(&["plan", "-f", file.to_str().unwrap()]);
+        assert!(exit_code == Some(code) && text.contains(expected), "{exit_code:?} {text}");
+    }
+    std::fs::remove_file(file).unwrap();
+}
+
 #[test]
 fn certificate_must_cover_external_domain() {
     let networking = json!({ "discovery": { "preferredEndpointType": "Hostname" },
@@ -158,13 +202,7 @@ fn certificate_must_cover_external_domain() {
         let ca = certificates::Ca::new("ca").unwrap();
         let names = [format!("*.{}", labels::host_domain(&desired).unwrap()), external_name.to_owned()];
         let issued = ca.issue(&certificates::request("demo", &names).unwrap()).unwrap();
-        let files = [("ca.crt", ca.pem), ("tls.crt", issued.pem), ("tls.key", issued.key)];
-        let data = files.map(|(key, pem)| (key.to_owned(), ByteString(pem.into_bytes())));
-        certificate_obstacle(
-            &desired,
-            &Secret { data: Some(data.into()), ..Secret::default() },
-            Timestamp::now(),
-        )
+        certificate_obstacle(&desired, &tls_secret(&ca.pem, &issued), Timestamp::now())
     };
     assert_eq!(obstacle("*.example.com"), None);
     assert!(obstacle("example.com").unwrap().contains("is missing the DNS name *.example.com"));

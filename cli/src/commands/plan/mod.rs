@@ -12,16 +12,18 @@ use kube::api::ObjectMeta;
 use serde_json::{Value, json};
 use valkey_cluster_core::api::{ValkeyCluster, ValkeyClusterSpec};
 use valkey_cluster_core::model::{Shard, Version, known_faults};
-use valkey_cluster_core::resources::labels::{READINESS_GATE, shard_and_index};
+use valkey_cluster_core::resources::labels::{READINESS_GATE, RESIZE, shard_and_index};
 use valkey_cluster_core::resources::pod::requested_image;
 
 use super::status::print_document;
 use crate::args::{Output, PlanArguments};
 use crate::connection::{Connection, check_name, lacks_permission};
 use crate::failure::Failure;
+use crate::forecast::manifest::PlannedObjects;
 use crate::forecast::slots::{Measurements, MemoryByShard, may_move_slots, needs_load};
 use crate::forecast::{
-    Forecast, change, fields, forecast_change, forecast_creation, manifest, may_throttle_writes, with_spec,
+    Forecast, change, fields, forecast_change, forecast_creation, is_changing, manifest, may_throttle_writes,
+    with_spec,
 };
 use crate::in_pod::Nodes;
 use crate::kube_selection::KubeSelection;
@@ -45,12 +47,11 @@ pub async fn run(
     selection: &KubeSelection,
     arguments: &PlanArguments,
 ) -> Result<bool> {
-    let manifest = match &arguments.filename {
-        Some(path) => Some(
-            read_manifest(path, arguments.name.as_deref(), selection.named_namespace())
-                .map_err(|error| Failure::Usage(format!("{}: {error:#}", path.display())))?,
-        ),
-        None => None,
+    let (manifest, planned) = match &arguments.filename {
+        Some(path) => read_manifest(path, arguments.name.as_deref(), selection.named_namespace())
+            .map(|(manifest, planned)| (Some(manifest), planned))
+            .map_err(|error| Failure::Usage(format!("{}: {error:#}", path.display())))?,
+        None => (None, PlannedObjects::new()),
     };
     let from_manifest = |path: &str| manifest.as_ref().and_then(|manifest| manifest::text_at(manifest, path));
     let name =
@@ -72,7 +73,7 @@ pub async fn run(
     let refused = manifest.as_ref().map(manifest::kubectl_errors).unwrap_or_default();
     let forecast = if refused.is_empty() {
         let metadata = manifest_metadata(name, manifest.as_ref());
-        Box::pin(forecast_patch(connection, &metadata, old.as_ref(), &patch)).await?
+        Box::pin(forecast_patch(connection, &metadata, old.as_ref(), &patch, &planned)).await?
     } else {
         Forecast { refused, ..Forecast::default() }
     };
@@ -84,8 +85,12 @@ pub async fn run(
     Ok(forecast.refused.is_empty())
 }
 
-/// Reads the manifest of the cluster from a file or a directory, which may contain other objects.
-fn read_manifest(path: &Path, name: Option<&str>, namespace: Option<&str>) -> Result<Value> {
+/// Reads the manifest of the cluster from a file or a directory, along with the objects that accompany it.
+fn read_manifest(
+    path: &Path,
+    name: Option<&str>,
+    namespace: Option<&str>,
+) -> Result<(Value, PlannedObjects)> {
     let mut documents = Vec::new();
     if path.as_os_str() == "-" {
         let mut bytes = Vec::new();
@@ -105,7 +110,7 @@ fn read_manifest(path: &Path, name: Option<&str>, namespace: Option<&str>) -> Re
     } else {
         documents = manifest::parse_documents(&std::fs::read(path)?)?;
     }
-    manifest::select_cluster(&documents, name, namespace)
+    Ok((manifest::select_cluster(&documents, name, namespace)?, manifest::planned_objects(&documents)))
 }
 
 /// Returns metadata with `name` and the manifest's labels and annotations, which the API server and
@@ -132,6 +137,7 @@ async fn forecast_patch(
     metadata: &ObjectMeta,
     old: Option<&ValkeyCluster>,
     patch: &Value,
+    planned: &PlannedObjects,
 ) -> Result<Forecast> {
     let unknown = fields::unknown_fields(patch);
     if !unknown.is_empty() {
@@ -148,6 +154,7 @@ async fn forecast_patch(
             let measured = Measurements {
                 sizes: read_shard_sizes(&nodes, old, &new).await,
                 load: if needs_load(old, &new) { Some(read_load(connection, old).await) } else { None },
+                resizing_pods: count_resizing_pods(connection, old).await,
                 images: images.as_ref().cloned().unwrap_or_default(),
             };
             let mut forecast = forecast_change(old, &new, &measured, running_version(&nodes, old).await);
@@ -160,7 +167,7 @@ async fn forecast_patch(
         None => forecast_creation(&new),
     };
     forecast.unchecked.extend(unchecked);
-    Box::pin(namespace::check_namespace_prerequisites(connection, old, &new, &mut forecast)).await;
+    Box::pin(namespace::check_namespace_prerequisites(connection, old, &new, planned, &mut forecast)).await;
     Ok(forecast)
 }
 
@@ -244,6 +251,15 @@ async fn read_canary_images(
         .iter()
         .filter_map(|pod| Some((shard_and_index(&pod.name_any())?.0, requested_image(pod)?.to_owned())));
     Ok(images.collect())
+}
+
+/// Counts the Pods with an unfinished resize. Returns 0 if they cannot be listed.
+async fn count_resizing_pods(connection: &Connection, cluster: &ValkeyCluster) -> usize {
+    if !is_changing(cluster) {
+        return 0;
+    }
+    let pods = connection.members(&cluster.name_any()).await.unwrap_or_default();
+    pods.iter().filter(|pod| pod.annotations().contains_key(RESIZE)).count()
 }
 
 /// Queries a node to check that the newly added settings exist.

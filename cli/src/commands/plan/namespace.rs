@@ -19,6 +19,7 @@ use crate::checks::foreign_selectors::find_foreign_selectors;
 use crate::checks::{Finding, Level};
 use crate::connection::Connection;
 use crate::effective_spec::spec_to_check;
+use crate::forecast::manifest::PlannedObjects;
 use crate::forecast::{Forecast, obstacles};
 use crate::namespace_cache::NamespaceCache;
 use crate::needs;
@@ -46,9 +47,12 @@ pub(super) async fn check_namespace_prerequisites(
     connection: &Connection,
     old: Option<&ValkeyCluster>,
     new: &ValkeyCluster,
+    planned: &PlannedObjects,
     forecast: &mut Forecast,
 ) {
-    let cache = &NamespaceCache::new(connection);
+    let mut cache = NamespaceCache::new(connection);
+    cache.planned.clone_from(planned);
+    let cache = &cache;
     let operator = OperatorState::read(connection).await;
     let Some(after) = SpecWithNeeds::read(cache, &operator, new).await else { return };
     let before = match old {
@@ -176,6 +180,7 @@ async fn check_new_certificate(
     }
     if let Ok(secret) = cache.secret(&name).await {
         forecast.refused.extend(obstacles::certificate_obstacle(after, &secret, Timestamp::now()));
+        forecast.notes.extend(obstacles::certificate_warning(&secret, Timestamp::now()));
     }
 }
 
