@@ -23,6 +23,7 @@ mod planner_cost;
 mod random_runs;
 mod scripts;
 mod spec_changes;
+mod stopped_changes;
 
 /// Returns the number in an environment variable, if it is set.
 fn env_number<T: std::str::FromStr>(name: &str) -> Option<T> {

@@ -28,7 +28,11 @@ impl World {
         let resources = &mut live.resources;
         let open_loan = resources.loan.filter(|loan| loan.state == LoanState::Open);
         match (write, open_loan) {
-            (LoanWrite::Record(loan), _) => resources.loan = Some(loan),
+            (LoanWrite::Record(loan), _) => {
+                // As in a real observation, the limit excludes a loan.
+                (resources.loan, live.memory_limit) =
+                    (Some(loan), live.memory_limit.min(Some(loan.own.limit)));
+            }
             (LoanWrite::Forget, _) => resources.loan = None,
             (LoanWrite::Resize(_), Some(loan)) if is_rejected => {
                 resources.loan = Some(loan.entering(LoanState::Withdrawn, snapshot.now));

@@ -5,7 +5,7 @@ use valkey_cluster_operator::model::rollout::{Resize, ResizeAttempt, ResizeCondi
 use valkey_cluster_operator::model::{Phase, Pod, PodRef, Snapshot};
 use valkey_cluster_operator::resources::rollout::resize::resize_state;
 
-use crate::sim::kubernetes::ResizeOutcome;
+use crate::sim::kubernetes::{ResizeOutcome, reserved_memory};
 use crate::sim::world::World;
 
 /// The interval at which kubelets process resize requests, in ticks.
@@ -22,8 +22,9 @@ impl World {
     ) -> Result<(), String> {
         let (to, since) = (Resources::from(&snapshot.desired.template.resources), self.moment());
         let worker = self.unchanged_pod(pod, snapshot)?.worker.clone();
-        let is_rejected =
-            worker.is_some_and(|name| self.kube.workers[&name].resizes == ResizeOutcome::Rejected);
+        let is_rejected = worker
+            .is_some_and(|name| self.kube.workers[&name].resizes == ResizeOutcome::Rejected)
+            || self.kube.admit_resize(&self.kube.pods[&pod.name].pod, &to).is_err();
         let resources = &mut self.unchanged_pod(pod, snapshot)?.resources;
         if !matches!(resize_state(resources, from, &to, since), Resize::Due(_)) {
             return Err("the resize is no longer due".to_owned());
@@ -66,19 +67,27 @@ impl World {
             return;
         }
         let mut shrunk = Vec::new();
-        for pod in self.kube.pods.values_mut().map(|object| &mut object.pod) {
-            let resources = &mut pod.resources;
-            if pod.phase != Phase::Running || resources.applied.as_ref() == Some(&resources.requested) {
-                continue;
-            }
+        let pods =
+            self.kube.pods.values().map(|object| &object.pod).filter(|pod| pod.phase == Phase::Running);
+        let resizing = pods.filter(|pod| pod.resources.applied.as_ref() != Some(&pod.resources.requested));
+        for name in resizing.map(|pod| pod.name.clone()).collect::<Vec<_>>() {
+            let pod = &self.kube.pods[&name].pod;
             let worker = &self.kube.workers[pod.worker.as_ref().expect("a running Pod has a worker")];
             if worker.offline_since.is_some() {
                 continue;
             }
+            let growth = reserved_memory(pod) - pod.resources.applied_limit().unwrap_or(0);
+            let outcome = if self.kube.has_room_on(&worker.worker.name, growth) {
+                worker.resizes
+            } else {
+                ResizeOutcome::Deferred
+            };
+            let pod = &mut self.kube.pods.get_mut(&name).expect("it was just listed").pod;
+            let resources = &mut pod.resources;
             let limit = resources.requested.memory().map(|size| size.limit);
             let lower_limit = limit.filter(|limit| *limit < resources.applied_limit().unwrap_or(u64::MAX));
-            if worker.resizes != ResizeOutcome::Applied && lower_limit.is_none() {
-                let is_infeasible = worker.resizes == ResizeOutcome::Infeasible;
+            if outcome != ResizeOutcome::Applied && lower_limit.is_none() {
+                let is_infeasible = outcome == ResizeOutcome::Infeasible;
                 resources.condition = Some(ResizeCondition { is_infeasible, message: "no room".to_owned() });
                 continue;
             }

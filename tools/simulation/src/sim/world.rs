@@ -8,7 +8,7 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use testkit::defaults;
-use valkey_cluster_operator::api::ValkeyClusterStatus;
+use valkey_cluster_operator::api::{ValkeyCluster, ValkeyClusterStatus};
 use valkey_cluster_operator::model::addresses::Addresses;
 use valkey_cluster_operator::model::balance::BalanceRecord;
 use valkey_cluster_operator::model::node::{NODENAME, RELEASED_PREFIX};
@@ -42,6 +42,8 @@ use crate::sim::valkey::{ExitCause, Node, Valkey};
 pub struct Resource {
     /// The spec.
     pub desired: Desired,
+    /// The object that `desired` was made from, if any.
+    pub(crate) manifest: Option<ValkeyCluster>,
     pub(crate) formation_started: bool,
     pub(crate) formation_complete: bool,
     /// The shards with slots in `status.topology`.
@@ -177,6 +179,7 @@ impl World {
             rng: StdRng::seed_from_u64(start.seed),
             resource: Resource {
                 desired,
+                manifest: None,
                 formation_started: false,
                 formation_complete: false,
                 shards_with_slots: BTreeSet::new(),

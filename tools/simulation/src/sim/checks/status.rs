@@ -5,9 +5,11 @@
 //! because the operator cannot know about changes between observations.
 
 use valkey_cluster_operator::api::ValkeyClusterStatus;
+use valkey_cluster_operator::model::spec_source::ProvenTemplate;
 use valkey_cluster_operator::model::{BlockReason, Blocked, Snapshot, SpecSource};
 use valkey_cluster_operator::report::types::Report;
 use valkey_cluster_operator::report::{can_write_status, recorded_state, report};
+use valkey_cluster_operator::resources::working_spec;
 
 use crate::sim::operator::{EXPENSIVE_CHECK_INTERVAL, Pass};
 use crate::sim::run::tally;
@@ -44,8 +46,11 @@ impl World {
         has_current_snapshot: bool,
     ) {
         let step_results = &pass.results;
-        let Report { status, events, problems, refusal_remedies, .. } =
+        let Report { mut status, events, problems, refusal_remedies, .. } =
             report(snapshot, &pass.plan, step_results, self.resource.status.as_ref());
+        if let Some(manifest) = &self.resource.manifest {
+            working_spec::record(manifest, snapshot, &mut status);
+        }
         self.summarise_events(&events);
         let is_problem_list_full = problems.len() >= MAX_LISTED_PROBLEMS;
         let was_ready = self.resource.status.as_ref().is_some_and(reports_ready);
@@ -59,7 +64,9 @@ impl World {
             self.store_status(status.clone());
             self.resource.suggestions.problems = problems;
             self.resource.suggestions.for_refusals = refusal_remedies;
-            if snapshot.desired.source != SpecSource::UntriedTemplate || snapshot.is_revision_in_service() {
+            let is_proven =
+                || matches!(snapshot.proven_template(), ProvenTemplate::All | ProvenTemplate::Revision);
+            if snapshot.desired.source != SpecSource::UntriedTemplate || is_proven() {
                 self.resource.working_image = Some(snapshot.desired.template.image.clone());
             }
         }

@@ -1,5 +1,6 @@
 //! Simulates the API server, scheduler and kubelets, including Pod UIDs, workers and IP address reuse.
 
+mod obstacle;
 mod workers;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,10 +12,11 @@ use rand::rngs::StdRng;
 use testkit::defaults;
 use valkey_cluster_operator::model::rollout::{PodResources, Resources};
 use valkey_cluster_operator::model::{
-    Moment, NodeId, Object, Phase, PlacementConstraints, Pod, PodName, PodPlacement, PodProblem, PodUid,
-    Revision, Shard, Worker, WorkerName, Zone,
+    Fingerprint, Moment, NodeId, Object, Phase, PlacementConstraints, Pod, PodName, PodPlacement, PodProblem,
+    PodUid, Revision, Shard, Worker, WorkerName, Zone,
 };
 
+pub(crate) use self::obstacle::{Obstacle, reserved_memory};
 use self::workers::AMPLE_CAPACITY;
 pub use self::workers::ResizeOutcome;
 pub(crate) use self::workers::{Shutdown, WorkerObject};
@@ -97,6 +99,8 @@ pub struct Kubernetes {
     pub(crate) budgets: BTreeMap<Shard, PodDisruptionBudgetSpec>,
     /// The Pod limit in the namespace's `ResourceQuota`.
     pub(crate) quota: Option<usize>,
+    /// What else stands in the way of new and resized Pods.
+    pub(crate) obstacle: Option<Obstacle>,
     /// The memory limits of resized containers, in bytes. A container can outlive its Pod object.
     pub(crate) resized_limits: BTreeMap<PodUid, u64>,
     next_uid: u64,
@@ -163,6 +167,7 @@ impl Kubernetes {
         self.next_uid += 1;
         let uid = PodUid::new(format!("u{}", self.next_uid));
         let pod = Pod {
+            template: Some(new.template),
             failures: new.failures,
             applied_metadata: new.applied_metadata,
             memory_limit: new.memory_limit,
@@ -410,6 +415,7 @@ impl Kubernetes {
             let eligible = self.workers.values().filter(|w| {
                 w.is_schedulable()
                     && pod_count(&w.worker.name) < w.capacity
+                    && self.has_room_on(&w.worker.name, reserved_memory(&self.pods[&name].pod))
                     && self.satisfies_constraints(&self.pods[&name], &w.worker)
             });
             let preferred_worker = self.pods[&name].preferred_worker.clone();
@@ -437,6 +443,7 @@ pub(crate) struct NewPod {
     pub shard: Shard,
     pub index: u16,
     pub revision: Revision,
+    pub template: Fingerprint,
     pub image: String,
     pub worker: Option<WorkerName>,
     pub constraints: PlacementConstraints,

@@ -11,6 +11,7 @@ use valkey_cluster_operator::report::recorded_state;
 use valkey_cluster_operator::resources::addresses::ServiceSummary;
 use valkey_cluster_operator::resources::effective_spec::{LiveCluster, effective_spec};
 use valkey_cluster_operator::resources::valkey_conf::parse_spec_settings;
+use valkey_cluster_operator::resources::working_spec;
 
 use crate::sim::world::World;
 
@@ -31,10 +32,15 @@ impl World {
         self.kube.config_file.as_deref().map(parse_spec_settings).unwrap_or_default()
     }
 
-    /// Returns the current spec, but with the last working image if the operator has fallen back from a broken
-    /// Pod template. The image is the only part of a simulated template that can be broken. Also derives
+    /// Returns the spec that the operator chooses from the manifest. A script has no manifest, and can only break the
+    /// image, so its fallback is the current spec with the last working image. For it, this also derives
     /// whether the cluster has a Service for its primary, which standalone (non-cluster) clients need.
     pub(super) fn spec_with_fallback(&self, history: &ObservationHistory) -> Desired {
+        let depth = history.template_fallback.depth(self.resource.desired.generation);
+        if let Some(manifest) = &self.resource.manifest {
+            return working_spec::choose(manifest, self.resource.status.as_ref(), depth)
+                .expect("the spec is valid");
+        }
         let mut desired = self.resource.desired.clone();
         let access = &mut desired.access;
         access.has_primary_service = desired.shards == 1 && access.addresses != Some(Addresses::Pod);
@@ -45,7 +51,8 @@ impl World {
             return desired;
         }
         desired.source = SpecSource::UntriedTemplate;
-        if history.template_fallback.is_needed(desired.generation) {
+        desired.has_earlier_template = depth == 0;
+        if depth > 0 {
             desired.source = SpecSource::PreviousTemplate;
             desired.template.image.clone_from(working_image);
         }

@@ -13,6 +13,7 @@ pub mod random_rounds;
 pub mod script;
 pub mod search;
 mod state_hash;
+pub mod stopped_changes;
 mod summary;
 pub mod tally;
 mod trace;

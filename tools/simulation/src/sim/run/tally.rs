@@ -27,7 +27,8 @@ impl Tally {
         }
     }
 
-    pub(crate) fn count(&self, kind: &str) -> u64 {
+    /// Returns how often this has happened.
+    pub fn count(&self, kind: &str) -> u64 {
         self.0.get(kind).copied().unwrap_or(0)
     }
 }

@@ -123,19 +123,20 @@ impl World {
         if self.kube.pods.contains_key(name) {
             return Err(StepError::Stale(format!("{name} already exists")));
         }
-        self.kube.check_quota().map_err(StepError::Failed)?;
+        let desired = &snapshot.spec_of(*shard);
+        self.kube.check_quota().and(self.kube.admit_pod(desired)).map_err(StepError::Failed)?;
         if constraints.prestarted {
             self.check_prestart(name);
         } else {
             self.check_disruption(*shard);
         }
-        let desired = &snapshot.spec_of(*shard);
         self.check_canary(*shard, &desired.template.image, snapshot);
         let new = NewPod {
             name: name.clone(),
             shard: *shard,
             index: *index,
             revision: resources::pod_revision(desired),
+            template: resources::pod::template_hash(desired),
             image: desired.template.image.clone(),
             worker: worker.clone(),
             constraints: constraints.clone(),
