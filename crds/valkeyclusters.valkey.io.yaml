@@ -3376,6 +3376,14 @@ spec:
                           type: object
                         type: array
                         x-kubernetes-list-type: atomic
+                      untimed:
+                        description: >-
+                          Recent periods whose writes have no timestamps, as `FROM/UNTIL`. Only their
+                          ends can be restored exactly.
+                        items:
+                          type: string
+                        type: array
+                        x-kubernetes-list-type: atomic
                     type: object
                   failedVerification:
                     description: >-
@@ -3471,6 +3479,11 @@ spec:
                     type: string
                   nextAt:
                     description: When the next scheduled backup or retry is due.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  oldestFinishedAt:
+                    description: When the oldest stored backup finished, as of the last success.
                     format: date-time
                     nullable: true
                     type: string
@@ -3626,6 +3639,14 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              earlierSpecs:
+                description: >-
+                  Its predecessors, newest first, while members may still have their Pod
+                  templates.
+                items:
+                  type: string
+                type: array
+                x-kubernetes-list-type: atomic
               endpoints:
                 description: "`HOST:PORT` endpoints for external clients. Set once all nodes are exposed."
                 items:
