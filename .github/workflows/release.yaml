@@ -146,7 +146,7 @@ jobs:
       - run: |
           repository="$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
           tools/release/files "$GITHUB_REF_NAME" "$repository" "$IMAGE:$VERSION@$DIGEST" dist
-          tools/release/notes "$GITHUB_REF_NAME" | sed "s|](docs/|]($repository/blob/$GITHUB_REF_NAME/docs/|g" > notes.md
+          tools/release/notes "$GITHUB_REF_NAME" "$repository" > notes.md
           gh release create "$GITHUB_REF_NAME" --verify-tag --notes-file notes.md dist/*
         env:
           DIGEST: ${{ steps.image.outputs.digest }}
