@@ -14,12 +14,17 @@ preset: ""
 
 tls:
   # Name of a cert-manager issuer that provides its CA, such as a CA or Vault issuer. The chart then creates a
-  # Certificate and enables TLS.
+  # Certificate and enables TLS. A SelfSigned issuer cannot be used directly, because each renewal would change
+  # the CA. Use it to create a CA issuer, as `manifests/samples/ca-issuer.yaml` does.
   issuer: ""
   # Kind of that issuer, such as `Issuer` or `ClusterIssuer`.
   issuerKind: Issuer
   # API group of that issuer.
   issuerGroup: cert-manager.io
+  # Overrides for the Certificate's spec, such as `{privateKey: {algorithm: RSA}, duration: 720h}`. Maps are
+  # merged and lists are replaced. `null`, `""` or `[]` removes a field. By default, the key is ECDSA P-256, and
+  # the names are those of the Services and nodes. An RSA key adds `key encipherment` to the default usages.
+  certificate: {}
 
 # Labels for the ValkeyCluster.
 labels: {}
@@ -31,6 +36,7 @@ annotations: {}
 # The ValkeyCluster spec; see `kubectl explain vkc.spec`. `shards` is applied on install and whenever
 # you change it here. Other upgrades keep the count set by `kubectl scale` or an autoscaler. With
 # `shards: null`, every upgrade keeps the current count, and a new cluster gets 3 shards.
+# `replicasPerShard` replaces the default `replicas`, and `acl.users` are merged with a preset's users.
 spec:
   shards: 3
   replicas: 1

@@ -52,7 +52,9 @@ fn operator_chart(source: &Path, image: &str, repository: Option<&Repository>) -
 }
 
 fn cluster_chart(source: &Path, repository: Option<&Repository>) -> Result<Vec<File>> {
-    common_files(source, &read_text(&source.join("values.yaml"))?, repository)
+    let mut files = common_files(source, &read_text(&source.join("values.yaml"))?, repository)?;
+    files.push(File::with_data("generated/default-image.yaml", &json!({ "image": api::DEFAULT_IMAGE }))?);
+    Ok(files)
 }
 
 /// Returns the files common to both charts, using `values` as `values.yaml`.

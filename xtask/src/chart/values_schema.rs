@@ -36,7 +36,7 @@ fn value_schema(value: &ChartValue) -> Result<Value> {
         // `--set` parses an all-digit tag as a number.
         ("image.tag", _) => json!({ "type": ["string", "integer"] }),
         (field @ ("imagePullSecrets" | "resources"), _) => spec_json_schema(Some(field)),
-        ("affinity", _) => json!({ "type": "object" }),
+        ("affinity" | "tls.certificate", _) => json!({ "type": "object" }),
         ("networkPolicy.egress", _) => {
             let rules = json!({ "type": "array", "items": { "type": "object" } });
             let fields = json!({ "enabled": { "type": "boolean" }, "rules": rules });

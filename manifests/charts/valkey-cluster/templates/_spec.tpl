@@ -2,6 +2,7 @@
 {{- define "valkey-cluster.spec" -}}
 {{- $given := deepCopy .Values.spec }}
 {{- $defaults := include "valkey-cluster.defaults" . | fromYaml }}
+{{- include "valkey-cluster.resolve-conflicts" (list $given $defaults) }}
 {{- $spec := mergeOverwrite (omit $defaults "users") $given }}
 {{- /* Users are merged by name, so that adding one never enables the default user. */}}
 {{- $names := list }}
@@ -16,6 +17,52 @@
 {{- toYaml $spec }}
 {{- end }}
 
+{{/*
+Takes the given spec and the defaults, and changes them in place where the API server would reject a default
+together with a given field.
+*/}}
+{{- define "valkey-cluster.resolve-conflicts" -}}
+{{- $given := first . }}
+{{- $defaults := last . }}
+{{- /* Helm has already merged values.yaml into the spec, so its `replicas: 1` looks like a given field. */}}
+{{- if and (not (kindIs "invalid" $given.replicasPerShard)) (eq (toJson $given.replicas) "1") }}
+  {{- $_ := unset $given "replicas" }}
+{{- end }}
+{{- /* Only `users` can generate passwords, so the preset's users cannot move to `acl` instead. */}}
+{{- if and $defaults.users ($given.acl).users (not $given.users) }}
+  {{- range $given.acl.users }}
+    {{- include "valkey-cluster.convert-acl-user" . }}
+  {{- end }}
+  {{- $_ := set $given "users" $given.acl.users }}
+  {{- $_ := unset $given.acl "users" }}
+{{- end }}
+{{- /* Without the preset's request, Kubernetes requests the limit. */}}
+{{- $limit := toString (($given.resources).limits).cpu }}
+{{- if and $defaults.resources (regexMatch "^([0-9]{1,2}m|0?[.]0[0-9]+)$" $limit) }}
+  {{- $_ := unset $defaults.resources "requests" }}
+{{- end }}
+{{- end }}
+
+{{/* Converts an item of `acl.users` to an item of `users`, in place. */}}
+{{- define "valkey-cluster.convert-acl-user" -}}
+{{- $type := toString (.password).type }}
+{{- if eq (toString .state) "Disabled" }}
+  {{- $_ := set . "enabled" false }}
+{{- end }}
+{{- if (.password).secret }}
+  {{- if has $type (list "Any" "Disabled") }}
+    {{- fail (printf "spec.acl.users: %s sets both password.secret and password.type %s. Remove one of them." .name $type) }}
+  {{- end }}
+  {{- $_ := set . "passwordSecret" .password.secret }}
+{{- else if eq $type "Any" }}
+  {{- $_ := set . "nopass" true }}
+{{- else if eq $type "Disabled" }}
+  {{- $_ := set . "resetpass" true }}
+{{- end }}
+{{- $_ := unset . "state" }}
+{{- $_ := unset . "password" }}
+{{- end }}
+
 {{/* What the preset and the issuer contribute. The parentheses allow `--reuse-values` from a chart without `tls`. */}}
 {{- define "valkey-cluster.defaults" -}}
 {{- $name := include "valkey-cluster.name" . }}
@@ -25,10 +72,11 @@ resources:
   requests: {cpu: 100m}
 maxBorrowedMemory: 100%
 users:
-  # Some client libraries need INFO, which is in the @dangerous category.
+  # Client libraries need these @dangerous commands, none of which gives more access to data: INFO to connect,
+  # KEYS to clear a Spring cache, SORT for Redisson's collections, and CLIENT LIST to find BullMQ's workers.
   - name: app
     commands: {allow: ["@all"], deny: ["@dangerous"]}
-    permissions: "+info"
+    permissions: "+info +keys +sort +sort_ro +client|list"
     keys: {readWrite: ["*"]}
     channels: {patterns: ["*"]}
     passwordSecret: {name: valkey-{{ $name }}-app, generate: true}
@@ -57,7 +105,7 @@ backup:
 {{- end }}
 {{- if (.Values.tls).issuer }}
 networking:
-  tls: {certificates: {server: {secretName: valkey-{{ $name }}-tls}}}
+  tls: {certificates: {server: {secretName: {{ (.Values.tls.certificate).secretName | default (printf "valkey-%s-tls" $name) | quote }}}}}
   discovery: {preferredEndpointType: Hostname}
 {{- end }}
 {{- end }}

@@ -124,7 +124,8 @@ pub(super) fn check_values(helm: &Helm) -> Result<BTreeSet<String>> {
     // Each distinct manifest is parsed once, because the CRD is large.
     let mut parsed: BTreeMap<String, Vec<Value>> = BTreeMap::new();
     for case in cases {
-        let chart = if case.kind == "ValkeyCluster" { CLUSTER_CHART } else { OPERATOR_CHART };
+        let is_in_cluster_chart = matches!(case.kind.as_str(), "ValkeyCluster" | "Certificate");
+        let chart = if is_in_cluster_chart { CLUSTER_CHART } else { OPERATOR_CHART };
         // The release is named `on` to catch missing quotes, since YAML would read that as a boolean.
         let base_args = ["template", "on", chart, "--namespace", NAMESPACE];
         let printed =

@@ -3,6 +3,7 @@
 
 use anyhow::{Result, ensure};
 use sandbox::Sandbox;
+use valkey_cluster_operator::api::DEFAULT_IMAGE;
 
 use crate::scenarios::installation::helm::{CLUSTER_CHART, Helm};
 
@@ -66,11 +67,22 @@ pub(super) fn check_presets(helm: &Helm, sandbox: &Sandbox, namespace: &str) -> 
     let store = "preset=store,spec.backup.storage.persistentVolumeClaim.claimName=backups";
     let unprotected = format!("{store},spec.deletionProtection=false");
     helm.expect_failure(&upgrade("preset=store"), "Set spec.backup.storage")?;
-    helm.run(&upgrade("preset=cache,spec.users[0].name=reader"))?;
-    let users =
-        sandbox.kubectl(["get", CLUSTER_RESOURCE, "-n", namespace, "-ojsonpath={.spec.users[*].name}"])?;
-    ensure!(users.trim() == "reader app admin default", "the users are {users}");
+    for values in [
+        "preset=cache,spec.users[0].name=reader",
+        "preset=cache,spec.acl.users[0].name=reader,spec.replicasPerShard=2",
+    ] {
+        let notes = helm.run(&upgrade(values))?;
+        ensure!(
+            notes.contains(&format!("image: {DEFAULT_IMAGE}\n")),
+            "the example has another image: {notes}"
+        );
+        let names = "-ojsonpath={.spec.users[*].name}";
+        let users = sandbox.kubectl(["get", CLUSTER_RESOURCE, "-n", namespace, names])?;
+        ensure!(users.trim() == "reader app admin default", "with {values}, the users are {users}");
+    }
     for (values, is_kept) in [(store, true), (&unprotected, false)] {
+        // Helm 3 adopts a kept cluster without changing it, so only a later upgrade applies the values.
+        helm.run(&upgrade(store))?;
         helm.run(&upgrade(values))?;
         helm.run(&["uninstall", "shop", "--namespace", namespace])?;
         ensure!(

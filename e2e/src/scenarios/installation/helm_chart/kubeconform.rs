@@ -13,8 +13,8 @@ use serde_json::{Map, Value, json};
 
 use crate::harness::load::outage_report::LIMIT;
 
-/// Prometheus Operator kinds, whose CRDs the sandbox does not have.
-const SKIPPED_KINDS: &str = "ServiceMonitor,PrometheusRule";
+/// Kinds of the Prometheus Operator and cert-manager, whose CRDs the sandbox does not have.
+const SKIPPED_KINDS: &str = "ServiceMonitor,PrometheusRule,Certificate";
 /// An invalid manifest, used to verify that the schemas catch errors.
 const MISSPELLED_MANIFEST: &str =
     "apiVersion: v1\nkind: Service\nmetadata: {name: a}\nspec: {clusterIp: None}\n";

@@ -61,3 +61,17 @@
 - {set: annotations.note=true, kind: ValkeyCluster, at: /metadata/annotations/note, has: "true"}
 - {set: spec.shards=null, kind: ValkeyCluster, at: /spec, has: {shards: 3, replicas: 1}}
 - {json: 'spec.resources.limits={"cpu": 0.5, "memory": 1000000000}', kind: ValkeyCluster, at: /spec/resources/limits, has: {cpu: "0.5", memory: 1000000000}}
+- {set: spec.replicasPerShard=2, kind: ValkeyCluster, at: /spec, has: {shards: 3, replicasPerShard: 2}}
+- {json: spec.replicasPerShard=0, kind: ValkeyCluster, at: /spec, has: {shards: 3, replicasPerShard: 0}}
+- {set: "preset=cache,spec.resources.limits.cpu=50m", kind: ValkeyCluster, at: /spec/resources, has: {limits: {cpu: 50m, memory: 1Gi}}}
+- {set: "preset=cache,spec.resources.limits.cpu=500m", kind: ValkeyCluster, at: /spec/resources/requests/cpu, has: 100m}
+- {set: preset=cache, json: 'spec.acl.users=[{"name": "a", "state": "Disabled", "password": {"secret": {"name": "b"}}}]', kind: ValkeyCluster, at: /spec/users, has: {name: a, enabled: false, passwordSecret: {name: b}}}
+- {set: preset=cache, json: 'spec.acl.users=[{"name": "a", "password": {"type": "Any"}}]', kind: ValkeyCluster, at: /spec/users, has: {name: a, nopass: true}}
+- {set: preset=cache, json: 'spec.acl.users=[{"name": "a", "password": {"type": "Disabled"}}]', kind: ValkeyCluster, at: /spec/users, has: {name: a, resetpass: true}}
+- {set: "tls.issuer=ca,tls.certificate.secretName=mine", kind: ValkeyCluster, at: /spec/networking/tls/certificates/server/secretName, has: mine}
+# `--reuse-values` from an older chart has no `tls.certificate`.
+- {set: "tls.issuer=ca,tls.certificate=null", kind: Certificate, at: /spec/privateKey, has: {algorithm: ECDSA, size: 256, rotationPolicy: Always}}
+- {set: "tls.issuer=ca,tls.certificate.privateKey.algorithm=RSA", kind: Certificate, at: /spec/privateKey, has: {algorithm: RSA, rotationPolicy: Always}}
+- {set: "tls.issuer=ca,tls.certificate.privateKey.algorithm=RSA", kind: Certificate, at: /spec/usages, has: key encipherment}
+- {set: tls.issuer=ca, json: 'tls.certificate={"privateKey": {"algorithm": "RSA", "size": 4096}, "dnsNames": ["a.svc"], "commonName": null, "usages": [], "isCA": false}', kind: Certificate, at: /spec,
+   has: {secretName: valkey-on-tls, privateKey: {algorithm: RSA, size: 4096, rotationPolicy: Always}, dnsNames: [a.svc], isCA: false, issuerRef: {name: ca, kind: Issuer, group: cert-manager.io}}}
