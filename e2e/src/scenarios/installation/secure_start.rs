@@ -66,8 +66,7 @@ async fn run(context: &TestContext) -> Result<()> {
     )
 }
 
-/// Starts cert-manager, and creates a CA issuer by applying the first three objects of
-/// `manifests/samples/tls.yaml`.
+/// Starts cert-manager, and creates the CA issuer that the README links to.
 async fn start_cert_manager(context: &TestContext, sandbox: &Sandbox, plugin: &Plugin) -> Result<HostServer> {
     let (program, crds) =
         block_in_place(|| sandbox::servers::cert_manager(&Cache::open()?, &context.progress))?;
@@ -79,9 +78,7 @@ async fn start_cert_manager(context: &TestContext, sandbox: &Sandbox, plugin: &P
         Ok(())
     })
     .await?;
-    let sample = fs::read_to_string(crate::root().join("manifests/samples/tls.yaml"))?;
-    let issuer = sample.split("---\n").take(3).collect::<Vec<_>>().join("---\n").replace("secured", "shop");
-    plugin.shell(&format!("kubectl apply -f - <<'EOF'\n{issuer}EOF"))?;
+    plugin.shell("kubectl apply -f manifests/samples/ca-issuer.yaml")?;
     Ok(server)
 }
 
