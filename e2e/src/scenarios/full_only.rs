@@ -25,8 +25,8 @@
 ///   `busy_api_server` of `control_plane_outage`, `memory_pressure` of `changes_when_full`,
 ///   `killed_during_creation` of `leader_failover`, `durable_writes` and `durable_lock` of `power_cut`,
 ///   `job_queues` of
-///   `one_shard`, `external_cluster` of `create`, and `stable_addresses` and `platforms` of
-///   `default_clients`.
+///   `one_shard`, `external_cluster` of `create`, and `stable_addresses`, `platforms` and
+///   `spring_bindings` of `default_clients`.
 /// * Covered without Kubernetes: `import`, `password_rotation` and `scale_replicas` on real servers,
 ///   `by_hand` and `rewind` by simulation scripts, and `broken_installations` and `unusable_clusters` by
 ///   the plugin's tests.
@@ -86,6 +86,7 @@ pub(super) const FULL_ONLY: &[&str] = &[
     "scale_replicas",
     "scale_under_load",
     "secure_start",
+    "spring_bindings",
     "stable_addresses",
     "stuck_slot",
     "switched_addresses",

@@ -122,6 +122,7 @@ pub fn all_scenarios() -> Vec<Scenario> {
         clients::switched_addresses::SCENARIO,
         clients::one_shard::SCENARIO,
         clients::job_queues::SCENARIO,
+        clients::spring_bindings::SCENARIO,
         clients::platforms::SCENARIO,
         tls::encryption::SCENARIO,
         tls::tls_on_and_off::SCENARIO,

@@ -35,12 +35,27 @@ func giveUpEarly(_, _ string, connection syscall.RawConn) error {
 	})
 }
 
+func clearCache(client *redis.ClusterClient, name string) error {
+	return client.ForEachMaster(context.Background(), func(ctx context.Context, primary *redis.Client) error {
+		keys := primary.Scan(ctx, 0, name+"::*", 0).Iterator()
+		for keys.Next(ctx) {
+			if err := client.Unlink(ctx, keys.Val()).Err(); err != nil {
+				return err
+			}
+		}
+		return keys.Err()
+	})
+}
+
 func execute(client *redis.ClusterClient, words []string) string {
 	var value string
 	var err error
-	if words[0] == "set" {
+	switch words[0] {
+	case "set":
 		err = client.Set(context.Background(), words[1], words[2], 0).Err()
-	} else {
+	case "clear":
+		err = clearCache(client, words[1])
+	default:
 		value, err = client.Get(context.Background(), words[1]).Result()
 	}
 	if err != nil && !errors.Is(err, redis.Nil) {

@@ -5,6 +5,7 @@ import java.util.Map;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.function.BiConsumer;
+import java.util.function.Consumer;
 import java.util.function.Supplier;
 import java.util.function.UnaryOperator;
 
@@ -16,7 +17,7 @@ final class Driver {
     static final String CHANNEL = System.getenv("CHANNEL");
     static final boolean IS_TUNED = System.getenv("TUNED") != null;
 
-    record Client(BiConsumer<String, String> set, UnaryOperator<String> get) {}
+    record Client(BiConsumer<String, String> set, UnaryOperator<String> get, Consumer<String> clear) {}
 
     static void onMessage() {
         System.out.println("message");
@@ -37,6 +38,10 @@ final class Driver {
         try {
             if (words[2].equals("set")) {
                 client.set().accept(words[3], words[4]);
+                return "ok";
+            }
+            if (words[2].equals("clear")) {
+                client.clear().accept(words[3]);
                 return "ok";
             }
             String value = client.get().apply(words[3]);

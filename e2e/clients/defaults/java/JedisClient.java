@@ -1,3 +1,4 @@
+import java.util.HashSet;
 import java.util.Set;
 import redis.clients.jedis.DefaultJedisClientConfig;
 import redis.clients.jedis.HostAndPort;
@@ -12,7 +13,7 @@ public class JedisClient {
         new Thread(() -> listen(subscriber)).start();
         Driver.run(() -> {
             RedisClusterClient valkey = connect();
-            return new Driver.Client(valkey::set, valkey::get);
+            return new Driver.Client(valkey::set, valkey::get, name -> clear(valkey, name));
         });
     }
 
@@ -25,6 +26,10 @@ public class JedisClient {
                 .nodes(Set.of(new HostAndPort(Driver.HOST, 6379)))
                 .clientConfig(config.build())
                 .build();
+    }
+
+    private static void clear(RedisClusterClient valkey, String name) {
+        valkey.scanIteration(100, name + "::*").collect(new HashSet<>()).forEach(valkey::unlink);
     }
 
     /** Resubscribes after each error, which Jedis leaves to the application. */

@@ -7,6 +7,7 @@ import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.context.ApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Profile;
+import org.springframework.data.redis.cache.RedisCacheManager;
 import org.springframework.data.redis.connection.RedisConnectionFactory;
 import org.springframework.data.redis.core.StringRedisTemplate;
 import org.springframework.data.redis.listener.ChannelTopic;
@@ -23,7 +24,10 @@ public class SpringBootClient {
         listeners.start();
         Driver.run(() -> {
             StringRedisTemplate valkey = start().getBean(StringRedisTemplate.class);
-            return new Driver.Client(valkey.opsForValue()::set, valkey.opsForValue()::get);
+            RedisCacheManager caches = RedisCacheManager.create(valkey.getConnectionFactory());
+            // @CacheEvict(allEntries = true) calls the same method.
+            return new Driver.Client(
+                    valkey.opsForValue()::set, valkey.opsForValue()::get, name -> caches.getCache(name).clear());
         });
     }
 

@@ -36,6 +36,16 @@
       </dependencies>
     </profile>
     <profile>
+      <id>bindings</id>
+      <dependencies>
+        <dependency>
+          <groupId>org.springframework.cloud</groupId>
+          <artifactId>spring-cloud-bindings</artifactId>
+          <version>2.0.4</version>
+        </dependency>
+      </dependencies>
+    </profile>
+    <profile>
       <id>jedis</id>
       <dependencies>
         <dependency>

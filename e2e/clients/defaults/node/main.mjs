@@ -37,10 +37,33 @@ const libraries = {
   },
 };
 
+// Functions that find the keys for a pattern on all primaries, by library.
+const keyFinders = {
+  async ioredis(client, pattern) {
+    return (await Promise.all(client.nodes("master").map((node) => node.keys(pattern)))).flat();
+  },
+  async "node-redis"(client, pattern) {
+    const nodes = await Promise.all(client.masters.map((primary) => client.nodeClient(primary)));
+    return (await Promise.all(nodes.map((node) => node.keys(pattern)))).flat();
+  },
+  async glide(client, pattern) {
+    const { ClusterScanCursor } = await import("@valkey/valkey-glide");
+    const keys = [];
+    for (let cursor = new ClusterScanCursor(), page; !cursor.isFinished(); keys.push(...page)) {
+      [cursor, page] = await client.scan(cursor, { match: pattern });
+    }
+    return keys;
+  },
+};
+
+async function clear(client, name) {
+  for (const key of await keyFinders[process.argv[2]](client, `${name}::*`)) await client.unlink([key]);
+}
+
 async function execute(client, command, key, value) {
   try {
     if (command === "get") return `ok ${(await client.get(key)) ?? ""}`;
-    await client.set(key, value);
+    await (command === "clear" ? clear(client, key) : client.set(key, value));
     return "ok";
   } catch (error) {
     return `error ${String(error).replaceAll("\n", " ")}`;

@@ -39,6 +39,9 @@ def execute(client: RedisCluster, request: str, command: str, key: str, value: s
         if command == "set":
             client.set(key, value)
             say(f"{request} ok")
+        elif command == "clear":
+            client.delete(*client.scan_iter(f"{key}::*"))
+            say(f"{request} ok")
         else:
             say(f"{request} ok {(client.get(key) or b'').decode()}")
     except Exception as error:

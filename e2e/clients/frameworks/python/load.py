@@ -6,7 +6,7 @@ import select
 import sys
 from collections.abc import Callable
 
-URL = f"redis://:{os.environ['VALKEY_PASSWORD']}@{os.environ['HOST']}:6379/0"
+URL = f"redis://{os.environ['VALKEY_USER']}:{os.environ['VALKEY_PASSWORD']}@{os.environ['HOST']}:6379/0"
 
 
 def say(line: str) -> None:

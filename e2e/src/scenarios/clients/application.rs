@@ -35,6 +35,8 @@ const LANES: u16 = 8;
 const WRITE_INTERVAL: Duration = Duration::from_millis(200);
 /// Timeout for a program to start on a busy machine.
 const START_TIMEOUT: Duration = Duration::from_mins(3);
+/// Timeout for a write or deletion to become visible on a busy machine.
+const CLEAR_TIMEOUT: Duration = Duration::from_mins(1);
 /// Timeout for a publisher to reach a node.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(1);
 /// The value and name prefix of the read-only keys. They are written once, and the busy client keeps
@@ -159,6 +161,32 @@ impl Application {
             }
         }
         Ok(false)
+    }
+
+    /// Fills the cache `name` on every shard, and checks that the program can clear it. Some libraries clear
+    /// asynchronously or read from replicas, so the reads are repeated.
+    pub(super) async fn check_clearing(&self, name: &str) -> Result<()> {
+        let prefix = format!("{name}:");
+        let wait_for_value = async |expected: &str| {
+            eventually(&format!("the cached values to be {expected:?}"), CLEAR_TIMEOUT, async || {
+                for lane in 0..LANES {
+                    let value = self.pipes.call(format!("idle get {}", key(&prefix, lane))).await;
+                    ensure!(value.as_deref() == Some(expected), "{} is {value:?}", key(&prefix, lane));
+                }
+                Ok(())
+            })
+            .await
+        };
+        let call = async |command: String| {
+            let reply = self.pipes.call(format!("idle {command}")).await;
+            reply.with_context(|| format!("{command} failed: {:?}", lock(&self.pipes.state).impact.errors))
+        };
+        for lane in 0..LANES {
+            call(format!("set {} 1", key(&prefix, lane))).await?;
+        }
+        wait_for_value("1").await?;
+        call(format!("clear {name}")).await?;
+        wait_for_value("").await
     }
 
     /// Wakes the idle client, waits up to `limit` for all clients to work, and returns the impact since

@@ -1,14 +1,13 @@
 //! Applications configured with only the Service name and credentials survive changes and faults. Each
 //! runs a busy client, an idle client and a subscriber. All must recover unaided and never read a wrong
-//! value.
+//! value. They log in as the presets' `app` user, which must be able to clear a cache and is never denied a command.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use futures::FutureExt;
 use futures::future::{join_all, try_join_all};
-use ledger::resp::Credentials;
 use sandbox::Sandbox;
 use sandbox::build_cache::Cache;
 use serde_json::json;
@@ -16,8 +15,8 @@ use serde_json::json;
 use super::application::{Application, write_read_only_keys};
 use super::changes::{Change, LIMIT, wait_until_settled, worker_to_lose};
 use super::libraries::LIBRARIES;
+use super::preset_user::{create_with_preset_users, ensure_app_is_never_denied};
 use super::topology::{announced_hosts, ensure_announces};
-use crate::harness::backup_storage::write_secret;
 use crate::harness::context::{Suite, TestContext};
 use crate::harness::load::client_library::Library;
 use crate::harness::server::Server;
@@ -65,6 +64,13 @@ impl TestedLibrary {
         Ok(())
     }
 
+    /// Starts the program as for the first change, and checks that it can clear a cache.
+    async fn check_clearing(&mut self, sandbox: &Sandbox, cluster: &Cluster) -> Result<()> {
+        self.prepare(sandbox, cluster, Change::Restart).await?;
+        let application = self.application.as_ref().context("the program is not running")?;
+        application.check_clearing(self.library.name).await.context(self.library.name)
+    }
+
     /// Restarts the program until its subscriber connects to a node on `worker`.
     async fn subscribe_on(&mut self, sandbox: &Sandbox, cluster: &Cluster, worker: &str) -> Result<()> {
         for _ in 0..MAX_STARTS {
@@ -94,6 +100,9 @@ async fn run(context: &TestContext) -> Result<()> {
     let cluster = create_cluster(context).await?;
     write_read_only_keys(&cluster).await?;
 
+    let cleared = try_join_all(participants.iter_mut().map(|p| p.check_clearing(sandbox, &cluster))).await;
+    ensure_app_is_never_denied(context, &cluster).await.and(cleared)?;
+
     let mut violations = Vec::new();
     for &change in changes {
         try_join_all(participants.iter_mut().map(|p| p.prepare(sandbox, &cluster, change))).await?;
@@ -116,6 +125,7 @@ async fn run(context: &TestContext) -> Result<()> {
             }
             wait_until_settled(&cluster).await?;
         }
+        ensure_app_is_never_denied(context, &cluster).await.context(change.name())?;
         if matches!(change, Change::Restart | Change::DeletedPrimary) {
             ensure_announces(&cluster, &hosts, &format!("after a {}", change.name())).await?;
         }
@@ -136,20 +146,11 @@ async fn wait_for_even_spread(cluster: &Cluster) -> Result<()> {
     .await
 }
 
-/// Creates a cluster that accepts only the user `app`. TLS is off, since it needs non-default client
-/// settings.
+/// Creates a cluster with the presets' users. TLS is off, since it needs non-default client settings.
 async fn create_cluster(context: &TestContext) -> Result<Cluster> {
-    let (namespace, password) = (context.namespace().await?, format!("{:032x}", rand::random::<u128>()));
-    write_secret(context, &namespace, "users", json!({ "app": password })).await?;
+    let namespace = context.namespace().await?;
     let mut cluster = Cluster::existing(context.kubernetes(), &context.client, &namespace, "demo");
-    cluster.login = Credentials { user: Some("app".to_owned()), password: Some(password) };
-    context.register_cluster(&cluster);
-    let app = json!({ "name": "app", "commands": { "allow": ["@all"], "deny": ["@dangerous"] },
-        "permissions": "+info", "keys": { "readWrite": ["*"] }, "channels": { "patterns": ["*"] },
-        "passwordSecret": { "name": "users", "keys": ["app"] } });
-    let users = json!([app, { "name": "default", "enabled": false }]);
-    cluster.change(json!({ "shards": 3, "replicas": 1, "users": users })).await?;
-    wait_until_settled(&cluster).await?;
+    create_with_preset_users(context, &mut cluster, json!({ "shards": 3, "replicas": 1 })).await?;
     Ok(cluster)
 }
 

@@ -18,9 +18,9 @@ use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 
 const PYTHON_FILES: &[(&str, &str)] =
-    files!("frameworks/python": "cache.py" "load.py" "tasks.py" "requirements.txt");
+    files!("frameworks/python": "backends.py" "cache.py" "load.py" "tasks.py" "requirements.txt");
 
-/// The frameworks under test. CI runs only the first.
+/// The frameworks under test.
 pub(crate) const FRAMEWORKS: [Library; 3] = [
     Library {
         name: "celery",
@@ -86,6 +86,10 @@ impl Framework {
         let program = tokio::task::block_in_place(|| library.program(&Cache::open()?, &context.progress))?;
         let mut shell = sandbox.command_in_worker(parse_worker(CLIENT_WORKER)?, "sh")?;
         shell.env("HOST", format!("valkey-{}-primary.{}.svc.cluster.local", cluster.name, cluster.namespace));
+        shell.env(
+            "VALKEY_USER",
+            cluster.login.user.as_deref().filter(|user| *user != "default").unwrap_or_default(),
+        );
         shell.env("VALKEY_PASSWORD", cluster.login.password.as_deref().unwrap_or_default());
         let log = sandbox.instance().path(format!("client-{}.log", library.name));
         let Process { child, input, mut output } = library.spawn(shell, &program, &log)?;

@@ -1,5 +1,5 @@
 //! Job queues and a cache that lack cluster support survive planned changes with
-//! `clientMode: Standalone`.
+//! `clientMode: Standalone`. They log in as the presets' `app` user and, in the full suite, also as `default`.
 
 use std::time::Duration;
 
@@ -7,10 +7,11 @@ use anyhow::{Context as _, Result, ensure};
 use futures::FutureExt;
 use futures::future::try_join_all;
 use ledger::resp::Credentials;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::changes::{Change, wait_until_settled};
 use super::frameworks::{FRAMEWORKS, Framework};
+use super::preset_user::{create_with_preset_users, ensure_app_is_never_denied};
 use crate::harness::backup_storage::write_secret;
 use crate::harness::context::{Suite, TestContext};
 use crate::harness::valkey_cluster::Cluster;
@@ -26,16 +27,34 @@ const PLANNED_CHANGES: [Change; 4] = [Change::Failover, Change::LateRoute, Chang
 
 async fn run(context: &TestContext) -> Result<()> {
     let (password_cases, changes): (&[bool], &[Change]) = match context.suite {
-        Suite::Ci => (&[true], &[Change::LateRoute]),
+        Suite::Ci => (&[], &[Change::LateRoute]),
         Suite::Full => (&[true, false], &PLANNED_CHANGES),
     };
+    check_preset_user(context, changes).await?;
     for &has_password in password_cases {
-        let mut queues = Queues::start(context, has_password, context.times(1, FRAMEWORKS.len())).await?;
+        let mut queues = Queues::start(context, has_password, FRAMEWORKS.len()).await?;
         for &change in changes {
             queues.measure_change(context, change).await.context(change.name())?;
         }
     }
     Ok(())
+}
+
+async fn check_preset_user(context: &TestContext, changes: &[Change]) -> Result<()> {
+    let namespace = context.namespace().await?;
+    let mut cluster = Cluster::existing(context.kubernetes(), &context.client, &namespace, "demo");
+    create_with_preset_users(context, &mut cluster, standalone_spec(&[])).await?;
+    let queues = Queues::start_on(context, cluster.clone(), FRAMEWORKS.len()).await;
+    let mut queues = ensure_app_is_never_denied(context, &cluster).await.and(queues)?;
+    for &change in changes {
+        queues.measure_change(context, change).await.context(change.name())?;
+        ensure_app_is_never_denied(context, &cluster).await.context(change.name())?;
+    }
+    Ok(())
+}
+
+fn standalone_spec(users: &[Value]) -> Value {
+    json!({ "shards": 1, "replicas": 1, "users": users, "networking": { "clientMode": "Standalone" } })
 }
 
 /// A cluster with running frameworks.
@@ -56,11 +75,12 @@ impl Queues {
             cluster.login = Credentials { user: Some("default".to_owned()), password: Some(password) };
         }
         context.register_cluster(&cluster);
-        let networking = json!({ "clientMode": "Standalone" });
-        cluster
-            .change(json!({ "shards": 1, "replicas": 1, "users": users, "networking": networking }))
-            .await?;
+        cluster.change(standalone_spec(&users)).await?;
         wait_until_settled(&cluster).await?;
+        Self::start_on(context, cluster, count).await
+    }
+
+    async fn start_on(context: &TestContext, cluster: Cluster, count: usize) -> Result<Self> {
         let starts =
             FRAMEWORKS.iter().take(count).map(|library| Framework::start(context, &cluster, library));
         let frameworks = try_join_all(starts).await?;

@@ -13,12 +13,12 @@ use sandbox::progress::Progress;
 /// The operator chart.
 pub(super) const OPERATOR_CHART: &str = "manifests/charts/valkey-cluster-operator";
 /// The cluster chart.
-pub(super) const CLUSTER_CHART: &str = "manifests/charts/valkey-cluster";
+pub(crate) const CLUSTER_CHART: &str = "manifests/charts/valkey-cluster";
 /// Timeout for one command, including the wait for Pods to become Ready.
 const LIMIT: Duration = Duration::from_mins(2);
 
 /// A Helm binary.
-pub(super) struct Helm {
+pub(crate) struct Helm {
     version: HelmVersion,
     pub(super) program: PathBuf,
     /// The kubeconfig of the target Kubernetes cluster.
@@ -30,7 +30,7 @@ impl Helm {
     ///
     /// # Errors
     /// If the download or build fails.
-    pub(super) fn new(version: HelmVersion, kubeconfig: PathBuf, progress: &Progress) -> Result<Self> {
+    pub(crate) fn new(version: HelmVersion, kubeconfig: PathBuf, progress: &Progress) -> Result<Self> {
         Ok(Self { version, program: version.program(&Cache::open()?, progress)?, kubeconfig })
     }
 
@@ -51,7 +51,7 @@ impl Helm {
     ///
     /// # Errors
     /// If it fails.
-    pub(super) fn run(&self, arguments: &[&str]) -> Result<String> {
+    pub(crate) fn run(&self, arguments: &[&str]) -> Result<String> {
         tokio::task::block_in_place(|| run_for_stdout(&mut self.command(arguments), LIMIT))
             .with_context(|| format!("Helm {:?}", self.version))
     }

@@ -1,7 +1,7 @@
 //! Installation scenarios: Helm, permissions, the image, and compatibility with other tools.
 
 pub(crate) mod gitops;
-mod helm;
+pub(crate) mod helm;
 pub(crate) mod helm_chart;
 pub(crate) mod namespaced_install;
 pub(crate) mod neighbours;
