@@ -9,8 +9,8 @@
 ///   `default_deny` needs a network that enforces network policies, `secure_start` compiles cert-manager, and
 ///   `many_at_once` needs the whole machine. `many_clusters` compares timings, which
 ///   are unreliable on a busy machine.
-/// * Covered by the simulation (`tools/simulation`): `required_spread`, `purge_keys`, `canary` and
-///   `restart_in_place`.
+/// * Covered by the simulation (`tools/simulation`): `required_spread`, `purge_keys`, `canary`,
+///   `stopped_changes` and `restart_in_place`.
 /// * Covered by the simulation together with scripted tests on real processes: `chaos`,
 ///   `scale_under_load` and `killed_during_scaling`.
 /// * Covered by planner tests and tests on real processes: backup lineages, failed backups, restores,
@@ -88,6 +88,7 @@ pub(super) const FULL_ONLY: &[&str] = &[
     "secure_start",
     "spring_bindings",
     "stable_addresses",
+    "stopped_changes",
     "stuck_slot",
     "switched_addresses",
     "taints",

@@ -76,6 +76,7 @@ pub fn all_scenarios() -> Vec<Scenario> {
         rollout::valkey_upgrade::SCENARIO,
         rollout::canary::SCENARIO,
         rollout::pod_template::SCENARIO,
+        rollout::stopped_changes::SCENARIO,
         rollout::drain::SCENARIO,
         rollout::taints::SCENARIO,
         rollout::worker_replacement::SCENARIO,

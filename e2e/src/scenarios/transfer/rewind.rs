@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use futures::FutureExt;
 use k8s_openapi::jiff::Timestamp;
-use ledger::resp::key_slot;
+use ledger::resp::{Reply, key_slot};
 use nix::sys::signal::Signal;
 use sandbox::Container;
 use serde_json::json;
@@ -70,8 +70,8 @@ async fn run(context: &TestContext) -> Result<()> {
         let namespace = context.namespace().await?;
         let storage = BackupStorage::volume(context, &namespace, "backups", None).await?;
         let backup = json!({ "storage": storage.spec, "continuous": true, "keep": { "last": 1 } });
-        let spec =
-            json!({ "shards": 2, "replicas": 1, "failoverPolicy": { "mode": "Safe" }, "backup": backup });
+        let spec = json!({ "shards": 2, "replicas": 1, "failoverPolicy": { "mode": "Safe" }, "backup": backup,
+            "config": { "notify-keyspace-events": "KA" } });
         let cluster = create_filled_cluster(context, &namespace, spec).await?;
         if victim.is_some() {
             // Add enough data that the restore lasts long enough to be interrupted.
@@ -85,6 +85,9 @@ async fn run(context: &TestContext) -> Result<()> {
         while_writing(&cluster, &rewind_test.writes, rewind_test.flush_rewind_and_undo(&contents))
             .await
             .with_context(|| format!("with {victim:?} killed"))?;
+        if victim.is_none() {
+            check_keyspace_events(&cluster).await?;
+        }
         ensure!(cluster.uids().await? == members, "a Pod was replaced");
         context.say(format_args!("{victim:?} killed:\n{}", rewind_test.plugin.run(&["status", "demo"])?));
         context.clean().await?;
@@ -136,6 +139,25 @@ pub(crate) async fn wait_for_rewind(cluster: &Cluster, number: i64) -> Result<Mo
 pub(crate) async fn request_rewind(cluster: &Cluster, number: i64, to: Moment) -> Result<()> {
     let request = RewindRequest { uid: cluster.get().await?.metadata.uid.unwrap_or_default(), number, to };
     patch(cluster, json!({ "metadata": { "annotations": { REWIND: request.to_string() } } })).await
+}
+
+/// Checks that a third rewind does not publish an earlier write again, and that later writes are published.
+async fn check_keyspace_events(cluster: &Cluster) -> Result<()> {
+    // This key belongs to shard 0.
+    let write = ["SET", "{b}watched", "1"];
+    let (mut writer, mut subscriber) =
+        (Server::primary(cluster, 0).await?, Server::primary(cluster, 0).await?);
+    writer.call(&write).await?;
+    writer.call(&["WAITAOF", "0", "1", "0"]).await?;
+    subscriber.call(&["SUBSCRIBE", "__keyspace@0__:{b}watched"]).await?;
+    // An event would arrive before the reply to `PING`.
+    let pong = Reply::Array(vec![Reply::Bulk(b"pong".into()), Reply::Bulk(Vec::new())]);
+    request_rewind(cluster, 3, now()).await?;
+    wait_for_rewind(cluster, 3).await?;
+    ensure!(subscriber.call(&["PING"]).await? == pong, "the rewind published an old write");
+    writer.call(&write).await?;
+    ensure!(subscriber.call(&["PING"]).await? != pong, "keyspace events are still off after the rewind");
+    Ok(())
 }
 
 /// One run of the flush, rewind and undo sequence.
