@@ -22,8 +22,9 @@ tls:
   # API group of that issuer.
   issuerGroup: cert-manager.io
   # Overrides for the Certificate's spec, such as `{privateKey: {algorithm: RSA}, duration: 720h}`. Maps are
-  # merged and lists are replaced. `null`, `""` or `[]` removes a field. By default, the key is ECDSA P-256, and
-  # the names are those of the Services and nodes. An RSA key adds `key encipherment` to the default usages.
+  # merged and lists are replaced. `null`, `""` or `[]` removes a field, but Helm 3 forgets `null` with
+  # `--reuse-values`. By default, the key is ECDSA P-256, and the names are those of the Services and nodes. An
+  # RSA key adds `key encipherment` to the default usages.
   certificate: {}
 
 # Labels for the ValkeyCluster.
