@@ -386,7 +386,7 @@ async fn reports_latest_warning_for_stuck_pod() {
     for event in [
         event("pod-0", "Warning", "FailedScheduling", 9),
         event("pod-0", "Warning", "FailedMount", 6),
-        event("pod-0", "Normal", "Pulled", 3),
+        event("pod-0", "Normal", "AddedInterface", 3),
         event("pod-1", "Normal", "Pulled", 3),
         event("pod-2", "Warning", "TooSoon", 3),
         event("pod-9", "Warning", "AnotherPod", 1),
