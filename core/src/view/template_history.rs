@@ -29,7 +29,11 @@ pub(super) fn record(fallback: &mut TemplateFallback, s: &Snapshot) {
 
 fn is_retry_due(s: &Snapshot, fallback: &TemplateFallback) -> bool {
     let pods = || s.kubernetes.pods.values().filter(|pod| !pod.terminating);
-    let is_joining = pods().any(|pod| pod.phase == Phase::Running && pod.gate != Some(true));
+    // Nothing tells how large a lost shard was, so its refill may be failing because the earlier template is too small.
+    let failed_load = s.recorded.restore.as_ref().filter(|load| load.error.is_some());
+    let is_stuck = |pod: &Pod| failed_load.is_some_and(|load| load.shards.contains(&pod.shard));
+    let is_joining =
+        pods().any(|pod| pod.phase == Phase::Running && pod.gate != Some(true) && !is_stuck(pod));
     let has_new_pod = pods().any(|pod| pod.gate.is_none() && s.has_current_template(pod));
     let delay_ms = if has_new_pod { RETRY_AFTER_MS } else { RETRY_WITHOUT_POD_MS };
     !is_joining && !pods().any(|pod| pod.is_starting(s.now)) && s.now.since(fallback.since) >= delay_ms

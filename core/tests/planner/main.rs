@@ -30,4 +30,5 @@ mod restore_layouts;
 mod size_survey;
 mod slot_moves;
 mod spec_fields;
+mod template_fallback;
 mod waits;
