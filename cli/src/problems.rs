@@ -29,12 +29,12 @@ pub struct Problem {
 /// Returns the problems, failures first. A cause that breaks both the backups and the journal appears once.
 pub fn cluster_problems(cluster: &ValkeyCluster) -> Vec<Problem> {
     let Some(status) = &cluster.status else { return Vec::new() };
-    let mut problems: Vec<Problem> = Vec::new();
+    let (mut problems, mut prefixes): (Vec<Problem>, Vec<&str>) = Default::default();
     for condition in problem_conditions(status) {
-        // A condition can join several messages, but its reason describes only the first, so use the reason's remedy at
-        // most once.
+        // A condition can join several messages, but its reason describes only the first, so use the reason's remedy and
+        // prefix at most once.
         let mut general_remedy = remedy_for_condition(cluster, condition);
-        for message in condition.message.split(PROBLEM_SEPARATOR) {
+        for (position, message) in condition.message.split(PROBLEM_SEPARATOR).enumerate() {
             let mut problem = Problem {
                 reason: StatusReason::from(condition.reason.as_str()),
                 is_failure: reason_code_of(condition).severity() != Severity::Notice,
@@ -46,11 +46,12 @@ pub fn cluster_problems(cluster: &ValkeyCluster) -> Vec<Problem> {
             if let Some(remedy) = general_remedy.take().filter(|_| problem.advice.next.is_empty()) {
                 problem.advice.next = remedy;
             }
+            prefixes.push(if position == 0 { message_prefix(&problem.reason) } else { "" });
             problems.push(problem);
         }
     }
-    for problem in &mut problems {
-        problem.advice.problem.insert_str(0, message_prefix(&problem.reason));
+    for (problem, prefix) in problems.iter_mut().zip(prefixes) {
+        problem.advice.problem.insert_str(0, prefix);
     }
     problems.sort_by_key(|problem| !problem.is_failure);
     problems

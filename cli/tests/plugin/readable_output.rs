@@ -37,6 +37,15 @@ fn each_problem_has_its_own_action() {
 }
 
 #[test]
+fn only_first_problem_gets_the_prefix_of_the_reason() {
+    let message = "no storage; check it; also: All shards are closed; stop waiting";
+    let cluster_facts = facts(&json!([condition("Degraded", "True", "RestoreFailed", message)]));
+    let lines = render_summary(&cluster_facts.cluster, None, &Style::plain(now()));
+    assert_eq!(lines[0], "Problem    the data cannot be loaded: no storage");
+    assert_eq!(lines[2], "Problem    All shards are closed");
+}
+
+#[test]
 fn check_sorts_and_deduplicates_failures() {
     let mut cluster_facts = facts(&json!([
         condition("KnownFault", "True", "KnownFault", "a bug"),
