@@ -15,7 +15,6 @@ use simulation::sim::run::pairs::{Pair, PairRunner, sampled_pairs};
 use simulation::sim::run::search::{every_fault, search_states};
 use simulation::sim::state::start::Start;
 use simulation::sim::state::trace::Trace;
-use valkey_cluster_operator::model::Version;
 
 use crate::env_number;
 
@@ -69,21 +68,7 @@ fn selected_pairs() -> Vec<Pair> {
 
 fn search_world(shards: u16, replicas: u16, depth: usize, max_states: usize) {
     let began = Instant::now();
-    let version = Version::new(9, 1, 2);
-    let start = Start {
-        shards,
-        replicas,
-        workers: 3,
-        version,
-        seed: 1,
-        reuse_addresses: true,
-        pod_addresses: false,
-        sampled_observations: false,
-        zones: 0,
-        strict_workers: false,
-        strict_zones: false,
-        load: None,
-    };
+    let start = Start::new(shards, replicas, 3, 1);
     let result = search_states(&start, depth, max_states, every_fault);
     let coverage = if result.complete { "all" } else { "not all" };
     let states: Vec<String> =

@@ -59,20 +59,7 @@ fn desired(spec: &ValkeyClusterSpec, generation: i64) -> Desired {
 /// Returns a world without Pods, in which the operator is about to create a cluster from `spec`.
 fn world(spec: &ValkeyClusterSpec, seed: u64, trace: Trace) -> World {
     let version = if seed.is_multiple_of(4) { Version::new(8, 1, 1) } else { Version::new(9, 1, 2) };
-    let start = Start {
-        shards: 1,
-        replicas: 0,
-        workers: WORKERS,
-        version,
-        seed,
-        reuse_addresses: true,
-        pod_addresses: false,
-        sampled_observations: false,
-        zones: 0,
-        strict_workers: false,
-        strict_zones: false,
-        load: None,
-    };
+    let start = Start { version, ..Start::new(1, 0, WORKERS, seed) };
     let mut world = World::new(&start, trace);
     world.resource.desired = desired(spec, 1);
     world

@@ -6,7 +6,7 @@ use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use serde_json::{Value, json};
 use valkey_cluster_operator::api::{self, ValkeyCluster};
-use valkey_cluster_operator::model::{Desired, Pod, Shard, Version};
+use valkey_cluster_operator::model::{Desired, Pod, Shard};
 use valkey_cluster_operator::resources::pod_revision;
 
 use crate::sim::checks::status::reports_ready;
@@ -34,21 +34,9 @@ pub fn stop_and_revert(seed: u64, change: &Value, trace: Trace) -> (World, Resul
     });
     let mut changed = original.clone();
     json_patch::merge(&mut changed, change);
-    let start = Start {
-        shards,
-        replicas: 1,
-        workers: 4,
-        version: Version::new(9, 1, 2),
-        seed,
-        reuse_addresses: true,
-        pod_addresses: false,
-        sampled_observations: false,
-        zones: 0,
-        strict_workers: false,
-        strict_zones: false,
-        // The data of all shards fits into one, so that every change is accepted.
-        load: Some(Load { limit_mib: POD_BYTES >> 20, filled_percent: 20, writes: 100, ..Load::default() }),
-    };
+    // The data of all shards fits into one, so that every change is accepted.
+    let load = Load { limit_mib: POD_BYTES >> 20, filled_percent: 20, writes: 100, ..Load::default() };
+    let start = Start { load: Some(load), ..Start::new(shards, 1, 4, seed) };
     let mut world = World::new(&start, trace);
     let result = run_case(&mut world, &mut rng, &original, &changed);
     (world, result)

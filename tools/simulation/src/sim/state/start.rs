@@ -32,3 +32,23 @@ pub struct Start {
     /// The memory limit and client load. With `None`, the nodes are nearly empty and have no limit.
     pub load: Option<Load>,
 }
+
+impl Start {
+    /// Returns a start with nearly empty Valkey 9.1 nodes, no zones, and reused Pod addresses.
+    pub fn new(shards: u16, replicas: u16, workers: usize, seed: u64) -> Self {
+        Self {
+            shards,
+            replicas,
+            workers,
+            zones: 0,
+            strict_workers: false,
+            strict_zones: false,
+            version: Version::new(9, 1, 2),
+            seed,
+            reuse_addresses: true,
+            pod_addresses: false,
+            sampled_observations: false,
+            load: None,
+        }
+    }
+}
