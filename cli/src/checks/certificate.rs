@@ -23,7 +23,9 @@ pub(super) fn check_certificate(
         }
         Err(CertificateError::Unusable(why)) => vec![
             Finding::new(name, Level::Failure, why.clone())
-                .with_next_step("check the Certificate and its issuer, or put a valid tls.crt, tls.key and ca.crt into the Secret"),
+                .with_next_step(
+                "check the Certificate and its issuer, or put a valid tls.crt, tls.key and ca.crt into the Secret",
+            ),
         ],
         Ok(certificate) => {
             let mut findings = vec![check_expiry(name, certificate.expires.as_second() - now.as_second())];

@@ -135,7 +135,10 @@ fn stored_after(before: &Value, after: &Value, proven: ProvenTemplate) -> Option
 
 #[test]
 fn resize_does_not_prove_metadata() {
-    let spec = |memory: &str, metadata: &Value| json!({"shards": 1, "resources": {"limits": {"memory": memory}}, "podMetadata": metadata});
+    let spec = |memory: &str, metadata: &Value| {
+        let resources = json!({"limits": {"memory": memory}});
+        json!({"shards": 1, "resources": resources, "podMetadata": metadata})
+    };
     let (before, profile) = (spec("128Mi", &Value::Null), json!({"annotations": {"apparmor": "wrong"}}));
     let stored = |proven| stored_after(&before, &spec("256Mi", &profile), proven);
     assert_eq!(stored(ProvenTemplate::Nothing), stored_working_spec(&before));

@@ -64,7 +64,7 @@ pub(crate) fn problems(v: &ClusterView<'_>) -> Vec<String> {
             GeneratedSecret::Missing if !may_create_secret(s, user) => messages.push(format!(
                 "spec.users: the generated Secret {name} was deleted, and {}; restore it, or replace the password \
                  and restart the applications: kubectl valkey rotate-passwords {} -n {} --generated",
-                if has_password_everywhere(v, user) { "the nodes still accept its password" } else { "not every node has its password any more, so logins fail" },
+                describe_logins(v, user),
                 key.name, key.namespace
             )),
             GeneratedSecret::Missing | GeneratedSecret::Present { .. } => {}
@@ -73,11 +73,16 @@ pub(crate) fn problems(v: &ClusterView<'_>) -> Vec<String> {
     messages
 }
 
-/// Whether every slot owner that has reported its users has a password for this one.
-fn has_password_everywhere(v: &ClusterView<'_>, user: &str) -> bool {
+/// Says whether the slot owners still have a password for the user whose Secret was deleted.
+fn describe_logins(v: &ClusterView<'_>, user: &str) -> &'static str {
     let mut acls = v.responding_owners().filter_map(|node| node.users.as_ref()).peekable();
-    acls.peek().is_some()
-        && acls.all(|acl| acl.get(user).is_some_and(|line| password_digests(line).next().is_some()))
+    let has_password = acls.peek().is_some()
+        && acls.all(|acl| acl.get(user).is_some_and(|line| password_digests(line).next().is_some()));
+    if has_password {
+        "the nodes still accept its password"
+    } else {
+        "not every node has its password any more, so logins fail"
+    }
 }
 
 /// Returns `status.generatedSecrets`: for each Secret name, the value of the rotation annotation that was last

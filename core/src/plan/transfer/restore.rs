@@ -164,8 +164,8 @@ fn cut_over_refusal<'a>(v: &ClusterView<'a>) -> Option<&'a str> {
     }
 }
 
-/// Returns why the shards are not loaded yet: the problem that keeps the Pod pending or stalls it, or else the last recorded
-/// error. That error no longer applies once a Pod is loading data.
+/// Returns why the shards are not loaded yet: the problem that keeps the Pod pending or stalls it, or else the last
+/// recorded error. That error no longer applies once a Pod is loading data.
 fn last_failure(v: &ClusterView<'_>, record: &RestoreRecord) -> Option<String> {
     match v.snapshot.kubernetes.transfers.restore.as_ref().map(|pod| &pod.state) {
         Some(TransferState::Pending(Some(problem))) => Some(problem.clone()),

@@ -41,7 +41,8 @@ const APPLICATION: Library = Library {
     language: JAVA,
     build: maven!("spring-boot-3,bindings"),
     run: java!("BoundApplication"),
-    files: files!("defaults/java": "pom.xml"; "bindings": "BoundApplication.java" "application-tls.properties" "application-standalone.properties"),
+    files: files!("defaults/java": "pom.xml";
+        "bindings": "BoundApplication.java" "application-tls.properties" "application-standalone.properties"),
 };
 
 async fn run(context: &TestContext) -> Result<()> {

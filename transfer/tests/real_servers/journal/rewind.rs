@@ -64,9 +64,12 @@ fn refuses_time_without_timestamps() {
     let (from, until) = (period.from.rfc_3339(), period.until.rfc_3339());
     assert_refused(check, &format!("{from}, which discards them, or to {until}, which keeps them"));
     drop(pod);
-    for (offered, keys) in [(period.from, 0), (period.until, 2)] {
+    for (offered, value) in [(period.from, ""), (period.until, "1")] {
         rewind(&cluster, &folder.plain(), offered);
-        assert_eq!(contents(&cluster).len(), keys);
+        assert_eq!(
+            ["GET before", "GET after"].map(|command| cluster.client().run(command).text()),
+            [value; 2]
+        );
     }
 }
 
