@@ -79,7 +79,7 @@ fn holds_pre_loss_backup_until_released() {
     );
     assert_refused(
         fixture.restore(&BackupChoice::Latest),
-        &format!("{last_intact} (1 keys, the last before the loss of a shard)"),
+        &format!("{last_intact} (1 key, the last before the loss of a shard)"),
     );
     fixture.keep.released.insert(last_intact);
     assert_eq!(fixture.back_up("new").held, []);
@@ -167,7 +167,7 @@ fn shared_folder_makes_latest_ambiguous() {
     "rehearsal".clone_into(&mut fixture.task.cluster.name);
     assert_refused(
         fixture.restore(&BackupChoice::Latest),
-        &format!("{own} (1 keys, the newest, from shop/cache)"),
+        &format!("{own} (1 key, the newest, from shop/cache)"),
     );
     assert_eq!(fixture.restore(&BackupChoice::LatestOfAny).unwrap().1.cluster.as_deref(), Some("shop/cache"));
     assert_eq!(fixture.back_up("TEST").held[0].reason, HoldReason::OtherCluster);
