@@ -15,7 +15,7 @@ preset: ""
 tls:
   # Name of a cert-manager issuer that provides its CA, such as a CA or Vault issuer. The chart then creates a
   # Certificate and enables TLS. A SelfSigned issuer cannot be used directly, because each renewal would change
-  # the CA. Use it to create a CA issuer, as `manifests/samples/ca-issuer.yaml` does.
+  # the CA. Use it to create a CA issuer, as `manifests/cert-manager/ca-issuer.yaml` does.
   issuer: ""
   # Kind of that issuer, such as `Issuer` or `ClusterIssuer`.
   issuerKind: Issuer

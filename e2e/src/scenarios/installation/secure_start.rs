@@ -78,7 +78,7 @@ async fn start_cert_manager(context: &TestContext, sandbox: &Sandbox, plugin: &P
         Ok(())
     })
     .await?;
-    plugin.shell("kubectl apply -f manifests/samples/ca-issuer.yaml")?;
+    plugin.shell("kubectl apply -f manifests/cert-manager/ca-issuer.yaml")?;
     Ok(server)
 }
 
