@@ -1,7 +1,7 @@
 //! Forecasts which Pods a change replaces, resizes in place or holds back for a canary. A shard is *held* if
 //! `spec.canaryShards` keeps it on its old image. Does no I/O.
 
-use valkey_cluster_core::api::{ValkeyCluster, desired};
+use valkey_cluster_core::api::{ValkeyCluster, desired, working_spec};
 use valkey_cluster_core::model::valkey_config::{DATABASES, is_live_on};
 use valkey_cluster_core::model::{Desired, Version};
 use valkey_cluster_core::resources::pod_revision;
@@ -80,7 +80,7 @@ pub(super) fn undone_resize(
     after: &Desired,
     measured: &Measurements,
 ) -> Option<PodChanges> {
-    let spec = serde_json::from_str(old.status.as_ref()?.last_working_spec.as_ref()?).ok()?;
+    let spec = working_spec::parse(old.status.as_ref()?.last_working_spec.as_deref())?;
     let working = desired(&ValkeyCluster { spec, ..old.clone() }).ok()?;
     (measured.resizing_pods > 0 && pod_revision(&working) == pod_revision(after)).then(|| PodChanges {
         replaced: 0,

@@ -28,6 +28,6 @@ pub(crate) fn with_current_pause(
 }
 
 /// Parses a spec that the status stores as JSON.
-pub(crate) fn parse(stored: Option<&str>) -> Option<ValkeyClusterSpec> {
+pub fn parse(stored: Option<&str>) -> Option<ValkeyClusterSpec> {
     serde_json::from_str(stored?).ok()
 }

@@ -37,8 +37,7 @@ pub(crate) fn check_purge_request(
         return Err("the spec no longer requests it".to_owned());
     }
     // The plan may have used the last working spec or Pod template instead of the current one.
-    let is_fallback = planned_spec.source.is_fallback();
-    if is_fallback || requested.generation != planned_spec.generation {
+    if planned_spec.source.is_fallback() || requested.generation != planned_spec.generation {
         return Err("it was planned for an earlier spec".to_owned());
     }
     let requested_layout =
