@@ -13,15 +13,16 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::danger::ServerCertVerifier as _;
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::client::{Resumption, WebPkiServerVerifier};
-use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::{CertificateError, ClientConfig, Error, RootCertStore};
 use sha2::{Digest, Sha256};
+use valkey_cluster_core::protocol::tls_verifier::{CertificateRule, config_with_rule};
 
 /// The operator's TLS configuration for one cluster. Two values are equal if they trust and present the
 /// same certificates.
@@ -62,20 +63,12 @@ impl Tls {
             roots.add(authority.clone()).map_err(|e| format!("invalid CA certificate: {e}"))?;
         }
         let ca_verifier = (!roots.is_empty())
-            .then(|| {
-                WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider)).build()
-            })
+            .then(|| WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build())
             .transpose()
             .map_err(|e| format!("no usable CA certificate: {e}"))?;
         let names = names.iter().filter_map(|n| ServerName::try_from(name_for_wildcard(n)).ok()).collect();
-        let algorithms = provider.signature_verification_algorithms;
-        let verifier = ClusterCertificateVerifier { leaves: leaves.to_vec(), names, ca_verifier, algorithms };
-        let mut anonymous = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .map_err(|e| e.to_string())?
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(verifier))
-            .with_no_client_auth();
+        let rule = ClusterCertificates { leaves: leaves.to_vec(), names, ca_verifier };
+        let mut anonymous = config_with_rule(rule).map_err(|e| e.to_string())?.with_no_client_auth();
         // Disable resumption so that every connection is verified. Nodes share a server name, so one
         // node's session ticket would be offered to another.
         anonymous.resumption = Resumption::disabled();
@@ -181,58 +174,34 @@ impl fmt::Debug for Tls {
 }
 
 #[derive(Debug)]
-struct ClusterCertificateVerifier {
+struct ClusterCertificates {
     leaves: Vec<CertificateDer<'static>>,
     names: Vec<ServerName<'static>>,
     ca_verifier: Option<Arc<WebPkiServerVerifier>>,
-    algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl ServerCertVerifier for ClusterCertificateVerifier {
-    fn verify_server_cert(
+impl CertificateRule for ClusterCertificates {
+    fn check(
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         _: &ServerName<'_>,
-        ocsp_response: &[u8],
         now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
+    ) -> Result<(), Error> {
         if self.leaves.iter().any(|leaf| leaf == end_entity) {
-            return Ok(ServerCertVerified::assertion());
+            return Ok(());
         }
         let Some(ca_verifier) = &self.ca_verifier else {
             return Err(Error::InvalidCertificate(CertificateError::UnknownIssuer));
         };
         let mut last_error = Error::InvalidCertificate(CertificateError::NotValidForName);
         for name in &self.names {
-            match ca_verifier.verify_server_cert(end_entity, intermediates, name, ocsp_response, now) {
-                Ok(verified) => return Ok(verified),
+            match ca_verifier.verify_server_cert(end_entity, intermediates, name, &[], now) {
+                Ok(_) => return Ok(()),
                 Err(why) => last_error = why,
             }
         }
         Err(last_error)
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
     }
 }
 

@@ -19,6 +19,7 @@ pub mod resp;
 pub mod segment;
 mod slot_migrations;
 mod slot_stats;
+pub mod tls_verifier;
 pub mod writes;
 
 pub use acl::{AclUser, parse_acl_list};

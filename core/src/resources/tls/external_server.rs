@@ -5,17 +5,15 @@
 
 use std::sync::Arc;
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::danger::ServerCertVerifier as _;
 use rustls::client::{WantsClientCert, WebPkiServerVerifier, verify_server_name};
 use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{
-    CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, Error, RootCertStore,
-    SignatureScheme,
-};
+use rustls::{CertificateError, ClientConfig, ConfigBuilder, Error, RootCertStore};
 
 use super::certificates::validity_period;
+use crate::protocol::tls_verifier::{CertificateRule, config_with_rule};
 
 /// Starts a client configuration that accepts these certificates, and those that they have signed.
 ///
@@ -24,38 +22,30 @@ use super::certificates::validity_period;
 pub fn config_trusting(
     trusted: Vec<CertificateDer<'static>>,
 ) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Error> {
-    let verifier = Arc::new(Verifier::new(trusted)?);
-    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
-    Ok(builder.with_safe_default_protocol_versions()?.dangerous().with_custom_certificate_verifier(verifier))
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(trusted.iter().cloned());
+    let chains =
+        WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::new(ring::default_provider()));
+    let chains = chains.build().map_err(|error| Error::General(error.to_string()))?;
+    config_with_rule(TrustedCertificates { trusted, chains })
 }
 
 #[derive(Debug)]
-struct Verifier {
+struct TrustedCertificates {
     trusted: Vec<CertificateDer<'static>>,
     chains: Arc<WebPkiServerVerifier>,
 }
 
-impl Verifier {
-    fn new(trusted: Vec<CertificateDer<'static>>) -> Result<Self, Error> {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(trusted.iter().cloned());
-        let chains =
-            WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::new(ring::default_provider()));
-        Ok(Self { trusted, chains: chains.build().map_err(|error| Error::General(error.to_string()))? })
-    }
-}
-
-impl ServerCertVerifier for Verifier {
-    fn verify_server_cert(
+impl CertificateRule for TrustedCertificates {
+    fn check(
         &self,
         certificate: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         name: &ServerName<'_>,
-        ocsp_response: &[u8],
         now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
+    ) -> Result<(), Error> {
         if !self.trusted.contains(certificate) {
-            return self.chains.verify_server_cert(certificate, intermediates, name, ocsp_response, now);
+            return self.chains.verify_server_cert(certificate, intermediates, name, &[], now).map(drop);
         }
         let (from, until) = validity_period(certificate).ok_or(CertificateError::BadEncoding)?;
         let seconds = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
@@ -65,29 +55,6 @@ impl ServerCertVerifier for Verifier {
         if seconds > until.0 / 1000 {
             return Err(CertificateError::Expired.into());
         }
-        verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.chains.verify_tls12_signature(message, certificate, signature)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.chains.verify_tls13_signature(message, certificate, signature)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.chains.supported_verify_schemes()
+        verify_server_name(&ParsedCertificate::try_from(certificate)?, name)
     }
 }
