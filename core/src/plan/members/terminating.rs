@@ -86,9 +86,14 @@ fn is_empty_and_unneeded(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeRe
     if !node.slots().is_empty() || node.keys > 0 {
         return false;
     }
-    // A member without a replication link is not a replica. Until the cluster is formed, even a replica may exit,
-    // because its primary may be missing.
-    member.link().is_none() || !v.snapshot.recorded.formation_complete || !has_slots(v, member.pod.shard)
+    // A member without a replication link is not a replica.
+    let Some((primary, _)) = member.link() else { return true };
+    // A dead primary without slots has no election that its replica could win.
+    let is_orphaned = v.by_id(primary).is_none()
+        && v.listed_slots(primary).is_empty()
+        && v.primary(member.pod.shard).is_some();
+    // Until the cluster is formed, even a replica may exit, because its primary may be missing.
+    is_orphaned || !v.snapshot.recorded.formation_complete || !has_slots(v, member.pod.shard)
 }
 
 /// Whether the node knows no other node and has no keys, and other nodes own all the slots that it claims. This
