@@ -10,7 +10,7 @@ use crate::model::full_sync::{CopyHistory, LastSeenPrimary, MeasuredSync, SyncAt
 use crate::model::history::{HAND_OVER_MS, ObservationHistory, SyncRecord};
 use crate::model::ids::{Moment, NodeId, Shard};
 use crate::model::node::{NodeReport, Role, one_per_peer_list};
-use crate::model::pod::{Pod, RoleLabel};
+use crate::model::pod::{Phase, Pod, RoleLabel};
 use crate::model::snapshot::Snapshot;
 
 /// How long a replica must be disconnected from a running primary to count as behind, in milliseconds.
@@ -78,6 +78,7 @@ fn primary_of<'a>(node: &NodeReport, nodes: &Nodes<'a>) -> Option<&'a NodeReport
 /// connection for exceeding its output buffer limit.
 fn record_sync_attempts(history: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot) {
     let (now, has_backup) = (s.now, s.kubernetes.transfers.backup.is_some());
+    let silent_shards = shards_with_silent_member(s);
     let mut shards: BTreeMap<Shard, Vec<&NodeReport>> = BTreeMap::new();
     for (pod, node) in nodes.values() {
         if node.slots().is_empty() {
@@ -111,7 +112,7 @@ fn record_sync_attempts(history: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapsh
         if has_failed {
             attempts.failures = attempts.failures.saturating_add(1);
             (attempts.failed_at, attempts.forks) = (now, syncs.forks);
-        } else if replicas.iter().all(|node| is_synced_replica(node)) {
+        } else if replicas.iter().all(|node| is_synced_replica(node)) && !silent_shards.contains(&pod.shard) {
             attempts.expected = 0;
             attempts.members.retain(|id| nodes.contains_key(id));
             if attempts.failures == 0 || now.since(attempts.failed_at) >= FAILURE_RESET_MS {
@@ -119,6 +120,14 @@ fn record_sync_attempts(history: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapsh
             }
         }
     }
+}
+
+/// Returns the shards in which a running Pod has not replied. A sync that fails can block its replica for seconds, and
+/// forgetting the replica meanwhile would make every retry look like the first sync of a new member.
+fn shards_with_silent_member(s: &Snapshot) -> BTreeSet<Shard> {
+    let is_silent = |pod: &&Pod| s.valkey.nodes.get(&pod.uid).is_some_and(|node| node.reported().is_none());
+    let running = s.kubernetes.pods.values().filter(|pod| pod.phase == Phase::Running);
+    running.filter(is_silent).map(|pod| pod.shard).collect()
 }
 
 /// Records the primaries that were deposed between two observations, as when this process was frozen.

@@ -19,6 +19,7 @@ mod any_spec;
 mod backup_histories;
 mod canary;
 mod failed_migrations;
+mod failed_syncs;
 mod initial_primaries;
 mod journal_histories;
 mod load_layouts;
