@@ -297,13 +297,12 @@ impl Follower {
     /// Starts the reader at `offset`. `None` means that the primary has no backlog, so this creates the
     /// backlog instead.
     fn link(&mut self, observed: &ObservedPrimary, offset: Option<u64>, context: &Arc<ReaderContext>) {
-        let address = observed.address.clone();
         if let Some(offset) = offset {
             let after = StreamPosition { id: observed.primary.end.id.clone(), offset };
-            self.link = Some(Link::start(address, after, Arc::clone(context)));
+            self.link = Some(Link::start(observed.clone(), after, Arc::clone(context)));
             self.retry_at = Instant::now() + RETRY_DELAY;
         } else {
-            create_backlog(address, Arc::clone(&context.environment));
+            create_backlog(observed.clone(), Arc::clone(&context.environment));
             self.retry_at = Instant::now() + BACKLOG_RETRY_DELAY;
         }
     }

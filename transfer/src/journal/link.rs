@@ -7,13 +7,15 @@ use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use valkey_cluster_core::model::NodeId;
 use valkey_cluster_core::model::lost_writes::StreamPosition;
 use valkey_cluster_core::protocol::replication_stream::{Kind, Scanner};
 use valkey_cluster_socket::SocketHandle;
 
 use super::environment::{Environment, Event};
+use super::observed_primary::ObservedPrimary;
 use crate::error::{Error, Result};
-use crate::node::{Connection, PSYNC, continue_stream, request_snapshot};
+use crate::node::{Access, Connection, PSYNC, continue_stream, own_id, request_snapshot};
 use crate::parallel::locked;
 
 /// Read timeout for the stream. A primary sends a `PING` every 2 s, and drops an inactive reader after
@@ -101,13 +103,17 @@ struct LinkState {
 impl Link {
     /// Starts reading the stream after a position. An empty first piece signals that the reader has
     /// connected, and [`Event::Disconnected`] that it has stopped.
-    pub(super) fn start(address: String, after: StreamPosition, context: Arc<ReaderContext>) -> Self {
+    pub(super) fn start(
+        observed: ObservedPrimary,
+        after: StreamPosition,
+        context: Arc<ReaderContext>,
+    ) -> Self {
         let shared = Arc::new(LinkState::default());
         let reader = Arc::clone(&shared);
         std::thread::spawn(move || {
-            let result = reader.read(&address, &after, &context);
+            let result = reader.read(&observed, &after, &context);
             if let (Err(error), false) = (result, reader.is_dropped.load(SeqCst)) {
-                tracing::warn!(address, %error, "the stream has ended");
+                tracing::warn!(address = observed.addresses.dialed, %error, "the stream has ended");
             }
             reader.close();
             drop(context.events.send(Event::Disconnected(after.id)));
@@ -144,14 +150,25 @@ impl LinkState {
         }
     }
 
-    fn read(&self, address: &str, after: &StreamPosition, context: &ReaderContext) -> Result<()> {
-        let (mut server, mut position) = (connect_as_replica(address, &*context.environment)?, after.clone());
+    fn read(
+        &self,
+        observed: &ObservedPrimary,
+        after: &StreamPosition,
+        context: &ReaderContext,
+    ) -> Result<()> {
+        let (mut server, mut position) =
+            (connect_as_replica(observed, &*context.environment)?, after.clone());
         if !continue_stream(&mut server, PSYNC, &mut position)? || position != *after {
             return Err(Error::Interrupted(
                 "the primary no longer has the writes needed to resume".to_owned(),
             ));
         }
-        tracing::info!(address, id = after.id, offset = after.offset, "reading the stream");
+        tracing::info!(
+            address = server.address(),
+            id = after.id,
+            offset = after.offset,
+            "reading the stream"
+        );
         let socket = server.handle();
         let (connection, socket) = self.open.get_or_init(|| (Mutex::new(server), socket));
         let (mut scanner, mut from, mut read) = (Scanner::at(after.offset), after.offset, after.offset);
@@ -202,20 +219,35 @@ fn next_bytes(connection: &Mutex<Connection>, socket: &SocketHandle) -> Result<O
 
 /// Connects as a replica, without sending `REPLCONF version`. `CLUSTER SETSLOT` waits for an acknowledgement from
 /// every replica that has sent it, and this reader only ever acknowledges offset 0.
-fn connect_as_replica(address: &str, environment: &dyn Environment) -> Result<Connection> {
-    let mut server = Connection::open(address, &environment.access()?)?;
+fn connect_as_replica(observed: &ObservedPrimary, environment: &dyn Environment) -> Result<Connection> {
+    let (access, node) = (environment.access()?, &observed.primary.node);
+    let mut server =
+        match (connect_to(node, &observed.addresses.dialed, &access), &observed.addresses.announced) {
+            (Err(_), Some(announced)) => connect_to(node, announced, &access)?,
+            (result, _) => result?,
+        };
     server.call(&["REPLCONF", "capa", "eof", "capa", "psync2"])?;
+    Ok(server)
+}
+
+/// Fails if `address` leads to another node. A replica would serve the same stream, but its primary would never get the
+/// acknowledgements.
+fn connect_to(node: &NodeId, address: &str, access: &Access) -> Result<Connection> {
+    let mut server = Connection::open(address, access)?;
+    if own_id(&mut server)?.as_ref() != Some(node) {
+        return Err(Error::Interrupted(format!("{address} leads to another node")));
+    }
     Ok(server)
 }
 
 /// Makes a primary that has never had a replica create its replication backlog. The only way to do so is to
 /// request a full sync. Disconnects immediately, so that any fork exits before copying data.
-pub(super) fn create_backlog(address: String, environment: Arc<dyn Environment>) {
+pub(super) fn create_backlog(observed: ObservedPrimary, environment: Arc<dyn Environment>) {
     std::thread::spawn(move || {
-        if let Err(error) = connect_as_replica(&address, &*environment)
+        if let Err(error) = connect_as_replica(&observed, &*environment)
             .and_then(|mut server| request_snapshot(&mut server, PSYNC))
         {
-            tracing::warn!(address, %error, "failed to make the primary keep a backlog");
+            tracing::warn!(address = observed.addresses.dialed, %error, "failed to make the primary keep a backlog");
         }
     });
 }

@@ -191,6 +191,11 @@ impl Nodes {
         for (line, address) in list {
             let Some(address) = address else { continue };
             let node = self.all.entry(address.clone()).or_insert_with(|| Node::listed(now));
+            // A connection stays with its node when a stable address moves on, and would hide the next holder.
+            let has_moved_on = |id: &NodeId| *id != line.id && !lists_at(list, id, address);
+            if matches!(node.state, State::Open(_)) && node.id.as_ref().is_some_and(has_moved_on) {
+                node.state = State::Closed { retry_at: now };
+            }
             if !matches!(node.state, State::Open(_)) {
                 (node.id, node.listed_at) = (Some(line.id.clone()), now);
             }
@@ -219,6 +224,11 @@ impl Nodes {
             });
         }
     }
+}
+
+/// Whether a node's list has the node `id` at `address`.
+fn lists_at(list: &[(NodeLine, Option<String>)], id: &NodeId, address: &str) -> bool {
+    list.iter().any(|(line, listed)| line.id == *id && listed.as_deref() == Some(address))
 }
 
 impl Node {

@@ -21,7 +21,7 @@ pub(super) const GET_SETTINGS: [&str; 6] =
 /// A primary's self-reported state.
 #[derive(Clone)]
 pub(super) struct ObservedPrimary {
-    pub(super) address: String,
+    pub(super) addresses: Addresses,
     pub(super) primary: Primary,
     pub(super) replicas: Replicas,
     /// The number of replication clients that are not replicas, such as journal readers.
@@ -32,6 +32,16 @@ pub(super) struct ObservedPrimary {
     /// Whether all of this was read in the current round. Otherwise the round has only shown that the primary's offset
     /// and its list of replicas are unchanged, which is not enough to acknowledge anything.
     pub(super) is_fresh: bool,
+}
+
+/// Where a new connection may reach a node.
+#[derive(Clone)]
+pub(super) struct Addresses {
+    /// The address at which the polling connection was opened. A connection outlasts the route of a stable address, so
+    /// this may lead to another node by now.
+    pub(super) dialed: String,
+    /// The address in the node's own line of `CLUSTER NODES`, if that differs.
+    pub(super) announced: Option<String>,
 }
 
 /// Statistics that indicate whether a client is blocked in `WAITAOF`.
@@ -47,10 +57,10 @@ pub(super) struct WaitaofStats {
 }
 
 impl ObservedPrimary {
-    /// Builds the state of the node at `address`; `None` if it is a replica. `myself` is its own line in `CLUSTER
+    /// Builds the state of the node at `addresses`; `None` if it is a replica. `myself` is its own line in `CLUSTER
     /// NODES`, which lists `listed` replicas for it. `storage` is the fingerprint of this Pod's storage location.
     pub(super) fn parse(
-        address: &str,
+        addresses: Addresses,
         (info, settings): (&Info, &BTreeMap<String, String>),
         (myself, listed): (&NodeLine, usize),
         storage: &Fingerprint,
@@ -74,7 +84,7 @@ impl ObservedPrimary {
         // A refill gets the usual `maxmemory`, so one that is only lowered for a while needs no new backup.
         primary.maxmemory = recorded_maxmemory(settings).unwrap_or(primary.maxmemory);
         Ok(Some(Self {
-            address: address.to_owned(),
+            addresses,
             primary,
             replicas,
             readers,

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use valkey_cluster_core::model::{Fingerprint, NodeId};
 use valkey_cluster_core::protocol::{Flag, Info, NodeLine, parse_cluster_nodes};
 
-use super::observed_primary::{GET_SETTINGS, ObservedPrimary, incomplete_reply};
+use super::observed_primary::{Addresses, GET_SETTINGS, ObservedPrimary, incomplete_reply};
 use crate::error::Result;
 use crate::node::{Connection, Value, node_address};
 
@@ -168,8 +168,10 @@ impl Poller {
             _ => return Ok(Answer::Ask(Query::Nodes)),
         };
         let own_line = (&layout.myself, layout.replicas);
+        let dialed = self.connection.address().to_owned();
+        let announced = node_address(&layout.myself, &self.connection).filter(|address| *address != dialed);
         self.observed =
-            ObservedPrimary::parse(self.connection.address(), (&info, &settings), own_line, storage)?;
+            ObservedPrimary::parse(Addresses { dialed, announced }, (&info, &settings), own_line, storage)?;
         (self.role, self.state_at) = (role, self.polled_at);
         self.layout = Some(layout).filter(|layout| is_unchanged && !may_move_slots(&layout.myself, &info));
         let with_address = |line| {

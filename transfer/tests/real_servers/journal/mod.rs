@@ -7,6 +7,7 @@ pub(crate) mod damage;
 mod history;
 mod incomplete_copy;
 mod merges;
+mod moving_addresses;
 mod polling;
 mod recoveries;
 mod rewind;
