@@ -47,7 +47,7 @@ pub(super) fn update_fences(ctx: &Ctx, snapshot: &Snapshot, plan: &Plan, memory:
 fn permit(ctx: &Ctx, snapshot: &Snapshot) -> RenewalPermit {
     let leadership = ctx.leadership.clone();
     let has_lost_host =
-        ctx.monitors.interrupt_on_new_host_loss(&snapshot.desired.key, &snapshot.history.unacknowledged);
+        ctx.monitors.interrupt_on_new_host_loss(&snapshot.desired.key, &snapshot.monitors.unacknowledged);
     let max_staleness = Duration::from_millis(RENEW_WITHOUT_LEASE_MS.unsigned_abs());
     if !may_renew_fences(snapshot) {
         let planned_at = Instant::now();

@@ -30,10 +30,9 @@ use std::collections::BTreeMap;
 pub(crate) use self::objects::{endpoint_slice_changes, surplus_budgets};
 use crate::api::ValkeyCluster;
 use crate::error::Result;
+use crate::model::monitors::MonitorState;
 use crate::model::node_timeout::min_node_timeout_ms;
-use crate::model::{
-    Desired, NodeReport, ObservationHistory, Observed, PodUid, SecretState, Snapshot, ValkeyState,
-};
+use crate::model::{Desired, NodeReport, Observed, PodUid, SecretState, Snapshot, ValkeyState};
 use crate::resources;
 use crate::resources::addresses::ServiceSummary;
 use crate::resources::effective_spec::{LiveCluster, effective_spec};
@@ -113,7 +112,7 @@ async fn observe_members(
 
     // Probe the nodes.
     memory.seed_pod_names(cluster.status.as_ref(), now);
-    let history = history_with_monitors(ctx, &spec, memory);
+    let (history, monitors) = (memory.history.observations.clone(), monitor_state(ctx, &spec, memory));
     let mut recorded = records::last_recorded_state(cluster, &mut memory.published);
     let nodes = nodes::probe_members(ctx, &spec, &cached.pods, &recorded, now, memory).await;
     // Read the system user Secret's "formed" annotation after the nodes. The operator writes it before assigning
@@ -169,6 +168,7 @@ async fn observe_members(
         requests: records::user_requests(cluster, &memory.published),
         low_timeout_budget: low_timeout_budget(ctx, &desired, recorded.formation_complete),
         recorded,
+        monitors,
         history,
         desired,
         ..Snapshot::default()
@@ -188,15 +188,12 @@ fn valkey_state(
     ValkeyState { nodes, applied, functions, ..ValkeyState::default() }
 }
 
-/// Returns the observation history, updated with the latest state of the node monitors and fork guards (tasks
-/// that throttle writes while a node forks).
-fn history_with_monitors(ctx: &Ctx, spec: &Desired, memory: &ClusterMemory) -> ObservationHistory {
-    ObservationHistory {
+fn monitor_state(ctx: &Ctx, spec: &Desired, memory: &ClusterMemory) -> MonitorState {
+    MonitorState {
         slow: ctx.monitors.slow(&spec.key),
         unacknowledged: ctx.monitors.unacknowledged(&spec.key),
         last_contacts: ctx.monitors.last_contacts(&spec.key),
         guards: memory.connections.guards.states(),
-        ..memory.history.observations.clone()
     }
 }
 

@@ -1,5 +1,5 @@
 //! Per-cluster state that is kept in memory between passes. Losing it may delay an action, but must
-//! never make an action unsafe.
+//! not make one unsafe. The only exceptions are the [`SafetyRecords`](crate::model::history::SafetyRecords).
 //!
 //! The state includes passwords, because a deleted cluster's Pods may outlive its Secret.
 

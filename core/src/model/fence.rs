@@ -10,7 +10,6 @@
 use std::collections::BTreeMap;
 
 use super::desired::Desired;
-use super::ids::{Moment, NodeId};
 use super::setting_values::without_quotes;
 use super::writes::{MAX_LAG, MIN_REPLICAS};
 
@@ -149,10 +148,6 @@ pub struct LastContact {
     /// The node's key change counter (`rdb_changes_since_last_save`).
     pub changes: u64,
 }
-
-/// When each primary's worker was lost. A worker is lost once no responsive node can reach it, and the operator or
-/// Kubernetes has lost contact with it too.
-pub type LostPrimaries = BTreeMap<NodeId, Moment>;
 
 #[cfg(test)]
 mod tests {

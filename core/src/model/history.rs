@@ -1,22 +1,21 @@
-//! Observations from earlier reconciliations, kept in memory only.
+//! Observations from earlier reconciliations, kept in memory only. The planner sees them as of the previous pass.
 //!
-//! Losing this history usually only delays an action. For example, a replica that is not known to have been in sync
-//! is left to Valkey's own election, and an unreachable member's timeout starts over. Losing `departed` or
-//! `unrecorded_successors` can do more harm; see `docs/contribute/design/in-sync.md`.
+//! Except for [`SafetyRecords`], losing this history only delays an action. For example, a replica that is not known
+//! to have been in sync is left to Valkey's own election, and an unreachable member's timeout starts over.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use super::addresses::history::ClientHistory;
 use super::backoff::doubled_delay;
-use super::fence::{LastContact, LostPrimaries};
-use super::full_sync::{CopyHistory, GuardState};
+use super::full_sync::CopyHistory;
 use super::ids::{Moment, NodeId, PodName, PodUid, Shard, WorkerName};
 use super::lost_writes::LossHistory;
 use super::memory_pressure::history::MemoryHistory;
 use super::plan::Outcome;
 use super::progress::Progress;
 use super::repeats::Repeats;
+use super::since::SinceMap;
 use super::spec_source::TemplateFallback;
 use super::stalls::Stalls;
 use super::step::{FailoverBasis, NodeStep, Step, StepKind};
@@ -51,35 +50,25 @@ pub struct ObservationHistory {
     pub node_workers: BTreeMap<NodeId, WorkerName>,
     /// For replicas on an older minor version than their primary, when they were first seen out of
     /// sync.
-    pub version_behind_primary_since: BTreeMap<NodeId, Moment>,
+    pub version_behind_primary_since: SinceMap<NodeId>,
     /// When each Pod's node became unreachable.
-    pub unreachable_since: BTreeMap<PodUid, Moment>,
+    pub unreachable_since: SinceMap<PodUid>,
     /// When each Pod's node started loading its primary's data. It may be unreachable while loading.
-    pub loading: BTreeMap<PodUid, Moment>,
+    pub loading: SinceMap<PodUid>,
     /// When each Pod's node started reporting the cluster as down. Nodes without peers are excluded.
-    pub cluster_down_since: BTreeMap<PodUid, Moment>,
-    /// Pods whose nodes reply slowly while most others do not.
-    pub slow: BTreeSet<PodUid>,
-    /// Pods whose hosts have stopped acknowledging the operator's TCP packets. The kernel acknowledges
-    /// them even if Valkey is busy, so these workers are down or partitioned from the operator.
-    pub unacknowledged: BTreeSet<PodUid>,
-    /// The last reading from each Pod to which the operator has lost its monitoring connection.
-    pub last_contacts: BTreeMap<PodUid, LastContact>,
-    /// The primaries on lost workers.
-    pub lost_primaries: LostPrimaries,
+    pub cluster_down_since: SinceMap<PodUid>,
+    /// When each primary's worker was lost. A worker is lost once no responsive node can reach it, and the operator or
+    /// Kubernetes has lost contact with it too.
+    pub lost_primaries: SinceMap<NodeId>,
     /// In `Safe` failover mode: since when each primary may have been cut off from a majority of the slot owners.
     /// Unresponsive owners are assumed to have lost contact with it.
-    pub maybe_outnumbered_since: BTreeMap<NodeId, Moment>,
+    pub maybe_outnumbered_since: SinceMap<NodeId>,
     /// In `Safe` failover mode: when each primary was confirmed to have lost contact with at least half of the slot
     /// owners.
-    pub outnumbered_since: BTreeMap<NodeId, Moment>,
+    pub outnumbered_since: SinceMap<NodeId>,
     /// When each shard was last seen with its recorded primary missing and no other node serving its
     /// slots.
     pub unserved_at: BTreeMap<Shard, Moment>,
-    /// The replica that this process told to take over each shard. In `Fast` failover mode, the status does not
-    /// name a crashed primary's successor in advance, so this is the only record. Kept until the shard's in-sync
-    /// set shows the failover's outcome or, if there is no set, until another node reports that outcome.
-    pub unrecorded_successors: BTreeMap<Shard, NodeId>,
     /// Workers that recently had an unresponsive Pod, and when.
     pub unresponsive_workers: BTreeMap<WorkerName, Moment>,
     /// The cluster's highest config epoch at the time of the most recent loss of a primary. Kept until all former
@@ -121,8 +110,18 @@ pub struct ObservationHistory {
     pub clients: ClientHistory,
     /// Key-by-key migrations that keep failing.
     pub stalls: Stalls,
-    /// Each Pod's running or recently finished fork guard, which throttles writes while the node forks.
-    pub guards: BTreeMap<PodUid, GuardState>,
+    /// The records whose loss affects safety.
+    pub safety: SafetyRecords,
+}
+
+/// What only this process knows about nodes that may accept writes. Without it, the operator may overlook such
+/// a node until it responds again.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct SafetyRecords {
+    /// The replica that this process told to take over each shard. In `Fast` failover mode, the status does not
+    /// name a crashed primary's successor in advance, so this is the only record. Kept until the shard's in-sync
+    /// set shows the failover's outcome or, if there is no set, until another node reports that outcome.
+    pub unrecorded_successors: BTreeMap<Shard, NodeId>,
     /// Nodes whose worker was lost, kept until they are known to have exited.
     pub departed: BTreeMap<NodeId, DepartedNode>,
 }
@@ -261,7 +260,7 @@ impl ObservationHistory {
                 _ => false,
             };
             if may_be_promoted {
-                self.unrecorded_successors.insert(on.shard, on.node.clone());
+                self.safety.unrecorded_successors.insert(on.shard, on.node.clone());
             }
         }
         self.stalls.record(step, outcome, now);
@@ -382,7 +381,7 @@ impl ObservationHistory {
 
     /// Returns how long this Pod's node has been unreachable, in milliseconds.
     pub fn unreachable_for_ms(&self, uid: &PodUid, now: Moment) -> i64 {
-        self.unreachable_since.get(uid).map_or(0, |since| now.since(*since))
+        self.unreachable_since.elapsed_ms(uid, now).unwrap_or(0)
     }
 }
 

@@ -23,6 +23,7 @@ use super::leadership::LeadershipState;
 use super::memory_budget::MemoryBudget;
 use super::memory_pressure::PressureLevels;
 use super::memory_pressure::lowered_maxmemory::Maxmemory;
+use super::monitors::MonitorState;
 use super::rollout::{Resize, Rollout};
 use super::spec_source::{ProvenTemplate, SpecSource};
 use super::step::Object;
@@ -60,6 +61,8 @@ pub struct Snapshot {
     pub recorded: RecordedState,
     /// User requests made through annotations.
     pub requests: UserRequests,
+    /// What the node monitors and fork guards report.
+    pub monitors: MonitorState,
     /// Observations from earlier reconciliations; empty after an operator restart.
     pub history: ObservationHistory,
     /// This process's leader election state at the end of the observation.
@@ -314,7 +317,7 @@ impl Snapshot {
     /// Whether this Pod's host has stopped acknowledging TCP packets. Always false if `spec.config` sets
     /// `cluster-ping-interval` to 0 (Valkey's default), which leaves failure detection to the node timeout.
     pub fn is_unacknowledged(&self, pod: &Pod) -> bool {
-        self.history.unacknowledged.contains(&pod.uid)
+        self.monitors.unacknowledged.contains(&pod.uid)
             && self.desired.config.get(PING_INTERVAL).is_none_or(|ms| ms != "0")
     }
 

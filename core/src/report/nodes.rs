@@ -37,7 +37,7 @@ pub(super) fn node_records(v: &ClusterView<'_>) -> Vec<NodeRecord> {
 
 fn may_still_run(v: &ClusterView<'_>, id: &NodeId, location: &NodeLocation) -> bool {
     v.listed_ids_without_reply().contains(id)
-        || v.snapshot.history.departed.contains_key(id)
+        || v.snapshot.history.safety.departed.contains_key(id)
         || v.members_at(location.ip).iter().any(|member| member.node().is_none())
 }
 

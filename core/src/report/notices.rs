@@ -129,7 +129,7 @@ fn grace_period_too_short(v: &ClusterView<'_>) -> Option<String> {
 /// memory limit.
 fn throttled_writes_message(v: &ClusterView<'_>) -> Option<String> {
     let slowed: BTreeSet<_> =
-        v.snapshot.history.guards.values().filter(|g| g.slows_writers).map(|g| g.shard).collect();
+        v.snapshot.monitors.guards.values().filter(|g| g.slows_writers).map(|g| g.shard).collect();
     let borrowing = match v.snapshot.desired.max_borrowed_memory {
         None => "set spec.maxBorrowedMemory to 100%",
         Some(_) => "check that spec.maxBorrowedMemory, the workers and the quota leave room to borrow",

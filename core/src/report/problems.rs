@@ -133,9 +133,8 @@ pub(super) fn all_problems(health: &Health<'_, '_>) -> Vec<Problem> {
 /// Reports nodes that return `CLUSTERDOWN` even though no primary is missing.
 fn cluster_down(health: &Health<'_, '_>) -> Option<Problem> {
     let s = health.view.snapshot;
-    let is_overdue = |uid| {
-        s.history.cluster_down_since.get(uid).is_some_and(|since| s.now.since(*since) > REPORT_GRACE_MS)
-    };
+    let is_overdue =
+        |uid| s.history.cluster_down_since.elapsed_ms(uid, s.now).is_some_and(|ms| ms > REPORT_GRACE_MS);
     let down =
         health.view.responding().filter(|(m, _)| is_overdue(&m.pod.uid)).map(|(m, _)| m.pod.name.to_string());
     let names: Vec<String> = down.collect();
@@ -151,7 +150,7 @@ fn cluster_down(health: &Health<'_, '_>) -> Option<Problem> {
 
 /// Reports nodes that respond slowly.
 fn slow_nodes(view: &ClusterView<'_>) -> Option<Problem> {
-    let slow = view.responding().filter(|(m, _)| view.snapshot.history.slow.contains(&m.pod.uid));
+    let slow = view.responding().filter(|(m, _)| view.snapshot.monitors.slow.contains(&m.pod.uid));
     let names: Vec<String> = slow.map(|(m, _)| m.pod.name.to_string()).collect();
     (!names.is_empty()).then(|| {
         let message = format!(

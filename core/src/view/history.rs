@@ -85,7 +85,7 @@ fn record_replication(history: &mut ObservationHistory, s: &Snapshot, reports: &
         .filter_map(|p| Some((&s.valkey.nodes.get(&p.uid)?.reported()?.id, p.ip?)))
         .collect();
     let by_id: BTreeMap<&NodeId, &NodeReport> = reports.iter().map(|n| (&n.id, *n)).collect();
-    let mut older_replicas = BTreeMap::new();
+    let mut older_replicas = Vec::new();
     for node in reports {
         let Role::Replica { of, link } = &node.role else {
             history.synced.remove(&node.id);
@@ -105,13 +105,10 @@ fn record_replication(history: &mut ObservationHistory, s: &Snapshot, reports: &
             history.synced.remove(&node.id);
         }
         if by_id.get(of).is_some_and(|primary| node.version.line() < primary.version.line()) {
-            older_replicas.insert(
-                node.id.clone(),
-                history.version_behind_primary_since.get(&node.id).copied().unwrap_or(s.now),
-            );
+            older_replicas.push(&node.id);
         }
     }
-    history.version_behind_primary_since = older_replicas;
+    history.version_behind_primary_since.update(older_replicas, s.now);
 }
 
 /// Remembers the nodes on lost workers (unreachable or out of service), so that they can still be probed after their
@@ -124,6 +121,7 @@ fn record_departed_nodes(history: &mut ObservationHistory, s: &Snapshot, reports
     for (id, worker) in history.node_workers.iter().filter(|(_, worker)| is_lost(worker)) {
         if let Some(ip) = reports.iter().find_map(|node| node.peers.get(id)?.ip) {
             history
+                .safety
                 .departed
                 .insert(id.clone(), DepartedNode { ip, worker: worker.clone(), worker_back_at: None });
         }
@@ -131,12 +129,13 @@ fn record_departed_nodes(history: &mut ObservationHistory, s: &Snapshot, reports
     for (id, NodeLocation { ip, worker, .. }) in s.recorded.nodes.iter().filter(|(_, at)| is_lost(&at.worker))
     {
         history
+            .safety
             .departed
             .insert(id.clone(), DepartedNode { ip: *ip, worker: worker.clone(), worker_back_at: None });
     }
     let departed = RefusingNode::Departed { is_primary_missing: history.primary_missing_since.is_some() };
     let is_refusal_proof = refusal_proves_stop(s, departed);
-    history.departed.retain(|id, node| {
+    history.safety.departed.retain(|id, node| {
         node.worker_back_at = (!is_lost(&node.worker)).then(|| node.worker_back_at.unwrap_or(s.now));
         let may_run = match s.valkey.podless_nodes.get(id) {
             Some(Observed::Reported(_)) => true,
@@ -179,51 +178,42 @@ fn record_epoch_before_loss(history: &mut ObservationHistory, s: &Snapshot, repo
     }
 }
 
+/// Returns the Pods whose observation matches.
+fn pods_where(s: &Snapshot, matches: impl Fn(&PodUid, &Observed<NodeReport>) -> bool) -> Vec<&PodUid> {
+    s.valkey.nodes.iter().filter(|(uid, observed)| matches(uid, observed)).map(|(uid, _)| uid).collect()
+}
+
 fn record_unreachable_nodes(history: &mut ObservationHistory, s: &Snapshot) {
-    history
-        .unreachable_since
-        .retain(|uid, _| matches!(s.valkey.nodes.get(uid), Some(Observed::Unreachable(_))));
-    for (uid, _) in s.valkey.nodes.iter().filter(|(_, observed)| matches!(observed, Observed::Unreachable(_)))
-    {
-        history.unreachable_since.entry(uid.clone()).or_insert(s.now);
-    }
+    let unreachable = pods_where(s, |_, observed| matches!(observed, Observed::Unreachable(_)));
+    history.unreachable_since.update(unreachable, s.now);
 }
 
 /// Records when each node started reporting the cluster as down, except for nodes that have not joined it.
 fn record_cluster_down(history: &mut ObservationHistory, s: &Snapshot) {
-    let is_down = |observed: &Observed<NodeReport>| {
-        observed.reported().is_some_and(|n| !n.state_ok && !n.is_isolated())
-    };
-    let down = s.valkey.nodes.iter().filter(|(_, observed)| is_down(observed)).map(|(uid, _)| uid);
-    history.cluster_down_since = down
-        .map(|uid| (uid.clone(), history.cluster_down_since.get(uid).copied().unwrap_or(s.now)))
-        .collect();
+    let down =
+        pods_where(s, |_, observed| observed.reported().is_some_and(|n| !n.state_ok && !n.is_isolated()));
+    history.cluster_down_since.update(down, s.now);
 }
 
 /// Records when each node started loading its primary's data. A node that becomes unresponsive while
 /// loading keeps its entry.
 fn record_loading(history: &mut ObservationHistory, s: &Snapshot) {
-    let is_loading = |uid: &PodUid, observed: &Observed<NodeReport>| match observed {
+    let loading = pods_where(s, |uid, observed| match observed {
         Observed::Reported(node) => node.loading,
         Observed::Unreachable(_) => history.loading.contains_key(uid),
         Observed::NotProbed => false,
-    };
-    let loading =
-        s.valkey.nodes.iter().filter(|(uid, observed)| is_loading(uid, observed)).map(|(uid, _)| uid);
-    history.loading =
-        loading.map(|uid| (uid.clone(), history.loading.get(uid).copied().unwrap_or(s.now))).collect();
+    });
+    history.loading.update(loading, s.now);
 }
 
 /// Records the nodes that reject writes because their memory is full. An unresponsive node keeps its
 /// previous state.
 fn record_full_memory(history: &mut ObservationHistory, s: &Snapshot) {
-    let is_full = |uid: &PodUid, observed: &Observed<NodeReport>| {
+    let full = pods_where(s, |uid, observed| {
         let was_full = history.out_of_memory.contains(uid);
         observed.reported().and_then(|n| n.memory).map_or(was_full, |memory| memory.is_full(was_full))
-    };
-    let out_of_memory =
-        s.valkey.nodes.iter().filter(|(uid, observed)| is_full(uid, observed)).map(|(uid, _)| uid.clone());
-    history.out_of_memory = out_of_memory.collect();
+    });
+    history.out_of_memory = full.into_iter().cloned().collect();
 }
 
 /// Records how long any listed slot owner has been unresponsive.
@@ -287,8 +277,12 @@ pub fn nodes_on_returned_workers<'a>(v: &ClusterView<'a>) -> impl Iterator<Item 
     let is_back = |node: &DepartedNode| {
         s.kubernetes.workers.get(&node.worker).is_some_and(|worker| !worker.is_given_up())
     };
-    let returned =
-        s.history.departed.iter().filter(move |(_, node)| is_back(node) && v.members_at(node.ip).is_empty());
+    let returned = s
+        .history
+        .safety
+        .departed
+        .iter()
+        .filter(move |(_, node)| is_back(node) && v.members_at(node.ip).is_empty());
     returned.map(|(id, node)| (id, node.ip))
 }
 

@@ -1,6 +1,6 @@
 //! Tracks how long primaries and workers have been unreachable.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use crate::model::failover_settings::FailoverMode;
 use crate::model::history::ObservationHistory;
@@ -35,7 +35,7 @@ fn record_lost_primaries(history: &mut ObservationHistory, s: &Snapshot, reports
     // show every peer as reachable.
     let direct_reports = || reports.iter().copied().filter(|node| !node.peers.is_inferred());
     let peers = || one_per_peer_list(direct_reports()).flat_map(|node| node.peers.lines());
-    let mut lost = BTreeMap::new();
+    let mut lost = BTreeSet::new();
     for (id, peer) in peers().filter(|(_, peer)| !peer.slots.is_empty() && !peer.is_reached()) {
         let pod = s.kubernetes.pods.values().find(|pod| pod.ip.is_some() && pod.ip == peer.ip);
         let worker = pod.map_or_else(|| history.worker_of(id, &s.recorded.nodes), |pod| pod.worker.as_ref());
@@ -44,21 +44,21 @@ fn record_lost_primaries(history: &mut ObservationHistory, s: &Snapshot, reports
         let observed = pod.map_or_else(|| s.valkey.podless_nodes.get(id), |pod| s.valkey.nodes.get(&pod.uid));
         let refuses = matches!(observed, Some(Observed::Unreachable(ProbeFailure::Refused)));
         if is_host_lost || (refuses && s.desired.failover.mode == FailoverMode::Safe) {
-            lost.insert(id.clone(), history.lost_primaries.get(id).copied().unwrap_or(s.now));
+            lost.insert(id);
         }
     }
     for (id, _) in peers().filter(|(_, peer)| peer.is_reached()) {
         lost.remove(id);
     }
+    history.lost_primaries.update(lost, s.now);
     for node in reports.iter().filter(|_| s.desired.failover.mode == FailoverMode::Safe) {
         if let Role::Replica { of, link } = &node.role
             && link.up
-            && let Some(since) = lost.get_mut(of)
+            && let Some(since) = history.lost_primaries.get_mut(of)
         {
             *since = s.now.plus_ms(-1000 * link.idle_seconds).max(*since);
         }
     }
-    history.lost_primaries = lost;
 }
 
 /// With the `Safe` failover policy, records since when each primary has been *outnumbered*: at least half of the slot
@@ -67,11 +67,12 @@ fn record_lost_primaries(history: &mut ObservationHistory, s: &Snapshot, reports
 /// Also records since when it *may* have been outnumbered: the owners that cannot reach it, together with the other
 /// owners that do not respond, form a majority.
 fn record_outnumbered_primaries(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
-    let earlier_suspected = std::mem::take(&mut history.maybe_outnumbered_since);
-    let earlier_confirmed = std::mem::take(&mut history.outnumbered_since);
     if s.desired.failover.mode != FailoverMode::Safe {
+        history.maybe_outnumbered_since.clear();
+        history.outnumbered_since.clear();
         return;
     }
+    let (mut suspected, mut confirmed) = (Vec::new(), Vec::new());
     let peers = || one_per_peer_list(reports.iter().copied()).flat_map(|node| node.peers.lines());
     let owners = || peers().filter(|(_, peer)| !peer.slots.is_empty());
     let unreached: BTreeSet<&NodeId> =
@@ -86,14 +87,14 @@ fn record_outnumbered_primaries(history: &mut ObservationHistory, s: &Snapshot, 
         let responding = reports.iter().filter(|node| !node.slots().is_empty() && node.id != *id).count();
         let unknown = (voters - 1).saturating_sub(responding);
         if 2 * (witnesses.len() + unknown) > voters {
-            history
-                .maybe_outnumbered_since
-                .insert(id.clone(), earlier_suspected.get(id).copied().unwrap_or(s.now));
+            suspected.push(id);
         }
         if 2 * witnesses.len() >= voters {
-            history.outnumbered_since.insert(id.clone(), earlier_confirmed.get(id).copied().unwrap_or(s.now));
+            confirmed.push(id);
         }
     }
+    history.maybe_outnumbered_since.update(suspected, s.now);
+    history.outnumbered_since.update(confirmed, s.now);
 }
 
 /// Records when each shard was last seen with no node serving the slots of its recorded primary. Skips shards whose
@@ -120,7 +121,7 @@ fn record_unserved_shards(history: &mut ObservationHistory, s: &Snapshot, report
 /// the successor reports owning no slots, or when the shard's in-sync set names it as primary or no longer contains
 /// it. If the shard has no in-sync set, it is enough that a peer lists the successor with slots.
 fn drop_settled_takeovers(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
-    history.unrecorded_successors.retain(|shard, id| {
+    history.safety.unrecorded_successors.retain(|shard, id| {
         let is_replica = reports.iter().any(|node| node.id == *id && node.slots().is_empty());
         let is_recorded = match s.recorded.in_sync.get(shard) {
             Some(set) => set.primary == *id || !set.members.contains_key(id),

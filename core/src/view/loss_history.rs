@@ -14,7 +14,7 @@ use crate::model::{NodeReport, Observed, Peer, Pod, ProbeFailure, Role, Shard, S
 /// unavailable, and a standby only reports losses once it becomes the leader.
 const LOSS_RETENTION_MS: i64 = 3_600_000;
 
-/// Updates the history of losses. `history.copies` and `history.departed` must be up to date.
+/// Updates the history of losses. `history.copies` and `history.safety.departed` must be up to date.
 pub(super) fn record_losses(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     if !s.recorded.formation_complete {
         return;
@@ -35,7 +35,7 @@ pub(super) fn record_losses(history: &mut ObservationHistory, s: &Snapshot, repo
         let is_listed = lists.is_empty() || lists.iter().any(|node| node.peers.lines().contains_key(id));
         let has_shard = || s.kubernetes.pods.values().any(|pod| pod.shard == absence.shard);
         let awaits_comparison = absence.uncompared.is_some() && has_shard();
-        is_listed || history.departed.contains_key(id) || awaits_comparison
+        is_listed || history.safety.departed.contains_key(id) || awaits_comparison
     });
 }
 
@@ -47,7 +47,7 @@ fn record_absences(history: &mut ObservationHistory, s: &Snapshot, reports: &[&N
         was_primary,
         slots: Slots::none(),
         uncompared: None,
-        changes: s.history.last_contacts.get(&pod.uid).map(|contact| contact.changes),
+        changes: s.monitors.last_contacts.get(&pod.uid).map(|contact| contact.changes),
         is_compared: false,
         was_replaced: false,
     };

@@ -213,12 +213,12 @@ fn reports_blocked_downgrade() {
 #[test]
 fn slow_node_keeps_cluster_ready() {
     let mut s = formed(1);
-    s.history.slow = [pod_uid(2, 0)].into();
+    s.monitors.slow = [pod_uid(2, 0)].into();
     let report = report_for(&s, Some(&healthy_status()));
     golden("22-slow", &report);
     let ready = report.status.conditions.iter().find(|c| c.type_ == "Ready").unwrap();
     assert_eq!(ready.status, "True");
-    s.history.slow = [pod_uid(7, 0)].into();
+    s.monitors.slow = [pod_uid(7, 0)].into();
     assert_eq!(
         report_for(&s, Some(&healthy_status())).status,
         healthy_status(),

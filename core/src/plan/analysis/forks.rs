@@ -24,7 +24,7 @@ pub(crate) fn are_syncs_gated(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 
 /// Returns the member's fork guard, if it is running.
 pub(crate) fn running_guard(v: &ClusterView<'_>, m: &Member<'_>) -> Option<GuardState> {
-    v.snapshot.history.guards.get(&m.pod.uid).copied().filter(|guard| guard.is_running)
+    v.snapshot.monitors.guards.get(&m.pod.uid).copied().filter(|guard| guard.is_running)
 }
 
 /// Returns the backoff before this primary's next full sync after earlier failures, in seconds.

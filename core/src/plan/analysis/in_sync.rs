@@ -71,7 +71,8 @@ pub(crate) fn unseen_successor<'a>(v: &ClusterView<'a>, shard: Shard) -> Option<
 /// Returns the unresponsive node that the operator knows as the successor of the shard's responsive primary.
 fn recorded_successor<'a>(v: &ClusterView<'a>, shard: Shard) -> Option<&'a NodeId> {
     let (set, (_, primary)) = (recorded_set(v.snapshot, shard)?, v.primary(shard)?);
-    let mut successors = set.successor.iter().chain(v.snapshot.history.unrecorded_successors.get(&shard));
+    let mut successors =
+        set.successor.iter().chain(v.snapshot.history.safety.unrecorded_successors.get(&shard));
     if let Some(successor) = successors.find(|id| is_unaccounted_for(v, set, id)) {
         return Some(successor);
     }

@@ -15,7 +15,7 @@ const RENEWAL_MARGIN_MS: u64 = 500;
 
 pub(crate) fn pause_writes_on_candidates(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
-    for (primary, since) in &v.snapshot.history.maybe_outnumbered_since {
+    for (primary, since) in v.snapshot.history.maybe_outnumbered_since.iter() {
         let Some(ms) = required_pause_ms(v, primary, *since) else { continue };
         for replica in v.replicas_of(primary) {
             let Some((node, on)) = replica.node().zip(replica.target()) else { continue };

@@ -15,7 +15,7 @@ pub(crate) fn shut_down_podless_nodes(v: &ClusterView<'_>) -> Plan {
         return plan;
     }
     for (id, observed) in &v.snapshot.valkey.podless_nodes {
-        let last_known_ip = v.snapshot.history.departed.get(id).map(|node| node.ip);
+        let last_known_ip = v.snapshot.history.safety.departed.get(id).map(|node| node.ip);
         let (Some(node), Some(at)) = (observed.reported(), v.peer_lists().address(id).or(last_known_ip))
         else {
             continue;

@@ -43,7 +43,7 @@ pub(crate) fn delete_unreachable_members(v: &ClusterView<'_>) -> Plan {
         missing_primaries(v).iter().filter_map(|primary| primary.address).collect();
     // Keep the Pods of unreachable slot owners. That includes a replica that the operator told to take over: it
     // may own the slots now, even if its former primary is back and still lists it as a replica.
-    let successors = v.snapshot.history.unrecorded_successors.values();
+    let successors = v.snapshot.history.safety.unrecorded_successors.values();
     missing_owner_ips.extend(successors.filter_map(|id| v.peer_lists().address(id)));
     for member in v.all_members() {
         let owns_slots = member.pod.ip.is_some_and(|ip| missing_owner_ips.contains(&ip));

@@ -90,7 +90,13 @@ fn repeated_failure_problem(
     if !lacks_copy || has_older_version {
         return None;
     }
-    let (cause, remedy) = match history.guards.get(&source.pod.uid).and_then(|guard| guard.failure) {
+    let (cause, remedy) = match v
+        .snapshot
+        .monitors
+        .guards
+        .get(&source.pod.uid)
+        .and_then(|guard| guard.failure)
+    {
         Some(failure) => (failure.to_string(), failure.remedy()),
         None if node.syncs.overflows > attempts.overflows => (
             "clients write faster than replicas read, and the replica buffer overflows; reduce the write \

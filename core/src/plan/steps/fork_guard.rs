@@ -97,7 +97,7 @@ fn is_backing_off(v: &ClusterView<'_>, primary: &NodeReport) -> bool {
 /// Whether a node in this shard previously died while forking. Later guards then assume that writes cost more
 /// memory.
 fn has_lost_a_primary_during_fork(v: &ClusterView<'_>, shard: Shard) -> bool {
-    let mut guards = v.snapshot.history.guards.values();
+    let mut guards = v.snapshot.monitors.guards.values();
     guards.any(|guard| guard.shard == shard && guard.failure == Some(GuardFailure::SourceLost))
 }
 

@@ -87,7 +87,7 @@ impl World {
     /// Observes the nodes using the frozen watch caches. Returns `None` if the API server is reachable.
     pub(crate) fn observe_without_api(&self, operator: &mut Operator) -> Option<Snapshot> {
         let caches = self.outage_caches()?;
-        let mut snapshot = self.snapshot_with(caches.pods.clone(), &operator.applied, &mut operator.history);
+        let mut snapshot = self.snapshot_with(caches.pods.clone(), operator);
         snapshot.kubernetes.workers = caches.workers.clone().into();
         Some(snapshot)
     }

@@ -5,6 +5,7 @@ use valkey_cluster_core::model::fence::LastContact;
 use valkey_cluster_core::model::full_sync::{GuardState, MeasuredSync, SyncAttempts};
 use valkey_cluster_core::model::history::RoleChange;
 use valkey_cluster_core::model::memory_pressure::history::Pressure;
+use valkey_cluster_core::model::monitors::MonitorState;
 use valkey_cluster_core::model::pacing::GuardFailure;
 use valkey_cluster_core::model::{
     Moment, NodeId, NodeStep, ObservationHistory, Observed, Outcome, Peer, PodName, PodUid, Shard, Slots,
@@ -20,7 +21,7 @@ use super::words::{ParseResult, parse, parse_member};
 pub(super) fn apply_history(s: &mut Snapshot, words: &[&str]) -> ParseResult {
     let ago = |ms_ago: &str| Ok::<_, String>(Moment(NOW - parse::<i64>(ms_ago)?));
     match words {
-        ["lost"] => s.history = ObservationHistory::default(),
+        ["lost"] => (s.history, s.monitors) = (ObservationHistory::default(), MonitorState::default()),
         // refused <worker> [<ms ago>]: a Pod intended for this worker was not scheduled there
         ["refused", worker] => s.history.record_failed_move(&WorkerName::new(*worker), Moment(NOW)),
         ["refused", worker, ms_ago] => s.history.record_failed_move(&WorkerName::new(*worker), ago(ms_ago)?),
@@ -43,17 +44,17 @@ pub(super) fn apply_history(s: &mut Snapshot, words: &[&str]) -> ParseResult {
         }
         ["unacknowledged", at] => {
             let (shard, index) = parse_member(at)?;
-            s.history.unacknowledged.insert(PodUid::new(format!("u{shard}-{index}")));
+            s.monitors.unacknowledged.insert(PodUid::new(format!("u{shard}-{index}")));
         }
         ["cut-off", at, ms] => {
             let (shard, index) = parse_member(at)?;
-            s.history.unacknowledged.insert(PodUid::new(format!("u{shard}-{index}")));
+            s.monitors.unacknowledged.insert(PodUid::new(format!("u{shard}-{index}")));
             s.history.lost_primaries.insert(node_id(shard, index), ago(ms)?);
         }
         ["armed", at] => {
             let (shard, index) = parse_member(at)?;
             let contact = LastContact { was_armed: true, changes: 0 };
-            s.history.last_contacts.insert(PodUid::new(format!("u{shard}-{index}")), contact);
+            s.monitors.last_contacts.insert(PodUid::new(format!("u{shard}-{index}")), contact);
         }
         ["synced", at, ms_ago] => {
             let record = s.history.synced.get_mut(&parse_member_id(at)?);
@@ -81,7 +82,7 @@ pub(super) fn apply_history(s: &mut Snapshot, words: &[&str]) -> ParseResult {
         }
         ["guard", at, state] => {
             let (shard, index) = parse_member(at)?;
-            s.history
+            s.monitors
                 .guards
                 .insert(PodUid::new(format!("u{shard}-{index}")), parse_guard_state(shard, state)?);
         }

@@ -228,5 +228,5 @@ fn may_replace_primary(
 
 /// Whether a lost member's fence was being renewed when the member last responded.
 fn was_armed(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
-    v.snapshot.history.last_contacts.get(&member.pod.uid).is_some_and(|contact| contact.was_armed)
+    v.snapshot.monitors.last_contacts.get(&member.pod.uid).is_some_and(|contact| contact.was_armed)
 }

@@ -113,7 +113,7 @@ pub(crate) fn certain_stop<'a>(
 /// Returns how much longer a primary that is partitioned from the majority may accept writes, in milliseconds. The
 /// result is 0 or less once it has stopped, and `None` if it is not known to have lost the majority.
 pub(crate) fn minority_write_window_ms(s: &Snapshot, primary: &NodeId) -> Option<i64> {
-    Some(s.desired.minority_stops_after_ms() - s.now.since(*s.history.outnumbered_since.get(primary)?))
+    Some(s.desired.minority_stops_after_ms() - s.history.outnumbered_since.elapsed_ms(primary, s.now)?)
 }
 
 /// Returns how many replicas the primary's recorded fence requires; 0 if it has no fence.
@@ -138,7 +138,7 @@ pub(crate) fn is_fence_unsatisfiable<'a>(v: &ClusterView<'a>, primary: &Unrespon
 /// as they reach a primary, although their Pods are deleted and no node lists them.
 fn count_forgotten_members(v: &ClusterView<'_>, shard: Shard) -> usize {
     let history = &v.snapshot.history;
-    let forgotten = history.departed.iter().filter(|(id, node)| {
+    let forgotten = history.safety.departed.iter().filter(|(id, node)| {
         let recorded_shard = v.snapshot.recorded.nodes.get(*id).map(|location| location.shard);
         recorded_shard.or_else(|| Some(history.losses.absent.get(*id)?.shard)) == Some(shard)
             && !v.listed_ids_without_reply().contains(id)

@@ -20,6 +20,7 @@ use std::sync::Arc;
 
 use rand::Rng;
 use valkey_cluster_operator::execute::lanes::{PRIORITY_LANES, ends_lane, into_lanes, skip_dependents};
+use valkey_cluster_operator::model::monitors::MonitorState;
 use valkey_cluster_operator::model::{
     BlockReason, FailureBackoff, LeadershipState, NodeReport, Observed, Outcome, Plan, SecretState, Snapshot,
     StepResult, ValkeyState,
@@ -61,9 +62,12 @@ impl World {
             self.operators[index] = operator;
             return Pass { plan: Plan::default(), results: Vec::new(), crashed: false, fresh: false };
         }
-        operator.history.observations.guards = self.guard_states(index);
-        operator.history.observations.unacknowledged = self.unacknowledged(&operator);
-        operator.history.observations.last_contacts = self.last_contacts();
+        operator.monitors = MonitorState {
+            guards: self.guard_states(index),
+            unacknowledged: self.unacknowledged(&operator),
+            last_contacts: self.last_contacts(),
+            ..MonitorState::default()
+        };
         let (mut snapshot, fresh) = self.observe(&mut operator);
         let load = self.update_load_sampler(&snapshot, &mut operator);
         if operator.load.is_some() {
@@ -79,7 +83,7 @@ impl World {
             self.checks.record_violation(self.now, why);
         }
         self.processes[index].fence_orders.clone_from(&plan.fences);
-        self.processes[index].pods_known_lost.clone_from(&snapshot.history.unacknowledged);
+        self.processes[index].pods_known_lost.clone_from(&snapshot.monitors.unacknowledged);
         self.processes[index].planned_without_lease_at = (!may_renew_fences(&snapshot)).then_some(self.now);
         self.disarm_unrequested_fences(index);
         // In a slow pass, time advances between the steps, so even a fresh snapshot becomes outdated.
@@ -138,7 +142,7 @@ impl World {
             operator.old_snapshots.clear();
             return (Arc::new(snapshot), false);
         }
-        let fresh = Arc::new(self.snapshot(&operator.applied, &mut operator.history));
+        let fresh = Arc::new(self.snapshot(operator));
         operator.old_snapshots.push_front(Arc::clone(&fresh));
         operator.old_snapshots.truncate(MAX_STALE_AGE);
         let snapshot_at_age = |age: usize, old_snapshots: &VecDeque<Arc<Snapshot>>| {
@@ -155,6 +159,7 @@ impl World {
             let old = Snapshot {
                 now: fresh.now,
                 leadership: fresh.leadership,
+                monitors: fresh.monitors,
                 history: fresh.history,
                 recorded: fresh.recorded,
                 valkey: ValkeyState { applied: fresh.valkey.applied, ..old.valkey },
@@ -170,7 +175,7 @@ impl World {
             self.tally.increment(tally::STALE_PODS);
             self.checks.invalidated_at = self.now;
             let pods = old.kubernetes.pods.clone();
-            let snapshot = self.snapshot_with(pods, &operator.applied, &mut operator.history);
+            let snapshot = self.snapshot_with(pods, operator);
             return (Arc::new(snapshot), false);
         }
         (fresh, true)

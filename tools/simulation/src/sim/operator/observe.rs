@@ -27,24 +27,20 @@ use valkey_cluster_operator::view::history::nodes_on_returned_workers;
 
 use crate::sim::TICK_MS;
 use crate::sim::evictions::desired_budgets;
-use crate::sim::state::operator::AppliedSettings;
+use crate::sim::state::operator::Operator;
 use crate::sim::valkey::{Node, Valkey};
 use crate::sim::world::World;
 
 impl World {
     /// Observes the current state.
-    pub(crate) fn snapshot(&self, applied: &AppliedSettings, history: &mut PassHistory) -> Snapshot {
+    pub(crate) fn snapshot(&self, operator: &mut Operator) -> Snapshot {
         let pods = self.kube.pods.iter().map(|(n, o)| (n.clone(), o.pod.clone())).collect();
-        self.snapshot_with(pods, applied, history)
+        self.snapshot_with(pods, operator)
     }
 
     /// Observes the nodes of these Pods, which may come from a stale cache.
-    pub(crate) fn snapshot_with(
-        &self,
-        pods: BTreeMap<PodName, Pod>,
-        applied: &AppliedSettings,
-        history: &mut PassHistory,
-    ) -> Snapshot {
+    pub(crate) fn snapshot_with(&self, pods: BTreeMap<PodName, Pod>, operator: &mut Operator) -> Snapshot {
+        let Operator { applied, monitors, history, .. } = operator;
         let PassHistory { observations, sampler, .. } = history;
         let routes = self.services.all.values().filter_map(|service| service.route.as_ref());
         let addresses = observations.clients.pod_addresses.with_holders(routes);
@@ -60,6 +56,7 @@ impl World {
             desired,
             rollout: Rollout::default(),
             low_timeout_budget: 40,
+            monitors: monitors.clone(),
             history: observations.clone(),
             leadership: self.leadership_of(self.acting_process()),
             api_silence_ms: (self.now - self.acting_process().api_contact_at) * TICK_MS,
@@ -109,7 +106,7 @@ impl World {
         {
             snapshot.kubernetes.outdated_objects.insert(Object::ConfigMap);
         }
-        if !observations.departed.is_empty() {
+        if !observations.safety.departed.is_empty() {
             let view = ClusterView::new(&snapshot);
             let returned: Vec<_> = nodes_on_returned_workers(&view)
                 .map(|(id, ip)| (id.clone(), self.probe_by_id(id, ip, &addresses)))

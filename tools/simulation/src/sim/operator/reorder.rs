@@ -34,12 +34,12 @@ pub(crate) fn with_reversed_uids(s: &Snapshot) -> Snapshot {
             remap_release_marker(node, remap);
         }
     }
-    out.history.unreachable_since =
+    *out.history.unreachable_since =
         s.history.unreachable_since.iter().map(|(uid, since)| (remap(uid), *since)).collect();
-    out.history.unacknowledged = s.history.unacknowledged.iter().map(remap).collect();
-    out.history.last_contacts =
-        s.history.last_contacts.iter().map(|(uid, last)| (remap(uid), *last)).collect();
-    out.history.guards = s.history.guards.iter().map(|(uid, guard)| (remap(uid), *guard)).collect();
+    out.monitors.unacknowledged = s.monitors.unacknowledged.iter().map(remap).collect();
+    out.monitors.last_contacts =
+        s.monitors.last_contacts.iter().map(|(uid, last)| (remap(uid), *last)).collect();
+    out.monitors.guards = s.monitors.guards.iter().map(|(uid, guard)| (remap(uid), *guard)).collect();
     out.rollout.resizes =
         s.rollout.resizes.iter().map(|(uid, resize)| (remap(uid), resize.clone())).collect();
     remap_memory_history(&mut out.history.memory, remap);

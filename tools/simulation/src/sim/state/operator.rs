@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use valkey_cluster_operator::model::balance::{BalanceSettings, LoadWindow, SizeSurvey};
+use valkey_cluster_operator::model::monitors::MonitorState;
 use valkey_cluster_operator::model::{
     Moment, NodeId, Pod, PodName, Shard, Snapshot, Waiting, Worker, WorkerName,
 };
@@ -14,6 +15,7 @@ use valkey_cluster_operator::state::history::PassHistory;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Operator {
     pub history: PassHistory,
+    pub monitors: MonitorState,
     pub applied: AppliedSettings,
     /// The tick at which the next reconcile pass is due.
     pub next_pass: i64,

@@ -1,0 +1,21 @@
+//! What the operator's background tasks know at the start of a pass. Unlike the history, it is not one pass old.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::fence::LastContact;
+use super::full_sync::GuardState;
+use super::ids::PodUid;
+
+/// The current state of the node monitors and fork guards.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct MonitorState {
+    /// Pods whose nodes reply slowly while most others do not.
+    pub slow: BTreeSet<PodUid>,
+    /// Pods whose hosts have stopped acknowledging the operator's TCP packets. The kernel acknowledges
+    /// them even if Valkey is busy, so these workers are down or partitioned from the operator.
+    pub unacknowledged: BTreeSet<PodUid>,
+    /// The last reading from each Pod to which the operator has lost its monitoring connection.
+    pub last_contacts: BTreeMap<PodUid, LastContact>,
+    /// Each Pod's running or recently finished fork guard.
+    pub guards: BTreeMap<PodUid, GuardState>,
+}
