@@ -116,12 +116,21 @@ pub struct Proposal {
     pub why: Reason,
     /// A human-readable explanation for logs, events and test cases.
     pub note: String,
+    /// Whether the step reacts to something that a node or Pod has already done, so that clients or data suffer
+    /// while it waits. Only set for steps that can also be part of a planned change.
+    pub is_urgent: bool,
 }
 
 impl Proposal {
     /// Creates a proposal.
     pub fn new(step: impl Into<Step>, why: Reason, note: impl Into<String>) -> Self {
-        Self { step: step.into(), why, note: note.into() }
+        Self { step: step.into(), why, note: note.into(), is_urgent: false }
+    }
+
+    /// Marks the proposal as [urgent](Self::is_urgent).
+    #[must_use]
+    pub fn urgent(self) -> Self {
+        Self { is_urgent: true, ..self }
     }
 }
 

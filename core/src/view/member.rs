@@ -14,8 +14,10 @@ pub struct Member<'a> {
     pub pod: &'a Pod,
     /// Report of the node at the Pod's address.
     pub observed: &'a Observed<NodeReport>,
-    /// Why the member needs a replacement, regardless of where the other members run.
-    pub(super) own_replacement_reason: Option<Reason>,
+    /// See [`Self::is_stale`].
+    pub(super) is_stale: bool,
+    /// Why the Pod needs a replacement, whatever its node's state and wherever the other members run.
+    pub(super) outdated_reason: Option<Reason>,
 }
 
 impl<'a> Member<'a> {
@@ -75,7 +77,7 @@ impl<'a> Member<'a> {
 
     /// Whether the node is a replica that can no longer converge with its primary.
     pub fn is_stale(&self) -> bool {
-        self.own_replacement_reason == Some(Reason::Repair)
+        self.is_stale
     }
 
     /// Whether the Pod is terminating, evicted, or on a worker that is shutting down.

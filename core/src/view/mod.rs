@@ -69,13 +69,7 @@ impl<'a> ClusterView<'a> {
         for pod in s.kubernetes.pods.values() {
             let observed = s.valkey.nodes.get(&pod.uid).unwrap_or(NOT_PROBED);
             let is_stale = observed.reported().is_some_and(|node| is_stale(s, pod, node, &modules));
-            let member = Member {
-                pod,
-                observed,
-                own_replacement_reason: is_stale
-                    .then_some(Reason::Repair)
-                    .or_else(|| outdated_reason(s, pod)),
-            };
+            let member = Member { pod, observed, is_stale, outdated_reason: outdated_reason(s, pod) };
             shards.entry(pod.shard).or_default().push(member);
         }
         // Iterate in shard order, so that results do not depend on Pod names.
@@ -187,8 +181,11 @@ impl<'a> ClusterView<'a> {
     /// Returns why a working member needs a replacement: it is stale, its worker is draining, it is
     /// fragmented or outdated, or it would be better placed elsewhere.
     pub fn replacement_reason(&self, member: &Member<'_>) -> Option<Reason> {
+        if member.is_stale {
+            return Some(Reason::Repair);
+        }
         let is_misplaced = || self.misplaced.as_ref().is_some_and(|m| m.uid == member.pod.uid);
-        member.own_replacement_reason.or_else(|| is_misplaced().then_some(Reason::Placement))
+        member.outdated_reason.or_else(|| is_misplaced().then_some(Reason::Placement))
     }
 
     /// Returns the members that count towards a shard's copies. Excludes stopping and exited Pods, and replacements

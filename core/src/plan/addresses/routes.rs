@@ -31,9 +31,7 @@ pub(crate) fn route_services(v: &ClusterView<'_>) -> Plan {
         for shard in shards {
             route_shard(v, shard, &listed, &mut plan);
         }
-        // Repairs go first, because clients are waiting for them. Assigning a node its first address is less
-        // urgent.
-        plan.steps.sort_by_key(|proposal| proposal.why != Reason::Repair);
+        plan.steps.sort_by_key(|proposal| !proposal.is_urgent);
     } else {
         let routed = shards.into_iter().flat_map(|shard| addresses::of_shard(v, shard));
         plan.steps.extend(routed.filter(|address| address.route.is_some()).map(|address| {
@@ -85,7 +83,8 @@ fn route_to_primary(v: &ClusterView<'_>) -> Option<Proposal> {
         return None;
     }
     let route = Some(Route { to: primary.pod.place(), holder: as_holder(primary) });
-    (route != service.route).then(|| route_step(v, target, route, Reason::Repair, "it follows the primary"))
+    (route != service.route)
+        .then(|| route_step(v, target, route, Reason::Repair, "it follows the primary").urgent())
 }
 
 /// Returns the stable addresses that any node advertises to clients.
@@ -123,12 +122,12 @@ fn route_shard(v: &ClusterView<'_>, shard: Shard, listed: &BTreeSet<IpAddr>, pla
         if address.route == Some(&route) {
             continue;
         }
-        let (reason, note) = if claimed.contains(&address.index) || address.route.is_none() {
-            (Reason::Settings, "a member needs an address")
+        let (target, route) = (address.target(), Some(route));
+        plan.steps.push(if claimed.contains(&address.index) || address.route.is_none() {
+            route_step(v, target, route, Reason::Settings, "a member needs an address")
         } else {
-            (Reason::Repair, "it must point to a serving node")
-        };
-        plan.steps.push(route_step(v, address.target(), Some(route), reason, note));
+            route_step(v, target, route, Reason::Repair, "it must point to a serving node").urgent()
+        });
     }
 }
 

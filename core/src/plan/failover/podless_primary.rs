@@ -55,5 +55,8 @@ fn podless_hand_over_step(
     let from =
         Target { pod, uid: PodUid::new(""), shard: on.shard, node: primary.id.clone(), ip: primary.address? };
     let step = NodeStep::HandOver { on, from };
-    Some(Proposal::new(step, Reason::Repair, "the primary's Pod was deleted, and its process will exit"))
+    Some(
+        Proposal::new(step, Reason::Repair, "the primary's Pod was deleted, and its process will exit")
+            .urgent(),
+    )
 }

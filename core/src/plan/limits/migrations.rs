@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::review::Review;
 use crate::model::transfer::TransferKind;
-use crate::model::{ApiStep, NodeStep, Reason, Shard, Step};
+use crate::model::{ApiStep, NodeStep, Shard, Step};
 use crate::view::ClusterView;
 
 pub(super) fn avoid_interrupted_migrations(_: &ClusterView<'_>, review: &mut Review<'_>) {
@@ -44,13 +44,11 @@ fn shards_about_to_migrate(review: &Review<'_>) -> BTreeSet<Shard> {
 }
 
 /// Returns the shards with a planned failover that cannot wait, because the primary's Pod is stopping or gone.
-/// These are the only planned failovers with the reason `Repair`. A failover for a drain can wait, and has the
-/// reason `Evacuate`.
 fn shards_losing_their_primary(review: &Review<'_>) -> BTreeSet<Shard> {
     let mut shards = BTreeSet::new();
     for proposal in review.all_proposals() {
         if let Step::Node(NodeStep::HandOver { on, .. }) = &proposal.step
-            && proposal.why == Reason::Repair
+            && proposal.is_urgent
         {
             shards.insert(on.shard);
         }

@@ -6,7 +6,7 @@
 use crate::model::advice::Remedy;
 use crate::model::full_sync::SyncAttempts;
 use crate::model::valkey_config::is_marked_by_guard;
-use crate::model::{BlockReason, Blocked, NodeReport, NodeStep, Plan, Reason, Shard, Stage, Step};
+use crate::model::{BlockReason, Blocked, NodeReport, NodeStep, Plan, Proposal, Reason, Shard, Stage, Step};
 use crate::plan::analysis::forks;
 use crate::plan::analysis::shards::primary_or_designated;
 use crate::plan::steps::fork_guard::{self, GuardPurpose};
@@ -36,6 +36,8 @@ pub(crate) fn guard_full_syncs(v: &ClusterView<'_>) -> Plan {
         }
     }
     take_over_abandoned_pauses(v, &mut plan);
+    // Valkey has already forked, or a replica is already waiting for it to.
+    plan.steps = plan.steps.into_iter().map(Proposal::urgent).collect();
     plan
 }
 
