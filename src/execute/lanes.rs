@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
+use crate::model::step::OnFailure;
 use crate::model::{ExecutionLane, Outcome, Proposal, Step, StepResult};
 use crate::util::parallel;
 
@@ -28,14 +29,14 @@ pub const PRIORITY_LANES: [ExecutionLane; 2] = [ExecutionLane::Urgent, Execution
 pub fn into_lanes(steps: &[Proposal]) -> Lanes<'_> {
     let mut lanes = Lanes::new();
     for proposal in steps {
-        lanes.entry(proposal.step.lane()).or_default().push_back(proposal);
+        lanes.entry(proposal.step.policy().lane).or_default().push_back(proposal);
     }
     lanes
 }
 
 /// Whether the rest of a step's lane is skipped after this result.
 pub fn ends_lane(result: &StepResult) -> bool {
-    result.outcome != Outcome::Done && !result.proposal.step.lane_continues_on_failure()
+    result.outcome != Outcome::Done && result.proposal.step.policy().on_failure == OnFailure::StopLane
 }
 
 /// Removes the steps that depend on an unsuccessful one.
@@ -48,10 +49,10 @@ pub fn skip_dependents(lanes: &mut Lanes<'_>, result: &StepResult) {
     }
 }
 
-/// Runs the steps, calling `effect` to execute each one. An unsuccessful step ends its lane, unless
-/// `Step::lane_continues_on_failure` allows it to go on. If that step is a prerequisite (in
-/// `ExecutionLane::First`), the steps in other lanes that depend on it are skipped too. Once [`MAX_API_STEPS`] is
-/// reached, each lane stops at its next API server step, and the next pass plans the remaining steps again.
+/// Runs the steps, calling `effect` to execute each one. An unsuccessful step ends its lane, unless its policy says
+/// otherwise. If that step is a prerequisite (in `ExecutionLane::First`), the steps in other lanes that depend on it
+/// are skipped too. Once [`MAX_API_STEPS`] is reached, each lane stops at its next API server step, and the next pass
+/// plans the remaining steps again.
 pub async fn run_in_lanes<'a, F, O>(steps: &'a [Proposal], effect: F) -> Vec<StepResult>
 where
     F: Fn(&'a Step) -> O + Sync,

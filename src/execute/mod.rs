@@ -93,7 +93,7 @@ impl Executor<'_> {
         // the Lease.
         let has_lost_lease =
             self.snapshot.leadership == LeadershipState::Leader && !self.ctx.leadership.holds_lease();
-        if has_lost_lease && !step.needs_no_lease() {
+        if has_lost_lease && !step.policy().purpose.needs_no_lease() {
             return Outcome::Stale("this operator does not hold the lease".to_owned());
         }
         // Some forced failovers may only start once `status.inSync` names the replica as the successor.

@@ -9,6 +9,7 @@ mod kind;
 mod lane;
 mod node;
 mod node_text;
+mod policy;
 mod preconditions;
 mod set_change;
 mod target;
@@ -23,6 +24,7 @@ pub use api::ApiStep;
 pub use kind::StepKind;
 pub use lane::ExecutionLane;
 pub use node::NodeStep;
+pub use policy::{Halt, Importance, OnFailure, Purpose, StepPolicy};
 pub use preconditions::{DeathEvidence, DeletionPrecondition, FailoverBasis, StopEvidence};
 pub use set_change::{NodeSettings, SetChange, SetChanges};
 pub use target::{Clients, Object, Target};
@@ -117,27 +119,14 @@ impl Step {
         self.is_prestart() || self.move_target().is_some()
     }
 
-    /// Whether the step only controls when a node accepts writes or keeps it within its memory limit, without
-    /// changing the cluster's members, roles or slots.
+    /// Whether the step's purpose is [`Purpose::KeepServing`].
     pub fn only_keeps_serving(&self) -> bool {
-        use StepKind::{AdjustMaxmemory, HoldWrites, KeepServing, PurgeMemory};
-        matches!(self.kind(), KeepServing | HoldWrites | PurgeMemory | AdjustMaxmemory)
+        self.policy().purpose == Purpose::KeepServing
     }
 
     /// Whether the cluster can match its spec while this step is pending.
     pub fn is_background(&self) -> bool {
-        self.is_for_backup()
-            || self.is_for_address()
-            || self.only_keeps_serving()
-            || matches!(self.kind(), StepKind::EnableDefrag | StepKind::BorrowMemory | StepKind::ReturnMemory)
-    }
-
-    /// Whether the step may run without the Lease. This holds for a forced failover that the other primaries must
-    /// vote for. It also holds for steps that only keep a node serving, because the planner already
-    /// takes into account whether this process is the leader.
-    pub fn needs_no_lease(&self) -> bool {
-        self.only_keeps_serving()
-            || matches!(self, Self::Node(NodeStep::ForceFailover { by, .. }) if by.needs_votes())
+        self.policy().importance <= Importance::Background
     }
 }
 

@@ -46,7 +46,7 @@ fn is_safe_without_lease(v: &ClusterView<'_>, step: &Step) -> bool {
     let s = v.snapshot;
     let Step::Node(NodeStep::ForceFailover { on, dead, by: FailoverBasis::WithoutVotes(proof), .. }) = step
     else {
-        return step.needs_no_lease();
+        return step.policy().purpose.needs_no_lease();
     };
     // Another leader may have removed the replica from its in-sync set.
     if s.desired.records_in_sync_sets() {

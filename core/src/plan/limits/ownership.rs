@@ -1,6 +1,7 @@
 //! Handles a name conflict: an object that this cluster needs belongs to another manager.
 
 use super::review::Review;
+use crate::model::step::Halt;
 use crate::model::{ApiStep, BlockReason, Proposal, Step};
 use crate::view::ClusterView;
 
@@ -12,7 +13,7 @@ pub(super) fn respect_other_owner(v: &ClusterView<'_>, review: &mut Review<'_>) 
         review.block_if(BlockReason::ForeignOperator, conflict, publishes_certificates);
     } else {
         // A new cluster is not created at all.
-        review.block_all_except(BlockReason::ForeignOperator, conflict, |_| false);
+        review.halt(v, Halt::ForeignOwner, conflict);
     }
 }
 

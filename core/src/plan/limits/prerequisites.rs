@@ -42,7 +42,7 @@ impl FailedPrerequisites {
                 Step::Node(NodeStep::GuardFork { on, .. }) => {
                     failed.unguarded_pods.insert(on.uid.clone());
                 }
-                step if step.lane() == ExecutionLane::First => failed.first_lane.push(step.clone()),
+                step if step.policy().lane == ExecutionLane::First => failed.first_lane.push(step.clone()),
                 _ => {}
             }
         }

@@ -1,7 +1,9 @@
 //! Tracks a plan as the limits are applied, and provides the ways to reject a step.
 
 use crate::model::plan::FailureBackoff;
-use crate::model::{ApiStep, BlockReason, Blocked, Moment, Plan, Proposal, Reason, Step, StepKind, Waiting};
+use crate::model::step::{Halt, Importance, Purpose};
+use crate::model::{BlockReason, Blocked, Moment, Plan, Proposal, Reason, Step, Waiting};
+use crate::view::ClusterView;
 
 /// A limit's decision about one step.
 pub(super) enum Verdict {
@@ -33,15 +35,12 @@ impl<'a> Review<'a> {
 
     /// Asks for a verdict on each remaining step, in the order of the rules, and applies it.
     ///
-    /// Steps that only keep a node serving, or that record in-sync sets, are allowed without a
-    /// verdict, because clients depend on them even while reconciliation is paused. This exemption ends while such
-    /// a step is backing off after a failure.
+    /// Steps that [bypass the limits](Purpose::bypasses_limits) are allowed without a verdict.
     pub(super) fn judge_steps(&mut self, mut verdict_on: impl FnMut(&Proposal) -> Verdict) {
         let mut allowed = Vec::with_capacity(self.plan.steps.len());
         for proposal in std::mem::take(&mut self.plan.steps) {
-            let is_urgent =
-                proposal.step.only_keeps_serving() || proposal.step.kind() == StepKind::RecordInSync;
-            let is_exempt = is_urgent && !self.is_backing_off(&proposal.step);
+            let is_exempt =
+                proposal.step.policy().purpose.bypasses_limits() && !self.is_backing_off(&proposal.step);
             let verdict = if is_exempt { Verdict::Allow } else { verdict_on(&proposal) };
             match verdict {
                 Verdict::Allow => {
@@ -77,16 +76,17 @@ impl<'a> Review<'a> {
         });
     }
 
-    /// Stops work on the cluster by blocking every step that neither matches `is_exception` nor is
-    /// exempt from [`Self::judge_steps`]. Since nothing can make progress, it also clears the waits and
-    /// any new slot layout.
-    pub(super) fn block_all_except(
-        &mut self,
-        code: BlockReason,
-        message: &str,
-        is_exception: impl Fn(&Proposal) -> bool,
-    ) {
-        self.block_if(code, message, |proposal| !is_exception(proposal));
+    /// Stops work on the cluster by blocking every step that does not continue during this halt. Since nothing can
+    /// make progress, it also clears the waits and any new slot layout.
+    pub(super) fn halt(&mut self, v: &ClusterView<'_>, halt: Halt, message: &str) {
+        let code = match halt {
+            Halt::Paused => BlockReason::Paused,
+            Halt::Unreadable => BlockReason::Unreadable,
+            Halt::PartialSpec => BlockReason::InvalidSpec,
+            Halt::Deleting => BlockReason::Deleting,
+            Halt::ForeignOwner => BlockReason::ForeignOperator,
+        };
+        self.block_if(code, message, |proposal| !continues_during(v, proposal, halt));
         self.plan.waiting.clear();
         self.plan.lost_slots.clear();
         self.plan.balance_record = None;
@@ -108,22 +108,22 @@ impl<'a> Review<'a> {
     }
 }
 
-/// Whether a rejection of this step is shown in the status. Backups have a condition of their own. A
-/// prestart (creating a replacement Pod ahead of its turn) is only an optimization, and so are defragmentation and
-/// borrowing memory.
+fn continues_during(v: &ClusterView<'_>, proposal: &Proposal, halt: Halt) -> bool {
+    let purpose = proposal.step.policy().purpose;
+    let is_due = match purpose {
+        Purpose::ProtectionIfUrgent => proposal.is_urgent,
+        Purpose::DisruptionBudget => v.snapshot.recorded.formation_complete,
+        _ => true,
+    };
+    is_due && purpose.continues_during().contains(&halt)
+}
+
+/// Whether a rejection of this step is shown in the status. A prestart is only an optimization.
 fn is_rejection_reported(step: &Step) -> bool {
-    !step.is_for_backup()
-        && !step.is_prestart()
-        && !matches!(step.kind(), StepKind::EnableDefrag | StepKind::BorrowMemory)
+    step.policy().importance > Importance::Optional && !step.is_prestart()
 }
 
 /// Whether optional work can run alongside this step.
 fn is_background_work(proposal: &Proposal) -> bool {
-    let step = &proposal.step;
-    proposal.why == Reason::SpreadPrimaries
-        || step.is_background()
-        || matches!(
-            step,
-            Step::Api(ApiStep::SetGate { .. } | ApiStep::SetMetadata { .. } | ApiStep::Apply(_))
-        )
+    proposal.why == Reason::SpreadPrimaries || proposal.step.policy().importance < Importance::Required
 }

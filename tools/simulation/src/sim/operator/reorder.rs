@@ -75,7 +75,7 @@ fn remap_release_marker(node: &mut NodeReport, remap: impl Fn(&PodUid) -> PodUid
 pub(crate) fn without_lane_order(plan: &Plan, s: &Snapshot) -> (Vec<Vec<String>>, Plan) {
     let mut lanes: BTreeMap<ExecutionLane, Vec<String>> = BTreeMap::new();
     for p in &plan.steps {
-        lanes.entry(p.step.lane()).or_default().push(format!("{} | {}: {}", p.step, p.why, p.note));
+        lanes.entry(p.step.policy().lane).or_default().push(format!("{} | {}: {}", p.step, p.why, p.note));
     }
     let mut lanes: Vec<Vec<String>> = lanes.into_values().collect();
     lanes.sort();
