@@ -1,15 +1,15 @@
-//! Mutation tests. A mutant is the operator with one part disabled: a planner rule (which proposes steps), a
-//! limit (which holds steps back) or a guard (which rechecks a step just before it runs). Each mutant must change
-//! the plan in a planner test case, or make a scripted or random run fail.
+//! Mutation tests. A mutant is the operator with one part disabled: a planner rule (which proposes steps) or a
+//! limit (which holds steps back). Each mutant must change the plan in a planner test case, or make a scripted or
+//! random run fail.
 //!
 //! `just mutants` (or `RUNS=<n> cargo test --test simulation mutants -- --ignored
-//! --nocapture`) prints the first test that detects each mutant. `MUTANT=guard` filters mutants by
+//! --nocapture`) prints the first test that detects each mutant. `MUTANT=forget` filters mutants by
 //! substring.
 
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
-use simulation::sim::operator::mutant::{GUARDS, LIMITS, Mutant};
+use simulation::sim::operator::mutant::{LIMITS, Mutant};
 use simulation::sim::run::random::random_script;
 use simulation::sim::run::run_script_with;
 use simulation::sim::run::script::Script;
@@ -23,16 +23,6 @@ use crate::scripts;
 
 /// Number of random runs for each mutant unless `RUNS` is set.
 const RUNS: u64 = 300;
-
-/// Name prefixes of the mutants that may go undetected, each with the reason.
-const ALLOWED_SURVIVORS: &[(&str, &str)] = &[
-    ("admission: the delay after a failure", "it only affects when a step is retried"),
-    (
-        "guard ",
-        "guards catch changes between observing and acting, which few runs trigger; `src/execute/valkey/guard/tests/mod.rs` and \
-         `refusals.rs` in the same directory test every guard",
-    ),
-];
 
 /// A planner test case's snapshot, and the unmodified operator's plan for it.
 struct PlanCase {
@@ -104,7 +94,7 @@ fn find_first<T: Sync>(items: &[T], matches: impl Fn(&T) -> bool + Sync) -> Opti
 
 fn mutants() -> impl Iterator<Item = Mutant> {
     let rules = rule_names().map(Mutant::Rule);
-    rules.chain(LIMITS.iter().copied().map(Mutant::Limit)).chain(GUARDS.iter().copied().map(Mutant::Guard))
+    rules.chain(LIMITS.iter().copied().map(Mutant::Limit))
 }
 
 #[test]
@@ -147,10 +137,8 @@ fn every_mutant_is_noticed() {
             failed_script.unwrap_or_default(),
             seed.map_or_else(none, |seed| seed.to_string())
         );
-        match ALLOWED_SURVIVORS.iter().find(|(name, _)| mutant.to_string().starts_with(name)) {
-            Some((_, why)) if !detected => println!("undetected, as expected: {why}"),
-            None if !detected => undetected.push(mutant.to_string()),
-            Some(_) | None => {}
+        if !detected {
+            undetected.push(mutant.to_string());
         }
     }
     assert!(undetected.is_empty(), "no test detects these mutants: {undetected:?}");

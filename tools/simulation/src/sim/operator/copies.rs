@@ -29,11 +29,7 @@ impl World {
         self.verified_facts(primary)?;
         let awaits_full_sync =
             self.valkey.full_syncs(&self.valkey.nodes[&primary.node]).is_due_for(target.ip);
-        self.mutant.guarded(
-            "mark_stale",
-            guard::check_mark_stale(&facts, &primary.node, deposed, awaits_full_sync),
-            || (),
-        )?;
+        guard::check_mark_stale(&facts, &primary.node, deposed, awaits_full_sync)?;
         self.set_staleness_settings(&target.node, STALE_USER, "yes")?;
         if awaits_full_sync {
             self.valkey.disconnect(&primary.node, &target.node, self.now);
@@ -56,7 +52,7 @@ impl World {
             .reachable_node(ip)
             .filter(|n| n.cluster == 0)
             .ok_or_else(|| format!("node {id} does not answer"))?;
-        self.mutant.guarded("shut_down", guard::check_shutdown(&read_facts(node), id), || ())?;
+        guard::check_shutdown(&read_facts(node), id)?;
         self.exit_node(&node.id.clone(), ExitCause::Operator);
         Ok(())
     }

@@ -21,7 +21,7 @@ impl World {
     pub(crate) fn verified_facts(&self, on: &Target) -> Result<NodeFacts, SkipReason> {
         let node = self.reachable_node(on.ip).filter(|n| n.cluster == 0);
         let facts = read_facts(node.ok_or_else(|| format!("{} does not answer", on.pod))?);
-        self.mutant.guarded("identity", guard::check_identity(&facts, on), || ())?;
+        guard::check_identity(&facts, on)?;
         Ok(facts)
     }
 
@@ -39,10 +39,7 @@ impl World {
             peer_facts.iter().filter(|(_, f)| f.is_ok()).map(|(t, _)| t.ip).chain([on.ip]).collect();
         let (mut addresses, mut refused) = (Vec::new(), None);
         for (peer, facts) in peer_facts {
-            let verdict = facts.and_then(|f| {
-                self.mutant.guarded("introduce", guard::check_meet(&own, &f, &verified_ips), || Some(()))
-            });
-            match verdict {
+            match facts.and_then(|f| guard::check_meet(&own, &f, &verified_ips)) {
                 Ok(Some(())) => addresses.push(peer.ip),
                 Ok(None) => {}
                 Err(why) => refused = refused.or(Some(why)),
@@ -90,14 +87,14 @@ impl World {
         let all_empty = node_facts.iter().all(|f| f.as_ref().is_ok_and(|f| f.keys == 0));
         let mut forgetting = Vec::new();
         for facts in node_facts.into_iter().flatten() {
-            let verdict = guard::check_forget(&facts, id, all_empty);
-            if self.mutant.guarded("forget", verdict, || Some(()))?.is_some() {
-                let listed_ip = facts.others.iter().find(|n| n.id == *id).and_then(|n| n.ip);
-                let alive = listed_ip.and_then(|ip| self.reachable_node(ip)).is_some_and(|n| n.id == *id);
-                let verdict = if alive { Err(format!("node {id} is alive")) } else { Ok(()) };
-                self.mutant.guarded("forget: it answers", verdict, || ())?;
-                forgetting.push(facts.own.id);
+            if guard::check_forget(&facts, id, all_empty)?.is_none() {
+                continue;
             }
+            let listed_ip = facts.others.iter().find(|n| n.id == *id).and_then(|n| n.ip);
+            if listed_ip.and_then(|ip| self.reachable_node(ip)).is_some_and(|n| n.id == *id) {
+                return Err(format!("node {id} is alive"));
+            }
+            forgetting.push(facts.own.id);
         }
         Ok(forgetting)
     }
@@ -116,30 +113,21 @@ impl World {
             .filter(|o| o.pod.uid == *uid && (allows_terminating || !o.pod.terminating));
         let object = object.ok_or_else(|| format!("{name} is gone, or another Pod has the name"))?;
         let node = object.pod.ip.and_then(|ip| self.reachable_node(ip)).filter(|n| n.cluster == 0);
-        match (only_if, node.map(read_facts)) {
-            (DeletionPrecondition::Unreachable, _) => {
-                let worker = object.pod.worker.as_ref().and_then(|w| self.kube.workers.get(w));
-                let reachable = worker.is_none_or(|w| !w.worker.is_given_up());
-                let verdict =
-                    if reachable { Err("its worker is reachable again".to_owned()) } else { Ok(()) };
-                self.mutant.guarded("delete: its worker is heard", verdict, || ())?;
-                let verdict = if node.is_some() { Err("its node still responds".to_owned()) } else { Ok(()) };
-                self.mutant.guarded("delete: its server answers", verdict, || ())
+        let worker = object.pod.worker.as_ref().and_then(|w| self.kube.workers.get(w));
+        match only_if {
+            DeletionPrecondition::Unreachable if worker.is_none_or(|w| !w.worker.is_given_up()) => {
+                Err("its worker is reachable again".to_owned())
             }
-            (DeletionPrecondition::Unresponsive, None) => Ok(()),
-            (DeletionPrecondition::Unresponsive, Some(_)) => {
-                let verdict = Err("its node still responds".to_owned());
-                self.mutant.guarded("delete: its server answers", verdict, || ())
+            DeletionPrecondition::Unreachable | DeletionPrecondition::Unresponsive => {
+                if node.is_some() {
+                    Err("its node still responds".to_owned())
+                } else {
+                    Ok(())
+                }
             }
-            (DeletionPrecondition::NotRunning, _) if object.pod.phase != Phase::Running => Ok(()),
-            (DeletionPrecondition::NotRunning, _) => {
-                let verdict = Err("its server has started".to_owned());
-                self.mutant.guarded("delete: its server has started", verdict, || ())
-            }
-            (only_if, facts) => {
-                let facts = facts.ok_or("its node could not be queried")?;
-                self.check_removal(only_if, &facts)
-            }
+            DeletionPrecondition::NotRunning if object.pod.phase != Phase::Running => Ok(()),
+            DeletionPrecondition::NotRunning => Err("its server has started".to_owned()),
+            _ => self.check_removal(only_if, &read_facts(node.ok_or("its node could not be queried")?)),
         }
     }
 
@@ -154,35 +142,22 @@ impl World {
             DeletionPrecondition::NotRunning
             | DeletionPrecondition::Unreachable
             | DeletionPrecondition::Unresponsive => Err("its server has started".to_owned()),
-            DeletionPrecondition::Unused => self.mutant.guarded("unused", guard::check_unused(facts), || ()),
-            DeletionPrecondition::Isolated => {
-                self.mutant.guarded("alone", guard::check_isolated(facts), || ())
-            }
-            DeletionPrecondition::Empty => self.mutant.guarded("empty", guard::check_empty(facts), || ()),
-            DeletionPrecondition::Obsolete => {
-                self.mutant.guarded("stranded", guard::check_obsolete(facts), || ())
-            }
+            DeletionPrecondition::Unused => guard::check_unused(facts),
+            DeletionPrecondition::Isolated => guard::check_isolated(facts),
+            DeletionPrecondition::Empty => guard::check_empty(facts),
+            DeletionPrecondition::Obsolete => guard::check_obsolete(facts),
             DeletionPrecondition::Retired { others } | DeletionPrecondition::Replaced { others } => {
                 let retired = matches!(only_if, DeletionPrecondition::Retired { .. });
-                let replica_check = guard::check_replica(facts);
-                let verdict = if retired { guard::check_retired(facts) } else { replica_check.clone() };
-                // A mutation test may disable this guard only for a replica, because the checks below need
-                // the node's primary.
-                let verdict = if replica_check.is_ok() {
-                    self.mutant.guarded("retired", verdict, || replica_check.unwrap())
-                } else {
-                    verdict
-                };
-                let (primary, ip) = verdict?;
+                let (primary, ip) =
+                    if retired { guard::check_retired(facts)? } else { guard::check_replica(facts)? };
                 let source = self.reachable_node(ip).filter(|n| n.cluster == 0);
                 let source = source.ok_or_else(|| format!("its primary {primary} could not be queried"))?;
-                let verdict = guard::check_holds_data(&read_facts(source), &primary);
-                self.mutant.guarded("holds_data", verdict, || ())?;
+                guard::check_holds_data(&read_facts(source), &primary)?;
                 // Count the primary's actual replicas, regardless of their shard labels.
                 let other_nodes = self.valkey.nodes.values().filter(|n| n.id != facts.own.id);
                 let linked = other_nodes.filter(|n| n.repl.up && n.repl.partner.as_ref() == Some(&primary));
                 let online = linked.count();
-                self.mutant.guarded("enough_others", guard::check_enough_copies(online, others), || ())
+                guard::check_enough_copies(online, others)
             }
         }
     }

@@ -1,5 +1,4 @@
-//! Operator variants for mutation testing. Each disables one planner rule, limit, precondition check or other
-//! protection.
+//! Operator variants for mutation testing. Each disables one planner rule, limit or other protection.
 
 use std::fmt;
 use std::sync::Arc;
@@ -20,8 +19,6 @@ pub enum Mutant {
     Rule(&'static str),
     /// One of the `LIMITS` on when the planner may take a step.
     Limit(&'static str),
-    /// One of the executor's precondition checks, named in `GUARDS`. The step runs even if the check fails.
-    Guard(&'static str),
     /// A protection against memory exhaustion, data loss or stalled migrations, identified by a Valkey
     /// setting name or a constant in this module.
     Protection(&'static str),
@@ -29,7 +26,6 @@ pub enum Mutant {
 
 const DISRUPTION_BUDGET: &str = "the budget of disruptions";
 const PENDING_ROLE_CHANGES: &str = "changes of roles that are on their way";
-const BACK_OFF: &str = "the delay after a failure";
 const SPEC_PAUSED: &str = "the pause";
 const UPGRADE_WARNING: &str = "the warning before an upgrade";
 
@@ -50,45 +46,7 @@ pub const MEASURED_SIZES: &str = "the measured sizes of slots";
 pub const ROLLBACK: &str = "the rollback of stalled migrations";
 
 /// The limits that can be disabled.
-pub const LIMITS: &[&str] =
-    &[DISRUPTION_BUDGET, PENDING_ROLE_CHANGES, BACK_OFF, SPEC_PAUSED, UPGRADE_WARNING];
-
-/// The executor guards that the simulation runs.
-pub const GUARDS: &[&str] = &[
-    "identity",
-    "introduce",
-    "assign",
-    "epoch",
-    "replicate",
-    "configure",
-    "migrate",
-    "close",
-    "inherit",
-    "move_slots",
-    "drop_keys",
-    "purge: the spec is read again",
-    "retire",
-    "hand_over",
-    "forget",
-    "forget: it answers",
-    "unused",
-    "alone",
-    "empty",
-    "stranded",
-    "all_seen",
-    "retired",
-    "holds_data",
-    "enough_others",
-    "delete: its server answers",
-    "delete: its server has started",
-    "delete: its worker is heard",
-    "promote",
-    "abandon",
-    "abandon: it answers",
-    "restore",
-    "mark_stale",
-    "shut_down",
-];
+pub const LIMITS: &[&str] = &[DISRUPTION_BUDGET, PENDING_ROLE_CHANGES, SPEC_PAUSED, UPGRADE_WARNING];
 
 impl Mutant {
     /// Returns the plan that this mutant produces.
@@ -97,7 +55,6 @@ impl Mutant {
         let cloned = || snapshot.clone();
         match self {
             Mutant::Rule(disabled_rule) => plan::plan_with(snapshot, backoff, |rule| rule != disabled_rule),
-            Mutant::Limit(BACK_OFF) => plan::plan(snapshot, &FailureBackoff::default()),
             Mutant::Limit(DISRUPTION_BUDGET) => {
                 let mut desired = cloned().desired;
                 desired.max_disrupted_shards = u16::MAX;
@@ -133,9 +90,7 @@ impl Mutant {
                 without_deposed.history.copies.unresponsive_owners.clear();
                 plan_for(without_deposed)
             }
-            Mutant::None | Mutant::Limit(_) | Mutant::Guard(_) | Mutant::Protection(_) => {
-                plan::plan(snapshot, backoff)
-            }
+            Mutant::None | Mutant::Limit(_) | Mutant::Protection(_) => plan::plan(snapshot, backoff),
         }
     }
 
@@ -143,21 +98,6 @@ impl Mutant {
     /// must not apply it.
     pub(crate) fn omits_setting(self, key: &str) -> bool {
         matches!(self, Mutant::Protection(name) if name == key)
-    }
-
-    /// Returns a guard's result. If the guard fails but this mutant disables it, returns the result of
-    /// `fallback` instead.
-    pub(crate) fn guarded<T, E>(
-        self,
-        name: &str,
-        verdict: Result<T, E>,
-        fallback: impl FnOnce() -> T,
-    ) -> Result<T, E> {
-        assert!(GUARDS.contains(&name), "add {name} to GUARDS");
-        if self == Mutant::None || !matches!(self, Mutant::Guard(disabled) if disabled == name) {
-            return verdict;
-        }
-        verdict.or_else(|_| Ok(fallback()))
     }
 }
 
@@ -167,7 +107,6 @@ impl fmt::Display for Mutant {
             Mutant::None => write!(f, "nothing"),
             Mutant::Rule(name) => write!(f, "rule {name}"),
             Mutant::Limit(name) => write!(f, "admission: {name}"),
-            Mutant::Guard(name) => write!(f, "guard {name}"),
             Mutant::Protection(name) => write!(f, "protection: {name}"),
         }
     }

@@ -112,7 +112,7 @@ impl World {
     /// Runs the real executor's check that the snapshot is not missing any current Pod.
     fn check_all_pods_seen(&self, snapshot: &Snapshot) -> Result<(), StepError> {
         let live = self.kube.pods.iter().map(|(name, o)| (name, &o.pod.uid));
-        self.apply_guard("all_seen", guard::check_all_pods_seen(&snapshot.kubernetes.pods, live), || ())
+        guard::check_all_pods_seen(&snapshot.kubernetes.pods, live).map_err(StepError::Stale)
     }
 
     /// Executes a `CreatePod` step, and checks that the new Pod respects the limits on rolling updates.

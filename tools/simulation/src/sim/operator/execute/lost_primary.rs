@@ -19,10 +19,8 @@ impl World {
         let NodeStep::ForceFailover { on, dead, at, by, offset, witnesses } = step else { return Ok(()) };
         let failover_facts = self.failover_facts(on, witnesses, *at, dead).map_err(StepError::Stale)?;
         let request = FailoverRequest { dead, by: *by, offset: *offset };
-        if self
-            .apply_guard("promote", failover_guard::check_forced_failover(&failover_facts, request), || {
-                Some(())
-            })?
+        if failover_guard::check_forced_failover(&failover_facts, request)
+            .map_err(StepError::Stale)?
             .is_none()
         {
             return Ok(());
@@ -82,16 +80,14 @@ impl World {
         let mut pending = Vec::new();
         for target in targets {
             let facts = self.verified_facts(target).map_err(StepError::Stale)?;
-            if self
-                .apply_guard("abandon", failover_guard::check_forget_lost_primary(&facts, id), || Some(()))?
-                .is_some()
-            {
+            if failover_guard::check_forget_lost_primary(&facts, id).map_err(StepError::Stale)?.is_some() {
                 pending.push(facts.own.id);
             }
         }
         let alive = dead_ip.and_then(|ip| self.reachable_node(ip)).is_some_and(|n| n.id == *id);
-        let verdict = if alive { Err(format!("node {id} is alive")) } else { Ok(()) };
-        self.apply_guard("abandon: it answers", verdict, || ())?;
+        if alive {
+            return Err(StepError::Stale(format!("node {id} is alive")));
+        }
         if self.valkey.nodes.get(id).is_some_and(|node| !self.may_presume_dead(node)) {
             self.checks.record_violation(self.now, format!("{id} is alive and given up with its slots"));
         }
@@ -116,13 +112,11 @@ impl World {
         slots: &Slots,
     ) -> Result<(), StepError> {
         let facts = self.verified_facts(target).map_err(StepError::Stale)?;
-        let missing =
-            self.apply_guard("inherit", guard::check_claim_imported_slots(&facts, source, slots), || {
-                slots.clone()
-            })?;
+        let missing = guard::check_claim_imported_slots(&facts, source, slots).map_err(StepError::Stale)?;
         let alive = source_ip.and_then(|ip| self.reachable_node(ip)).is_some_and(|n| n.id == *source);
-        let verdict = if alive { Err(format!("node {source} is alive")) } else { Ok(()) };
-        self.apply_guard("abandon: it answers", verdict, || ())?;
+        if alive {
+            return Err(StepError::Stale(format!("node {source} is alive")));
+        }
         self.valkey.claim_imported_slots(&target.node, source, &missing, self.now, &mut self.rng);
         Ok(())
     }

@@ -73,17 +73,6 @@ impl World {
         outcome
     }
 
-    /// Returns a guard's result. If the guard fails but a mutation test has disabled it, returns the result
-    /// of `fallback` instead.
-    fn apply_guard<T>(
-        &self,
-        guard: &str,
-        verdict: Result<T, String>,
-        fallback: impl FnOnce() -> T,
-    ) -> Result<T, StepError> {
-        self.mutant.guarded(guard, verdict, fallback).map_err(StepError::Stale)
-    }
-
     fn run_node_step(
         &mut self,
         step: &NodeStep,
@@ -96,7 +85,7 @@ impl World {
                 let (source, target) =
                     (self.verified_facts(on).map_err(stale)?, self.verified_facts(to).map_err(stale)?);
                 let verdict = guard::check_migrate_slots(&source, &target, slots);
-                if let Some(remaining) = self.apply_guard("migrate", verdict, || Some(slots.clone()))? {
+                if let Some(remaining) = verdict.map_err(StepError::Stale)? {
                     let (now, rng) = (self.now, &mut self.rng);
                     self.valkey
                         .migrate_slots(&on.node, &to.node, &remaining, now, rng)
@@ -107,7 +96,7 @@ impl World {
                 let (source, target) =
                     (self.verified_facts(on).map_err(stale)?, self.verified_facts(to).map_err(stale)?);
                 let verdict = guard::check_migrate_by_key(&source, &target, slots);
-                if let Some(remaining) = self.apply_guard("move_slots", verdict, || Some(slots.clone()))? {
+                if let Some(remaining) = verdict.map_err(StepError::Stale)? {
                     let (now, rng) = (self.now, &mut self.rng);
                     self.valkey
                         .migrate_by_key(&on.node, &to.node, &remaining, true, now, rng)
@@ -128,7 +117,7 @@ impl World {
             }
             NodeStep::ClearMigrationState { on, slots } => {
                 let primary = self.verified_facts(on).map_err(stale)?;
-                self.apply_guard("close", guard::check_clear_migration_state(&primary, slots), || ())?;
+                guard::check_clear_migration_state(&primary, slots).map_err(StepError::Stale)?;
                 for slot in slots.iter() {
                     self.valkey.set_slot(&on.node, slot, None);
                 }
@@ -137,7 +126,7 @@ impl World {
             NodeStep::SwitchTlsMode { on, to } => self.switch_tls_mode(on, *to).map_err(StepError::Failed)?,
             NodeStep::Configure { on, settings, only_empty } => {
                 let facts = self.verified_facts(on).map_err(stale)?;
-                self.apply_guard("configure", guard::check_configure(&facts, *only_empty), || ())?;
+                guard::check_configure(&facts, *only_empty).map_err(StepError::Stale)?;
                 self.check_files_exist(on, settings).map_err(StepError::Failed)?;
                 for (key, value) in settings {
                     if let Err(why) = self.configure(&on.node, key, value) {
@@ -173,8 +162,7 @@ impl World {
             NodeStep::AssignSlots { on, slots } => self.assign_slots(on, slots)?,
             NodeStep::SetEpoch { on, epoch } => {
                 let facts = self.verified_facts(on).map_err(stale)?;
-                let verdict = guard::check_set_epoch(&facts, *epoch);
-                if let Some(epoch) = self.apply_guard("epoch", verdict, || Some(*epoch))? {
+                if let Some(epoch) = guard::check_set_epoch(&facts, *epoch).map_err(StepError::Stale)? {
                     self.valkey.set_config_epoch(&on.node, epoch).map_err(StepError::Failed)?;
                 }
             }
@@ -209,8 +197,7 @@ impl World {
             NodeStep::Meet { on, with } => self.meet_peers(on, with)?,
             NodeStep::Replicate { on, primary } => {
                 let facts = self.verified_facts(on).map_err(stale)?;
-                let verdict = guard::check_replicate(&facts, primary);
-                if self.apply_guard("replicate", verdict, || Some(()))?.is_some() {
+                if guard::check_replicate(&facts, primary).map_err(StepError::Stale)?.is_some() {
                     if facts.keys == 0 {
                         self.valkey
                             .config_set(&on.node, SERVE_STALE_DATA, "no")
@@ -251,8 +238,8 @@ impl World {
             NodeStep::ForgetLostPrimary { id, at, on } => self.forget_lost_primary(id, *at, on)?,
             NodeStep::ReassignLostSlots { on, slots } | NodeStep::RestoreSlots { on, slots } => {
                 let facts = self.verified_facts(on).map_err(stale)?;
-                let verdict = failover_guard::check_reassign_lost_slots(&facts, slots);
-                let missing = self.apply_guard("restore", verdict, || slots.clone())?;
+                let missing =
+                    failover_guard::check_reassign_lost_slots(&facts, slots).map_err(StepError::Stale)?;
                 if matches!(step, NodeStep::ReassignLostSlots { .. }) {
                     self.check_receiver_of_lost_slots(&on.node, &missing);
                 }
@@ -295,12 +282,12 @@ impl World {
         let live_layout = DataLayout { shards: live.shards, revision: resources::pod_revision(&live) };
         if !live.purge || live.paused || live_layout != *shape || self.resource.shape.as_ref() == Some(shape)
         {
-            let verdict = Err("the spec no longer requests it".to_owned());
-            self.apply_guard("purge: the spec is read again", verdict, || ())?;
+            return Err(StepError::Stale("the spec no longer requests it".to_owned()));
         }
         for target in on {
-            let verdict = guard::check_purge_keys(&self.verified_facts(target).map_err(StepError::Stale)?);
-            self.apply_guard("drop_keys", verdict, || ())?;
+            self.verified_facts(target)
+                .and_then(|facts| guard::check_purge_keys(&facts))
+                .map_err(StepError::Stale)?;
         }
         if !self.checks.may_purge_keys {
             self.checks
@@ -324,8 +311,7 @@ impl World {
     fn assign_slots(&mut self, on: &Target, slots: &Slots) -> Result<(), StepError> {
         let facts = self.verified_facts(on).map_err(StepError::Stale)?;
         self.record_formation_restart(slots);
-        let verdict = guard::check_assign_slots(&facts, slots);
-        match self.apply_guard("assign", verdict, || Some(slots.clone()))? {
+        match guard::check_assign_slots(&facts, slots).map_err(StepError::Stale)? {
             Some(missing) => self.valkey.add_slots(&on.node, &missing).map_err(StepError::Stale),
             None => Ok(()),
         }
@@ -355,7 +341,7 @@ impl World {
     fn retire(&mut self, on: &Target, retired: bool) -> Result<(), StepError> {
         let facts = self.verified_facts(on).map_err(StepError::Stale)?;
         if retired {
-            self.apply_guard("retire", guard::check_retire(&facts), || ())?;
+            guard::check_retire(&facts).map_err(StepError::Stale)?;
             self.check_retirement(&facts.own.id);
         }
         let value = if retired { "yes" } else { "no" };
@@ -367,7 +353,7 @@ impl World {
             self.verified_facts(on).map_err(StepError::Stale)?,
             self.verified_facts(from).map_err(StepError::Stale)?,
         );
-        self.apply_guard("hand_over", guard::check_hand_over(&replica, &primary), || ())?;
+        guard::check_hand_over(&replica, &primary).map_err(StepError::Stale)?;
         if !self.valkey.nodes[&on.node].repl.up {
             return Err(StepError::Stale("its replication link is down".to_owned()));
         }
