@@ -12,6 +12,7 @@ use serde_json::json;
 
 use crate::api::{self, ValkeyCluster};
 use crate::execute::Executor;
+use crate::execute::valkey::guard::Checked;
 use crate::model::{DataLayout, Desired, Outcome, Target};
 use crate::resources::{self, labels};
 
@@ -20,7 +21,6 @@ use crate::resources::{self, labels};
 const MAX_ATTEMPTS: usize = 5;
 
 /// Checks that the current spec still requests a purge for `layout`, the new shard count and Pod revision.
-/// Returns `Some` if that purge has yet to run, and `None` if it already has.
 ///
 /// # Errors
 /// Returns a message that describes what has changed since planning.
@@ -28,7 +28,7 @@ pub(crate) fn check_purge_request(
     live: &ValkeyCluster,
     planned_spec: &Desired,
     layout: &DataLayout,
-) -> Result<Option<()>, String> {
+) -> Result<Checked, String> {
     if live.uid().as_deref() != Some(planned_spec.key.uid.as_str()) {
         return Err("the ValkeyCluster has since been deleted".to_owned());
     }
@@ -47,7 +47,7 @@ pub(crate) fn check_purge_request(
     }
     let is_already_purged =
         live.status.as_ref().and_then(|s| s.shape.as_deref()) == Some(layout.to_string().as_str());
-    Ok((!is_already_purged).then_some(()))
+    Ok(if is_already_purged { Checked::AlreadyDone } else { Checked::Proceed(()) })
 }
 
 impl Executor<'_> {
@@ -58,8 +58,8 @@ impl Executor<'_> {
             return Ok(Outcome::Stale("the ValkeyCluster has since been deleted".to_owned()));
         };
         match check_purge_request(&live, &self.snapshot.desired, layout) {
-            Ok(Some(())) => {}
-            Ok(None) => return Ok(Outcome::Stale("the keys are already deleted".to_owned())),
+            Ok(Checked::Proceed(())) => {}
+            Ok(Checked::AlreadyDone) => return Ok(Outcome::Stale("the keys are already deleted".to_owned())),
             Err(why) => return Ok(Outcome::Stale(why)),
         }
         let Some(nodes) = &self.nodes else {
@@ -120,11 +120,11 @@ mod tests {
         let planned_spec = api::desired(&live(|_| ())).unwrap();
         let layout = DataLayout { shards: 4, revision: resources::pod_revision(&planned_spec) };
         let check = |cr: &ValkeyCluster| check_purge_request(cr, &planned_spec, &layout);
-        assert_eq!(check(&live(|_| ())), Ok(Some(())));
+        assert_eq!(check(&live(|_| ())), Ok(Checked::Proceed(())));
         let purged = live(|cr| {
             cr.status = Some(ValkeyClusterStatus { shape: Some(layout.to_string()), ..Default::default() });
         });
-        assert_eq!(check(&purged), Ok(None));
+        assert_eq!(check(&purged), Ok(Checked::AlreadyDone));
         assert!(check(&live(|cr| cr.spec.purge_keys_on_rebalance = false)).is_err());
         assert!(check(&live(|cr| cr.spec.paused = true)).is_err());
         assert!(check(&live(|cr| cr.spec.shards = 5)).is_err());
@@ -158,8 +158,14 @@ mod tests {
         planned_spec.template.tls = None;
         let layout_of =
             |desired: &Desired| DataLayout { shards: 4, revision: resources::pod_revision(desired) };
-        assert_eq!(check_purge_request(&tls_cluster, &planned_spec, &layout_of(&planned_spec)), Ok(Some(())));
-        assert_eq!(check_purge_request(&tls_cluster, &requested, &layout_of(&requested)), Ok(Some(())));
+        assert_eq!(
+            check_purge_request(&tls_cluster, &planned_spec, &layout_of(&planned_spec)),
+            Ok(Checked::Proceed(()))
+        );
+        assert_eq!(
+            check_purge_request(&tls_cluster, &requested, &layout_of(&requested)),
+            Ok(Checked::Proceed(()))
+        );
         assert!(check_purge_request(&tls_cluster, &requested, &layout_of(&planned_spec)).is_err());
     }
 }

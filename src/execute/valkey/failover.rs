@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use super::guard;
+use super::guard::{self, Checked};
 use super::outcome::{NodeResult, StepError, refusal_error, stale_error, unreachable_error};
 use super::{PARALLEL, ValkeyExecutor};
 use crate::execute::valkey::failover_guard::{
@@ -79,8 +79,8 @@ impl ValkeyExecutor {
             let evidence =
                 self.read_evidence(candidate, witnesses, primary_ip, request, reply_timeout(attempt)).await?;
             match check_forced_failover(&evidence, request) {
-                Ok(None) => return Ok(()),
-                Ok(Some(())) => confirmations += 1,
+                Ok(Checked::AlreadyDone) => return Ok(()),
+                Ok(Checked::Proceed(())) => confirmations += 1,
                 Err(why) => {
                     confirmations = 0;
                     last_rejection = why;

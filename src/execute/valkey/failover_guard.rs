@@ -1,6 +1,6 @@
 //! Validates a forced failover immediately before it runs, using fresh state from the running nodes.
 
-use crate::execute::valkey::guard::NodeFacts;
+use crate::execute::valkey::guard::{Checked, NodeFacts};
 use crate::model::quantity::format_count;
 use crate::model::step::{DeathEvidence, FailoverBasis};
 use crate::model::{NodeId, ReplicationLink, Slots};
@@ -60,14 +60,11 @@ impl FailoverFacts {
     }
 }
 
-/// Checks that the replica may take over from its primary. Returns `Ok(None)` if it already has.
-pub fn check_forced_failover(
-    facts: &FailoverFacts,
-    request: FailoverRequest<'_>,
-) -> Result<Option<()>, String> {
+/// Checks that the replica may take over from its primary.
+pub fn check_forced_failover(facts: &FailoverFacts, request: FailoverRequest<'_>) -> Result<Checked, String> {
     let dead = request.dead;
     match &facts.candidate.own.primary {
-        None if !facts.candidate.own.slots.is_empty() => return Ok(None),
+        None if !facts.candidate.own.slots.is_empty() => return Ok(Checked::AlreadyDone),
         Some(primary) if primary == dead => {}
         Some(_) | None => return Err(format!("it no longer replicates from {dead}")),
     }
@@ -102,7 +99,7 @@ pub fn check_forced_failover(
     if matches!(request.by, FailoverBasis::WithoutData(_)) && facts.candidate.keys > 0 {
         return Err(format!("it now holds {}", format_count(facts.candidate.keys, "key")));
     }
-    Ok(Some(()))
+    Ok(Checked::Proceed(()))
 }
 
 /// Checks that no replica is still connected to the primary, and that at least one other node has lost
@@ -203,16 +200,15 @@ fn has_lost_contact(node: &NodeFacts, dead: &NodeId) -> bool {
         || peer.ip.is_none()
 }
 
-/// Checks that a node may forget a primary whose data is lost: it must not hold any of that data. Returns
-/// `Ok(None)` if it has already forgotten it.
-pub fn check_forget_lost_primary(facts: &NodeFacts, id: &NodeId) -> Result<Option<()>, String> {
+/// Checks that a node may forget a primary whose data is lost: it must not hold any of that data.
+pub fn check_forget_lost_primary(facts: &NodeFacts, id: &NodeId) -> Result<Checked, String> {
     if facts.own.id == *id {
         return Err("it is that node".to_owned());
     }
     if facts.is_replica_of(id) {
         return Err("it replicates from that node and may hold a copy of its data".to_owned());
     }
-    if listed_node(facts, id).is_some() { Ok(Some(())) } else { Ok(None) }
+    if listed_node(facts, id).is_some() { Ok(Checked::Proceed(())) } else { Ok(Checked::AlreadyDone) }
 }
 
 /// Checks that slots whose owner was lost may be assigned to this node. It must be a primary that lists no

@@ -1,11 +1,7 @@
 //! Guards for irreversible steps. The executor re-reads the state that a step depends on, and these
 //! functions check that its preconditions still hold. Only [`NodeFacts::read`] uses the network.
 //!
-//! A check for a step that may already be done returns
-//!
-//! - `Ok(Some(_))` to continue,
-//! - `Ok(None)` if the step is already done (every step is idempotent),
-//! - `Err(message)` if the state has changed. The step is skipped, and the next pass plans again.
+//! A check returns `Err(message)` if the state has changed. The step is then skipped, and the next pass plans again.
 
 mod migration;
 mod removal;
@@ -25,6 +21,15 @@ use crate::model::{NodeId, Pod, PodName, PodUid, ReplicationLink, Slots, Target}
 use crate::valkey::connection::Connection;
 use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::protocol::{Flag, Info, NodeLine, Replication, parse_cluster_nodes};
+
+/// The result of a successful check for a step that may already be done. Every step is idempotent.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Checked<T = ()> {
+    /// The step may run, and this is what it has left to do.
+    Proceed(T),
+    /// The step has nothing left to do.
+    AlreadyDone,
+}
 
 /// A node's freshly read view of itself and its peers.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -127,10 +132,10 @@ pub fn check_identity(facts: &NodeFacts, target: &Target) -> Result<(), String> 
 
 /// Checks that slots may be assigned to this node: it must be an empty primary that lists no other
 /// owner for them. Returns the slots that are still missing.
-pub fn check_assign_slots(facts: &NodeFacts, slots: &Slots) -> Result<Option<Slots>, String> {
+pub fn check_assign_slots(facts: &NodeFacts, slots: &Slots) -> Result<Checked<Slots>, String> {
     let missing = slots.minus(&facts.own.slots);
     if missing.is_empty() {
-        return Ok(None);
+        return Ok(Checked::AlreadyDone);
     }
     if let Some(primary) = &facts.own.primary {
         return Err(format!("it has become a replica of {primary}"));
@@ -140,15 +145,15 @@ pub fn check_assign_slots(facts: &NodeFacts, slots: &Slots) -> Result<Option<Slo
     }
     match facts.known_peers().find(|node| node.slots.overlaps(&missing)) {
         Some(owner) => Err(format!("it lists slots {} for node {}", owner.slots.and(&missing), owner.id)),
-        None => Ok(Some(missing)),
+        None => Ok(Checked::Proceed(missing)),
     }
 }
 
 /// Checks that the node can be given an initial epoch, which requires that it has no peers.
-pub fn check_set_epoch(facts: &NodeFacts, epoch: u64) -> Result<Option<u64>, String> {
+pub fn check_set_epoch(facts: &NodeFacts, epoch: u64) -> Result<Checked<u64>, String> {
     let own_epoch = facts.own.epoch;
     if own_epoch == epoch {
-        return Ok(None);
+        return Ok(Checked::AlreadyDone);
     }
     if own_epoch != 0 {
         return Err(format!("it already has epoch {own_epoch}"));
@@ -157,7 +162,7 @@ pub fn check_set_epoch(facts: &NodeFacts, epoch: u64) -> Result<Option<u64>, Str
     if peer_count > 0 {
         return Err(format!("it already knows {peer_count} other nodes"));
     }
-    Ok(Some(epoch))
+    Ok(Checked::Proceed(epoch))
 }
 
 /// Checks that a primary may bump its epoch: it owns slots and can reach all its replicas, so it would
@@ -186,13 +191,13 @@ pub fn check_bump_epoch(facts: &NodeFacts) -> Result<(), String> {
 ///
 /// `member_ips` are the addresses that this step has just verified as members. A pending handshake with
 /// such an address does not count as an unknown node.
-pub fn check_meet(a: &NodeFacts, b: &NodeFacts, member_ips: &BTreeSet<IpAddr>) -> Result<Option<()>, String> {
+pub fn check_meet(a: &NodeFacts, b: &NodeFacts, member_ips: &BTreeSet<IpAddr>) -> Result<Checked, String> {
     let (a_knows, b_knows) = (a.find_peer(&b.own.id).is_some(), b.find_peer(&a.own.id).is_some());
     if a_knows && b_knows {
-        return Ok(None);
+        return Ok(Checked::AlreadyDone);
     }
     if a_knows || b_knows || a.known_peers().any(|node| b.find_peer(&node.id).is_some()) {
-        return Ok(Some(()));
+        return Ok(Checked::Proceed(()));
     }
     if !is_new_node(a, b, member_ips) && !is_new_node(b, a, member_ips) && !are_empty_and_disjoint(a, b) {
         return Err(format!(
@@ -205,7 +210,11 @@ pub fn check_meet(a: &NodeFacts, b: &NodeFacts, member_ips: &BTreeSet<IpAddr>) -
     let contested_for_b = b.own.slots.and(&a.peer_slots_except(&ids));
     let claimed_by_both = a.own.slots.and(&b.own.slots);
     let contested = contested_for_a.or(&contested_for_b).or(&claimed_by_both);
-    if contested.is_empty() { Ok(Some(())) } else { Err(format!("slots {contested} would have two owners")) }
+    if contested.is_empty() {
+        Ok(Checked::Proceed(()))
+    } else {
+        Err(format!("slots {contested} would have two owners"))
+    }
 }
 
 /// Whether neither node holds keys, and no slot is assigned in both views.
@@ -234,9 +243,9 @@ fn is_new_node(node: &NodeFacts, other: &NodeFacts, member_ips: &BTreeSet<IpAddr
 /// Checks that a node may replicate from this primary, which discards its data. It must own no slots. If it
 /// holds keys, it must be a replica whose current primary owns no slots; otherwise those keys may be the last
 /// good copy.
-pub fn check_replicate(facts: &NodeFacts, primary: &NodeId) -> Result<Option<()>, String> {
+pub fn check_replicate(facts: &NodeFacts, primary: &NodeId) -> Result<Checked, String> {
     if facts.is_replica_of(primary) {
-        return Ok(None);
+        return Ok(Checked::AlreadyDone);
     }
     if !facts.own.slots.is_empty() {
         return Err(format!("it owns slots {}", facts.own.slots));
@@ -257,7 +266,7 @@ pub fn check_replicate(facts: &NodeFacts, primary: &NodeId) -> Result<Option<()>
         {
             Err(format!("its current primary {current_primary} still owns slots"))
         }
-        None | Some(_) => Ok(Some(())),
+        None | Some(_) => Ok(Checked::Proceed(())),
     }
 }
 
@@ -311,7 +320,7 @@ pub fn check_shutdown(facts: &NodeFacts, id: &NodeId) -> Result<(), String> {
 /// Checks that a node may forget this ID, which must not be its own primary. An ID that is still listed
 /// with slots may only be forgotten if no node in the step holds keys (`all_empty`), so that no data is
 /// lost.
-pub fn check_forget(facts: &NodeFacts, id: &NodeId, all_empty: bool) -> Result<Option<()>, String> {
+pub fn check_forget(facts: &NodeFacts, id: &NodeId, all_empty: bool) -> Result<Checked, String> {
     if facts.own.id == *id {
         return Err("it is that node".to_owned());
     }
@@ -319,11 +328,11 @@ pub fn check_forget(facts: &NodeFacts, id: &NodeId, all_empty: bool) -> Result<O
         return Err("it still replicates from that node".to_owned());
     }
     match facts.others.iter().find(|node| node.id == *id) {
-        None => Ok(None),
+        None => Ok(Checked::AlreadyDone),
         Some(listed) if !listed.slots.is_empty() && !all_empty => {
             Err(format!("it lists that node as the owner of slots {}", listed.slots))
         }
-        Some(_) => Ok(Some(())),
+        Some(_) => Ok(Checked::Proceed(())),
     }
 }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 
 use super::failover_guard::check_forget_lost_primary;
+use super::guard::Checked;
 use super::outcome::{NodeResult, StepError, refusal_error, stale_error};
 use super::{PARALLEL, ValkeyExecutor, guard};
 use crate::model::{NodeId, Target};
@@ -28,8 +29,8 @@ impl ValkeyExecutor {
         for (peer, reply) in replies {
             match reply {
                 Ok((_, facts)) => match guard::check_meet(&own_facts, &facts, &member_ips) {
-                    Ok(Some(())) => addresses.push(peer.ip.to_string()),
-                    Ok(None) => {}
+                    Ok(Checked::Proceed(())) => addresses.push(peer.ip.to_string()),
+                    Ok(Checked::AlreadyDone) => {}
                     Err(why) => errors.push(stale_error(on, &why)),
                 },
                 Err(error) => errors.push(error),
@@ -62,9 +63,9 @@ impl ValkeyExecutor {
         for (target, reply) in replies {
             match reply {
                 Ok((node, facts)) => {
-                    let still_listed = guard::check_forget(&facts, id, all_empty)
+                    let checked = guard::check_forget(&facts, id, all_empty)
                         .map_err(|why| stale_error(target, &why))?;
-                    if still_listed.is_some() {
+                    if checked != Checked::AlreadyDone {
                         let listed = facts.others.iter().find(|line| line.id == *id);
                         listed_addresses.extend(listed.and_then(|line| line.ip));
                         nodes.push((target, node));
@@ -92,9 +93,9 @@ impl ValkeyExecutor {
         for (target, reply) in self.query_nodes(on).await {
             match reply {
                 Ok((node, facts)) => {
-                    let still_listed =
+                    let checked =
                         check_forget_lost_primary(&facts, id).map_err(|why| stale_error(target, &why))?;
-                    if still_listed.is_some() {
+                    if checked != Checked::AlreadyDone {
                         nodes.push((target, node));
                     }
                 }

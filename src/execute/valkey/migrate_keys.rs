@@ -23,6 +23,7 @@ use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
 
+use super::guard::Checked;
 use super::outcome::{NodeResult, StepError, refusal_error, stale_error};
 use super::{CommandTimeouts, ConnectOptions, Target, ValkeyExecutor, guard};
 use crate::model::Slots;
@@ -143,7 +144,7 @@ impl ValkeyExecutor {
     ) -> Result<Option<(MigrationPath<'a>, RemainingSlots)>, StepError> {
         let (node, source) = self.facts(on).await?;
         let (target_node, target) = self.facts(to).await?;
-        let Some(slots) =
+        let Checked::Proceed(slots) =
             guard::check_migrate_by_key(&source, &target, slots).map_err(|why| stale_error(on, &why))?
         else {
             return Ok(None);

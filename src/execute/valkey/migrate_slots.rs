@@ -3,6 +3,7 @@
 
 use std::net::IpAddr;
 
+use super::guard::Checked;
 use super::outcome::{NodeResult, refusal_error, stale_error};
 use super::{Target, ValkeyExecutor, guard};
 use crate::model::valkey_config::SLOT_MIGRATION_SINCE;
@@ -16,7 +17,7 @@ impl ValkeyExecutor {
     pub(super) async fn migrate_slots(&self, on: &Target, to: &Target, slots: &Slots) -> NodeResult {
         let (node, source) = self.facts(on).await?;
         let (target_node, target) = self.facts(to).await?;
-        let Some(remaining) =
+        let Checked::Proceed(remaining) =
             guard::check_migrate_slots(&source, &target, slots).map_err(|why| stale_error(on, &why))?
         else {
             return Ok(());

@@ -42,7 +42,7 @@ use crate::valkey::fork_guard::GuardRequest;
 use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::{ConnectionPool, ForkGuards, Interrupt, Ports, commands};
 use failover_guard::FailoverRequest;
-use guard::NodeFacts;
+use guard::{Checked, NodeFacts};
 
 pub use crate::model::acl::AppliedValues;
 /// Maximum number of nodes that a step reads or changes concurrently.
@@ -239,8 +239,8 @@ impl ValkeyExecutor {
     async fn assign_slots(&self, on: &Target, slots: &Slots) -> NodeResult {
         let (node, facts) = self.facts(on).await?;
         match guard::check_assign_slots(&facts, slots).map_err(|why| stale_error(on, &why))? {
-            None => Ok(()),
-            Some(missing) => match commands::add_slots(node.as_ref(), &missing).await {
+            Checked::AlreadyDone => Ok(()),
+            Checked::Proceed(missing) => match commands::add_slots(node.as_ref(), &missing).await {
                 Err(ValkeyError::Server(text)) if text.contains("already busy") => {
                     Err(stale_error(on, &text))
                 }
@@ -252,8 +252,8 @@ impl ValkeyExecutor {
     async fn set_epoch(&self, on: &Target, epoch: u64) -> NodeResult {
         let (node, facts) = self.facts(on).await?;
         match guard::check_set_epoch(&facts, epoch).map_err(|why| stale_error(on, &why))? {
-            None => Ok(()),
-            Some(epoch) => {
+            Checked::AlreadyDone => Ok(()),
+            Checked::Proceed(epoch) => {
                 commands::set_config_epoch(node.as_ref(), epoch).await.map_err(|e| refusal_error(on, &e))
             }
         }

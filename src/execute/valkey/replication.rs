@@ -7,6 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::guard::Checked;
 use super::outcome::{NodeResult, StepError, refusal_error, stale_error, unreachable_error};
 use super::{NO_FAILOVER_SETTING, ValkeyExecutor, check_node_id, guard};
 use crate::model::node::{PRIMARY_USER, STALE_USER};
@@ -49,7 +50,9 @@ impl ValkeyExecutor {
 
     pub(super) async fn replicate(&self, target: &Target, primary: &NodeId) -> NodeResult {
         let (node, facts) = self.facts(target).await?;
-        if guard::check_replicate(&facts, primary).map_err(|why| stale_error(target, &why))?.is_none() {
+        if guard::check_replicate(&facts, primary).map_err(|why| stale_error(target, &why))?
+            == Checked::AlreadyDone
+        {
             return Ok(());
         }
         if facts.keys == 0 {

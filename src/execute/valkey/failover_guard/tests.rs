@@ -41,16 +41,19 @@ fn refused_connection_needs_second_witness() {
     let check = |evidence: &FailoverFacts| {
         check_forced_failover(evidence, request(&dead, FailoverBasis::ConnectionRefused))
     };
-    assert_eq!(check(&failover_facts(&[(SEES_LINK_DOWN, None)])), Ok(Some(())));
+    assert_eq!(check(&failover_facts(&[(SEES_LINK_DOWN, None)])), Ok(Checked::Proceed(())));
     assert!(
         check(&failover_facts(&[(SEES_PRIMARY_ALIVE, None)]))
             .unwrap_err()
             .starts_with("no other node has lost")
     );
-    assert_eq!(check(&failover_facts(&[(SEES_PRIMARY_ALIVE, None), (SUSPECTS_PRIMARY, None)])), Ok(Some(())));
+    assert_eq!(
+        check(&failover_facts(&[(SEES_PRIMARY_ALIVE, None), (SUSPECTS_PRIMARY, None)])),
+        Ok(Checked::Proceed(()))
+    );
     assert_eq!(
         check(&failover_facts(&[(SEES_PRIMARY_ALIVE, None), (SIBLING, Some(LINK_DOWN))])),
-        Ok(Some(()))
+        Ok(Checked::Proceed(()))
     );
 }
 
@@ -61,7 +64,7 @@ fn timed_out_witnesses_do_not_count() {
         check_forced_failover(evidence, request(&dead, FailoverBasis::ConnectionRefused))
     };
     let two_nodes = FailoverFacts { queried: 0, ..failover_facts(&[]) };
-    assert_eq!(check(&two_nodes), Ok(Some(())), "a two-node cluster should need no witness");
+    assert_eq!(check(&two_nodes), Ok(Checked::Proceed(())), "a two-node cluster should need no witness");
     let timed_out = FailoverFacts { queried: 2, ..failover_facts(&[]) };
     assert!(check(&timed_out).unwrap_err().starts_with("no other node responded"));
 }
@@ -79,7 +82,7 @@ fn connected_peer_overrides_user_declaration() {
                 candidate: facts(0, CANDIDATE),
                 ..failover_facts(&[(SUSPECTS_PRIMARY, None)])
             }),
-            Ok(Some(()))
+            Ok(Checked::Proceed(()))
         );
         assert!(
             check(&failover_facts(&[(SUSPECTS_PRIMARY, None), (SEES_PRIMARY_ALIVE, None)]))
@@ -144,7 +147,7 @@ fn promotes_only_in_sync_replica() {
             &FailoverFacts { candidate: promoted, ..valid },
             request(&dead, FailoverBasis::ConnectionRefused)
         ),
-        Ok(None)
+        Ok(Checked::AlreadyDone)
     );
 }
 
@@ -160,7 +163,10 @@ fn unreachable_primary_needs_majority_suspicion() {
             .unwrap_err()
             .starts_with("1 slot owners")
     );
-    assert_eq!(check(&failover_facts(&[(SUSPECTS_PRIMARY, None), (e_suspects, None)])), Ok(Some(())));
+    assert_eq!(
+        check(&failover_facts(&[(SUSPECTS_PRIMARY, None), (e_suspects, None)])),
+        Ok(Checked::Proceed(()))
+    );
     // A replica's suspicion does not count, and neither does a broken link without a failure flag.
     let replica: &[&str] = &["c3 slave:a", "a1 master,fail? 0-9"];
     assert!(
@@ -198,7 +204,7 @@ fn unreachable_host_needs_unanswered_pings() {
         ],
         ..failover_facts(&[])
     };
-    assert_eq!(check(&with_ping_ages([500; 4])), Ok(Some(())));
+    assert_eq!(check(&with_ping_ages([500; 4])), Ok(Checked::Proceed(())));
     assert!(
         check(&with_ping_ages([5, 500, 500, 500])).unwrap_err().contains("still responds to its replica b")
     );
@@ -223,7 +229,7 @@ fn validates_takeover_without_witnesses() {
             &alone,
             request(&dead, FailoverBasis::WithoutVotes(DeathEvidence::ContainerExited))
         ),
-        Ok(Some(()))
+        Ok(Checked::Proceed(()))
     );
     assert!(
         check_forced_failover(
@@ -236,15 +242,15 @@ fn validates_takeover_without_witnesses() {
     let empty = FailoverFacts { candidate: facts(0, &["b2 slave:a", "a1 master 0-9 !"]), ..alone };
     assert_eq!(
         check_forced_failover(&empty, request(&dead, FailoverBasis::WithoutData(DeathEvidence::Refused))),
-        Ok(Some(()))
+        Ok(Checked::Proceed(()))
     );
 }
 
 #[test]
 fn replicas_never_forget_lost_primary() {
     let dead = id('a');
-    assert_eq!(check_forget_lost_primary(&facts(9, SEES_LINK_DOWN), &dead), Ok(Some(())));
-    assert_eq!(check_forget_lost_primary(&facts(9, &["d4 master 10-19"]), &dead), Ok(None));
+    assert_eq!(check_forget_lost_primary(&facts(9, SEES_LINK_DOWN), &dead), Ok(Checked::Proceed(())));
+    assert_eq!(check_forget_lost_primary(&facts(9, &["d4 master 10-19"]), &dead), Ok(Checked::AlreadyDone));
     assert!(check_forget_lost_primary(&facts(9, SIBLING), &dead).unwrap_err().contains("may hold a copy"));
     assert!(check_forget_lost_primary(&facts(9, &["a1 master 0-9"]), &dead).is_err());
 }

@@ -1,7 +1,7 @@
 //! Precondition checks for the steps that start or finish a slot migration. A slot is *open* while it
 //! is in the `MIGRATING` or `IMPORTING` state.
 
-use super::NodeFacts;
+use super::{Checked, NodeFacts};
 use crate::model::{NodeId, Slots};
 use crate::valkey::protocol::{Direction, Flag};
 
@@ -9,12 +9,12 @@ use crate::valkey::protocol::{Direction, Flag};
 /// The target must know who owns them, or it replies `CLUSTERDOWN` to the source and to redirected
 /// clients (seen with Valkey 8.1.1, right after `CLUSTER MEET`).
 ///
-/// Returns the slots that the source still owns, or `None` if all have moved.
+/// Returns the slots that the source still owns.
 pub fn check_migrate_by_key(
     source: &NodeFacts,
     target: &NodeFacts,
     slots: &Slots,
-) -> Result<Option<Slots>, String> {
+) -> Result<Checked<Slots>, String> {
     if let Some(primary) = &source.own.primary {
         return Err(format!("it has become a replica of {primary}"));
     }
@@ -23,7 +23,7 @@ pub fn check_migrate_by_key(
     }
     let remaining = slots.minus(&target.own.slots);
     if remaining.is_empty() {
-        return Ok(None);
+        return Ok(Checked::AlreadyDone);
     }
     if !remaining.is_subset(&source.own.slots) {
         return Err(format!("it no longer owns slots {}", remaining.minus(&source.own.slots)));
@@ -38,7 +38,7 @@ pub fn check_migrate_by_key(
     if !unowned.is_empty() {
         return Err(format!("its target does not list an owner for slots {unowned} yet"));
     }
-    Ok(Some(remaining))
+    Ok(Checked::Proceed(remaining))
 }
 
 /// Checks that the slots' migration state may be cleared, meaning that no migration is still in progress: the
@@ -83,7 +83,7 @@ pub fn check_migrate_slots(
     source: &NodeFacts,
     target: &NodeFacts,
     slots: &Slots,
-) -> Result<Option<Slots>, String> {
+) -> Result<Checked<Slots>, String> {
     if !source.own.open_slots.is_empty() || !target.own.open_slots.is_empty() {
         return Err("one of the two nodes has open slots".to_owned());
     }

@@ -25,10 +25,13 @@ fn rejects_mismatched_node_id() {
 #[test]
 fn assigns_unowned_slots_to_empty_primaries() {
     let fresh = facts(0, &["a1 master"]);
-    assert_eq!(check_assign_slots(&fresh, &slots("0-9")), Ok(Some(slots("0-9"))));
+    assert_eq!(check_assign_slots(&fresh, &slots("0-9")), Ok(Checked::Proceed(slots("0-9"))));
     // An earlier pass has assigned some or all of the slots.
-    assert_eq!(check_assign_slots(&facts(0, &["a1 master 0-4"]), &slots("0-9")), Ok(Some(slots("5-9"))));
-    assert_eq!(check_assign_slots(&facts(7, &["a1 master 0-9"]), &slots("0-9")), Ok(None));
+    assert_eq!(
+        check_assign_slots(&facts(0, &["a1 master 0-4"]), &slots("0-9")),
+        Ok(Checked::Proceed(slots("5-9")))
+    );
+    assert_eq!(check_assign_slots(&facts(7, &["a1 master 0-9"]), &slots("0-9")), Ok(Checked::AlreadyDone));
     let rejection = |f: NodeFacts| check_assign_slots(&f, &slots("0-9")).unwrap_err();
     assert_eq!(rejection(facts(1, &["a1 master"])), "it holds 1 key, so it is not new");
     assert!(rejection(facts(0, &["a1 slave:b", "b2 master"])).starts_with("it has become a replica"));
@@ -40,9 +43,9 @@ fn assigns_unowned_slots_to_empty_primaries() {
 #[test]
 fn initial_epoch_requires_no_peers() {
     for version in VERSIONS {
-        assert_eq!(check_set_epoch(&recorded_facts(version, "nodes-alone", 0), 4), Ok(Some(4)));
+        assert_eq!(check_set_epoch(&recorded_facts(version, "nodes-alone", 0), 4), Ok(Checked::Proceed(4)));
         // The node that recorded `nodes-formed` already has epoch 1.
-        assert_eq!(check_set_epoch(&recorded_facts(version, "nodes-formed", 0), 1), Ok(None));
+        assert_eq!(check_set_epoch(&recorded_facts(version, "nodes-formed", 0), 1), Ok(Checked::AlreadyDone));
         assert_eq!(
             check_set_epoch(&recorded_facts(version, "nodes-formed", 0), 4),
             Err("it already has epoch 1".to_owned())
@@ -80,38 +83,41 @@ fn meet_rejects_separate_clusters() {
 fn meet_accepts_new_nodes_and_shared_peers() {
     let established = facts(5, &["a1 master 0-9", "b2 master 10-19"]);
     let fresh = facts(0, &["c3 master"]);
-    assert_eq!(check_meet(&established, &fresh, &no_ips()), Ok(Some(())));
-    assert_eq!(check_meet(&fresh, &established, &no_ips()), Ok(Some(())));
+    assert_eq!(check_meet(&established, &fresh, &no_ips()), Ok(Checked::Proceed(())));
+    assert_eq!(check_meet(&fresh, &established, &no_ips()), Ok(Checked::Proceed(())));
     // A node is not new if it holds keys or claims another node's slots.
     assert!(check_meet(&established, &facts(1, &["c3 master"]), &no_ips()).is_err());
     let conflict = check_meet(&established, &facts(0, &["c3 master 5-12"]), &no_ips()).unwrap_err();
     assert_eq!(conflict, "slots 5-12 would have two owners");
     assert_eq!(
         check_meet(&facts(0, &["a1 master 0-9"]), &facts(0, &["c3 master 10-19"]), &no_ips()),
-        Ok(Some(()))
+        Ok(Checked::Proceed(()))
     );
     // `c` and `d` list only each other. `c` counts as new only if `d` is a verified member and neither owns
     // slots.
     let (single_node, pair) = (facts(5, &["a1 master 0-9"]), facts(0, &["c3 master", "d4 master"]));
     assert!(check_meet(&single_node, &pair, &BTreeSet::from([ip(1), ip(3)])).is_err());
-    assert_eq!(check_meet(&single_node, &pair, &BTreeSet::from([ip(1), ip(3), ip(4)])), Ok(Some(())));
+    assert_eq!(
+        check_meet(&single_node, &pair, &BTreeSet::from([ip(1), ip(3), ip(4)])),
+        Ok(Checked::Proceed(()))
+    );
     let owner = facts(0, &["c3 master", "d4 master 10-19"]);
     assert!(check_meet(&single_node, &owner, &BTreeSet::from([ip(1), ip(3), ip(4)])).is_err());
     // Both nodes list `b` as a peer, so they are already in the same cluster.
     let other = facts(5, &["c3 slave:b", "b2 master 10-19"]);
-    assert_eq!(check_meet(&established, &other, &no_ips()), Ok(Some(())));
+    assert_eq!(check_meet(&established, &other, &no_ips()), Ok(Checked::Proceed(())));
     // One side lists the other already; then both do.
     let one_sided = facts(5, &["c3 master", "a1 master 0-9"]);
-    assert_eq!(check_meet(&established, &one_sided, &no_ips()), Ok(Some(())));
+    assert_eq!(check_meet(&established, &one_sided, &no_ips()), Ok(Checked::Proceed(())));
     let mutual = facts(5, &["a1 master 0-9", "c3 master"]);
-    assert_eq!(check_meet(&mutual, &one_sided, &no_ips()), Ok(None));
+    assert_eq!(check_meet(&mutual, &one_sided, &no_ips()), Ok(Checked::AlreadyDone));
 }
 
 #[test]
 fn meet_resumes_interrupted_formation() {
     let first_part = facts(0, &["a1 master 0-9", "b2 master"]);
     let second_part = facts(0, &["c3 master 10-19", "d4 slave:c"]);
-    assert_eq!(check_meet(&first_part, &second_part, &no_ips()), Ok(Some(())));
+    assert_eq!(check_meet(&first_part, &second_part, &no_ips()), Ok(Checked::Proceed(())));
     for other in [facts(1, &["c3 master 10-19", "d4 master"]), facts(0, &["c3 master", "d4 master 5-19"])] {
         let error = check_meet(&first_part, &other, &no_ips()).unwrap_err();
         assert!(error.contains("could merge two clusters"), "{error}");
@@ -122,12 +128,15 @@ fn meet_resumes_interrupted_formation() {
 fn meet_allows_handshakes_with_members() {
     let established = facts(5, &["a1 master 0-9", "b2 master 10-19"]);
     // c has just received `CLUSTER MEET` for b, whose address a lists.
-    assert_eq!(check_meet(&established, &facts(0, &["c3 master", "e2 handshake"]), &no_ips()), Ok(Some(())));
+    assert_eq!(
+        check_meet(&established, &facts(0, &["c3 master", "e2 handshake"]), &no_ips()),
+        Ok(Checked::Proceed(()))
+    );
     // `c` has a handshake with an address that `a` does not list, which is only allowed for a verified
     // member.
     let handshaking = facts(0, &["c3 master", "e9 handshake"]);
     assert!(check_meet(&established, &handshaking, &no_ips()).is_err());
-    assert_eq!(check_meet(&established, &handshaking, &BTreeSet::from([ip(9)])), Ok(Some(())));
+    assert_eq!(check_meet(&established, &handshaking, &BTreeSet::from([ip(9)])), Ok(Checked::Proceed(())));
     // A pending handshake does not count as a shared peer.
     let x = facts(5, &["a1 master 0-9", "e9 handshake"]);
     let y = facts(5, &["c3 master", "d4 master", "e9 handshake"]);
@@ -137,9 +146,9 @@ fn meet_allows_handshakes_with_members() {
 #[test]
 fn replicate_never_discards_slot_data() {
     let check = |f: &NodeFacts| check_replicate(f, &id('b'));
-    assert_eq!(check(&facts(0, &["a1 master", "b2 master 0-9"])), Ok(Some(())));
-    assert_eq!(check(&facts(9, &["a1 slave:b", "b2 master 0-9"])), Ok(None));
-    assert_eq!(check(&facts(9, &["a1 slave:c", "b2 master 0-9", "c3 master"])), Ok(Some(())));
+    assert_eq!(check(&facts(0, &["a1 master", "b2 master 0-9"])), Ok(Checked::Proceed(())));
+    assert_eq!(check(&facts(9, &["a1 slave:b", "b2 master 0-9"])), Ok(Checked::AlreadyDone));
+    assert_eq!(check(&facts(9, &["a1 slave:c", "b2 master 0-9", "c3 master"])), Ok(Checked::Proceed(())));
     let rejection = |f: NodeFacts| check(&f).unwrap_err();
     assert_eq!(rejection(facts(0, &["a1 master 5", "b2 master 0-4"])), "it owns slots 5");
     assert_eq!(rejection(facts(3, &["a1 master", "b2 master 0-9"])), "it is a primary and holds 3 keys");
@@ -156,16 +165,19 @@ fn forgets_slot_owner_only_in_empty_cluster() {
         check_forget(&with_failed_owner, &id('b'), false),
         Err("it lists that node as the owner of slots 5-9".to_owned())
     );
-    assert_eq!(check_forget(&with_failed_owner, &id('b'), true), Ok(Some(())));
-    assert_eq!(check_forget(&with_failed_owner, &id('c'), false), Ok(None));
-    assert_eq!(check_forget(&facts(5, &["a1 master", "b2 master,fail"]), &id('b'), false), Ok(Some(())));
+    assert_eq!(check_forget(&with_failed_owner, &id('b'), true), Ok(Checked::Proceed(())));
+    assert_eq!(check_forget(&with_failed_owner, &id('c'), false), Ok(Checked::AlreadyDone));
+    assert_eq!(
+        check_forget(&facts(5, &["a1 master", "b2 master,fail"]), &id('b'), false),
+        Ok(Checked::Proceed(()))
+    );
     let replica = facts(5, &["a1 slave:b", "b2 master,fail"]);
     assert_eq!(check_forget(&replica, &id('b'), true), Err("it still replicates from that node".to_owned()));
     assert!(check_forget(&replica, &id('a'), true).is_err());
     for version in VERSIONS {
         let view = recorded_facts(version, "nodes-failed-replica", 5);
         let dead = view.others.iter().find(|n| n.has_flag(Flag::Failed)).unwrap().id.clone();
-        assert_eq!(check_forget(&view, &dead, false), Ok(Some(())));
+        assert_eq!(check_forget(&view, &dead, false), Ok(Checked::Proceed(())));
     }
 }
 

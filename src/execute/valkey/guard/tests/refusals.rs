@@ -27,9 +27,15 @@ fn target_view() -> NodeFacts {
 fn migration_requires_mutually_known_primaries() {
     let migrating_slots = slots("0-4");
     let check = |a: &NodeFacts, b: &NodeFacts| check_migrate_by_key(a, b, &migrating_slots);
-    assert_eq!(check(&source_view(), &target_view()), Ok(Some(migrating_slots.clone())));
-    assert_eq!(check(&source_view(), &facts(5, &["b2 master 0-2", "a1 master 3-9"])), Ok(Some(slots("3-4"))));
-    assert_eq!(check(&source_view(), &facts(5, &["b2 master 0-4", "a1 master 5-9"])), Ok(None));
+    assert_eq!(check(&source_view(), &target_view()), Ok(Checked::Proceed(migrating_slots.clone())));
+    assert_eq!(
+        check(&source_view(), &facts(5, &["b2 master 0-2", "a1 master 3-9"])),
+        Ok(Checked::Proceed(slots("3-4")))
+    );
+    assert_eq!(
+        check(&source_view(), &facts(5, &["b2 master 0-4", "a1 master 5-9"])),
+        Ok(Checked::AlreadyDone)
+    );
     assert_rejected(
         check(&facts(5, &["a1 slave:b", "b2 master 0-9"]), &target_view()),
         "it has become a replica",
@@ -62,16 +68,16 @@ fn migration_target_must_know_slot_owner() {
         |peer_line| check_migrate_by_key(&source_view(), &facts(0, &["b2 master", peer_line]), &slots("0-4"));
     assert_rejected(check("a1 master"), "its target does not list an owner for slots 0-4 yet");
     assert_rejected(check("a1 master 0-2"), "its target does not list an owner for slots 3-4 yet");
-    assert_eq!(check("a1 master 0-9"), Ok(Some(slots("0-4"))));
+    assert_eq!(check("a1 master 0-9"), Ok(Checked::Proceed(slots("0-4"))));
 }
 
 #[test]
 fn replica_without_live_data_can_switch_primary() {
     let check = |f: &NodeFacts| check_replicate(f, &id('b'));
-    assert_eq!(check(&facts(0, &["a1 slave:c", "b2 master 0-4", "c3 master 5-9"])), Ok(Some(())));
+    assert_eq!(check(&facts(0, &["a1 slave:c", "b2 master 0-4", "c3 master 5-9"])), Ok(Checked::Proceed(())));
     assert_eq!(
         check(&facts(9, &["a1 slave:c", "b2 master 0-9"])),
-        Ok(Some(())),
+        Ok(Checked::Proceed(())),
         "a replica of a forgotten primary should be allowed to switch"
     );
     assert_rejected(check(&facts(9, &["a1 slave:c", "b2 master 0-4", "c3 master 5-9"])), "still owns slots");
@@ -81,7 +87,10 @@ fn replica_without_live_data_can_switch_primary() {
 fn meet_rejects_handshake_without_address() {
     let established = facts(5, &["a1 master 0-9", "b2 master 10-19", "d4 master 20-29"]);
     let no_ips = BTreeSet::new();
-    assert_eq!(check_meet(&established, &facts(0, &["c3 master", "e2 handshake"]), &no_ips), Ok(Some(())));
+    assert_eq!(
+        check_meet(&established, &facts(0, &["c3 master", "e2 handshake"]), &no_ips),
+        Ok(Checked::Proceed(()))
+    );
     let mut without_address = facts(0, &["c3 master", "e2 handshake"]);
     without_address.others[0].ip = None;
     assert_rejected(check_meet(&established, &without_address, &no_ips), "could merge two clusters");
@@ -92,7 +101,7 @@ fn atomic_migration_rejects_open_slots() {
     let migrating_slots = slots("0-4");
     assert_eq!(
         check_migrate_slots(&source_view(), &target_view(), &migrating_slots),
-        Ok(Some(migrating_slots.clone()))
+        Ok(Checked::Proceed(migrating_slots.clone()))
     );
     assert_rejected(
         check_migrate_slots(

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use valkey_cluster_operator::execute::valkey::failover_guard::{AddressOwner, FailoverFacts};
-use valkey_cluster_operator::execute::valkey::guard::{self, NodeFacts};
+use valkey_cluster_operator::execute::valkey::guard::{self, Checked, NodeFacts};
 use valkey_cluster_operator::model::step::DeletionPrecondition;
 use valkey_cluster_operator::model::{NodeId, Phase, PodName, PodUid, Shard, Target};
 use valkey_cluster_operator::valkey::protocol::{Direction, Flag, NodeLine, OpenSlot};
@@ -40,8 +40,8 @@ impl World {
         let (mut addresses, mut refused) = (Vec::new(), None);
         for (peer, facts) in peer_facts {
             match facts.and_then(|f| guard::check_meet(&own, &f, &verified_ips)) {
-                Ok(Some(())) => addresses.push(peer.ip),
-                Ok(None) => {}
+                Ok(Checked::Proceed(())) => addresses.push(peer.ip),
+                Ok(Checked::AlreadyDone) => {}
                 Err(why) => refused = refused.or(Some(why)),
             }
         }
@@ -87,7 +87,7 @@ impl World {
         let all_empty = node_facts.iter().all(|f| f.as_ref().is_ok_and(|f| f.keys == 0));
         let mut forgetting = Vec::new();
         for facts in node_facts.into_iter().flatten() {
-            if guard::check_forget(&facts, id, all_empty)?.is_none() {
+            if guard::check_forget(&facts, id, all_empty)? == Checked::AlreadyDone {
                 continue;
             }
             let listed_ip = facts.others.iter().find(|n| n.id == *id).and_then(|n| n.ip);

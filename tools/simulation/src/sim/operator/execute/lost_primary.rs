@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use valkey_cluster_operator::execute::valkey::failover_guard::{self, FailoverRequest};
 use valkey_cluster_operator::execute::valkey::guard;
+use valkey_cluster_operator::execute::valkey::guard::Checked;
 use valkey_cluster_operator::model::node::{NODENAME, RELEASED_PREFIX};
 use valkey_cluster_operator::model::step::{DeathEvidence, FailoverBasis};
 use valkey_cluster_operator::model::{NodeId, NodeStep, Slots, Target};
@@ -19,9 +20,8 @@ impl World {
         let NodeStep::ForceFailover { on, dead, at, by, offset, witnesses } = step else { return Ok(()) };
         let failover_facts = self.failover_facts(on, witnesses, *at, dead).map_err(StepError::Stale)?;
         let request = FailoverRequest { dead, by: *by, offset: *offset };
-        if failover_guard::check_forced_failover(&failover_facts, request)
-            .map_err(StepError::Stale)?
-            .is_none()
+        if failover_guard::check_forced_failover(&failover_facts, request).map_err(StepError::Stale)?
+            == Checked::AlreadyDone
         {
             return Ok(());
         }
@@ -80,7 +80,9 @@ impl World {
         let mut pending = Vec::new();
         for target in targets {
             let facts = self.verified_facts(target).map_err(StepError::Stale)?;
-            if failover_guard::check_forget_lost_primary(&facts, id).map_err(StepError::Stale)?.is_some() {
+            if failover_guard::check_forget_lost_primary(&facts, id).map_err(StepError::Stale)?
+                != Checked::AlreadyDone
+            {
                 pending.push(facts.own.id);
             }
         }

@@ -6,6 +6,7 @@ mod in_sync;
 mod lost_primary;
 
 use rand::Rng;
+use valkey_cluster_operator::execute::valkey::guard::Checked;
 use valkey_cluster_operator::execute::valkey::{failover_guard, guard};
 use valkey_cluster_operator::model::acl::encode_refusal;
 use valkey_cluster_operator::model::memory_pressure::defrag::ACTIVE_DEFRAG;
@@ -85,7 +86,7 @@ impl World {
                 let (source, target) =
                     (self.verified_facts(on).map_err(stale)?, self.verified_facts(to).map_err(stale)?);
                 let verdict = guard::check_migrate_slots(&source, &target, slots);
-                if let Some(remaining) = verdict.map_err(StepError::Stale)? {
+                if let Checked::Proceed(remaining) = verdict.map_err(StepError::Stale)? {
                     let (now, rng) = (self.now, &mut self.rng);
                     self.valkey
                         .migrate_slots(&on.node, &to.node, &remaining, now, rng)
@@ -96,7 +97,7 @@ impl World {
                 let (source, target) =
                     (self.verified_facts(on).map_err(stale)?, self.verified_facts(to).map_err(stale)?);
                 let verdict = guard::check_migrate_by_key(&source, &target, slots);
-                if let Some(remaining) = verdict.map_err(StepError::Stale)? {
+                if let Checked::Proceed(remaining) = verdict.map_err(StepError::Stale)? {
                     let (now, rng) = (self.now, &mut self.rng);
                     self.valkey
                         .migrate_by_key(&on.node, &to.node, &remaining, true, now, rng)
@@ -106,7 +107,7 @@ impl World {
             NodeStep::RollBackSlots { on, to, slots, .. } => {
                 let (source, target) =
                     (self.verified_facts(on).map_err(stale)?, self.verified_facts(to).map_err(stale)?);
-                if let Some(remaining) =
+                if let Checked::Proceed(remaining) =
                     guard::check_migrate_by_key(&source, &target, slots).map_err(stale)?
                 {
                     self.valkey.roll_back(&on.node, &to.node, &remaining).map_err(StepError::Failed)?;
@@ -162,7 +163,9 @@ impl World {
             NodeStep::AssignSlots { on, slots } => self.assign_slots(on, slots)?,
             NodeStep::SetEpoch { on, epoch } => {
                 let facts = self.verified_facts(on).map_err(stale)?;
-                if let Some(epoch) = guard::check_set_epoch(&facts, *epoch).map_err(StepError::Stale)? {
+                if let Checked::Proceed(epoch) =
+                    guard::check_set_epoch(&facts, *epoch).map_err(StepError::Stale)?
+                {
                     self.valkey.set_config_epoch(&on.node, epoch).map_err(StepError::Failed)?;
                 }
             }
@@ -197,7 +200,8 @@ impl World {
             NodeStep::Meet { on, with } => self.meet_peers(on, with)?,
             NodeStep::Replicate { on, primary } => {
                 let facts = self.verified_facts(on).map_err(stale)?;
-                if guard::check_replicate(&facts, primary).map_err(StepError::Stale)?.is_some() {
+                if guard::check_replicate(&facts, primary).map_err(StepError::Stale)? != Checked::AlreadyDone
+                {
                     if facts.keys == 0 {
                         self.valkey
                             .config_set(&on.node, SERVE_STALE_DATA, "no")
@@ -312,8 +316,8 @@ impl World {
         let facts = self.verified_facts(on).map_err(StepError::Stale)?;
         self.record_formation_restart(slots);
         match guard::check_assign_slots(&facts, slots).map_err(StepError::Stale)? {
-            Some(missing) => self.valkey.add_slots(&on.node, &missing).map_err(StepError::Stale),
-            None => Ok(()),
+            Checked::Proceed(missing) => self.valkey.add_slots(&on.node, &missing).map_err(StepError::Stale),
+            Checked::AlreadyDone => Ok(()),
         }
     }
 
