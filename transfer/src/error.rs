@@ -7,6 +7,8 @@ use valkey_cluster_core::model::transfer::EncodedLayout;
 use valkey_cluster_core::protocol::error::ValkeyError;
 use valkey_cluster_core::protocol::rdb::{RdbError, unknown_release_warning};
 
+use crate::error_reply::ErrorReply;
+
 /// Delays between attempts. Their sum is longer than a failover election.
 const RETRY_DELAYS: [Duration; 3] = [Duration::from_secs(1), Duration::from_secs(2), Duration::from_secs(4)];
 
@@ -16,9 +18,19 @@ pub enum Error {
     /// A transient error, such as a failover during the transfer. A retry may succeed.
     #[error("{0}")]
     Interrupted(String),
-    /// A permanent error. Retrying in this Pod would fail in the same way.
+    /// A permanent error without a more specific variant. Retrying in this Pod would fail in the same way.
     #[error("{0}")]
     Refused(String),
+    /// A permanent error that a server has replied with.
+    #[error("{message}")]
+    Rejected {
+        /// The kind of reply.
+        reply: ErrorReply,
+        /// The server's address.
+        server: String,
+        /// The address and the reply, with any context.
+        message: String,
+    },
     /// A journal segment is encrypted with a key that this Pod does not have.
     #[error("{0}")]
     UnknownKey(String),
@@ -38,6 +50,16 @@ pub enum Error {
 pub type Result<T> = std::result::Result<T, Error>;
 
 impl Error {
+    /// Whether the error is [`Self::Refused`] or [`Self::Rejected`].
+    pub(crate) fn is_refusal(&self) -> bool {
+        matches!(self, Self::Refused(_) | Self::Rejected { .. })
+    }
+
+    /// Returns the kind of reply, if a server has rejected a command.
+    pub(crate) fn reply(&self) -> Option<ErrorReply> {
+        if let Self::Rejected { reply, .. } = self { Some(*reply) } else { None }
+    }
+
     /// Prefixes the error message with `context`.
     pub(crate) fn with_context(self, context: impl std::fmt::Display) -> Self {
         self.map_message(|why| format!("{context}: {why}"))
@@ -56,6 +78,9 @@ impl Error {
         match self {
             Self::Interrupted(why) => Self::Interrupted(reword(why)),
             Self::Refused(why) => Self::Refused(reword(why)),
+            Self::Rejected { reply, server, message } => {
+                Self::Rejected { reply, server, message: reword(message) }
+            }
             Self::Unreachable(why) => Self::Unreachable(reword(why)),
             Self::UnknownKey(why) => Self::UnknownKey(reword(why)),
             Self::Damaged(why) => Self::Damaged(reword(why)),

@@ -18,6 +18,7 @@ pub mod archive;
 mod backup;
 mod capacity;
 mod error;
+mod error_reply;
 mod import;
 mod journal;
 mod load;
@@ -34,6 +35,7 @@ mod verify;
 
 pub use backup::back_up;
 pub use error::{Error, Result};
+pub use error_reply::ErrorReply;
 pub use import::{FollowState, ImportedServer, import};
 pub use journal::{Environment, record_journal};
 pub use mounts::Mounts;

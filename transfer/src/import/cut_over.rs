@@ -174,7 +174,7 @@ impl<'a> CutOver<'a> {
         });
         let sample = match sample {
             Ok(sample) => sample,
-            Err(Error::Interrupted(why) | Error::Refused(why)) => {
+            Err(Error::Interrupted(why) | Error::Refused(why) | Error::Rejected { message: why, .. }) => {
                 return Ok(CheckResults {
                     comparison: None,
                     failed_check: problem.or(Some(format!("values cannot be compared ({why})"))),

@@ -165,8 +165,8 @@ fn open_links(sources: &Sources<'_>, is_following: bool) -> Result<Vec<ForkedSou
             .and_then(|()| read_full_resync(&mut link, FORK_TIMEOUT));
         match position {
             Ok(position) => Ok((link, position)),
-            Err(Error::Refused(why)) => Err(Error::Refused(format!(
-                "the source does not allow replication ({why}); allow PSYNC and REPLCONF, or export RDB \
+            Err(error) if error.is_refusal() => Err(Error::Refused(format!(
+                "the source does not allow replication ({error}); allow PSYNC and REPLCONF, or export RDB \
                  files and load them with spec.restore.rdb"
             ))),
             Err(error) => Err(error),

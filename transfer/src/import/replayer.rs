@@ -125,7 +125,7 @@ impl Replayer<'_> {
                 None => return Ok(()),
             },
             Ok(_) => "do not send it while the import is following the source".to_owned(),
-            Err(Error::Refused(_)) => {
+            Err(error) if error.is_refusal() => {
                 format!("{EXCLUDE_HINT} and grant the source user the +command permission")
             }
             Err(error) => return Err(error),

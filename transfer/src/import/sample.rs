@@ -10,8 +10,9 @@ use valkey_cluster_core::model::slots::slot_of;
 
 use super::sources::{Source, Sources};
 use crate::error::{Error, Result};
+use crate::error_reply::ErrorReply;
 use crate::load::{Targets, Writer};
-use crate::node::{Connection, Value, error_replies};
+use crate::node::{Connection, Value};
 
 /// Total number of keys to sample across all sources.
 const SAMPLE_SIZE: usize = 1000;
@@ -75,7 +76,9 @@ impl<'a> Sampler<'a> {
                 self.compare_all(&mut server, within_budget.map(|(_, key)| key), &mut sample)
             });
             match result {
-                Err(Error::Refused(why)) if error_replies::is_denied_by(&source.address, &why) => {
+                Err(Error::Rejected { reply: ErrorReply::Denied, server, .. })
+                    if server == source.address =>
+                {
                     sample.is_forbidden = true;
                 }
                 other => other?,
@@ -179,7 +182,7 @@ impl<'a> Sampler<'a> {
 /// database 0, which is the default.
 fn select(server: &mut Connection, database: u64) -> Result<()> {
     match server.call(&["SELECT", &database.to_string()]) {
-        Err(Error::Refused(_)) if database == 0 => Ok(()),
+        Err(error) if error.is_refusal() && database == 0 => Ok(()),
         selected => selected.map(drop),
     }
 }

@@ -49,7 +49,7 @@ impl<'a> Sentinel<'a> {
                     return Ok(Some(Self { address, access, name }));
                 }
                 Ok((_, false)) => return Ok(None),
-                Err(Error::Refused(_)) => {}
+                Err(error) if error.is_refusal() => {}
                 Err(error) => return Err(error),
             }
         }

@@ -6,7 +6,7 @@ use valkey_cluster_core::model::transfer::Findings;
 
 use super::server::QUERY_TIMEOUT;
 use super::sources::{MAX_PARALLEL, Source, Sources};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::node::ReusableConnection;
 use crate::parallel::map_parallel;
 
@@ -81,11 +81,7 @@ impl MonitoredSource<'_> {
             }
             Ok(info) => info,
             Err(error) => {
-                let complaint = if matches!(error, Error::Refused(_)) {
-                    "rejects the import"
-                } else {
-                    "is not responding"
-                };
+                let complaint = if error.is_refusal() { "rejects the import" } else { "is not responding" };
                 let problem = Some(format!("the source {complaint} ({error})"));
                 return ObservedSource { state: None, problem, shutting_down_for: None };
             }

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use valkey_cluster_core::protocol::writes::Args;
 
 use crate::error::{Error, Result};
-use crate::node::{Access, IO_TIMEOUT, ReusableConnection, Value, error_replies};
+use crate::error_reply::ErrorReply;
+use crate::node::{Access, IO_TIMEOUT, ReusableConnection, Value};
 
 /// A command's key positions, according to `COMMAND INFO`.
 #[derive(Clone, Copy)]
@@ -48,7 +49,7 @@ impl<'a> CommandKeys<'a> {
             }
             KeyLayout::BySubcommand | KeyLayout::ByArguments => match self.query_keys(args) {
                 Ok(keys) => Ok(Some(keys)),
-                Err(Error::Refused(why)) if error_replies::is_keyless_command(&why) => Ok(Some(Vec::new())),
+                Err(Error::Rejected { reply: ErrorReply::KeylessCommand, .. }) => Ok(Some(Vec::new())),
                 Err(error) => Err(error.with_context(name.escape_ascii())),
             },
         }
@@ -68,7 +69,7 @@ impl<'a> CommandKeys<'a> {
             match self.keys_of(&marked) {
                 Ok(Some(marked_keys)) if marked_keys.contains(&KEY_MARKER) => positions.push(index),
                 // The argument was an option or a number.
-                Ok(_) | Err(Error::Refused(_)) => {}
+                Ok(_) | Err(Error::Refused(_) | Error::Rejected { .. }) => {}
                 Err(error) => return Err(error),
             }
         }

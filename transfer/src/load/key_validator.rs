@@ -14,7 +14,7 @@ use valkey_cluster_core::protocol::rdb::{Key, Reader, first_release_with, is_emp
 use super::modules::SourceModules;
 use super::targets::Targets;
 use crate::error::{Error, Result};
-use crate::node::error_replies;
+use crate::error_reply::ErrorReply;
 use crate::parallel::locked;
 
 /// Maximum total length of the key lists in bytes, so that the error fits into the Pod's termination
@@ -102,17 +102,17 @@ impl<'a> KeyValidator<'a> {
 
     /// Appends a workaround to an error about a rejected value or command.
     pub(crate) fn with_remedy(error: Error) -> Error {
-        match error {
-            Error::Refused(why) if error_replies::is_bad_payload(&why) => Error::Refused(format!(
-                "{why}; Valkey considers the value damaged, or its module uses a different format, so \
+        match error.reply() {
+            Some(ErrorReply::BadPayload) => Error::Refused(format!(
+                "{error}; Valkey considers the value damaged, or its module uses a different format, so \
                  rewrite it at the source or list the key in spec.restore.excludeKeys"
             )),
-            Error::Refused(why) if error_replies::is_unsupported_form(&why) => Error::Refused(format!(
+            Some(ErrorReply::UnsupportedForm) => Error::Refused(format!(
                 "{}; a cluster running spec.image does not accept this form of the command, so change the \
                  application, or list its keys in spec.restore.excludeKeys",
-                why.trim_end_matches('.')
+                error.to_string().trim_end_matches('.')
             )),
-            other => other,
+            _ => error,
         }
     }
 }

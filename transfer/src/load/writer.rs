@@ -6,7 +6,8 @@ use valkey_cluster_core::protocol::rdb::quoted_key;
 
 use super::targets::{Target, Targets, missing_database, wait_for_replicas};
 use crate::error::{Error, Result};
-use crate::node::{Connection, Value, error_replies, read_command, write_command};
+use crate::error_reply::ErrorReply;
+use crate::node::{Connection, Value, read_command, write_command};
 use crate::parallel::locked;
 
 /// Total batch size across all primaries, in bytes.
@@ -303,17 +304,17 @@ impl Pipeline {
     /// Adds the command and a remedy to an error.
     fn with_command_and_remedy(&self, error: Error, args: &[impl AsRef<[u8]>]) -> Error {
         match (error.with_context(describe_command(args)), &self.last_large_command) {
-            (Error::Refused(why), _) if error_replies::is_out_of_memory(&why) => {
+            (Error::Rejected { reply: ErrorReply::OutOfMemory, message: why, .. }, _) => {
                 // Do not suggest more shards. Some slots need more memory than estimated, and a new layout,
                 // based on the same estimate, might still put them on one shard.
                 Error::Refused(format!(
                     "{why}; raise spec.resources.limits.memory, and maxmemory if spec.config sets it"
                 ))
             }
-            (Error::Refused(why), _) if error_replies::is_unknown_database(&why) => Error::Refused(format!(
-                "{why}; use Valkey 9.0 or newer, and raise cluster-databases in spec.config"
-            )),
-            (Error::Refused(why), _) if error_replies::is_existing_key(&why) => Error::Refused(format!(
+            (Error::Rejected { reply: ErrorReply::UnknownDatabase, message: why, .. }, _) => Error::Refused(
+                format!("{why}; use Valkey 9.0 or newer, and raise cluster-databases in spec.config"),
+            ),
+            (Error::Rejected { reply: ErrorReply::ExistingKey, .. }, _) => Error::Refused(format!(
                 "the key {} is in more than one file or database; load only one of them, or list the key in \
                  spec.restore.excludeKeys",
                 quoted_key(args.get(1).map_or(&[], AsRef::as_ref))

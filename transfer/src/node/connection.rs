@@ -14,8 +14,8 @@ use valkey_cluster_core::protocol::resp::{self, Value};
 use valkey_cluster_core::resources::system_users::{BACKUP_USER, JOURNAL_USER};
 use valkey_cluster_socket::{BlockingSocket, SocketHandle};
 
-use super::error_replies;
 use crate::error::{Error, Result};
+use crate::error_reply::ErrorReply;
 
 /// Connect timeout.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -186,12 +186,12 @@ impl Connection {
 
     /// Converts an error reply to a transient or permanent error.
     pub(crate) fn refusal(&self, reply: &str) -> Error {
-        let message = error_replies::with_address(
-            &self.address,
-            &reply.chars().take(MAX_ERROR_CHARS).collect::<String>(),
-        );
-        let is_transient = TRANSIENT_CODES.contains(&reply.split(' ').next().unwrap_or_default());
-        if is_transient { Error::Interrupted(message) } else { Error::Refused(message) }
+        let server = self.address.clone();
+        let message = format!("{server}: {}", reply.chars().take(MAX_ERROR_CHARS).collect::<String>());
+        if TRANSIENT_CODES.contains(&reply.split(' ').next().unwrap_or_default()) {
+            return Error::Interrupted(message);
+        }
+        Error::Rejected { reply: ErrorReply::of(reply), server, message }
     }
 
     /// Adds the server's address to an error.

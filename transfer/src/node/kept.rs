@@ -31,9 +31,9 @@ impl<'a> ReusableConnection<'a> {
         self.cached = None;
         let mut connection = Connection::open_with_timeout(self.address, self.access, self.timeout)?;
         let result = query(&mut connection);
-        // Keep the connection only after a success or an error reply (`Refused`). After a timeout, for
+        // Keep the connection only after a success or an error reply. After a timeout, for
         // example, a late reply could be mistaken for the next query's reply.
-        if matches!(result, Ok(_) | Err(Error::Refused(_))) {
+        if result.as_ref().err().is_none_or(Error::is_refusal) {
             self.cached = Some(connection);
         }
         result

@@ -1,7 +1,6 @@
 //! Talks to Valkey and Redis servers: connections, cluster topology and the replication handshake.
 
 mod connection;
-pub(crate) mod error_replies;
 mod kept;
 mod snapshot;
 mod topology;

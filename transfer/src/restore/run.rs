@@ -240,7 +240,7 @@ impl RestoreRun<'_> {
             |(name, value): &(&String, &String)| self.task.module_limits.get(*name) != Some(value);
         let settings = self.manifest.module_settings.iter().filter(differs_from_cluster);
         let settings: Vec<String> = settings.map(|(name, value)| format!("{name}: {value}")).collect();
-        if settings.is_empty() || !matches!(error, Error::Refused(_) | Error::UnknownKey(_)) {
+        if settings.is_empty() || !(error.is_refusal() || matches!(error, Error::UnknownKey(_))) {
             return error;
         }
         let advice = format!(
