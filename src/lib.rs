@@ -1,5 +1,7 @@
 //! Kubernetes operator that runs Valkey Cluster on bare Pods.
 //!
+//! `docs/reference/glossary.md` defines the terms that the comments use, such as fence, fork guard and prestart.
+//!
 //! Only the [`api`] module is a stable public interface. The rest of the library is internal to the
 //! operator.
 //!

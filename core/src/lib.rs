@@ -5,6 +5,8 @@
 //! produces the same [`model::Plan`]. The `valkey-cluster-operator` crate collects the snapshot and
 //! executes the plan. See its top-level documentation for an overview of all modules.
 //!
+//! `docs/reference/glossary.md` defines the terms that the comments use, such as fence, fork guard and prestart.
+//!
 //! Only the [`api`] module is a stable public interface.
 
 pub mod api;

@@ -3,9 +3,10 @@
 //! In `Safe` failover mode, the fence is a permanent `min-replicas-to-write` setting, recorded in the [in-sync
 //! set](super::in_sync).
 //!
-//! In `Fast` mode, the operator's leader *arms* the fence by queueing commands that set `min-replicas-to-write` on
-//! a blocked connection, and keeps replacing them before they run. If they do run, the fence *trips*, which stops
-//! writes only if the replicas are unreachable too. See `docs/contribute/design/fencing.md`.
+//! In `Fast` mode, the operator's leader *arms* the fence by queueing commands that set `min-replicas-to-write` on a
+//! blocked connection, and keeps *renewing* it by replacing that connection before they run. If they do run, the fence
+//! *trips*, which stops writes only if the replicas are unreachable too. It stays tripped until the setting is *reset*.
+//! Closing the connection discards the commands, which *disarms* the fence. See `docs/contribute/design/fencing.md`.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,9 @@
 //! Load-based rebalancing: the settings, the measured load, and the target layout recorded in the
 //! status.
 //!
-//! Measurements never move slots directly. They produce a recorded layout that the planner then
-//! follows, so a rebalancing round survives operator restarts and failovers.
+//! A *rebalancing round* is one planned set of slot moves that evens out the load. Measurements never move slots
+//! directly. They produce a recorded layout that the planner then follows, so a round survives operator restarts and
+//! failovers.
 
 mod facts;
 mod load;
