@@ -1,5 +1,5 @@
-//! Full syncs: what a primary reports about them, their history across reconciliations, and the state
-//! of the fork guard that throttles writes while they run.
+//! Full syncs: what a primary reports about them, their history across reconciliations, and the state of their fork
+//! guard.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

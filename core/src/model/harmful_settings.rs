@@ -8,8 +8,7 @@ use super::valkey_config::{BUFFER_LIMITS, CLIENT_MEMORY};
 /// The minimum connection buffer limit, in bytes. It fits the `CLUSTER NODES` reply of the largest
 /// supported cluster.
 const SMALLEST_BUFFER: u64 = 1 << 20;
-/// The number of connections to reserve on a node for two operator Pods, a fence, a backup, and the guard that
-/// throttles writes during a fork.
+/// The number of connections to reserve on a node for two operator Pods, a fence, a backup, and a fork guard.
 const OWN_CONNECTIONS: usize = 12;
 /// The lowest `repl-timeout` in seconds. A primary pings its replicas every 2 s.
 const SHORTEST_REPLICATION_TIMEOUT_S: u64 = 3;

@@ -95,8 +95,7 @@ pub struct ObservationHistory {
     pub repeats: Repeats,
     /// Workers that a member could not move to because its Pod was not scheduled there.
     pub refused_workers: BTreeMap<WorkerName, RefusedWorker>,
-    /// When a prestarted Pod (a replacement created before its member's turn to be replaced) was last rejected,
-    /// unschedulable, or terminated before entering service.
+    /// When a prestarted Pod was last rejected, unschedulable, or terminated before entering service.
     pub prestart_failed_at: Option<Moment>,
     /// The latest series of quota rejections for member Pods.
     pub quota_refusals: Option<QuotaRefusals>,

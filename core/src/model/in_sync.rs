@@ -1,9 +1,8 @@
 //! The in-sync set of a shard: the members that may be promoted, as recorded in `status.inSync`.
 //!
-//! A *fence* is a node's `min-replicas-to-write` setting. The nodes' actual fences must always be at least as
-//! strict as the recorded ones. A change therefore first raises fences, then updates the status (unless someone
-//! else has written it since it was read), and finally lowers fences. The change can safely be interrupted after
-//! any step. See `docs/contribute/design/in-sync.md`.
+//! The nodes' actual [fences](super::fence) must always be at least as strict as the recorded ones. A change therefore
+//! first raises fences, then updates the status (unless someone else has written it since it was read), and finally
+//! lowers fences. The change can safely be interrupted after any step. See `docs/contribute/design/in-sync.md`.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

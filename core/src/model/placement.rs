@@ -17,8 +17,7 @@ pub struct PlacementConstraints {
     pub zone: Option<Zone>,
     /// The member that the Pod replaces, if the Pod is created only to relocate that member to another worker.
     pub replaces: Option<PodUid>,
-    /// Whether the Pod is a replacement that is started early on spare capacity, before its member's turn to be
-    /// replaced.
+    /// Whether the Pod is prestarted on spare capacity.
     pub prestarted: bool,
 }
 

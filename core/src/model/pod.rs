@@ -210,7 +210,7 @@ pub struct PodPlacement {
     pub has_anti_affinity_label: bool,
     /// The member that the Pod replaces, if the Pod was created only to relocate that member to another worker.
     pub replaces: Option<PodUid>,
-    /// Whether the Pod is a replacement that was created early, before its member's turn to be replaced.
+    /// Whether the Pod is prestarted.
     pub prestarted: bool,
 }
 

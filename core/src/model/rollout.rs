@@ -1,6 +1,5 @@
-//! The exceptions to a rolling update: shards that keep the earlier image during a canary update
-//! (`spec.canaryShards`), and Pods that are resized in place. A *revision* is a hash of the template that a Pod was
-//! created from or resized to.
+//! The exceptions to a rolling update: shards that keep the earlier image during a canary update (`spec.canaryShards`),
+//! and Pods that are resized in place. A resize also updates the Pod's revision.
 
 use std::collections::BTreeMap;
 

@@ -136,7 +136,7 @@ impl KubernetesState {
         self.services.iter().filter_map(|(target, state)| Some((*target, state.present()?.route.as_ref()?)))
     }
 
-    /// Whether any Service acts as a stable address: a Service IP that a node announces instead of its Pod IP.
+    /// Whether any Service acts as a stable address.
     pub fn has_stable_addresses(&self) -> bool {
         self.routes().any(|(target, _)| target != ServiceTarget::Primary)
     }
@@ -241,8 +241,8 @@ pub struct RecordedState {
     pub nodes: BTreeMap<NodeId, NodeLocation>,
     /// The shards that are closed to clients until their data is restored (`status.restore`).
     pub restore: Option<RestoreRecord>,
-    /// The last rewind, which restores the running cluster to an earlier time (`status.rewind`). Read it through
-    /// [`Snapshot::rewind`], because the status may have been copied from another cluster.
+    /// The last rewind (`status.rewind`). Read it through [`Snapshot::rewind`], because the status may have been copied
+    /// from another cluster.
     pub rewind: Option<RewindRecord>,
     /// Whether any shard has ever been restored and reopened (`status.lastRestore`).
     pub was_restored: bool,
@@ -267,7 +267,7 @@ pub struct UserRequests {
     pub backup: Option<String>,
     /// Value of the annotation that requests the verification of a backup.
     pub verification: Option<String>,
-    /// Value of the annotation that requests a rewind, which restores the running cluster to an earlier time.
+    /// Value of the annotation that requests a rewind.
     pub rewind: Option<String>,
     /// Value of the annotation that requests new generated passwords; empty if there is none.
     pub password_rotation: String,

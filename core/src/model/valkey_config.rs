@@ -133,9 +133,8 @@ pub const POSTPONE_SYNCS: &str = "2147483647";
 /// limit, the operator uses it only to mark its own write pauses: it is either 0 (disabled) or [`GUARD_MARKER_VALUE`].
 pub const GUARD_MARKER_SETTING: &str = "repl-diskless-sync-max-replicas";
 
-/// The [`GUARD_MARKER_SETTING`] value while a fork guard, which protects a forking node from running out of memory, has
-/// paused the node's writes. It is too high to be reached, so it behaves like 0. It tells the next operator process
-/// that it may lift the pause.
+/// The [`GUARD_MARKER_SETTING`] value while a fork guard has paused the node's writes. It is too high to be reached, so
+/// it behaves like 0. It tells the next operator process that it may lift the pause.
 pub const GUARD_MARKER_VALUE: &str = "2147483647";
 
 /// Whether a node's settings contain `GUARD_MARKER_VALUE`, which marks a write pause as the operator's own.

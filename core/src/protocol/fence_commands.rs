@@ -1,6 +1,6 @@
-//! The commands that arm a [fence](crate::model::fence), which makes an isolated primary reject writes. A `CONFIG
-//! SET` is queued behind a blocking command, and runs (*trips* the fence) unless the connection is closed first.
-//! Valkey discards the queued commands in that case (measured on Valkey 8.0.1, 8.1.1 and 9.1.2).
+//! The commands that arm a [fence](crate::model::fence). A `CONFIG SET` is queued behind a blocking command, and runs
+//! unless the connection is closed first. Valkey discards the queued commands in that case (measured on Valkey 8.0.1,
+//! 8.1.1 and 9.1.2).
 
 use super::guard_commands::{Pipeline, pipeline, switch_key_in, wait};
 use crate::model::Slots;

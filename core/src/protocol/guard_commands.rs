@@ -1,5 +1,5 @@
-//! Valkey commands and `INFO` readings for the [fork guard](crate::model::fork_guard), which throttles
-//! writes while a node forks. Verified on Valkey 8.0.1, 8.1.1 and 9.1.2.
+//! Valkey commands and `INFO` readings for the [fork guard](crate::model::fork_guard). Verified on Valkey 8.0.1, 8.1.1
+//! and 9.1.2.
 
 use super::Info;
 use crate::model::fork_guard::{CHILD_EXIT_MS, Owner, Reading};

@@ -1,8 +1,7 @@
 //! Updates the history of addresses and client connections.
 //!
-//! A Service's *route* is the member that it selects. The *primary Service* selects the primary of a single-shard
-//! cluster. Established connections survive a route change, so the history also tracks which nodes may still have
-//! such clients.
+//! A Service's *route* is the member that it selects. Established connections survive a route change, so the history
+//! also tracks which nodes may still have such clients.
 
 use std::collections::BTreeMap;
 
@@ -111,8 +110,7 @@ fn record_announcements(history: &mut ClientHistory, s: &Snapshot) {
         if known.is_some_and(|known| known.ip == ip && known.endpoint == endpoint) {
             continue;
         }
-        // If a node is already in service (its readiness gate is true) when this process first sees it, assume that
-        // its address is not new.
+        // If a node is already in service when this process first sees it, assume that its address is not new.
         let is_unchanged = known.is_none() && pod.gate == Some(true);
         let since = (s.recorded.formation_complete && !is_unchanged).then_some(s.now);
         history.announced.insert(node.id.clone(), Announcement { ip, endpoint, since });

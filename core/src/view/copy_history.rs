@@ -83,8 +83,7 @@ fn record_sync_attempts(history: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapsh
     for (pod, node) in nodes.values() {
         if node.slots().is_empty() {
             history.attempts.remove(&node.id);
-            // Skip nodes that have not joined yet, such as replacements created ahead of their turn. They cannot
-            // request a sync.
+            // Skip nodes that have not joined yet, such as prestarted ones. They cannot request a sync.
             shards.entry(pod.shard).or_default().extend(node.replication_enabled.then_some(*node));
         }
     }

@@ -245,8 +245,7 @@ fn record_refused_workers(history: &mut ObservationHistory, s: &Snapshot) {
     history.refused_workers.retain(|_, refused| refused.is_remembered(s.now));
 }
 
-/// Records the time if a prestarted Pod (a replacement created ahead of its turn) is unschedulable or terminating
-/// without having entered service.
+/// Records the time if a prestarted Pod is unschedulable or terminating without having entered service.
 fn record_given_up_prestarts(history: &mut ObservationHistory, s: &Snapshot) {
     // A Pod's readiness gate is first written when the Pod enters service.
     let mut unused = s.kubernetes.pods.values().filter(|pod| pod.placement.prestarted && pod.gate.is_none());

@@ -117,9 +117,9 @@ fn record_unserved_shards(history: &mut ObservationHistory, s: &Snapshot, report
     }
 }
 
-/// Stops tracking a successor (a replica that the operator told to take over) once the outcome is known. That is when
-/// the successor reports owning no slots, or when the shard's in-sync set names it as primary or no longer contains
-/// it. If the shard has no in-sync set, it is enough that a peer lists the successor with slots.
+/// Stops tracking a successor once the outcome is known. That is when the successor reports owning no slots, or when
+/// the shard's in-sync set names it as primary or no longer contains it. If the shard has no in-sync set, it is enough
+/// that a peer lists the successor with slots.
 fn drop_settled_takeovers(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     history.safety.unrecorded_successors.retain(|shard, id| {
         let is_replica = reports.iter().any(|node| node.id == *id && node.slots().is_empty());

@@ -1,8 +1,7 @@
 //! Detects lost writes: tracks members that become unresponsive and, when they return, compares their writes with the
 //! current primary's.
 //!
-//! A primary is *deposed* if a failover replaces it while it is unresponsive but still running. Only the Pods of
-//! current and former primaries have a role label.
+//! Only the Pods of current and former primaries have a role label.
 
 use crate::model::history::ObservationHistory;
 use crate::model::lost_writes::{Absence, LossExtent, LossHistory, LostWrites, WriteHistory};

@@ -38,14 +38,13 @@ impl<'a> Member<'a> {
         !self.is_stopping() && !matches!(self.pod.phase, Phase::Finished { .. })
     }
 
-    /// Whether the Pod was created ahead of its turn in a rolling update, or only to relocate a member.
+    /// Whether the Pod was prestarted, or created only to relocate a member.
     pub(crate) fn is_optional(&self) -> bool {
         self.is_prestarted() || self.pod.placement.replaces.is_some()
     }
 
-    /// Whether the Pod was created ahead of its turn in a rolling update and has not joined yet, so it
-    /// does not count as a copy. False for a node that may have joined, such as one whose probe timed
-    /// out.
+    /// Whether the Pod was prestarted and has not joined yet, so it does not count as a copy. False for a node that may
+    /// have joined, such as one whose probe timed out.
     ///
     /// Having peers does not mean that the node has joined: other nodes contact it if it reuses a removed node's
     /// address.

@@ -188,8 +188,8 @@ impl<'a> ClusterView<'a> {
         member.outdated_reason.or_else(|| is_misplaced().then_some(Reason::Placement))
     }
 
-    /// Returns the members that count towards a shard's copies. Excludes stopping and exited Pods, and replacements
-    /// that were created ahead of their turn and have not joined yet.
+    /// Returns the members that count towards a shard's copies. Excludes stopping and exited Pods, and prestarted Pods
+    /// that have not joined yet.
     pub fn staying(&self, shard: Shard) -> impl Iterator<Item = &Member<'a>> {
         self.members(shard).iter().filter(|m| m.is_staying() && !m.is_prestarted())
     }

@@ -1,5 +1,4 @@
-//! Observations from earlier reconciliations about how clients reach the nodes. A *stable address* is a
-//! Service IP that a node announces instead of its Pod IP.
+//! Observations from earlier reconciliations about how clients reach the nodes.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

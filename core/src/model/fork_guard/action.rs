@@ -1,5 +1,4 @@
-//! Inputs (readings) and outputs (actions) of the fork guard, which throttles writes so that a forking
-//! node stays within its memory limit.
+//! Inputs (readings) and outputs (actions) of the [fork guard](super).
 
 use crate::model::full_sync::FullSyncs;
 use crate::model::pacing::ForkSample;

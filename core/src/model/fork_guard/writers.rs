@@ -1,6 +1,5 @@
-//! Turns a [`Pace`] into actions for the fork guard, which keeps a forking node within its memory limit. The
-//! operator and backup Pods both run guards. Writes are throttled by pausing them and letting them through in short
-//! *admissions*. An admission either lasts a set time or is a *batch*, which runs only the queued writes.
+//! Turns a [`Pace`] into actions for the [fork guard](super). The operator and backup Pods both run guards. An
+//! [admission](crate::model::pacing) either lasts a set time or is a *batch*, which runs only the queued writes.
 //!
 //! A guard normally lifts or renews each pause long before it expires, so the length is chosen to protect the node
 //! if the guard dies. There is one exception: when a backup gives way to a fork that the operator guards, the

@@ -178,7 +178,7 @@ pub enum ApiStep {
         /// What changes.
         change: SecretChange,
     },
-    /// Creates a transfer Pod, which runs a task such as a backup, restore or import.
+    /// Creates a transfer Pod.
     StartTransfer(Box<Task>),
     /// Deletes a transfer Pod.
     StopTransfer {

@@ -98,8 +98,8 @@ impl Step {
         }
     }
 
-    /// Whether the step creates a replacement ahead of its turn. This is only an optimization, so a
-    /// rejection is not reported as a cluster problem.
+    /// Whether the step prestarts a Pod. This is only an optimization, so a rejection is not reported as a cluster
+    /// problem.
     pub fn is_prestart(&self) -> bool {
         matches!(self, Self::Api(ApiStep::CreatePod { constraints, .. }) if constraints.prestarted)
     }

@@ -211,8 +211,7 @@ pub enum NodeStep {
         /// The primary's node ID.
         primary: NodeId,
     },
-    /// Starts or renews a primary's fork guard, which throttles writes to keep forks within the memory
-    /// limit. The guard stops by itself when the transfer finishes.
+    /// Starts or renews a primary's fork guard. The guard stops by itself when the transfer finishes.
     GuardFork {
         /// The primary.
         on: Target,

@@ -81,8 +81,7 @@ pub enum DeletionPrecondition {
     /// The node is unreachable, and its shard either has all its copies without it or was given up as lost. The Pod
     /// gets a grace period of a few seconds.
     Unresponsive,
-    /// The node is a retired replica (barred from elections), and its primary still has enough other replicas
-    /// online.
+    /// The node is a retired replica, and its primary still has enough other replicas online.
     Retired {
         /// Number of other replicas that must be online.
         others: u16,

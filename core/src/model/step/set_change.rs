@@ -1,5 +1,4 @@
-//! A change to an [in-sync set](crate::model::in_sync) (the members of a shard that may be promoted),
-//! with the settings that enforce it.
+//! A change to an [in-sync set](crate::model::in_sync), with the settings that enforce it.
 
 use std::collections::BTreeMap;
 use std::fmt;

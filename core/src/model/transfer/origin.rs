@@ -25,8 +25,7 @@ pub struct Origin {
     pub replayed_until: Option<Moment>,
 }
 
-/// The event that started a lineage: a series of backups with no data loss between them. The variant names are
-/// stored in manifests.
+/// The event that started a lineage. The variant names are stored in manifests.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 pub enum LineageCause {
     /// The cluster was created without data.

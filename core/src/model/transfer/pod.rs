@@ -1,4 +1,4 @@
-//! Transfer Pods (backup, restore, import and journal), reduced to what planning needs.
+//! Transfer Pods, reduced to what planning needs.
 
 use std::net::IpAddr;
 

@@ -1,5 +1,4 @@
-//! The result of a transfer (a backup, restore or import), which its Pod reports to the operator as
-//! JSON.
+//! The result of a transfer, which its Pod reports to the operator as JSON.
 
 use serde::{Deserialize, Serialize};
 
@@ -23,8 +22,7 @@ pub enum TransferResult {
     BackedUp(BackedUp),
     /// A backup was read to the end, or until corruption was found.
     Verified(Verified),
-    /// The result of checking a rewind (an in-place restore to an earlier time): `Ok` if it can go ahead, or the
-    /// reason why it cannot.
+    /// The result of checking a rewind: `Ok` if it can go ahead, or the reason why it cannot.
     RewindChecked(Result<(), String>),
     /// The data is loaded.
     Loaded(Loaded),
@@ -75,7 +73,7 @@ pub struct BackedUp {
     pub oldest_finished_at: Option<Moment>,
     /// Why old backups could not be deleted.
     pub warning: Option<String>,
-    /// The ID of this backup's lineage: the series of backups with no data loss between them.
+    /// The ID of this backup's lineage.
     pub lineage: String,
     /// The last backup of each other lineage, newest first.
     pub held: Vec<HeldBackup>,

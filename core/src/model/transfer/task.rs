@@ -1,5 +1,4 @@
-//! The JSON messages for transfer Pods (backup, restore, import and journal): the task from the
-//! operator, and the Pod's progress.
+//! The JSON messages for transfer Pods: the task from the operator, and the Pod's progress.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

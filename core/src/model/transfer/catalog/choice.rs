@@ -1,4 +1,4 @@
-//! Decides which backup is restored. A *lineage* is a series of backups with no data loss between them.
+//! Decides which backup is restored.
 
 use serde_json::json;
 

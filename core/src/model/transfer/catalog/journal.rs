@@ -1,5 +1,4 @@
-//! Combines a cluster's backups with its journal (the continuous backup's write log) to find the
-//! restorable time windows, and what restoring them costs.
+//! Combines a cluster's backups with its journal to find the restorable time windows, and what restoring them costs.
 
 use super::{Backup, Catalog};
 use crate::model::ids::ClusterKey;

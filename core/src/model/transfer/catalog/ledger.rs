@@ -1,5 +1,5 @@
-//! Manifest metadata about lineages, which are series of backups with no data loss between them. Later
-//! releases must be able to read these fields; see docs/reference/backup-format.md.
+//! Manifest metadata about [lineages](super). Later releases must be able to read these fields; see
+//! docs/reference/backup-format.md.
 
 use std::collections::BTreeMap;
 

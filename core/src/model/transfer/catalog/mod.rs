@@ -198,9 +198,8 @@ impl Catalog {
         self.newest_first().filter(|backup| seen.insert(&backup.lineage.id)).collect()
     }
 
-    /// Returns the last backup of each open lineage, newest first. A rewind (restoring a running cluster to an
-    /// earlier time) closes the preceding lineage, because the user has already chosen which data to keep. So
-    /// does a complete refill.
+    /// Returns the last backup of each open lineage, newest first. A rewind closes the preceding lineage, because the
+    /// user has already chosen which data to keep. So does a complete refill.
     fn open_lineage_ends(&self) -> Vec<&Backup> {
         let mut lineage_ends = self.lineage_ends();
         lineage_ends.retain(|lineage_end| !self.is_continued(lineage_end) && !self.is_released(lineage_end));

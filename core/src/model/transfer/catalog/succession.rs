@@ -1,5 +1,4 @@
-//! Decides whether a new backup continues the current lineage (a series of backups with no data loss
-//! between them) or starts a new one.
+//! Decides whether a new backup continues the current [lineage](super) or starts a new one.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,4 @@
-//! Infers lineages (series of backups with no data loss between them) for backups from the earliest
-//! releases, whose manifests do not record any.
+//! Infers [lineages](super) for backups from the earliest releases, whose manifests do not record any.
 //!
 //! The names of these backups sort chronologically, and their key counts are the only evidence of data loss between
 //! them. The next manifest records the inferred lineages, so that deleting a backup does not change them.

@@ -1,5 +1,4 @@
-//! Positions in the journal (the continuous backup's write log), as recorded in its segment files and
-//! in backup manifests.
+//! Positions in the [journal](super), as recorded in its segment files and in backup manifests.
 
 use std::fmt;
 

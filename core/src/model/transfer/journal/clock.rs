@@ -1,6 +1,5 @@
-//! The logical clock of the journal (the continuous backup's write log). Its timestamps order restore points, gaps
-//! and backups, so they must keep increasing from one journal Pod to the next, even if the workers' clocks
-//! disagree.
+//! The logical clock of the [journal](super). Its timestamps order restore points, gaps and backups, so they must keep
+//! increasing from one journal Pod to the next, even if the workers' clocks disagree.
 
 use crate::model::ids::Moment;
 

@@ -1,7 +1,6 @@
-//! Tracks how far each shard's writes are *confirmed*, meaning reported to clients as durable. The journal stores
-//! this in a segment before any client is told, so every later journal Pod can tell whether a promoted replica
-//! lacks a confirmed write. A *branch* is a replication stream together with its predecessors from before each
-//! failover.
+//! Tracks how far each shard's writes are confirmed. The journal stores this in a segment before any client is told, so
+//! every later journal Pod can tell whether a promoted replica lacks a confirmed write. A *branch* is a replication
+//! stream together with its predecessors from before each failover.
 
 use serde::{Deserialize, Serialize};
 

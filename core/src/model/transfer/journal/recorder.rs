@@ -2,8 +2,7 @@
 //! writes are durable once the segment is stored. The caller buffers each primary's replication stream, which it
 //! receives over a connection called a *reader*.
 //!
-//! A *claim* states that replaying a stream up to an offset reproduces certain slots at a given time. To
-//! *close* a segment is to finalize its contents before it is stored.
+//! To *close* a segment is to finalize its contents before it is stored.
 
 mod claims;
 mod confirmations;

@@ -1,6 +1,5 @@
-//! Turns observations of the primaries into claims, and emits each claim once its stream data is in a
-//! segment. A *claim* states that replaying a stream up to an offset reproduces certain slots at a
-//! given time.
+//! Turns observations of the primaries into [claims](crate::model::transfer::journal), and emits each claim once its
+//! stream data is in a segment.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,4 @@
-//! Decides which writes a journal segment *confirms*, so that clients are told they are durable. A
-//! write is only confirmed if every recovery path can restore it.
+//! Decides which writes a journal segment confirms. A write is only confirmed if every recovery path can restore it.
 
 use std::collections::BTreeMap;
 
