@@ -111,8 +111,8 @@ const SLOT_LAYOUT: &[Rule] = &[
     ("scale in", slots::scale_in::drain_removed_shards),
 ];
 
-/// Reconciles each shard's members with the spec. Pods are assigned to workers in this order, so starting
-/// replacements ahead of their turn (prestarting), which only saves time, comes last.
+/// Reconciles each shard's members with the spec. Pods are assigned to workers in this order, so prestarting, which
+/// only saves time, comes last.
 ///
 /// This precedes the optimisations because redundancy matters more than an even distribution.
 const MEMBERS: &[Rule] = &[

@@ -49,8 +49,8 @@ pub(crate) fn update_announcements(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Whether the node announces a stable address (a Service IP) that is not assigned to it, for example because
-/// the Service was deleted. Its hostname is then left unchanged.
+/// Whether the node announces a stable address that is not assigned to it, for example because the Service was deleted.
+/// Its hostname is then left unchanged.
 fn announces_unassigned_address(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
     node.announced_ip().is_some() && addresses::announced_by(v, member).is_none()
 }
@@ -85,8 +85,7 @@ fn address_step(
     let explanation = if ip.is_some() { "it has a stable address" } else { "it has no stable address" };
     let step = configure_step(v, member, node, endpoint.chain(address_settings(ip)), explanation)
         .filter(|_| is_due)?;
-    // A change is routine unless a member that is in service (its readiness gate is true) switches between its Pod
-    // address and a stable address.
+    // A change is routine unless a member that is in service switches between its Pod address and a stable address.
     let is_routine = member.pod.gate != Some(true) || (ip.is_some() && node.announced_ip().is_some());
     Some(if is_routine { Proposal { why: Reason::Capacity, ..step } } else { step })
 }

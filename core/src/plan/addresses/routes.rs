@@ -1,6 +1,5 @@
 //! Routes: gives each member a stable address, and points each stable address and the primary Service at a serving
-//! node. The *primary Service* leads to the primary of a single-shard cluster. See
-//! docs/contribute/design/stable-addresses.md.
+//! node. See docs/contribute/design/stable-addresses.md.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -68,7 +67,7 @@ fn route_step(
     Proposal::new(ApiStep::RouteService { name, target, route }, reason, note)
 }
 
-/// Identifies the member as an address's holder: the node that the address is assigned to.
+/// Identifies the member as an address's holder.
 fn as_holder(member: &Member<'_>) -> Option<Holder> {
     Some(Holder { node: member.node()?.id.clone(), pod_ip: member.pod.ip? })
 }
@@ -131,9 +130,9 @@ fn route_shard(v: &ClusterView<'_>, shard: Shard, listed: &BTreeSet<IpAddr>, pla
     }
 }
 
-/// Returns the address's holder (the node it is assigned to), or `None` if the address can be reassigned. It can be
-/// once the holder should no longer announce it or has been forgotten, and no node lists the address any more. Two
-/// nodes must never be listed at the same address.
+/// Returns the address's holder, or `None` if the address can be reassigned. It can be once the holder should no longer
+/// announce it or has been forgotten, and no node lists the address any more. Two nodes must never be listed at the
+/// same address.
 fn remaining_holder(v: &ClusterView<'_>, address: &Address<'_>, listed: &BTreeSet<IpAddr>) -> Option<Holder> {
     let holder = address.holder()?;
     let is_needed = match v.by_id(&holder.node) {

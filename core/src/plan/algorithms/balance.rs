@@ -1,6 +1,5 @@
-//! Evaluates a cluster's load and computes the slot layout for a new shard count or a balancing round (one batch of
-//! slot moves that evens out the load). The *tolerance* is how far a shard's load may exceed the mean, and the
-//! *window* is the last `SAMPLES_PER_WINDOW` load samples.
+//! Evaluates a cluster's load and computes the slot layout for a new shard count or a balancing round. The *tolerance*
+//! is how far a shard's load may exceed the mean, and the *window* is the last `SAMPLES_PER_WINDOW` load samples.
 
 use std::collections::BTreeMap;
 

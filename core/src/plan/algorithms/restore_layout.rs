@@ -1,6 +1,5 @@
-//! Chooses the slot layout of closed shards (which clients cannot use until they are loaded) based on
-//! the size of the data to load. Only the restore, refill or import Pod knows the sizes, so it runs
-//! this before loading its first key.
+//! Chooses the slot layout of closed shards based on the size of the data to load. Only the restore, refill or import
+//! Pod knows the sizes, so it runs this before loading its first key.
 
 use std::fmt;
 

@@ -1,6 +1,5 @@
-//! Computes a layout that shifts slots from busy shards to idle ones. It moves a few heavy slots if that is
-//! enough, and moves light slots in consecutive runs to keep the number of ranges small. A slot's *weight*
-//! is its measured load.
+//! Computes a layout that shifts slots from busy shards to idle ones. It moves a few heavy slots if that is enough, and
+//! moves light slots in consecutive runs to keep the number of ranges small.
 //!
 //! No move makes its target as busy as its source was. Each slot moves at most once, and each shard
 //! keeps a slot.

@@ -27,8 +27,8 @@ pub fn next_backup(s: &Snapshot) -> Option<(Moment, &'static str)> {
     if last.run.failures == 0 && s.rewind_without_backup().is_some() {
         return Some((s.now, JOURNAL_REQUEST_REASON));
     }
-    // The spec has released a backup that was held (exempt from deletion). Take a new backup, because a later
-    // restore can only learn of the release from a backup's manifest.
+    // The spec has released a held backup. Take a new backup, because a later restore can only learn of the release
+    // from a backup's manifest.
     if last.run.failures == 0 && !last.held.is_disjoint(&settings.keep.released) {
         return Some((s.now, "a held backup was released"));
     }

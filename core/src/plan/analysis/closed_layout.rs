@@ -1,6 +1,5 @@
-//! The slot layout of closed shards, which clients cannot use until their data is loaded. The loading
-//! Pod chooses the layout, since it knows the data sizes. The status records it, and the slots move
-//! while the shards are empty.
+//! The slot layout of [closed shards](super::closed_shards). The loading Pod chooses the layout, since it knows the
+//! data sizes. The status records it, and the slots move while the shards are empty.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

@@ -8,8 +8,8 @@
 //! Pod's readiness gate has been set.
 //!
 //! In two cases the status overrides the nodes. Both are recorded with conditional status writes. A shard that is
-//! missing confirmed writes counts as closed as soon as its entry in `status.inSync` says so, even before its nodes
-//! are closed. And while a rewind (an in-place restore to an earlier time) is loading, all shards count as closed.
+//! missing confirmed writes counts as closed as soon as its entry in `status.inSync` says so, even before its nodes are
+//! closed. And while a rewind is loading, all shards count as closed.
 
 use std::collections::BTreeSet;
 

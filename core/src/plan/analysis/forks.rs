@@ -1,5 +1,4 @@
-//! A primary's `fork()` calls for full syncs: how much memory they may use, and what delays the next full
-//! sync. A fork guard throttles writes during a fork to keep the node within its memory limit.
+//! A primary's `fork()` calls for full syncs: how much memory they may use, and what delays the next full sync.
 
 use crate::model::full_sync::{GuardState, SyncAttempts};
 use crate::model::memory_budget::MemoryBudget;

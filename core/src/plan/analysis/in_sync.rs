@@ -1,5 +1,4 @@
-//! Determines which replicas may be promoted. Each shard's eligible members, its in-sync set, are
-//! recorded in `status.inSync`.
+//! Determines which replicas belong in each shard's [in-sync set](crate::model::in_sync).
 
 use super::closed_shards::restore_user_enabled;
 use super::descent::{abandoned_branch, ancestry_of};

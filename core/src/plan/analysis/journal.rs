@@ -45,10 +45,9 @@ pub(crate) fn storage_and_keys_fingerprint(s: &Snapshot, settings: &BackupSettin
     fingerprint_of(&(&settings.storage, &s.secrets.backup_keys_version))
 }
 
-/// Returns the fingerprint of the storage that a journal Pod must write to in order to confirm writes. No writes
-/// may be confirmed while a refill could not recover them, so the result then matches no Pod. That is the case
-/// while a refill would still read the previous storage, and between a rewind (an in-place restore to an earlier
-/// time) and the next backup.
+/// Returns the fingerprint of the storage that a journal Pod must write to in order to confirm writes. No writes may be
+/// confirmed while a refill could not recover them, so the result then matches no Pod. That is the case while a refill
+/// would still read the previous storage, and between a rewind and the next backup.
 pub(crate) fn confirming_storage(s: &Snapshot) -> Fingerprint {
     match journal_settings(s) {
         Some(settings) if !is_changing_storage(s) && s.rewind_without_backup().is_none() => {

@@ -15,8 +15,7 @@ use crate::plan::analysis::members;
 use crate::plan::analysis::modules::missing_module_problem;
 use crate::view::{ClusterView, Member};
 
-/// A node that was in service (its Pod's readiness gate was true) and was not killed counts as failed if it ran
-/// for less than this many milliseconds.
+/// A node that was in service and was not killed counts as failed if it ran for less than this many milliseconds.
 const MIN_RUNTIME_MS: i64 = 10_000;
 
 /// A node that was killed (evicted or out of memory) or was not in service counts as failed if it ran for less

@@ -1,5 +1,4 @@
-//! The preconditions for each phase of a rewind, which restores a running cluster to an earlier point
-//! in time.
+//! The preconditions for each phase of a rewind (see `model/transfer/rewind.rs`).
 
 use std::collections::BTreeMap;
 

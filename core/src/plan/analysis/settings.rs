@@ -166,8 +166,8 @@ pub(crate) fn memory_settings(
             values.insert(key.to_owned(), value);
         }
     }
-    // A fork guard throttles writes during a fork to limit memory use, and controls the sync delay while it runs.
-    // It marks its write pauses in `GUARD_MARKER_SETTING`, so any other value of that setting is reset.
+    // A fork guard controls the sync delay while it runs. It marks its write pauses in `GUARD_MARKER_SETTING`, so any
+    // other value of that setting is reset.
     if forks::running_guard(v, member).is_some() {
         values.remove(SYNC_DELAY);
     } else if is_gated && !is_marked_by_guard(&node.config) {

@@ -209,9 +209,8 @@ pub(crate) fn awaits_layout(v: &ClusterView<'_>) -> bool {
 
 /// Returns the [`desired_moves`] that may start now.
 ///
-/// A layout can make a shard both a source and a target. It never acts as both at once: a source forks, and
-/// the fork guard, which throttles writes to limit copy-on-write memory, does not throttle incoming
-/// migrations.
+/// A layout can make a shard both a source and a target. It never acts as both at once: a source forks, and the fork
+/// guard does not throttle incoming migrations.
 pub(crate) fn next_moves(v: &ClusterView<'_>) -> Vec<SlotMove> {
     if awaits_layout(v) || awaits_sizes(v) {
         return Vec::new();

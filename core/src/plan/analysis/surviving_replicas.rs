@@ -72,7 +72,7 @@ struct PromotionRank {
     /// the only one left with a write that both it and the primary acknowledged.
     offset: u64,
     is_staying: bool,
-    /// The replica is not retired (excluded from elections ahead of its removal).
+    /// The replica is not retired.
     is_electable: bool,
     lowest_index: Reverse<u16>,
 }

@@ -1,4 +1,4 @@
-//! Compares a transfer Pod (a backup, restore or journal Pod) with the status and the spec.
+//! Compares a transfer Pod with the status and the spec.
 
 use crate::model::Fingerprint;
 use crate::model::transfer::{LastRun, TransferPod};

@@ -8,8 +8,7 @@ use super::liveness::{UnresponsiveNode, possibly_alive_replicas};
 use crate::model::ids::short_id;
 use crate::view::ClusterView;
 
-/// Whether there are responsive replicas with keys, and all of them are stale (can no longer catch up with
-/// their primary). Valkey never elects a stale replica.
+/// Whether there are responsive replicas with keys, and all of them are stale. Valkey never elects a stale replica.
 pub(crate) fn has_only_stale_copies(primary: &UnresponsiveNode<'_, '_>) -> bool {
     let mut copies = primary.replicas.iter().filter(|m| m.node().is_some_and(|n| n.keys > 0)).peekable();
     copies.peek().is_some() && copies.all(|m| m.is_stale())

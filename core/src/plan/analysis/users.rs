@@ -26,8 +26,7 @@ const DENY_FILE_WRITES: [&str; 3] = ["-save", "-bgsave", "-bgrewriteaof"];
 /// 9.1.2).
 const DENY_KEY_ACCESS: [&str; 5] = ["resetkeys", "clearselectors", "-flushall", "-flushdb", "-swapdb"];
 
-/// Rules that also deny listing and counting keys, which would expose a partly completed rewind (an in-place
-/// restore to an earlier time).
+/// Rules that also deny listing and counting keys, which would expose a partly completed rewind.
 const DENY_KEY_LISTING: [&str; 4] = ["-scan", "-keys", "-randomkey", "-dbsize"];
 
 /// The ACL rules for the users in the spec and for the `default` user.

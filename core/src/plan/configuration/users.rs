@@ -75,9 +75,8 @@ fn apply_system_users<'a>(
     }
 }
 
-/// Enables the restore user on closed shards, which clients cannot use until their data is loaded, and the
-/// backup and journal users on open shards. A user that is no longer needed is reset, which also revokes the
-/// permissions of its open connections.
+/// Enables the restore user on closed shards, and the backup and journal users on open shards. A user that is no longer
+/// needed is reset, which also revokes the permissions of its open connections.
 fn apply_transfer_users(
     v: &ClusterView<'_>,
     member: &Member<'_>,

@@ -1,5 +1,4 @@
-//! Split-brain protection in `Fast` mode. A fence trips when its node loses contact with the operator,
-//! and the node then rejects writes unless it can reach its replicas.
+//! The [fences](crate::model::fence) of `Fast` mode.
 //!
 //! This rule arms a fence on every primary that a replica could replace during a network partition, and
 //! resets a tripped fence once its node may accept writes again.

@@ -1,5 +1,4 @@
-//! Records each shard's in-sync set, the members that may be promoted. `Safe` failover mode and
-//! `WAITAOF` depend on it.
+//! Records each shard's [in-sync set](crate::model::in_sync). `Safe` failover mode and `WAITAOF` depend on it.
 //!
 //! A replica joins the set once it is replicating from its primary, and is removed when it stops.
 //! Removal is always safe, so the delays here only determine how long writers wait for a lost replica.

@@ -1,5 +1,4 @@
-//! A `spec.balance` round (a batch of slot moves that evens out the load) is optional, so it only starts when
-//! the cluster has no other work.
+//! A `spec.balance` round is optional, so it only starts when the cluster has no other work.
 //!
 //! A round is not a step. It starts when its slot layout is recorded in the status, so this limit
 //! rejects that record.

@@ -1,7 +1,7 @@
 //! Keeps clients and migrating keys away from shards whose data has not been loaded yet.
 //!
-//! A restore, an import or a refill loads *closed* shards. A shard is closed in two stages: the
-//! status records it, and then its nodes get ACL rules that deny all keys to clients. It only gets
+//! A restore, an import or a refill loads [closed shards](crate::plan::analysis::closed_shards). A shard is closed in
+//! two stages: the status records it, and then its nodes get ACL rules that deny all keys to clients. It only gets
 //! slots after both. Otherwise clients would see an empty shard, and the load would erase their writes.
 
 use std::collections::BTreeSet;

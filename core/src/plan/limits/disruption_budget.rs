@@ -99,8 +99,7 @@ fn shard_disrupted_by(proposal: &Proposal) -> Option<Shard> {
         return None;
     }
     match &proposal.step {
-        // A Pod that is created ahead of its turn (prestarted) only counts once it joins its shard, which starts
-        // with `EnableReplication`.
+        // A prestarted Pod only counts once it joins its shard, which starts with `EnableReplication`.
         step if step.is_prestart() => None,
         Step::Node(NodeStep::EnableReplication { on }) if proposal.why == Reason::Upgrade => Some(on.shard),
         Step::Api(ApiStep::CreatePod { shard, .. }) => Some(*shard),

@@ -1,5 +1,5 @@
-//! Postpones steps that depend on a shard's in-sync set (the members that may be promoted) until a
-//! pending change to that set is recorded.
+//! Postpones steps that depend on a shard's [in-sync set](crate::model::in_sync) until a pending change to that set is
+//! recorded.
 
 use std::collections::BTreeSet;
 
@@ -36,8 +36,8 @@ pub(super) fn wait_for_recorded_set(_: &ClusterView<'_>, review: &mut Review<'_>
         Step::Node(
             NodeStep::HandOver { on, .. } | NodeStep::Retire { on } | NodeStep::AllowTermination { on, .. },
         ) => pending.contains_key(&on.shard),
-        // The pending change cancels a refill (a reload from backup), but this step's ACL rules were computed
-        // before that. They would lock clients out of the shard, which would start the refill after all.
+        // The pending change cancels a refill, but this step's ACL rules were computed before that. They would lock
+        // clients out of the shard, which would start the refill after all.
         Step::Node(NodeStep::SetUser { on, .. }) => pending.get(&on.shard).is_some_and(cancels_refill),
         _ => false,
     });

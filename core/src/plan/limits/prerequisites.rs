@@ -21,8 +21,7 @@ struct FailedPrerequisites {
     first_lane: Vec<Step>,
     /// The settings, by Pod, whose original value could not be saved.
     unsaved_settings: BTreeSet<(PodUid, String)>,
-    /// The Pods whose fork guard, which throttles writes to limit memory use during a fork, could not be
-    /// started.
+    /// The Pods whose fork guard could not be started.
     unguarded_pods: BTreeSet<PodUid>,
 }
 

@@ -1,5 +1,5 @@
-//! A prestart creates a replacement before its turn in a rolling update. That only saves time, so it
-//! must not take the capacity or the quota of a Pod that is needed now.
+//! A prestart (see `plan/analysis/prestarted.rs`) only saves time, so it must not take the capacity or the quota of a
+//! Pod that is needed now.
 
 use super::review::Review;
 use crate::model::{Blocked, Proposal, Reason, StepKind};

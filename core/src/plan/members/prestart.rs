@@ -1,5 +1,5 @@
-//! Starts a rolling update's next replacement Pods ahead of their turn, and deletes any that get in the way.
-//! For small shards, starting a Pod takes longer than syncing it.
+//! Prestarts a rolling update's next replacement Pods (see `plan/analysis/prestarted.rs`), and deletes any that get in
+//! the way. For small shards, starting a Pod takes longer than syncing it.
 //!
 //! Such a Pod is called prestarted. It disrupts nothing, because no other node knows it until the rule in
 //! `upgrade_and_drain.rs` lets it join. See docs/contribute/design/member-replacement.md.

@@ -23,7 +23,7 @@ pub(crate) enum Removal<'v, 'a> {
     WaitForSpread { replica: &'v Member<'a>, pending: &'v PodName },
     /// Delete this replica, which is already retired.
     Delete(&'v Member<'a>),
-    /// Retire this replica (exclude it from elections) as the first step of its removal.
+    /// Retire this replica as the first step of its removal.
     Retire(&'v Member<'a>),
 }
 
@@ -211,11 +211,11 @@ fn is_primary_next(v: &ClusterView<'_>, shard: Shard, primary: &Member<'_>) -> b
     is_last_to_replace || primary_should_go_first(v, shard, primary)
 }
 
-/// Whether the primary should fail over before its replicas are replaced. Without stable addresses, a former
-/// primary must keep redirecting clients for a while before it exits. If replacement Pods cannot currently be
-/// started ahead of their turn (prestarted), the next Pod would have to wait for that exit. Failing over first
-/// lets the redirects overlap with the replacement of the replicas. The old members must then replicate from the
-/// new primary, so all members need the same version, database count and memory limit, and no modules.
+/// Whether the primary should fail over before its replicas are replaced. Without stable addresses, a former primary
+/// must keep redirecting clients for a while before it exits. If replacement Pods cannot currently be prestarted, the
+/// next Pod would have to wait for that exit. Failing over first lets the redirects overlap with the replacement of the
+/// replicas. The old members must then replicate from the new primary, so all members need the same version, database
+/// count and memory limit, and no modules.
 fn should_redirect_early(v: &ClusterView<'_>, primary: &Member<'_>) -> bool {
     if addresses::are_enabled(v) || !prestarted::is_prestart_suspended(v) {
         return false;

@@ -1,9 +1,8 @@
 //! Replaces members that are outdated, fragmented or on a draining worker: each leaves after its replacement is
 //! in sync. Rolling updates, compactions and drains use the same process.
 //!
-//! The shard gets one member more than it needs: a new Pod, or one that was started ahead of its turn
-//! (prestarted). Once that is in sync, the rule for surplus members removes a replica that needs replacement.
-//! The primary hands over at one of these moments:
+//! The shard gets one member more than it needs: a new Pod, or a prestarted one. Once that is in sync, the rule for
+//! surplus members removes a replica that needs replacement. The primary hands over at one of these moments:
 //!
 //! - when no other member needs replacement and the additional member still exists, because all
 //!   other members then have to reconnect to the new primary (see
@@ -175,8 +174,8 @@ fn is_ready_for_replacement(v: &ClusterView<'_>, shard: Shard) -> bool {
         && !v.members(shard).iter().any(|m| replacement_backoff::delays_next_pod(v, m))
 }
 
-/// Returns the members that are not being removed. A member that was retired (excluded from elections before its
-/// removal) still counts if it no longer needs replacing because the spec change was reverted.
+/// Returns the members that are not being removed. A retired member still counts if it no longer needs replacing
+/// because the spec change was reverted.
 fn remaining_members<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> impl Iterator<Item = &'v Member<'a>> {
     members::expected_members(v, shard)
         .filter(|m| !members::is_leaving(m) || v.replacement_reason(m).is_none())

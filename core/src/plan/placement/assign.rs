@@ -63,8 +63,8 @@ pub(crate) fn assign_workers(v: &ClusterView<'_>, plan: &mut Plan) {
     plan.blocked.sort();
 }
 
-/// Subtracts from `occupancy` the prestarted Pods (replacements started ahead of their turn) that this plan
-/// deletes. They would otherwise make their workers look occupied to a Pod that replaces a lost member.
+/// Subtracts from `occupancy` the prestarted Pods that this plan deletes. They would otherwise make their workers look
+/// occupied to a Pod that replaces a lost member.
 fn leave_out_deleted_prestarts(v: &ClusterView<'_>, plan: &Plan, occupancy: &mut Occupancy<'_>) {
     let is_deleted = |m: &Member<'_>| {
         let mut steps = plan.steps.iter().map(|p| &p.step);

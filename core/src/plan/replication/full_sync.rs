@@ -1,5 +1,5 @@
-//! Full syncs: lets a primary fork for its waiting replicas, and starts a fork guard, which throttles writes so
-//! that copy-on-write stays within the memory limit. Syncs that fail repeatedly are delayed and reported.
+//! Full syncs: lets a primary fork for its waiting replicas, and starts a [fork guard](crate::model::fork_guard). Syncs
+//! that fail repeatedly are delayed and reported.
 //!
 //! With a memory limit, a full sync never starts without the operator (see docs/contribute/design/memory.md).
 

@@ -1,6 +1,5 @@
-//! Records the target slot layout under `spec.balance`: when the shard count changes, when a balancing round (a
-//! set of slot moves that evens out the load) starts, and when the layout is reached. This rule does not move
-//! slots.
+//! Records the target slot layout under `spec.balance`: when the shard count changes, when a balancing round starts,
+//! and when the layout is reached. This rule does not move slots.
 
 use crate::model::balance::{BalanceRecord, Layout, LayoutPurpose, covers_all_slots_once};
 use crate::model::{Plan, Shard, Stage};

@@ -46,8 +46,8 @@ pub(crate) fn resume_key_migration(v: &ClusterView<'_>, plan: &mut Plan) {
             plan.waiting.push(waiting_for_newer_target(v, &on, &to));
         }
         let has_stalled = !can_finish || stall.is_some();
-        // A rollback ends by unpausing writes on the target. It must not run while the target has a fork guard,
-        // the task that pauses a forked node's writes to keep it within its memory limit.
+        // A rollback ends by unpausing writes on the target. It must not run while the target has a fork guard, which
+        // also pauses writes.
         let can_roll_back = nodes.is_some_and(|(source, target)| can_read_all_keys(source, target))
             && target.is_some_and(|target| running_guard(v, target).is_none());
         if has_stalled && can_roll_back {

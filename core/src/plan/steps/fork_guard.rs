@@ -1,5 +1,4 @@
-//! Builds the step that starts a fork guard, which throttles a primary's writes while it has forked, so that
-//! copy-on-write does not exceed its memory limit.
+//! Builds the step that starts a [fork guard](crate::model::fork_guard).
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

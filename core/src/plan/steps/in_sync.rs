@@ -1,5 +1,4 @@
-//! Builds an update to a shard's in-sync set (the members that may be promoted), along with the node
-//! settings that enforce it.
+//! Builds an update to a shard's [in-sync set](crate::model::in_sync), along with the node settings that enforce it.
 
 use std::collections::BTreeMap;
 

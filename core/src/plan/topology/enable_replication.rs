@@ -14,7 +14,7 @@ use crate::view::{ClusterView, Member};
 
 pub(crate) fn enable_replication(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
-    // Skip replacement Pods that were started early: the rule for outdated members decides when they join.
+    // Skip prestarted Pods: the rule for outdated members decides when they join.
     let is_due = |m: &Member<'_>| m.is_staying() && !m.is_prestarted();
     let new_members: Vec<_> =
         v.responding().filter(|(m, n)| is_due(m) && !n.replication_enabled && !n.loading).collect();

@@ -57,8 +57,7 @@ fn start_backup(v: &ClusterView<'_>) -> Option<Proposal> {
         return None;
     }
     let BackupSettings { storage, mut keep, consistency, .. } = settings.clone();
-    // After a rewind (an in-place restore to an earlier time), exempt the restored backup from retention. A
-    // refill needs it until the new backup is recorded.
+    // After a rewind, exempt the restored backup from retention. A refill needs it until the new backup is recorded.
     if s.rewind_without_backup().is_some() {
         keep.pinned.extend(s.recorded.origin.source.clone());
     }

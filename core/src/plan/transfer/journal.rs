@@ -42,10 +42,9 @@ pub(crate) fn ensure_journal(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-/// Whether the Pod may still confirm writes that it encrypts with outdated keys, and so must be deleted without
-/// a grace period. Normally, the operator updates a setting on each primary (the confirmation policy) that
-/// stops the old Pod from confirming writes. A primary that it cannot reach, for example at `maxclients`, keeps
-/// the old setting.
+/// Whether the Pod may still confirm writes that it encrypts with outdated keys, and so must be deleted without a grace
+/// period. Normally, the operator updates each primary's confirmation policy, which stops the old Pod from confirming
+/// writes. A primary that it cannot reach, for example at `maxclients`, keeps the old setting.
 fn may_confirm_with_old_keys(v: &ClusterView<'_>, pod: &TransferPod) -> bool {
     let s = v.snapshot;
     let Some((task, settings)) = pod.task.as_ref().zip(journal_settings(s)) else { return false };

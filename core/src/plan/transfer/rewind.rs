@@ -1,6 +1,5 @@
-//! A rewind restores a running cluster to an earlier point in time. This rule runs the Pod that checks
-//! whether that is possible, and reports what the rewind is waiting for. The status report advances its
-//! phases, and the restore rule loads the data.
+//! Runs the Pod that checks whether a rewind (see `model/transfer/rewind.rs`) is possible, and reports what the rewind
+//! is waiting for. The status report advances its phases, and the restore rule loads the data.
 
 use crate::model::transfer::{RewindPhase, TransferKind, TransferPod, TransferResult};
 use crate::model::{Plan, Slots, Snapshot, Stage};

@@ -84,8 +84,7 @@ pub(crate) fn rerouted_services(
     rerouted
 }
 
-/// Whether the member owns no slots and is about to exit: its Pod is stopping, or it is retired (excluded from
-/// elections).
+/// Whether the member owns no slots and is about to exit: its Pod is stopping, or it is retired.
 pub fn is_departing(member: &Member<'_>) -> bool {
     (member.is_stopping() || is_retired(member)) && member.node().is_some_and(|node| node.slots().is_empty())
 }

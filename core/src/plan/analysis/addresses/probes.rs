@@ -37,8 +37,8 @@ pub fn probe_domain(v: &ClusterView<'_>) -> Option<String> {
     host_names::domain_in_use(v).map(str::to_owned)
 }
 
-/// Returns a probe for each Service route that leads to a responsive node. During formation, only routes whose
-/// address is assigned to a node (its holder) are probed.
+/// Returns a probe for each Service route that leads to a responsive node. During formation, only routes whose address
+/// has a holder are probed.
 fn routes(v: &ClusterView<'_>) -> Vec<Probe> {
     let s = v.snapshot;
     let in_use =

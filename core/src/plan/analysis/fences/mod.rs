@@ -1,4 +1,4 @@
-//! Fences prevent split brain: a fenced primary rejects writes unless it reaches enough replicas.
+//! The [fences](crate::model::fence) of each failover mode.
 //!
 //! | Mode | The fence | Without an operator |
 //! |---|---|---|

@@ -1,5 +1,5 @@
-//! Fencing with the `Safe` failover policy: which nodes need a fence (a permanent `min-replicas-to-write`),
-//! and when a lost primary is known to reject writes.
+//! Fencing with the `Safe` failover policy: which nodes need a [fence](crate::model::fence), and when a lost primary is
+//! known to reject writes.
 //!
 //! A primary that is partitioned from the majority stops serving after the node timeout. Only nodes
 //! without that protection get a fence, so a cluster that is spread widely enough can accept writes
