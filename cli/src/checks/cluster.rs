@@ -1,5 +1,4 @@
-//! Turns the facts about a cluster into findings. A shard is *closed* while it rejects clients during a restore, and
-//! *open* otherwise. Does no I/O.
+//! Turns the facts about a cluster into findings. Does no I/O.
 
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::Timestamp;

@@ -1,4 +1,4 @@
-//! Checks a cluster whose shards are closed (they reject clients) while their data loads. Does no I/O.
+//! Checks a cluster whose shards are closed while their data loads. Does no I/O.
 
 use kube::ResourceExt as _;
 use valkey_cluster_core::api::import_status::ImportStatus;

@@ -1,5 +1,5 @@
-//! Forecasts how a restore, import or refill (reloading a lost shard from a backup) affects a change.
-//! The restore Pod chooses the slot layout, so only it knows whether the data fits. Does no I/O.
+//! Forecasts how a restore, import or refill affects a change. The restore Pod chooses the slot layout, so only it
+//! knows whether the data fits. Does no I/O.
 
 use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::api::transfer_status::RestoreCause;

@@ -1,4 +1,4 @@
-//! Describes the writes that a rewind (an in-place point-in-time restore) would discard. Does no I/O.
+//! Describes the writes that a rewind would discard. Does no I/O.
 
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;

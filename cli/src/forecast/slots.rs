@@ -1,6 +1,5 @@
-//! Forecasts which slots a change moves and whether their data fits, using the operator's own check. A *layout* maps
-//! each shard to its slots. With `spec.balance`, slots are assigned by load, and the operator has measured the size
-//! of each slot. Does no I/O.
+//! Forecasts which slots a change moves and whether their data fits, using the operator's own check. With
+//! `spec.balance`, slots are assigned by load, and the operator has measured the size of each slot. Does no I/O.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,4 @@
 //! Renders a cluster's load per shard, its hottest slots, and the operator's rebalancing verdict.
-//!
-//! A *round* is one set of slot moves that the operator plans in order to even out the load.
 
 use kube::ResourceExt as _;
 use valkey_cluster_core::api::ValkeyCluster;

@@ -1,4 +1,4 @@
-//! Renders a cluster's last rewind (an in-place point-in-time restore).
+//! Renders a cluster's last rewind.
 
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;

@@ -10,7 +10,7 @@ use crate::model::{Version, known_faults};
 use crate::protocol::rdb::unknown_release_warning;
 use crate::view::ClusterView;
 
-/// Maximum number of held backups (kept until the user releases them) to name in a message.
+/// Maximum number of held backups to name in a message.
 const MAX_LISTED: usize = 3;
 
 /// Returns a cluster's backup notices.

@@ -193,8 +193,7 @@ fn unbalanced_condition(status: &ValkeyClusterStatus) -> Option<&Condition> {
     status.conditions.iter().find(|c| c.type_ == StatusReason::Unbalanced.as_str())
 }
 
-/// Returns the event for a rebalancing round (one planned set of slot moves) that has started, completed or
-/// been proposed.
+/// Returns the event for a rebalancing round that has started, completed or been proposed.
 pub(super) fn rebalancing_event(
     health: &Health<'_, '_>,
     status: &ValkeyClusterStatus,

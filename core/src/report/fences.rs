@@ -1,5 +1,4 @@
-//! Reports tripped fences that this pass could not reset. A tripped fence prevents split brain by
-//! making a primary reject writes unless it can reach its replicas.
+//! Reports tripped [fences](crate::model::fence) that this pass could not reset.
 
 use super::health::Health;
 use super::types::short_list;

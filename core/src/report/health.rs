@@ -85,9 +85,8 @@ impl<'v, 'a> Health<'v, 'a> {
         self.view.snapshot.recorded.formation_complete || self.is_topology_agreed
     }
 
-    /// Whether a rebalancing round (one planned set of slot moves to even out the load) starts, continues or ends
-    /// in this pass. False while a scale-in is refused because the data would not fit, or while a new shard count
-    /// awaits its slot layout.
+    /// Whether a rebalancing round starts, continues or ends in this pass. False while a scale-in is refused because
+    /// the data would not fit, or while a new shard count awaits its slot layout.
     pub(super) fn is_rebalancing(&self) -> bool {
         let mut records = self.plan.balance_record.iter().chain(shards::balance_record(self.view));
         records.any(BalanceRecord::is_running_round)

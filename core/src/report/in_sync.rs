@@ -1,4 +1,4 @@
-//! Converts the in-sync sets (each shard's promotable members) to and from `status.inSync`.
+//! Converts the [in-sync sets](crate::model::in_sync) to and from `status.inSync`.
 
 use super::types::{api_count, api_time, moment_of};
 use crate::api::in_sync_status::{InSyncNode, InSyncShard, MissingWritesStatus, RecoveryState};

@@ -188,7 +188,7 @@ fn replacement_kind(
     }
     let previous_kind = previous.and_then(|p| p.operation.as_ref()).map(|o| o.kind);
     // A stopping member normally indicates an eviction, but not if the operator itself is removing it: its shard is
-    // being scaled in, or it is retired (barred from elections ahead of its deletion).
+    // being scaled in, or it is retired.
     let is_scaled_in_or_retired = |m: &Member<'_>| {
         !v.snapshot.desired.wants(m.pod.shard) || m.node().is_some_and(crate::model::NodeReport::is_retiring)
     };

@@ -1,5 +1,5 @@
-//! Derives the origin of a cluster's data (its last data loss or restore) from its status. A new origin
-//! starts a new lineage, which is a series of backups with no data loss between them.
+//! Derives the origin of a cluster's data (its last data loss or restore) from its status. A new origin starts a new
+//! [lineage](crate::model::transfer::catalog).
 
 use super::types::moment_of;
 use crate::api::StatusReason;

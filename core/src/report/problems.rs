@@ -53,8 +53,7 @@ pub(crate) fn allows_ready(view: &ClusterView<'_>, blocked: &Blocked) -> bool {
             .is_some_and(|t| t.keeps_clients_served(view))
 }
 
-/// Whether the cluster matches its spec, with no work left except possibly a rebalancing round (one planned set of
-/// slot moves to even out the load).
+/// Whether the cluster matches its spec, with no work left except possibly a rebalancing round.
 pub(super) fn is_healthy(health: &Health<'_, '_>) -> bool {
     let is_settled = health.has_unique_slot_owners
         && health.is_topology_agreed
@@ -334,8 +333,7 @@ fn stuck_pods(view: &ClusterView<'_>) -> Vec<Problem> {
     let has_sidecar_problem = |p: &Pod| p.phase == Phase::Running && p.problem.is_some();
     let waiting = view
         .all_members()
-        // Skip an unschedulable Pod that was created ahead of its turn in a rolling update (prestarted). The
-        // operator deletes it, and the update continues without it.
+        // Skip an unschedulable prestarted Pod. The operator deletes it, and the update continues without it.
         .filter(|m| !(m.is_prestarted() && m.pod.is_unschedulable()))
         .filter(|m| !is_for_optional_move(view, m.pod))
         .map(|m| m.pod)

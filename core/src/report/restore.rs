@@ -92,8 +92,7 @@ fn first_record(health: &Health<'_, '_>) -> Option<RestoreStatus> {
     (!shards.is_empty()).then(|| new_record(reason, &shards, s.now))
 }
 
-/// Returns a record that closes all shards, if a rewind (restoring the running cluster to an earlier time) starts
-/// loading or is replaced by a new request in this pass.
+/// Returns a record that closes all shards, if a rewind starts loading or is replaced by a new request in this pass.
 pub(super) fn closed_for_rewind(v: &ClusterView<'_>, rewind: Option<&RewindStatus>) -> Option<RestoreStatus> {
     let s = v.snapshot;
     let rewind =

@@ -1,7 +1,6 @@
-//! Advances the state machine in `status.rewind`, which restores a running cluster to an earlier point in time. A
-//! rewind goes through `Checking` (a Pod checks that the time can be restored), `Closing` (clients are locked out
-//! and the journal stores their last writes), `Loading` and `Done`. Before `Loading`, it can be `Refused`. The
-//! operator only acts on a phase after it has been persisted.
+//! Advances the state machine in `status.rewind`. A rewind goes through `Checking` (a Pod checks that the time can be
+//! restored), `Closing` (clients are locked out and the journal stores their last writes), `Loading` and `Done`. Before
+//! `Loading`, it can be `Refused`. The operator only acts on a phase after it has been persisted.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! Helpers shared by backup and restore reporting: finished runs and progress. A run is one attempt at a
-//! transfer (such as a backup, restore or import), in its own Pod.
+//! Helpers shared by backup and restore reporting: finished runs and progress. A run is one attempt at a transfer, in
+//! its own Pod.
 
 use super::types::{api_count, api_time, moment_of};
 use crate::api::transfer_status::TransferRun;

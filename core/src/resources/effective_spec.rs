@@ -41,8 +41,8 @@ pub fn effective_spec(requested: Desired, live: &LiveCluster<'_>) -> EffectiveSp
     let shard_memory = shard_memory_usage(&valkey.nodes);
     let memory_of = |uid: &PodUid| shard_memory.get(uid).copied();
 
-    // The order matters. `with_start_settings` and `with_sufficient_limit` compare each Pod's revision (a hash of
-    // the spec it was created from) with the spec's, so other adjustments that affect that hash must run first.
+    // The order matters. `with_start_settings` and `with_sufficient_limit` compare each Pod's revision with the spec's,
+    // so other adjustments that affect the revision must run first.
     let spec = without_unusable_tls(requested, pods, live.has_usable_certificate);
     let spec = with_current_mesh(spec, pods);
     let spec = with_start_settings(spec, live.config_file, running);

@@ -52,8 +52,7 @@ pub const IMAGE: &str = "valkey.io/image";
 pub const MODULES: &str = "valkey.io/modules";
 /// Pod annotation: the UID of the member being replaced, if that member is only being relocated.
 pub const REPLACES: &str = "valkey.io/instead-of";
-/// Pod annotation: `true` for a replacement Pod that was created early, while its shard still waits for other
-/// shards to be updated.
+/// Pod annotation: `true` for a prestarted Pod.
 pub const PRESTARTED: &str = "valkey.io/prestarted";
 /// Pod annotation: identifies the version of the spec that the Pod runs, to detect outdated Pods.
 pub const REVISION: &str = "valkey.io/revision";

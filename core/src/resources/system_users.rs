@@ -24,8 +24,7 @@ pub const SYSTEM_USERS: [&str; 3] = [OPERATOR_USER, REPLICATION_USER, EXPORTER_U
 /// The backup Pod's user, which exists if `spec.backup` is set, on shards that are open to clients. Like
 /// [`RESTORE_USER`], it is not in the ACL file and uses the [`transfer_password`].
 pub const BACKUP_USER: &str = "_backup";
-/// The restore or import Pod's user, which only exists on shards that are closed to clients while their data
-/// loads.
+/// The restore or import Pod's user, which only exists on closed shards.
 pub const RESTORE_USER: &str = "_restore";
 /// The journal Pod's user, which exists on shards that are open to clients if `spec.backup.continuous` is set.
 pub const JOURNAL_USER: &str = "_journal";
@@ -93,7 +92,7 @@ const EXPORTER_PERMISSIONS: &str = "resetchannels -@all +ping +info +client|setn
 /// Permissions to read a snapshot and to protect the node's memory during the fork. Like the operator, the backup Pod
 /// allows the sync by changing a setting, and throttles writes.
 const BACKUP_PERMISSIONS: &str = "resetchannels -@all +psync +replconf +info +cluster|nodes +config|set";
-/// Permissions to check, before a rewind (an in-place point-in-time restore), whether its data would fit on the nodes.
+/// Permissions to check, before a rewind, whether its data would fit on the nodes.
 const REWIND_CHECK_PERMISSIONS: &str = "+select +scan +config|get";
 /// Permissions for a backup's dead man's switch: commands queued behind a blocking call, which disconnect the snapshot
 /// reader unless the switch is renewed in time. On a replica, that call is an `XREAD` on a nonexistent key.

@@ -15,8 +15,7 @@ use crate::model::{Desired, RecordedState};
 /// The facts about a cluster's Services that can be determined without a spec.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ServiceSummary {
-    /// Whether any Service provides a node's stable address: an IP that the node announces instead of its Pod
-    /// IP.
+    /// Whether any Service provides a node's stable address.
     pub has_stable_addresses: bool,
     /// Whether any Service is reachable from outside Kubernetes, or soon will be.
     pub has_external: bool,

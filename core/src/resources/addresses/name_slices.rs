@@ -1,5 +1,4 @@
-//! Builds the `EndpointSlices` that provide hostnames for stable addresses (the Service IPs that nodes
-//! announce to clients).
+//! Builds the `EndpointSlices` that provide hostnames for [stable addresses](crate::model::addresses).
 //!
 //! The slices belong to the headless Service that lists all nodes, so the hostnames share the Pods' domain,
 //! which certificates already cover. Only DNS reads them.
@@ -52,8 +51,7 @@ pub(crate) fn host_names(s: &Snapshot) -> BTreeMap<Shard, BTreeMap<u16, IpAddr>>
             continue;
         };
         let Some(route) = &service.route else { continue };
-        // After stable addresses are turned off, keep the record while a node (the holder) may still announce the
-        // Service's IP.
+        // After stable addresses are turned off, keep the record while the holder may still announce the Service's IP.
         if s.desired.access.has_stable_addresses() || route.holder.is_some() {
             by_shard.entry(*shard).or_default().extend(service.ip.map(|ip| (*index, ip)));
         }

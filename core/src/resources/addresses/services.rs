@@ -1,5 +1,5 @@
-//! Builds the per-node Services, the primary Service, and the seed Service that external clients connect to
-//! first. A Service's route records which Pod it selects and which node (the holder) may announce its IP.
+//! Builds the per-node Services, the primary Service, and the seed Service that external clients connect to first. A
+//! Service's route records its holder and the Pod that it selects.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;

@@ -67,9 +67,8 @@ pub fn with_sufficient_limit(
         resized.template.resources = (&attempt.to).into();
         return (resized, Some(message));
     }
-    // The Pod's revision is a hash of the spec that it was created from. If it matches a spec without a limit, any
-    // limit on the Pod came from a LimitRange. Then leave the limit unset, because copying it into the spec would
-    // change the revision and make the Pod outdated.
+    // If the Pod's revision matches a spec without a limit, any limit on the Pod came from a LimitRange. Then leave the
+    // limit unset, because copying it into the spec would change the revision and make the Pod outdated.
     let unlimited = Some(with_limit(&desired, None)).filter(|d| pod_revision(d) == pod.revision);
     (unlimited.unwrap_or_else(|| with_pod_limit(&desired, pod)), Some(message))
 }
