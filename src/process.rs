@@ -40,8 +40,7 @@ const MAX_THREADS: usize = 4;
 /// How long in-progress passes may take to finish after a signal. A pass's own timeouts are much
 /// shorter, and the Pod's grace period is 30 s.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long the fork guards (tasks that throttle writes while a primary forks) may take at shutdown to abort
-/// their full syncs and unpause writes.
+/// How long the fork guards may take at shutdown to abort their full syncs and unpause writes.
 const GUARD_STOP_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Runs the operator or the selected subcommand, and returns the exit code.
@@ -78,8 +77,8 @@ fn start_runtime(flags: &Flags) -> anyhow::Result<ExitCode> {
     std::panic::set_hook(Box::new(|panic| tracing::error!(%panic, "panic")));
     let cores = std::thread::available_parallelism().map_or(MIN_THREADS, usize::from);
     let threads = cores.clamp(MIN_THREADS, MAX_THREADS);
-    // Node health monitors and the renewals of fences (split-brain protection that trips unless it is renewed
-    // in time) get their own runtimes, so that they never queue behind reconcile passes.
+    // Node health monitors and the renewals of fences get their own runtimes, so that they never queue behind reconcile
+    // passes.
     let (monitors, fences) = (build_runtime("monitors", threads / 2)?, build_runtime("fences", threads / 2)?);
     let runtimes = Runtimes { monitors: monitors.handle().clone(), fences: fences.handle().clone() };
     build_runtime("passes", threads)?.block_on(run_operator(flags, runtimes))
@@ -164,9 +163,7 @@ async fn run_operator(flags: &Flags, runtimes: Runtimes) -> anyhow::Result<ExitC
     let inventory = OperatorInventory { ctx: Arc::clone(&ctx), ready };
     node_pages.set(Arc::new(NodePages::new(inventory, flags.node_metrics.detail())));
     let exit_code = supervise_controllers(flags, Arc::clone(&ctx), election, watch_task, &mut signals).await;
-    // A fence (split-brain protection) trips when its primary loses the operator, and the primary then rejects
-    // writes unless it can reach its replicas. Do not leave fences armed or tripped on exit if that can be
-    // avoided.
+    // Do not leave fences armed or tripped on exit if that can be avoided.
     last_pass::reset_fences(&ctx).await;
     stop_serving.cancel();
     // The server enforces its own shutdown timeout.
@@ -251,8 +248,7 @@ async fn supervise_controllers(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Stops the fork guards, the tasks that throttle writes on a primary while it forks. Otherwise their write
-/// pauses would block clients until the next leader takes over.
+/// Stops the fork guards. Otherwise their write pauses would block clients until the next leader takes over.
 async fn stop_guards(ctx: &Ctx) {
     if tokio::time::timeout(GUARD_STOP_TIMEOUT, ctx.memory.stop_guards()).await.is_err() {
         tracing::warn!(timeout = ?GUARD_STOP_TIMEOUT, "fork guards still running, leaving them to the next leader");

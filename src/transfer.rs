@@ -29,8 +29,7 @@ use crate::valkey::tls::is_issued_by;
 
 /// The kubelet reports this file's contents when the container exits.
 const TERMINATION_MESSAGE: &str = "/dev/termination-log";
-/// How long the journal (continuous backup) keeps running after a signal. The rest of the grace period is
-/// reserved for writing the result.
+/// How long the journal keeps running after a signal. The rest of the grace period is reserved for writing the result.
 const JOURNAL_GRACE: Duration = Duration::from_secs(JOURNAL_GRACE_SECONDS.unsigned_abs() - 2);
 
 /// Runs this Pod's task until it finishes or `stop` is cancelled. Returns whether it succeeded.

@@ -1,8 +1,7 @@
 //! The final reconciliation before the process exits. It only handles fences.
 //!
-//! A fence protects a primary against split brain. While it is armed, the operator must keep renewing it, or it
-//! trips. The primary then rejects writes unless it can reach its replicas, until the fence is reset. After
-//! this process exits, there may be no other operator to reset it before a replica fails.
+//! After this process exits, there may be no other operator to reset a tripped [fence](crate::model::fence) before a
+//! replica fails.
 
 use std::time::Duration;
 
@@ -54,8 +53,7 @@ async fn reset_cluster_fences(ctx: &Ctx, cluster: &ValkeyCluster) {
     }
 }
 
-/// Plans the fence resets. Plans as a standby (an operator without the Lease), since this process no longer
-/// renews fences.
+/// Plans the fence resets. Plans as a standby, since this process no longer renews fences.
 pub fn plan_resets(snapshot: &mut Snapshot) -> Plan {
     snapshot.leadership = LeadershipState::Standby;
     let mut steps = plan(snapshot, &FailureBackoff::default()).steps;

@@ -34,8 +34,6 @@ pub(super) async fn publish(
         publish_result(ctx, cr, result);
     }
     let (namespace, name) = (cr.namespace().unwrap_or_default(), cr.name_any());
-    // A fence (split-brain protection) trips when its primary loses contact with the operator. The primary then
-    // rejects writes unless it can reach its replicas.
     let tripped_fences = report.gauges.tripped_fences;
     ctx.metrics.set_tripped_fences(
         &namespace,
@@ -77,8 +75,8 @@ fn publish_result(ctx: &Ctx, cr: &ValkeyCluster, result: &StepResult) {
     ctx.metrics.step(step.kind().label(), &why.to_string(), outcome);
 }
 
-/// Whether this process publishes cluster metrics. A standby (an operator without the Lease) does not,
-/// because sums over both operator Pods would double-count.
+/// Whether this process publishes cluster metrics. A standby does not, because sums over both operator Pods would
+/// double-count.
 fn publishes_metrics(ctx: &Ctx) -> bool {
     ctx.leadership.state() != LeadershipState::Standby
 }

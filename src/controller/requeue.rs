@@ -34,16 +34,14 @@ const FIRST_POLL: Duration = Duration::from_millis(40);
 /// Delay after steps that failed, were skipped, or need no follow-up.
 const SHORT_RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// Delay while a standby (an operator without the Lease) waits to see whether the leader fails over a dead
-/// primary.
+/// Delay while a standby waits to see whether the leader fails over a dead primary.
 const WHILE_LEADER_MAY_FAIL_OVER: Duration = Duration::from_millis(50);
 
 /// Maximum delay while primaries have different function libraries. Only polling reveals when a client
 /// has finished updating a library on all of them.
 const WHILE_FUNCTIONS_DIFFER: Duration = Duration::from_secs(1);
 
-/// Initial delay during a rewind (an in-place restore). Its phases advance without any step, and
-/// clients are blocked until it ends.
+/// Initial delay during a rewind. Its phases advance without any step, and clients are blocked until it ends.
 const DURING_REWIND: Duration = Duration::from_millis(100);
 
 /// Maximum delay while the continuous backup journal is healthy. Its report is only read during a pass.

@@ -218,7 +218,7 @@ async fn read_untyped(ctx: &Ctx, cr: &ValkeyCluster) -> kube::Result<Option<Dyna
     api.get_opt(&cr.name_any()).await
 }
 
-/// Whether another leader has advanced a rewind (an in-place restore) since `desired` was derived.
+/// Whether another leader has advanced a rewind since `desired` was derived.
 fn has_newer_rewind(live: &DynamicObject, desired: &ValkeyClusterStatus) -> bool {
     let Some(rewind) = live.data.pointer("/status/rewind") else { return false };
     serde_json::from_value::<RewindStatus>(rewind.clone())

@@ -1,8 +1,4 @@
-//! Forwards a plan's fence instructions to the tasks that renew the fences.
-//!
-//! A fence protects a primary against split brain. While it is armed, the operator must keep renewing it, or it
-//! trips: the primary then rejects writes unless it can reach its replicas. Disarming removes a fence without
-//! tripping it.
+//! Forwards a plan's fence instructions to the tasks that renew the [fences](crate::model::fence).
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

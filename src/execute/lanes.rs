@@ -1,6 +1,5 @@
-//! Runs a plan's steps in lanes. A lane is a group of steps that run one after another. The urgent lane (forced
-//! failovers) runs first, then the lane of prerequisites. The remaining lanes, such as one for each shard, then
-//! run concurrently.
+//! Runs a plan's steps in lanes. The urgent lane (forced failovers) runs first, then the lane of prerequisites. The
+//! remaining lanes, such as one for each shard, then run concurrently.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};

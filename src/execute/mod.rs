@@ -32,7 +32,7 @@ pub async fn execute(
     plan: &Plan,
     memory: &mut ClusterMemory,
 ) -> Vec<StepResult> {
-    // Tell the background tasks which fences (split-brain protection on primaries) to keep renewing.
+    // Tell the background tasks which fences to keep renewing.
     fences::update_fences(ctx, snapshot, plan, memory);
     // Close the pooled migration connections once no key-by-key migration needs them.
     if !plan.steps.iter().any(|p| p.step.kind() == StepKind::MigrateSlotsByKey) {

@@ -1,9 +1,8 @@
 //! Prepares a planned failover for clients that cannot handle `MOVED`.
 //!
-//! The primary rejects its clients before it is demoted, so that no client gets a redirect, even if routing
-//! updates are slow. Before that, the primary Service (the Service that routes to the current primary) loses
-//! its endpoint, because client libraries handle a refused connection better than an authentication error. The
-//! planner undoes both changes, even if this step is interrupted.
+//! The primary rejects its clients before it is demoted, so that no client gets a redirect, even if routing updates are
+//! slow. Before that, the primary Service loses its endpoint, because client libraries handle a refused connection
+//! better than an authentication error. The planner undoes both changes, even if this step is interrupted.
 
 use std::time::Duration;
 

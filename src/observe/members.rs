@@ -59,8 +59,8 @@ pub(super) fn cached_pods(ctx: &Ctx, key: &ClusterKey, first_images: &mut FirstI
     CachedPods { other_names: names.filter(|name| !pods.contains_key(name)).collect(), pods, unreadable }
 }
 
-/// Builds the snapshot's Kubernetes state: the Pods, the transfers (backup, restore and journal Pods), the
-/// Services and the workers that can run members.
+/// Builds the snapshot's Kubernetes state: the Pods, the transfer Pods, the Services and the workers that can run
+/// members.
 pub(super) fn kubernetes_state(
     ctx: &Ctx,
     desired: &Desired,

@@ -61,7 +61,7 @@ pub struct Ctx {
     pub connector: Arc<dyn Connector>,
     /// One open connection to every running node. Losing a connection triggers a pass immediately.
     pub monitors: HealthMonitors<ClusterKey, PodUid>,
-    /// The runtimes for the monitors, and for renewing fences (split-brain protection on primaries).
+    /// The runtimes for the monitors, and for renewing fences.
     pub runtimes: Runtimes,
     /// Per-cluster in-memory state.
     pub memory: OperatorMemory,
@@ -82,10 +82,8 @@ pub struct Ctx {
     pub is_in_pod: bool,
 }
 
-/// Dedicated runtimes for tasks that must not queue behind passes. Without them, a busy operator would
-/// mistake nodes for slow and renew fences too late, both of which trigger even more passes. A fence
-/// protects against split brain: unless it is renewed in time, the primary rejects writes while it cannot
-/// reach its replicas.
+/// Dedicated runtimes for tasks that must not queue behind passes. Without them, a busy operator would mistake nodes
+/// for slow and renew fences too late, both of which trigger even more passes.
 pub struct Runtimes {
     /// Runs the health monitors.
     pub monitors: Handle,

@@ -99,10 +99,9 @@ pub struct Connections {
     pub observation: ConnectionPool,
     /// A separate pool for key-by-key migrations.
     pub migration: ConnectionPool,
-    /// Tasks that throttle writes on a primary while it forks, each with a dedicated connection.
+    /// The fork guards' tasks, each with a dedicated connection.
     pub guards: ForkGuards,
-    /// Tasks that renew the nodes' fences, each with a dedicated connection. A fence protects against split
-    /// brain: unless it is renewed in time, the primary rejects writes while it cannot reach its replicas.
+    /// Tasks that renew the nodes' fences, each with a dedicated connection.
     pub fences: Fences,
     /// Progress pollers for running transfers.
     pub transfers: BTreeMap<TransferKind, ProgressPoll<TransferProgress>>,
@@ -151,9 +150,9 @@ pub struct LastPublished {
 }
 
 impl LastPublished {
-    /// Returns the status that this process last wrote, falling back to the cached object's status. The cached
-    /// status is also preferred if it shows a later phase of a rewind (an in-place restore), because repeating an
-    /// earlier phase could discard new writes.
+    /// Returns the status that this process last wrote, falling back to the cached object's status. The cached status
+    /// is also preferred if it shows a later phase of a rewind, because repeating an earlier phase could discard new
+    /// writes.
     pub fn last_status<'a>(&'a self, cluster: &'a ValkeyCluster) -> Option<&'a ValkeyClusterStatus> {
         let cached = cluster.status.as_ref();
         let Some(own) = &self.status else { return cached };
@@ -249,8 +248,7 @@ impl OperatorMemory {
         memory.lock_owned().await
     }
 
-    /// Stops every cluster's fork guards (tasks that throttle writes while a primary forks), waiting for any
-    /// in-progress pass first.
+    /// Stops every cluster's fork guards, waiting for any in-progress pass first.
     pub async fn stop_guards(&self) {
         let clusters: Vec<_> = lock(&self.clusters).values().cloned().collect();
         let stops =

@@ -1,5 +1,4 @@
-//! Polls the progress of a transfer (backup, restore or journal) Pod in the background. If the Pod is
-//! unresponsive, its last reply is kept.
+//! Polls the progress of a transfer Pod in the background. If the Pod is unresponsive, its last reply is kept.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;

@@ -149,9 +149,7 @@ impl GaugeFamilies {
         replace_series(&self.conditions, namespace, cluster, &mut old.conditions, &current);
     }
 
-    /// Sets the number of a cluster's tripped fences, or removes its series. A fence protects against split
-    /// brain: it trips when a primary loses contact with the operator, and the primary then rejects writes
-    /// unless it can reach its replicas.
+    /// Sets the number of a cluster's tripped fences, or removes its series.
     pub(super) fn set_tripped_fences(&self, namespace: &str, cluster: &str, tripped: Option<i64>) {
         set_or_remove(&self.fences, &cluster_labels(namespace, cluster, &[]), tripped);
     }

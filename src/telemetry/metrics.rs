@@ -257,9 +257,7 @@ impl Metrics {
         self.gauges.set_conditions(namespace, cluster, conditions);
     }
 
-    /// Publishes the number of a cluster's tripped fences; `None` removes it. A fence protects against split
-    /// brain: it trips when a primary loses contact with the operator, and the primary then rejects writes
-    /// unless it can reach its replicas.
+    /// Publishes the number of a cluster's tripped fences; `None` removes it.
     pub fn set_tripped_fences(&self, namespace: &str, cluster: &str, tripped: Option<i64>) {
         self.gauges.set_tripped_fences(namespace, cluster, tripped);
     }

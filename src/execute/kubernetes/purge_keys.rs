@@ -1,10 +1,10 @@
 //! Deletes all keys in a cluster when its spec requests it. This is the only step that destroys data on
 //! purpose.
 //!
-//! The step first reads the `ValkeyCluster` from the API server, bypassing the cache, to check that the purge is
-//! still requested for the planned shard count and Pod revision (a hash of the Pod template), and has not run
-//! yet. After deleting the keys, it records the purge in the status. If the operator stops between the two, the
-//! purge runs again and also deletes keys written in the meantime.
+//! The step first reads the `ValkeyCluster` from the API server, bypassing the cache, to check that the purge is still
+//! requested for the planned shard count and Pod revision, and has not run yet. After deleting the keys, it records the
+//! purge in the status. If the operator stops between the two, the purge runs again and also deletes keys written in
+//! the meantime.
 
 use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt};

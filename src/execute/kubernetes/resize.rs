@@ -107,8 +107,8 @@ impl Executor<'_> {
         Resources::from(&self.snapshot.desired.template.resources)
     }
 
-    /// Reads the Pod and the state of its resize. Returns `None` if the Pod is gone, or if its UID or revision
-    /// (the hash of its template) differs from the snapshot's.
+    /// Reads the Pod and the state of its resize. Returns `None` if the Pod is gone, or if its UID or revision differs
+    /// from the snapshot's.
     async fn read_resize(&self, pod: &PodRef, previous: &Resources) -> kube::Result<Option<(Pod, Resize)>> {
         let Some(live) = self.api::<Pod>().get_opt(pod.name.as_str()).await? else { return Ok(None) };
         let observed = self.snapshot.kubernetes.pods.get(&pod.name).map(|pod| pod.revision.as_str());

@@ -1,4 +1,4 @@
-//! Creates and deletes transfer Pods, which run backups and restores.
+//! Creates and deletes transfer Pods.
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
@@ -52,9 +52,9 @@ impl Executor<'_> {
         }
     }
 
-    /// Whether the status still records a restore, meaning that its shards are closed to clients. During a
-    /// rewind (an in-place restore), the recorded rewind must also match the snapshot's. Bypasses the cache,
-    /// because a restore starts by deleting all keys in those shards.
+    /// Whether the status still records a restore, meaning that its shards are closed to clients. During a rewind, the
+    /// recorded rewind must also match the snapshot's. Bypasses the cache, because a restore starts by deleting all
+    /// keys in those shards.
     async fn has_closed_shards(&self) -> kube::Result<bool> {
         let live = self.read_recorded_state().await?;
         Ok(live.restore.is_some() && (live.rewind.is_none() || live.rewind == self.snapshot.recorded.rewind))

@@ -279,8 +279,7 @@ pub fn check_purge_keys(facts: &NodeFacts) -> Result<(), String> {
     }
 }
 
-/// Checks that a node may be retired, which bars it from failovers before its removal. It must be a replica;
-/// a primary needs a planned failover first.
+/// Checks that a node may be retired. It must be a replica; a primary needs a planned failover first.
 pub fn check_retire(facts: &NodeFacts) -> Result<(), String> {
     if facts.own.primary.is_some() { Ok(()) } else { Err("it has become a primary".to_owned()) }
 }

@@ -51,8 +51,8 @@ impl ValkeyExecutor {
             .await
             .map_err(|e| unreachable_error(on, &e))?;
         let needs_replicas = settings.get(MIN_REPLICAS).is_some_and(|count| count != "0");
-        // A fork guard (a task that throttles writes while the primary forks) also pauses and unpauses writes.
-        // Suspend it until this function returns, so that it cannot lift the write pause set below.
+        // A fork guard also pauses and unpauses writes. Suspend it until this function returns, so that it cannot lift
+        // the write pause set below.
         let suspended_fork_guard = self.guards.suspend(&from.uid).await;
         // A size of 0 means that the primary did not report one.
         let has_small_backlog = (1..DEFAULT_BACKLOG).contains(&info.count("repl_backlog_size"));

@@ -1,5 +1,5 @@
-//! Reconfigures nodes when a shard's in-sync set (the members that may be promoted) changes, and pauses
-//! writes during an election.
+//! Reconfigures nodes when a shard's [in-sync set](crate::model::in_sync) changes, and pauses writes during an
+//! election.
 
 use super::ValkeyExecutor;
 use super::hand_over::wait_for_writes;

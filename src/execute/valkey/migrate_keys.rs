@@ -9,8 +9,7 @@
 //! *interrupted* as soon as the operator loses its connection to a member, so that the next pass can check for
 //! dead nodes.
 //!
-//! A slot is *open* while it is in the `MIGRATING` or `IMPORTING` state. Slots are opened and closed in
-//! groups, so that their `CLUSTER SETSLOT` commands wait for the replicas concurrently.
+//! Slots are opened and closed in groups, so that their `CLUSTER SETSLOT` commands wait for the replicas concurrently.
 
 mod batches;
 mod lanes;

@@ -86,7 +86,7 @@ pub struct ValkeyExecutor {
     migration_pool: ConnectionPool,
     interrupt: Interrupt,
     large_key_limit: Duration,
-    /// The tasks that throttle writes while a node forks.
+    /// The running fork guards.
     guards: ForkGuards,
     pod_addresses: PodAddresses,
     lanes: Mutex<BTreeMap<NodeId, Arc<Lanes>>>,
@@ -125,7 +125,7 @@ impl ValkeyExecutor {
         }
     }
 
-    /// Sets the fork guards (tasks that throttle writes while a node forks) that earlier passes started.
+    /// Sets the fork guards that earlier passes started.
     #[must_use]
     pub fn with_fork_guards(self, guards: ForkGuards) -> Self {
         Self { guards, ..self }

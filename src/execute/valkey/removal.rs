@@ -1,5 +1,4 @@
-//! Prepares the removal of a member: retires its node (excludes it from elections), and checks that its
-//! Pod is safe to delete.
+//! Prepares the removal of a member: retires its node, and checks that its Pod is safe to delete.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

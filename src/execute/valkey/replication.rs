@@ -1,6 +1,5 @@
-//! Executes the replication steps: attaches replicas, starts fork guards (which throttle writes during
-//! a full sync), sets and clears the stale mark on replicas that cannot catch up, and shuts down nodes
-//! whose Pod is gone.
+//! Executes the replication steps: attaches replicas, starts fork guards, sets and clears the stale mark on replicas
+//! that cannot catch up, and shuts down nodes whose Pod is gone.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};

@@ -1,10 +1,5 @@
-//! The connection that holds one node's fence.
-//!
-//! A fence protects against split brain. The operator *arms* it by queueing a `CONFIG SET` behind commands that
-//! block the connection for a few seconds. If the `CONFIG SET` runs, the fence *trips*: as a primary, the node
-//! then rejects writes unless it can reach its replicas, until the setting is *reset*. Closing the connection
-//! discards the queued commands, which *disarms* the fence. The operator keeps *renewing* the fence before it
-//! trips, by arming it on a new connection and killing the old one.
+//! The connection that holds one node's [fence](crate::model::fence). A renewal arms the fence on a new connection and
+//! kills the old one.
 //!
 //! This module bypasses the client library, which sends one packet per command. A network partition between two
 //! packets would disarm the old fence without arming the new one.

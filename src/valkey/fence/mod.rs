@@ -1,8 +1,4 @@
-//! Arms and renews a cluster's [fences](crate::model::fence), which protect against split brain.
-//!
-//! An *armed* fence is a `CONFIG SET` that is queued on a blocked connection to the node. *Renewing* it
-//! replaces that connection before the command runs. Otherwise the fence *trips*, and the primary then rejects
-//! writes unless it can reach its replicas. Closing the connection *disarms* the fence without tripping it.
+//! Arms and renews a cluster's [fences](crate::model::fence).
 //!
 //! Each fence is renewed by a background task, because a pass can outlast the fence's timeout.
 

@@ -1,7 +1,5 @@
-//! Tests fences against real servers of each version. A fence protects against split brain: once it is armed,
-//! the operator must keep renewing it, or it trips. The node then rejects writes while it cannot reach a
-//! replica, until the fence is reset. The operator only renews a fence while its permit (a callback) returns
-//! `true`.
+//! Tests fences against real servers of each version. The operator only renews a fence while its permit (a callback)
+//! returns `true`.
 
 use std::net::SocketAddr;
 use std::process::Command;

@@ -1,5 +1,4 @@
-//! Runs the operator's [fork guards](crate::model::fork_guard), one task for each forking primary. A
-//! fork guard throttles writes so that copy-on-write does not exhaust the primary's memory.
+//! Runs the operator's [fork guards](crate::model::fork_guard), one task for each forking primary.
 //!
 //! They run in the background, because they must react within milliseconds and keep working while the
 //! API server is unavailable. A task exits automatically after its fork.

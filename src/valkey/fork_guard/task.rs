@@ -1,5 +1,4 @@
-//! A fork guard's control loop, which polls a forking primary and throttles its writes so that it does
-//! not run out of memory.
+//! The control loop of a [fork guard](crate::model::fork_guard), which polls the forking primary.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};

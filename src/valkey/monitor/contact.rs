@@ -1,9 +1,5 @@
 //! Remembers a node's last monitored state, for use after the node is lost: its write count, and whether its
-//! fence was armed.
-//!
-//! A fence protects against split brain. While it is *armed*, a blocked connection holds commands that make the
-//! primary reject writes unless it can reach its replicas. An operator keeps *renewing* the fence before they
-//! run, by opening a new connection and closing the old one with `CLIENT KILL`.
+//! [fence](crate::model::fence) was armed.
 
 use std::time::Duration;
 
@@ -15,8 +11,7 @@ use crate::model::fence::{LastContact, TRIPS_AFTER_MS};
 /// State derived from one node's `INFO` replies.
 #[derive(Default)]
 pub(super) struct ContactLog {
-    /// The last [`HealthInfo::client_kill_stats`]. A change means that an operator renewed the node's fence (its
-    /// split-brain protection).
+    /// The last [`HealthInfo::client_kill_stats`]. A change means that an operator renewed the node's fence.
     client_kill_stats: Option<String>,
     renewed_at: Option<Instant>,
     pub(super) last: Option<LastContact>,

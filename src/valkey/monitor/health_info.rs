@@ -30,9 +30,8 @@ pub(super) struct HealthInfo {
     pub(super) has_blocked_clients: bool,
     /// `rdb_changes_since_last_save`, which counts writes.
     pub(super) changes: Option<u64>,
-    /// The `CLIENT KILL` statistics, which change whenever an operator renews the node's fence. A fence
-    /// protects against split brain: it is a blocked connection whose queued commands restrict writes, unless a
-    /// renewal kills and replaces that connection first.
+    /// The `CLIENT KILL` statistics, which change whenever an operator renews the node's fence, because a renewal kills
+    /// the previous connection.
     pub(super) client_kill_stats: String,
     /// `used_memory_rss` in bytes, if the `memory` section was requested.
     pub(super) rss: Option<u64>,

@@ -77,8 +77,7 @@ fn operator_access() -> ConnectOptions {
     }
 }
 
-/// The connections of a fork guard (a task that throttles writes while a node forks): one for control, and the
-/// two of its releaser.
+/// The connections of a fork guard: one for control, and the two of its releaser.
 struct Guard(Box<dyn Connection>, Releaser);
 
 impl Guard {

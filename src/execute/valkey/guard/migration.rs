@@ -1,5 +1,4 @@
-//! Precondition checks for the steps that start or finish a slot migration. A slot is *open* while it
-//! is in the `MIGRATING` or `IMPORTING` state.
+//! Precondition checks for the steps that start or finish a slot migration.
 
 use super::{Checked, NodeFacts};
 use crate::model::{NodeId, Slots};

@@ -62,7 +62,7 @@ impl ValkeyExecutor {
         max_bytes: u64,
     ) -> NodeResult {
         let Some((path, remaining)) = self.migration_path(on, to, slots).await? else { return Ok(()) };
-        // A fork guard (a task that throttles writes while a node forks) also pauses and unpauses writes.
+        // A fork guard also pauses and unpauses writes.
         if self.guards.suspend(&to.uid).await.is_some() {
             return Err(stale_error(to, "its writes are throttled for a fork"));
         }

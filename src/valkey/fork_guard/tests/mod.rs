@@ -1,5 +1,4 @@
-//! Tests fork guards, which throttle writes during a fork, against a scripted primary that records
-//! their commands.
+//! Tests fork guards against a scripted primary that records their commands.
 
 mod real_servers;
 

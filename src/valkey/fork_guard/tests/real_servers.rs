@@ -1,5 +1,4 @@
-//! Freezes, partitions, kills or terminates a fork guard while a real primary is in a slow full sync. A fork
-//! guard is an operator task that throttles writes during a fork, so that the primary does not run out of memory.
+//! Freezes, partitions, kills or terminates a fork guard while a real primary is in a slow full sync.
 
 use std::collections::BTreeSet;
 use std::io::Write as _;

@@ -1,6 +1,5 @@
-//! Rolls back a partly migrated slot on real servers, while clients use its keys. Servers 0 and 1 start as the
-//! source and target primaries, and 2 and 3 as their replicas. A slot is *open* while it is `MIGRATING` or
-//! `IMPORTING`.
+//! Rolls back a partly migrated slot on real servers, while clients use its keys. Servers 0 and 1 start as the source
+//! and target primaries, and 2 and 3 as their replicas.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
