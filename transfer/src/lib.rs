@@ -10,9 +10,8 @@
 //! import:   server ─► snapshot, then its writes ─► closed shards
 //! ```
 //!
-//! Each data stream runs on a thread with blocking I/O, which provides backpressure and keeps memory
-//! usage independent of the data size. Work that cannot be resumed safely is restarted. A *closed*
-//! shard is unavailable to clients while data is loaded into it.
+//! Each data stream runs on a thread with blocking I/O, which provides backpressure and keeps memory usage independent
+//! of the data size. Work that cannot be resumed safely is restarted.
 
 pub mod archive;
 mod backup;

@@ -34,8 +34,7 @@ pub struct Manifest {
     /// The numeric module settings from the cluster's spec.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub module_settings: BTreeMap<String, String>,
-    /// The backup's lineage: a series of backups with no data loss between them. Absent in manifests from
-    /// early releases.
+    /// The backup's lineage. Absent in manifests from early releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lineage: Option<Lineage>,
     /// Facts about the directory's other backups that only became known after their manifests were written.

@@ -1,5 +1,5 @@
-//! Registers a new backup in its directory: assigns its lineage (a series of backups with no data loss
-//! between them), deletes expired backups, and reports the remaining ones.
+//! Registers a new backup in its directory: assigns its lineage, deletes expired backups, and reports the remaining
+//! ones.
 
 use jiff::Timestamp;
 use valkey_cluster_core::model::Moment;

@@ -1,5 +1,4 @@
-//! Runs the [`ForkGuard`] for a backup, which throttles writers so that the fork's copy-on-write stays
-//! within the memory limit. Yields to full syncs and slot migrations.
+//! Runs the [`ForkGuard`] for a backup. Yields to full syncs and slot migrations.
 //!
 //! When a replica forks, the writes that cause copy-on-write come from its primary. The guard then
 //! watches the replica's memory and throttles the primary's clients. It runs here rather than in the

@@ -19,7 +19,7 @@ use crate::node::{
 
 /// Timeout for a replica to catch up with its primary.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
-/// Timeout for a node to fork once the fork guard, which keeps forks within the memory limit, allows it.
+/// Timeout for a node to fork once the fork guard allows it.
 const FORK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A node that is about to fork for a backup.

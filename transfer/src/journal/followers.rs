@@ -1,9 +1,7 @@
 //! Follows each primary: starts and stops its stream reader, detects clients blocked in `WAITAOF`, and
 //! acknowledges their writes once they are stored.
 //!
-//! A *round* is one poll of all primaries, or of the busy ones. A journal segment is *closed* once its contents are final
-//! and its upload starts. The *fence* is the operator's split-brain protection, which keeps a client
-//! blocked in `WAIT`.
+//! [The main loop](super) defines rounds and closed segments. The operator's fence keeps a client blocked in `WAIT`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,5 +1,4 @@
-//! Assembles the data from all replication streams into segments (journal files), and tracks them until
-//! they are stored.
+//! Assembles the data from all replication streams into segments, and tracks them until they are stored.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Schedules the journal's rounds (polls of the primaries) and its heartbeat segments.
+//! Schedules the journal's rounds and its heartbeat segments.
 
 use std::time::{Duration, Instant};
 

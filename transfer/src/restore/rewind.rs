@@ -1,4 +1,4 @@
-//! Validates a rewind (an in-place point-in-time restore) while the cluster is still serving clients.
+//! Validates a rewind while the cluster is still serving clients.
 
 use valkey_cluster_core::model::Moment;
 use valkey_cluster_core::model::transfer::{BackupChoice, Task};

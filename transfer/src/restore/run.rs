@@ -97,8 +97,7 @@ struct RestoreRun<'a> {
 
 impl RestoreRun<'_> {
     /// Returns the snapshot files needed to restore these slots: those with keys in them, and those from which a
-    /// journal replay of them starts. A *leg* is a set of slots together with the ranges of the replication streams
-    /// that contain their writes.
+    /// journal replay of them starts.
     fn files_with(&self, slots: &Slots) -> Vec<&ShardFile> {
         let legs = self.scan.iter().flat_map(|scan| scan.replay.owners.iter().chain(&scan.replay.importers));
         let replayed_shards: Vec<usize> =

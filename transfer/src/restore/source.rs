@@ -172,8 +172,8 @@ impl<'a> Sources<'a> {
     }
 }
 
-/// Returns the phrase that introduces a suggested time in an error. Here, `LatestOwn` means a rewind (an in-place
-/// restore), because nothing else combines that choice with a time.
+/// Returns the phrase that introduces a suggested time in an error. Here, `LatestOwn` means a rewind, because nothing
+/// else combines that choice with a time.
 pub(super) fn how_to_choose_time(choice: &BackupChoice) -> &'static str {
     match choice {
         BackupChoice::LatestOwn => "rewind to",

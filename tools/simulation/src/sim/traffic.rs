@@ -34,8 +34,7 @@ impl World {
         };
         self.valkey.update_replica_links(self.now);
         let ids: Vec<NodeId> = self.valkey.nodes.keys().cloned().collect();
-        // A fork can exhaust free memory within one tick, so use 1 ms steps while a fork guard (the task that
-        // throttles writes during a fork) is running.
+        // A fork can exhaust free memory within one tick, so use 1 ms steps while a fork guard is running.
         let slice_ms = if self.has_running_guard() { 1 } else { TICK_MS };
         let end_ms = self.moment().0;
         self.valkey.clock_ms = end_ms - TICK_MS;

@@ -107,8 +107,7 @@ pub struct World {
     pub(crate) processes: Vec<Process>,
     /// The index of the operator that is reconciling, or that reconciled last.
     pub(crate) current_operator: usize,
-    /// The fork guards (tasks that throttle a node's writes while it has forked), keyed by operator index and
-    /// Pod UID.
+    /// The fork guards, keyed by operator index and Pod UID.
     pub(crate) guards: BTreeMap<(usize, PodUid), GuardTask>,
     /// While the API server is unreachable, the contents of the watch caches from when the outage began.
     pub(crate) api_outage: Option<WatchCaches>,
@@ -326,8 +325,8 @@ impl World {
         self.check_invariants();
     }
 
-    /// Finishes the preStop hook of each terminating Pod whose node has neither slots nor peers, or that
-    /// the operator has released (allowed to exit) by setting a marker in its node name.
+    /// Finishes the preStop hook of each terminating Pod whose node has neither slots nor peers, or that the operator
+    /// has released by setting a marker in its node name.
     fn run_pre_stop_hooks(&mut self) {
         let can_finish = |n: &Node, uid: &PodUid| {
             n.config.get(NODENAME).is_some_and(|v| *v == format!("{RELEASED_PREFIX}{uid}"))

@@ -3,8 +3,6 @@
 //!
 //! In failover mode `Fast`, the only exception is a tripped fence that no operator process has had a chance
 //! to reset. Write stalls in mode `Safe` are checked in `partitions` and `guarantees`.
-//!
-//! A fence is split-brain protection: once tripped, a primary rejects writes unless it reaches replicas.
 
 use valkey_cluster_operator::model::failover_settings::FailoverMode;
 use valkey_cluster_operator::model::fence::WriteCondition;

@@ -23,8 +23,8 @@ fn is_retired(node: &Node) -> bool {
 }
 
 impl World {
-    /// Checks the disruption budget (`spec.maxDisruptedShards`) when a replacement is created, a replacement
-    /// that was started ahead of its turn joins, or a healthy shard fails over.
+    /// Checks the disruption budget (`spec.maxDisruptedShards`) when a replacement is created, a prestarted Pod joins,
+    /// or a healthy shard fails over.
     ///
     /// Every shard for which `is_impaired` holds counts against the budget, whatever the cause, unless it has
     /// two primaries or has given away all its slots. During a drain, shards that are only waiting for capacity
@@ -54,8 +54,8 @@ impl World {
         }
     }
 
-    /// Checks that a replacement Pod is prestarted (created before its shard's turn in a rolling update)
-    /// only while no shard lacks a member, and within the limit on surge Pods.
+    /// Checks that a replacement Pod is prestarted only while no shard lacks a member, and within the limit on surge
+    /// Pods.
     pub(crate) fn check_prestart(&mut self, name: &PodName) {
         let Some(StepContext { has_current_snapshot: true, .. }) = self.checks.operations.current_step else {
             return;
@@ -196,9 +196,8 @@ impl World {
         }
     }
 
-    /// Checks that a primary has only one retired replica (one marked for removal) at a time. Stale replicas
-    /// are exempt. So are unreachable ones, because their state is unknown and they do not count as in-sync
-    /// copies.
+    /// Checks that a primary has only one retired replica at a time. Stale replicas are exempt. So are unreachable
+    /// ones, because their state is unknown and they do not count as in-sync copies.
     pub(crate) fn check_retirement(&mut self, id: &NodeId) {
         let Some(StepContext { has_current_snapshot: true, .. }) = self.checks.operations.current_step else {
             return;

@@ -1,9 +1,8 @@
 //! Checks network partitions, with clients writing on both sides. Split brain must be brief, every loss
 //! must be reported, and fences must never block writes in a healthy cluster.
 //!
-//! A fence is split-brain protection: once tripped, a primary rejects writes unless it reaches replicas.
-//! `Fast` and `Safe` are the failover modes. To give up on a node is to treat it as dead after it has been
-//! unreachable for as long as the spec allows.
+//! `Fast` and `Safe` are the failover modes. To give up on a node is to treat it as dead after it has been unreachable
+//! for as long as the spec allows.
 
 use valkey_cluster_operator::model::failover_settings::FailoverMode;
 use valkey_cluster_operator::model::fence::LAST_WAIT_MS;

@@ -1,7 +1,5 @@
 //! Simulates operator processes that exit cleanly: they reset tripped fences, close their connections and
 //! release the Lease.
-//!
-//! A fence is split-brain protection: once tripped, a primary rejects writes unless it reaches replicas.
 
 use std::sync::Arc;
 

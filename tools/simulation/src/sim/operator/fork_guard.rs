@@ -3,8 +3,6 @@
 //! A fork guard runs as a task that dies with the operator that started it. The commands that it left
 //! queued on its connections to the node are then discarded, but the node keeps its write pause and
 //! settings. If the task is only frozen, its connections stay open and those commands still run.
-//!
-//! The fork guard throttles writes during a fork, so that copy-on-write cannot exhaust a node's memory.
 
 use std::collections::{BTreeMap, VecDeque};
 

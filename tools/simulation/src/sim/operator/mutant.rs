@@ -29,10 +29,10 @@ const PENDING_ROLE_CHANGES: &str = "changes of roles that are on their way";
 const SPEC_PAUSED: &str = "the pause";
 const UPGRADE_WARNING: &str = "the warning before an upgrade";
 
-/// The protection that throttles writes during a fork.
+/// The fork guard.
 pub const WRITE_THROTTLING: &str = "the pacing of writers";
-/// The protections in case the task that throttles writes during a fork stops running: the node aborts the
-/// fork by itself, and the write pause lasts longer than the sync.
+/// The protections in case the fork guard stops running: the node aborts the fork by itself, and the write pause lasts
+/// longer than the sync.
 pub const FORK_FAIL_SAFE: &str = "the guard that fails safe";
 /// The protection that blocks the eviction of a shard's last copy.
 pub const EVICTION_BUDGETS: &str = "the disruption budgets";

@@ -1,8 +1,5 @@
-//! Simulates the operator's background tasks: leader election, fence renewal and node monitoring.
-//!
-//! A fence is split-brain protection. The operator arms it by leaving commands waiting on a connection to a
-//! primary. Unless the operator renews it in time, those commands run and trip the fence: the primary then
-//! rejects writes unless it reaches replicas. Closing the connection disarms it.
+//! Simulates the operator's background tasks: leader election, fence renewal and node monitoring. See
+//! `core/src/model/fence.rs` for how fences work.
 
 use std::collections::{BTreeMap, BTreeSet};
 

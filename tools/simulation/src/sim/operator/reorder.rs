@@ -69,9 +69,8 @@ fn remap_release_marker(node: &mut NodeReport, remap: impl Fn(&PodUid) -> PodUid
     }
 }
 
-/// Normalizes a plan for comparison. Its lanes (sequences of steps) run concurrently, so they are sorted,
-/// but the order within each lane is kept. The fences are appended as an extra lane, keyed by Pod name
-/// instead of UID.
+/// Normalizes a plan for comparison. Its lanes run concurrently, so they are sorted, but the order within each lane is
+/// kept. The fences are appended as an extra lane, keyed by Pod name instead of UID.
 pub(crate) fn without_lane_order(plan: &Plan, s: &Snapshot) -> (Vec<Vec<String>>, Plan) {
     let mut lanes: BTreeMap<ExecutionLane, Vec<String>> = BTreeMap::new();
     for p in &plan.steps {

@@ -139,8 +139,8 @@ fn restore_is_disturbed(rng: &mut StdRng) -> (u16, String) {
     )
 }
 
-/// A fault occurs during a rewind (an in-place restore to an earlier time), or between the rewind and the next
-/// backup. Once the cluster has settled, the user undoes the rewind.
+/// A fault occurs during a rewind, or between the rewind and the next backup. Once the cluster has settled, the user
+/// undoes the rewind.
 fn rewind_is_disturbed(rng: &mut StdRng) -> (u16, String) {
     let (shards, at, operator_fault) =
         (rng.random_range(1..=3), rng.random_range(400..540), operator_fault(rng));

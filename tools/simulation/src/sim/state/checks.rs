@@ -48,7 +48,7 @@ pub(crate) struct CheckState {
     pub paused_at: i64,
     /// The evicted members, and when they were evicted.
     pub evicted: BTreeMap<PodUid, i64>,
-    /// The stale copies (nodes that can no longer catch up) that the operator has had time to detect.
+    /// The stale copies that the operator has had time to detect.
     pub stale: BTreeMap<NodeId, StaleCopyState>,
     pub rounds: RebalancingTicks,
     pub partitions: Partitions,
@@ -62,8 +62,7 @@ pub(crate) struct Partitions {
     pub writes: BTreeMap<NodeId, PartitionedWrite>,
     /// The tick from which each replaced primary must reject writes.
     pub must_refuse_from: BTreeMap<NodeId, i64>,
-    /// The slots of primaries that were replaced without a fence (split-brain protection), and so may still
-    /// accept writes.
+    /// The slots of primaries that were replaced without a fence, and so may still accept writes.
     pub unfenced_slots: Slots,
     /// The unreachable nodes that the operator treats as dead, as the spec allows.
     pub presumed_dead: BTreeSet<NodeId>,

@@ -1,6 +1,4 @@
 //! The state of a fork guard task, including the commands queued on its connections.
-//!
-//! The fork guard throttles writes during a fork, so that copy-on-write cannot exhaust a node's memory.
 
 use std::collections::VecDeque;
 

@@ -1,6 +1,4 @@
 //! A simulated operator process: where it runs, and the state of its background tasks.
-//!
-//! A fence is split-brain protection: once tripped, a primary rejects writes unless it reaches replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,8 +41,7 @@ pub(crate) struct Process {
     pub contacts: BTreeMap<PodUid, LastContact>,
 }
 
-/// An armed fence: the commands that trip it wait on a connection to the node, and run unless the operator
-/// renews it in time.
+/// An armed fence.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ArmedFence {
     pub fence: Fence,

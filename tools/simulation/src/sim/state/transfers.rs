@@ -114,7 +114,7 @@ pub(crate) struct TransferWorld {
     pub request: Option<String>,
     /// The value of the annotation that requests a verification.
     pub verification: Option<String>,
-    /// The value of the annotation that requests a rewind (an in-place restore to an earlier time).
+    /// The value of the annotation that requests a rewind.
     pub rewind: Option<String>,
     /// The acknowledged counter values that the last rewind discarded.
     pub discarded_by_rewind: Counters,

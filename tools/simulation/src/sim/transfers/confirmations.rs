@@ -1,6 +1,4 @@
 //! Decides which stored writes `WAITAOF` confirms, using the real journal's logic.
-//!
-//! The journal is the log of writes that a continuous backup keeps.
 
 use valkey_cluster_operator::model::fence::WriteCondition;
 use valkey_cluster_operator::model::lost_writes::StreamPosition;

@@ -1,7 +1,7 @@
 //! Simulates a transfer Pod's data operations. A backup reads all primaries, and a restore flushes and
 //! loads the closed shards. Errors are the Pod's failure message.
 //!
-//! A shard is closed to clients while data is loaded into it. The simulated data is one counter per slot.
+//! The simulated data is one counter per slot.
 
 use valkey_cluster_operator::model::acl::is_on;
 use valkey_cluster_operator::model::balance::mul_div;
@@ -24,7 +24,7 @@ impl Node {
     pub(crate) fn is_closed(&self) -> bool {
         let allows_all_keys = |line: &String| line.split(' ').any(|rule| rule == "~*");
         let default = self.users.get("default");
-        // A rewind (an in-place restore to an earlier time) also denies `SCAN` to the default user.
+        // A rewind also denies `SCAN` to the default user.
         let is_rewinding = default.is_some_and(|line| line.contains("-scan"));
         (is_rewinding || self.users.contains_key(RESTORE_USER)) && !default.is_some_and(allows_all_keys)
     }

@@ -1,6 +1,4 @@
 //! Simulates backup storage, using the real code for lineages, retention and backup selection.
-//!
-//! A lineage is a series of backups with no data loss between them.
 
 use valkey_cluster_operator::model::ClusterKey;
 use valkey_cluster_operator::model::transfer::catalog::{self, ClockReadings, Lineage};

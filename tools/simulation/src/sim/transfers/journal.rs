@@ -2,8 +2,7 @@
 //! `Recorder` decides what the Pod reports and confirms, and `Routes` decides which parts of the recorded
 //! replication streams a restore replays.
 //!
-//! The journal is the log of writes that a continuous backup keeps. The simulated data is one counter per
-//! slot.
+//! The simulated data is one counter per slot.
 
 use std::collections::{BTreeMap, BTreeSet};
 

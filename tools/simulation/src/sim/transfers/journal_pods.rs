@@ -1,7 +1,5 @@
 //! Simulates the lifecycle of journal Pods, which run on workers. A deleted Pod keeps recording until
 //! its successor starts on the same storage or its grace period ends.
-//!
-//! The journal is the log of writes that a continuous backup keeps.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Simulates rewinds (in-place restores to a point in time) and checks their invariants.
+//! Simulates rewinds and checks their invariants.
 
 use valkey_cluster_operator::api::rewind_status::{RewindState, RewindStatus};
 use valkey_cluster_operator::model::transfer::journal::NeededSegments;

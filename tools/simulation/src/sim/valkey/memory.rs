@@ -101,8 +101,7 @@ impl fmt::Display for Footprint {
 }
 
 impl Valkey {
-    /// Returns the `INFO` fields read by the fork guard, the operator task that throttles writes while a node
-    /// has forked.
+    /// Returns the `INFO` fields read by the fork guard.
     pub(crate) fn fork_sample(&self, node: &Node) -> ForkSample {
         let footprint = node.footprint();
         let parent = footprint.resident();

@@ -191,7 +191,7 @@ pub struct Node {
     pub(crate) acknowledged: BTreeMap<NodeId, Acknowledgement>,
     /// The tick until which `maxclients` is exhausted.
     pub(crate) no_connections_until: i64,
-    /// When an operator last renewed the node's fence (split-brain protection).
+    /// When an operator last renewed the node's fence.
     pub(crate) fence_renewed_at: Option<i64>,
     /// When the node was last promoted.
     pub(crate) promoted_at: Option<i64>,

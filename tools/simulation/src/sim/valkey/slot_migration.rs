@@ -1,5 +1,4 @@
-//! Simulates atomic and key-by-key slot migrations of live data. During a key-by-key migration, a slot is
-//! open (half-migrated): marked `MIGRATING` on the source and `IMPORTING` on the target.
+//! Simulates atomic and key-by-key slot migrations of live data.
 //!
 //! Measured on 9.1.2: if either end of an atomic migration is lost or fails over, the slots stay on the
 //! source and the target keeps nothing. Measured on 8.0.1: a half-migrated slot survives a failover,

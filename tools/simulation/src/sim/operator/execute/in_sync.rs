@@ -1,6 +1,4 @@
 //! Gives the real stages of a change to the in-sync sets their effects in the simulated world.
-//!
-//! A shard's in-sync set lists the members that may be promoted.
 
 use futures::FutureExt as _;
 use valkey_cluster_operator::execute::in_sync::{InSyncEffects, StoredSets, change_sets};

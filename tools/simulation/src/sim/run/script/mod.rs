@@ -127,8 +127,7 @@ pub enum Action {
     Fill(u64),
     /// Restarts the first operator between two passes. The operator loses its in-memory state.
     RestartOperator,
-    /// Freezes the operator's fork guards (the tasks that throttle writes while a node has forked) for this
-    /// many seconds. Their connections stay open.
+    /// Freezes the operator's fork guards for this many seconds. Their connections stay open.
     FreezeGuards(i64),
     /// Makes this slot's migration stall, because one of its keys grows too large to move whenever the
     /// migration starts. `None` deletes the key.

@@ -33,7 +33,7 @@ pub enum TransferAction {
     Rewind(u16),
     /// Requests a rewind that undoes the previous rewind.
     UndoRewind,
-    /// Kills all transfer Pods, which run the backups and restores.
+    /// Kills all transfer Pods.
     Kill,
     /// Kills the journal Pods.
     KillJournal,
