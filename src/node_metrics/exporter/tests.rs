@@ -49,8 +49,10 @@ async fn reports_auth_and_connection_errors() {
     );
     let closed_addr = server.addr;
     drop(server);
-    // Give the server's task time to close the port.
-    tokio::time::sleep(Duration::from_millis(100)).await;
+    // The server's task closes the port once it is polled again.
+    while tokio::net::TcpStream::connect(closed_addr).await.is_ok() {
+        tokio::task::yield_now().await;
+    }
     let text = metrics(&closed_addr.to_string()).await;
     assert!(text.contains("redis_up 0\n") && text.contains("cannot connect"), "{text}");
 }

@@ -193,8 +193,13 @@ async fn check_without_anonymous_access(context: &TestContext) -> Result<()> {
     cluster.change(spec_with_shards(2)).await?;
     cluster.wait_healthy(2, 1, LIMIT).await?;
     cluster.ready(began, LIMIT).await?;
-    cluster.delete_pod(&cluster.primary_of(0).await?).await?;
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    let (primary, uids) = (cluster.primary_of(0).await?, cluster.uids().await?);
+    cluster.delete_pod(&primary).await?;
+    eventually("the deleted Pod to be gone", LIMIT, async || {
+        ensure!(!uids.is_subset(&cluster.uids().await?), "{primary} is still terminating");
+        Ok(())
+    })
+    .await?;
     cluster.wait_healthy(2, 1, LIMIT).await?;
     cluster.ready(began, LIMIT).await?;
     let keys: i64 = count_keys_on_all_nodes(&cluster).await?;
