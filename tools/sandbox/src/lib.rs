@@ -290,7 +290,7 @@ impl Sandbox {
     /// # Errors
     /// If the controller cannot be built or started.
     pub fn enforce_policies(&self, progress: &Progress) -> Result<PolicyEnforcer> {
-        let program = golang::build_program(&golang::NETWORK_POLICIES, &Cache::open()?, progress)?;
+        let program = policy_controller_program(&Cache::open()?, progress)?;
         PolicyEnforcer::start(&self.instance, &program, self.workers().map(Machine::Worker))
     }
 
@@ -384,6 +384,14 @@ pub fn kubectl_program(cache: &Cache, progress: &Progress) -> Result<Vec<PathBuf
 /// If Go is missing or the build fails.
 pub fn kubeconform_program(cache: &Cache, progress: &Progress) -> Result<PathBuf> {
     golang::build_program(&golang::KUBECONFORM, cache, progress)
+}
+
+/// Returns the path of kube-router's policy controller, and builds it if it is not in the cache.
+///
+/// # Errors
+/// If Go is missing or the build fails.
+pub fn policy_controller_program(cache: &Cache, progress: &Progress) -> Result<PathBuf> {
+    golang::build_program(&golang::NETWORK_POLICIES, cache, progress)
 }
 
 /// Forwards connections from a port on 127.0.0.1 to the sandbox's API server, forever.

@@ -19,6 +19,7 @@ pub(crate) fn fill_cache(progress: &Progress) -> Result<()> {
         version.program(&cache, progress)?;
     }
     sandbox::kubeconform_program(&cache, progress)?;
+    sandbox::policy_controller_program(&cache, progress)?;
     servers::prometheus_dir(&cache, progress)?;
     servers::redis_root(&cache, progress)?;
     servers::redis_8_program(&cache, progress)?;

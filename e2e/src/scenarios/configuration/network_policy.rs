@@ -1,16 +1,15 @@
-//! Tests which Pods may connect to a cluster. Checks the policy that the operator writes and, if the
-//! network enforces policies, its effect.
+//! Tests which Pods can connect to a cluster, on a network that enforces network policies.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, bail, ensure};
 use futures::FutureExt;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::Api;
 use kube::api::PostParams;
 use serde_json::json;
-use valkey_cluster_operator::api;
-use valkey_cluster_operator::resources::{self, labels};
+use tokio::task::block_in_place;
+use valkey_cluster_operator::resources::labels;
 
 use super::outsider::{Outsider, POLICY_TIMEOUT, wait_for_reachability};
 use crate::harness::context::TestContext;
@@ -30,62 +29,53 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const LIMIT: Duration = Duration::from_mins(2);
 /// The label of the clients that the spec allows.
 const ALLOWED_LABEL: (&str, &str) = ("team", "shop");
+/// The addresses that the spec allows backup and restore Pods to reach.
+const BUCKET_CIDR: &str = "192.0.2.0/24";
 
 async fn run(context: &TestContext) -> Result<()> {
+    let sandbox = context.kubernetes().sandbox();
+    let _enforcer =
+        block_in_place(|| sandbox.map(|sandbox| sandbox.enforce_policies(&context.progress)).transpose())?;
     let other_namespace = context.namespace().await?;
-    let (allowed_pod, denied_pod) = (
-        Outsider::new(context, &other_namespace, "friend"),
-        Outsider::new(context, &other_namespace, "stranger"),
-    );
-    // `is_enforced` probes the network by connecting to `friend`, which has a deny-all policy. Create that policy
-    // before the Pod, so that the Pod is never briefly reachable.
+    let [friend, stranger] =
+        ["friend", "stranger"].map(|name| Outsider::new(context, &other_namespace, name));
     deny_ingress(context, &other_namespace, "friend").await?;
-    allowed_pod.create(json!({ ALLOWED_LABEL.0: ALLOWED_LABEL.1 })).await?;
-    denied_pod.create(json!({})).await?;
-    let cluster = context.cluster(json!({ "shards": 1, "replicas": 1 })).await?;
+    friend.create(json!({ ALLOWED_LABEL.0: ALLOWED_LABEL.1 })).await?;
+    stranger.create(json!({})).await?;
+    let open = json!({ "shards": 1, "replicas": 1 });
+    let cluster = context.cluster(open.clone()).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    cluster.wait_healthy(1, 1, LIMIT).await?;
-    wait_for_policies(context, &cluster).await.context("with all clients allowed")?;
-    // Forbidden connections must fail if the network enforces policies. Otherwise they must
-    // succeed, which shows that nothing but the policy blocks them.
-    let is_unenforced = !is_enforced(context, &allowed_pod, &denied_pod).await?;
-    wait_for_reachability(&denied_pod, &cluster, CLIENT_PORT, true).await?;
-    wait_for_reachability(&denied_pod, &cluster, BUS_PORT, is_unenforced).await?;
+    require_enforcement(context, &friend, &stranger).await?;
+    wait_for_reachability(&stranger, &cluster, CLIENT_PORT, true).await?;
+    wait_for_reachability(&stranger, &cluster, BUS_PORT, false).await?;
+
+    // The policy is about to block the machine that runs the test, so turn off the harness's own checks.
+    context.forget_clusters();
     let allowed = json!([{ "namespaceSelector": {}, "podSelector": { "matchLabels": { ALLOWED_LABEL.0: ALLOWED_LABEL.1 } } }]);
-    let bucket_egress =
-        json!([{ "to": [{ "ipBlock": { "cidr": "192.0.2.0/24" } }], "ports": [{ "port": 443 }] }]);
-    let networking =
-        json!({ "allowedClients": allowed, "egress": { "enabled": true, "transfers": bucket_egress } });
-    let restricted = json!({ "shards": 1, "replicas": 1, "networking": networking });
-    cluster.change(restricted).await?;
-    wait_for_policies(context, &cluster).await.context("with allowedClients")?;
-    wait_for_reachability(&denied_pod, &cluster, CLIENT_PORT, is_unenforced).await?;
-    wait_for_reachability(&allowed_pod, &cluster, CLIENT_PORT, true).await?;
-    wait_for_reachability(&allowed_pod, &cluster, BUS_PORT, is_unenforced).await?;
-    cluster.wait_healthy(1, 1, LIMIT).await?;
-    cluster.ready(cluster.applied, LIMIT).await?;
-    cluster.change(json!({ "shards": 1, "replicas": 1 })).await?;
-    wait_for_policies(context, &cluster).await.context("after removing allowedClients")?;
-    let verdict =
-        if is_unenforced { "correct, but this network does not enforce it" } else { "correct and enforced" };
-    context.say(format_args!("the policy is {verdict}"));
-    Ok(())
+    let bucket = json!([{ "to": [{ "ipBlock": { "cidr": BUCKET_CIDR } }], "ports": [{ "port": 443 }] }]);
+    let networking = json!({ "allowedClients": allowed, "egress": { "enabled": true, "transfers": bucket } });
+    cluster.change(json!({ "shards": 1, "replicas": 1, "networking": networking })).await?;
+    wait_for_reachability(&stranger, &cluster, CLIENT_PORT, false).await?;
+    wait_for_reachability(&friend, &cluster, CLIENT_PORT, true).await?;
+    wait_for_reachability(&friend, &cluster, BUS_PORT, false).await?;
+    wait_for_bucket_rule(context, &cluster, true).await?;
+    // A new member needs new connections from the operator and from the other members.
+    cluster.change(json!({ "shards": 1, "replicas": 2, "networking": networking })).await?;
+    cluster.ready(Instant::now(), LIMIT).await?;
+
+    cluster.change(open).await?;
+    cluster.ready(Instant::now(), LIMIT).await?;
+    wait_for_reachability(&stranger, &cluster, CLIENT_PORT, true).await?;
+    wait_for_bucket_rule(context, &cluster, false).await
 }
 
-/// Waits until the network policies for the members and for the transfer (backup and restore) Pods match
-/// the current spec.
-async fn wait_for_policies(context: &TestContext, cluster: &Cluster) -> Result<()> {
+/// Waits until the policy for backup and restore Pods allows [`BUCKET_CIDR`], or until it does not.
+async fn wait_for_bucket_rule(context: &TestContext, cluster: &Cluster, is_expected: bool) -> Result<()> {
     let policies: Api<NetworkPolicy> = Api::namespaced(context.client.clone(), &cluster.namespace);
-    eventually("the policies to match the spec", LIMIT, async || {
-        let desired = api::desired(&cluster.get().await?).map_err(anyhow::Error::msg)?;
-        for (name, expected) in [
-            (labels::common_name(&cluster.name), Some(resources::build_network_policy(&desired))),
-            (labels::transfer_policy_name(&cluster.name), resources::build_transfer_policy(&desired)),
-        ] {
-            let [live, expected] =
-                [policies.get_opt(&name).await?, expected].map(|policy| json!(policy.map(|p| p.spec)));
-            ensure!(live == expected, "{name} is {live} instead of {expected}");
-        }
+    eventually("the transfer policy to follow the spec", LIMIT, async || {
+        let policy = policies.get_opt(&labels::transfer_policy_name(&cluster.name)).await?;
+        let egress = json!(policy.and_then(|policy| policy.spec?.egress)).to_string();
+        ensure!(egress.contains(BUCKET_CIDR) == is_expected, "its egress rules are {egress}");
         Ok(())
     })
     .await
@@ -100,10 +90,15 @@ async fn deny_ingress(context: &TestContext, namespace: &str, pod: &str) -> Resu
     Ok(())
 }
 
-/// Whether the network blocks connections to a Pod with a deny-all policy. In the sandbox, the result is always
-/// false, because it enforces policies only in the `default_deny` scenario. If any other network does not enforce
-/// them, the connectivity checks are reported as skipped.
-async fn is_enforced(context: &TestContext, restricted: &Outsider<'_>, from: &Outsider<'_>) -> Result<bool> {
+/// Checks that the network blocks connections to a Pod with a deny-all policy.
+///
+/// # Errors
+/// If it does not. Outside the sandbox, that error is [`Skipped`].
+async fn require_enforcement(
+    context: &TestContext,
+    restricted: &Outsider<'_>,
+    from: &Outsider<'_>,
+) -> Result<()> {
     let ip = restricted.address().await?;
     from.address().await?;
     eventually("the isolated Pod to accept local connections", LIMIT, async || {
@@ -111,13 +106,6 @@ async fn is_enforced(context: &TestContext, restricted: &Outsider<'_>, from: &Ou
         Ok(())
     })
     .await?;
-    if context.kubernetes().sandbox().is_some() {
-        ensure!(
-            from.reaches(ip, CLIENT_PORT).await?,
-            "the sandbox now enforces policies; update this scenario to rely on that"
-        );
-        return Ok(false);
-    }
     let blocked = eventually("the network to enforce a policy", POLICY_TIMEOUT, async || {
         ensure!(
             !from.reaches(ip, CLIENT_PORT).await?,
@@ -125,10 +113,10 @@ async fn is_enforced(context: &TestContext, restricted: &Outsider<'_>, from: &Ou
         );
         Ok(())
     });
-    if let Err(error) = blocked.await {
-        let why = Skipped(format!("this network enforces no policies: {error:#}")).into();
-        context.skip_part("which Pods can connect", &why);
-        return Ok(false);
+    match blocked.await {
+        Err(error) if context.kubernetes().sandbox().is_none() => {
+            bail!(Skipped(format!("this network enforces no policies: {error:#}")))
+        }
+        result => result,
     }
-    Ok(true)
 }
