@@ -19,6 +19,7 @@ use kube::{Client, Config};
 use kubectl_valkey::port_forward;
 
 pub use crate::external_cluster::image_pull::PullFailure;
+pub(crate) use crate::external_cluster::write_checker_pod::WRITE_CHECKER_LABEL;
 pub use crate::external_cluster::write_checker_pod::WriteCheckerPod;
 use ledger::resp::Access;
 use sandbox::build_cache::Cache;

@@ -21,6 +21,8 @@ use super::{ExternalCluster, PullFailure};
 use ledger::{WriteReport, client_lanes};
 use sandbox::command::last_lines;
 
+/// The key and value of the label on a write checker's Pod.
+pub(crate) const WRITE_CHECKER_LABEL: (&str, &str) = ("app.kubernetes.io/name", "valkey-ledger");
 const CONTAINER: &str = "ledger";
 /// Timeout for scheduling the Pod, pulling its image and starting it. The registry may be slow.
 const START_TIMEOUT: Duration = Duration::from_mins(3);
@@ -265,7 +267,7 @@ fn pod(name: &str, image: &str, nodes: &[SocketAddr], copies: u16) -> Result<Pod
     let spec = json!({ "restartPolicy": "Never", "activeDeadlineSeconds": ACTIVE_DEADLINE_SECONDS, "containers": [container],
         "automountServiceAccountToken": false, "enableServiceLinks": false, "terminationGracePeriodSeconds": 1,
         "securityContext": { "runAsNonRoot": true, "runAsUser": 65532, "seccompProfile": { "type": "RuntimeDefault" } } });
-    let labels = json!({ "app.kubernetes.io/name": "valkey-ledger" });
+    let labels = json!({ WRITE_CHECKER_LABEL.0: WRITE_CHECKER_LABEL.1 });
     Ok(serde_json::from_value(json!({ "metadata": { "name": name, "labels": labels }, "spec": spec }))?)
 }
 

@@ -8,6 +8,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use futures::FutureExt;
 use serde_json::json;
 
+use crate::external_cluster::WRITE_CHECKER_LABEL;
 use crate::harness::context::TestContext;
 use crate::harness::failovers::FailoverBaseline;
 use crate::harness::load::bulk_data::fill_one_shard;
@@ -66,10 +67,8 @@ async fn drain_two_workers(context: &TestContext, cluster: &Cluster, all_workers
     // Cordon both first. Otherwise a replacement could land on the other worker after its drain has
     // listed the Pods to evict.
     context.kubectl(&["cordon", first, second]).await?;
-    let drain = async |worker: &str| {
-        context.kubectl(&["drain", worker, "--ignore-daemonsets", "--timeout=170s"]).await
-    };
-    let (first_result, second_result) = tokio::join!(drain(first), drain(second));
+    let (first_result, second_result) =
+        tokio::join!(kubectl_drain(context, first), kubectl_drain(context, second));
     first_result?;
     second_result?;
     let drained = began.elapsed();
@@ -93,7 +92,7 @@ async fn drain(context: &TestContext, cluster: &Cluster, worker: &str, all_worke
     let failovers = FailoverBaseline::snapshot(cluster).await?;
     load.mark(worker);
     let began = Instant::now();
-    context.kubectl(&["drain", worker, "--ignore-daemonsets", "--timeout=170s"]).await?;
+    kubectl_drain(context, worker).await?;
     let drained = began.elapsed();
     cluster.wait_healthy(3, 1, LIMIT).await?;
     let schedulable: Vec<&String> = all_workers.iter().filter(|w| *w != worker).collect();
@@ -117,6 +116,12 @@ async fn drain(context: &TestContext, cluster: &Cluster, worker: &str, all_worke
     ));
     failovers.ensure_planned(context).await?;
     load.stop_and_check(context, &format!("drain {worker}"), 2, MAX_WRITE_GAP).await
+}
+
+/// Evicts every Pod except the write checker, which runs on a worker unless this is the sandbox.
+async fn kubectl_drain(context: &TestContext, worker: &str) -> Result<()> {
+    let others = format!("--pod-selector={}!={}", WRITE_CHECKER_LABEL.0, WRITE_CHECKER_LABEL.1);
+    context.kubectl(&["drain", worker, &others, "--ignore-daemonsets", "--timeout=170s"]).await.map(drop)
 }
 
 /// Returns the number of primaries on each of these workers.
