@@ -164,17 +164,23 @@ impl SamplerTask {
         index + 1 == samples.len()
     }
 
-    /// Returns the nodes to query: the seeds and, if `peer_address_map` is set, the peers listed in the
-    /// latest check.
+    /// Returns the nodes to query: the seeds and, if `peer_address_map` is set, the nodes that the
+    /// latest check found.
     fn nodes(&self) -> BTreeSet<SocketAddr> {
         let mut nodes: BTreeSet<_> = self.seeds.borrow().iter().copied().collect();
         if let Some(map) = &self.peer_address_map {
-            let check = self.latest_check.borrow();
-            let lines = check.answered().flat_map(|(_, facts, _)| &facts.view.lines);
-            nodes.extend(lines.filter_map(|line| map(line.endpoint.as_ref()?)));
+            nodes.extend(found_nodes(&self.latest_check.borrow(), map));
         }
         nodes
     }
+}
+
+/// Returns the nodes that answered a check, and the peers that they list. The lists alone would miss a node that is
+/// moving to another stable address, because for a moment its announced address no longer maps to it.
+pub(super) fn found_nodes(check: &ClusterCheck, map: &AddressMap) -> BTreeSet<SocketAddr> {
+    let lines = check.answered().flat_map(|(_, facts, _)| &facts.view.lines);
+    let listed = lines.filter_map(|line| map(line.endpoint.as_ref()?));
+    check.answered().map(|(address, _, _)| address).chain(listed).collect()
 }
 
 impl SamplerHandle {

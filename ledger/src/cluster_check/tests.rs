@@ -155,3 +155,12 @@ fn unresponsive_primary_leaves_zero_copies() {
     assert_eq!(check.covered_slots(), 8192);
     assert!(check.problems()[0].contains("is not responding: connection refused"));
 }
+
+#[test]
+fn sampler_keeps_answering_node_whose_address_is_unmapped() {
+    let mut nodes = healthy_nodes();
+    nodes.remove(&4);
+    let maps_nothing: crate::AddressMap = std::sync::Arc::new(|_| None);
+    let found = redundancy_sampler::found_nodes(&check(&nodes), &maps_nothing);
+    assert_eq!(Vec::from_iter(found), [addr(1), addr(2), addr(3)]);
+}

@@ -37,7 +37,8 @@ const BUSY_RESYNC_GRACE: Duration = Duration::from_secs(2);
 /// Writes per second per connection when scenarios run concurrently. The load does not back off under
 /// CPU contention: on two slow cores, two loads at 100 writes per second use half of the machine.
 pub(crate) const CONCURRENT_WRITE_RATE: f64 = 25.0;
-/// The sampling interval when scenarios run concurrently, an eighth of [`BUSY_RESYNC_GRACE`].
+/// The sampling interval when CI runs scenarios concurrently, an eighth of [`BUSY_RESYNC_GRACE`]. The full suite
+/// samples more often, because a single such sample would use up its [`RESYNC_GRACE`].
 const CONCURRENT_SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 /// Writes per second per connection for `light_options`. At this rate, gaps are measured to within 20 ms.
 const LIGHT_RATE: f64 = 50.0;
@@ -94,10 +95,10 @@ impl Load {
     ) -> Result<Self> {
         let nodes: Vec<SocketAddr> = cluster.addresses().await?.into_values().collect();
         let mut application = cluster.application();
-        let mut interval = Sampler::INTERVAL;
+        let samples_rarely = is_light && context.suite == Suite::Ci;
+        let interval = if samples_rarely { CONCURRENT_SAMPLE_INTERVAL } else { Sampler::INTERVAL };
         if is_light {
             application.rate = Some(CONCURRENT_WRITE_RATE);
-            interval = CONCURRENT_SAMPLE_INTERVAL;
             access.extra_latency += CONCURRENT_EXTRA_LATENCY;
         }
         let checker = context.kubernetes().start_write_checker(application, &nodes, copies).await?;
