@@ -36,10 +36,13 @@ async fn run(context: &TestContext) -> Result<()> {
 /// Creates a cluster with a nearly full shard, and returns it with the tagged keys.
 async fn create_nearly_full(context: &TestContext) -> Result<(BalancedCluster<'_>, BulkData)> {
     let balanced = BalancedCluster::new(context, Measure::Memory, json!({ "memory": "256Mi" })).await?;
+    // Measure only once all data is there. A window that includes the fill underestimates the tagged slots.
+    balanced.set(3, None).await?;
     let cluster = &balanced.cluster;
     BulkData::of(Values::Strings(1000)).fill(cluster, HALF_OF_DATA).await?;
     let tagged = BulkData::of(Values::Strings(4000)).in_shard(cluster, 0).await?.limit_hash_tags(TAGS);
     let tagged = tagged.fill(cluster, HALF_OF_DATA).await?;
+    balanced.set(3, Some("Report")).await?;
     Ok((balanced, tagged))
 }
 

@@ -30,6 +30,7 @@ use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 use crate::scenarios::scenario::Scenario;
+use crate::scenarios::transfer::steps::patch;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
@@ -61,6 +62,8 @@ const WRITE_SIZE_AND_PAUSE: (usize, Duration) = (50_000, Duration::from_millis(2
 const PENDING_CLUSTER: &str = "starved";
 const FULL_CLUSTER: &str = "full";
 const EXPIRING_CLUSTER: &str = "expiring";
+/// The label that the Pods of [`PENDING_CLUSTER`] require of their workers.
+const WORKER_LABEL: &str = "example.com/alerts";
 /// The empty `cluster` label of alerts about the operator itself.
 const NO_CLUSTER: &str = "";
 
@@ -77,7 +80,9 @@ const EXPECTED_ALERTS: [(&str, &str); 6] = [
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.require_sandbox("runs Prometheus next to the control plane")?;
     let namespace = context.namespace().await?;
-    let starved = context.apply(&namespace, PENDING_CLUSTER, json!({ "shards": 3 })).await?;
+    label_workers(context, &format!("{WORKER_LABEL}=yes")).await?;
+    let selecting = json!({ "shards": 3, "scheduling": { "nodeSelector": { WORKER_LABEL: "yes" } } });
+    let starved = context.apply(&namespace, PENDING_CLUSTER, selecting).await?;
     let full = context.apply(&namespace, FULL_CLUSTER, spec_with_maxmemory("32mb")).await?;
     let expiring = context.apply_tls(&namespace, EXPIRING_CLUSTER, json!({ "shards": 1 })).await?;
     let prometheus =
@@ -159,20 +164,26 @@ async fn wait_for_alerts(prometheus: &Prometheus, cluster: &str, alerts: &[&str]
     .await
 }
 
-/// Requests more CPU than any worker has, so that new Pods stay Pending. Then kills a primary that has no
-/// replica. Its shard is down until the spec is corrected, and then comes back empty.
+/// Sets (`NAME=value`) or removes (`NAME-`) a label on all workers.
+async fn label_workers(context: &TestContext, label: &str) -> Result<()> {
+    context.kubectl(&["label", "nodes", "--all", "--overwrite", label]).await.map(drop)
+}
+
+/// Restarts the cluster while no worker matches its selector, so that not even the previous Pod template can be
+/// scheduled. Then kills a primary that has no replica. Its shard is down until the workers match again, and then
+/// comes back empty.
 async fn check_unschedulable_pod(
     context: &TestContext,
     prometheus: &Prometheus,
     cluster: &Cluster,
 ) -> Result<()> {
-    let excessive = json!({ "requests": { "cpu": "1000" } });
-    cluster.change(json!({ "shards": 3, "resources": excessive })).await?;
+    label_workers(context, &format!("{WORKER_LABEL}-")).await?;
+    patch(cluster, json!({ "spec": { "restartedAt": "now" } })).await?;
     wait_for_alerts(prometheus, PENDING_CLUSTER, &["ValkeyPodPending"]).await?;
     let primary = cluster.primary_of(0).await?;
     kill_server(context, cluster, &primary).await?;
     wait_for_alerts(prometheus, PENDING_CLUSTER, &["ValkeyShardDown"]).await?;
-    cluster.change(json!({ "shards": 3 })).await?;
+    label_workers(context, &format!("{WORKER_LABEL}=yes")).await?;
     // `ValkeyShardDataLost` resolves on its own, possibly before the shard is back. So look for it among all
     // alerts that have fired, not only those that are firing now.
     eventually("the alert about lost data", ALERT_TIMEOUT, async || {

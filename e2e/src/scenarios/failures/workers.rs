@@ -12,6 +12,9 @@ use crate::harness::operator::operator_install;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 
+/// The taints that Kubernetes puts on a worker that is not Ready.
+const OUTAGE_TAINTS: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
+
 /// Creates a three-shard cluster and waits until it is Ready and healthy.
 pub(super) async fn create_healthy_cluster(context: &TestContext, replicas: usize) -> Result<Cluster> {
     let cluster = context.cluster(json!({ "shards": 3, "replicas": replicas })).await?;
@@ -36,14 +39,18 @@ pub(crate) async fn primary_on(
     anyhow::bail!("no primary is on a matching worker")
 }
 
-/// Waits until a worker is Ready in Kubernetes.
+/// Waits until a worker is Ready in Kubernetes and has lost the taints of its outage, which can take 5 s longer.
 pub(crate) async fn wait_for_worker(context: &TestContext, worker: &str) -> Result<()> {
     let nodes: Api<Node> = Api::all(context.client.clone());
     eventually("the worker to be Ready", LIMIT, async || {
-        let status = nodes.get(worker).await?.status.unwrap_or_default();
+        let node = nodes.get(worker).await?;
+        let status = node.status.unwrap_or_default();
         let ready =
             status.conditions.iter().flatten().find(|c| c.type_ == "Ready").map(|c| c.status.as_str());
         ensure!(ready == Some("True"), "{worker} is {ready:?}");
+        for taint in node.spec.and_then(|spec| spec.taints).unwrap_or_default() {
+            ensure!(!OUTAGE_TAINTS.contains(&taint.key.as_str()), "{worker} has the taint {}", taint.key);
+        }
         Ok(())
     })
     .await

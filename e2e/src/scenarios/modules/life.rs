@@ -18,6 +18,7 @@ use crate::harness::load::outage_report::wait_for_new_primary;
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
+use crate::scenarios::clients::changes::wait_until_settled;
 use crate::scenarios::full_nodes::trial::{CaseRun, spec_with_memory_limit, with_field};
 use crate::scenarios::transfer::steps::{back_up, delete_cluster, patch, restoring_spec};
 
@@ -149,6 +150,8 @@ async fn check_failover_waits_for_indexes(subject: &ModuleCluster<'_>) -> Result
 /// Creates an index on both shards, then adds a third shard, which must not get slots until it has the
 /// index.
 async fn scale_out(subject: &mut ModuleCluster<'_>) -> Result<()> {
+    // The preceding failover may have left the primaries unbalanced.
+    wait_until_settled(&subject.cluster).await?;
     for shard in 0..2 {
         Server::primary(&subject.cluster, shard).await?.call(&["FT.CREATE", "products"]).await?;
     }
