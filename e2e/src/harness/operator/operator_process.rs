@@ -8,13 +8,15 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
+use tokio::task::block_in_place;
 
 use crate::harness::context::TestContext;
 use crate::harness::operator::operator_install;
 use sandbox::Sandbox;
+use sandbox::images::{Profile, build_operator};
 
 /// The Lease holder identity. Restarted processes reuse it, so they need not wait for the Lease to
 /// expire.
@@ -29,8 +31,7 @@ pub(crate) struct RestartingOperator<'a> {
 }
 
 impl<'a> RestartingOperator<'a> {
-    fn start(sandbox: &'a Sandbox, seed: u64) -> Result<Self> {
-        let program = program()?;
+    fn start(sandbox: &'a Sandbox, program: PathBuf, seed: u64) -> Result<Self> {
         let process = OperatorProcess::start(sandbox, &program)?;
         Ok(Self { sandbox, program, process, random: StdRng::seed_from_u64(seed) })
     }
@@ -65,8 +66,9 @@ pub(crate) async fn with_killable_operator(
 ) -> Result<()> {
     let sandbox = context.require_sandbox(why)?;
     let seed = context.seed()?;
+    let program = block_in_place(|| build_operator(Profile::Dev, &context.progress))?;
     operator_install::scale_operator(&context.client, 0).await?;
-    let result = async { scenario(&mut RestartingOperator::start(sandbox, seed)?).await }.await;
+    let result = async { scenario(&mut RestartingOperator::start(sandbox, program, seed)?).await }.await;
     operator_install::release_lease(&context.client).await?;
     operator_install::scale_operator(&context.client, 2).await?;
     result
@@ -116,15 +118,4 @@ impl Drop for OperatorProcess {
         // This fails if the process has already exited.
         let _ = self.kill();
     }
-}
-
-/// Returns the operator binary next to the current executable.
-///
-/// # Errors
-/// If it was not built.
-fn program() -> Result<PathBuf> {
-    let here = std::env::current_exe()?;
-    let path = here.with_file_name("valkey-cluster-operator");
-    ensure!(path.exists(), "{} does not exist: run `cargo build`", path.display());
-    Ok(path)
 }

@@ -122,7 +122,7 @@ pub fn build_own_images(cache: &Cache, progress: &Progress) -> Result<Vec<Archiv
     Ok(vec![operator, ledger])
 }
 
-/// Builds the operator and returns its image. [`RELEASE_BUILD_VARIABLE`] overrides the profile.
+/// Builds the operator and returns its image.
 pub(crate) fn build_operator_image(profile: Profile, cache: &Cache, progress: &Progress) -> Result<Archive> {
     let profile = if std::env::var_os(RELEASE_BUILD_VARIABLE).is_some() { Profile::Release } else { profile };
     operator_image(&build_operator(profile, progress)?, cache)
@@ -142,11 +142,12 @@ pub enum Profile {
     Release,
 }
 
-/// Builds the operator and returns the binary's path.
+/// Builds the operator and returns the binary's path. `VALKEY_SANDBOX_RELEASE` overrides the profile.
 ///
 /// # Errors
 /// If it does not compile. The error contains the output of the compiler.
 pub fn build_operator(profile: Profile, progress: &Progress) -> Result<PathBuf> {
+    let profile = if std::env::var_os(RELEASE_BUILD_VARIABLE).is_some() { Profile::Release } else { profile };
     let step = progress.step("build the operator");
     let binary = match profile {
         Profile::Demo => build_binary(OPERATOR_BINARY, &["--config", "tools/sandbox/demo.toml"], &step)?,
