@@ -8,7 +8,7 @@ pub(crate) mod job_queues;
 mod libraries;
 pub(crate) mod one_shard;
 pub(crate) mod platforms;
-mod preset_user;
+pub(crate) mod preset_user;
 pub(crate) mod spring_bindings;
 pub(crate) mod stable_addresses;
 pub(crate) mod switched_addresses;

@@ -51,7 +51,7 @@ fn preset_users(context: &TestContext, name: &str) -> Result<Value> {
 }
 
 /// Reads a user's credentials from its generated Secret.
-async fn login(context: &TestContext, cluster: &Cluster, user: &str) -> Result<Credentials> {
+pub(crate) async fn login(context: &TestContext, cluster: &Cluster, user: &str) -> Result<Credentials> {
     let secrets: Api<Secret> = Api::namespaced(context.client.clone(), &cluster.namespace);
     let mut data = secrets.get(&format!("valkey-{}-{user}", cluster.name)).await?.data.unwrap_or_default();
     let password = data.remove("password").context("the Secret has no password")?;

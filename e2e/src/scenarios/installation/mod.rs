@@ -9,3 +9,4 @@ pub(crate) mod permissions;
 pub(crate) mod reproducible_image;
 pub(crate) mod secure_start;
 pub(crate) mod shared_cluster;
+pub(crate) mod store_preset;

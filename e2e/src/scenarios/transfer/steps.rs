@@ -105,7 +105,7 @@ pub(crate) async fn write_durably(
 
 /// Increments each counter with `WAITAOF` and checks its new value. Retries are not idempotent, so this first waits
 /// for the journal.
-pub(super) async fn increment_durably(cluster: &Cluster, counters: &[&str], expected: i64) -> Result<()> {
+pub(crate) async fn increment_durably(cluster: &Cluster, counters: &[&str], expected: i64) -> Result<()> {
     cluster.ready(Instant::now(), LIMIT).await?;
     wait_for_journal(cluster).await?;
     let mut pipelines = Pipelines::new(cluster, LIMIT).await?;
@@ -117,7 +117,7 @@ pub(super) async fn increment_durably(cluster: &Cluster, counters: &[&str], expe
 }
 
 /// Kills every server of these shards at once, so that the operator cannot fail over in between.
-pub(super) async fn kill_shards(context: &TestContext, cluster: &Cluster, shards: &[u16]) -> Result<()> {
+pub(crate) async fn kill_shards(context: &TestContext, cluster: &Cluster, shards: &[u16]) -> Result<()> {
     let sandbox = context.require_sandbox("kills processes on the workers")?;
     let mut servers = Vec::new();
     for pod in cluster.pods().await?.keys() {
@@ -129,7 +129,7 @@ pub(super) async fn kill_shards(context: &TestContext, cluster: &Cluster, shards
 }
 
 /// Runs `fault`, and waits until a refill has ended without a warning.
-pub(super) async fn expect_refill(cluster: &Cluster, fault: impl Future<Output = Result<()>>) -> Result<()> {
+pub(crate) async fn expect_refill(cluster: &Cluster, fault: impl Future<Output = Result<()>>) -> Result<()> {
     let last_restore = |cr: &ValkeyCluster| cr.status.as_ref()?.last_restore.clone();
     let before = last_restore(&cluster.get().await?);
     fault.await?;
