@@ -11,7 +11,7 @@ use crate::harness::operator::operator_install::restart_operator;
 /// same image.
 pub(super) async fn switch_operator(context: &TestContext, program: &Path) -> Result<()> {
     let sandbox = context.require_sandbox("loads an image")?;
-    if tokio::task::block_in_place(|| sandbox.load_operator(program))? > 0 {
+    if tokio::task::block_in_place(|| sandbox.load_operator(program, sandbox::images::OPERATOR))? > 0 {
         restart_operator(sandbox, &context.client).await?;
     }
     Ok(())

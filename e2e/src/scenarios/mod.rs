@@ -150,6 +150,7 @@ pub fn all_scenarios() -> Vec<Scenario> {
         lifecycle::delete::SCENARIO,
         operator::leader_failover::SCENARIO,
         operator::operator_upgrade::SCENARIO,
+        operator::upgrade_with_journal::SCENARIO,
         operator::operator_absent::SCENARIO,
         operator::operator_spread::SCENARIO,
         operator::killed_during_creation::SCENARIO,
@@ -170,7 +171,7 @@ pub fn all_scenarios() -> Vec<Scenario> {
 
 /// Scenarios that mostly wait, and so can run alongside any other. The rest constantly start Pods or
 /// move data, and need [`CORES_PER_SCENARIO`] cores each.
-const MOSTLY_IDLE: [&str; 33] = [
+const MOSTLY_IDLE: [&str; 34] = [
     "alerts",
     "broken_installations",
     "busy_api_server",
@@ -202,6 +203,7 @@ const MOSTLY_IDLE: [&str; 33] = [
     "platforms",
     "shared_cluster",
     "unusable_clusters",
+    "upgrade_with_journal",
     "valkey_io_manifests",
     "worker_failure",
 ];

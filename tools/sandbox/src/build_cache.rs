@@ -11,8 +11,8 @@ use sha2::{Digest as _, Sha256};
 
 use crate::command::run_for_stdout;
 
-/// Number of most recently used entries to keep per kind.
-const MAX_ENTRIES: usize = 4;
+/// Number of most recently used entries to keep per kind. The full suite needs five earlier operators at once.
+const MAX_ENTRIES: usize = 6;
 
 /// The cache directory.
 #[derive(Debug, Clone)]
@@ -175,7 +175,7 @@ mod tests {
         }
         let remaining: Vec<bool> =
             (0..MAX_ENTRIES + 2).map(|n| cache.dir().join(format!("thing/{n}")).exists()).collect();
-        assert_eq!(remaining, [false, false, true, true, true, true]);
+        assert_eq!(remaining, [false, false, true, true, true, true, true, true]);
         remove_if_exists(cache.dir()).unwrap();
     }
 

@@ -232,14 +232,14 @@ impl Sandbox {
         Ok(count)
     }
 
-    /// Replaces the operator image's binary with this static binary, until the next `up` or `load`.
-    /// Running Pods are unaffected. Returns the number of imports.
+    /// Imports an operator image called `name` with this static binary. The next `up` or `load` overwrites
+    /// [`images::OPERATOR`] again. Running Pods are unaffected. Returns the number of imports.
     ///
     /// # Errors
     /// If the program cannot be read, or an import fails.
-    pub fn load_operator(&self, program: &std::path::Path) -> Result<usize> {
+    pub fn load_operator(&self, program: &std::path::Path, name: &str) -> Result<usize> {
         let _lock = self.instance.lock()?;
-        self.import_into_running_workers(&[images::operator_image(program, &Cache::open()?)?])
+        self.import_into_running_workers(&[images::operator_image(program, name, &Cache::open()?)?])
     }
 
     /// Loads an image of a Valkey series, such as `9.1`, with extra `files` keyed by absolute path.

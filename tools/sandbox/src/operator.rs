@@ -39,6 +39,15 @@ pub fn install(sandbox: &Sandbox) -> Result<()> {
     Ok(())
 }
 
+/// Applies the text of any version's [`MANIFEST`], and waits until its Pods are Ready.
+///
+/// # Errors
+/// If the API server rejects it, or the Pods do not become Ready.
+pub fn roll_out(sandbox: &Sandbox, manifest: &str) -> Result<()> {
+    apply_manifest(sandbox, &manifest.replace(CPU_REQUEST.0, CPU_REQUEST.1))?;
+    wait_for_rollout(sandbox)
+}
+
 /// Gives the operator the CPU request of the manifests, or else the sandbox's own, and waits for its new Pods.
 ///
 /// # Errors

@@ -4,14 +4,18 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 
 use crate::harness::context::Suite;
+use crate::harness::operator::operator_install::scale_operator;
 use crate::harness::results::Skipped;
+use kube::Client;
 use sandbox::background::LowPriorityCgroup;
 use sandbox::build_cache::{Cache, copy_compiled_libraries};
-use sandbox::command::{run_with_progress, succeeds_within};
+use sandbox::command::{run_for_stdout, run_with_progress, succeeds_within};
+use sandbox::operator::MANIFEST;
 use sandbox::progress::Progress;
+use sandbox::{Sandbox, images};
 
 /// The environment variable that names a prebuilt operator binary to use instead of building one.
 const PREBUILT_ENV_VAR: &str = "EARLIER";
@@ -21,7 +25,7 @@ pub(crate) const FIRST_RELEASE: &str = "d0e061549cd03cbbc1d03a6fc6d4316819dcb604
 const RELEASE_0_2: &str = "debb8a607759f64d334f91749338818eaa16c2a2";
 /// The commit of release 0.3.0.
 const RELEASE_0_3: &str = "dd6b1f9476a7e026f5ec5446c6c82b641b7e9012";
-/// The commit of the latest release, 0.4.0.
+/// The commit of the previous release, 0.4.0.
 const LAST_RELEASE: &str = "978c5221b255a7971dba7ebb2b7faca39e3d1343";
 /// The package and binary name.
 const NAME: &str = "valkey-cluster-operator";
@@ -46,6 +50,49 @@ pub(crate) const GUARANTEES_BASELINE: EarlierBuild = EarlierBuild { commit: LAST
 
 /// The version that the `changes` benchmark compares against.
 pub(crate) const CHANGES_BASELINE: EarlierBuild = EarlierBuild { commit: RELEASE_0_2, is_release: false };
+
+/// A version of the operator that can be installed on the sandbox.
+pub(crate) struct Release {
+    /// The operator image, which the workers have.
+    pub(crate) image: String,
+    /// The version's `install.yaml`, with that image.
+    pub(crate) manifest: String,
+}
+
+impl Release {
+    /// Returns the version in this checkout.
+    ///
+    /// # Errors
+    /// If the manifest cannot be read.
+    pub(crate) fn current() -> Result<Self> {
+        let manifest = std::fs::read_to_string(crate::root().join(MANIFEST))?;
+        Ok(Self { image: images::OPERATOR.to_owned(), manifest })
+    }
+}
+
+/// Returns the last release, after loading its image into the workers.
+///
+/// # Errors
+/// If it cannot be built or loaded, or [`Skipped`] if its commit is missing.
+pub(crate) fn last_release(sandbox: &Sandbox, progress: &Progress) -> Result<Release> {
+    if !has_commit(LAST_RELEASE) {
+        bail!(Skipped(format!("commit {LAST_RELEASE} is not in the Git history")));
+    }
+    let program = earlier_program(&EarlierBuild { commit: LAST_RELEASE, is_release: false }, None, progress)?;
+    let image = format!("localhost/{NAME}:{LAST_RELEASE:.8}");
+    sandbox.load_operator(&program, &image)?;
+    let manifest = run_for_stdout(&mut git(&["show", &format!("{LAST_RELEASE}:{MANIFEST}")]), GIT_TIMEOUT)?;
+    Ok(Release { manifest: manifest.replace(images::OPERATOR, &image), image })
+}
+
+/// Applies a release's manifest over the installed one, and waits until only its operator Pods are left.
+///
+/// # Errors
+/// If the API server rejects the manifest, or the Pods do not become Ready.
+pub(crate) async fn install_release(sandbox: &Sandbox, client: &Client, release: &Release) -> Result<()> {
+    tokio::task::block_in_place(|| sandbox::operator::roll_out(sandbox, &release.manifest))?;
+    scale_operator(client, 2).await
+}
 
 /// Returns the earlier versions from which a suite tests upgrades.
 pub(crate) fn upgrade_sources(suite: Suite) -> impl Iterator<Item = EarlierBuild> {
@@ -91,8 +138,7 @@ pub(crate) fn earlier_program(
         return Ok(prebuilt);
     }
     let commit = earlier.commit;
-    let mut find_commit = git(&["cat-file", "-e", commit]);
-    if !succeeds_within(&mut find_commit, GIT_TIMEOUT) {
+    if !has_commit(commit) {
         let why =
             format!("commit {commit} is not in the Git history: set {PREBUILT_ENV_VAR} to a prebuilt binary");
         return Err(Skipped(why).into());
@@ -163,6 +209,10 @@ fn use_current_profiles(source: &Path) -> Result<()> {
     let (packages, _) = earlier.split_once(FIRST_PROFILE).context("the earlier Cargo.toml has no profile")?;
     let (_, profiles) = current.split_once(FIRST_PROFILE).context("Cargo.toml has no profile")?;
     Ok(std::fs::write(manifest, [packages, FIRST_PROFILE, profiles].concat())?)
+}
+
+fn has_commit(commit: &str) -> bool {
+    succeeds_within(&mut git(&["cat-file", "-e", commit]), GIT_TIMEOUT)
 }
 
 fn git(arguments: &[&str]) -> Command {

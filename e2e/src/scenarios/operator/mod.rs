@@ -10,3 +10,4 @@ pub(crate) mod operator_spread;
 pub(crate) mod operator_upgrade;
 pub(crate) mod ownership_conflict;
 pub(crate) mod secrets;
+pub(crate) mod upgrade_with_journal;

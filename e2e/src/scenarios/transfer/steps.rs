@@ -29,7 +29,7 @@ pub(crate) fn restoring_spec(shards: u16, replicas: u16, storage: &BackupStorage
 }
 
 /// Creates the cluster `demo` with keys of every type.
-pub(super) async fn create_filled_cluster(
+pub(crate) async fn create_filled_cluster(
     context: &TestContext,
     namespace: &str,
     spec: Value,
@@ -178,7 +178,7 @@ pub(super) async fn ensure_closed(cluster: &Cluster) -> Result<()> {
 }
 
 /// Waits until the cluster is Ready and returns its contents, after checking that the replicas match.
-pub(super) async fn contents_when_ready(cluster: &Cluster) -> Result<Contents> {
+pub(crate) async fn contents_when_ready(cluster: &Cluster) -> Result<Contents> {
     cluster.ready(Instant::now(), LIMIT).await?;
     let contents = Contents::of(cluster).await?;
     if cluster.get().await?.spec.replicas > 0 {

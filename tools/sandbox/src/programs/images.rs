@@ -124,8 +124,7 @@ pub fn build_own_images(cache: &Cache, progress: &Progress) -> Result<Vec<Archiv
 
 /// Builds the operator and returns its image.
 pub(crate) fn build_operator_image(profile: Profile, cache: &Cache, progress: &Progress) -> Result<Archive> {
-    let profile = if std::env::var_os(RELEASE_BUILD_VARIABLE).is_some() { Profile::Release } else { profile };
-    operator_image(&build_operator(profile, progress)?, cache)
+    operator_image(&build_operator(profile, progress)?, OPERATOR, cache)
 }
 
 /// Environment variable that makes the sandbox run the release build of the operator, for measurements.
@@ -162,9 +161,9 @@ pub fn build_operator(profile: Profile, progress: &Progress) -> Result<PathBuf> 
     Ok(binary)
 }
 
-/// Returns an operator image that contains this static binary.
-pub(crate) fn operator_image(program: &Path, cache: &Cache) -> Result<Archive> {
-    static_image(OPERATOR_BINARY, &[], program, OPERATOR, NONROOT, cache)
+/// Returns an operator image called `name` that contains this static binary.
+pub(crate) fn operator_image(program: &Path, name: &str, cache: &Cache) -> Result<Archive> {
+    static_image(OPERATOR_BINARY, &[], program, name, NONROOT, cache)
 }
 
 /// Builds the operator, into `target` if it is set, and returns the digest of its image. Does not
@@ -178,7 +177,7 @@ pub fn operator_digest(target: Option<&Path>, progress: &Progress) -> Result<Str
     let options: Vec<&str> = target.iter().flat_map(|dir| ["--target-dir", dir]).collect();
     let operator = build_binary(OPERATOR_BINARY, &options, &step)?;
     let dir = std::env::temp_dir().join(format!("operator-image-{}", std::process::id()));
-    let archive = operator_image(&operator, &Cache::at(&dir)?);
+    let archive = operator_image(&operator, OPERATOR, &Cache::at(&dir)?);
     fs::remove_dir_all(&dir)?;
     let digest = archive?.digest;
     step.done(&digest);
