@@ -9,9 +9,11 @@ mod fork_writes;
 mod guarantees;
 mod idle;
 mod job_queues;
+mod many_at_once;
 mod measurement;
 mod operator_image;
 mod rewind;
+mod scaling_overhead;
 mod slots;
 mod table;
 mod upgrades;
@@ -52,12 +54,14 @@ const MEASUREMENTS: &[Measurement] = &[
     fork_writes::WITH_LOAN,
     fork_writes::WITH_LOAN_LARGE,
     fork_writes::WITHOUT_LOAN,
+    scaling_overhead::MEASUREMENT,
     slots::EMPTY,
     slots::BY_KEY,
     slots::WHOLE_SLOTS,
     // The operator itself
     fleet::slow_events::MEASUREMENT,
     fleet::many_clusters::MEASUREMENT,
+    many_at_once::MEASUREMENT,
     idle::MEASUREMENT,
 ];
 

@@ -3,7 +3,7 @@
 /// Pairs of alias and scenario name.
 const ALIASES: &[(&str, &str)] = &[
     ("alone", "operator_absent"),
-    ("at_once", "many_at_once"),
+    ("at_once", "many_clusters"),
     ("bad_input", "invalid_spec"),
     ("big", "scale_large_data"),
     ("busy_api", "busy_api_server"),
@@ -28,6 +28,7 @@ const ALIASES: &[(&str, &str)] = &[
     ("live", "live_settings"),
     ("manifests", "valkey_io_manifests"),
     ("many", "many_clusters"),
+    ("many_at_once", "many_clusters"),
     ("namespaced", "namespaced_install"),
     ("network", "network_policy"),
     ("plugin", "plugin_commands"),

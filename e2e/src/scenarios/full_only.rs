@@ -6,9 +6,8 @@
 ///   `reproducible_image` builds twice, and `module_keys` takes four minutes. `module_matrix` and
 ///   `overlapping_faults` repeat changes and faults in many combinations.
 /// * Too demanding: `client_libraries` and `external_client_libraries` need more language toolchains,
-///   `default_deny` needs a network that enforces network policies, `secure_start` compiles cert-manager, and
-///   `many_at_once` needs the whole machine. `many_clusters` compares timings, which
-///   are unreliable on a busy machine.
+///   and `secure_start` compiles cert-manager. `many_clusters` compares timings, which are unreliable on a busy
+///   machine.
 /// * Covered by the simulation (`tools/simulation`): `required_spread`, `purge_keys`, `canary`,
 ///   `stopped_changes` and `restart_in_place`.
 /// * Covered by the simulation together with scripted tests on real processes: `chaos`,
@@ -64,7 +63,6 @@ pub(super) const FULL_ONLY: &[&str] = &[
     "killed_during_scaling",
     "lost_member",
     "manual",
-    "many_at_once",
     "many_clusters",
     "memory_pressure",
     "module_keys",

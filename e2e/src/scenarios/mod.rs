@@ -66,7 +66,6 @@ pub fn all_scenarios() -> Vec<Scenario> {
         failures::control_plane_outage::SCENARIO,
         failures::busy_api_server::SCENARIO,
         lifecycle::many_clusters::SCENARIO,
-        lifecycle::many_at_once::SCENARIO,
         failures::chaos::SCENARIO,
         guarantees::rejecting_partition::SCENARIO,
         guarantees::overlapping_faults::SCENARIO,

@@ -5,5 +5,4 @@ pub(crate) mod delete;
 pub(crate) mod demo;
 pub(crate) mod idle_cluster;
 pub(crate) mod isolation;
-pub(crate) mod many_at_once;
 pub(crate) mod many_clusters;

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use futures::future::try_join_all;
 use futures::{FutureExt, TryStreamExt as _};
 use k8s_openapi::api::core::v1::Pod;
@@ -13,30 +13,32 @@ use kube::{Api, Resource, ResourceExt as _};
 use serde_json::json;
 use valkey_cluster_operator::api::ValkeyCluster;
 
+use crate::benchmark::measurement::{Measurement, Run};
+use crate::benchmark::table::{Goal, Row, Table};
 use crate::harness::context::TestContext;
 use crate::harness::load::outage_report::{LIMIT, median};
 use crate::harness::operator::operator_install::SANDBOX_IMAGE;
-use crate::scenarios::scenario::Scenario;
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    module: module_path!(),
-    about: "creating ten clusters concurrently takes at most twice as long as starting bare Pods",
-    run: |context| run(context).boxed_local(),
+pub(super) const MEASUREMENT: Measurement = Measurement {
+    name: "many_at_once",
+    run: Run::OnSandbox(|context, table| run(context, table).boxed_local()),
 };
 
+/// Number of samples per median.
+const ROUNDS: usize = 3;
 const CLUSTERS: usize = 10;
 /// The number of Pods in three shards with one replica each.
 const PODS_PER_CLUSTER: usize = 6;
-/// The maximum time to form all clusters, as a multiple of the bare Pods' startup time. The measured ratio on
-/// two cores is 1.5 to 1.8, because formation follows startup and competes with Kubernetes for CPU.
+/// The goal for forming all clusters, as a multiple of the bare Pods' startup time. Formation follows startup, and
+/// competes with Kubernetes for CPU.
 const MAX_SLOWDOWN: f64 = 2.0;
 /// Time for the workers to remove a round's containers, so that cleanup does not slow down the next
 /// round.
 const COOLDOWN: Duration = Duration::from_secs(15);
 
-async fn run(context: &TestContext) -> Result<()> {
+async fn run(context: &TestContext, table: &Table) -> Result<()> {
     let mut times = Vec::new();
-    for _ in 0..context.times(1, 3) {
+    for _ in 0..ROUNDS {
         let bare = time_bare_pods(context).await?;
         cool_down(context).await?;
         let (formed, ready) = time_clusters(context).await?;
@@ -48,10 +50,8 @@ async fn run(context: &TestContext) -> Result<()> {
     }
     let (bare, formed) = times.into_iter().unzip();
     let (bare, formed) = (median(bare), median(formed));
-    ensure!(
-        formed <= context.bound(bare.mul_f64(MAX_SLOWDOWN)),
-        "formation is too slow: median {formed:.1?}, compared with {bare:.1?} for bare Pods"
-    );
+    let row = Row::new("ten 3×1 are formed concurrently", formed).against("60 bare Pods are running", bare);
+    table.add(row.with_goal(Goal::RatioAtMost(MAX_SLOWDOWN)));
     Ok(())
 }
 
