@@ -9,12 +9,12 @@
 ///   and `secure_start` compiles cert-manager. `many_clusters` compares timings, which are unreliable on a busy
 ///   machine.
 /// * Covered by the simulation (`tools/simulation`): `required_spread`, `purge_keys`, `canary`,
-///   `stopped_changes` and `restart_in_place`.
+///   `stopped_changes`, `restart_in_place`, `killed_during_changes`, `scale_with_failed_shard` and
+///   `switched_addresses`.
 /// * Covered by the simulation together with scripted tests on real processes: `chaos`,
 ///   `scale_under_load` and `killed_during_scaling`.
 /// * Covered by planner tests and tests on real processes: backup lineages, failed backups, restores,
-///   refills, point-in-time recovery, `frozen_guard`, `stuck_slot`, `balance_removed` and
-///   `switched_addresses`.
+///   refills, point-in-time recovery, `frozen_guard`, `stuck_slot` and `balance_removed`.
 /// * Covered by other tests: `alerts` by `promtool`, `tls_on_and_off` by `tls_switch` on real servers,
 ///   `taints` by planner tests, and `pod_template` by planner tests and golden files.
 /// * Covered by other scenarios: CPU and memory balancing by `balance_traffic`, `host_names` and the
@@ -23,11 +23,11 @@
 /// * Variants of a CI scenario: `lost_member` and `degraded_servers` are variants of `process_crash`,
 ///   `busy_api_server` of `control_plane_outage`, `memory_pressure` of `changes_when_full`,
 ///   `killed_during_creation` of `leader_failover`, `durable_writes` and `durable_lock` of `power_cut`,
-///   `job_queues` of
+///   `default_deny` of `network_policy`, `rewind` of `store_preset`, `job_queues` of
 ///   `one_shard`, `external_cluster` of `create`, and `stable_addresses`, `platforms` and
 ///   `spring_bindings` of `default_clients`.
 /// * Covered without Kubernetes: `import`, `password_rotation` and `scale_replicas` on real servers,
-///   `by_hand` and `rewind` by simulation scripts, and `broken_installations` and `unusable_clusters` by
+///   `by_hand` by simulation scripts, and `broken_installations` and `unusable_clusters` by
 ///   the plugin's tests.
 pub(super) const FULL_ONLY: &[&str] = &[
     "alerts",
@@ -59,6 +59,7 @@ pub(super) const FULL_ONLY: &[&str] = &[
     "host_names",
     "import",
     "job_queues",
+    "killed_during_changes",
     "killed_during_creation",
     "killed_during_scaling",
     "lost_member",
@@ -83,6 +84,7 @@ pub(super) const FULL_ONLY: &[&str] = &[
     "scale_large_data",
     "scale_replicas",
     "scale_under_load",
+    "scale_with_failed_shard",
     "secure_start",
     "spring_bindings",
     "stable_addresses",
