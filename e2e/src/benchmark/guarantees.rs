@@ -26,7 +26,7 @@ use crate::harness::load::pipelines::Pipelines;
 use crate::harness::operator::previous_release::{GUARANTEES_BASELINE, earlier_program};
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
-use crate::scenarios::clients::changes::{crash_primary, wait_until_settled};
+use crate::scenarios::clients::changes::{Change, crash_primary, wait_until_settled};
 use crate::scenarios::transfer::steps::{wait_for_journal, write_durably};
 
 pub(super) const MEASUREMENT: Measurement = Measurement {
@@ -135,6 +135,11 @@ async fn measure_safe(context: &TestContext, table: &Table) -> Result<()> {
         let description = format!("stall of a 1×1 with `Safe` when its {member} crashes");
         context.say(format_args!("{description}: {stalls:.1?}"));
         table.add(Row::new(description, median(stalls)).with_goal(Goal::AtMost(2.0)));
+    }
+    for change in [Change::Restart, Change::Drain] {
+        let made = async { change.make(context, &cluster).await.map(drop) };
+        let stall = gap_during(&cluster, Box::pin(made)).await?;
+        table.add(Row::new(format!("stall of a 1×1 with `Safe` in a {}", change.name()), stall));
     }
     Ok(())
 }
