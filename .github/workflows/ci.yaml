@@ -5,8 +5,10 @@ on:
   push:
     branches: [main]
   pull_request:
+  workflow_call:
 permissions:
   contents: read
+# A release calls this workflow on its tag, so a push to main does not cancel that run.
 concurrency:
   group: ci-${{ github.ref }}
   cancel-in-progress: true
