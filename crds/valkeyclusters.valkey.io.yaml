@@ -526,7 +526,7 @@ spec:
                         nullable: true
                         type: string
                       persistentVolumeClaim:
-                        description: A volume, mounted only by backup and restore Pods.
+                        description: A volume, mounted only by backup, journal and restore Pods.
                         nullable: true
                         properties:
                           claimName:
@@ -2077,7 +2077,7 @@ spec:
                             nullable: true
                             type: string
                           persistentVolumeClaim:
-                            description: A volume, mounted only by backup and restore Pods.
+                            description: A volume, mounted only by backup, journal and restore Pods.
                             nullable: true
                             properties:
                               claimName:
@@ -2330,7 +2330,7 @@ spec:
                             nullable: true
                             type: string
                           persistentVolumeClaim:
-                            description: A volume, mounted only by backup and restore Pods.
+                            description: A volume, mounted only by backup, journal and restore Pods.
                             nullable: true
                             properties:
                               claimName:

@@ -24,7 +24,7 @@ pub struct StorageSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub azure: Option<AzureSpec>,
 
-    /// A volume, mounted only by backup and restore Pods.
+    /// A volume, mounted only by backup, journal and restore Pods.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub persistent_volume_claim: Option<ClaimSpec>,
 

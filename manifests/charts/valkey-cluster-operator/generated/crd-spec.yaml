@@ -519,7 +519,7 @@ versions:
                       nullable: true
                       type: string
                     persistentVolumeClaim:
-                      description: A volume, mounted only by backup and restore Pods.
+                      description: A volume, mounted only by backup, journal and restore Pods.
                       nullable: true
                       properties:
                         claimName:
@@ -2070,7 +2070,7 @@ versions:
                           nullable: true
                           type: string
                         persistentVolumeClaim:
-                          description: A volume, mounted only by backup and restore Pods.
+                          description: A volume, mounted only by backup, journal and restore Pods.
                           nullable: true
                           properties:
                             claimName:
@@ -2323,7 +2323,7 @@ versions:
                           nullable: true
                           type: string
                         persistentVolumeClaim:
-                          description: A volume, mounted only by backup and restore Pods.
+                          description: A volume, mounted only by backup, journal and restore Pods.
                           nullable: true
                           properties:
                             claimName:
