@@ -7,7 +7,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     pod-security.kubernetes.io/enforce: restricted
   name: valkey-operator-system
 ---
@@ -20,7 +20,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     valkey.io/operator: valkey-cluster-operator
   name: valkeyclusters.valkey.io
 spec:
@@ -545,7 +545,7 @@ spec:
                         nullable: true
                         type: string
                       persistentVolumeClaim:
-                        description: A volume, mounted only by backup and restore Pods.
+                        description: A volume, mounted only by backup, journal and restore Pods.
                         nullable: true
                         properties:
                           claimName:
@@ -2096,7 +2096,7 @@ spec:
                             nullable: true
                             type: string
                           persistentVolumeClaim:
-                            description: A volume, mounted only by backup and restore Pods.
+                            description: A volume, mounted only by backup, journal and restore Pods.
                             nullable: true
                             properties:
                               claimName:
@@ -2349,7 +2349,7 @@ spec:
                             nullable: true
                             type: string
                           persistentVolumeClaim:
-                            description: A volume, mounted only by backup and restore Pods.
+                            description: A volume, mounted only by backup, journal and restore Pods.
                             nullable: true
                             properties:
                               claimName:
@@ -4885,7 +4885,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
   name: valkey-cluster-operator
   namespace: valkey-operator-system
 ---
@@ -4898,7 +4898,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
   name: valkey-cluster-operator
 rules:
 - apiGroups:
@@ -5036,7 +5036,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
   name: valkey-cluster-operator
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -5056,7 +5056,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
   name: valkey-cluster-operator-lease
   namespace: valkey-operator-system
 rules:
@@ -5086,7 +5086,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
   name: valkey-cluster-operator-lease
   namespace: valkey-operator-system
 roleRef:
@@ -5107,7 +5107,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-view: "true"
@@ -5138,7 +5138,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
   name: valkey-cluster-operator-edit
@@ -5173,7 +5173,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
   name: valkey-cluster-operator
 value: 1000000
 ---
@@ -5186,7 +5186,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
   name: valkey-cluster-operator
 spec:
   distinguisherMethod:
@@ -5231,7 +5231,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
   name: valkey-cluster-operator
   namespace: valkey-operator-system
 spec:
@@ -5254,7 +5254,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     valkey.io/operator: valkey-cluster-operator
   name: valkey-cluster-operator
   namespace: valkey-operator-system
@@ -5277,7 +5277,7 @@ spec:
         app.kubernetes.io/managed-by: kubectl
         app.kubernetes.io/name: valkey-cluster-operator
         app.kubernetes.io/part-of: valkey
-        app.kubernetes.io/version: "0.4.0"
+        app.kubernetes.io/version: "0.5.0"
         valkey.io/operator: valkey-cluster-operator
     spec:
       affinity:
@@ -5372,7 +5372,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
   name: valkey-cluster-operator
   namespace: valkey-operator-system
 spec:
@@ -5391,7 +5391,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     valkey.io/operator: valkey-cluster-operator
   name: valkey-cluster-operator-metrics
   namespace: valkey-operator-system

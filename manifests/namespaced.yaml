@@ -11,7 +11,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
   name: valkey-cluster-operator
   namespace: my-namespace
 ---
@@ -24,7 +24,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
   name: valkey-cluster-operator.my-namespace
 rules:
 - apiGroups:
@@ -44,7 +44,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
   name: valkey-cluster-operator.my-namespace
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -64,7 +64,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
   name: valkey-cluster-operator
   namespace: my-namespace
 rules:
@@ -189,7 +189,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
   name: valkey-cluster-operator
   namespace: my-namespace
 roleRef:
@@ -210,7 +210,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
   name: valkey-cluster-operator-lease
   namespace: my-namespace
 rules:
@@ -240,7 +240,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
   name: valkey-cluster-operator-lease
   namespace: my-namespace
 roleRef:
@@ -261,7 +261,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-view: "true"
@@ -292,7 +292,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
   name: valkey-cluster-operator-edit.my-namespace
@@ -327,7 +327,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
   name: valkey-cluster-operator.my-namespace
 value: 1000000
 ---
@@ -340,7 +340,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
   name: valkey-cluster-operator.my-namespace
 spec:
   distinguisherMethod:
@@ -385,7 +385,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
   name: valkey-cluster-operator
   namespace: my-namespace
 spec:
@@ -408,7 +408,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     valkey.io/operator: valkey-cluster-operator
   name: valkey-cluster-operator
   namespace: my-namespace
@@ -431,7 +431,7 @@ spec:
         app.kubernetes.io/managed-by: kubectl
         app.kubernetes.io/name: valkey-cluster-operator
         app.kubernetes.io/part-of: valkey
-        app.kubernetes.io/version: "0.4.0"
+        app.kubernetes.io/version: "0.5.0"
         valkey.io/operator: valkey-cluster-operator
     spec:
       affinity:
@@ -528,7 +528,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
   name: valkey-cluster-operator
   namespace: my-namespace
 spec:
@@ -547,7 +547,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     valkey.io/operator: valkey-cluster-operator
   name: valkey-cluster-operator-metrics
   namespace: my-namespace
