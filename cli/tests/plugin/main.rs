@@ -15,6 +15,7 @@ mod objects;
 mod program;
 mod readable_output;
 mod requests;
+mod rewind;
 mod streams;
 mod test_env;
 mod texts;
