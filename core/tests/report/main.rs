@@ -38,4 +38,5 @@ mod slot_moves;
 mod slow_starts;
 mod stalls;
 mod status;
+mod stopped_changes;
 mod users;
