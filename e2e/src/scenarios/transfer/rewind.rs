@@ -23,7 +23,7 @@ use super::steps::{LIMIT, condition, create_filled_cluster, patch, wait_for_jour
 use crate::harness::backup_storage::BackupStorage;
 use crate::harness::context::{Suite, TestContext};
 use crate::harness::fault_guard::kill_operator;
-use crate::harness::load::every_type::{Contents, write_large_key};
+use crate::harness::load::every_type::Contents;
 use crate::harness::load::pipelines::{Command, Pipelines};
 use crate::harness::operator::operator_install::leader_pod;
 use crate::harness::server::Server;
@@ -73,10 +73,6 @@ async fn run(context: &TestContext) -> Result<()> {
         let spec = json!({ "shards": 2, "replicas": 1, "failoverPolicy": { "mode": "Safe" }, "backup": backup,
             "config": { "notify-keyspace-events": "KA" } });
         let cluster = create_filled_cluster(context, &namespace, spec).await?;
-        if victim.is_some() {
-            // Add enough data that the restore lasts long enough to be interrupted.
-            write_large_key(&mut Pipelines::new(&cluster, LIMIT).await?, 50).await?;
-        }
         wait_for_journal(&cluster).await?;
         let plugin = Plugin::new(context, context.require_sandbox("runs the plugin")?, &namespace).await?;
         let (members, contents) = (cluster.uids().await?, Contents::of(&cluster).await?);
@@ -223,21 +219,45 @@ impl RewindTest<'_> {
     /// Rewinds to `to` with the plugin, and kills the victim if there is one. Returns the time to rewind to
     /// in order to undo this rewind.
     async fn rewind(&self, number: i64, to: Moment) -> Result<Moment> {
-        let (context, cluster) = (self.context, self.cluster);
+        let mut last_primary = Server::primary(self.cluster, 1).await?;
         self.plugin.run(&["rewind", "demo", "--to", &to.rfc_3339(), "--yes", "--no-wait"])?;
         if let Some(victim) = self.victim {
-            let pod = wait_for_transfer_pod(cluster, "restore").await?;
-            let container = Container { namespace: &cluster.namespace, pod: &pod, name: "transfer" };
-            match victim {
-                Victim::RestorePod => {
-                    context.require_sandbox("kills a process")?.signal(&container, Signal::SIGKILL).await?;
-                }
-                Victim::Operator => kill_operator(context, &leader_pod(&context.client).await?).await?,
-            }
+            self.hold_load(&mut last_primary, number).await?;
+            self.kill(victim).await?;
+            last_primary.call(&["CLIENT", "UNPAUSE"]).await?;
         }
-        let undo_to = wait_for_rewind(cluster, number).await?;
+        let undo_to = wait_for_rewind(self.cluster, number).await?;
         self.write_for(Duration::from_millis(200)).await?;
         Ok(undo_to)
+    }
+
+    /// Pauses a primary's writes once rewind `number` is loading, and waits until the restore Pod is blocked there.
+    /// Otherwise the Pod could finish before Kubernetes has reported that it is running.
+    async fn hold_load(&self, primary: &mut Server, number: i64) -> Result<()> {
+        let is_loading = |cr: &ValkeyCluster| {
+            let rewind = cr.status.as_ref().and_then(|status| status.rewind.as_ref());
+            rewind.is_some_and(|rewind| rewind.number == number && rewind.phase == RewindState::Loading)
+        };
+        self.cluster.wait_for_status("the rewind to load", LIMIT, is_loading).await?;
+        primary.call(&["CLIENT", "PAUSE", &LIMIT.as_millis().to_string(), "WRITE"]).await?;
+        eventually("the restore Pod to send its flush", LIMIT, async || {
+            let clients = primary.call(&["CLIENT", "LIST"]).await?;
+            ensure!(clients.text().is_some_and(|list| list.contains("cmd=flushall")), "no flush is waiting");
+            Ok(())
+        })
+        .await
+    }
+
+    async fn kill(&self, victim: Victim) -> Result<()> {
+        let (context, cluster) = (self.context, self.cluster);
+        match victim {
+            Victim::RestorePod => {
+                let pod = wait_for_transfer_pod(cluster, "restore").await?;
+                let container = Container { namespace: &cluster.namespace, pod: &pod, name: "transfer" };
+                context.require_sandbox("kills a process")?.signal(&container, Signal::SIGKILL).await
+            }
+            Victim::Operator => kill_operator(context, &leader_pod(&context.client).await?).await,
+        }
     }
 
     /// Checks the keys of the writes that `is_chosen` selects: all must exist if `exists` is true, and none
