@@ -5,6 +5,8 @@
 pub enum ErrorReply {
     /// The user's ACL denies the command.
     Denied,
+    /// The node does not know the user, or its password.
+    WrongLogin,
     /// The node has reached `maxmemory`.
     OutOfMemory,
     /// The key to restore already exists.
@@ -26,6 +28,7 @@ impl ErrorReply {
     pub(crate) fn of(reply: &str) -> Self {
         match reply.split(' ').next() {
             Some("NOPERM") => Self::Denied,
+            Some("WRONGPASS") => Self::WrongLogin,
             Some("OOM") => Self::OutOfMemory,
             Some("BUSYKEY") => Self::ExistingKey,
             _ if reply.ends_with("Bad data format") => Self::BadPayload,

@@ -41,6 +41,7 @@ use self::storage_watcher::{Expectations, StorageWatcher};
 use self::times::{ROUND_INTERVAL, Round, SEARCH_ROUND_INTERVAL, Times};
 use crate::archive::Journal;
 use crate::error::{Error, Result};
+use crate::error_reply::ErrorReply;
 use crate::progress::Progress;
 
 /// Maximum age of the last round for acknowledging a newly stored segment's writes without running another
@@ -313,7 +314,12 @@ impl JournalLoop {
                 self.begin_shutdown(Ok(()));
             }
             None if silence > NO_REPLY_TIMEOUT => {
-                let why = self.nodes.last_error.as_ref().map(Error::to_string).unwrap_or_default();
+                let why = match &self.nodes.last_error {
+                    Some(Error::Rejected { reply: ErrorReply::WrongLogin, .. }) => {
+                        "they do not accept the journal's user, which is normal while all shards are being loaded".to_owned()
+                    }
+                    error => error.as_ref().map(Error::to_string).unwrap_or_default(),
+                };
                 self.begin_shutdown(Err(Error::Refused(format!(
                     "cannot read from any node in the cluster ({why})"
                 ))));
