@@ -115,10 +115,11 @@ fn time_to_next_backup(status: &BackupStatus, now: Timestamp) -> String {
     }
 }
 
-/// Describes the last restore: when it finished, what it loaded, and any warning.
+/// Describes the last restore: when it finished, what it loaded, how that was checked, and any warning.
 pub fn describe_restore(restore: &LastRestore, now: Timestamp) -> String {
     let loaded = (!restore.source.is_empty()).then(|| restore.summary());
-    let parts: Vec<String> = loaded.into_iter().chain(restore.warning.clone()).collect();
+    let parts: Vec<String> =
+        [loaded, restore.comparison.clone(), restore.warning.clone()].into_iter().flatten().collect();
     format!("{} ago: {}", format_age(restore.finished_at.0, now), parts.join("; "))
 }
 

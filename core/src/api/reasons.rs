@@ -268,7 +268,8 @@ reasons! {
             "reload these slots' data from its source or from the backup in `status.lastLoss.backup`, and \
              consider adding replicas";
         WritesLost: "A shard lost its most recent writes: its primary accepted them during a network \
-            partition and was then replaced, or only a stale replica was left to take over.",
+            partition and was then replaced, only a stale replica was left to take over, or a load did not match its \
+            source's key counts.",
             "replay recent writes to these slots if you can, and consider `spec.failoverPolicy.mode: Safe`";
         KeysPurged: "All keys were deleted because `spec.purgeKeysOnRebalance` is set.", "";
     }
@@ -308,7 +309,8 @@ reasons! {
             path, or its journal has later writes.",
             "set the field back to `latest`; if you need the newer data, restore it into a new cluster";
         RestoreIncomplete: "Shards were opened without some or all of the source's keys, its search indexes \
-            or its last journal writes, or were restored from an older backup because the latest is corrupt.",
+            or its last journal writes, or were restored from an older backup because the latest is corrupt. It is \
+            also reported if the loaded keys do not match the source's key counts.",
             "if you need the missing keys, create a new cluster with the correct path and backup in \
              `spec.restore`";
         HandOverRefused: "The planned failover requested by the `valkey.io/hand-over` annotation is not \

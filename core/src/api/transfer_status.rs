@@ -263,7 +263,7 @@ pub struct LastRestore {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub excluded_keys: Option<i64>,
 
-    /// Result of comparing key counts and sampled values with the source at cutover.
+    /// Result of comparing the loaded keys with the source, or why they were not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub comparison: Option<String>,
 

@@ -23,6 +23,7 @@ pub mod harmful_settings;
 pub mod history;
 pub mod ids;
 pub mod in_sync;
+pub mod key_counts;
 pub mod known_faults;
 pub mod leadership;
 pub mod liveness;

@@ -6,6 +6,7 @@ use std::str::FromStr;
 
 use super::error::ValkeyError;
 use crate::model::balance::CommandTime;
+use crate::model::key_counts::KeyCounts;
 use crate::model::resident::{CODE_BYTES, Resident};
 use crate::model::{Memory, Version, WriteState};
 
@@ -191,6 +192,14 @@ impl Info {
         self.databases()
             .map(|(_, name, line)| parse_field::<u64>(name, line, "keys"))
             .try_fold(0, |sum: u64, keys| Ok(sum.saturating_add(keys?)))
+    }
+
+    /// Returns the number of keys in each database (section `keyspace`), including those that have expired but are not
+    /// deleted yet.
+    pub fn key_counts(&self) -> Result<KeyCounts, ValkeyError> {
+        let counts =
+            self.databases().map(|(number, name, line)| Ok((number, parse_field(name, line, "keys")?)));
+        counts.filter(|count| !matches!(count, Ok((_, 0)))).collect()
     }
 
     /// Returns the number of keys in one database (section `keyspace`).

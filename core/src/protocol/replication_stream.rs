@@ -1,11 +1,13 @@
 //! Incrementally parses the commands in a replication stream.
 
 use super::error::ValkeyError;
+use super::writes::parse_number;
+use crate::model::transfer::journal::Mark;
 
 /// The maximum size of a RESP length line, in bytes: a type prefix, 20 digits and CRLF.
 const MAX_LINE_BYTES: usize = 23;
-/// How many bytes of a command name are needed to determine its [`Kind`].
-const MAX_NAME_BYTES: usize = 9;
+/// How many bytes of each word are needed to determine a command's [`Kind`].
+const MAX_WORD_BYTES: usize = 10;
 
 /// `FLUSHALL` as a load sends it. Valkey ignores the case but replicates the spelling, so the journal can tell it from
 /// a client's flush, which users may want to undo.
@@ -21,22 +23,24 @@ pub enum Kind {
     /// `REPLCONF GETACK`, sent when a client is blocked in `WAIT` or `WAITAOF`, or the server is
     /// shutting down.
     AckRequest,
-    /// A client's `FLUSHALL` or `FLUSHDB`. Contains the command name.
-    Flush(&'static str),
     /// Any other command.
-    Write,
+    Write(Option<Mark>),
 }
 
 impl Kind {
-    fn from_name(name: &[u8]) -> Self {
-        let is = |known: &str| name.eq_ignore_ascii_case(known.as_bytes());
-        match name.len() {
-            4 if is("PING") => Self::Heartbeat,
-            7 if is("FLUSHDB") && name != LOADER_FLUSHDB.as_bytes() => Self::Flush("FLUSHDB"),
-            8 if is("FLUSHALL") && name != LOADER_FLUSHALL.as_bytes() => Self::Flush("FLUSHALL"),
-            8 if is("REPLCONF") => Self::AckRequest,
-            _ => Self::Write,
-        }
+    fn of([name, first, second]: &[Vec<u8>; 3]) -> Self {
+        let is = |word: &[u8], known: &str| word.eq_ignore_ascii_case(known.as_bytes());
+        let is_import = || is(name, "CLUSTER") && is(first, "SYNCSLOTS");
+        Self::Write(match name.len() {
+            4 if is(name, "PING") => return Self::Heartbeat,
+            8 if is(name, "REPLCONF") => return Self::AckRequest,
+            6 if is(name, "SELECT") => parse_number(first).map(Mark::Select),
+            7 if is(name, "FLUSHDB") && name != LOADER_FLUSHDB.as_bytes() => Some(Mark::Flush("FLUSHDB")),
+            8 if is(name, "FLUSHALL") && name != LOADER_FLUSHALL.as_bytes() => Some(Mark::Flush("FLUSHALL")),
+            7 if is_import() && is(second, "ESTABLISH") => Some(Mark::ImportBegan),
+            7 if is_import() && is(second, "FINISH") => Some(Mark::ImportEnded),
+            _ => None,
+        })
     }
 }
 
@@ -51,10 +55,10 @@ pub struct Scanner {
     args_left: u64,
     /// The number of bytes remaining in the current argument, including its CRLF.
     bytes_left: u64,
-    /// The first few bytes of the command name.
-    name: Vec<u8>,
-    /// Whether the current argument is the first one, which is the command name.
-    is_in_name: bool,
+    /// The first few bytes of the command's name and of its first two arguments.
+    words: [Vec<u8>; 3],
+    /// The index of the current argument; 0 for the name.
+    index: usize,
 }
 
 impl Scanner {
@@ -78,9 +82,9 @@ impl Scanner {
             bytes = bytes.get(used..).unwrap_or_default();
             self.offset = self.offset.saturating_add(used as u64);
             if is_in_arg && self.bytes_left == 0 {
-                (self.args_left, self.is_in_name) = (self.args_left - 1, false);
+                (self.args_left, self.index) = (self.args_left - 1, self.index + 1);
                 if self.args_left == 0 {
-                    on_command(Kind::from_name(&self.name), self.offset);
+                    on_command(Kind::of(&self.words), self.offset);
                 }
             }
         }
@@ -91,9 +95,9 @@ impl Scanner {
     fn take_arg(&mut self, bytes: &[u8]) -> usize {
         let left = usize::try_from(self.bytes_left).unwrap_or(usize::MAX);
         let used = left.min(bytes.len());
-        if self.is_in_name {
-            let wanted = used.min(left.saturating_sub(2)).min(MAX_NAME_BYTES - self.name.len());
-            self.name.extend_from_slice(bytes.get(..wanted).unwrap_or_default());
+        if let Some(word) = self.words.get_mut(self.index) {
+            let wanted = used.min(left.saturating_sub(2)).min(MAX_WORD_BYTES - word.len());
+            word.extend_from_slice(bytes.get(..wanted).unwrap_or_default());
         }
         self.bytes_left -= used as u64;
         used
@@ -115,8 +119,8 @@ impl Scanner {
         if self.args_left > 0 {
             self.bytes_left = length.saturating_add(2);
         } else if length > 0 {
-            self.name.clear();
-            (self.args_left, self.is_in_name) = (length, true);
+            self.words.iter_mut().for_each(Vec::clear);
+            (self.args_left, self.index) = (length, 0);
         } else {
             return Err(not_a_command());
         }
@@ -185,8 +189,8 @@ mod tests {
     fn finds_commands_at_any_chunk_size() {
         let expected = [
             (Kind::Heartbeat, 114),
-            (Kind::Write, 158),
-            (Kind::Flush("FLUSHALL"), 176),
+            (Kind::Write(None), 158),
+            (Kind::Write(Some(Mark::Flush("FLUSHALL"))), 176),
             (Kind::AckRequest, 213),
         ];
         for size in 1..=STREAM.len() {
@@ -195,6 +199,24 @@ mod tests {
                 scanner.scan(piece, |kind, end| commands.push((kind, end))).unwrap();
             }
             assert_eq!(commands, expected, "with {size}-byte chunks");
+        }
+    }
+
+    #[test]
+    fn marks_selects_and_imports() {
+        for (command, expected) in [
+            ("SELECT 12", Some(Mark::Select(12))),
+            ("CLUSTER SYNCSLOTS ESTABLISH SOURCE a NAME b SLOTSRANGE 0 9", Some(Mark::ImportBegan)),
+            ("cluster syncslots finish STATE failed NAME b", Some(Mark::ImportEnded)),
+            ("CLUSTER SYNCSLOTS SNAPSHOT-EOF", None),
+            ("SET SYNCSLOTS FINISH", None),
+            (LOADER_FLUSHALL, None),
+        ] {
+            let (mut bytes, mut kinds) = (Vec::new(), Vec::new());
+            crate::protocol::resp::write_command(&mut bytes, &command.split(' ').collect::<Vec<_>>())
+                .unwrap();
+            Scanner::at(0).scan(&bytes, |kind, _| kinds.push(kind)).unwrap();
+            assert_eq!(kinds, [Kind::Write(expected)], "{command}");
         }
     }
 

@@ -1,5 +1,5 @@
-//! Detects data loss, from steps that accept it and from former primaries that return with unreplicated
-//! writes, and records it in `status.lastLoss`.
+//! Detects data loss, from steps that accept it, from former primaries that return with unreplicated
+//! writes and from loads that do not add up, and records it in `status.lastLoss`.
 
 use super::types::{api_time, moment_of};
 use crate::api::status::{DataLoss, RefillState};
@@ -8,6 +8,7 @@ use crate::api::{StatusReason, ValkeyClusterStatus};
 use crate::model::in_sync::{InSyncSet, Recovery};
 use crate::model::lost_writes::{LossExtent, LostWrites};
 use crate::model::step::FailoverBasis;
+use crate::model::transfer::Loaded;
 use crate::model::{ApiStep, Moment, NodeStep, Outcome, PodName, Shard, Slots, Step, StepResult};
 use crate::plan::analysis::closed_shards::closed_shards;
 use crate::view::{ClusterView, Member};
@@ -95,6 +96,18 @@ fn recorded_loss(
     };
     let is_refilled = matches!(missing.recovery, Recovery::Closing | Recovery::Refill);
     Some(Loss { reason: StatusReason::WritesLost, slots: slots.clone(), message, pod: None, is_refilled })
+}
+
+/// Returns the loss if a restore, refill or rewind has found that some slots differ from their source.
+pub(super) fn loss_in_load(loaded: &Loaded) -> Option<Loss> {
+    let why = loaded.warning.as_ref().filter(|_| !loaded.lost_slots.is_empty())?;
+    Some(Loss {
+        reason: StatusReason::WritesLost,
+        slots: loaded.lost_slots.clone(),
+        message: format!("Writes were lost in loading {}: {why}", loaded.source),
+        pod: None,
+        is_refilled: false,
+    })
 }
 
 fn former_primary_loss(lost: &LostWrites) -> Loss {

@@ -77,7 +77,11 @@ pub fn report(
     health.problems = problems::all_problems(&health);
     health.known_faults = notices::known_faults(&health);
     let backup = backup_and_journal_status(snapshot, step_results, previous);
-    let (restore, last_restore) = restore::restore_status(&health, previous);
+    let (restore, ended_load) = restore::restore_status(&health, previous);
+    let (last_restore, load_loss) = match ended_load {
+        Some(ended) => (Some(ended.status), ended.loss),
+        None => (previous.and_then(|previous| previous.last_restore.clone()), None),
+    };
     let last_rewind = previous.and_then(|previous| previous.rewind.as_ref());
     let rewind = rewind::rewind_status(&health, restore.is_none(), last_rewind);
     let restore = restore::closed_for_rewind(&view, rewind.as_ref()).or(restore);
@@ -93,7 +97,8 @@ pub fn report(
     );
     let (state, reason, message) = conditions::summarize_state(&health, &conditions);
     let last_loss = previous.and_then(|p| p.last_loss.as_ref());
-    let losses = losses::new_losses(&view, step_results, last_loss);
+    let mut losses = losses::new_losses(&view, step_results, last_loss);
+    losses.extend(load_loss);
     let newest_backup = backup.as_ref().and_then(|status| backup::newest_backup(snapshot, status));
     let last_loss = losses::last_loss(last_loss, &losses, newest_backup, snapshot.now);
     let last_loss = losses::with_refill_result(last_loss, last_restore.as_ref(), previous);

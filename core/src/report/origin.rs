@@ -15,7 +15,7 @@ use crate::model::transfer::{LineageCause, Origin, fingerprint_of};
 pub fn origin_of(loss: Option<&DataLoss>, restore: Option<&LastRestore>) -> Origin {
     let cause = match (loss, restore) {
         (None, None) => return Origin::default(),
-        (_, Some(restore)) if restore.rewound && loss.is_none_or(|loss| loss.time <= restore.finished_at) => {
+        (_, Some(restore)) if restore.rewound && loss.is_none_or(|loss| is_undone_by(restore, loss)) => {
             LineageCause::Rewound
         }
         (Some(loss), _) if loss.refill == Some(RefillState::Complete) => LineageCause::Refilled,
@@ -37,4 +37,9 @@ pub fn origin_of(loss: Option<&DataLoss>, restore: Option<&LastRestore>) -> Orig
         source: restore.map(|restore| restore.source.clone()).filter(|source| !source.is_empty()),
         replayed_until: restore.and_then(|restore| Moment::from_rfc_3339(restore.point_in_time.as_ref()?)),
     }
+}
+
+/// Whether a loss came before this rewind, rather than from it or after it.
+fn is_undone_by(rewind: &LastRestore, loss: &DataLoss) -> bool {
+    loss.time < rewind.finished_at || (loss.time == rewind.finished_at && rewind.is_complete())
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use super::health::Health;
 use super::import::{import_status, recorded_findings};
+use super::losses::{Loss, loss_in_load};
 use super::names::event_reason;
 use super::transfer_runs::{EndedRun, ended_run, progress_of, progress_text, recorded_run};
 use super::types::{Problem, api_count, api_time, short_list};
@@ -21,29 +22,37 @@ use crate::plan::analysis::closed_shards::{closed_owners, closed_shards, desired
 use crate::plan::analysis::rewind::is_detached_replica;
 use crate::view::ClusterView;
 
-/// Returns `status.restore` and `status.lastRestore` after this pass.
+/// The outcome of a load whose shards are being opened.
+pub(super) struct EndedLoad {
+    /// The new `status.lastRestore`.
+    pub(super) status: LastRestore,
+    /// The keys that its source had and the shards do not.
+    pub(super) loss: Option<Loss>,
+}
+
+/// Returns `status.restore` after this pass, and the load that has ended in it, if any.
 pub(super) fn restore_status(
     health: &Health<'_, '_>,
     previous: Option<&ValkeyClusterStatus>,
-) -> (Option<RestoreStatus>, Option<LastRestore>) {
+) -> (Option<RestoreStatus>, Option<EndedLoad>) {
     let (v, s) = (health.view, health.view.snapshot);
-    let last = previous.and_then(|previous| previous.last_restore.clone());
     let Some(mut status) = previous.and_then(|previous| previous.restore.clone()) else {
-        return (first_record(health), last);
+        return (first_record(health), None);
     };
     // Keep the record while paused, because a paused operator cannot reopen the shards to clients.
     if s.desired.paused {
-        return (Some(status), last);
+        return (Some(status), None);
     }
     let closed = closed_shards(v);
     // Drop the record if no shard is closed, or if the spec stopped asking for a load before formation began.
     if closed.is_empty() || (desired_load(v).is_none() && !s.recorded.formation_started) {
-        return (None, last);
+        return (None, None);
     }
     if let Some(loaded) =
         record_end_of_run(health, &mut status).filter(|_| health.plan.shards_to_close.is_empty())
     {
-        return (None, Some(last_restore(v, status, loaded)));
+        let loss = loss_in_load(&loaded);
+        return (None, Some(EndedLoad { status: last_restore(v, status, loaded), loss }));
     }
     let progress = progress_of(s, TransferKind::Restore);
     status.shards = shard_indexes(&(&closed | &health.plan.shards_to_close));
@@ -53,7 +62,7 @@ pub(super) fn restore_status(
         progress.lag_bytes.filter(|_| progress.phase == TransferPhase::Following).map(api_count);
     let is_import = desired_load(v).is_some_and(|load| matches!(load.work, Work::Import(_)));
     status.import = import_status(progress.import, status.import.take()).filter(|_| is_import);
-    (Some(status), last)
+    (Some(status), None)
 }
 
 /// Builds `status.lastRestore` from the `status.restore` record that is being removed and the load's result.

@@ -92,8 +92,8 @@ const EXPORTER_PERMISSIONS: &str = "resetchannels -@all +ping +info +client|setn
 /// Permissions to read a snapshot and to protect the node's memory during the fork. Like the operator, the backup Pod
 /// allows the sync by changing a setting, and throttles writes.
 const BACKUP_PERMISSIONS: &str = "resetchannels -@all +psync +replconf +info +cluster|nodes +config|set";
-/// Permissions to check, before a rewind, whether its data would fit on the nodes.
-const REWIND_CHECK_PERMISSIONS: &str = "+select +scan +config|get";
+/// Permissions to check, before a rewind, whether the nodes would accept its data.
+const REWIND_CHECK_PERMISSIONS: &str = "+select +scan +config|get +command|info";
 /// Permissions for a backup's dead man's switch: commands queued behind a blocking call, which disconnect the snapshot
 /// reader unless the switch is renewed in time. On a replica, that call is an `XREAD` on a nonexistent key.
 const DEAD_MANS_SWITCH_PERMISSIONS: &str = "+client|kill +readonly +xread ~valkey-operator:switch:*";
@@ -103,6 +103,8 @@ const RESTORE_PERMISSIONS: &str = "~* resetchannels -@all +@write +pfcount +sele
                               +command +client";
 /// Permissions to suspend key expiry while writes are replayed, and to apply a replayed flush to only some slots.
 const REPLAY_PERMISSIONS: &str = "+config|set +cluster|getkeysinslot";
+/// Permission to compare the loaded keys with the source's counts.
+const COUNT_PERMISSION: &str = "+cluster|countkeysinslot";
 /// Permissions to probe for module data types, replay a cross-slot command on copies of its keys, and
 /// compare values at cutover.
 const READ_PERMISSIONS: &str = "+@read";
@@ -131,7 +133,9 @@ pub fn user_permissions(user: &str) -> impl Iterator<Item = &'static str> + use<
             REWIND_CHECK_PERMISSIONS,
             NO_EVICT_PERMISSION,
         ],
-        RESTORE_USER => &[RESTORE_PERMISSIONS, REPLAY_PERMISSIONS, READ_PERMISSIONS, PURGE_PERMISSION],
+        RESTORE_USER => {
+            &[RESTORE_PERMISSIONS, REPLAY_PERMISSIONS, COUNT_PERMISSION, READ_PERMISSIONS, PURGE_PERMISSION]
+        }
         JOURNAL_USER => &[JOURNAL_PERMISSIONS, ROLE_PERMISSION, NO_EVICT_PERMISSION],
         _ => &[EXPORTER_PERMISSIONS],
     };

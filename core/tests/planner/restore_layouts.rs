@@ -55,6 +55,7 @@ fn loaded_layout(
         reshard_to: Some(target.shards).filter(|shards| usize::from(*shards) != current.len()),
         origin: Origin::default(),
         module_limits: BTreeMap::new(),
+        libraries: BTreeMap::new(),
         journal: None,
         following: None,
         work: Work::Import(Server::default()),
@@ -105,6 +106,22 @@ fn falls_back_to_source_layout() {
     source.shards = ["0-5", "6-11", "12-16383"].map(|slots| slots.parse().unwrap()).into();
     let exact = TargetCluster { maxmemory: Some(26 * MIB), ..target(3, 128) };
     assert!(loaded_layout(exact, &even_layout(3), &source).is_ok());
+}
+
+#[test]
+fn replay_uses_source_layout_unless_any_data_would_fit() {
+    let source: Vec<Slots> =
+        ["0-99 200-8191", "100-199 8192-16383"].map(|slots| slots.parse().unwrap()).into();
+    // The backup was empty, so only the journal knows how much the shards held.
+    let grown_to = |mib| SourceData {
+        peaks: source.iter().map(|slots| (slots.clone(), mib * MIB)).collect(),
+        has_later_writes: true,
+        ..SourceData::default()
+    };
+    assert_eq!(loaded_layout(target(2, 128), &even_layout(2), &grown_to(58)).unwrap(), source);
+    assert_eq!(loaded_layout(target(2, 128), &even_layout(1), &grown_to(58)).unwrap(), source);
+    assert_eq!(loaded_layout(target(2, 128), &even_layout(2), &grown_to(40)).unwrap(), even_layout(2));
+    assert_eq!(loaded_layout(target(3, 128), &even_layout(3), &grown_to(58)).unwrap(), even_layout(3));
 }
 
 #[test]

@@ -75,6 +75,36 @@ fn stays_closed_until_restore_succeeds() {
 }
 
 #[test]
+fn load_that_does_not_add_up_opens_once_with_loss() {
+    let mut c = restoring_cluster("restore backup");
+    assert_eq!(c.after(&["backup off", "transfer restore short"]), [STOP]);
+    assert_open(&c, ALL_NODES);
+    let loss = c.status.last_loss.clone().unwrap();
+    assert_eq!((loss.reason.as_str(), loss.slots.as_str()), ("WritesLost", "0-16383"));
+    assert!(loss.message.ends_with("30 keys instead of 31 in database 0"), "{}", loss.message);
+    assert!(!c.status.last_restore.as_ref().unwrap().is_complete());
+    c.wait(3600);
+    assert_eq!(c.after(&[]), NO_STEPS);
+    assert_eq!(
+        ["RestoreIncomplete", "WritesLost", "RestoreCompleted"].map(|reason| c.count_events(reason)),
+        [1, 1, 0]
+    );
+}
+
+#[test]
+fn lifted_maxmemory_is_reset_when_pod_ends() {
+    let mut c = restoring_cluster("restore backup");
+    let maxmemory = |c: &SimulatedCluster| {
+        let node = c.snapshot.valkey.nodes.values().find_map(Observed::reported).unwrap();
+        node.config["maxmemory"].clone()
+    };
+    c.after(&["all pods memory=1073741824", "all nodes config.maxmemory=1073741824"]);
+    assert_eq!(maxmemory(&c), "1073741824");
+    c.after(&["transfer restore failed"]);
+    assert!(maxmemory(&c).parse::<u64>().unwrap() < 800 << 20, "{}", maxmemory(&c));
+}
+
+#[test]
 fn revokes_restore_user_before_opening() {
     let mut c = restoring_cluster("restore backup");
     c.change(&[SUCCEEDED]);

@@ -88,6 +88,9 @@ pub struct ShardFile {
     pub largest_value: u64,
     /// The dataset's memory usage on the node.
     pub dataset_bytes: u64,
+    /// The node's `maxmemory`, if it was using more than that, as it can after a single large write.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exceeded_maxmemory: Option<u64>,
     /// The serialized size of the keys and values in each owned or imported slot, in slot order.
     pub slot_bytes: Vec<u64>,
     /// The modules loaded on the node.

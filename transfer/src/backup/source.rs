@@ -29,6 +29,8 @@ pub(super) struct Source {
     guard: GuardedNodes,
     /// The node's `INFO` reply.
     info: Info,
+    /// The node's `maxmemory` in bytes, if it uses more than that.
+    exceeded_maxmemory: Option<u64>,
     /// The primary's modules, all of which are also loaded on the chosen node.
     modules: BTreeSet<String>,
     /// The node's ID, if it forks on borrowed memory.
@@ -87,7 +89,20 @@ impl Source {
         let details = ShardDetails { access, slots: &slots, memory, size: info.count("used_memory") };
         let guard = GuardedNodes::prepare(primary, replica, &stream, details)
             .map_err(|error| stream.failure(error))?;
-        Ok(Self { shard, stream, guard, info, modules, borrower: borrowed_limit.map(|_| id) })
+        let exceeded_maxmemory = info.memory().and_then(|usage| {
+            // The node's own setting may be lowered because of memory pressure.
+            let usual = task.memory.map_or(usage.limit, |memory| memory.data);
+            (1..usage.used).contains(&usual).then_some(usual)
+        });
+        Ok(Self {
+            shard,
+            stream,
+            guard,
+            info,
+            exceeded_maxmemory,
+            modules,
+            borrower: borrowed_limit.map(|_| id),
+        })
     }
 
     /// Returns the node's ID, if it forks on borrowed memory.
@@ -117,6 +132,7 @@ impl Source {
             databases: 0,
             largest_value: 0,
             dataset_bytes: self.info.count("used_memory_dataset"),
+            exceeded_maxmemory: self.exceeded_maxmemory,
             slot_bytes: Vec::new(),
             modules: self.modules,
             module_types: BTreeSet::new(),

@@ -195,7 +195,7 @@ fn run_stream(
     let mut writer = Writer::new(targets, sources.all.len(), findings.is_some());
     let version = source.info.get("valkey_version").and_then(|text| text.parse().ok());
     read_snapshot(&mut link, io::sink(), |reader| {
-        load_snapshot(reader, &selection, &mut writer, (progress, stop))
+        load_snapshot(reader, &selection, &mut writer, (progress, stop)).map(drop)
     })
     .map_err(|error| error.with_version_hint(version))?;
     let Some(findings) = findings else { return writer.finish() };

@@ -99,7 +99,7 @@ impl<'a> Sources<'a> {
                 .filter_map(|info| Some((info.get("valkey_version")?.parse().ok()?, Slots::all())))
                 .collect(),
             databases: databases.max().map_or(0, |highest| highest + 1),
-            data: SourceData { bytes: by_slot.collect(), shards, largest_value: 0 },
+            data: SourceData { bytes: by_slot.collect(), shards, ..SourceData::default() },
         };
         targets.check(task, &requirements)
     }

@@ -127,7 +127,7 @@ impl Followers {
 
     /// Records a chunk of the replication stream that a reader has received.
     pub(super) fn note(&mut self, piece: &Piece, recorder: &mut Recorder) {
-        recorder.note_read(&piece.id, (piece.read, piece.last_write), &piece.flushes);
+        recorder.note_read(&piece.id, (piece.read, piece.last_write), &piece.marks);
         let Some(follower) = self.all.get_mut(&piece.id) else { return };
         // A reader sends an empty piece to signal that it has connected.
         follower.is_connected |= piece.bytes.is_empty();

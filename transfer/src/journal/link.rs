@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use valkey_cluster_core::model::NodeId;
 use valkey_cluster_core::model::lost_writes::StreamPosition;
+use valkey_cluster_core::model::transfer::journal::Mark;
 use valkey_cluster_core::protocol::replication_stream::{Kind, Scanner};
 use valkey_cluster_socket::SocketHandle;
 
@@ -46,8 +47,8 @@ pub(super) struct Piece {
     pub(super) read: u64,
     /// The end offset of the last write, or 0 if no write ends in this piece.
     pub(super) last_write: u64,
-    /// The end offset and name of each flush command, such as `FLUSHALL`.
-    pub(super) flushes: Vec<(u64, &'static str)>,
+    /// The marks, each with its end offset.
+    pub(super) marks: Vec<(u64, Mark)>,
     /// Whether a `REPLCONF GETACK` ends in this piece.
     pub(super) asks_for_ack: bool,
 }
@@ -181,10 +182,9 @@ impl LinkState {
                 match kind {
                     Kind::Heartbeat => {}
                     Kind::AckRequest => piece.asks_for_ack = true,
-                    Kind::Write => piece.last_write = end,
-                    Kind::Flush(name) => {
+                    Kind::Write(mark) => {
                         piece.last_write = end;
-                        piece.flushes.push((end, name));
+                        piece.marks.extend(mark.map(|mark| (end, mark)));
                     }
                 }
             })?;

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use valkey_cluster_core::model::fence::WriteCondition;
 use valkey_cluster_core::model::memory_pressure::lowered_maxmemory::recorded_maxmemory;
 use valkey_cluster_core::model::transfer::journal::{
-    CONFIRMATION_POLICY, ConfirmationPolicy, Primary, Replica, Replicas,
+    CONFIRMATION_POLICY, Capabilities, ConfirmationPolicy, Primary, Replica, Replicas,
 };
-use valkey_cluster_core::model::valkey_config::MAXMEMORY_RECORD;
+use valkey_cluster_core::model::valkey_config::{ARGUMENT_LIMITS, CLUSTER_DATABASES, MAXMEMORY_RECORD};
 use valkey_cluster_core::model::writes::{MAX_LAG, MIN_REPLICAS};
 use valkey_cluster_core::model::{Fingerprint, NodeId, Slots};
 use valkey_cluster_core::protocol::{Direction, Info, NodeLine, Replication};
@@ -15,8 +15,17 @@ use valkey_cluster_core::protocol::{Direction, Info, NodeLine, Replication};
 use crate::error::{Error, Result};
 
 /// The command that reads the settings for [`ObservedPrimary::parse`].
-pub(super) const GET_SETTINGS: [&str; 6] =
-    ["CONFIG", "GET", MIN_REPLICAS, MAX_LAG, CONFIRMATION_POLICY, MAXMEMORY_RECORD];
+pub(super) const GET_SETTINGS: [&str; 9] = [
+    "CONFIG",
+    "GET",
+    MIN_REPLICAS,
+    MAX_LAG,
+    CONFIRMATION_POLICY,
+    MAXMEMORY_RECORD,
+    CLUSTER_DATABASES,
+    ARGUMENT_LIMITS[0],
+    ARGUMENT_LIMITS[1],
+];
 
 /// A primary's self-reported state.
 #[derive(Clone)]
@@ -80,9 +89,7 @@ impl ObservedPrimary {
             confirm_policy: ConfirmationPolicy::in_settings(settings),
             condition: WriteCondition::in_settings(settings).ok_or_else(incomplete_reply)?,
         };
-        let mut primary = parse_primary(myself, info, &replicas, storage)?;
-        // A refill gets the usual `maxmemory`, so one that is only lowered for a while needs no new backup.
-        primary.maxmemory = recorded_maxmemory(settings).unwrap_or(primary.maxmemory);
+        let primary = parse_primary(myself, (info, settings), &replicas, storage)?;
         Ok(Some(Self {
             addresses,
             primary,
@@ -105,7 +112,7 @@ pub(super) fn incomplete_reply() -> Error {
 
 fn parse_primary(
     myself: &NodeLine,
-    info: &Info,
+    (info, settings): (&Info, &BTreeMap<String, String>),
     replicas: &Replicas,
     storage: &Fingerprint,
 ) -> Result<Primary> {
@@ -116,9 +123,7 @@ fn parse_primary(
             Direction::Importing => incoming.push(open.slot),
         }
     }
-    // Keys received by an unfinished atomic slot migration are not in the key count (measured on Valkey
-    // 9.1.2), so also check the migration's memory usage.
-    let has_keys = info.keys()? > 0 || info.count("mem_cluster_slot_import") > 0;
+    let number = |name: &str| settings.get(name)?.parse::<u64>().ok();
     let history = info.write_history();
     Ok(Primary {
         node: myself.id.clone(),
@@ -129,8 +134,19 @@ fn parse_primary(
             .flag("repl_backlog_active")
             .then(|| info.count("repl_backlog_first_byte_offset").saturating_sub(1)),
         epoch: myself.epoch,
-        is_empty: !has_keys && myself.slots.is_empty() && myself.open_slots.is_empty(),
-        maxmemory: info.count("maxmemory"),
+        keys: info.key_counts()?,
+        capabilities: Capabilities {
+            // Valkey 8 has a single database in cluster mode, and no such setting.
+            databases: number(CLUSTER_DATABASES).unwrap_or(1),
+            argument_bytes: ARGUMENT_LIMITS
+                .into_iter()
+                .filter_map(number)
+                .min()
+                .ok_or_else(incomplete_reply)?,
+            modules: info.modules().names().map(str::to_owned).collect(),
+        },
+        // A refill gets the usual `maxmemory`, so one that is only lowered for a while needs no new backup.
+        maxmemory: recorded_maxmemory(settings).unwrap_or_else(|| info.count("maxmemory")),
         used_memory: info.count("used_memory").saturating_sub(info.count("mem_not_counted_for_evict")),
         confirmable: replicas.confirmable(storage),
         waived: replicas.confirm_policy.as_ref().and_then(|confirm_policy| confirm_policy.waived.clone()),

@@ -126,7 +126,16 @@ impl Poller {
     pub(super) fn send(&mut self, query: Query) -> Result<()> {
         let commands: [&[&str]; 4] = [
             &["ROLE"],
-            &["INFO", "server", "clients", "memory", "replication", "keyspace", "commandstats"],
+            &[
+                "INFO",
+                "server",
+                "clients",
+                "memory",
+                "replication",
+                "keyspace",
+                "commandstats",
+                "module_list",
+            ],
             &GET_SETTINGS,
             &["CLUSTER", "NODES"],
         ];

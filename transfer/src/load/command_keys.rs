@@ -32,6 +32,11 @@ impl<'a> CommandKeys<'a> {
         Self { server: ReusableConnection::new(address, access, IO_TIMEOUT), layouts: BTreeMap::new() }
     }
 
+    /// Whether the server has a command of this name.
+    pub(crate) fn has_command(&mut self, name: &[u8]) -> Result<bool> {
+        Ok(!matches!(self.key_layout(name)?, KeyLayout::Unknown))
+    }
+
     /// Returns a command's keys, or `None` if the server does not know the command.
     pub(crate) fn keys_of<'w>(&mut self, args: &[&'w [u8]]) -> Result<Option<Args<'w>>> {
         let name = args.first().copied().unwrap_or_default();

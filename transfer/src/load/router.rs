@@ -3,8 +3,8 @@
 //! Transactions are split into individual commands, which is safe because the shards are closed to
 //! clients.
 
-use valkey_cluster_core::model::Version;
 use valkey_cluster_core::model::slots::slot_of;
+use valkey_cluster_core::model::{Slots, Version};
 use valkey_cluster_core::protocol::rdb::{convert_libraries, convert_payload, quoted_key};
 use valkey_cluster_core::protocol::writes::{Args, Effect, Write, is_one_of};
 
@@ -93,10 +93,10 @@ impl<'a> Router<'a> {
                     change_libraries(args, writer)?;
                 }
             }
-            Effect::FlushAll => self.flush(None, writer)?,
+            Effect::FlushAll => self.flush(self.selection.slots, None, writer)?,
             Effect::FlushDatabase => {
                 if let Some(database) = self.selection.target_of(self.database) {
-                    self.flush(Some(database), writer)?;
+                    self.flush(self.selection.slots, Some(database), writer)?;
                 }
             }
             Effect::PerKey(per_key) => {
@@ -133,10 +133,24 @@ impl<'a> Router<'a> {
         Ok(Routed::Done)
     }
 
-    /// Deletes the selected keys in `database`, or in all databases if it is `None`.
-    fn flush(&self, database: Option<u64>, writer: &mut Writer<'_>) -> Result<()> {
+    /// Deletes the selected keys in these slots from `database`, or from all databases if it is `None`.
+    pub(crate) fn flush(&self, slots: &Slots, database: Option<u64>, writer: &mut Writer<'_>) -> Result<()> {
+        let slots = slots.and(self.selection.slots);
+        if slots.is_empty() {
+            return Ok(());
+        }
         writer.flush()?;
-        self.targets.delete_keys(self.selection.slots, database)
+        if self.selection.protected_keys.is_none() {
+            return self.targets.delete_keys(&slots, database);
+        }
+        for (number, keys) in self.targets.list_keys(&slots)? {
+            for key in keys.iter().filter(|_| database.is_none_or(|only| only == number)) {
+                if let Some((slot, number)) = self.selection.destination_of(number, key) {
+                    writer.send(slot, number, &[&b"DEL"[..], key])?;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Sends a command to the shard that owns `key`, or drops it if the key is not selected.

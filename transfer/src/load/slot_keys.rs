@@ -1,19 +1,41 @@
-//! Lists and deletes keys by slot, because a target primary may hold slots from several source shards.
+//! Counts, lists and deletes keys by slot, because a target primary may hold slots from several source shards.
 
 use valkey_cluster_core::model::Slots;
+use valkey_cluster_core::model::transfer::KeysBySlot;
 use valkey_cluster_core::protocol::replication_stream::LOADER_FLUSHDB;
 
 use super::selection::KeySet;
 use super::targets::{Targets, wait_for_free_memory, wait_for_replicas};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::node::{Connection, Value};
 
 /// Number of slots to query per pipeline.
 const SLOTS_PER_BATCH: usize = 64;
 /// Number of keys to request per slot and query.
 const KEYS_PER_QUERY: usize = 200;
+/// Number of slots whose keys are counted per pipeline.
+const COUNTS_PER_BATCH: usize = 1024;
 
 impl Targets<'_> {
+    /// Returns the number of keys in each slot and database, including expired ones that were not deleted yet.
+    pub(crate) fn count_by_slot(&self) -> Result<KeysBySlot> {
+        let lists = self.on_each(|target, node| {
+            let (slots, mut counts) = (Vec::from_iter(target.shard.slots.iter()), Vec::new());
+            for database in node.info(&["keyspace"])?.used_databases() {
+                node.call(&["SELECT", &database.to_string()])?;
+                for batch in slots.chunks(COUNTS_PER_BATCH) {
+                    counts.push((database, count_in_slots(node, batch)?));
+                }
+            }
+            Ok(counts)
+        })?;
+        let mut keys = KeysBySlot::new();
+        for (database, counts) in lists.into_iter().flatten() {
+            keys.entry(database).or_default().extend(counts);
+        }
+        Ok(keys)
+    }
+
     /// Returns all keys in these slots. Only suitable for a few slots.
     pub(crate) fn list_keys(&self, slots: &Slots) -> Result<KeySet> {
         let lists = self.on_each(|target, node| {
@@ -60,6 +82,18 @@ impl Targets<'_> {
         });
         deleted.map(drop)
     }
+}
+
+/// Returns each slot with its number of keys in the selected database.
+fn count_in_slots(node: &mut Connection, slots: &[u16]) -> Result<Vec<(u16, u64)>> {
+    let numbers: Vec<String> = slots.iter().map(u16::to_string).collect();
+    let queries: Vec<[&str; 3]> = numbers.iter().map(|slot| ["CLUSTER", "COUNTKEYSINSLOT", slot]).collect();
+    node.send_all(queries.iter().map(<[_; 3]>::as_slice))?;
+    let read_count = |slot: &u16| match node.expect_reply()? {
+        Value::Number(count) => Ok((*slot, count.unsigned_abs())),
+        _ => Err(node.failure(Error::Refused("its key count is not a number".to_owned()))),
+    };
+    slots.iter().map(read_count).collect()
 }
 
 fn delete_by_slot(node: &mut Connection, mut remaining: Vec<u16>) -> Result<()> {

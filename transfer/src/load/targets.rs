@@ -9,7 +9,7 @@ use valkey_cluster_core::model::memory_budget::percent_of;
 use valkey_cluster_core::model::quantity::format_count;
 use valkey_cluster_core::model::transfer::journal::PeakMemory;
 use valkey_cluster_core::model::transfer::{EncodedLayout, Loaded, NodeMemory, Task, owners_fingerprint};
-use valkey_cluster_core::model::valkey_config::IMPORT_MODE;
+use valkey_cluster_core::model::valkey_config::{ARGUMENT_LIMITS, IMPORT_MODE, MAXMEMORY};
 use valkey_cluster_core::model::{NodeId, SLOTS, Slots, Version};
 use valkey_cluster_core::plan::algorithms::restore_layout::{LayoutChoice, SourceData, choose_layout};
 use valkey_cluster_core::protocol::rdb::KNOWN_RELEASE;
@@ -31,7 +31,7 @@ const PEAK_PERCENT: u64 = 102;
 
 /// The primaries that receive the keys.
 pub(crate) struct Targets<'a> {
-    pub(super) access: &'a Access,
+    pub(crate) access: &'a Access,
     pub(super) memory: Option<NodeMemory>,
     pub(super) all: Vec<Target>,
     /// Maps each slot to its owner's index in `all`.
@@ -113,7 +113,7 @@ impl<'a> Targets<'a> {
     }
 
     /// Returns the address of an arbitrary target.
-    pub(super) fn any_address(&self) -> &str {
+    pub(crate) fn any_address(&self) -> &str {
         self.all.first().map_or("", |target| &target.shard.primary)
     }
 
@@ -137,10 +137,14 @@ impl<'a> Targets<'a> {
 
     /// Rejects a journal replay during which a shard's data would exceed `PEAK_PERCENT` of `maxmemory`. Assumes the
     /// slots per shard in `new_layout` if given, and the current ones otherwise.
-    pub(crate) fn check_peak(&self, peak: &PeakMemory, new_layout: Option<Vec<Slots>>) -> Result<()> {
-        let layout = new_layout.unwrap_or_else(|| self.layout());
+    pub(crate) fn check_peak(
+        &self,
+        (data, peak): (&SourceData, &PeakMemory),
+        new_layout: Option<Vec<Slots>>,
+    ) -> Result<()> {
+        let (mut layout, limit) = (new_layout.unwrap_or_else(|| self.layout()), self.lowest_maxmemory()?);
+        layout.retain(|slots| !data.is_sure_to_fit(slots, self.memory, limit));
         let needed = layout.iter().map(|slots| peak.of(slots)).max().unwrap_or(0);
-        let limit = self.lowest_maxmemory()?;
         if limit == 0 || needed <= percent_of(limit, PEAK_PERCENT) {
             return Ok(());
         }
@@ -168,17 +172,24 @@ impl<'a> Targets<'a> {
         task: &Task,
         requirements: &Requirements,
     ) -> Result<Option<EncodedLayout>> {
-        self.on_each(|target, node| {
+        for target in &self.all {
             let own = requirements.versions.iter().filter(|(_, slots)| slots.overlaps(&target.shard.slots));
             check_version(target.version, own.map(|(version, _)| *version).max())?;
-            check_databases(node, requirements.databases)?;
-            check_value_size(node, requirements.data.largest_value)
-        })?;
+        }
+        self.check_settings(requirements.databases, requirements.data.largest_value)?;
         match choose_layout(task, &self.layout(), self.lowest_maxmemory()?, &requirements.data) {
             LayoutChoice::Keep => Ok(None),
             LayoutChoice::Change(encoded_layout) => Ok(Some(encoded_layout)),
             LayoutChoice::TooLarge(why) => Err(Error::Refused(why.to_string())),
         }
+    }
+
+    /// Rejects data that needs more databases than the nodes have, or whose largest value, in bytes, is too large.
+    pub(crate) fn check_settings(&self, databases: u64, largest_value: u64) -> Result<()> {
+        self.on_each(|_, node| {
+            check_databases(node, databases).and_then(|()| check_value_size(node, largest_value))
+        })
+        .map(drop)
     }
 
     /// Deletes all keys, such as those from an earlier attempt, and with `libraries` also the function
@@ -201,6 +212,23 @@ impl<'a> Targets<'a> {
     /// may extend the TTL of a key that looks expired now.
     pub(crate) fn suspend_expiry(&self) -> Result<()> {
         self.on_each(|_, node| node.call(&["CONFIG", "SET", IMPORT_MODE, "yes"])).map(drop)
+    }
+
+    /// Lifts `maxmemory` on the primaries that are sure to have room for their data. The operator sets it back when this
+    /// Pod has ended.
+    ///
+    /// A node can go far beyond `maxmemory`, because it checks that only once per transaction or script, and a cache
+    /// accepts writes while it evicts. A load sends the commands one by one, and would fail there.
+    pub(crate) fn lift_maxmemory(&self, data: &SourceData) -> Result<()> {
+        let lifted = self.memory.map_or(0, |memory| memory.limit).to_string();
+        let results = self.on_each(|target, node| {
+            let maxmemory = node.info(&["memory"])?.count(MAXMEMORY);
+            if maxmemory > 0 && data.is_sure_to_fit(&target.shard.slots, self.memory, maxmemory) {
+                node.call(&["CONFIG", "SET", MAXMEMORY, &lifted])?;
+            }
+            Ok(())
+        });
+        results.map(drop)
     }
 
     /// Returns whether all targets are responsive. A node is unresponsive while it loads a large value.
@@ -331,7 +359,7 @@ pub(super) fn missing_database(number: u64) -> Error {
 fn check_value_size(node: &mut Connection, largest: u64) -> Result<()> {
     /// Allowance in bytes for the parts of a command other than its key and value.
     const COMMAND_OVERHEAD: u64 = 1024;
-    for setting in ["proto-max-bulk-len", "client-query-buffer-limit"] {
+    for setting in ARGUMENT_LIMITS {
         let max = node
             .call(&["CONFIG", "GET", setting])?
             .items()

@@ -3,7 +3,7 @@
 mod folder;
 mod survey;
 
-use valkey_cluster_core::model::transfer::{Loaded, RdbFiles, Task, TransferPhase};
+use valkey_cluster_core::model::transfer::{ExpectedKeys, Loaded, RdbFiles, Task, TransferPhase};
 
 use self::folder::{find_files, read_file};
 use self::survey::{RdbFileStats, load_requirements};
@@ -60,15 +60,17 @@ pub fn load_rdb_files(
         let loaded = map_parallel(&files, streams, |file, stop| {
             read_file(&storage, file, |reader| {
                 let mut writer = Writer::new(&targets, streams, false);
-                load_snapshot(reader, &selection, &mut writer, (progress, stop))?;
-                writer.finish()
+                let contents = load_snapshot(reader, &selection, &mut writer, (progress, stop))?;
+                writer.finish().map(|()| contents.keys)
             })
         });
-        loaded.map_err(KeyValidator::with_remedy)?;
+        let expected = loaded.map_err(KeyValidator::with_remedy)?.into_iter().reduce(ExpectedKeys::plus);
         validator.check()?;
         let (shards, failure) = targets.loaded_shards()?;
-        let summary = summarize_load(describe(&files), &shards, modules.warning());
-        failure.map_or(Ok(Loaded { excluded_keys: validator.excluded_keys(), ..summary }), Err)
+        failure.map_or(Ok(()), Err)?;
+        let mut summary = summarize_load(describe(&files), &shards, modules.warning());
+        summary.compare(&task.slots, expected.as_slice(), &targets.count_by_slot()?);
+        Ok(Loaded { excluded_keys: validator.excluded_keys(), ..summary })
     })
 }
 

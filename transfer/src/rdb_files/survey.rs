@@ -73,8 +73,8 @@ pub(super) fn load_requirements(surveys: &[RdbFileStats]) -> Requirements {
         databases: surveys.iter().map(|survey| survey.databases).max().unwrap_or(0),
         data: SourceData {
             bytes: sum_by_slot(surveys.iter().flat_map(|survey| survey.memory.iter().copied())),
-            shards: Vec::new(),
             largest_value: surveys.iter().map(|survey| survey.largest_value).max().unwrap_or(0),
+            ..SourceData::default()
         },
     }
 }

@@ -1,8 +1,11 @@
 //! Chooses the backup for a restore or a refill (reloading a shard that lost all its copies), and
 //! reports any caveats about the choice.
 
+mod dry_run;
+mod leg_reader;
 mod point_in_time;
 mod replay;
+mod requirements;
 mod rewind;
 mod run;
 mod source;

@@ -3,7 +3,8 @@
 use valkey_cluster_core::model::Moment;
 use valkey_cluster_core::model::transfer::{BackupChoice, Task};
 
-use super::run::{check_modules, load_requirements};
+use super::dry_run::check_replay;
+use super::requirements::{check_modules, load_requirements};
 use super::source::{ReplayExtent, Source, Sources};
 use crate::archive::Archive;
 use crate::error::{Error, Result, with_retries};
@@ -25,7 +26,7 @@ pub fn check_rewind(
     let catalog = archive.catalog()?;
     let sources = Sources { task, archive, catalog: &catalog, progress };
     let (verified_backup, _) = sources.read_at(to, &BackupChoice::LatestOwn, &|source| {
-        with_retries(|| check_fit(task, access, source))?;
+        with_retries(|| check_fit(sources, access, source))?;
         sources.verify(source)?;
         Ok(source.backup.name.clone())
     })?;
@@ -47,21 +48,22 @@ fn check_undo(sources: Sources<'_>, access: &Access, verified_backup: &str) -> R
     if let Some(why) = source.damage(stored_until).or_else(|| source.gap_warning()) {
         return Err(Error::Damaged(why));
     }
-    with_retries(|| check_fit(sources.task, access, &source))?;
+    with_retries(|| check_fit(sources, access, &source))?;
     if newest.name == verified_backup { Ok(()) } else { sources.verify(&source) }
 }
 
 /// Checks that the nodes have the version, settings, memory and modules that the source's data needs.
-fn check_fit(task: &Task, access: &Access, source: &Source<'_>) -> Result<()> {
-    let files = Vec::from_iter(&source.manifest.shards);
+fn check_fit(sources: Sources<'_>, access: &Access, source: &Source<'_>) -> Result<()> {
+    let (task, files) = (sources.task, Vec::from_iter(&source.manifest.shards));
     let targets = Targets::find(task, access, &task.slots)?;
-    let new_layout =
-        targets.layout_for(task, &load_requirements(&files, source.scan.as_ref(), &task.slots)?)?;
+    let requirements = load_requirements(&files, source.scan.as_ref(), &task.slots)?;
+    let new_layout = targets.layout_for(task, &requirements)?;
     if let Some(scan) = &source.scan {
         targets.check_peak(
-            &scan.peak_memory,
+            (&requirements.data, &scan.peak_memory),
             new_layout.and_then(|encoded_layout| encoded_layout.decode(&task.slots)),
         )?;
+        check_replay((&sources.archive.cluster_journal(&source.manifest.cluster), scan), &targets)?;
     }
     check_modules(&files, &targets)
 }

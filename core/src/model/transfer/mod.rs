@@ -6,6 +6,8 @@ mod encoded_layout;
 mod import;
 pub mod journal;
 mod key_filter;
+mod library_log;
+mod load_check;
 mod origin;
 mod pod;
 mod records;
@@ -19,6 +21,8 @@ mod task;
 pub use encoded_layout::EncodedLayout;
 pub use import::{Findings, Follow, ImportReport, Readiness};
 pub use key_filter::{KeyFilter, matches_pattern};
+pub use library_log::{Library, LibraryLog};
+pub use load_check::{ExpectedKeys, KeysBySlot};
 pub use origin::{LineageCause, Origin};
 pub use pod::{JOURNAL_TIMEOUT_MS, JournalContact, TransferPod, TransferState, Transfers};
 pub use records::{

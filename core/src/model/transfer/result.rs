@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::encoded_layout::EncodedLayout;
 use super::origin::LineageCause;
 use crate::model::ids::{Fingerprint, Moment};
+use crate::model::slots::Slots;
 
 /// The kubelet's size limit for a termination message, in bytes.
 const MAX_MESSAGE_BYTES: usize = 4096;
@@ -13,6 +14,9 @@ const MAX_TEXT_BYTES: usize = 900;
 /// The maximum size of a failure message, in bytes. It may list quoted keys, and each quote takes two
 /// bytes in JSON.
 const MAX_FAILURE_BYTES: usize = 2000;
+
+/// The most slot ranges in a result. Each takes up to 12 bytes.
+const MAX_SLOT_RANGES: usize = 100;
 
 /// The result of a transfer, stored in its container's termination message.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -170,9 +174,12 @@ pub struct Loaded {
     pub replayed_until: Option<Moment>,
     /// The number of snapshot keys that the spec excluded.
     pub excluded_keys: u64,
-    /// A summary of the data comparison at an import's cutover.
+    /// How the loaded data compares with its source, or why it was not compared.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub comparison: Option<String>,
+    /// The slots whose keys are known to differ from the source's.
+    #[serde(skip_serializing_if = "Slots::is_empty")]
+    pub lost_slots: Slots,
 }
 
 impl Loaded {
@@ -186,6 +193,18 @@ impl Loaded {
     pub fn mark_incomplete(&mut self, text: &str) {
         self.warn(text);
         self.is_complete = false;
+    }
+
+    /// Marks the load as incomplete, because these slots differ from the source's. If they are too scattered for a
+    /// termination message, the slots in between are included.
+    pub fn mark_lost(&mut self, slots: &Slots, text: &str) {
+        self.mark_incomplete(text);
+        self.lost_slots = self.lost_slots.or(slots);
+        if let ranges @ [first, .., last] = self.lost_slots.ranges()
+            && ranges.len() > MAX_SLOT_RANGES
+        {
+            self.lost_slots = (first.first..=last.last).collect();
+        }
     }
 }
 

@@ -11,6 +11,7 @@ use super::journal::SegmentId;
 use super::origin::Origin;
 use super::records::LastRun;
 use super::settings::Work;
+use crate::model::functions::Libraries;
 use crate::model::ids::{ClusterKey, Fingerprint, Moment, NodeId, WorkerName};
 use crate::model::slots::Slots;
 
@@ -44,6 +45,9 @@ pub struct Task {
     /// Other module settings are omitted, since they may contain passwords.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub module_limits: BTreeMap<String, String>,
+    /// For a restore, the function libraries that all shards last had in common.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub libraries: Libraries,
     /// The journal state that a backup or refill needs; `None` if the cluster has no journal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub journal: Option<JournalLink>,

@@ -37,6 +37,26 @@ pub struct SourceData {
     pub shards: Vec<Slots>,
     /// The size of the largest value, in bytes; 0 if it is not known.
     pub largest_value: u64,
+    /// The slots that each source node had in the end, with its highest memory usage in bytes, counted up to its
+    /// `maxmemory`. Empty if that is not known.
+    pub peaks: Vec<(Slots, u64)>,
+    /// Whether a journal is replayed, after which `bytes` is out of date.
+    pub has_later_writes: bool,
+}
+
+impl SourceData {
+    /// Whether a node certainly has room for these slots, because all the source nodes that had any of them would fit
+    /// into it together. `maxmemory` is the node's setting in bytes, or 0 if it has no limit.
+    pub fn is_sure_to_fit(&self, slots: &Slots, memory: Option<NodeMemory>, maxmemory: u64) -> bool {
+        let peaks = self.peaks.iter().filter(|(own, _)| own.overlaps(slots)).map(|(_, bytes)| *bytes);
+        let needed = peaks.reduce(u64::saturating_add).unwrap_or(u64::MAX);
+        open_maxmemory(memory, maxmemory).is_none_or(|room| needed <= room)
+    }
+}
+
+/// Returns the effective `maxmemory` of a shard once it is open to clients, in bytes; `None` without a limit.
+fn open_maxmemory(memory: Option<NodeMemory>, maxmemory: u64) -> Option<u64> {
+    memory.map(|memory| memory.data).into_iter().chain([maxmemory]).filter(|bytes| *bytes > 0).min()
 }
 
 /// The loading Pod's decision about the layout.
@@ -74,16 +94,20 @@ pub struct TooLarge {
 /// moved computes the same layout and keeps it.
 pub fn choose_layout(task: &Task, current: &[Slots], maxmemory: u64, data: &SourceData) -> LayoutChoice {
     let check = CapacityCheck { slots: &task.slots, memory: task.memory, maxmemory, data };
-    let can_keep_layout = task.reshard_to.is_none() && check.fits(current, 100);
-    if can_keep_layout && check.fits(current, TARGET_FILL_PERCENT) {
+    let by_size = check.choose_by_size(current, task.reshard_to);
+    if !data.has_later_writes && !matches!(by_size, LayoutChoice::TooLarge(_)) {
+        return by_size;
+    }
+    // The sizes of the slots are out of date, or say that a source node held more than its own `maxmemory`. Either
+    // way, it is better to rely on what the source nodes have actually held.
+    if task.reshard_to.is_none() && check.is_sure_to_fit(current) {
         return LayoutChoice::Keep;
     }
-    let best = check.best_layout(task.reshard_to.map_or(current.len(), usize::from));
-    if can_keep_layout && check.is_no_fuller_than(current, &best) {
-        return LayoutChoice::Keep;
-    }
-    let encoded_layout = EncodedLayout::of(&best).filter(|_| check.fits(&best, 100));
-    encoded_layout.map_or_else(|| LayoutChoice::TooLarge(check.remedies(&best)), LayoutChoice::Change)
+    let source = data.peaks.iter().map(|(slots, _)| slots.and(&task.slots)).filter(|slots| !slots.is_empty());
+    let source: Vec<Slots> = source.collect();
+    let is_usable =
+        source.len() == task.reshard_to.map_or(current.len(), usize::from) && check.is_sure_to_fit(&source);
+    EncodedLayout::of(&source).filter(|_| is_usable).map_or(by_size, LayoutChoice::Change)
 }
 
 /// The source data and the per-shard memory that it must fit into.
@@ -95,15 +119,29 @@ struct CapacityCheck<'a> {
 }
 
 impl CapacityCheck<'_> {
-    /// Returns the effective `maxmemory` of a shard once it is open to clients, in bytes; `None` without a
-    /// limit.
+    /// Chooses a layout from the sizes of the slots.
+    fn choose_by_size(&self, current: &[Slots], reshard_to: Option<u16>) -> LayoutChoice {
+        let can_keep_layout = reshard_to.is_none() && self.fits(current, 100);
+        if can_keep_layout && self.fits(current, TARGET_FILL_PERCENT) {
+            return LayoutChoice::Keep;
+        }
+        let best = self.best_layout(reshard_to.map_or(current.len(), usize::from));
+        if can_keep_layout && self.is_no_fuller_than(current, &best) {
+            return LayoutChoice::Keep;
+        }
+        let encoded_layout = EncodedLayout::of(&best).filter(|_| self.fits(&best, 100));
+        encoded_layout.map_or_else(|| LayoutChoice::TooLarge(self.remedies(&best)), LayoutChoice::Change)
+    }
+
+    /// Whether every shard [has room](SourceData::is_sure_to_fit) for its slots, and for loading the largest value.
+    fn is_sure_to_fit(&self, layout: &[Slots]) -> bool {
+        let while_loading = self.fullest_shard_bytes(layout).saturating_add(self.loading_bytes());
+        self.memory.is_none_or(|memory| while_loading <= memory.limit)
+            && layout.iter().all(|slots| self.data.is_sure_to_fit(slots, self.memory, self.maxmemory))
+    }
+
     fn room(&self) -> Option<u64> {
-        self.memory
-            .map(|memory| memory.data)
-            .into_iter()
-            .chain([self.maxmemory])
-            .filter(|bytes| *bytes > 0)
-            .min()
+        open_maxmemory(self.memory, self.maxmemory)
     }
 
     /// Returns the extra bytes needed during loading: a value is also buffered as input and for the replicas.

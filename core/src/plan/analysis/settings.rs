@@ -209,7 +209,19 @@ pub(crate) fn restore_settings(
     values.retain(|key, _| !desired.config.contains_key(key));
     let raised = maxmemory_for_replay(v, member).filter(|_| is_closed);
     values.extend(raised.map(|bytes| (MAXMEMORY.to_owned(), bytes.to_string())));
+    if let Some(current) = node.config.get(MAXMEMORY).filter(|_| is_being_restored(v, member)) {
+        values.insert(MAXMEMORY.to_owned(), current.clone());
+    }
     values
+}
+
+/// Whether a restore Pod is loading this primary. The Pod then controls `maxmemory`, which it lifts where it knows that
+/// the data fits.
+fn is_being_restored(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
+    let pod = v.snapshot.kubernetes.transfers.restore.as_ref().filter(|pod| pod.result().is_none());
+    let task = pod.and_then(|pod| pod.task.as_ref()).filter(|task| matches!(task.work, Work::Restore { .. }));
+    task.zip(member.node()).is_some_and(|(task, node)| node.slots().overlaps(&task.slots))
+        && closed_shards(v).contains(&member.pod.shard)
 }
 
 /// Returns a raised `maxmemory` for a closed member if the spec sets `maxmemory` and a journal may be
@@ -238,6 +250,7 @@ pub(crate) fn is_overridden(v: &ClusterView<'_>, member: &Member<'_>, key: &str)
         CONFIRMATION_POLICY => v.snapshot.desired.has_journal(),
         MAXMEMORY => {
             maxmemory_for_replay(v, member).is_some()
+                || is_being_restored(v, member)
                 || waits_for_smaller_member(v, member)
                 || awaits_larger_limit(v, member)
                 || has_lowered_maxmemory(member)

@@ -61,6 +61,10 @@ pub(crate) fn start_step(
             .into_iter()
             .filter(|(name, value)| is_module_limit(name, value))
             .collect(),
+        libraries: match work {
+            Work::Restore { .. } => s.valkey.functions.last_common.clone(),
+            _ => BTreeMap::new(),
+        },
         journal,
         following: findings_to_continue(s, &work),
         order: Trigger {

@@ -19,7 +19,10 @@ use std::str::FromStr;
 pub use error::RdbError;
 use error::Result;
 use input::{Input, write_length};
-pub use payload::{convert_libraries, convert_payload, first_release_with, is_empty_collection};
+pub use payload::{
+    convert_libraries, convert_payload, first_release_with, has_expiring_fields, is_empty_collection,
+    libraries_in,
+};
 use types::{MODULE, NEWEST_VERSION, VALKEY_VERSION, ValueType};
 
 use crate::model::Version;

@@ -5,6 +5,7 @@ use crc_fast::CrcAlgorithm::Crc64Redis;
 
 use super::convert::{convert_hash, convert_stream};
 use super::error::{RdbError, Result};
+use super::input::Input;
 use super::types::{COMMON_VERSION, EXPIRING_HASH, NEWEST_VERSION, PATH_HASH, VALKEY_VERSION, ValueType};
 use crate::model::Version;
 
@@ -46,6 +47,26 @@ pub fn convert_libraries(foreign: &[u8]) -> Vec<u8> {
     let mut payload = foreign.get(..foreign.len().saturating_sub(FOOTER_BYTES)).unwrap_or_default().to_vec();
     append_footer(&mut payload, COMMON_VERSION);
     payload
+}
+
+/// Returns the source code of each library in the payload of a `FUNCTION RESTORE`.
+///
+/// # Errors
+/// If the payload is truncated.
+pub fn libraries_in(payload: &[u8]) -> Result<Vec<Vec<u8>>> {
+    let size = payload.len().saturating_sub(FOOTER_BYTES) as u64;
+    let (mut input, mut libraries) = (Input::new(payload, std::io::sink()), Vec::new());
+    while input.position() < size {
+        // Each library follows a one-byte opcode.
+        input.byte()?;
+        libraries.push(input.string()?);
+    }
+    Ok(libraries)
+}
+
+/// Whether a converted payload is a hash that disappears if all its fields expire.
+pub fn has_expiring_fields(payload: &[u8]) -> bool {
+    payload.first() == Some(&EXPIRING_HASH)
 }
 
 fn cannot_convert(description: &str) -> RdbError {

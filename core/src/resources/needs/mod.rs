@@ -160,6 +160,7 @@ fn placeholder_task(desired: &Desired, work: Work) -> Task {
         reshard_to: None,
         origin: Origin::default(),
         module_limits: BTreeMap::new(),
+        libraries: BTreeMap::new(),
         journal: None,
         following: None,
         work,

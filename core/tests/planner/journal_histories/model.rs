@@ -7,10 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
+use valkey_cluster_core::model::key_counts::KeyCounts;
 use valkey_cluster_core::model::lost_writes::StreamPosition;
 use valkey_cluster_core::model::transfer::journal::{
-    BaseSnapshot, Bookmark, Chunk, Header, Indexer, Primary, Recorder, Routes, SegmentId, SlotRoute,
-    Snapshot, Start,
+    BaseSnapshot, Bookmark, Capabilities, Chunk, Header, Indexer, Primary, Recorder, Routes, SegmentId,
+    SlotRoute, Snapshot, Start,
 };
 use valkey_cluster_core::model::{Moment, NodeId, Slots, Version};
 
@@ -78,6 +79,10 @@ pub(super) fn counters_after(commands: &[Command]) -> Counters {
     let mut counters = Counters::new();
     apply(&mut counters, commands);
     counters
+}
+
+fn key_counts(counters: &Counters) -> KeyCounts {
+    (!counters.is_empty()).then_some((0, counters.len() as u64)).into_iter().collect()
 }
 
 pub(super) fn single_slot(slot: u16) -> Slots {
@@ -189,7 +194,8 @@ impl History {
             epoch: shard.epoch,
             slots: shard.slots.clone(),
             outgoing: outgoing.into_iter().collect(),
-            is_empty: shard.slots.is_empty() && incoming.is_empty(),
+            keys: key_counts(&counters_after(&shard.stream)),
+            capabilities: Capabilities::default(),
             incoming,
             maxmemory: 0,
             used_memory: 0,
@@ -274,7 +280,7 @@ impl History {
         let start = Start { bookmark: last.bookmark.clone(), is_extra: false, is_shortcut: false };
         let primaries = (0..SHARDS)
             .map(|shard_index| (shard_index, self.primary(shard_index)))
-            .filter(|(_, primary)| !primary.is_empty);
+            .filter(|(_, primary)| !primary.slots.or(&primary.incoming).is_empty());
         let snapshots: Vec<Snapshot> = primaries
             .map(|(shard, primary)| Snapshot {
                 shard,
@@ -317,7 +323,7 @@ impl History {
                     .any(|piece| piece.id == chunk.id && (piece.from..piece.until).contains(&at))
             };
             while (chunk.from..chunk.end()).contains(&next) && is_on_route(next) {
-                if next >= leg.since {
+                if next >= leg.since && leg.route.empty.is_none_or(|empty| next >= empty.offset) {
                     apply(&mut counters, &[commands[offset_to_index(next - chunk.from)]]);
                 }
                 next += 1;
@@ -337,10 +343,12 @@ impl History {
         self.segments[first..].iter().for_each(|(header, _)| routes.add(header));
         let replay = routes.replay(&Slots::all());
         let legs = replay.importers.iter().chain(&replay.owners);
-        Some((
-            legs.flat_map(|leg| self.replay_leg(leg, states, first)).collect(),
-            replay.unrecoverable_slots.is_empty(),
-        ))
+        let counters: Counters = legs.flat_map(|leg| self.replay_leg(leg, states, first)).collect();
+        for (slots, expected) in &replay.key_counts {
+            let restored = counters.clone().into_iter().filter(|(slot, _)| slots.contains(*slot)).collect();
+            assert_eq!(key_counts(&restored), *expected, "the count for slots {slots} is a false alarm");
+        }
+        Some((counters, replay.unrecoverable_slots.is_empty()))
     }
 
     /// Asserts that an index of all segments leads to the same replays as their headers.

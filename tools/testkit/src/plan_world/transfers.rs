@@ -3,11 +3,11 @@
 use valkey_cluster_core::model::balance::Layout;
 use valkey_cluster_core::model::transfer::journal::JournalReport;
 use valkey_cluster_core::model::transfer::{
-    BackedUp, BackupChoice, BackupEntry, BackupSettings, Consistency, EncodedLayout, Follow, ImportReport,
-    JournalContact, JournalTurn, KeyFilter, LastRun, Loaded, PodSettings, RdbFiles, RestoreReason,
-    RestoreRecord, RestoreSettings, Retention, RewindPhase, RewindRecord, RewindRequest, Server, Storage,
-    TransferKind, TransferPhase, TransferPod, TransferProgress, TransferResult, TransferState, Verified,
-    Work, owners_fingerprint,
+    BackedUp, BackupChoice, BackupEntry, BackupSettings, Consistency, EncodedLayout, ExpectedKeys, Follow,
+    ImportReport, JournalContact, JournalTurn, KeyFilter, LastRun, Loaded, PodSettings, RdbFiles,
+    RestoreReason, RestoreRecord, RestoreSettings, Retention, RewindPhase, RewindRecord, RewindRequest,
+    Server, Storage, TransferKind, TransferPhase, TransferPod, TransferProgress, TransferResult,
+    TransferState, Verified, Work, owners_fingerprint,
 };
 use valkey_cluster_core::model::{
     ApiStep, FailureBackoff, NodeReport, NodeStep, Observed, PodUid, Role, Shard, Snapshot, Step, Target,
@@ -217,6 +217,20 @@ fn apply_transfer(s: &mut Snapshot, kind: TransferKind, word: &str) -> ParseResu
         ("unchecked", "") => pod.task.as_mut().ok_or("the Pod has no task")?.following = None,
         ("failed", "") => pod.state = TransferState::Ended(TransferResult::Failed("it says why".to_owned())),
         ("succeeded", "") => pod.state = TransferState::Ended(success_result(s, &pod)?),
+        // The load has ended with one key fewer than its source had.
+        ("short", "") => {
+            let TransferResult::Loaded(mut loaded) = success_result(s, &pod)? else {
+                return Err("not a load".to_owned());
+            };
+            let slots = pod.task.as_ref().map(|task| task.slots.clone()).unwrap_or_default();
+            let expected = ExpectedKeys::exactly((slots.clone(), [(0, 31)].into()));
+            loaded.compare(
+                &slots,
+                &[expected],
+                &[(0, slots.iter().take(1).map(|slot| (slot, 30)).collect())].into(),
+            );
+            pod.state = TransferState::Ended(TransferResult::Loaded(loaded));
+        }
         ("needs", shard_slots) => {
             let shard_slots = shard_slots.split('/').map(|slots| slots.replace(',', " ").parse());
             let encoded_layout =

@@ -13,6 +13,7 @@ use valkey_cluster_core::model::slots::slot_of;
 use valkey_cluster_transfer::archive::Archive;
 use valkey_cluster_transfer::{Connection, Value};
 
+use super::counts::MATCH;
 use crate::support::journal::{JournalPod, now, restore_at};
 use crate::support::{
     BackupFolder, Cluster, KEY, assert_equal, call, connect, contents, fill, restore, valkey, wait_until,
@@ -275,7 +276,7 @@ fn record_and_restore(line: &str) {
         assert_eq!(loaded.warning, None);
         assert_equal(&target, data);
     }
-    restore(&target.task(), &archive).unwrap();
+    assert_eq!(restore(&target.task(), &archive).unwrap().comparison.as_deref(), MATCH);
     assert_equal(&target, &contents(&history.reference));
 }
 

@@ -200,6 +200,7 @@ impl Cluster {
             reshard_to: None,
             origin: Origin::default(),
             module_limits: BTreeMap::new(),
+            libraries: BTreeMap::new(),
             journal: None,
             following: None,
             work: Work::Import(transfer::Server::default()),

@@ -97,5 +97,5 @@ fn has_same_state(old: &Header, new: &Header) -> bool {
 }
 
 fn without_progress(track: &Track) -> Track {
-    Track { end: 0, seen_at: Moment::default(), used_memory: 0, ..track.clone() }
+    Track { end: 0, seen_at: Moment::default(), used_memory: 0, database: 0, ..track.clone() }
 }

@@ -9,11 +9,13 @@
 //! format.
 
 mod bookmark;
+mod capabilities;
 mod clock;
 mod confirmation_policy;
 mod confirmed;
 mod downtime;
 mod index;
+mod mark;
 mod peak_memory;
 mod primary;
 mod recorder;
@@ -28,11 +30,13 @@ mod track;
 use crate::model::ids::Version;
 
 pub use bookmark::{Bookmark, SegmentId, Start};
+pub use capabilities::Capabilities;
 pub use clock::LogicalClock;
 pub use confirmation_policy::{CONFIRMATION_POLICY, ConfirmationPolicy};
 pub use confirmed::{Ancestry, ConfirmedBranch, ConfirmedWrites};
 pub use downtime::{Downtime, replay_ms};
 pub use index::{IndexEntry, Indexer};
+pub use mark::Mark;
 pub use peak_memory::PeakMemory;
 pub use primary::{Primary, Replica, Replicas};
 pub use recorder::{Confirmations, Recorder};

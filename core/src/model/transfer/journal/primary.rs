@@ -4,9 +4,11 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use super::capabilities::Capabilities;
 use super::confirmation_policy::ConfirmationPolicy;
 use crate::model::fence::WriteCondition;
 use crate::model::ids::{Fingerprint, NodeId, Version};
+use crate::model::key_counts::KeyCounts;
 use crate::model::lost_writes::StreamPosition;
 use crate::model::slots::Slots;
 
@@ -35,8 +37,10 @@ pub struct Primary {
     pub outgoing: BTreeMap<NodeId, Slots>,
     /// Slots being imported key by key.
     pub incoming: Slots,
-    /// Whether the node has no keys, no slots and no incoming migration.
-    pub is_empty: bool,
+    /// The node's keys at `end`. It does not report those of an unfinished atomic slot import.
+    pub keys: KeyCounts,
+    /// What the node accepts.
+    pub capabilities: Capabilities,
     /// The usual `maxmemory` in bytes, even while it is lowered because of memory pressure; 0 means no limit.
     pub maxmemory: u64,
     /// The bytes that count against `maxmemory`.
@@ -46,6 +50,18 @@ pub struct Primary {
     /// The replication ID of a stream whose confirmed writes this node is allowed to lack. See
     /// [`ConfirmationPolicy::waived`].
     pub waived: Option<String>,
+}
+
+impl Primary {
+    /// Whether the node reports no keys and no slots. It may still be [importing](super::Mark::ImportBegan).
+    pub(super) fn looks_empty(&self) -> bool {
+        self.keys.is_empty() && self.slots.is_empty() && self.incoming.is_empty()
+    }
+
+    /// Returns the number of keys in the node's own slots; `None` while it shares a slot with another node.
+    pub(super) fn own_keys(&self) -> Option<KeyCounts> {
+        (self.incoming.is_empty() && self.outgoing.is_empty()).then(|| self.keys.clone())
+    }
 }
 
 /// A primary's Valkey replicas, excluding journal readers.

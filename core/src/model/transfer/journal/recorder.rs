@@ -7,10 +7,11 @@
 mod claims;
 mod confirmations;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use super::bookmark::{Bookmark, Start};
 use super::confirmed::ConfirmedWrites;
+use super::mark::Mark;
 use super::primary::Primary;
 use super::segment::{Chunk, Claim, Header};
 use super::slot_map::SlotMap;
@@ -44,6 +45,9 @@ pub struct Recorder {
     confirmed: ConfirmedWrites,
     /// The newest snapshot, from which a replay starts.
     base: Option<BaseSnapshot>,
+    /// The last observation round before `base` was set. Every shard gets a claim after it, even without writes, so
+    /// that a restore can compare the snapshot with the primary's key counts.
+    base_round: u64,
     /// The last use of any encryption key that is no longer available. Data stored up to then may be unreadable.
     unreadable_until: Option<Moment>,
     /// Whether the previous Pod may still store data that this Pod missed.
@@ -70,8 +74,8 @@ struct Stream {
     skipped_rounds: u64,
     /// The offset up to which the stream is in closed segments; `None` until this Pod closes a chunk of it.
     closed_offset: Option<u64>,
-    /// The end offset and command name of each flush that is not in the timeline yet.
-    flushes: Vec<(u64, &'static str)>,
+    /// The marks that were read but are not reflected in `track` yet, each with its end offset, in order.
+    marks: VecDeque<(u64, Mark)>,
     /// The last observation covered by a closed segment.
     last: Option<Observation>,
 }
@@ -106,6 +110,8 @@ struct ClaimPosition {
     at: Moment,
     /// Whether the claim also names the target of a key-by-key migration.
     has_importer: bool,
+    /// The slots that the claim's key counts refer to, if it has any.
+    counted: Option<Slots>,
     /// Whether the owner lacked confirmed writes.
     is_stale: bool,
 }
@@ -133,6 +139,7 @@ impl Recorder {
                     round: 0,
                     at: *seen_at,
                     has_importer: false,
+                    counted: None,
                     is_stale: false,
                 },
             );
@@ -167,7 +174,9 @@ impl Recorder {
     /// Sets the newest snapshot, and returns whether it changed.
     pub fn set_base(&mut self, base: Option<BaseSnapshot>) -> bool {
         let is_new = self.base != base;
-        self.base = base;
+        if is_new {
+            (self.base, self.base_round) = (base, self.round);
+        }
         is_new
     }
 
@@ -246,17 +255,17 @@ impl Recorder {
             read_offset: former.read_offset.min(branch.offset),
             last_write: former.last_write.min(branch.offset),
             inherited_offset: former.inherited_offset.min(branch.offset),
-            flushes: former.flushes.iter().copied().filter(|(end, _)| *end <= branch.offset).collect(),
+            marks: former.marks.iter().copied().filter(|(end, _)| *end <= branch.offset).collect(),
             ..Stream::default()
         })
     }
 
     /// Records that a stream was read up to the command boundary `end`, and that its last write ended
-    /// at `last_write`.
-    pub fn note_read(&mut self, id: &str, (end, last_write): (u64, u64), flushes: &[(u64, &'static str)]) {
+    /// at `last_write`. `marks` are the new ones, each with its end offset.
+    pub fn note_read(&mut self, id: &str, (end, last_write): (u64, u64), marks: &[(u64, Mark)]) {
         if let Some(stream) = self.streams.get_mut(id) {
             (stream.read_offset, stream.last_write) = (end, stream.last_write.max(last_write));
-            stream.flushes.extend(flushes);
+            stream.marks.extend(marks);
         }
     }
 
@@ -402,7 +411,9 @@ impl Recorder {
         } else if self.timeline.has_gap_after(&base.start) {
             Some("the journal has a gap")
         } else if self.serving_tracks().any(|track| track.has_shrunk_since(base)) {
-            Some("maxmemory was lowered, so the journal may not fit")
+            Some(
+                "maxmemory, the databases, the size limits or the modules were reduced, so the journal may not load",
+            )
         } else if self.serving_tracks().any(|track| track.was_downgraded_since(base)) {
             Some("a primary runs an older Valkey version, which cannot load the journal")
         } else {

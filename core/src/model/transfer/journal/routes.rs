@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 
 use super::segment::{Chunk, Claim, Header};
 use super::slot_map::SlotMap;
-use super::track::Track;
+use super::track::{EmptyPoint, Track};
 use crate::model::ids::Moment;
+use crate::model::key_counts::KeyCounts;
 use crate::model::lost_writes::StreamPosition;
 use crate::model::slots::Slots;
 
@@ -35,21 +36,33 @@ pub struct Piece {
     pub until: u64,
 }
 
+impl Piece {
+    fn empty_at(id: &str, offset: u64) -> Self {
+        Self { id: id.to_owned(), from: offset, until: offset }
+    }
+
+    /// Adds the chunk if it follows without a gap.
+    fn extend(&mut self, chunk: &Chunk) {
+        if chunk.from <= self.until {
+            self.until = self.until.max(chunk.end());
+        }
+    }
+}
+
 /// How to reconstruct a node's data at a given offset: a starting snapshot and the stream ranges to
 /// replay.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Route {
     /// The index of the starting snapshot; `None` if the node started empty.
     pub shard: Option<usize>,
+    /// Where the node looked empty, if there is no snapshot. Of the commands before that, only those of atomic slot
+    /// imports apply, because the node hides their keys.
+    pub empty: Option<EmptyPoint>,
     /// The bytes to replay, with one piece for each primary that the shard has had. Never empty.
     pub pieces: Vec<Piece>,
 }
 
 impl Route {
-    fn beginning_at(shard: Option<usize>, id: &str, offset: u64) -> Self {
-        Self { shard, pieces: vec![Piece { id: id.to_owned(), from: offset, until: offset }] }
-    }
-
     /// Returns the start offset.
     pub fn start(&self) -> u64 {
         self.pieces.first().map_or(0, |piece| piece.from)
@@ -71,13 +84,14 @@ impl Route {
 
     /// Truncates the route at `offset`. Returns `None` if the offset is outside the route.
     fn up_to(&self, offset: u64) -> Option<Self> {
-        if !(self.start()..=self.end()).contains(&offset) {
+        let first_state = self.empty.map_or(self.start(), |empty| empty.offset);
+        if !(first_state..=self.end()).contains(&offset) {
             return None;
         }
         let truncate = |piece: &Piece| Piece { until: piece.until.min(offset), ..piece.clone() };
         Some(Self {
-            shard: self.shard,
             pieces: self.pieces.iter().filter(|p| p.from <= offset).map(truncate).collect(),
+            ..*self
         })
     }
 }
@@ -101,6 +115,8 @@ pub struct Replay {
     /// The migration targets' routes for partly migrated slots. They supply the keys that had already left the
     /// owners.
     pub importers: Vec<SlotRoute>,
+    /// The number of keys that the source had in some groups of slots, at the end of their routes.
+    pub key_counts: Vec<(Slots, KeyCounts)>,
     /// Slots with later writes that the journal cannot recover.
     pub unrecoverable_slots: Slots,
     /// The time of the last replayed claim; `None` if the snapshot is newer than every claim.
@@ -115,11 +131,13 @@ struct SlotState {
     importer: Option<(Route, u64)>,
     /// The time of the slot's claim, and the run (a series of one journal Pod's segments) that recorded it.
     claim: Option<(Moment, String)>,
+    /// All slots of that claim, and the number of keys in them.
+    key_counts: Option<(Slots, KeyCounts)>,
 }
 
 /// Whether a replay can reach a claim.
 enum Reachability {
-    Reached(SlotState),
+    Reached(Box<SlotState>),
     /// The snapshot is newer than the claim.
     Outdated,
     /// There is a gap in the stream before the claim.
@@ -133,6 +151,8 @@ pub struct Routes {
     until: Option<Moment>,
     /// The longest route that ends in each stream, by replication ID.
     longest_by_stream: BTreeMap<String, Route>,
+    /// The bytes from the start of each stream's recording, if the segments have them, by replication ID.
+    recorded_from_start: BTreeMap<String, Piece>,
     /// Each slot's state in the backup, before any replay.
     in_snapshot: SlotMap<SlotState>,
     /// Each slot's state after the claims applied so far.
@@ -151,15 +171,17 @@ impl Routes {
     /// Starts planning from a backup's snapshots. The target is the state at `until`, or the latest
     /// state if it is `None`.
     pub fn new(snapshots: &[Snapshot], until: Option<Moment>) -> Self {
-        let route = |source: &Snapshot| {
-            Route::beginning_at(Some(source.shard), &source.position.id, source.position.offset)
+        let route = |source: &Snapshot| Route {
+            shard: Some(source.shard),
+            empty: None,
+            pieces: vec![Piece::empty_at(&source.position.id, source.position.offset)],
         };
         let mut in_snapshot = SlotMap::default();
         for owner in snapshots {
-            in_snapshot.set(&owner.slots, SlotState { owner: route(owner), importer: None, claim: None });
+            let owned = SlotState { owner: route(owner), importer: None, claim: None, key_counts: None };
+            in_snapshot.set(&owner.slots, owned.clone());
             for target in snapshots {
-                let state =
-                    SlotState { owner: route(owner), importer: Some((route(target), 0)), claim: None };
+                let state = SlotState { importer: Some((route(target), 0)), ..owned.clone() };
                 in_snapshot.set(&owner.slots.and(&target.imported_slots), state);
             }
         }
@@ -169,6 +191,7 @@ impl Routes {
                 .iter()
                 .map(|source| (source.position.id.clone(), route(source)))
                 .collect(),
+            recorded_from_start: BTreeMap::new(),
             states: in_snapshot.clone(),
             in_snapshot,
             unrecoverable_slots: Slots::none(),
@@ -192,8 +215,7 @@ impl Routes {
         for track in &header.tracks {
             let Some(empty) = track.empty else { continue };
             if self.longest_by_stream.get(&track.id).is_none_or(|route| route.end() < empty.offset) {
-                self.longest_by_stream
-                    .insert(track.id.clone(), Route::beginning_at(None, &track.id, empty.offset));
+                self.longest_by_stream.insert(track.id.clone(), self.route_from_empty(&track.id, empty));
             }
         }
         // Repeat for the routes that were just added.
@@ -205,6 +227,15 @@ impl Routes {
         self.is_at_start = false;
     }
 
+    /// Returns the route for a node that looked empty. It starts with the recording if possible, because the empty
+    /// points of releases up to 0.5.0 can lie in the middle of an atomic slot import.
+    fn route_from_empty(&self, id: &str, empty: EmptyPoint) -> Route {
+        let recorded = self.recorded_from_start.get(id);
+        let recorded = recorded.filter(|piece| (piece.from..=piece.until).contains(&empty.offset));
+        let piece = recorded.cloned().unwrap_or_else(|| Piece::empty_at(id, empty.offset));
+        Route { shard: None, empty: Some(empty), pieces: vec![piece] }
+    }
+
     /// Extends each stream's route with the segment's chunks that continue it without a gap.
     fn extend_routes(&mut self, header: &Header) {
         for chunk in &header.chunks {
@@ -212,9 +243,12 @@ impl Routes {
             if let Some(branched) = track.and_then(|track| self.branched_route(track, chunk)) {
                 self.longest_by_stream.insert(chunk.id.clone(), branched);
             }
+            if track.is_some_and(|track| track.since == chunk.from) {
+                self.recorded_from_start.insert(chunk.id.clone(), Piece::empty_at(&chunk.id, chunk.from));
+            }
             let last = self.longest_by_stream.get_mut(&chunk.id).and_then(|route| route.pieces.last_mut());
-            if let Some(last) = last.filter(|last| chunk.from <= last.until) {
-                last.until = last.until.max(chunk.end());
+            for piece in last.into_iter().chain(self.recorded_from_start.get_mut(&chunk.id)) {
+                piece.extend(chunk);
             }
         }
     }
@@ -231,7 +265,7 @@ impl Routes {
         let former = self.longest_by_stream.get(&branch.id)?;
         let mut route =
             former.up_to(branch.offset.min(former.end())).filter(|shared| chunk.from <= shared.end())?;
-        route.pieces.push(Piece { id: track.id.clone(), from: route.end(), until: route.end() });
+        route.pieces.push(Piece::empty_at(&track.id, route.end()));
         Some(route)
     }
 
@@ -265,7 +299,7 @@ impl Routes {
         let slots =
             claim.slots.minus(&self.restarted_empty).minus(&self.states.slots_where(is_ahead_of_claim));
         match reachability {
-            Reachability::Reached(state) => self.states.set(&slots, state),
+            Reachability::Reached(state) => self.states.set(&slots, *state),
             Reachability::Outdated => {
                 for (group, state) in self.in_snapshot.within(&slots) {
                     self.states.set(&group, state.clone());
@@ -300,7 +334,13 @@ impl Routes {
                 None => return Reachability::Unreachable,
             },
         };
-        Reachability::Reached(SlotState { owner, importer, claim: Some((claim.at, run.to_owned())) })
+        let key_counts = claim.keys.clone().map(|keys| (claim.slots.clone(), keys));
+        Reachability::Reached(Box::new(SlotState {
+            owner,
+            importer,
+            claim: Some((claim.at, run.to_owned())),
+            key_counts,
+        }))
     }
 
     /// Returns the replay for these slots.
@@ -317,6 +357,8 @@ impl Routes {
                 &mut replay.owners,
                 SlotRoute { route: state.owner.clone(), slots: group.clone(), since: 0 },
             );
+            // The counts only apply if no later claim has replaced some of their slots.
+            replay.key_counts.extend(state.key_counts.clone().filter(|(counted, _)| *counted == group));
             if let Some((route, since)) = state.importer.clone() {
                 add_slot_route(&mut replay.importers, SlotRoute { route, slots: group, since });
             }

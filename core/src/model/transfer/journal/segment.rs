@@ -10,6 +10,7 @@ use super::confirmed::{Ancestry, ConfirmedWrites};
 use super::timeline::Timeline;
 use super::track::{BaseSnapshot, Track};
 use crate::model::ids::Moment;
+use crate::model::key_counts::KeyCounts;
 use crate::model::lost_writes::StreamPosition;
 use crate::model::slots::Slots;
 
@@ -116,6 +117,10 @@ pub struct Claim {
     /// The slot owner's stream position. It is always on a command boundary and outside any
     /// transaction.
     pub owner: StreamPosition,
+    /// The number of keys in these slots at that position, including expired ones that were not deleted yet. `None`
+    /// unless these are all of the owner's slots and none is being migrated key by key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keys: Option<KeyCounts>,
     /// The migration target that already holds some of the keys, during a key-by-key migration.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub importer: Option<Importer>,

@@ -4,6 +4,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::bookmark::Start;
+use super::capabilities::Capabilities;
+use super::primary::Primary;
 use crate::model::ids::{Moment, Version};
 use crate::model::lost_writes::StreamPosition;
 use crate::model::slots::Slots;
@@ -38,6 +40,12 @@ pub struct Track {
     /// snapshot.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub empty: Option<EmptyPoint>,
+    /// The database that the stream has selected at `end`.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub database: u64,
+    /// The number of atomic slot imports that have begun in the stream but not ended, at `end`.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub open_imports: u64,
     /// Groups of slots being imported key by key, each with an offset from before its first key
     /// arrived.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -48,7 +56,10 @@ pub struct Track {
     /// The primary's `maxmemory` in bytes, if known. 0 means no limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub maxmemory: Option<u64>,
-    /// The time of the last segment in which `maxmemory` was lowered.
+    /// What the primary accepts, if known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub capabilities: Option<Capabilities>,
+    /// The time of the last segment in which `maxmemory` or the capabilities were reduced.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shrunk_at: Option<Moment>,
     /// The time of the last segment in which an older Valkey release line took over.
@@ -65,6 +76,14 @@ pub struct EmptyPoint {
     pub offset: u64,
     /// The time.
     pub at: Moment,
+    /// The database that the stream had selected.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub database: u64,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 /// The newest snapshot of the cluster, from which a lost shard would be reloaded.
@@ -114,8 +133,8 @@ impl Track {
         self.is_settled && (begins_empty || base.shards.iter().any(|position| self.includes(position)))
     }
 
-    /// Whether the primary's `maxmemory` has been lowered since this snapshot, so that the replay may
-    /// not fit.
+    /// Whether the primary's `maxmemory` or capabilities have been reduced since this snapshot, so that a replay may
+    /// fail.
     pub(super) fn has_shrunk_since(&self, base: &BaseSnapshot) -> bool {
         self.shrunk_at.is_some_and(|at| at > base.start.bookmark.at)
     }
@@ -130,13 +149,24 @@ impl Track {
         self.server_version.parse().is_ok_and(|before: Version| version.line() < before.line())
     }
 
-    /// Records the primary's `maxmemory`, and sets `shrunk_at` if it is lower than before or replaces "no limit".
-    pub(super) fn note_maxmemory(&mut self, bytes: u64, at: Moment) {
-        if let Some(before) = self.maxmemory.replace(bytes)
-            && bytes > 0
-            && (before == 0 || bytes < before)
-        {
+    /// Records the primary's `maxmemory` and capabilities, and sets `shrunk_at` if either is reduced.
+    pub(super) fn note_limits(&mut self, primary: &Primary, at: Moment) {
+        let bytes = primary.maxmemory;
+        let has_less_memory =
+            self.maxmemory.replace(bytes).is_some_and(|before| bytes > 0 && (before == 0 || bytes < before));
+        let before = self.capabilities.replace(primary.capabilities.clone());
+        if has_less_memory || before.is_some_and(|before| !primary.capabilities.include(&before)) {
             self.shrunk_at = Some(at);
+        }
+    }
+
+    /// Records that an atomic slot import has ended. If its start was not recorded, the node had hidden keys while it
+    /// looked empty, so no replay may start there.
+    pub(super) fn end_import(&mut self) {
+        match self.open_imports.checked_sub(1) {
+            Some(remaining) => self.open_imports = remaining,
+            None if self.slots.is_empty() => (self.empty, self.is_settled) = (None, false),
+            None => {}
         }
     }
 

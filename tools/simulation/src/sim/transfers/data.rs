@@ -129,8 +129,11 @@ impl World {
         let current_layout: Vec<Slots> = primaries.iter().map(|node| node.slots.clone()).collect();
         let maxmemory =
             primaries.iter().map(|node| node.numeric_setting(MAXMEMORY)).filter(|bytes| *bytes > 0).min();
-        let data =
-            SourceData { bytes: backup.bytes.clone(), shards: backup.shards.clone(), largest_value: 0 };
+        let data = SourceData {
+            bytes: backup.bytes.clone(),
+            shards: backup.shards.clone(),
+            ..SourceData::default()
+        };
         match choose_layout(task, &current_layout, maxmemory.unwrap_or(0), &data) {
             LayoutChoice::Keep => self.flush_primaries(&ids),
             LayoutChoice::Change(layout) => {
@@ -142,11 +145,17 @@ impl World {
             }
         }
         let until = if let BackupChoice::At(time, _) = choice { Some(*time) } else { None };
-        self.replay_journal(&source, task, until, &mut backup);
+        let expected = self.replay_journal(&source, task, until, &mut backup);
         let keys = ids.iter().map(|id| self.load_into(id, &backup)).sum();
         self.transfers.is_restore_pending = false;
         self.tally.increment(tally::RESTORES);
-        Ok(TransferResult::Loaded(Loaded { source, keys, owners, is_complete: true, ..Loaded::default() }))
+        let mut loaded = Loaded { source, keys, owners, is_complete: true, ..Loaded::default() };
+        let found = backup.counters.keys().map(|slot| (*slot, 1)).collect();
+        loaded.compare(&task.slots, &expected, &[(0, found)].into());
+        if let Some(why) = &loaded.warning {
+            self.checks.record_violation(self.now, format!("a load does not add up: {why}"));
+        }
+        Ok(TransferResult::Loaded(loaded))
     }
 
     /// Runs `FLUSHALL` on these primaries. Discarding a client's write is a violation, unless the

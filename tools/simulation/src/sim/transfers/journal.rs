@@ -8,10 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use valkey_cluster_operator::model::acl::is_on;
 use valkey_cluster_operator::model::lost_writes::StreamPosition;
-use valkey_cluster_operator::model::transfer::Task;
 use valkey_cluster_operator::model::transfer::journal::{
-    BaseSnapshot, Bookmark, Chunk, JournalReport, NeededSegments, Primary, Routes, SegmentId, Snapshot, Start,
+    BaseSnapshot, Bookmark, Capabilities, Chunk, JournalReport, NeededSegments, Primary, Routes, SegmentId,
+    Snapshot, Start,
 };
+use valkey_cluster_operator::model::transfer::{ExpectedKeys, Task};
 use valkey_cluster_operator::model::{ClusterKey, Moment, NodeId, Slots};
 use valkey_cluster_operator::resources::system_users::JOURNAL_USER;
 
@@ -22,6 +23,15 @@ use crate::sim::world::World;
 
 /// Milliseconds between two segments.
 const SEGMENT_INTERVAL_MS: i64 = 1_000;
+
+/// The result of a replay.
+pub(super) struct Replayed {
+    pub(super) counters: Counters,
+    /// The replication ID of the stream that each slot's value came from.
+    stream_by_slot: BTreeMap<u16, String>,
+    /// The key counts that the journal has recorded.
+    expected: Vec<ExpectedKeys>,
+}
 
 impl World {
     /// Advances the journal by one tick.
@@ -90,7 +100,8 @@ impl World {
                 backlog_from: Some(0),
                 epoch: node.epoch,
                 slots: node.slots.clone(),
-                is_empty: node.slots.is_empty() && node.data.is_empty() && node.open_slots.is_empty(),
+                keys: (!node.data.is_empty()).then_some((0, node.data.len() as u64)).into_iter().collect(),
+                capabilities: Capabilities::default(),
                 outgoing,
                 incoming,
                 maxmemory: node.maxmemory().usual,
@@ -195,30 +206,30 @@ impl World {
     }
 
     /// Replays the journal onto a backup's counters, up to `until` or else to the last stored write.
-    /// Then checks that no confirmed write is missing.
+    /// Then checks that no confirmed write is missing. Returns the journal's key counts.
     pub(super) fn replay_journal(
         &mut self,
         name: &str,
         task: &Task,
         until: Option<Moment>,
         backup: &mut Backup,
-    ) {
-        let mut stream_by_slot = BTreeMap::new();
+    ) -> Vec<ExpectedKeys> {
+        let (mut stream_by_slot, mut expected) = (BTreeMap::new(), Vec::new());
         if let Some(replayed) = self.replayed(self.folder_of(task), name, &task.slots, until) {
-            (backup.counters, stream_by_slot) = replayed;
+            Replayed { counters: backup.counters, stream_by_slot, expected } = replayed;
         }
         self.check_refill(&task.slots, &backup.counters, &stream_by_slot);
+        expected
     }
 
-    /// Returns the counters after replaying the journal onto the backup `name`, and the replication ID of the
-    /// stream that each slot's value came from. Returns `None` if there is no journal.
+    /// Replays the journal onto the backup `name`. Returns `None` if there is no journal.
     pub(super) fn replayed(
         &self,
         folder: &Folder,
         name: &str,
         slots: &Slots,
         until: Option<Moment>,
-    ) -> Option<(Counters, BTreeMap<u16, String>)> {
+    ) -> Option<Replayed> {
         let start = folder
             .catalog
             .find(name)
@@ -243,7 +254,8 @@ impl World {
                 stream_by_slot.insert(*slot, last.id.clone());
             }
         }
-        Some((counters, stream_by_slot))
+        let expected = replay.key_counts.into_iter().map(ExpectedKeys::exactly).collect();
+        Some(Replayed { counters, stream_by_slot, expected })
     }
 
     /// Returns an error if a settled cluster's journal does not match the spec, or would restore an

@@ -53,7 +53,10 @@ impl World {
 
     fn counters_in(&self, folder: &Folder, time: Moment) -> Result<Counters, String> {
         let name = self.backup_at(folder, time)?;
-        Ok(self.replayed(folder, name, &Slots::all(), Some(time)).ok_or("the backup has no journal")?.0)
+        Ok(self
+            .replayed(folder, name, &Slots::all(), Some(time))
+            .ok_or("the backup has no journal")?
+            .counters)
     }
 
     /// Simulates the Pod that checks whether the backups and the journal can restore this time.

@@ -7,6 +7,7 @@ use super::{ClaimPosition, Observation, Recorder, Stream};
 use crate::model::ids::Moment;
 use crate::model::lost_writes::StreamPosition;
 use crate::model::slots::Slots;
+use crate::model::transfer::journal::mark::Mark;
 use crate::model::transfer::journal::primary::Primary;
 use crate::model::transfer::journal::segment::{Claim, Importer};
 use crate::model::transfer::journal::timeline::{Flush, Span};
@@ -66,6 +67,7 @@ impl Recorder {
             at,
             slots,
             owner: primary.end.clone(),
+            keys: primary.own_keys(),
             importer,
             starts_over: false,
             is_stale: false,
@@ -115,7 +117,7 @@ impl Recorder {
                     let lost = self.record_lost_slots(claim, observation.round, closed_at);
                     let rest = Claim { slots: claim.slots.minus(&lost.slots), ..claim.clone() };
                     emitted.extend(
-                        [lost, rest].into_iter().filter_map(|part| self.emit_claim(part, observation.round)),
+                        [lost, rest].into_iter().filter_map(|part| self.emit_claim(part, &observation)),
                     );
                 }
             } else {
@@ -160,14 +162,22 @@ impl Recorder {
         if has_writes && (has_missed_round || unobserved_ms > UNOBSERVED_MS) {
             self.timeline.add_untimed(Span { from: track.seen_at, until: observation.at });
         }
-        for (_, command) in stream.flushes.extract_if(.., |(end, _)| *end <= offset) {
-            self.timeline.add_flush(Flush { before: track.seen_at, command: command.to_owned() });
+        while let Some((_, mark)) = stream.marks.pop_front_if(|(end, _)| *end <= offset) {
+            match mark {
+                Mark::Flush(name) => {
+                    self.timeline.add_flush(Flush { before: track.seen_at, command: name.to_owned() });
+                }
+                Mark::Select(database) => track.database = database,
+                Mark::ImportBegan => track.open_imports += 1,
+                Mark::ImportEnded => track.end_import(),
+            }
         }
-        if observation.primary.is_empty {
-            (track.empty, track.is_settled) = (Some(EmptyPoint { offset, at: observation.at }), true);
+        if observation.primary.looks_empty() && track.open_imports == 0 {
+            track.empty = Some(EmptyPoint { offset, at: observation.at, database: track.database });
+            track.is_settled = true;
         }
         if !observation.primary.slots.is_empty() {
-            track.note_maxmemory(observation.primary.maxmemory, closed_at);
+            track.note_limits(&observation.primary, closed_at);
         }
         // If the epoch changed, the primary may have gained and lost any slot between the two
         // observations.
@@ -186,16 +196,20 @@ impl Recorder {
 
     /// Records the claim for those of its slots that no later round has claimed. Returns it for the segment header,
     /// unless it adds nothing to the previous claim.
-    fn emit_claim(&mut self, mut claim: Claim, round: u64) -> Option<Claim> {
+    fn emit_claim(&mut self, mut claim: Claim, observation: &Observation) -> Option<Claim> {
+        let round = observation.round;
         claim.slots = claim.slots.minus(&self.claimed.slots_where(|latest| latest.round > round));
         if claim.slots.is_empty() {
             return None;
         }
+        claim.keys.take_if(|_| claim.slots != observation.primary.slots);
+        let counted = claim.keys.as_ref().map(|_| claim.slots.clone());
         let (id, has_importer) = (claim.owner.id.clone(), claim.importer.is_some());
         let last_write = self.last_write(&id);
         let unchanged = self.claimed.slots_where(|latest| {
-            let is_same_kind = !latest.has_importer && latest.is_stale == claim.is_stale;
-            latest.round > 0 && latest.id == id && latest.offset >= last_write && is_same_kind
+            let is_same_kind =
+                !latest.has_importer && latest.is_stale == claim.is_stale && latest.counted == counted;
+            latest.round > self.base_round && latest.id == id && latest.offset >= last_write && is_same_kind
         });
         let is_new = has_importer || !claim.slots.is_subset(&unchanged);
         let is_replayable = self.is_replayable(&id)
@@ -206,6 +220,7 @@ impl Recorder {
             round,
             at: claim.at,
             has_importer,
+            counted,
             is_stale: claim.is_stale,
         };
         if is_replayable {
