@@ -213,11 +213,20 @@ pub async fn migrate_slots(node: &dyn Connection, slots: &Slots, to: &NodeId) ->
 
 /// Whether the node is the source of a slot migration in progress. Always `false` before Valkey 9.0.
 pub async fn is_exporting_slots(node: &dyn Connection) -> Result<bool, ValkeyError> {
+    runs_slot_migration(node, false).await
+}
+
+/// Whether an atomic slot migration to this node is running.
+pub async fn is_importing_slots(node: &dyn Connection) -> Result<bool, ValkeyError> {
+    runs_slot_migration(node, true).await
+}
+
+async fn runs_slot_migration(node: &dyn Connection, incoming: bool) -> Result<bool, ValkeyError> {
     match node.call(&["CLUSTER", "GETSLOTMIGRATIONS"]).await {
         Err(error) if error.is_unknown_command() => Ok(false),
         reply => Ok(parse_slot_migrations(&reply?, 0)?
             .iter()
-            .any(|job| !job.incoming && job.state == MigrationState::Running)),
+            .any(|job| job.incoming == incoming && job.state == MigrationState::Running)),
     }
 }
 

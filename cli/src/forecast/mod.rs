@@ -140,8 +140,10 @@ pub fn forecast_change(
     let slots = forecast_slots(old, (&before, &after), measured, drops_keys);
     let unchecked = unchecked_aspects(Some(&before), &after, replaces_pods || after.members() > kept);
     let restore = restore::for_change(old, (&before, &after));
-    let forks_for_slots =
-        slots.count > 0 && running_version.is_none_or(|version| version >= SLOT_MIGRATION_SINCE);
+    let by_key = slots::key_by_key_note(&after, running_version).filter(|_| slots.count > 0 && !drops_keys);
+    let forks_for_slots = slots.count > 0
+        && by_key.is_none()
+        && running_version.is_none_or(|version| version >= SLOT_MIGRATION_SINCE);
     let forks = !drops_keys && (replaces_pods || after.replicas > before.replicas || forks_for_slots);
     Forecast {
         live,
@@ -162,6 +164,7 @@ pub fn forecast_change(
         notes: slots
             .notes
             .into_iter()
+            .chain(by_key)
             .chain(pods.notes)
             .chain(forks::throttling_note(&before, &after, &measured.sizes).filter(|_| forks))
             .chain(restore.note)

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 
 use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::model::balance::{Layout, LoadFacts, PerSlot, mul_div};
-use valkey_cluster_core::model::{Desired, Memory, Shard};
+use valkey_cluster_core::model::slot_migration::{allows_evictions, allows_several_databases};
+use valkey_cluster_core::model::valkey_config::SLOT_MIGRATION_SINCE;
+use valkey_cluster_core::model::{Desired, Memory, Shard, Version};
 use valkey_cluster_core::plan::algorithms::balance::scaled_layout;
 use valkey_cluster_core::plan::algorithms::fitted_layout::fitted_layout;
 use valkey_cluster_core::plan::algorithms::headroom::{Headroom, Shortage, bytes_in_slots};
@@ -56,6 +58,21 @@ pub fn may_move_slots(old: &ValkeyCluster, new: &ValkeyCluster) -> bool {
 /// Whether per-slot load and sizes would improve the forecast.
 pub fn needs_load(old: &ValkeyCluster, new: &ValkeyCluster) -> bool {
     old.spec.balance.is_some() && may_move_slots(old, new)
+}
+
+/// Names the setting that makes slots move key by key although the nodes' version could move them atomically.
+pub(super) fn key_by_key_note(desired: &Desired, running_version: Option<Version>) -> Option<String> {
+    if running_version? < SLOT_MIGRATION_SINCE {
+        return None;
+    }
+    let cause = if allows_several_databases(&desired.config) {
+        "cluster-databases is above 1"
+    } else if allows_evictions(&desired.config) {
+        "maxmemory-policy allows evictions"
+    } else {
+        return None;
+    };
+    Some(format!("slots move key by key, which is slower, because {cause}"))
 }
 
 /// Forecasts the slot moves when the spec of `old` changes from `before` to `after`.

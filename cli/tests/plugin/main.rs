@@ -238,6 +238,16 @@ fn reverted_resize_replaces_nothing() {
 }
 
 #[test]
+fn forecast_names_the_setting_that_prevents_atomic_migration() {
+    let is_by_key = |setting: &str| {
+        let output = plan_output(&healthy_cluster(), &["shards=4", setting], &Measurements::default());
+        output.concat().contains("slots move key by key")
+    };
+    assert!(is_by_key("config.cluster-databases=2") && is_by_key("config.maxmemory-policy=allkeys-lru"));
+    assert!(!is_by_key("config.maxmemory-policy=noeviction"));
+}
+
+#[test]
 fn warns_about_undeclared_default_user() {
     let warns = |users: Value| {
         let mut cluster = checks::facts(&json!([]));

@@ -88,9 +88,10 @@ const IO_THREADS: &str = "io-threads";
 pub const THREADS_DO_READS: &str = "io-threads-do-reads";
 /// Setting for the data memory limit.
 pub const MAXMEMORY: &str = "maxmemory";
-
 /// The settings that limit the size of a command's argument.
 pub const ARGUMENT_LIMITS: [&str; 2] = ["proto-max-bulk-len", "client-query-buffer-limit"];
+/// Setting for which keys a node evicts when it reaches [`MAXMEMORY`].
+pub const MAXMEMORY_POLICY: &str = "maxmemory-policy";
 /// Setting for the size of the replication backlog, which holds recent writes for replicas that
 /// reconnect after a short interruption.
 pub const BACKLOG: &str = "repl-backlog-size";

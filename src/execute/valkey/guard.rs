@@ -10,7 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 pub use self::migration::{
-    check_claim_imported_slots, check_clear_migration_state, check_migrate_by_key, check_migrate_slots,
+    check_atomic_migration_settings, check_claim_imported_slots, check_clear_migration_state,
+    check_migrate_by_key, check_migrate_slots,
 };
 pub use self::removal::{
     check_empty, check_enough_copies, check_holds_data, check_isolated, check_obsolete, check_replica,

@@ -443,9 +443,10 @@ fn key_too_large_message(
 ) -> String {
     let name = String::from_utf8_lossy(key.get(..MAX_SHOWN_KEY_BYTES).unwrap_or(key));
     format!(
-        "{}: the key {name:?} is {bytes} bytes and cannot be migrated: Valkey 8 would block both nodes for \
+        "{}: the key {name:?} is {bytes} bytes and cannot be migrated: moving it would block both nodes for \
          about {blocking_time:.1?}, which is longer than the allowed {max_blocking_time:.1?}. Set {NODE_TIMEOUT} to {} or \
-         more in spec.config during the migration, make the key smaller, or upgrade to 9.0 first",
+         more in spec.config during the migration, make the key smaller, or use Valkey 9.0 or later with one \
+         database, no modules and maxmemory-policy noeviction",
         on.pod,
         (blocking_time.as_millis() * 3 / 2).max(NODE_TIMEOUT_MS.into())
     )

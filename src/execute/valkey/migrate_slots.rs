@@ -1,19 +1,20 @@
 //! Runs atomic slot migrations, which require Valkey 9.0 or later on both nodes. Older nodes migrate
 //! slots key by key (see `migrate_keys`).
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use super::guard::Checked;
-use super::outcome::{NodeResult, refusal_error, stale_error};
+use super::outcome::{NodeResult, StepError, refusal_error, stale_error};
 use super::{Target, ValkeyExecutor, guard};
-use crate::model::valkey_config::SLOT_MIGRATION_SINCE;
+use crate::model::valkey_config::{CLUSTER_DATABASES, MAXMEMORY_POLICY};
 use crate::model::{NodeId, Slots};
 use crate::valkey::commands::{self, SlotState};
+use crate::valkey::connection::Connection;
 use crate::valkey::protocol::error::ValkeyError;
 
 impl ValkeyExecutor {
-    /// Starts one atomic migration of all the slots from `on` to `to`. Falls back to key-by-key migration if
-    /// either node has keys outside database 0.
+    /// Starts one atomic migration of all the slots from `on` to `to`.
     pub(super) async fn migrate_slots(&self, on: &Target, to: &Target, slots: &Slots) -> NodeResult {
         let (node, source) = self.facts(on).await?;
         let (target_node, target) = self.facts(to).await?;
@@ -22,21 +23,10 @@ impl ValkeyExecutor {
         else {
             return Ok(());
         };
-        for (endpoint, node) in [(on, &node), (to, &target_node)] {
-            let info = commands::info(node.as_ref(), &["server", "keyspace"])
-                .await
-                .map_err(|e| refusal_error(endpoint, &e))?;
-            if info.version().map_err(|e| refusal_error(endpoint, &e))? < SLOT_MIGRATION_SINCE {
-                return Err(stale_error(endpoint, "its version does not support atomic slot migration"));
-            }
-            // Atomic migration mixes up databases (measured with Valkey 9.1.2). The target applies writes made
-            // during the migration to the last database in the migration's snapshot, whichever database they
-            // were made in. The target's later writes also reach the wrong database on its replicas and in the
-            // backup journal.
-            if info.used_databases().into_iter().any(|database| database > 0) {
-                return self.migrate_by_key(on, to, &remaining).await;
-            }
-        }
+        let source_settings = read_settings(node.as_ref(), on).await?;
+        let target_settings = read_settings(target_node.as_ref(), to).await?;
+        guard::check_atomic_migration_settings(&source_settings, &target_settings)
+            .map_err(|why| stale_error(on, &why))?;
         self.copy_all_libraries(to, target_node.as_ref(), &target, on, node.as_ref()).await?;
         match commands::migrate_slots(node.as_ref(), &remaining, &to.node).await {
             // An earlier pass started the migration, and the reply was lost.
@@ -75,6 +65,16 @@ impl ValkeyExecutor {
         let slots: Vec<u16> = slots.iter().collect();
         commands::set_slots(node.as_ref(), &slots, SlotState::Stable).await.map_err(|e| refusal_error(on, &e))
     }
+}
+
+/// Reads the settings that decide whether a node can take part in an atomic migration.
+async fn read_settings(
+    node: &dyn Connection,
+    member: &Target,
+) -> Result<BTreeMap<String, String>, StepError> {
+    commands::config_get(node, &[CLUSTER_DATABASES, MAXMEMORY_POLICY])
+        .await
+        .map_err(|e| refusal_error(member, &e))
 }
 
 #[cfg(test)]

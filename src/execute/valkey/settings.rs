@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use super::outcome::{NodeResult, refusal_error, stale_error};
+use super::outcome::{NodeResult, refusal_error, stale_error, unreachable_error};
 use super::{Target, ValkeyExecutor, guard};
 use crate::model::acl::encode_refusal;
 use crate::model::addresses::announcement::{BY_NAME, ENDPOINT_TYPE};
+use crate::model::slot_migration::allows_evictions;
 use crate::util::mutex::lock;
 use crate::valkey::commands;
 use crate::valkey::protocol::error::ValkeyError;
@@ -23,6 +24,11 @@ impl ValkeyExecutor {
         guard::check_configure(&facts, only_empty).map_err(|why| stale_error(target, &why))?;
         if settings.get(ENDPOINT_TYPE).is_some_and(|kind| kind == BY_NAME) {
             guard::check_hostname_redirects(&facts).map_err(|why| stale_error(target, &why))?;
+        }
+        if allows_evictions(settings)
+            && commands::is_importing_slots(node.as_ref()).await.map_err(|e| unreachable_error(target, &e))?
+        {
+            return Err(stale_error(target, "it must not evict keys during an atomic slot migration"));
         }
         if let Err(error) = commands::config_set(node.as_ref(), settings).await {
             if let (ValkeyError::Server(why), 1) = (&error, settings.len()) {

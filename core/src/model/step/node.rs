@@ -17,8 +17,8 @@ use crate::model::tls_mode::TlsMode;
 /// A step that sends commands to Valkey nodes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum NodeStep {
-    /// Starts an atomic slot migration, which needs Valkey 9.0 or later on both ends. If several
-    /// databases have keys, the slots migrate key by key instead.
+    /// Starts an atomic slot migration, which needs Valkey 9.0 or later and a single database on both ends,
+    /// and a target that cannot evict keys.
     MigrateSlots {
         /// The current owner.
         on: Target,
@@ -28,7 +28,7 @@ pub enum NodeStep {
         slots: Slots,
     },
     /// Migrates slots key by key for a limited time, starting with partly migrated slots. Used when
-    /// either end is older than Valkey 9.0.
+    /// an atomic migration is unavailable or unsafe.
     MigrateSlotsByKey {
         /// The current owner.
         on: Target,

@@ -132,13 +132,6 @@ pub fn can_accept_bytes(target: &Memory, bytes: u64, source: &Memory) -> bool {
     free_bytes(target, true).is_none_or(|free| free >= unevictable_bytes(bytes, source, target))
 }
 
-/// Whether the target may have to evict keys to receive this many bytes: it has an eviction policy, and the bytes
-/// plus the safety margin would take it above 90% of `maxmemory`.
-pub fn may_evict_for(target: &Memory, bytes: u64) -> bool {
-    is_cache(target)
-        && target.used.saturating_add(percent_of(bytes, HEADROOM_PERCENT)) > percent_of(target.limit, 90)
-}
-
 /// Returns how many of the incoming bytes the target's policy does not allow it to evict.
 fn unevictable_bytes(bytes: u64, source: &Memory, target: &Memory) -> u64 {
     match (target.evicts_only_expiring, target.evicts) {
@@ -150,7 +143,7 @@ fn unevictable_bytes(bytes: u64, source: &Memory, target: &Memory) -> u64 {
 
 /// Whether the node has `maxmemory` and a policy that evicts keys.
 fn is_cache(node: &Memory) -> bool {
-    node.limit > 0 && (node.evicts || node.evicts_only_expiring)
+    node.limit > 0 && node.has_eviction_policy()
 }
 
 /// Returns a node's free memory, including all evictable data if `may_evict`. Returns `None` without

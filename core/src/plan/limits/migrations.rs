@@ -2,18 +2,26 @@
 //!
 //! A planned failover cancels the migrations of its shard, so it normally waits for them. A primary
 //! that is about to stop cannot wait, so in that case new migrations wait for the failover instead.
+//!
+//! An eviction policy waits for the atomic migrations to its shard, during which
+//! [no key may be evicted](allows_evictions).
 
 use std::collections::BTreeSet;
 
 use super::review::Review;
+use crate::model::slot_migration::allows_evictions;
 use crate::model::transfer::TransferKind;
-use crate::model::{ApiStep, NodeStep, Shard, Step};
+use crate::model::{ApiStep, MigrationState, NodeStep, Shard, Step};
 use crate::view::ClusterView;
 
-pub(super) fn avoid_interrupted_migrations(_: &ClusterView<'_>, review: &mut Review<'_>) {
+pub(super) fn avoid_interrupted_migrations(v: &ClusterView<'_>, review: &mut Review<'_>) {
     let migrating = shards_about_to_migrate(review);
     let losing_primary = shards_losing_their_primary(review);
+    let importing = shards_importing_atomically(v, review);
     review.postpone_if(|proposal| match &proposal.step {
+        Step::Node(NodeStep::Configure { on, settings, .. }) => {
+            allows_evictions(settings) && importing.contains(&on.shard)
+        }
         Step::Node(NodeStep::HandOver { on, .. }) => {
             migrating.contains(&on.shard) && !losing_primary.contains(&on.shard)
         }
@@ -38,6 +46,25 @@ fn shards_about_to_migrate(review: &Review<'_>) -> BTreeSet<Shard> {
             && !review.is_backing_off(&proposal.step)
         {
             shards.extend(pair);
+        }
+    }
+    shards
+}
+
+/// Returns the targets of the atomic migrations that are running or that this plan starts. The source lists a
+/// migration before its target does.
+fn shards_importing_atomically(v: &ClusterView<'_>, review: &Review<'_>) -> BTreeSet<Shard> {
+    let mut shards = BTreeSet::new();
+    for proposal in review.all_proposals() {
+        if let Step::Node(NodeStep::MigrateSlots { to, .. }) = &proposal.step {
+            shards.insert(to.shard);
+        }
+    }
+    for (member, node) in v.responding() {
+        for job in node.slot_migrations.iter().filter(|job| job.state == MigrationState::Running) {
+            let target =
+                if job.incoming { Some(member) } else { job.other.as_ref().and_then(|id| v.by_id(id)) };
+            shards.extend(target.map(|target| target.pod.shard));
         }
     }
     shards

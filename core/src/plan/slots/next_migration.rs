@@ -4,16 +4,15 @@ use super::modules;
 use crate::model::advice::Remedy;
 use crate::model::backoff::doubled_delay;
 use crate::model::memory_budget::MIGRATIONS_IN_BUFFER;
+use crate::model::slot_migration::{allows_evictions, allows_several_databases};
 use crate::model::valkey_config::SLOT_MIGRATION_SINCE;
 use crate::model::{
     BlockReason, Blocked, MigrationState, NodeReport, NodeStep, Plan, Proposal, Reason, SlotMigration, Slots,
     Stage, Step, Target, Waiting,
 };
-use crate::plan::algorithms::headroom::may_evict_for;
 use crate::plan::analysis::slot_ownership::{can_import_from, running_migrations};
 use crate::plan::analysis::slot_sizes::{
-    bytes_in, data_size, first_slots_within, has_headroom, max_bytes_in, migration_bytes,
-    sole_source_migration_bytes,
+    bytes_in, data_size, first_slots_within, has_headroom, migration_bytes, sole_source_migration_bytes,
 };
 use crate::plan::steps::fork_guard;
 use crate::view::{ClusterView, Member};
@@ -82,7 +81,7 @@ pub(crate) fn propose_migrations(
         plan.blocked.push(no_capacity_problem(&to));
         return 0;
     }
-    if must_migrate_by_key(node, receiver, max_bytes_in(v, node, m.slots)) {
+    if must_migrate_by_key(v, node, receiver) {
         // Valkey rejects a key-by-key migration while an atomic migration is running.
         if node.runs_slot_migration() || receiver.runs_slot_migration() {
             return 0;
@@ -163,17 +162,23 @@ fn bytes_from_others(v: &ClusterView<'_>, plan: &Plan, source: &Target, target: 
     others.filter_map(|(from, _, slots)| Some(bytes_in(v, v.primary(from)?.1, &slots))).sum()
 }
 
-/// Whether the slots must move key by key: either node is older than Valkey 9.0, or the target may have to
-/// evict keys. During an atomic slot migration, the target never evicts incoming keys and does not propagate
-/// other evictions to its replicas (measured on Valkey 9.1.2).
+/// Whether the slots must move key by key: either node is older than Valkey 9.0 or
+/// [has several databases](allows_several_databases), or the target [may evict keys](allows_evictions), now or
+/// once it has the spec's settings.
 ///
 /// Slots also move key by key when modules are loaded. Valkey rejects an atomic migration unless every module
 /// declares support, and even then it fails if a module command is outside `@write`.
-fn must_migrate_by_key(source: &NodeReport, target: &NodeReport, bytes: u64) -> bool {
-    let evicts =
-        source.memory.is_some() && target.memory.is_some_and(|receiver| may_evict_for(&receiver, bytes));
-    evicts
-        || [source, target].iter().any(|node| node.version < SLOT_MIGRATION_SINCE || !node.modules.is_empty())
+fn must_migrate_by_key(v: &ClusterView<'_>, source: &NodeReport, target: &NodeReport) -> bool {
+    for node in [source, target] {
+        if node.version < SLOT_MIGRATION_SINCE
+            || !node.modules.is_empty()
+            || allows_several_databases(&node.config)
+        {
+            return true;
+        }
+    }
+    let has_eviction_policy = target.memory.is_some_and(|memory| memory.has_eviction_policy());
+    has_eviction_policy || allows_evictions(&v.snapshot.desired.config)
 }
 
 fn no_capacity_problem(to: &Target) -> Blocked {

@@ -1,6 +1,10 @@
 //! Precondition checks for the steps that start or finish a slot migration.
 
+use std::collections::BTreeMap;
+
 use super::{Checked, NodeFacts};
+use crate::model::slot_migration::{allows_evictions, allows_several_databases};
+use crate::model::valkey_config::CLUSTER_DATABASES;
 use crate::model::{NodeId, Slots};
 use crate::valkey::protocol::{Direction, Flag};
 
@@ -87,4 +91,24 @@ pub fn check_migrate_slots(
         return Err("one of the two nodes has open slots".to_owned());
     }
     check_migrate_by_key(source, target, slots)
+}
+
+/// Checks that an atomic slot migration is safe with the settings that the two nodes report.
+pub fn check_atomic_migration_settings(
+    source: &BTreeMap<String, String>,
+    target: &BTreeMap<String, String>,
+) -> Result<(), String> {
+    for settings in [source, target] {
+        // This setting and atomic migrations are both new in Valkey 9.0.
+        if !settings.contains_key(CLUSTER_DATABASES) {
+            return Err("one of the two nodes does not support atomic slot migration".to_owned());
+        }
+        if allows_several_databases(settings) {
+            return Err("one of the two nodes has several databases".to_owned());
+        }
+    }
+    if allows_evictions(target) {
+        return Err("its target may evict keys".to_owned());
+    }
+    Ok(())
 }

@@ -1,5 +1,5 @@
-//! Tests slot migration on real servers with keys in several databases, and with read commands that are
-//! replicated (`PFCOUNT`). Servers 0 and 1 are primaries, and 2 and 3 are their replicas.
+//! Tests slot migration on real servers with several databases, with an eviction policy, and with read commands that
+//! are replicated (`PFCOUNT`). Servers 0 and 1 are primaries, and 2 and 3 are their replicas.
 //!
 //! Ignored by default. To run them:
 //! `VALKEY_SERVERS=/path/valkey-server[:…] cargo test --lib -- --ignored on_real_servers`.
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use testkit::valkey::server_binaries;
 
 use crate::execute::valkey::tests::TestCluster;
-use crate::model::{MigrationState, NodeStep, Slots};
+use crate::model::{MigrationState, NodeStep, Outcome, Slots};
 use crate::valkey::{ConnectOptions, Connection, Connector, FredConnector};
 
 /// Keys per database in the slot that moves.
@@ -70,22 +70,54 @@ async fn migrates_all_databases_on_real_servers() {
             }
         }
         assert_has_all_keys(&env, 1, 3).await;
-        // Migrate back with `MigrateSlots`, which must fall back to key-by-key migration because
-        // several databases have keys.
-        for _ in 0..20 {
-            env.run_ok(NodeStep::MigrateSlots { on: env.target(1), to: env.target(0), slots: slots.clone() })
-                .await;
-            if slots.is_subset(env.wait_until("four nodes respond", |n| n.len() == 4).await[0].slots()) {
-                break;
-            }
-            env.run_ok(NodeStep::MigrateSlotsByKey {
-                on: env.target(1),
-                to: env.target(0),
-                slots: slots.clone(),
-            })
-            .await;
-        }
-        assert_has_all_keys(&env, 0, 2).await;
+    }
+}
+
+/// Asserts that a step is skipped for this reason.
+async fn assert_skipped(env: &TestCluster, step: &NodeStep, reason: &str) {
+    match env.executor.run(step).await {
+        Outcome::Stale(why) if why.contains(reason) => {}
+        other => panic!("{step}: expected Stale with {reason:?}, got {other:?}"),
+    }
+}
+
+fn atomic_migration(env: &TestCluster) -> NodeStep {
+    NodeStep::MigrateSlots { on: env.target(0), to: env.target(1), slots: SLOT.parse().unwrap() }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
+async fn empty_second_database_prevents_atomic_migration_on_real_servers() {
+    for program in valkey_9_binaries() {
+        let (env, _) = TestCluster::formed(&program, &["--cluster-databases", "2"]).await;
+        write_keys(&env, "0").await;
+        assert_skipped(&env, &atomic_migration(&env), "several databases").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
+async fn eviction_policy_and_atomic_import_exclude_each_other_on_real_servers() {
+    for program in valkey_9_binaries() {
+        let (env, _) = TestCluster::formed(&program, &[]).await;
+        write_keys(&env, "0").await;
+        let set_policy = |policy: &str| NodeStep::Configure {
+            on: env.target(1),
+            settings: [("maxmemory-policy".to_owned(), policy.to_owned())].into(),
+            only_empty: false,
+        };
+        env.run_ok(set_policy("volatile-lru")).await;
+        assert_skipped(&env, &atomic_migration(&env), "may evict keys").await;
+        env.run_ok(set_policy("noeviction")).await;
+        // At a second per key, the import lasts until it is cancelled.
+        let source = client(&env, 0, "0").await;
+        source.call(&["CONFIG", "SET", "rdb-key-save-delay", "1000000"]).await.unwrap().ok().unwrap();
+        env.run_ok(atomic_migration(&env)).await;
+        env.wait_until("the import has started", |n| n[1].runs_slot_migration()).await;
+        assert_skipped(&env, &set_policy("allkeys-lru"), "must not evict keys").await;
+        source.call(&["CLUSTER", "CANCELSLOTMIGRATIONS"]).await.unwrap().ok().unwrap();
+        env.wait_until("the import has ended", |n| !n[1].runs_slot_migration()).await;
+        env.run_ok(set_policy("allkeys-lru")).await;
     }
 }
 
