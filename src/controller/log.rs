@@ -58,6 +58,12 @@ pub(super) fn log_result(StepResult { proposal, outcome }: &StepResult) {
     match outcome {
         Outcome::Done => {}
         Outcome::Stale(detail) => step!(info, proposal, detail, "step skipped, precondition changed"),
+        Outcome::CopiesDiffer(differences) => {
+            for difference in differences {
+                let detail = format!("{}: {difference}", difference.replica);
+                step!(warn, proposal, detail, "a replica differs from its primary");
+            }
+        }
         Outcome::Failed(error) => step!(warn, proposal, error, "step failed"),
     }
 }

@@ -69,7 +69,7 @@ fn publish_result(ctx: &Ctx, cr: &ValkeyCluster, result: &StepResult) {
             count_notable_step(ctx, cr, step);
             "done"
         }
-        Outcome::Stale(_) => "stale",
+        Outcome::Stale(_) | Outcome::CopiesDiffer(_) => "stale",
         Outcome::Failed(_) => "failed",
     };
     ctx.metrics.step(step.kind().label(), &why.to_string(), outcome);

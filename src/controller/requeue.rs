@@ -103,6 +103,12 @@ pub fn requeue_delay(snapshot: &Snapshot, plan: &Plan, results: &[StepResult], e
     if end.history.memory.has_news_since(&snapshot.history.memory) {
         delay = AFTER_STEP;
     }
+    // Compare a replica as soon as it is due, and confirm a difference at once. No event announces the end of the
+    // fork or backoff that a comparison may be waiting for.
+    if end.history.comparisons.is_incomplete() && !snapshot.desired.paused {
+        let has_news = end.history.comparisons != snapshot.history.comparisons;
+        delay = delay.min(if has_news { AFTER_STEP } else { MAX_POLL_INTERVAL });
+    }
     // Monitors only report changes in memory, but a node that stays fragmented is replaced.
     if !snapshot.history.memory.pressure.is_empty() {
         delay = delay.min(MAX_POLL_INTERVAL);

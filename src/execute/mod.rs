@@ -17,6 +17,7 @@ use std::time::Duration;
 use tokio::sync::OnceCell;
 
 use crate::model::{ApiStep, LeadershipState, NodeStep, Outcome, Plan, Snapshot, Step, StepKind, StepResult};
+use crate::plan::analysis::copy_comparison::comparison_before;
 use crate::plan::analysis::in_sync::required_successor_claim;
 use crate::state::ClusterMemory;
 use crate::state::api_wait::ApiWait;
@@ -105,14 +106,20 @@ impl Executor<'_> {
         }
         match (step, &self.nodes) {
             (Step::Api(step), _) => self.try_api_step(step).await,
-            (Step::Node(step), Some(nodes)) => {
-                if let NodeStep::HandOver { on, from } = step
+            (Step::Node(node_step), Some(nodes)) => {
+                if let Some(comparison) = comparison_before(self.snapshot, step) {
+                    let outcome = Box::pin(nodes.run(&comparison)).await;
+                    if outcome != Outcome::Done {
+                        return outcome;
+                    }
+                }
+                if let NodeStep::HandOver { on, from } = node_step
                     && self.snapshot.desired.access.has_standalone_clients
                     && let Err(error) = Box::pin(self.lock_out_clients(nodes, on, from)).await
                 {
                     return error.into();
                 }
-                nodes.run(step).await
+                nodes.run(node_step).await
             }
             (Step::Node(_), None) => {
                 Outcome::Stale("the system user passwords or the certificates are not known yet".to_owned())

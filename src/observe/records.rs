@@ -31,7 +31,8 @@ pub(super) fn last_recorded_state(cluster: &ValkeyCluster, published: &mut LastP
     // Use the last data loss that this process knows of, because backups must account for it even if writing
     // it to the status failed.
     let restore = published.last_status(cluster).and_then(|status| status.last_restore.as_ref());
-    recorded.origin = origin_of(published.last_loss(cluster), restore);
+    let copies = published.last_status(cluster).map(|status| &status.copies);
+    recorded.origin = origin_of(published.last_loss(cluster), restore, copies);
     recorded.formation_started |= published.formed || cached_status.is_some_and(|status| status.formed);
     recorded.formation_complete |= cached_status.is_some_and(|status| !status.topology.is_empty());
     recorded

@@ -52,7 +52,7 @@ impl PassHistory {
                 self.failures.record_success(step);
                 self.observations.repeats.record(&result.proposal, now);
             }
-            Outcome::Stale(_) => {}
+            Outcome::Stale(_) | Outcome::CopiesDiffer(_) => {}
             Outcome::Failed(error) => self.failures.record_failure(step, now, error),
         }
     }

@@ -1,6 +1,7 @@
 //! Tracks which status fields each earlier release's CRD declares. Performs no I/O.
 
 use crate::api::ValkeyClusterStatus;
+use crate::api::copies_status::CopiesStatus;
 use crate::api::reported_status::Reported;
 
 /// The installed CRD version, identified by the status fields it lacks. Ordered from oldest to newest: each
@@ -18,6 +19,8 @@ pub enum InstalledCrd {
     WithoutRefillSource,
     /// Lacks `nodes`, `lastLoss.refill` and the images in `topology`.
     WithoutNodes,
+    /// Lacks `copies`.
+    WithoutCopies,
     /// The CRD of this release.
     Current,
 }
@@ -26,7 +29,8 @@ impl InstalledCrd {
     /// Returns the next older version, to try after the API server rejects a field.
     pub fn previous_version(self) -> Option<Self> {
         match self {
-            Self::Current => Some(Self::WithoutNodes),
+            Self::Current => Some(Self::WithoutCopies),
+            Self::WithoutCopies => Some(Self::WithoutNodes),
             Self::WithoutNodes => Some(Self::WithoutRefillSource),
             Self::WithoutRefillSource => Some(Self::WithoutJournal),
             Self::WithoutJournal => Some(Self::WithoutLineages),
@@ -38,6 +42,9 @@ impl InstalledCrd {
     /// Returns the status without the fields that this CRD lacks.
     pub fn prune_status(self, status: &ValkeyClusterStatus) -> ValkeyClusterStatus {
         let mut status = status.clone();
+        if self <= Self::WithoutCopies {
+            status.copies = CopiesStatus::default();
+        }
         if self <= Self::WithoutNodes {
             (status.nodes, status.earlier_specs) = (Vec::new(), Vec::new());
             status.backup.iter_mut().for_each(|backup| backup.oldest_finished_at = None);

@@ -284,8 +284,10 @@ impl ReportSampler {
 fn changed_shards(step: &Step) -> Vec<Shard> {
     let Step::Node(command) = step else { return Vec::new() };
     match command {
-        // A summary contains these settings.
-        NodeStep::Configure { .. } | NodeStep::UpdateReplicationPassword { .. } => Vec::new(),
+        // A summary contains these settings, and a comparison changes nothing.
+        NodeStep::Configure { .. }
+        | NodeStep::UpdateReplicationPassword { .. }
+        | NodeStep::CompareCopies { .. } => Vec::new(),
         NodeStep::MigrateSlots { on, to, .. }
         | NodeStep::MigrateSlotsByKey { on, to, .. }
         | NodeStep::RollBackSlots { on, to, .. } => {

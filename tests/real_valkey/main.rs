@@ -17,6 +17,7 @@
 )]
 
 mod bad_inputs;
+mod copy_comparison;
 mod every_setting;
 mod forced_failover;
 mod formation;

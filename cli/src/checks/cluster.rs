@@ -53,6 +53,7 @@ pub fn check_cluster(facts: &ClusterFacts, workers: &Known<Vec<Node>>, now: Time
     };
     let mut findings = check_state(facts, status);
     findings.extend(check_last_loss(&facts.cluster, status, now));
+    findings.extend(check_repaired_copies(&name, status, now));
     findings.extend(check_backups(facts, status, now));
     findings.extend(status.restore.iter().flat_map(|restore| check_loading(&facts.cluster, restore)));
     findings.extend(check_services(facts, status, now));
@@ -181,6 +182,16 @@ fn check_last_loss(cluster: &ValkeyCluster, status: &ValkeyClusterStatus, now: T
     let level = if next.is_some() { Level::Warning } else { Level::Ok };
     let text = format!("last data loss: {}", describe_loss(loss, now));
     Some(Finding::new(&cluster.name_any(), level, text).with_next_step(next.unwrap_or_default()))
+}
+
+/// Warns for a while after differing copies were repaired, because earlier backups may be wrong.
+fn check_repaired_copies(name: &str, status: &ValkeyClusterStatus, now: Timestamp) -> Option<Finding> {
+    let (repaired_at, backup) = (status.copies.repaired_at.as_ref()?, status.copies.backup.as_ref()?);
+    let text =
+        format!("backups up to {backup} may have been read from a replica that differed from its primary");
+    let finding =
+        Finding::new(name, Level::Warning, text).with_next_step("prefer a later backup for any restore");
+    (now.as_second() - repaired_at.0.as_second() < RECENT_LOSS_S).then_some(finding)
 }
 
 /// Reports unassigned slots while the cluster is paused. When it is not paused, the status already

@@ -271,6 +271,18 @@ fn describe_shortage(Shortage { shard, needed, free }: Shortage) -> String {
     format!("WouldNotFit: shard {shard} has {free} of free memory and needs {needed}")
 }
 
+/// Warns that shards whose copies differ are left alone until the user has chosen one.
+fn differing_copies_note(cluster: &ValkeyCluster) -> Option<String> {
+    let undecided = cluster.status.as_ref()?.copies.differing.iter().filter(|replica| replica.keep.is_none());
+    let pods: Vec<&str> = undecided.map(|replica| replica.pod.as_str()).collect();
+    (!pods.is_empty()).then(|| {
+        format!(
+            "shards whose copies differ ({}) keep their Pods and slots until you choose a copy: see kubectl valkey status",
+            pods.join(", ")
+        )
+    })
+}
+
 fn change_notes(old: &ValkeyCluster, before: &Desired, after: &Desired) -> Vec<String> {
     let mut notes = Vec::new();
     let versions = [before, after].map(|desired| known_faults::parse_image_version(&desired.template.image));
@@ -297,6 +309,7 @@ fn change_notes(old: &ValkeyCluster, before: &Desired, after: &Desired) -> Vec<S
     if after.paused {
         notes.push("the cluster is paused: nothing changes until spec.paused is false".to_owned());
     }
+    notes.extend(differing_copies_note(old));
     if is_rebalancing(old) {
         notes.push("spec.balance is currently moving slots, so these numbers may change".to_owned());
     } else if is_changing(old) {

@@ -8,6 +8,7 @@ mod changes;
 mod checks;
 mod clients;
 mod command_line;
+mod copy_comparison;
 mod hidden_faults;
 mod manifests;
 mod needs;

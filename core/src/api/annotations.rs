@@ -21,7 +21,7 @@ pub const BACKUP: &str = "valkey.io/backup";
 pub const VERIFY_BACKUP: &str = "valkey.io/verify-backup";
 
 /// Resolves `StaleCopy` by keeping the listed nodes' data, and accepting the loss of the writes that they
-/// lack. The value is a comma-separated list of node IDs.
+/// lack, or of the data of a copy that differs. The value is a comma-separated list of node IDs.
 pub const ACCEPT_LOSS: &str = "valkey.io/accept-loss";
 
 /// Resolves `StaleCopy` by discarding the listed nodes' data, and refilling the shard from the backup.

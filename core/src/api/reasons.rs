@@ -72,9 +72,12 @@ reasons! {
              network, and run `kubectl valkey check NAME -n NAMESPACE`";
         Unproven: "A slot owner is unreachable and not proven dead, and no replica can take over safely.",
             "repair the node's worker or network; declare it dead only if it has stopped permanently";
-        StaleCopy: "A shard's primary, or its only remaining replica, is missing writes, and either way of \
-            continuing would lose data.",
+        StaleCopy: "A shard's primary, or its only remaining replica, is missing writes, or two copies differ \
+            and either may be right. Either way of continuing would lose data.",
             "choose which data to keep, with the `valkey.io/refill` or `valkey.io/accept-loss` annotation";
+        CopiesDiffer: "A replica's key counts differ from its primary's. The operator replaces the copy that \
+            is not kept, and then takes a new backup.",
+            "wait for the repair, and distrust the backups taken since the last slot migration";
         MemoryFull: "A node has reached `maxmemory` and cannot evict keys. Writes fail, but reads still \
             work.",
             "add memory or shards, delete keys, or set a `maxmemory-policy` that evicts keys";

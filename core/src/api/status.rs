@@ -12,6 +12,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
 use super::balance::BalanceStatus;
+use super::copies_status::CopiesStatus;
 use super::embedded;
 use super::in_sync_status::InSyncShard;
 use super::networking::AddressesSpec;
@@ -111,6 +112,10 @@ pub struct ValkeyClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub in_sync: Vec<InSyncShard>,
+
+    /// Replicas that differ from their primaries.
+    #[serde(default, skip_serializing_if = "CopiesStatus::is_empty")]
+    pub copies: CopiesStatus,
 
     /// Target slot layout, once `spec.balance` has moved slots.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -131,7 +131,7 @@ pub struct HeldBackup {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<String>,
 
-    /// What followed the backup: `ShardLost`, `WritesLost`, `Refilled`, `KeysPurged`, `KeysVanished`,
+    /// What followed the backup: `ShardLost`, `WritesLost`, `Refilled`, `CopiesRepaired`, `KeysPurged`, `KeysVanished`,
     /// `Restored`, `RestoreIncomplete`, `Rewound`, `StartedEmpty` or `Unknown`. `OtherCluster` means another
     /// cluster shares the path.
     pub reason: String,

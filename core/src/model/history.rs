@@ -8,6 +8,7 @@ use std::net::IpAddr;
 
 use super::addresses::history::ClientHistory;
 use super::backoff::doubled_delay;
+use super::copy_comparison::ComparisonHistory;
 use super::full_sync::CopyHistory;
 use super::ids::{Moment, NodeId, PodName, PodUid, Shard, WorkerName};
 use super::lost_writes::LossHistory;
@@ -105,6 +106,8 @@ pub struct ObservationHistory {
     pub pod_names: BTreeMap<PodName, Moment>,
     /// Failed and measured syncs, deposed primaries, and replicas that lack writes.
     pub copies: CopyHistory,
+    /// The results of comparing replicas with their primaries.
+    pub comparisons: ComparisonHistory,
     /// Announced addresses and client connections.
     pub clients: ClientHistory,
     /// Key-by-key migrations that keep failing.
@@ -234,7 +237,7 @@ impl ObservationHistory {
                 self.quota_refusals =
                     Some(QuotaRefusals { first: series.map_or(now, |s| s.first), last: now });
             }
-            Outcome::Failed(_) | Outcome::Stale(_) => {}
+            Outcome::Failed(_) | Outcome::Stale(_) | Outcome::CopiesDiffer(_) => {}
         }
     }
 
@@ -263,10 +266,11 @@ impl ObservationHistory {
             }
         }
         self.stalls.record(step, outcome, now);
+        self.comparisons.record(step, outcome, now);
         let has_started = match outcome {
             Outcome::Done => true,
             Outcome::Failed(_) => matches!(step, Step::Node(NodeStep::HandOver { .. })),
-            Outcome::Stale(_) => false,
+            Outcome::Stale(_) | Outcome::CopiesDiffer(_) => false,
         };
         if has_started {
             self.record_success(step, now);

@@ -61,6 +61,14 @@ impl WriteHistory {
         self.branch.as_ref().is_some_and(|branch| branch.id == other.end.id)
     }
 
+    /// Whether this replica's last full sync came from `primary`.
+    ///
+    /// A promotion starts a new stream, and a replica that joins it by partial sync keeps the old one in `branch`. Only
+    /// a full sync clears that.
+    pub fn was_copied_from(&self, primary: &Self) -> bool {
+        self.branch.is_none() && self.end.id == primary.end.id
+    }
+
     /// Returns how many bytes this stream has past the point where it diverged from `other`, or `None`
     /// if a full sync or another failover has erased that information.
     fn bytes_beyond(&self, other: &Self) -> Option<u64> {

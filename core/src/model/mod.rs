@@ -8,6 +8,8 @@ pub mod ambient_mesh;
 pub mod backoff;
 pub mod balance;
 pub mod certificates;
+pub mod copy_comparison;
+pub mod copy_sample;
 pub mod data_layout;
 pub mod desired;
 pub mod effective_spec;

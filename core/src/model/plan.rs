@@ -6,6 +6,7 @@ use std::fmt;
 use super::advice::Remedy;
 use super::backoff::doubled_delay;
 use super::balance::BalanceRecord;
+use super::copy_sample::KeyDifference;
 use super::fence::FenceOrder;
 use super::ids::{Moment, PodName, PodUid, Shard};
 use super::slots::Slots;
@@ -31,6 +32,8 @@ pub enum Reason {
     Evacuate,
     /// A member's resident memory is close to its limit.
     Compact,
+    /// A replica's data may differ from its primary's.
+    Diverged,
     /// A member would be better placed on another worker.
     Placement,
     /// Primaries are spread unevenly over workers or zones.
@@ -59,6 +62,7 @@ impl Reason {
         Self::Upgrade,
         Self::Evacuate,
         Self::Compact,
+        Self::Diverged,
         Self::Placement,
         Self::SpreadPrimaries,
         Self::Scale,
@@ -71,7 +75,7 @@ impl Reason {
 
     /// Whether this is a reason to replace a working member, which needs the disruption budget.
     pub fn is_planned_replacement(self) -> bool {
-        matches!(self, Self::Upgrade | Self::Evacuate | Self::Compact | Self::Placement)
+        matches!(self, Self::Upgrade | Self::Evacuate | Self::Compact | Self::Diverged | Self::Placement)
     }
 
     /// Returns a user-facing description, without a trailing period.
@@ -84,6 +88,7 @@ impl Reason {
             Self::Upgrade => "A member is outdated: it was created from an earlier spec",
             Self::Evacuate => "A worker is draining, or a member is terminating",
             Self::Compact => "A member's resident memory is close to its limit",
+            Self::Diverged => "A replica's data may differ from its primary's",
             Self::Placement => "A member would be better placed on another worker",
             Self::SpreadPrimaries => "Primaries are spread unevenly over workers or zones",
             Self::Scale => "Slots belong to another shard",
@@ -191,7 +196,7 @@ pub enum BlockReason {
     /// A slot owner is unreachable, its replicas cannot be elected, and there is no proof that it
     /// is dead.
     Unproven,
-    /// A stale copy is missing writes, and the user must decide whether to accept the loss.
+    /// A stale copy is missing writes or two copies differ, and the user must decide which data to keep.
     StaleCopy,
     /// A restore could not load the data of the shards that are closed to clients.
     RestoreFailed,
@@ -387,6 +392,8 @@ pub enum Outcome {
     Stale(String),
     /// The request was rejected or its reply was lost. Contains the error.
     Failed(String),
+    /// These replicas differ from their primary, so nothing was done.
+    CopiesDiffer(Vec<KeyDifference>),
 }
 
 /// An executed step and its outcome.

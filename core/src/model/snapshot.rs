@@ -10,6 +10,7 @@ use super::addresses::{Addresses, PodAddresses, Route};
 use super::advice::Warning;
 use super::balance::{BalanceRecord, Layout, LoadObservation, SizeObservation};
 use super::certificates::Certificates;
+use super::copy_comparison::CopiesRecord;
 use super::data_layout::DataLayout;
 use super::desired::Desired;
 use super::effective_spec::EffectiveSpec;
@@ -237,6 +238,8 @@ pub struct RecordedState {
     pub refill_from: Option<RefillSource>,
     /// The members that may be promoted (`status.inSync`).
     pub in_sync: InSyncSets,
+    /// The replicas that differ from their primaries (`status.copies`).
+    pub copies: CopiesRecord,
     /// Where each node runs or ran (`status.nodes`).
     pub nodes: BTreeMap<NodeId, NodeLocation>,
     /// The shards that are closed to clients until their data is restored (`status.restore`).
@@ -259,7 +262,7 @@ pub struct UserRequests {
     pub hand_over: Option<HandOverRequest>,
     /// Nodes that a user has declared dead.
     pub declared_dead: BTreeSet<NodeId>,
-    /// Stale copies whose data a user wants to keep.
+    /// Stale or differing copies whose data a user wants to keep.
     pub accept_loss: BTreeSet<NodeId>,
     /// Stale copies whose data a user wants replaced with the backup's.
     pub refill: BTreeSet<NodeId>,

@@ -116,6 +116,7 @@ const SLOT_LAYOUT: &[Rule] = &[
 ///
 /// This precedes the optimisations because redundancy matters more than an even distribution.
 const MEMBERS: &[Rule] = &[
+    ("compare copies", replication::copy_comparison::compare_copies),
     ("anti-affinity label", members::pod_labels::set_anti_affinity_labels),
     ("memory loans", members::memory_loans::settle_loans),
     ("resize in place", members::resize::resize_members),

@@ -6,6 +6,7 @@ use std::str::FromStr;
 
 use super::error::ValkeyError;
 use crate::model::balance::CommandTime;
+use crate::model::copy_sample::CopySample;
 use crate::model::key_counts::KeyCounts;
 use crate::model::resident::{CODE_BYTES, Resident};
 use crate::model::{Memory, Version, WriteState};
@@ -200,6 +201,14 @@ impl Info {
         let counts =
             self.databases().map(|(number, name, line)| Ok((number, parse_field(name, line, "keys")?)));
         counts.filter(|count| !matches!(count, Ok((_, 0)))).collect()
+    }
+
+    /// Returns the key counts with the position at which they apply (sections `replication` and `keyspace`).
+    ///
+    /// # Errors
+    /// If a database's line has no valid count.
+    pub fn copy_sample(&self) -> Result<CopySample, ValkeyError> {
+        Ok(CopySample { keys: self.key_counts()?, history: self.write_history() })
     }
 
     /// Returns the number of keys in one database (section `keyspace`).

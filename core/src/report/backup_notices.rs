@@ -24,14 +24,16 @@ pub(super) fn backup_notices(
         let chosen = status.held.iter().filter(|held| (held.reason == OTHER_CLUSTER) == is_foreign);
         join_sentences(chosen.take(MAX_LISTED).map(|held| held.message.clone()))
     };
-    let [rewound, refilled] = [LineageCause::Rewound, LineageCause::Refilled].map(|cause| cause.to_string());
+    let [rewound, refilled, repaired] =
+        [LineageCause::Rewound, LineageCause::Refilled, LineageCause::CopiesRepaired]
+            .map(|cause| cause.to_string());
     let key = &v.snapshot.desired.key;
     let backup = match status.held.as_slice() {
         [only] => only.name.as_str(),
         _ => "BACKUP",
     };
     let release = format!("run kubectl valkey backup release {} -n {} {backup}", key.name, key.namespace);
-    let effect = if status.held.iter().any(|held| held.reason != rewound && held.reason != refilled) {
+    let effect = if status.held.iter().any(|held| ![&rewound, &refilled, &repaired].contains(&&held.reason)) {
         "and blocks restoring from latest".to_owned()
     } else if status.held.iter().any(|held| held.reason == rewound) {
         format!("so that the rewind can be undone; {release} once you no longer need the discarded writes")

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use super::conditions::listed_problems;
+use super::copy_comparison::difference_events;
 use super::event_notes::{EventWithPod, event_note, normal_event, warning_event};
 use super::health::Health;
 use super::losses::Loss;
@@ -38,6 +39,7 @@ pub(super) fn pass_events(
             .into_iter()
             .map(|p| warning_event(&p.reason, p.message)),
     );
+    all.extend(difference_events(status, previous));
     all.extend(failover_events(status, previous));
     all.extend(transition_events(health, status, previous));
     all.extend(hand_over_request_event(status, previous));

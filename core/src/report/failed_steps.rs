@@ -12,7 +12,7 @@ pub(super) fn failures_in_this_pass(step_results: &[StepResult]) -> impl Iterato
     step_results.iter().filter(move |result| is_needed(&result.proposal.step)).filter_map(|result| {
         match &result.outcome {
             Outcome::Failed(error) => Some(StepFailure::new(&result.proposal.step, error)),
-            Outcome::Done | Outcome::Stale(_) => None,
+            Outcome::Done | Outcome::Stale(_) | Outcome::CopiesDiffer(_) => None,
         }
     })
 }

@@ -5,12 +5,14 @@ use super::types::{api_time, moment_of};
 use crate::api::status::{DataLoss, RefillState};
 use crate::api::transfer_status::LastRestore;
 use crate::api::{StatusReason, ValkeyClusterStatus};
+use crate::model::copy_comparison::DifferingCopy;
 use crate::model::in_sync::{InSyncSet, Recovery};
 use crate::model::lost_writes::{LossExtent, LostWrites};
 use crate::model::step::FailoverBasis;
 use crate::model::transfer::Loaded;
 use crate::model::{ApiStep, Moment, NodeStep, Outcome, PodName, Shard, Slots, Step, StepResult};
 use crate::plan::analysis::closed_shards::closed_shards;
+use crate::plan::analysis::copy_comparison::has_taken_over;
 use crate::view::{ClusterView, Member};
 
 /// Losses of the same kind within this many seconds are merged, because shards that die together are
@@ -46,6 +48,7 @@ pub(super) fn new_losses(
     detected
         .map(former_primary_loss)
         .chain(recorded)
+        .chain(v.snapshot.recorded.copies.differing.iter().filter_map(|copy| differing_copy_loss(v, copy)))
         .chain(succeeded.filter_map(|result| loss_caused_by_step(v, result)))
         .collect()
 }
@@ -106,6 +109,22 @@ pub(super) fn loss_in_load(loaded: &Loaded) -> Option<Loss> {
         slots: loaded.lost_slots.clone(),
         message: format!("Writes were lost in loading {}: {why}", loaded.source),
         pod: None,
+        is_refilled: false,
+    })
+}
+
+/// Returns the loss of the former primary's data if this differing replica has taken over.
+fn differing_copy_loss(v: &ClusterView<'_>, copy: &DifferingCopy) -> Option<Loss> {
+    let (_, primary) = v.primary(copy.shard).filter(|_| has_taken_over(v, copy))?;
+    let message = format!(
+        "Writes to shard {} may have been lost: its new primary {} differed from the previous one ({})",
+        copy.shard, copy.pod, copy.difference
+    );
+    Some(Loss {
+        reason: StatusReason::WritesLost,
+        slots: primary.slots().clone(),
+        message,
+        pod: Some(copy.pod.clone()),
         is_refilled: false,
     })
 }

@@ -11,6 +11,7 @@ mod blocked_drain;
 mod busy_primary;
 mod by_hand;
 mod conditions;
+mod copy_comparison;
 mod delayed_steps;
 mod event_notes;
 mod events;
@@ -102,6 +103,7 @@ pub fn report(
     let newest_backup = backup.as_ref().and_then(|status| backup::newest_backup(snapshot, status));
     let last_loss = losses::last_loss(last_loss, &losses, newest_backup, snapshot.now);
     let last_loss = losses::with_refill_result(last_loss, last_restore.as_ref(), previous);
+    let copies = copy_comparison::copies_status(&view, newest_backup, previous);
     let (refused, refusal_remedies) = delayed_steps::refused_steps(&health);
     let count = |n: usize| i32::try_from(n).unwrap_or(i32::MAX);
     let status = ValkeyClusterStatus {
@@ -126,6 +128,7 @@ pub fn report(
         last_loss,
         // Only the `RecordInSync` step changes this field.
         in_sync: previous.map(|previous| previous.in_sync.clone()).unwrap_or_default(),
+        copies,
         balance: balance::balance_status(&health),
         backup,
         restore,

@@ -180,7 +180,9 @@ fn replacement_kind(
                 match (most_urgent, reason) {
                     (_, Reason::Evacuate) | (OperationKind::Evacuating, _) => OperationKind::Evacuating,
                     (_, Reason::Upgrade) => OperationKind::Upgrading,
-                    (OperationKind::Rebalancing, Reason::Compact) => OperationKind::Repairing,
+                    (OperationKind::Rebalancing, Reason::Compact | Reason::Diverged) => {
+                        OperationKind::Repairing
+                    }
                     (most_urgent, _) => most_urgent,
                 }
             });

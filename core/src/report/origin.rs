@@ -3,16 +3,36 @@
 
 use super::types::moment_of;
 use crate::api::StatusReason;
+use crate::api::copies_status::CopiesStatus;
 use crate::api::status::{DataLoss, RefillState};
 use crate::api::transfer_status::LastRestore;
 use crate::model::Moment;
 use crate::model::transfer::{LineageCause, Origin, fingerprint_of};
 
-/// Returns the data's origin, given the last data loss and the last restore.
+/// Returns the data's origin, given the last data loss, the last restore and the last repair of differing copies.
 ///
 /// The `mark` is stored in backup manifests. Changing how it is computed would start a new lineage for
 /// every cluster that has had a loss or a restore.
-pub fn origin_of(loss: Option<&DataLoss>, restore: Option<&LastRestore>) -> Origin {
+pub fn origin_of(
+    loss: Option<&DataLoss>,
+    restore: Option<&LastRestore>,
+    copies: Option<&CopiesStatus>,
+) -> Origin {
+    let mut origin = origin_without_repair(loss, restore);
+    let Some(CopiesStatus { repaired_at: Some(repaired_at), backup: Some(backup), .. }) = copies else {
+        return origin;
+    };
+    origin.mark = fingerprint_of(&(&origin.mark, moment_of(repaired_at)));
+    // A repair does not block restoring from `latest`, so it must not hide a loss that no backup has recorded.
+    let follows_loss =
+        loss.is_none_or(|loss| loss.time < *repaired_at && loss.backup.as_ref() != Some(backup));
+    if follows_loss && restore.is_none_or(|restore| restore.finished_at < *repaired_at) {
+        origin.cause = LineageCause::CopiesRepaired;
+    }
+    origin
+}
+
+fn origin_without_repair(loss: Option<&DataLoss>, restore: Option<&LastRestore>) -> Origin {
     let cause = match (loss, restore) {
         (None, None) => return Origin::default(),
         (_, Some(restore)) if restore.rewound && loss.is_none_or(|loss| is_undone_by(restore, loss)) => {

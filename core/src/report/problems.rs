@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::busy_primary::has_busy_primary;
+use super::copy_comparison::repair_problem;
 use super::failed_steps::{actionable_reason, failing_steps};
 use super::health::Health;
 use super::lockout::expired_certificate;
@@ -118,6 +119,7 @@ pub(super) fn all_problems(health: &Health<'_, '_>) -> Vec<Problem> {
     all.extend(cluster_down(health));
     all.extend(refused_writes(health.view));
     all.extend(refilling_problem(health.view));
+    all.extend(repair_problem(health.view));
     all.extend(failing_step(health));
     all.extend(undone_step(health.view));
     // Only report a lack of progress if no other failure explains it.

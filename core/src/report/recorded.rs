@@ -2,6 +2,7 @@
 
 use super::backup::{recorded_backup, recorded_refill_source};
 use super::balance::recorded_balance;
+use super::copy_comparison::recorded_copies;
 use super::in_sync::recorded_in_sync;
 use super::journal::recorded_journal;
 use super::nodes::recorded_nodes;
@@ -39,12 +40,13 @@ pub fn recorded_state(status: &ValkeyClusterStatus) -> RecordedState {
         backup: status.backup.as_ref().and_then(recorded_backup),
         refill_from: status.backup.as_ref().and_then(recorded_refill_source),
         in_sync: recorded_in_sync(&status.in_sync),
+        copies: recorded_copies(status),
         nodes: recorded_nodes(&status.nodes),
         journal: recorded_journal(status),
         restore: status.restore.as_ref().map(recorded_restore),
         rewind: status.rewind.as_ref().and_then(recorded_rewind),
         was_restored: status.last_restore.as_ref().is_some_and(|last| !last.stopped),
-        origin: origin_of(status.last_loss.as_ref(), status.last_restore.as_ref()),
+        origin: origin_of(status.last_loss.as_ref(), status.last_restore.as_ref(), Some(&status.copies)),
         verification: status.last_verification.as_ref().map(recorded_verification),
     }
 }

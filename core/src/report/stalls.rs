@@ -103,7 +103,7 @@ fn stall_cause(health: &Health<'_, '_>) -> Option<String> {
 fn describe_skipped_step(health: &Health<'_, '_>) -> Option<String> {
     health.step_results.iter().find_map(|result| match &result.outcome {
         Outcome::Stale(why) => Some(format!("{} is not possible: {why}", result.proposal.step.activity())),
-        Outcome::Done | Outcome::Failed(_) => None,
+        Outcome::Done | Outcome::Failed(_) | Outcome::CopiesDiffer(_) => None,
     })
 }
 

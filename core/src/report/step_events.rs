@@ -253,6 +253,7 @@ fn event_for_node_step(step: &NodeStep, proposal: &Proposal) -> Option<StepEvent
         | NodeStep::RaiseEpochs { .. }
         | NodeStep::GuardFork { .. }
         | NodeStep::AcceptStale { .. }
+        | NodeStep::CompareCopies { .. }
         | NodeStep::Retire { .. }
         | NodeStep::CancelRetirement { .. } => return None,
     })

@@ -6,7 +6,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::IpAddr;
 
 use super::{
-    ClusterView, addresses, copy_history, isolation_history, loss_history, memory_history, template_history,
+    ClusterView, addresses, comparison_history, copy_history, isolation_history, loss_history,
+    memory_history, template_history,
 };
 use crate::model::history::{DNS_CACHE_MS, DepartedNode, HAND_OVER_MS, ObservationHistory, SyncRecord};
 use crate::model::ids::{NodeId, PodUid, Shard, Version, WorkerName};
@@ -39,6 +40,7 @@ pub fn record_snapshot(history: &mut ObservationHistory, s: &Snapshot) {
     record_workers(history, s);
     record_replication(history, s, &reports);
     copy_history::record_copies(history, s);
+    comparison_history::record_replicas(&mut history.comparisons, s);
     record_departed_nodes(history, s, &reports);
     loss_history::record_losses(history, s, &reports);
     record_unreachable_nodes(history, s);

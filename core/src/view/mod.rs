@@ -3,6 +3,7 @@
 //! This is the only module that correlates Kubernetes state with Valkey state.
 
 mod addresses;
+pub(crate) mod comparison_history;
 mod copy_history;
 pub mod history;
 mod isolation_history;
@@ -69,7 +70,10 @@ impl<'a> ClusterView<'a> {
         for pod in s.kubernetes.pods.values() {
             let observed = s.valkey.nodes.get(&pod.uid).unwrap_or(NOT_PROBED);
             let is_stale = observed.reported().is_some_and(|node| is_stale(s, pod, node, &modules));
-            let member = Member { pod, observed, is_stale, outdated_reason: outdated_reason(s, pod) };
+            let has_diverged =
+                observed.reported().is_some_and(|node| s.recorded.copies.is_replaced_now(&node.id));
+            let outdated_reason = outdated_reason(s, pod).or(has_diverged.then_some(Reason::Diverged));
+            let member = Member { pod, observed, is_stale, outdated_reason };
             shards.entry(pod.shard).or_default().push(member);
         }
         // Iterate in shard order, so that results do not depend on Pod names.
@@ -179,7 +183,7 @@ impl<'a> ClusterView<'a> {
     }
 
     /// Returns why a working member needs a replacement: it is stale, its worker is draining, it is
-    /// fragmented or outdated, or it would be better placed elsewhere.
+    /// fragmented or outdated, it differs from its primary, or it would be better placed elsewhere.
     pub fn replacement_reason(&self, member: &Member<'_>) -> Option<Reason> {
         if member.is_stale {
             return Some(Reason::Repair);

@@ -19,6 +19,7 @@ mod backups;
 mod balance;
 mod clusters;
 mod copies;
+mod copy_comparison;
 mod drains;
 mod external;
 mod gauges;

@@ -2,8 +2,9 @@
 
 use testkit::plan_world::{change_world, execute, parse_world};
 use valkey_cluster_core::api::{State, ValkeyClusterStatus};
+use valkey_cluster_core::model::copy_sample::KeyDifference;
 use valkey_cluster_core::model::{
-    ApiStep, ObservationHistory, Observed, Outcome, Proposal, Snapshot, Step, StepResult,
+    ApiStep, NodeStep, ObservationHistory, Observed, Outcome, Proposal, Snapshot, Step, StepKind, StepResult,
 };
 use valkey_cluster_core::report::{recorded_state, report};
 use valkey_cluster_core::view::history::record_snapshot;
@@ -21,13 +22,24 @@ pub(crate) struct SimulatedCluster {
     pub(crate) events: Vec<String>,
     /// If set, creating a backup, restore or other transfer Pod fails with this error.
     pub(crate) transfer_pod_error: Option<&'static str>,
+    /// What comparisons find. All other replicas equal their primaries.
+    pub(crate) differences: Vec<KeyDifference>,
+    /// The number of comparisons so far.
+    pub(crate) comparisons: usize,
 }
 
 impl SimulatedCluster {
     /// Returns a cluster after its first pass.
     pub(crate) fn new(lines: &[&str]) -> Self {
         let (snapshot, status) = (parse_world(lines).unwrap(), ValkeyClusterStatus::default());
-        let mut this = Self { snapshot, status, events: Vec::new(), transfer_pod_error: None };
+        let mut this = Self {
+            snapshot,
+            status,
+            events: Vec::new(),
+            transfer_pod_error: None,
+            differences: Vec::new(),
+            comparisons: 0,
+        };
         this.pass();
         this
     }
@@ -37,7 +49,7 @@ impl SimulatedCluster {
     }
 
     /// Runs one pass: plans, executes the steps that the test world supports, and reports. Returns the
-    /// planned steps.
+    /// planned steps, except for comparisons, which are counted.
     pub(crate) fn pass(&mut self) -> Vec<Step> {
         let mut history = self.snapshot.history.clone();
         record_snapshot(&mut history, &self.snapshot);
@@ -47,18 +59,35 @@ impl SimulatedCluster {
         let result = |proposal: &Proposal| {
             let outcome = match (&proposal.step, transfer_pod_error) {
                 (Step::Api(ApiStep::StartTransfer(_)), Some(why)) => Outcome::Failed(why.to_owned()),
+                (Step::Node(NodeStep::CompareCopies { replicas, .. }), _) => {
+                    let is_compared =
+                        |d: &&KeyDifference| replicas.iter().any(|replica| replica.node == d.replica);
+                    let found: Vec<_> = self.differences.iter().filter(is_compared).cloned().collect();
+                    if found.is_empty() { Outcome::Done } else { Outcome::CopiesDiffer(found) }
+                }
                 (step, _) if execute(&mut self.snapshot, step) => Outcome::Done,
                 _ => Outcome::Stale("it is not simulated".to_owned()),
             };
             StepResult { proposal: proposal.clone(), outcome }
         };
         let step_results: Vec<StepResult> = plan.steps.iter().map(result).collect();
+        for StepResult { proposal, outcome } in &step_results {
+            if proposal.step.kind() == StepKind::CompareCopies {
+                self.snapshot.history.record_outcome(&proposal.step, outcome, observed.now);
+            }
+        }
         let report = report(&observed, &plan, &step_results, Some(&self.status));
         self.events.extend(report.events.into_iter().map(|event| event.reason));
         self.status = serde_json::from_value(serde_json::to_value(report.status).unwrap()).unwrap();
         self.snapshot.recorded = recorded_state(&self.status);
         self.wait(1);
-        plan.steps.into_iter().map(|proposal| proposal.step).collect()
+        let (comparisons, steps): (Vec<Step>, Vec<Step>) = plan
+            .steps
+            .into_iter()
+            .map(|proposal| proposal.step)
+            .partition(|step| step.kind() == StepKind::CompareCopies);
+        self.comparisons += comparisons.len();
+        steps
     }
 
     /// Applies these changes and runs `PASSES_TO_SETTLE` passes. Returns the planned steps that start, stop or cut over

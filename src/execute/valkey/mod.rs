@@ -6,6 +6,7 @@
 
 mod addresses;
 mod busy_primary;
+mod copy_comparison;
 mod epochs;
 pub mod failover;
 pub mod failover_guard;
@@ -180,6 +181,9 @@ impl ValkeyExecutor {
                 self.mark_stale(on, primary, *was_demoted).await
             }
             NodeStep::AcceptStale { on } => self.accept_stale(on).await,
+            NodeStep::CompareCopies { on, replicas, required } => {
+                return Box::pin(self.compare_copies(on, replicas, required)).await;
+            }
             NodeStep::Shutdown { id, at } => self.shut_down(id, *at).await,
             NodeStep::Retire { on } => self.retire(on).await,
             NodeStep::CancelRetirement { on } => self.cancel_retirement(on).await,

@@ -96,6 +96,9 @@ pub(crate) const EXCLUDED: &[(&str, &str)] = &[
     ("rewind", NEEDS_BACKUP),
     ("workers_vanish", NEEDS_BACKUP),
     ("generated_password", "the sandbox covers this in `secure_start`"),
+    ("copies_differ_after_failover", DAMAGED_COPY),
+    ("copies_primary_dies_in_repair", DAMAGED_COPY),
+    ("copies_repaired", DAMAGED_COPY),
     ("stale_election_refilled", NEEDS_BACKUP),
     ("stale_election_served_long", NEEDS_BACKUP),
     ("stale_replica_refilled", NEEDS_BACKUP),
@@ -104,5 +107,6 @@ pub(crate) const EXCLUDED: &[(&str, &str)] = &[
 const NEEDS_SIMULATED_LOAD: &str =
     "it needs simulated per-slot load, and events timed to the start of rebalancing";
 const NEEDS_BACKUP: &str = "it needs a transfer Pod, backup storage and a memory limit";
+const DAMAGED_COPY: &str = "`copy_comparison` damages real replicas";
 const BY_HAND: &str = "the sandbox covers manual commands in `by_hand`";
 const NEEDS_MEMORY_LIMIT: &str = "it needs a memory limit and load; the sandbox runs it as `memory_pressure`";

@@ -100,6 +100,7 @@ step_kinds! {
         GuardFork = "GuardFork", "Throttles writes to a primary while its data is being copied";
         MarkStale = "MarkStale", "Excludes a stale replica from elections";
         AcceptStale = "AcceptStale", "Accepts a stale copy that has become a primary";
+        CompareCopies = "CompareCopies", "Compares the key counts of replicas with their primary's";
         Shutdown = "Shutdown", "Shuts down a node without a Pod";
         Retire = "Retire", "Excludes a replica from elections before its removal";
         CancelRetirement = "Keep", "Undoes the retirement of a replica";

@@ -1,6 +1,6 @@
 //! Steps that are commands to Valkey nodes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -236,6 +236,15 @@ pub enum NodeStep {
         /// The node.
         on: Target,
     },
+    /// Compares the key counts of replicas with their primary's. Briefly pauses writes if the primary is busy.
+    CompareCopies {
+        /// The primary.
+        on: Target,
+        /// The replicas.
+        replicas: Vec<Target>,
+        /// The replicas without whose result the step is skipped.
+        required: BTreeSet<NodeId>,
+    },
     /// Shuts down a node whose Pod no longer exists.
     Shutdown {
         /// The node ID.
@@ -363,6 +372,7 @@ impl NodeStep {
             | Self::GuardFork { on, .. }
             | Self::MarkStale { on, .. }
             | Self::AcceptStale { on }
+            | Self::CompareCopies { on, .. }
             | Self::Retire { on }
             | Self::CancelRetirement { on }
             | Self::ForceFailover { on, .. }
@@ -408,6 +418,7 @@ impl NodeStep {
             Self::GuardFork { .. } => "Preparing a fork on",
             Self::MarkStale { .. } | Self::Retire { .. } => "Retiring",
             Self::AcceptStale { .. } | Self::CancelRetirement { .. } => "Cancelling the retirement of",
+            Self::CompareCopies { .. } => "Comparing the replicas of",
             Self::Shutdown { .. } => "Shutting down a node without a Pod",
             Self::HandOver { .. } | Self::ForceFailover { .. } => "Failing over to",
             Self::AdmitClients { .. } => "Enabling the users of",
@@ -459,6 +470,7 @@ impl NodeStep {
             | Self::GuardFork { .. }
             | Self::MarkStale { .. }
             | Self::AcceptStale { .. }
+            | Self::CompareCopies { .. }
             | Self::Shutdown { .. }
             | Self::Retire { .. }
             | Self::CancelRetirement { .. }

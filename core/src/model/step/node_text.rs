@@ -43,6 +43,9 @@ impl fmt::Display for NodeStep {
             }
             Self::MarkStale { on, .. } => write!(f, "mark {} as stale", on.pod),
             Self::AcceptStale { on } => write!(f, "accept the stale copy {}", on.pod),
+            Self::CompareCopies { on, replicas, .. } => {
+                write!(f, "compare {} with {}", pod_names(replicas), on.pod)
+            }
             Self::Shutdown { id, .. } => write!(f, "shut down {id}"),
             Self::HoldWrites { on, .. } => write!(f, "hold writes on {}", on.pod),
             Self::EnableDefrag { on } => write!(f, "enable defragmentation on {}", on.pod),

@@ -196,7 +196,9 @@ fn node_row(step: &NodeStep, own_lane: ExecutionLane) -> Row {
         | NodeStep::HoldWrites { .. }
         | NodeStep::PurgeMemory { .. }
         | NodeStep::AdjustMaxmemory { .. } => (own_lane, Continue, KeepServing, Background),
-        NodeStep::EnableDefrag { .. } => (own_lane, Continue, Change, Optional),
+        NodeStep::EnableDefrag { .. } | NodeStep::CompareCopies { .. } => {
+            (own_lane, Continue, Change, Optional)
+        }
         NodeStep::CloseClients { .. } | NodeStep::AdmitClients { .. } => {
             (own_lane, Continue, Protection, Required)
         }

@@ -10,7 +10,7 @@ use crate::model::ids::{Fingerprint, Moment};
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Origin {
-    /// A fingerprint that changes with every data loss or restore.
+    /// A fingerprint that changes with every data loss, restore, or repair of differing copies.
     pub mark: Fingerprint,
     /// The kind of event. A loss takes precedence over a restore.
     pub cause: LineageCause,
@@ -48,6 +48,8 @@ pub enum LineageCause {
     KeysVanished,
     /// The cluster was rewound to an earlier time.
     Rewound,
+    /// Replicas that differed from their primaries were replaced. Earlier backups may have been read from them.
+    CopiesRepaired,
     /// The backup comes from an older release that recorded no cause, or from a newer release with an
     /// unrecognized cause.
     #[serde(other)]
@@ -57,7 +59,7 @@ pub enum LineageCause {
 impl LineageCause {
     /// Whether the new lineage is the right one to restore, so that the one before it is no candidate for `latest`.
     pub fn supersedes_previous(self) -> bool {
-        matches!(self, Self::Rewound | Self::Refilled)
+        matches!(self, Self::Rewound | Self::Refilled | Self::CopiesRepaired)
     }
 
     /// Describes the event as a phrase that can follow "before" or "after".
@@ -72,6 +74,7 @@ impl LineageCause {
             Self::KeysPurged => "a purge",
             Self::KeysVanished => "most of a shard's keys disappeared",
             Self::Rewound => "a rewind",
+            Self::CopiesRepaired => "the repair of a replica that differed",
             Self::Unknown => "the data was replaced",
         }
     }

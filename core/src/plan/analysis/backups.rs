@@ -27,6 +27,9 @@ pub fn next_backup(s: &Snapshot) -> Option<(Moment, &'static str)> {
     if last.run.failures == 0 && s.rewind_without_backup().is_some() {
         return Some((s.now, JOURNAL_REQUEST_REASON));
     }
+    if last.run.failures == 0 && s.recorded.copies.needs_backup {
+        return Some((s.now, "the last one may have been read from a replica that differed"));
+    }
     // The spec has released a held backup. Take a new backup, because a later restore can only learn of the release
     // from a backup's manifest.
     if last.run.failures == 0 && !last.held.is_disjoint(&settings.keep.released) {

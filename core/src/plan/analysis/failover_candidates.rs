@@ -19,12 +19,13 @@
 //! Valkey 9.1.2, with a replica attached 0.2 s earlier).
 //!
 //! Nor is it a candidate while its hostname is unknown to a node that redirects clients by hostname, while
-//! clients cannot reach its address, while it is missing users that the other members have, or while it is
-//! building its search indexes.
+//! clients cannot reach its address, while it is missing users that the other members have, while it is
+//! building its search indexes, or while its data differs from the primary's.
 
 use super::addresses;
 use super::addresses::host_names;
 use super::addresses::reach;
+use super::copy_comparison::is_distrusted;
 use super::modules::is_indexing;
 use super::slot_ownership::is_migrating_slots;
 use super::users::admits_clients;
@@ -35,12 +36,12 @@ use crate::view::{ClusterView, Member};
 /// [`CandidateRank`]).
 pub(crate) fn failover_candidates<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Vec<&'v Member<'a>> {
     let mut candidates = last_resort_candidates(v, shard);
-    candidates.retain(|m| reach::can_take_clients(v, m) && !is_indexing(m));
+    candidates.retain(|m| reach::can_take_clients(v, m) && !is_indexing(m) && !is_distrusted(v, m));
     candidates
 }
 
-/// Returns the [`failover_candidates`], followed by replicas that clients cannot reach yet or whose
-/// search indexes are incomplete. If the primary is about to exit, such a replica is better than none.
+/// Returns the [`failover_candidates`], followed by replicas that clients cannot reach yet, whose search
+/// indexes are incomplete or whose data differs. If the primary is about to exit, such a replica is better than none.
 pub(crate) fn last_resort_candidates<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Vec<&'v Member<'a>> {
     let Some((_, primary)) = v.primary(shard) else { return Vec::new() };
     // A planned failover would cancel a running slot migration, which would have to start over.
@@ -58,6 +59,7 @@ pub(crate) fn electable_replicas<'v, 'a>(
 ) -> Vec<&'v Member<'a>> {
     let mut candidates: Vec<_> = replicas.into_iter().filter(|m| can_take_over(v, m, primary)).collect();
     candidates.sort_by_key(|m| CandidateRank {
+        is_distrusted: is_distrusted(v, m),
         is_unreachable_for_clients: !reach::can_take_clients(v, m),
         is_indexing: is_indexing(m),
         needs_replacement: v.replacement_reason(m).is_some(),
@@ -72,6 +74,8 @@ pub(crate) fn electable_replicas<'v, 'a>(
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 #[expect(clippy::struct_excessive_bools, reason = "independent sort criteria")]
 struct CandidateRank {
+    /// The replica's data differs from the primary's.
+    is_distrusted: bool,
     is_unreachable_for_clients: bool,
     /// The replica's search indexes are incomplete.
     is_indexing: bool,

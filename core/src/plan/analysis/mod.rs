@@ -5,6 +5,7 @@ pub mod addresses;
 pub mod backups;
 pub(crate) mod closed_layout;
 pub mod closed_shards;
+pub mod copy_comparison;
 pub(crate) mod descent;
 pub(crate) mod disrupted_shards;
 pub(crate) mod failover_candidates;

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use super::copy_comparison::is_distrusted;
 use super::in_sync::may_promote;
 use super::liveness::UnresponsiveNode;
 use crate::model::NodeReport;
@@ -18,6 +19,8 @@ pub(crate) struct Candidate<'v, 'a> {
     /// The replication offset when the replica was last observed in sync with this primary. `None` if it
     /// never was, if it is stale, or if its data was replaced since.
     pub last_synced_offset: Option<u64>,
+    /// Whether the replica is not known to differ from the primary.
+    is_trusted: bool,
 }
 
 impl Candidate<'_, '_> {
@@ -55,6 +58,7 @@ pub(crate) fn surviving_replicas<'v, 'a>(
             is_link_up: link.up,
             offset: link.offset,
             last_synced_offset,
+            is_trusted: !is_distrusted(v, member),
         });
     }
     candidates
@@ -71,6 +75,8 @@ struct PromotionRank {
     /// The replication offset. The replica with the most data wins even if it is about to leave, because it may be
     /// the only one left with a write that both it and the primary acknowledged.
     offset: u64,
+    /// The replica is not known to differ from its primary.
+    is_trusted: bool,
     is_staying: bool,
     /// The replica is not retired.
     is_electable: bool,
@@ -85,6 +91,7 @@ pub(crate) fn candidate_with_most_data<'c, 'v, 'a>(
         is_not_stale: !candidate.member.is_stale(),
         keeps_running: !candidate.node.is_released(&candidate.member.pod.uid),
         offset: candidate.offset,
+        is_trusted: candidate.is_trusted,
         is_staying: candidate.member.is_staying(),
         is_electable: !candidate.node.is_retiring(),
         lowest_index: Reverse(candidate.member.pod.index),

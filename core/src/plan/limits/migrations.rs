@@ -12,18 +12,26 @@ use super::review::Review;
 use crate::model::slot_migration::allows_evictions;
 use crate::model::transfer::TransferKind;
 use crate::model::{ApiStep, MigrationState, NodeStep, Shard, Step};
+use crate::plan::analysis::copy_comparison::suspected_shards;
 use crate::view::ClusterView;
 
 pub(super) fn avoid_interrupted_migrations(v: &ClusterView<'_>, review: &mut Review<'_>) {
     let migrating = shards_about_to_migrate(review);
     let losing_primary = shards_losing_their_primary(review);
+    let suspected = suspected_shards(v);
     let importing = shards_importing_atomically(v, review);
     review.postpone_if(|proposal| match &proposal.step {
         Step::Node(NodeStep::Configure { on, settings, .. }) => {
             allows_evictions(settings) && importing.contains(&on.shard)
         }
         Step::Node(NodeStep::HandOver { on, .. }) => {
-            migrating.contains(&on.shard) && !losing_primary.contains(&on.shard)
+            // Migrations wait for the failover to a differing replica whose data was chosen.
+            let is_chosen = v.snapshot.recorded.copies.of(&on.node).is_some();
+            migrating.contains(&on.shard) && !losing_primary.contains(&on.shard) && !is_chosen
+        }
+        // The migration would call for another comparison.
+        Step::Node(NodeStep::CompareCopies { on, .. }) => {
+            migrating.contains(&on.shard) && !suspected.contains(&on.shard)
         }
         // Do not start a backup alongside a migration: it would be stopped as soon as the migration is
         // observed.

@@ -8,6 +8,7 @@ mod backoff;
 mod balance;
 mod certificates;
 mod closed_shards;
+mod copy_comparison;
 mod deletion;
 mod deposed_primaries;
 mod disruption_budget;
@@ -40,6 +41,7 @@ type Limit = fn(&ClusterView<'_>, &mut Review<'_>);
 const LIMITS: &[Limit] = &[
     // Steps that are not due yet. These come first, so that such a step is not reported as blocked.
     closed_shards::protect_closed_shards,
+    copy_comparison::keep_differing_copies,
     spread_primaries::wait_until_idle,
     migrations::avoid_interrupted_migrations,
     tls_mode::wait_for_cluster_bus,

@@ -230,10 +230,12 @@ fn should_redirect_early(v: &ClusterView<'_>, primary: &Member<'_>) -> bool {
 }
 
 /// Returns how many copies the shard should have, excluding any replacement. A shard that is being removed does
-/// not regain lost copies, so only its members that need replacing count (at least 1, at most the usual number).
+/// not regain lost copies, so only its members that need replacing count (at least 1, at most the usual number),
+/// unless a differing replica is being replaced.
 pub(crate) fn copies_without_replacement(v: &ClusterView<'_>, shard: Shard) -> usize {
     let desired = &v.snapshot.desired;
-    if desired.wants(shard) {
+    let is_repairing = || v.staying(shard).any(|m| v.replacement_reason(m) == Some(Reason::Diverged));
+    if desired.wants(shard) || is_repairing() {
         return desired.copies();
     }
     let outdated = members::expected_members(v, shard).filter(|m| v.replacement_reason(m).is_some());

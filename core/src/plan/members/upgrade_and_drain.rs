@@ -1,5 +1,5 @@
-//! Replaces members that are outdated, fragmented or on a draining worker: each leaves after its replacement is
-//! in sync. Rolling updates, compactions and drains use the same process.
+//! Replaces members that are outdated, fragmented, on a draining worker or different from their primary: each leaves
+//! after its replacement is in sync. Rolling updates, compactions, drains and repairs use the same process.
 //!
 //! The shard gets one member more than it needs: a new Pod, or a prestarted one. Once that is in sync, the rule for
 //! surplus members removes a replica that needs replacement. The primary hands over at one of these moments:
@@ -140,9 +140,11 @@ fn most_urgent_reason(v: &ClusterView<'_>, shard: Shard) -> Option<Reason> {
 }
 
 /// Whether members of the shard are replaced for this reason. In a shard that is being removed, they are
-/// replaced only for a drain, or if the remaining primaries cannot read the shard's keys.
+/// replaced only for a drain, if they differ, or if the remaining primaries cannot read the shard's keys.
 fn is_worth_replacing(v: &ClusterView<'_>, shard: Shard, reason: Reason) -> bool {
-    v.snapshot.desired.wants(shard) || reason == Reason::Evacuate || has_unreadable_keys(v, shard)
+    v.snapshot.desired.wants(shard)
+        || matches!(reason, Reason::Evacuate | Reason::Diverged)
+        || has_unreadable_keys(v, shard)
 }
 
 fn hand_over(primary: &Member<'_>, successor: &Member<'_>, reason: Reason, plan: &mut Plan) {
@@ -224,6 +226,7 @@ fn replacement_note(reason: Reason, activity: &str) -> String {
     let cause = match reason {
         Reason::Evacuate => "its worker is draining",
         Reason::Compact => "a fresh copy needs less memory",
+        Reason::Diverged => "a replica differs from its primary",
         Reason::Placement => "to improve the spread",
         _ => "the spec has changed",
     };

@@ -93,9 +93,12 @@ fn unplaceable_replacement(v: &ClusterView<'_>, occupancy: &Occupancy<'_>, shard
         .then(|| no_worker_problem(v, shard, &constraints))
 }
 
-/// Whether the member is outdated, fragmented or on a draining worker.
+/// Whether the member is outdated, fragmented, on a draining worker or different from its primary.
 fn must_leave(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
-    matches!(v.replacement_reason(m), Some(Reason::Upgrade | Reason::Evacuate | Reason::Compact))
+    matches!(
+        v.replacement_reason(m),
+        Some(Reason::Upgrade | Reason::Evacuate | Reason::Compact | Reason::Diverged)
+    )
 }
 
 /// Whether the scheduler could put a new Pod without the anti-affinity label next to one of the shard's

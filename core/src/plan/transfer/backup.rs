@@ -8,6 +8,7 @@
 use crate::model::transfer::{BackupSettings, LATEST, TransferKind, TransferPod, Work, fingerprint_of};
 use crate::model::{Fingerprint, Plan, Proposal, Reason, Slots};
 use crate::plan::analysis::backups::{next_backup, verified_storage};
+use crate::plan::analysis::copy_comparison::suspected_shards;
 use crate::plan::analysis::in_sync::is_missing_writes;
 use crate::plan::analysis::journal::is_journal_starting;
 use crate::plan::analysis::members;
@@ -138,6 +139,10 @@ fn backup_blocker(v: &ClusterView<'_>) -> Option<&'static str> {
     // files that still have them, and a refill would start from the new backup.
     if v.snapshot.recorded.in_sync.iter().any(|(shard, set)| is_missing_writes(v, *shard, set)) {
         return Some("a shard is missing confirmed writes");
+    }
+    // A backup is read from a replica, and its retention could delete the last backup from before the difference.
+    if !v.snapshot.recorded.copies.differing.is_empty() || !suspected_shards(v).is_empty() {
+        return Some("a replica differs from its primary");
     }
     if members::recently_lacked_capacity(v) {
         return Some(CAPACITY_REASON);

@@ -66,7 +66,7 @@ async fn check_dead_source(env: &mut TestCluster) {
     let step = NodeStep::ClaimImportedSlots { on: env.target(1), from, at, slots: slots.clone() };
     match env.executor.run(&step).await {
         Outcome::Failed(why) | Outcome::Stale(why) => assert!(why.contains("it is alive"), "{why}"),
-        Outcome::Done => panic!("the step should be rejected while the source is alive"),
+        other => panic!("the step should be rejected while the source is alive, got {other:?}"),
     }
     env.servers[0].kill();
     env.servers[2].kill();

@@ -30,6 +30,7 @@ impl World {
             | Action::ShiftSizes(target_pod, _)
             | Action::StallSubscribers(target_pod, _)
             | Action::OverflowBacklog(target_pod)
+            | Action::Damage(target_pod)
             | Action::MaxClients(target_pod, _)
             | Action::Evict(target_pod) => self.find(target_pod).is_none(),
             Action::ManualCommand(shard, _) => {
@@ -107,6 +108,9 @@ impl World {
                 self.process_mut(target_pod)
                     .into_iter()
                     .for_each(|node| node.memory.subscribers_resume_at = until);
+            }
+            Action::Damage(target_pod) => {
+                self.process_mut(target_pod).into_iter().for_each(|node| node.stray_keys += 1);
             }
             Action::OverflowBacklog(target_pod) => {
                 if let Some(id) = self.process_mut(target_pod).map(|node| node.id.clone()) {

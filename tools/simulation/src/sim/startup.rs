@@ -109,6 +109,7 @@ impl World {
             paused_until_ms: 0,
             election_at: None,
             dies_at: None,
+            stray_keys: 0,
         };
         self.valkey.nodes.insert(id.clone(), node);
         id

@@ -70,6 +70,9 @@ pub(super) fn parse_cluster_line(line: &str) -> Result<Snapshot, String> {
         for record in history.synced.values_mut() {
             record.since = Moment(0);
         }
+        for entry in history.comparisons.replicas.values_mut() {
+            entry.is_equal = true;
+        }
         s.history = history;
     }
     Ok(s)

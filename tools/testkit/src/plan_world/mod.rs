@@ -51,6 +51,9 @@
 //! refused hz=abc no integer      # Every node has rejected this setting with this error.
 //! peer 0-0 1-0 failed            # How the first node lists the second. Also: absent, handshake, suspected,
 //!                                # primary, slots, ip, epoch.
+//! copy 0-1 due                   # The replica is due for a comparison. Also: suspected (it has differed once),
+//!                                # branched (its last full sync predates a failover), and the confirmed states
+//!                                # undecided, discarded and chosen.
 //! dead 1-0 Refused               # The process has exited, and its peers have lost the connection.
 //! suspected 1-0                  # All peers suspect that this node has failed.
 //! unanswered 1-0                 # All peers have an overdue ping to this node.
@@ -158,6 +161,7 @@ mod addresses;
 mod apply;
 mod base;
 mod certificates;
+mod copy_comparison;
 mod external;
 mod functions;
 mod host_names;

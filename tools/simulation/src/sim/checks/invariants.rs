@@ -263,6 +263,10 @@ impl World {
             if node.is_retiring() {
                 return Some(format!("{} stays retired", node.id));
             }
+            let primary = node.replica_of.as_ref().and_then(|id| self.valkey.nodes.get(id));
+            if !allow_leaving && primary.is_some_and(|primary| primary.stray_keys != node.stray_keys) {
+                return Some(format!("{} still differs from its primary", node.id));
+            }
             if let Some(why) = self.user_mismatch(node) {
                 return Some(why);
             }

@@ -108,6 +108,7 @@ pub(crate) fn kind_of(action: &Action) -> Option<&'static str> {
         Action::LargeKey(_) => "key too large to move",
         Action::FreezeGuards(_) => "guards of forks frozen",
         Action::StallSubscribers(..) => "subscribers that do not read",
+        Action::Damage(_) => "damaged copies",
         Action::OverflowBacklog(_) => "replicas fallen out of the backlog",
         Action::ManualCommand(_, Command::DeleteSlots) => "by hand: CLUSTER DELSLOTS",
         Action::ManualCommand(_, Command::Reset) => "by hand: CLUSTER RESET",

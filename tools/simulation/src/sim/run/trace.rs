@@ -51,6 +51,7 @@ impl World {
             let _ = match outcome {
                 Outcome::Done => writeln!(out),
                 Outcome::Stale(why) => writeln!(out, " -> stale: {why}"),
+                Outcome::CopiesDiffer(differences) => writeln!(out, " -> differ: {differences:?}"),
                 Outcome::Failed(why) => writeln!(out, " -> failed: {why}"),
             };
         }

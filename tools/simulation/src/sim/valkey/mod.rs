@@ -173,6 +173,8 @@ pub struct Node {
     pub(crate) primary_password: String,
     /// The simulated data: one counter per slot, which clients increment.
     pub(crate) data: BTreeMap<u16, u64>,
+    /// The number of keys that are not in the replication stream. Only a full sync copies or removes them.
+    pub(crate) stray_keys: u64,
     /// The sum of the counters in `data` that `FLUSHALL` has dropped. The replication offset still includes
     /// their writes.
     pub(crate) dropped_writes: u64,

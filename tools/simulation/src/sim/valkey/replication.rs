@@ -92,6 +92,7 @@ impl Node {
                 self.lineage = source.lineage;
                 self.open_slots.clone_from(&source.open_slots);
                 if self.repl.is_full {
+                    self.stray_keys = source.stray_keys;
                     self.stream.unreplicated_write = source.stream.unreplicated_write;
                     self.memory.load_compact_copy(&source.memory);
                 }

@@ -54,6 +54,7 @@ impl World {
             Outcome::Done => Ok(()),
             Outcome::Stale(why) => Err(StepError::Stale(why)),
             Outcome::Failed(why) => Err(StepError::Failed(why)),
+            Outcome::CopiesDiffer(differences) => Err(StepError::CopiesDiffer(differences)),
         }
     }
 

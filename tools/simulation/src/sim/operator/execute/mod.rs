@@ -2,6 +2,7 @@
 //! single write.
 
 mod api_steps;
+mod copy_comparison;
 mod in_sync;
 mod lost_primary;
 
@@ -9,6 +10,7 @@ use rand::Rng;
 use valkey_cluster_operator::execute::valkey::guard::Checked;
 use valkey_cluster_operator::execute::valkey::{failover_guard, guard};
 use valkey_cluster_operator::model::acl::encode_refusal;
+use valkey_cluster_operator::model::copy_sample::KeyDifference;
 use valkey_cluster_operator::model::memory_pressure::defrag::ACTIVE_DEFRAG;
 use valkey_cluster_operator::model::node::{NODENAME, RELEASED_PREFIX};
 use valkey_cluster_operator::model::step::DeletionPrecondition;
@@ -16,6 +18,7 @@ use valkey_cluster_operator::model::valkey_config::SERVE_STALE_DATA;
 use valkey_cluster_operator::model::{
     DataLayout, Desired, NodeStep, Outcome, PodName, PodUid, Shard, Slots, Snapshot, Step, Target,
 };
+use valkey_cluster_operator::plan::analysis::copy_comparison::comparison_before;
 use valkey_cluster_operator::plan::analysis::in_sync::required_successor_claim;
 use valkey_cluster_operator::resources;
 
@@ -36,6 +39,8 @@ pub enum StepError {
     Stale(String),
     /// The step was rejected, or its result is unknown.
     Failed(String),
+    /// The step was skipped, because these replicas differ from their primary.
+    CopiesDiffer(Vec<KeyDifference>),
 }
 
 impl World {
@@ -59,12 +64,18 @@ impl World {
         }
         let result = claim.map_or(Ok(()), |claim| self.record_in_sync(&claim)).and_then(|()| match step {
             Step::Api(step) => self.run_api_step(step, snapshot),
-            Step::Node(step) => self.run_node_step(step, snapshot, applied),
+            Step::Node(node_step) => {
+                if let Some(comparison) = comparison_before(snapshot, step) {
+                    self.run_node_step(&comparison, snapshot, applied)?;
+                }
+                self.run_node_step(node_step, snapshot, applied)
+            }
         });
         let outcome = match result {
             Ok(()) => Outcome::Done,
             Err(StepError::Stale(why)) => Outcome::Stale(why),
             Err(StepError::Failed(why)) => Outcome::Failed(why),
+            Err(StepError::CopiesDiffer(differences)) => Outcome::CopiesDiffer(differences),
         };
         if self.operator_faults.responses_to_lose > 0 {
             self.operator_faults.responses_to_lose -= 1;
@@ -220,6 +231,9 @@ impl World {
                 self.mark_stale(on, primary, *deposed).map_err(stale)?;
             }
             NodeStep::AcceptStale { on } => self.accept_stale(on).map_err(stale)?,
+            NodeStep::CompareCopies { on, replicas, required } => {
+                self.compare_copies(on, replicas, required)?
+            }
             NodeStep::Shutdown { id, at } => self.shut_down(id, *at).map_err(stale)?,
             NodeStep::Retire { on } => self.retire(on, true)?,
             NodeStep::CancelRetirement { on } => {

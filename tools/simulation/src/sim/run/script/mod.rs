@@ -159,6 +159,8 @@ pub enum Action {
     StallSubscribers(TargetPod, i64),
     /// Closes a node's replication links and overflows its backlog with writes.
     OverflowBacklog(TargetPod),
+    /// Gives a node a key that the other members of its shard do not have.
+    Damage(TargetPod),
     /// Runs a manual command on a shard's primary, if the cluster is healthy and idle.
     ManualCommand(u16, Command),
     /// `kubectl cordon`.
@@ -408,6 +410,7 @@ impl fmt::Display for Action {
                 write!(f, "subscribers on {target_pod} for {seconds}")
             }
             Action::OverflowBacklog(target_pod) => write!(f, "burst on {target_pod}"),
+            Action::Damage(target_pod) => write!(f, "damage {target_pod}"),
             Action::ManualCommand(shard, command) => write!(f, "by hand in shard {shard} {command}"),
             Action::Cordon(w) => write!(f, "cordon w{w}"),
             Action::Uncordon(w) => write!(f, "uncordon w{w}"),

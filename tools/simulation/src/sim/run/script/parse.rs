@@ -200,6 +200,7 @@ fn parse_action(text: &str) -> Result<Action, String> {
         ["subscribers", "on", rest @ .., "for", _] => {
             Action::StallSubscribers(parse_target_pod(rest)?, u16_at(5)?.into())
         }
+        ["damage", rest @ ..] => Action::Damage(parse_target_pod(rest)?),
         ["burst", "on", rest @ ..] => Action::OverflowBacklog(parse_target_pod(rest)?),
         ["by", "hand", "in", "shard", _, rest @ ..] => {
             Action::ManualCommand(u16_at(4)?, parse_command(rest)?)
