@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use valkey_cluster_core::api::ValkeyCluster;
+use valkey_cluster_core::model::atomic_migration::{allows_evictions, allows_several_databases};
 use valkey_cluster_core::model::balance::{Layout, LoadFacts, PerSlot, mul_div};
-use valkey_cluster_core::model::slot_migration::{allows_evictions, allows_several_databases};
 use valkey_cluster_core::model::valkey_config::SLOT_MIGRATION_SINCE;
 use valkey_cluster_core::model::{Desired, Memory, Shard, Version};
 use valkey_cluster_core::plan::algorithms::balance::scaled_layout;

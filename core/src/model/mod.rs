@@ -5,6 +5,7 @@ pub mod acl;
 pub mod addresses;
 pub mod advice;
 pub mod ambient_mesh;
+pub mod atomic_migration;
 pub mod backoff;
 pub mod balance;
 pub mod certificates;

@@ -6,7 +6,7 @@ use super::outcome::{NodeResult, refusal_error, stale_error, unreachable_error};
 use super::{Target, ValkeyExecutor, guard};
 use crate::model::acl::encode_refusal;
 use crate::model::addresses::announcement::{BY_NAME, ENDPOINT_TYPE};
-use crate::model::slot_migration::allows_evictions;
+use crate::model::atomic_migration::allows_evictions;
 use crate::util::mutex::lock;
 use crate::valkey::commands;
 use crate::valkey::protocol::error::ValkeyError;

@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 
 use super::review::Review;
-use crate::model::slot_migration::allows_evictions;
+use crate::model::atomic_migration::allows_evictions;
 use crate::model::transfer::TransferKind;
 use crate::model::{ApiStep, MigrationState, NodeStep, Shard, Step};
 use crate::plan::analysis::copy_comparison::suspected_shards;

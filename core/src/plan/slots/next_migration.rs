@@ -2,9 +2,9 @@
 
 use super::modules;
 use crate::model::advice::Remedy;
+use crate::model::atomic_migration::{allows_evictions, allows_several_databases};
 use crate::model::backoff::doubled_delay;
 use crate::model::memory_budget::MIGRATIONS_IN_BUFFER;
-use crate::model::slot_migration::{allows_evictions, allows_several_databases};
 use crate::model::valkey_config::SLOT_MIGRATION_SINCE;
 use crate::model::{
     BlockReason, Blocked, MigrationState, NodeReport, NodeStep, Plan, Proposal, Reason, SlotMigration, Slots,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Checked, NodeFacts};
-use crate::model::slot_migration::{allows_evictions, allows_several_databases};
+use crate::model::atomic_migration::{allows_evictions, allows_several_databases};
 use crate::model::valkey_config::CLUSTER_DATABASES;
 use crate::model::{NodeId, Slots};
 use crate::valkey::protocol::{Direction, Flag};
