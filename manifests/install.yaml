@@ -3441,7 +3441,7 @@ spec:
                           type: string
                         reason:
                           description: |-
-                            What followed the backup: `ShardLost`, `WritesLost`, `Refilled`, `KeysPurged`, `KeysVanished`,
+                            What followed the backup: `ShardLost`, `WritesLost`, `Refilled`, `CopiesRepaired`, `KeysPurged`, `KeysVanished`,
                             `Restored`, `RestoreIncomplete`, `Rewound`, `StartedEmpty` or `Unknown`. `OtherCluster` means another
                             cluster shares the path.
                           type: string
@@ -3658,6 +3658,52 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              copies:
+                description: Replicas that differ from their primaries.
+                properties:
+                  backup:
+                    description: The backup before it.
+                    nullable: true
+                    type: string
+                  differing:
+                    description: In repair order.
+                    items:
+                      description: Differing replica.
+                      properties:
+                        difference:
+                          description: What differs.
+                          type: string
+                        keep:
+                          description: Whose data is kept.
+                          enum:
+                          - Primary
+                          - Replica
+                          nullable: true
+                          type: string
+                        node:
+                          description: Node ID.
+                          type: string
+                        pod:
+                          description: Pod name.
+                          type: string
+                        shard:
+                          description: Shard index.
+                          format: int32
+                          type: integer
+                      required:
+                      - difference
+                      - node
+                      - pod
+                      - shard
+                      type: object
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  repairedAt:
+                    description: When the last repair ended.
+                    format: date-time
+                    nullable: true
+                    type: string
+                type: object
               earlierSpecs:
                 description: >-
                   Its predecessors, newest first, while members may still have their Pod
