@@ -15,9 +15,9 @@ use tokio::task::block_in_place;
 use valkey_cluster_operator::resources::labels;
 
 use crate::harness::backup_storage::BackupStorage;
+use crate::harness::contents::Contents;
 use crate::harness::context::{Suite, TestContext};
 use crate::harness::denied_commands::clear_acl_logs;
-use crate::harness::load::every_type::Contents;
 use crate::harness::load::outage_report::LIMIT;
 use crate::harness::load::write_load::{Load, MAX_WRITE_GAP};
 use crate::harness::operator::previous_release::{Release, install_release, last_release};

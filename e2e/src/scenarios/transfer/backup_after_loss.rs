@@ -12,9 +12,9 @@ use super::steps::{
     LIMIT, back_up, condition, contents_when_ready, create_filled_cluster, delete_cluster, patch,
 };
 use crate::harness::backup_storage::BackupStorage;
+use crate::harness::contents::Contents;
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::kill_server;
-use crate::harness::load::every_type::Contents;
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::plugin::program::Plugin;
 use crate::scenarios::scenario::Scenario;

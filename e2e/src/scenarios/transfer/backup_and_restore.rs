@@ -9,8 +9,9 @@ use super::steps::{
     LIMIT, contents_when_ready, create_filled_cluster, delete_cluster, patch, restoring_spec,
 };
 use crate::harness::backup_storage::BackupStorage;
+use crate::harness::contents::Contents;
 use crate::harness::context::{Suite, TestContext};
-use crate::harness::load::every_type::{Contents, write_large_key};
+use crate::harness::load::every_type::write_large_key;
 use crate::harness::load::functions_and_databases::{ensure_function_on_all_primaries, load_function};
 use crate::harness::load::pipelines::Pipelines;
 use crate::harness::load::write_load::Load;

@@ -12,10 +12,10 @@ use super::steps::{
     restoring_spec, wait_for_backup, wait_for_transfer_pod,
 };
 use crate::harness::backup_storage::{BackupStorage, KEY_ID, SECRETS, write_secret};
+use crate::harness::contents::Contents;
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::{kill_operator, kill_server};
 use crate::harness::load::bulk_data::{BulkData, FillLevel, Values};
-use crate::harness::load::every_type::Contents;
 use crate::harness::operator::operator_install::{NAMESPACE, SELECTOR, leader_pod};
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;

@@ -15,10 +15,11 @@ use valkey_cluster_operator::api::ValkeyCluster;
 
 use super::steps::{LIMIT, contents_when_ready, ensure_closed};
 use crate::harness::backup_storage::{BackupStorage, write_secret};
+use crate::harness::contents::Contents;
 use crate::harness::context::{Suite, TestContext};
 use crate::harness::environment::sandbox_connector;
 use crate::harness::host_server::HostServer;
-use crate::harness::load::every_type::{Contents, write_every_type};
+use crate::harness::load::every_type::write_every_type;
 use crate::harness::load::pipelines::{Command, Pipelines};
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::{TICK, eventually};

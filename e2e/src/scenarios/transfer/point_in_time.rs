@@ -22,9 +22,9 @@ use super::steps::{
     LIMIT, condition, contents_when_ready, delete_cluster, patch, wait_for_journal, write_durably,
 };
 use crate::harness::backup_storage::BackupStorage;
+use crate::harness::contents::Contents;
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::{cordon_worker, kill_server};
-use crate::harness::load::every_type::Contents;
 use crate::harness::load::pipelines::{Command, Pipelines};
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;

@@ -13,9 +13,9 @@ use valkey_cluster_operator::api::ValkeyCluster;
 
 use super::steps::{LIMIT, contents_when_ready, create_filled_cluster, wait_for_journal, write_durably};
 use crate::harness::backup_storage::BackupStorage;
+use crate::harness::contents::Contents;
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::{FaultGuard, partition_worker, power_off};
-use crate::harness::load::every_type::Contents;
 use crate::harness::load::pipelines::{Command, Pipelines};
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;

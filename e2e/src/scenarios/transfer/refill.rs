@@ -9,9 +9,9 @@ use serde_json::json;
 
 use super::steps::{back_up, contents_when_ready, create_filled_cluster, expect_refill, kill_shards};
 use crate::harness::backup_storage::BackupStorage;
+use crate::harness::contents::Contents;
 use crate::harness::context::TestContext;
 use crate::harness::load::bulk_data::{BulkData, FillLevel, Values};
-use crate::harness::load::every_type::Contents;
 use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {

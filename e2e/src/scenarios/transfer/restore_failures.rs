@@ -11,10 +11,10 @@ use super::steps::{
     restoring_spec, wait_for_transfer_pod,
 };
 use crate::harness::backup_storage::BackupStorage;
+use crate::harness::contents::Contents;
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::{kill_operator, kill_server};
 use crate::harness::load::bulk_data::{BulkData, FillLevel, Values};
-use crate::harness::load::every_type::Contents;
 use crate::harness::operator::operator_install::leader_pod;
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;

@@ -8,9 +8,9 @@ use valkey_cluster_operator::api::ValkeyCluster;
 
 use super::steps::{LIMIT, back_up, contents_when_ready, delete_cluster, expect_refill, kill_shards, patch};
 use crate::harness::backup_storage::BackupStorage;
+use crate::harness::contents::Contents;
 use crate::harness::context::TestContext;
 use crate::harness::load::bulk_data::{BulkData, FillLevel, Values};
-use crate::harness::load::every_type::Contents;
 use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {

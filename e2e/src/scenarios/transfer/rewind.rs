@@ -21,9 +21,9 @@ use valkey_cluster_operator::model::transfer::RewindRequest;
 
 use super::steps::{LIMIT, condition, create_filled_cluster, patch, wait_for_journal, wait_for_transfer_pod};
 use crate::harness::backup_storage::BackupStorage;
+use crate::harness::contents::Contents;
 use crate::harness::context::{Suite, TestContext};
 use crate::harness::fault_guard::kill_operator;
-use crate::harness::load::every_type::Contents;
 use crate::harness::load::pipelines::{Command, Pipelines};
 use crate::harness::operator::operator_install::leader_pod;
 use crate::harness::server::Server;

@@ -12,9 +12,10 @@ use valkey_cluster_operator::api::ValkeyCluster;
 use valkey_cluster_operator::api::journal_status::CONTINUOUS_BACKUP_READY;
 
 use crate::harness::backup_storage::BackupStorage;
+use crate::harness::contents::Contents;
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::running_server;
-use crate::harness::load::every_type::{Contents, write_every_type};
+use crate::harness::load::every_type::write_every_type;
 use crate::harness::load::pipelines::{Command, Pipelines};
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
