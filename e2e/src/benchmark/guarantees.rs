@@ -99,7 +99,7 @@ async fn measure_fast(context: &TestContext, program: &Path) -> Result<Medians> 
         large_gaps.push(gap_during(&large, crash_primary(context, &large)).await?);
     }
     context.say(format_args!("{}: 1×1 {small_gaps:.1?}, 3×1 {large_gaps:.1?}", program.display()));
-    context.clean().await?;
+    context.tear_down().await?;
     Ok(Medians {
         one_shard_gap: median(small_gaps),
         three_shard_gap: median(large_gaps),

@@ -135,7 +135,7 @@ pub async fn run_benchmark(
                 if result.is_err() {
                     progress.line(context.diagnostics());
                 }
-                result.and(context.clean().await)
+                result.and(context.tear_down().await)
             }
         };
         // Such a measurement deploys its own operator builds, so switch back to the one under test.

@@ -1,6 +1,7 @@
 //! Backup storage in the sandbox: either a bucket on a real S3 server or a volume.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use certificates::{Ca, request};
@@ -9,6 +10,7 @@ use kube::Api;
 use kube::api::{Patch, PatchParams, PostParams};
 use sandbox::build_cache::Cache;
 use serde_json::{Value, from_value, json};
+use valkey_cluster_operator::util::mutex::lock;
 
 use crate::harness::context::TestContext;
 use crate::harness::host_server::{HostServer, empty_folder};
@@ -30,12 +32,12 @@ pub(crate) struct BackupStorage {
     /// The host directory that contains one subdirectory per backup.
     folder: PathBuf,
     /// The S3 server, or `None` for a volume.
-    pub(super) server: Option<HostServer>,
+    pub(super) server: Option<Arc<HostServer>>,
 }
 
 impl BackupStorage {
     /// Starts an S3 server (`rclone serve s3`) with TLS, and returns storage in its bucket. Backups stored there are
-    /// encrypted.
+    /// encrypted. The server runs until the scenario is torn down or starts another one.
     ///
     /// # Errors
     /// [`Skipped`], on a host that cannot download rclone.
@@ -44,6 +46,8 @@ impl BackupStorage {
         let rclone = sandbox::servers::rclone_program(&Cache::open()?, &context.progress)?;
         let rclone = rclone.ok_or_else(|| Skipped("needs micromamba, which downloads rclone".to_owned()))?;
         let ca = Ca::new("storage")?;
+        // The previous server has the same port.
+        lock(&context.bucket_server).take();
         let server = HostServer::start(sandbox, &rclone, PORT, |command, address, folder| {
             let issued = ca.issue(&request("s3", &[address.ip().to_string()])?)?;
             std::fs::write(folder.join("tls.crt"), issued.pem)?;
@@ -56,6 +60,8 @@ impl BackupStorage {
             Ok(())
         })
         .await?;
+        let server = Arc::new(server);
+        *lock(&context.bucket_server) = Some(Arc::clone(&server));
         let login = json!({ "AWS_ACCESS_KEY_ID": KEY_ID, "AWS_SECRET_ACCESS_KEY": SECRET_KEY });
         write_secret(context, namespace, "s3", login).await?;
         write_secret(context, namespace, "s3-ca", json!({ "ca.crt": ca.pem })).await?;

@@ -57,6 +57,34 @@ fn certificate(pem: &str) -> Result<CertificateDer<'static>> {
     CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|e| anyhow::anyhow!("{e:?}"))
 }
 
+/// Adds TLS to `transport` for a cluster whose certificate is in `secret`, by trusting that Secret's `ca.crt`.
+///
+/// # Errors
+/// If the Secret or its CA is missing.
+pub(crate) async fn connector_trusting_secret(
+    client: &Client,
+    namespace: &str,
+    cluster: &str,
+    secret: &str,
+    transport: Connector,
+) -> Result<Connector> {
+    let entries = Api::<Secret>::namespaced(client.clone(), namespace).get(secret).await?.data;
+    let ca =
+        entries.unwrap_or_default().remove("ca.crt").with_context(|| format!("{secret} has no ca.crt"))?;
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(CertificateDer::pem_slice_iter(&ca.0).flatten());
+    let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(roots)
+        .with_no_client_auth();
+    Ok(tls_connector(transport, Arc::new(config), ServerName::try_from(service_name(namespace, cluster))?))
+}
+
+/// Returns the DNS name of a cluster's client Service.
+fn service_name(namespace: &str, cluster: &str) -> String {
+    format!("valkey-{cluster}.{namespace}.svc")
+}
+
 impl Pki {
     /// Creates two CAs and a client configuration that trusts both, as an application would before a CA
     /// rotation.
@@ -64,7 +92,7 @@ impl Pki {
     /// # Errors
     /// If a key cannot be generated.
     pub(crate) fn new(namespace: &str, cluster: &str) -> Result<Self> {
-        let service = format!("valkey-{cluster}.{namespace}.svc");
+        let service = service_name(namespace, cluster);
         let nodes = format!("{}.{namespace}.svc.cluster.local", labels::all_nodes_name(cluster));
         let (first, second) = (Ca::new("first")?, Ca::new("second")?);
         let mut roots = RootCertStore::empty();

@@ -16,8 +16,10 @@ use valkey_cluster_operator::api::ValkeyCluster;
 use valkey_cluster_operator::util::mutex::lock;
 
 use crate::harness::capture::Capture;
+use crate::harness::comparison::{clusters_with_journal, compare_with_primaries};
 use crate::harness::denied_commands;
 use crate::harness::environment::ClusterAccess;
+use crate::harness::host_server::HostServer;
 use crate::harness::results::Skipped;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
@@ -47,6 +49,8 @@ pub struct TestContext {
     namespaces: Mutex<Vec<String>>,
     /// The running scenario's clusters, as last passed to `register_cluster`.
     pub(crate) clusters: Arc<Mutex<Vec<Cluster>>>,
+    /// The S3 server of the running scenario. It outlives the scenario's own code, for the final restore.
+    pub(super) bucket_server: Mutex<Option<Arc<HostServer>>>,
     skipped_parts: Mutex<Vec<String>>,
     captures: Mutex<Vec<Capture>>,
     /// Name of the scenario that is running.
@@ -67,6 +71,7 @@ impl TestContext {
             progress,
             namespaces: Mutex::default(),
             clusters: Arc::default(),
+            bucket_server: Mutex::default(),
             skipped_parts: Mutex::default(),
             captures: Mutex::default(),
             scenario: Mutex::default(),
@@ -296,7 +301,8 @@ impl TestContext {
         clusters.push(cluster.clone());
     }
 
-    /// Skips the end-of-scenario checks, for scenarios whose clusters are unreachable from the host.
+    /// Skips the checks of registered clusters, for scenarios whose clusters are unreachable from the host. Journals
+    /// are still compared.
     pub(crate) fn forget_clusters(&self) {
         lock(&self.clusters).clear();
     }
@@ -313,13 +319,48 @@ impl TestContext {
         Ok(())
     }
 
+    /// Compares the replicas and a restore with the primaries, for every cluster in the scenario's namespaces that has a
+    /// journal. Writes must have stopped.
+    ///
+    /// # Errors
+    /// If anything differs, or a cluster cannot be compared.
+    pub(crate) async fn compare_journals(&self) -> Result<()> {
+        let namespaces = lock(&self.namespaces).clone();
+        for namespace in &namespaces {
+            for name in clusters_with_journal(&self.client, namespace).await? {
+                self.compare_journal(&Cluster::existing(&self.kubernetes, &self.client, namespace, &name))
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Like [`TestContext::compare_journals`], for one cluster.
+    pub(crate) async fn compare_journal(&self, cluster: &Cluster) -> Result<()> {
+        // Boxed, because every scenario's future would otherwise contain this large one.
+        let comparison = Box::pin(compare_with_primaries(cluster)).await;
+        let comparison = comparison.with_context(|| format!("the comparison of {}", cluster.name))?;
+        self.say(format_args!("{}: {}", cluster.name, comparison.summary()));
+        Ok(())
+    }
+
+    /// Ends a case that has passed so far: compares the journals, and then tears everything down.
+    ///
+    /// # Errors
+    /// If either fails. A failed comparison leaves the clusters for the diagnostics.
+    pub async fn clean(&self) -> Result<()> {
+        self.compare_journals().await?;
+        self.tear_down().await
+    }
+
     /// Checks for denied commands, deletes the scenario's namespaces, and waits until its Pods are
-    /// gone.
+    /// gone. Scenarios call [`TestContext::clean`] instead.
     ///
     /// # Errors
     /// If a node denied a command to one of the operator's users, or Pods remain after two minutes.
-    pub async fn clean(&self) -> Result<()> {
+    pub(crate) async fn tear_down(&self) -> Result<()> {
         let denial_check = self.check_denied_commands().await;
+        lock(&self.bucket_server).take();
         self.remove_namespaces().await?;
         denial_check
     }

@@ -3,6 +3,7 @@
 pub(crate) mod backup_storage;
 pub mod capture;
 pub(crate) mod certificates;
+pub(crate) mod comparison;
 pub(crate) mod contents;
 pub(crate) mod context;
 pub(crate) mod denied_commands;

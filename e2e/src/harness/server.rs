@@ -4,12 +4,12 @@ use std::net::SocketAddr;
 
 use anyhow::{Context as _, Result, ensure};
 use ledger::cluster_check::info_fields;
-use ledger::resp::{Connection, Reply};
+use ledger::resp::{Access, Connection, Reply};
 
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::DEFAULT_TIMEOUT;
 
-/// A connection that uses the application's credentials.
+/// A connection, which normally uses the application's credentials.
 pub(crate) struct Server {
     address: SocketAddr,
     connection: Connection,
@@ -18,7 +18,12 @@ pub(crate) struct Server {
 impl Server {
     /// Connects to the server at this address.
     pub(crate) async fn at(cluster: &Cluster, address: SocketAddr) -> Result<Self> {
-        let connection = Connection::open(&cluster.client_access(), address, DEFAULT_TIMEOUT).await;
+        Self::with_access(&cluster.client_access(), address).await
+    }
+
+    /// Connects with other settings than the application's.
+    pub(crate) async fn with_access(access: &Access, address: SocketAddr) -> Result<Self> {
+        let connection = Connection::open(access, address, DEFAULT_TIMEOUT).await;
         Ok(Self { address, connection: connection.with_context(|| format!("connect to {address}"))? })
     }
 

@@ -83,6 +83,11 @@ impl Cluster {
         }
     }
 
+    /// Returns a handle for another cluster in the same namespace.
+    pub(crate) fn neighbour(&self, name: &str) -> Self {
+        Self::existing(&self.kubernetes, &self.client, &self.namespace, name)
+    }
+
     /// Applies a new spec, like `kubectl apply --server-side`.
     ///
     /// # Errors

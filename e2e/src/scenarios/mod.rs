@@ -29,7 +29,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use futures::FutureExt;
+use futures::{FutureExt as _, TryFutureExt as _};
 
 pub use crate::harness::context::TestContext;
 pub use crate::harness::environment::{ClusterAccess, Environment, RunningChecker};
@@ -330,13 +330,14 @@ fn run_concurrently(scenarios: &[Scenario], contexts: &[TestContext], limit: Dur
     })
 }
 
-/// Runs one scenario and cleans up after it.
+/// Runs one scenario, compares the journals that it leaves, and cleans up after it.
 async fn run_scenario(scenario: &Scenario, context: &TestContext, limit: Duration) -> TestResult {
     let progress = &context.progress;
     context.begin(scenario.name());
     progress.line(format_args!("scenario {}: {}", scenario.name(), scenario.about));
     let began = Instant::now();
-    let run = std::panic::AssertUnwindSafe((scenario.run)(context)).catch_unwind();
+    let run = (scenario.run)(context).and_then(|()| context.compare_journals());
+    let run = std::panic::AssertUnwindSafe(run).catch_unwind();
     let watch = ReadyWatch::start(context);
     let result = match tokio::time::timeout(limit, run).await {
         Ok(Ok(result)) => result,
@@ -354,7 +355,7 @@ async fn run_scenario(scenario: &Scenario, context: &TestContext, limit: Duratio
             progress.line(context.diagnostics());
         }
     }
-    let outcome = match (outcome, context.clean().await) {
+    let outcome = match (outcome, context.tear_down().await) {
         (Outcome::Passed, Err(error)) => Outcome::Failed(error),
         (outcome, _) => outcome,
     };

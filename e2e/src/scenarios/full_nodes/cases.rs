@@ -99,6 +99,9 @@ async fn run_and_report(context: &TestContext, case: &impl Case) -> Result<()> {
     let (name, began) = (case.name(), Instant::now());
     let trial = CaseRun::begin(context, case.limit()).await?;
     let mut result = run_with_oom_watch(&trial, case).await;
+    if result.is_ok() {
+        result = context.compare_journals().await;
+    }
     trial.record_measurement(format_args!("{:.0} s in total", began.elapsed().as_secs_f64()));
     match &result {
         Ok(()) => context.say(format_args!("{name} ok: {}", trial.measurements())),
@@ -111,7 +114,7 @@ async fn run_and_report(context: &TestContext, case: &impl Case) -> Result<()> {
             context.progress.line(context.diagnostics());
         }
     }
-    result.and(context.clean().await)
+    result.and(context.tear_down().await)
 }
 
 /// Runs one case, aborting it if a process is `OOMKilled`.

@@ -59,6 +59,8 @@ async fn run(context: &TestContext) -> Result<()> {
         // The chart's notes end with the example application.
         shell("helm get notes shop | sed -n '/^apiVersion/,$p' | kubectl apply -f -")?;
         check_application(context, &plugin).await?;
+        // The final comparison needs a cluster without writes.
+        shell("kubectl delete pod shop-example")?;
         shell("helm uninstall shop; kubectl get vkc/shop certificate/valkey-shop").map(drop)
     };
     let result = result.await;

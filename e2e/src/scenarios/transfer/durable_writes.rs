@@ -16,6 +16,7 @@ use tokio::io::AsyncWriteExt as _;
 use super::steps::{LIMIT, wait_for_journal};
 use crate::harness::backup_storage::{BackupStorage, write_secret};
 use crate::harness::context::TestContext;
+use crate::harness::fault_guard::suspend_bucket;
 use crate::harness::load::client_library::{
     GO, GO_BUILD, JAVA, Library, NODE, NPM_INSTALL, PIP_INSTALL, PYTHON, Process, files, java, maven,
 };
@@ -90,7 +91,7 @@ async fn run(context: &TestContext) -> Result<()> {
     expect_confirmations(&mut recipes, "redirected").await.context("after a failover")?;
     context.say(format_args!("all recipes confirm writes to both shards, before and after a failover"));
 
-    drop(bucket);
+    let _outage = suspend_bucket(&bucket)?;
     for (shard, key) in KEYS {
         expect_timeouts(&mut recipes, key).await?;
         interrupt_writes(&mut recipes, &cluster, shard, key)

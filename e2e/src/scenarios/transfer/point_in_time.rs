@@ -79,6 +79,7 @@ async fn run(context: &TestContext) -> Result<()> {
             continuous_status(&cluster.get().await?).context("the status has no continuous backup")?;
         ensure!(status.gaps.is_empty(), "the journal has a gap: {status:?}");
         ensure!(bucket.backups()?.len() == 1, "the journal needed another backup: {status:?}");
+        context.compare_journal(&cluster).await?;
         undo_flush(context, &cluster, &bucket, last_image).await?;
         compare_random_times(context, (&namespace, &bucket, last_image), &periods).await?;
         context.say(format_args!(

@@ -152,8 +152,12 @@ pub(super) async fn wait_for_transfer_pod(cluster: &Cluster, kind: &str) -> Resu
     Ok(name)
 }
 
-/// Deletes a cluster, and waits until its Pods are gone.
+/// Deletes a cluster, and waits until its Pods are gone. Any journal is compared first, since the end of the scenario
+/// would be too late.
 pub(crate) async fn delete_cluster(context: &TestContext, cluster: &Cluster) -> Result<()> {
+    if cluster.get().await?.spec.backup.is_some_and(|backup| backup.continuous) {
+        context.compare_journal(cluster).await?;
+    }
     context.kubectl(&["delete", "vkc", "-n", &cluster.namespace, &cluster.name]).await?;
     eventually("the cluster's Pods to be gone", LIMIT, async || {
         ensure!(cluster.pods().await?.is_empty(), "some Pods remain");
