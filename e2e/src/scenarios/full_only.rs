@@ -1,15 +1,16 @@
 //! Lists the scenarios that only the full suite runs, and why CI can skip them.
 
-/// Scenarios that CI skips unless they are selected by name. Each is expensive or covered elsewhere:
+/// Scenarios that CI skips unless they are selected by name. `docs/reference/guarantees.md` cites none
+/// of them. Each is expensive or covered elsewhere:
 ///
 /// * Too slow: `autoscaler` takes minutes to do what `scale_shards` does immediately,
-///   `reproducible_image` builds twice, and `module_keys` takes four minutes. `module_matrix` and
-///   `overlapping_faults` repeat changes and faults in many combinations.
+///   `reproducible_image` builds twice, and `module_keys` takes four minutes. `module_matrix` repeats
+///   changes and faults in many combinations.
 /// * Too demanding: `client_libraries` and `external_client_libraries` need more language toolchains,
 ///   and `secure_start` compiles cert-manager. `many_clusters` compares timings, which are unreliable on a busy
 ///   machine.
 /// * Covered by the simulation (`tools/simulation`): `required_spread`, `purge_keys`, `canary`,
-///   `stopped_changes`, `restart_in_place`, `killed_during_changes`, `scale_with_failed_shard` and
+///   `stopped_changes`, `killed_during_changes`, `scale_with_failed_shard` and
 ///   `switched_addresses`.
 /// * Covered by the simulation together with scripted tests on real processes: `chaos`,
 ///   `scale_under_load` and `killed_during_scaling`.
@@ -23,7 +24,7 @@
 /// * Variants of a CI scenario: `lost_member` and `degraded_servers` are variants of `process_crash`,
 ///   `busy_api_server` of `control_plane_outage`, `memory_pressure` of `changes_when_full`,
 ///   `killed_during_creation` of `leader_failover`, `durable_writes` and `durable_lock` of `power_cut`,
-///   `default_deny` of `network_policy`, `rewind` of `store_preset`, `job_queues` of
+///   `default_deny` of `network_policy`, `job_queues` of
 ///   `one_shard`, `external_cluster` of `create`, and `stable_addresses`, `platforms` and
 ///   `spring_bindings` of `default_clients`.
 /// * Covered without Kubernetes: `import`, `password_rotation` and `scale_replicas` on real servers,
@@ -42,7 +43,6 @@ pub(super) const FULL_ONLY: &[&str] = &[
     "busy_api_server",
     "by_hand",
     "canary",
-    "canary_refill",
     "chaos",
     "client_libraries",
     "default_deny",
@@ -68,7 +68,6 @@ pub(super) const FULL_ONLY: &[&str] = &[
     "memory_pressure",
     "module_keys",
     "module_matrix",
-    "overlapping_faults",
     "password_rotation",
     "platforms",
     "pod_template",
@@ -77,10 +76,8 @@ pub(super) const FULL_ONLY: &[&str] = &[
     "refill",
     "reproducible_image",
     "required_spread",
-    "restart_in_place",
     "restore_failures",
     "restore_layouts",
-    "rewind",
     "scale_large_data",
     "scale_replicas",
     "scale_under_load",

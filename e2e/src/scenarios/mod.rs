@@ -170,7 +170,7 @@ pub fn all_scenarios() -> Vec<Scenario> {
 
 /// Scenarios that mostly wait, and so can run alongside any other. The rest constantly start Pods or
 /// move data, and need [`CORES_PER_SCENARIO`] cores each.
-const MOSTLY_IDLE: [&str; 34] = [
+const MOSTLY_IDLE: [&str; 35] = [
     "alerts",
     "broken_installations",
     "busy_api_server",
@@ -200,6 +200,7 @@ const MOSTLY_IDLE: [&str; 34] = [
     "operator_upgrade",
     "ownership_conflict",
     "platforms",
+    "restart_in_place",
     "shared_cluster",
     "unusable_clusters",
     "upgrade_with_journal",
@@ -385,6 +386,21 @@ mod tests {
         let names: Vec<&str> = all_scenarios().iter().map(Scenario::name).collect();
         for listed in MOSTLY_IDLE.iter().chain(FULL_ONLY) {
             assert!(names.contains(listed), "there is no scenario {listed}");
+        }
+    }
+
+    #[test]
+    fn ci_runs_every_scenario_that_the_guarantees_cite() {
+        let page = std::fs::read_to_string(crate::root().join("docs/reference/guarantees.md")).unwrap();
+        let code_spans: Vec<&str> = page.split('`').skip(1).step_by(2).collect();
+        let names = all_scenarios().iter().map(Scenario::name).collect::<Vec<_>>();
+        let cited: Vec<&str> = names.into_iter().filter(|name| code_spans.contains(name)).collect();
+        assert!(cited.contains(&"power_cut"), "the page's citations were not found: {cited:?}");
+        for name in cited {
+            assert!(
+                is_selected(name, &[], Suite::Ci),
+                "the guarantees cite {name}, so CI must run a case of it"
+            );
         }
     }
 

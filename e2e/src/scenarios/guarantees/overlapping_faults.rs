@@ -1,5 +1,5 @@
 //! Subjects three clusters to rounds of two overlapping random faults. The `MINUTES` environment variable sets
-//! the duration.
+//! the duration. Without it, CI runs one short round on the smallest cluster.
 
 use std::time::{Duration, Instant};
 
@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use super::faults::{Fault, Targets};
 use super::subject::SafeCluster;
 use crate::harness::backup_storage::BackupStorage;
-use crate::harness::context::TestContext;
+use crate::harness::context::{Suite, TestContext};
 use crate::harness::fault_guard::FaultGuard;
 use crate::harness::load::outage_report::LIMIT;
 use crate::harness::operator::operator_install::scale_operator;
@@ -31,7 +31,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const CLUSTER_SIZES: [(u16, u16); 3] = [(1, 1), (1, 2), (3, 1)];
 /// The environment variable that sets how long to keep starting new rounds.
 const MINUTES_ENV_VAR: &str = "MINUTES";
-/// The default duration in minutes, which is enough for about ten rounds.
+/// The full suite's duration in minutes, which is enough for about ten rounds.
 const DEFAULT_MINUTES: u64 = 10;
 /// Delays between the two faults, in milliseconds. The shortest leaves no time to react, and the longest
 /// exceeds the 20 s that a primary takes to drop an unresponsive replica.
@@ -41,24 +41,50 @@ const OVERLAP_S: std::ops::Range<u64> = 3..25;
 /// The pause after each repair, which exposes the clusters to the remaining fault alone.
 const PAUSE_AFTER_REPAIR: Duration = Duration::from_secs(2);
 
+/// Two faults and their timing.
+#[derive(Clone, Copy)]
+struct Round {
+    pair: (Fault, Fault),
+    /// The time from the first fault to the second.
+    delay: Duration,
+    /// The time from the second fault to the first repair.
+    overlap: Duration,
+}
+
+impl Round {
+    /// The round that CI runs. The primary crashes with writes that the journal could not store yet.
+    const SHORT: Self = Self {
+        pair: (Fault::BucketOutage, Fault::CrashedPrimary),
+        delay: Duration::from_millis(500),
+        overlap: Duration::from_secs(3),
+    };
+
+    fn with_random_timing(pair: (Fault, Fault), random: &mut StdRng) -> Self {
+        let delay = Duration::from_millis(DELAYS_MS.choose(random).copied().unwrap_or_default());
+        Self { pair, delay, overlap: Duration::from_secs(random.random_range(OVERLAP_S)) }
+    }
+}
+
 async fn run(context: &TestContext) -> Result<()> {
-    let (duration, mut random) = (duration()?, StdRng::seed_from_u64(context.seed()?));
+    let (duration, mut random) = (duration(context.suite)?, StdRng::seed_from_u64(context.seed()?));
     let namespace = context.namespace().await?;
     let bucket = BackupStorage::bucket(context, &namespace).await?;
+    let shapes = CLUSTER_SIZES.into_iter().take(if duration.is_some() { CLUSTER_SIZES.len() } else { 1 });
     let mut safe_clusters =
-        try_join_all(CLUSTER_SIZES.map(|shape| SafeCluster::apply(context, &namespace, &bucket, shape)))
-            .await?;
+        try_join_all(shapes.map(|shape| SafeCluster::apply(context, &namespace, &bucket, shape))).await?;
     // Unregister the clusters from the background check that a healthy cluster accepts writes. Behind a
     // firewall, a cluster can be healthy although the test cannot reach it.
     context.forget_clusters();
     let mut pairs = Fault::pairs();
     pairs.shuffle(&mut random);
     let began = Instant::now();
-    for (round, pair) in (1..).zip(pairs.into_iter().cycle()) {
-        let report = run_round(context, &bucket, &mut safe_clusters, pair, &mut random).await;
-        let report = report.with_context(|| format!("round {round}"))?;
-        context.say(format_args!("round {round}: {report}"));
-        if began.elapsed() >= duration {
+    for (number, pair) in (1..).zip(pairs.into_iter().cycle()) {
+        let round =
+            if duration.is_some() { Round::with_random_timing(pair, &mut random) } else { Round::SHORT };
+        let report = run_round(context, &bucket, &mut safe_clusters, round, &mut random).await;
+        let report = report.with_context(|| format!("round {number}"))?;
+        context.say(format_args!("round {number}: {report}"));
+        if duration.is_none_or(|duration| began.elapsed() >= duration) {
             break;
         }
     }
@@ -68,11 +94,16 @@ async fn run(context: &TestContext) -> Result<()> {
     scale_operator(&context.client, 2).await
 }
 
-fn duration() -> Result<Duration> {
-    let Ok(text) = std::env::var(MINUTES_ENV_VAR) else { return Ok(Duration::from_mins(DEFAULT_MINUTES)) };
-    text.parse()
-        .map(Duration::from_mins)
-        .with_context(|| format!("{MINUTES_ENV_VAR}={text} is not a whole number"))
+/// Returns how long to keep starting random rounds, or `None` for [`Round::SHORT`] alone.
+fn duration(suite: Suite) -> Result<Option<Duration>> {
+    let minutes = match (std::env::var(MINUTES_ENV_VAR), suite) {
+        (Ok(text), _) => {
+            text.parse().with_context(|| format!("{MINUTES_ENV_VAR}={text} is not a whole number"))?
+        }
+        (Err(_), Suite::Full) => DEFAULT_MINUTES,
+        (Err(_), Suite::Ci) => return Ok(None),
+    };
+    Ok(Some(Duration::from_mins(minutes)))
 }
 
 /// Runs one round, and returns a summary line with the faults and the write counts.
@@ -80,7 +111,7 @@ async fn run_round(
     context: &TestContext,
     bucket: &BackupStorage,
     safe_clusters: &mut [SafeCluster],
-    pair: (Fault, Fault),
+    round: Round,
     random: &mut StdRng,
 ) -> Result<String> {
     let sandbox = context.require_sandbox("connects from the workers")?;
@@ -92,7 +123,8 @@ async fn run_round(
     let seed = random.random();
     let choose = async || Targets::choose(context, bucket, &clusters, StdRng::seed_from_u64(seed)).await;
     let targets = eventually("the targets of the faults", LIMIT, choose).await?;
-    let faults = inject_and_repair(&targets, pair, random).await.with_context(|| format!("{pair:?}"))?;
+    let faults =
+        inject_and_repair(&targets, round, random).await.with_context(|| format!("{:?}", round.pair))?;
     let repaired_at = Instant::now();
     try_join_all(safe_clusters.iter().map(|safe_cluster| safe_cluster.wait_for_recovery(context)))
         .await
@@ -110,13 +142,8 @@ async fn run_round(
 }
 
 /// Injects both faults, repairs them in random order, and returns a description.
-async fn inject_and_repair(
-    targets: &Targets<'_>,
-    (first, second): (Fault, Fault),
-    random: &mut StdRng,
-) -> Result<String> {
-    let delay = Duration::from_millis(DELAYS_MS.choose(random).copied().unwrap_or_default());
-    let overlap = Duration::from_secs(random.random_range(OVERLAP_S));
+async fn inject_and_repair(targets: &Targets<'_>, round: Round, random: &mut StdRng) -> Result<String> {
+    let Round { pair: (first, second), delay, overlap } = round;
     let mut faults = vec![targets.inject(first).await?];
     sleep(delay).await;
     faults.push(targets.inject(second).await?);

@@ -1,4 +1,5 @@
 //! Loses each shard during a canary of a new major version, and the updated shard again during and after the rollback.
+//! CI leaves out the rollback.
 
 use anyhow::{Context as _, Result, ensure};
 use futures::FutureExt;
@@ -8,7 +9,7 @@ use super::steps::{
     LIMIT, create_filled_cluster, expect_refill, increment_durably, kill_shards, write_durably,
 };
 use crate::harness::backup_storage::BackupStorage;
-use crate::harness::context::TestContext;
+use crate::harness::context::{Suite, TestContext};
 use crate::harness::load::pipelines::Pipelines;
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
@@ -45,23 +46,29 @@ async fn run(context: &TestContext) -> Result<()> {
     patch(&cluster, json!({ "canaryShards": 0 })).await?;
     lose_shard(context, &cluster, 0).await.context("the shard on the new version")?;
     increment_durably(&cluster, &COUNTERS, 4).await?;
+    if context.suite == Suite::Full {
+        roll_back(context, &cluster).await?;
+    }
+    Ok(())
+}
 
+async fn roll_back(context: &TestContext, cluster: &Cluster) -> Result<()> {
     // The old version cannot load a hash field with an expiry, so the rollback waits until that key is gone.
     let blocker: [&[&str]; 2] =
         [&["HSET", BLOCKER, "a", "1"], &["HEXPIRE", BLOCKER, "3600", "FIELDS", "1", "a"]];
-    write_durably(&mut Pipelines::new(&cluster, LIMIT).await?, BLOCKER, &blocker).await?;
-    patch(&cluster, json!({ "image": OLD_IMAGE })).await?;
-    lose_shard(context, &cluster, 0).await.context("during the rollback")?;
+    write_durably(&mut Pipelines::new(cluster, LIMIT).await?, BLOCKER, &blocker).await?;
+    patch(cluster, json!({ "image": OLD_IMAGE })).await?;
+    lose_shard(context, cluster, 0).await.context("during the rollback")?;
     eventually("the refilled key to be deleted", LIMIT, async || {
-        let deleted = Server::primary(&cluster, 0).await?.number(&["DEL", BLOCKER]).await?;
+        let deleted = Server::primary(cluster, 0).await?.number(&["DEL", BLOCKER]).await?;
         ensure!(deleted == 1, "{BLOCKER} is missing");
         Ok(())
     })
     .await?;
-    wait_until_settled(&cluster).await?;
-    increment_durably(&cluster, &COUNTERS, 5).await?;
-    lose_shard(context, &cluster, 0).await.context("after the rollback")?;
-    increment_durably(&cluster, &COUNTERS, 6).await
+    wait_until_settled(cluster).await?;
+    increment_durably(cluster, &COUNTERS, 5).await?;
+    lose_shard(context, cluster, 0).await.context("after the rollback")?;
+    increment_durably(cluster, &COUNTERS, 6).await
 }
 
 async fn lose_shard(context: &TestContext, cluster: &Cluster, shard: u16) -> Result<()> {

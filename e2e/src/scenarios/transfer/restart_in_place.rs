@@ -1,7 +1,7 @@
 //! Changes the image of running Pods, as a new admission webhook would, so that the kubelet restarts their containers.
+//! CI only does that while no operator can replace them, which loses the shard.
 
 use std::collections::BTreeSet;
-use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use futures::FutureExt;
@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::steps::{LIMIT, create_filled_cluster, expect_refill, increment_durably};
 use crate::harness::backup_storage::BackupStorage;
-use crate::harness::context::TestContext;
+use crate::harness::context::{Suite, TestContext};
 use crate::harness::operator::operator_install::scale_operator;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
@@ -31,24 +31,33 @@ async fn run(context: &TestContext) -> Result<()> {
     context.require_dedicated_operator("stops the operator").await?;
     let namespace = context.namespace().await?;
     let bucket = BackupStorage::bucket(context, &namespace).await?;
-    let spec = json!({ "shards": 1, "replicas": 1, "image": IMAGE, "terminationGracePeriodSeconds": 45,
+    // Without an operator, the preStop hooks wait for most of this time. A replacement needs more than the minimum.
+    let grace_seconds = context.times(30, 45);
+    let spec = json!({ "shards": 1, "replicas": 1, "image": IMAGE, "terminationGracePeriodSeconds": grace_seconds,
         "failoverPolicy": { "mode": "Safe" }, "backup": { "storage": bucket.spec, "continuous": true } });
     let cluster = create_filled_cluster(context, &namespace, spec).await?;
     increment_durably(&cluster, &COUNTERS, 1).await?;
+    let mut count = 1;
+    if context.suite == Suite::Full {
+        count += 1;
+        restart_with_operator(context, &cluster, count).await?;
+    }
+    expect_refill(&cluster, restart_without_operator(context, &cluster)).await?;
+    increment_durably(&cluster, &COUNTERS, count + 1).await
+}
 
-    let old = rewrite_images(context, &cluster).await?;
+/// Checks that the members are replaced without a loss, and raises the counter to `count`.
+async fn restart_with_operator(context: &TestContext, cluster: &Cluster, count: i64) -> Result<()> {
+    let old = rewrite_images(context, cluster).await?;
     eventually("the Pods to be replaced", LIMIT, async || {
         ensure!(cluster.uids().await?.is_disjoint(&old), "some old Pods remain");
         Ok(())
     })
     .await?;
-    increment_durably(&cluster, &COUNTERS, 2).await?;
+    increment_durably(cluster, &COUNTERS, count).await?;
     let status = cluster.get().await?.status.context("the cluster has no status")?;
     ensure!(status.last_loss.is_none(), "the replacement lost data: {:?}", status.last_loss);
-
-    expect_refill(&cluster, restart_without_operator(context, &cluster)).await?;
-    cluster.ready(Instant::now(), LIMIT).await?;
-    increment_durably(&cluster, &COUNTERS, 3).await
+    Ok(())
 }
 
 /// Gives every member another name of its image, and returns their UIDs.

@@ -81,7 +81,7 @@ async fn run(context: &TestContext) -> Result<()> {
         while_writing(&cluster, &rewind_test.writes, rewind_test.flush_rewind_and_undo(&contents))
             .await
             .with_context(|| format!("with {victim:?} killed"))?;
-        if victim.is_none() {
+        if victim.is_none() && context.suite == Suite::Full {
             check_keyspace_events(&cluster).await?;
         }
         ensure!(cluster.uids().await? == members, "a Pod was replaced");
