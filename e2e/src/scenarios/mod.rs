@@ -110,6 +110,7 @@ pub fn all_scenarios() -> Vec<Scenario> {
         transfer::power_cut::SCENARIO,
         transfer::point_in_time::SCENARIO,
         transfer::rewind::SCENARIO,
+        transfer::scale_out_with_journal::SCENARIO,
         installation::store_preset::SCENARIO,
         installation::secure_start::SCENARIO,
         transfer::durable_writes::SCENARIO,

@@ -17,4 +17,5 @@ pub(crate) mod restart_in_place;
 pub(crate) mod restore_failures;
 pub(crate) mod restore_layouts;
 pub(crate) mod rewind;
+pub(crate) mod scale_out_with_journal;
 pub(crate) mod steps;
