@@ -1,7 +1,11 @@
 //! Fault injection. Guards repair their faults on drop, so even a failed scenario leaves none behind.
 
 use anyhow::{Context as _, Result};
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt as _;
+use kube::api::ListParams;
 use nix::sys::signal::{Signal, kill};
+use valkey_cluster_operator::resources::labels;
 
 use crate::harness::backup_storage::BackupStorage;
 use crate::harness::context::TestContext;
@@ -256,4 +260,22 @@ pub(crate) async fn kill_operator(context: &TestContext, pod: &str) -> Result<()
     let container =
         Container { namespace: operator_install::NAMESPACE, pod, name: operator_install::CONTAINER };
     context.require_sandbox("kills processes on the workers")?.signal(&container, Signal::SIGKILL).await
+}
+
+/// Finds the process of the cluster's journal Pod, which records writes for the continuous backup.
+///
+/// # Errors
+/// If no journal Pod is running.
+pub(crate) async fn running_journal(sandbox: &Sandbox, cluster: &Cluster) -> Result<RunningContainer> {
+    let prefix = format!("{}-journal-", labels::common_name(&cluster.name));
+    let running = ListParams::default().labels(labels::TRANSFER_OF).fields("status.phase=Running");
+    let pods = cluster.pod_api().list(&running).await?;
+    let is_journal =
+        |pod: &&Pod| pod.name_any().starts_with(&prefix) && pod.metadata.deletion_timestamp.is_none();
+    let pod = pods.iter().find(is_journal).with_context(|| format!("{} has no journal Pod", cluster.name))?;
+    let container =
+        pod.spec.as_ref().and_then(|spec| spec.containers.first()).context("the Pod has no container")?;
+    sandbox
+        .find(&Container { namespace: &cluster.namespace, pod: &pod.name_any(), name: &container.name })
+        .await
 }

@@ -37,7 +37,7 @@ pub use crate::harness::operator::previous_release::build_earlier_operators;
 pub use crate::harness::results::Skipped;
 pub use crate::harness::results::TestTally;
 pub use crate::harness::setup::{Target, prepare_contexts};
-pub use crate::scenarios::failures::chaos::{ChaosOptions, Size, run_chaos};
+pub use crate::scenarios::failures::chaos::{ChaosLength, ChaosOptions, Size, ValkeyVersion, run_chaos};
 pub use crate::scenarios::lifecycle::demo::run_external_demo;
 
 pub use crate::harness::context::Suite;

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, bail};
-use clap::{Parser, Subcommand};
+use clap::{Args, Parser, Subcommand};
 use e2e::benchmark::{BenchmarkOptions, Table, run_benchmark};
-use e2e::scenarios::{self, Suite, Target, TestTally};
+use e2e::scenarios::{self, ChaosLength, ChaosOptions, Suite, Target, TestTally, ValkeyVersion};
 use sandbox::cli::{ClusterOptions, exit_code, print_line};
 use sandbox::crd::Versions;
 use sandbox::progress::Progress;
@@ -44,26 +44,10 @@ enum Action {
         #[command(flatten)]
         cluster: ClusterOptions,
     },
-    /// Inject rounds of random failures under a write load. Fails if the cluster does not fully
-    /// recover after a round, or loses a write that had reached two nodes.
-    Chaos {
-        /// Random seed; reuse it to reproduce a run.
-        #[arg(long)]
-        seed: Option<u64>,
-        /// Duration in minutes.
-        #[arg(long, default_value_t = 5)]
-        minutes: u64,
-        /// Replay only this round, counting from 1.
-        #[arg(long)]
-        round: Option<std::num::NonZeroUsize>,
-        /// Test only this cluster size, such as 2x0. Sizes other than 3x1 only get planned changes.
-        #[arg(long)]
-        shape: Option<scenarios::Size>,
-        /// Fill the nodes to their memory limit and overwrite their keys as fast as possible. Also
-        /// mix in drains, backups, pauses, balancing, quotas and a frozen operator, on four shapes.
-        #[arg(long)]
-        full: bool,
-    },
+    /// Inject rounds of random failures and planned changes under a write load. Fails if the cluster
+    /// does not fully recover after a round, loses a write that had reached two nodes, has a replica
+    /// or a restore that differs from the primaries, or raises a false alarm.
+    Chaos(ChaosArguments),
     /// Benchmark failures and changes against baselines from the same run, and print a table. Fails
     /// on a lost write, but not on a missed target.
     Bench(BenchmarkOptions),
@@ -87,6 +71,61 @@ enum Action {
     },
 }
 
+#[derive(Args)]
+struct ChaosArguments {
+    /// Random seed; reuse it to reproduce a run.
+    #[arg(long)]
+    seed: Option<u64>,
+    /// Duration in minutes.
+    #[arg(long, default_value_t = 5, group = "length")]
+    minutes: u64,
+    /// Stop after this many rounds instead.
+    #[arg(long, group = "length")]
+    rounds: Option<usize>,
+    /// Stop after this many changes and faults instead, not counting skipped ones.
+    #[arg(long, group = "length")]
+    changes: Option<usize>,
+    /// Replay only this round, counting from 1.
+    #[arg(long)]
+    round: Option<std::num::NonZeroUsize>,
+    /// Valkey version.
+    #[arg(long, value_enum, default_value = "9.1")]
+    valkey: ValkeyVersion,
+    /// Leave out the second database on Valkey 9, so that slots can migrate atomically.
+    #[arg(long)]
+    one_database: bool,
+    /// Make faults a third as long, and have at least two in a round.
+    #[arg(long)]
+    quick: bool,
+    /// Test only this cluster size, such as 2x0. Sizes other than 3x1 only get planned changes.
+    #[arg(long)]
+    shape: Option<scenarios::Size>,
+    /// Fill the nodes to their memory limit and overwrite their keys as fast as possible, on four
+    /// shapes. These clusters have no journal, and are not compared.
+    #[arg(long)]
+    full: bool,
+}
+
+impl ChaosArguments {
+    fn options(&self) -> ChaosOptions {
+        let length = match (self.rounds, self.changes) {
+            (Some(rounds), _) => ChaosLength::Rounds(rounds),
+            (None, Some(changes)) => ChaosLength::Changes(changes),
+            (None, None) => ChaosLength::Minutes(self.minutes),
+        };
+        ChaosOptions {
+            seed: self.seed.unwrap_or_else(rand::random),
+            length,
+            round: self.round,
+            shape: self.shape,
+            valkey: self.valkey,
+            has_one_database: self.one_database,
+            is_quick: self.quick,
+            is_full: self.full,
+        }
+    }
+}
+
 fn main() -> ExitCode {
     exit_code(run_action(Arguments::parse()))
 }
@@ -108,10 +147,8 @@ fn run_action(arguments: Arguments) -> Result<ExitCode> {
             };
             report_count(new_runtime()?.block_on(ci::test_scenarios(&targets, &names, suite, tls, &progress)))
         }
-        Action::Chaos { seed, minutes, round, shape, full } => {
-            let seed = seed.unwrap_or_else(rand::random);
-            let chaos_options = scenarios::ChaosOptions { seed, minutes, round, shape, is_full: full };
-            let rounds = scenarios::run_chaos(&arguments.name, chaos_options, &progress);
+        Action::Chaos(chaos) => {
+            let rounds = scenarios::run_chaos(&arguments.name, chaos.options(), &progress);
             report_count(new_runtime()?.block_on(rounds))
         }
         Action::Bench(options) => {

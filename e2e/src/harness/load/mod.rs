@@ -8,6 +8,7 @@ pub(crate) mod cpu_load;
 pub(crate) mod every_type;
 pub(crate) mod fork_throughput;
 pub(crate) mod functions_and_databases;
+pub(crate) mod mixed_workload;
 pub(crate) mod outage_report;
 pub(crate) mod overwrites;
 pub(crate) mod paced_client;

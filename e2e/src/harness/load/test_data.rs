@@ -11,6 +11,8 @@ use crate::harness::context::TestContext;
 use crate::harness::valkey_cluster::Cluster;
 use ledger::resp::{Access, Connection, Credentials, Reply, key_slot};
 
+/// The prefix of all test keys.
+pub(crate) const KEY_PREFIX: &str = "fill:";
 /// Commands in one pipeline.
 const PIPELINE_SIZE: usize = 200;
 /// Timeout for a pipeline of large values, allowing for a busy machine.
@@ -75,7 +77,7 @@ async fn write(access: &Access, addr: SocketAddr, slots: &[u16], count: usize, v
 
 /// Returns the name of key number `n`.
 fn key(n: usize) -> String {
-    format!("fill:{n}")
+    format!("{KEY_PREFIX}{n}")
 }
 
 /// Returns the number of keys on all primaries.

@@ -3,21 +3,20 @@
 
 use anyhow::{Context as _, Result};
 use k8s_openapi::api::core::v1::Pod;
-use kube::api::{DeleteParams, ListParams};
-use kube::{Api, ResourceExt as _};
+use kube::Api;
+use kube::api::DeleteParams;
 use nix::sys::signal::Signal;
 use rand::Rng as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use sandbox::{Container, RunningContainer, Sandbox};
 use serde_json::json;
-use valkey_cluster_operator::resources::labels;
 
 use crate::harness::backup_storage::BackupStorage;
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::{
-    FaultGuard, partition_worker, reject_valkey_ports, running_server, suspend_bucket, suspend_component,
-    suspend_server,
+    FaultGuard, partition_worker, reject_valkey_ports, running_journal, running_server, suspend_bucket,
+    suspend_component, suspend_server,
 };
 use crate::harness::operator::operator_install::{CONTAINER, NAMESPACE, leader_pod};
 use crate::harness::valkey_cluster::Cluster;
@@ -191,19 +190,4 @@ impl<'a> Targets<'a> {
         }
         signalled.ok()
     }
-}
-
-/// Finds the process of the cluster's journal Pod, which records writes for the continuous backup.
-async fn running_journal(sandbox: &Sandbox, cluster: &Cluster) -> Result<RunningContainer> {
-    let prefix = format!("{}-journal-", labels::common_name(&cluster.name));
-    let running = ListParams::default().labels(labels::TRANSFER_OF).fields("status.phase=Running");
-    let pods = cluster.pod_api().list(&running).await?;
-    let is_journal =
-        |pod: &&Pod| pod.name_any().starts_with(&prefix) && pod.metadata.deletion_timestamp.is_none();
-    let pod = pods.iter().find(is_journal).with_context(|| format!("{} has no journal Pod", cluster.name))?;
-    let container =
-        pod.spec.as_ref().and_then(|spec| spec.containers.first()).context("the Pod has no container")?;
-    sandbox
-        .find(&Container { namespace: &cluster.namespace, pod: &pod.name_any(), name: &container.name })
-        .await
 }

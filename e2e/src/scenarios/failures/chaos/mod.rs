@@ -1,39 +1,49 @@
-//! Runs seeded rounds of random faults under write load. After each round, all faults are repaired and
-//! the cluster must fully recover. At the end, every write that reached two nodes must still exist.
+//! Runs seeded rounds of random faults and planned changes under write load. After each round, all faults are repaired
+//! and the cluster must fully recover. After at most five faults, the writes stop: every write that reached two nodes
+//! must still exist, and the replicas and a restore of the journal must match the primaries.
 //!
+//! * `options`: the parameters of a run
 //! * `schedule`: generates the faults (pure)
 //! * `survivable`: decides which faults to skip because they could lose data (pure)
 //! * `act`: injects the faults
-//! * this file: runs the rounds and checks the result
+//! * `reload`: refills and rewinds the cluster
+//! * `traffic`: writes, and checks for lost writes
+//! * `checks`: compares the data, and looks for false alarms
+//! * this file: runs the rounds
 //!
 //! The write checker counts a write as acknowledged only once a replica has it too (`WAIT 1`), and no
-//! fault removes the last in-sync copy, so none of these writes may be lost.
+//! fault removes the last in-sync copy while it runs, so none of these writes may be lost.
 //!
-//! With `--full`, the nodes are filled to `maxmemory` and the rounds also include planned work, such as
-//! drains and backups. That option also adds runs on smaller clusters. Their rounds contain only planned work, so
-//! they must keep every acknowledged write even without `WAIT`.
+//! With `--full`, the nodes are filled to `maxmemory` and have no journal. That option also adds runs on smaller
+//! clusters. Their rounds contain only planned work, so they must keep every acknowledged write even without `WAIT`.
 
 mod act;
+mod checks;
+mod options;
+mod reload;
 mod schedule;
 mod survivable;
+mod traffic;
 
-use std::collections::BTreeSet;
-use std::fmt;
-use std::num::NonZeroUsize;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use futures::FutureExt;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::chaos::act::FaultInjector;
-pub use super::chaos::schedule::Size;
-use super::chaos::schedule::{FaultMix, Round, Schedule};
+use self::act::FaultInjector;
+use self::checks::Checks;
+pub use self::options::{ChaosLength, ChaosOptions, ValkeyVersion};
+pub use self::schedule::Size;
+use self::schedule::{Reload, Round};
+use self::traffic::Traffic;
 use crate::harness::backup_storage::BackupStorage;
+use crate::harness::comparison::nodes::confirm_writes;
 use crate::harness::context::TestContext;
 use crate::harness::load::bulk_data::{BulkData, FillLevel, Values};
+use crate::harness::load::mixed_workload::MixedWorkload;
 use crate::harness::load::overwrites::Overwrites;
-use crate::harness::load::write_load::light_options;
+use crate::harness::load::test_data::write_keys;
 use crate::harness::memory_watch::MemoryWatch;
 use crate::harness::operator::operator_install;
 use crate::harness::results::TestTally;
@@ -41,12 +51,12 @@ use crate::harness::setup::prepare_sandbox;
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::scenario::Scenario;
 use crate::scenarios::transfer::steps::patch;
-use ledger::{LaneKind, Options, WriteChecker, WriteCheckerHandle, WriteReport};
+use ledger::WriteCheckerHandle;
 use sandbox::progress::Progress;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "the cluster recovers from each round of random faults, and loses no replicated write",
+    about: "the cluster recovers from each round of random faults, loses no replicated write, and keeps equal copies",
     run: |context| run_with_context_seed(context).boxed_local(),
 };
 
@@ -56,8 +66,8 @@ const SUITE_MINUTES: (usize, usize) = (2, 5);
 const RECOVERY_TIMEOUT: Duration = Duration::from_mins(3);
 /// How often `remedy_refused_layout` checks a recovering cluster for a `WouldNotFit` status.
 const STATUS_POLL_INTERVAL: Duration = Duration::from_secs(20);
-/// Timeout for reading back the writes at the end.
-const READ_BACK_TIMEOUT: Duration = Duration::from_secs(30);
+/// The number and size in bytes of the first keys in a cluster with a journal. They give every migration keys to move.
+const FIRST_KEYS: (usize, usize) = (4000, 500);
 /// The memory limit of full nodes. It is small because a round can have twelve members and twelve
 /// replacements.
 const MEMORY_LIMIT: &str = "128Mi";
@@ -66,82 +76,19 @@ const FILL_VALUES: Values = Values::Strings(4000);
 /// The number of hash tags in the fill data. Using so few makes the load uneven, which exercises
 /// balancing.
 const FILL_TAG_COUNT: usize = 60;
-/// The initial cluster sizes for full-node runs. The total time is split among them.
-const INITIAL_SIZES: [Size; 4] = [
-    Size::INITIAL,
-    Size { shards: 2, replicas: 0 },
-    Size { shards: 1, replicas: 1 },
-    Size { shards: 1, replicas: 0 },
-];
 
 async fn run_with_context_seed(context: &TestContext) -> Result<()> {
-    let seed = context.seed()?;
-    let minutes = u64::try_from(context.times(SUITE_MINUTES.0, SUITE_MINUTES.1))?;
-    run_each_size(context, ChaosOptions { seed, minutes, round: None, shape: None, is_full: false }).await
-}
-
-/// The parameters of a run.
-#[derive(Clone, Copy, Debug)]
-pub struct ChaosOptions {
-    /// The random seed of the fault schedule.
-    pub seed: u64,
-    /// No new round starts after this many minutes.
-    pub minutes: u64,
-    /// Repeats only this round.
-    pub round: Option<NonZeroUsize>,
-    /// Runs only the cluster with this initial size.
-    pub shape: Option<Size>,
-    /// Whether the nodes are filled to `maxmemory`, while a client overwrites keys as fast as it can.
-    pub is_full: bool,
-}
-
-impl ChaosOptions {
-    fn initial_size(self) -> Size {
-        self.shape.unwrap_or(Size::INITIAL)
-    }
-
-    /// Returns the kinds of faults to inject. Clusters of a non-default size only get planned work.
-    fn mix(self) -> FaultMix {
-        if self.initial_size() != Size::INITIAL {
-            FaultMix::PlannedWork
-        } else if self.is_full {
-            FaultMix::Both
-        } else {
-            FaultMix::Failures
-        }
-    }
-
-    /// Splits these options into one run per cluster size.
-    fn runs(self) -> Vec<Self> {
-        if self.shape.is_some() || !self.is_full {
-            return vec![self];
-        }
-        let minutes = self.minutes.div_ceil(INITIAL_SIZES.len() as u64);
-        let run = |(shape, offset)| Self {
-            shape: Some(shape),
-            minutes,
-            seed: self.seed.wrapping_add(offset),
-            ..self
-        };
-        INITIAL_SIZES.into_iter().zip(0..).map(run).collect()
-    }
-
-    fn rounds(self, workers: usize) -> Box<dyn Iterator<Item = Round>> {
-        let mut schedule = Schedule::new(self.seed, workers, self.initial_size(), self.mix());
-        match self.round {
-            None => Box::new(schedule),
-            Some(number) => Box::new(schedule.nth(number.get() - 1).into_iter().cycle()),
-        }
-    }
-}
-
-impl fmt::Display for ChaosOptions {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "cargo sandbox chaos --seed {} --minutes {}", self.seed, self.minutes)?;
-        f.write_str(if self.is_full { " --full" } else { "" })?;
-        self.shape.map_or(Ok(()), |shape| write!(f, " --shape {shape}"))?;
-        self.round.map_or(Ok(()), |round| write!(f, " --round {round}"))
-    }
+    let options = ChaosOptions {
+        seed: context.seed()?,
+        length: ChaosLength::Minutes(context.times(SUITE_MINUTES.0, SUITE_MINUTES.1).try_into()?),
+        round: None,
+        shape: None,
+        valkey: ValkeyVersion::V9_1,
+        has_one_database: false,
+        is_quick: false,
+        is_full: false,
+    };
+    run_each_size(context, options).await
 }
 
 /// Implements `cargo sandbox chaos`. The named sandbox is started if necessary and left running.
@@ -155,7 +102,7 @@ pub async fn run_chaos(name: &str, options: ChaosOptions, progress: &Progress) -
     if result.is_err() {
         progress.line(context.diagnostics());
     }
-    context.clean().await?;
+    context.tear_down().await?;
     Ok(result.map_or_else(|error| TestTally::failed(format!("chaos: {error:#}")), |()| TestTally::passed()))
 }
 
@@ -164,80 +111,58 @@ async fn run_each_size(context: &TestContext, options: ChaosOptions) -> Result<(
     for run in options.runs() {
         let namespace = context.namespace().await?;
         let mut memory = MemoryWatch::new(context, &namespace);
-        memory.during(run_rounds(context, &namespace, run)).await.with_context(|| run.to_string())?;
-        context.clean().await?;
+        memory.during(run_on_new_cluster(context, &namespace, run)).await.with_context(|| run.to_string())?;
+        // The last round has ended with a comparison.
+        context.tear_down().await?;
     }
     Ok(())
 }
 
-/// Runs rounds on one cluster until time is up.
-async fn run_rounds(context: &TestContext, namespace: &str, options: ChaosOptions) -> Result<()> {
+async fn run_on_new_cluster(context: &TestContext, namespace: &str, options: ChaosOptions) -> Result<()> {
     let sandbox = context.require_sandbox("powers off and partitions workers")?;
     context.say(format_args!("to reproduce: {options}"));
-    let cluster = context.apply(namespace, "demo", initial_spec(context, namespace, options).await?).await?;
+    let storage = if options.has_journal() {
+        BackupStorage::bucket(context, namespace).await?
+    } else {
+        BackupStorage::volume(context, namespace, "backups", None).await?
+    };
+    let cluster = context.apply(namespace, "demo", initial_spec(options, &storage)).await?;
     cluster.ready(cluster.applied, RECOVERY_TIMEOUT).await?;
     let overwrites = if options.is_full { Some(fill_and_overwrite(&cluster).await?) } else { None };
-    let checker = start_writes(&cluster, options.mix()).await?;
-    let mut injector = FaultInjector::new(context, sandbox, &cluster).await?;
-    let (began, mut rounds) = (Instant::now(), 0);
-    for round in options.rounds(injector.workers()) {
-        if began.elapsed() >= Duration::from_mins(options.minutes) {
-            break;
-        }
-        rounds += 1;
-        context.say(&round);
-        checker.mark(&round.to_string());
-        let recovery = async {
-            injector.run_round(&round).await?;
-            wait_for_recovery(context, &cluster, &checker, &round).await
-        };
-        let took = recovery.await.with_context(|| format!("{options}: {round}"))?;
-        context.say(format_args!(
-            "round {}: recovered {:.1} s after the faults were repaired",
-            round.number,
-            took.as_secs_f64()
-        ));
-        // The write checker increments counters, so a counter that went backwards means lost writes.
-        if checker.counters(LaneKind::Plain).regressed > 0 {
-            // Stop while the logs still contain this round.
-            break;
-        }
-    }
+    let checks =
+        if options.has_journal() { Some(write_first_keys(context, &cluster, options).await?) } else { None };
+    let injector = FaultInjector::new(context, sandbox, &cluster, &storage).await?;
+    let run = Run {
+        context,
+        cluster: &cluster,
+        options,
+        injector,
+        checks,
+        traffic: None,
+        workloads: 0,
+        changes: 0,
+    };
+    run.run_rounds().await?;
     if let Some(overwrites) = overwrites {
         context.say(format_args!("{} overwrites/s", overwrites.stop().await?));
     }
-    let report = checker.stop().await?;
-    ensure_no_lost_writes(context, &report).with_context(|| format!("{options}, {rounds} rounds"))?;
-    context.say(format_args!(
-        "seed {}, {}: {rounds} rounds in {:.1} min, {} acknowledged writes, none lost",
-        options.seed,
-        options.initial_size(),
-        began.elapsed().as_secs_f64() / 60.0,
-        report.judged.acked
-    ));
     Ok(())
 }
 
 /// Returns the initial spec. Full nodes evict only keys with a TTL, so the write checker's keys are
 /// never evicted.
-async fn initial_spec(
-    context: &TestContext,
-    namespace: &str,
-    options: ChaosOptions,
-) -> Result<serde_json::Value> {
+fn initial_spec(options: ChaosOptions, storage: &BackupStorage) -> Value {
     let Size { shards, replicas } = options.initial_size();
-    let mut spec = serde_json::Map::new();
-    spec.insert("shards".to_owned(), json!(shards));
-    spec.insert("replicas".to_owned(), json!(replicas));
+    let image = format!("docker.io/valkey/valkey:{}", options.valkey);
     if options.is_full {
-        spec.insert("config".to_owned(), json!({ "maxmemory-policy": "volatile-lru" }));
-        spec.insert("resources".to_owned(), json!({ "limits": { "memory": MEMORY_LIMIT } }));
+        return json!({ "shards": shards, "replicas": replicas, "image": image,
+            "config": { "maxmemory-policy": "volatile-lru" }, "resources": { "limits": { "memory": MEMORY_LIMIT } },
+            "backup": { "storage": storage.spec, "keep": { "last": 1 } } });
     }
-    if options.mix() != FaultMix::Failures {
-        let storage = BackupStorage::volume(context, namespace, "backups", None).await?;
-        spec.insert("backup".to_owned(), json!({ "storage": storage.spec, "keep": { "last": 1 } }));
-    }
-    Ok(spec.into())
+    let config =
+        if options.features().has_second_database { json!({ "cluster-databases": "2" }) } else { json!({}) };
+    json!({ "shards": shards, "replicas": replicas, "image": image, "config": config,
+        "backup": storage.continuous_backup("demo") })
 }
 
 /// Fills all nodes, and starts a client that keeps them full even after a scale-out.
@@ -252,14 +177,120 @@ async fn fill_and_overwrite(cluster: &Cluster) -> Result<Overwrites> {
     Overwrites::start(cluster, &data).await
 }
 
-/// Starts a write checker. If the mix includes failures, a write counts only once a replica has it too.
-async fn start_writes(cluster: &Cluster, mix: FaultMix) -> Result<WriteCheckerHandle> {
-    let copies = u16::from(mix != FaultMix::PlannedWork);
-    let checker_options =
-        Options { read_back_timeout: READ_BACK_TIMEOUT, ..light_options(cluster, copies).await? };
-    let checker = WriteChecker::start(checker_options).await?;
-    checker.wait_for_acks().await?;
-    Ok(checker)
+/// Writes and confirms the first keys of a cluster with a journal, and returns the checks that expect them.
+async fn write_first_keys<'a>(
+    context: &'a TestContext,
+    cluster: &'a Cluster,
+    options: ChaosOptions,
+) -> Result<Checks<'a>> {
+    write_keys(context, cluster, FIRST_KEYS.0, FIRST_KEYS.1).await?;
+    MixedWorkload::prepare(cluster, options.features()).await?;
+    confirm_writes(cluster).await?;
+    Checks::new(context, cluster).await
+}
+
+/// The state of a run on one cluster.
+struct Run<'a> {
+    context: &'a TestContext,
+    cluster: &'a Cluster,
+    options: ChaosOptions,
+    injector: FaultInjector<'a>,
+    /// `None` without a journal.
+    checks: Option<Checks<'a>>,
+    /// `None` at the start and after each comparison.
+    traffic: Option<Traffic>,
+    /// The number of mixed workloads so far.
+    workloads: u32,
+    /// The number of changes, faults and reloads so far, not counting skipped ones.
+    changes: usize,
+}
+
+impl Run<'_> {
+    async fn run_rounds(mut self) -> Result<()> {
+        let (options, began, mut rounds) = (self.options, Instant::now(), 0);
+        for round in options.rounds(self.injector.workers()) {
+            rounds += 1;
+            self.context.say(&round);
+            let traffic = self.run_round(&round).await.with_context(|| round.to_string())?;
+            let is_last = options.length.is_reached(began.elapsed(), rounds, self.changes);
+            // After lost writes, stop while the logs still contain this round.
+            if round.is_compared || is_last || traffic.has_lost_writes() {
+                self.stop_and_check(traffic).await.with_context(|| format!("after {round}"))?;
+            } else {
+                self.traffic = Some(traffic);
+            }
+            if is_last {
+                break;
+            }
+        }
+        self.context.say(format_args!(
+            "seed {}, {} on Valkey {}: {} changes and faults, {rounds} rounds and {} comparisons in {:.1} min",
+            options.seed,
+            options.initial_size(),
+            options.valkey,
+            self.changes,
+            self.checks.map_or(0, |checks| checks.comparisons),
+            began.elapsed().as_secs_f64() / 60.0,
+        ));
+        Ok(())
+    }
+
+    /// Runs a round until the cluster has recovered, and returns the traffic, which is still running.
+    async fn run_round(&mut self, round: &Round) -> Result<Traffic> {
+        if let Some(reload) = round.reload {
+            Box::pin(self.reload(reload)).await?;
+        }
+        let traffic = match self.traffic.take() {
+            Some(traffic) => traffic,
+            None => self.start_traffic().await?,
+        };
+        traffic.checker.mark(&round.to_string());
+        self.changes += self.injector.run_round(round).await?;
+        let took = wait_for_recovery(self.context, self.cluster, &traffic.checker).await?.as_secs_f64();
+        self.context.say(format_args!(
+            "round {}: recovered {took:.1} s after the faults were repaired",
+            round.number
+        ));
+        Ok(traffic)
+    }
+
+    async fn reload(&mut self, reload: Reload) -> Result<()> {
+        self.workloads += 1;
+        let workload =
+            MixedWorkload::start(self.cluster, self.options.features(), self.options.seed, self.workloads);
+        let has_loaded = match reload {
+            Reload::Refill(shard) => {
+                reload::refill(self.context, self.cluster, shard, workload).await.map(|()| true)?
+            }
+            Reload::Rewind => Box::pin(reload::rewind(self.cluster, workload)).await?,
+        };
+        if has_loaded {
+            self.changes += 1;
+        } else {
+            self.context.say("skipped: rewind: the journal has no timestamps for that time");
+        }
+        // The next faults must find a cluster that has a backup again.
+        confirm_writes(self.cluster).await
+    }
+
+    async fn start_traffic(&mut self) -> Result<Traffic> {
+        let (options, mut workload) = (self.options, None);
+        if options.has_journal() {
+            self.workloads += 1;
+            workload = Some(
+                MixedWorkload::start(self.cluster, options.features(), options.seed, self.workloads).await?,
+            );
+        }
+        Traffic::start(self.cluster, options, workload).await
+    }
+
+    async fn stop_and_check(&mut self, traffic: Traffic) -> Result<()> {
+        traffic.stop(self.context).await?;
+        match &mut self.checks {
+            Some(checks) => Box::pin(checks.run()).await,
+            None => Ok(()),
+        }
+    }
 }
 
 /// Waits until both the nodes and Kubernetes report the desired state.
@@ -267,11 +298,12 @@ async fn wait_for_recovery(
     context: &TestContext,
     cluster: &Cluster,
     checker: &WriteCheckerHandle,
-    round: &Round,
 ) -> Result<Duration> {
-    let (shards, replicas) = (usize::from(round.size.shards), usize::from(round.size.replicas));
     let began = Instant::now();
     operator_install::scale_operator(&context.client, 2).await?;
+    // The schedule's size would be wrong after a skipped resize.
+    let spec = cluster.get().await?.spec;
+    let (shards, replicas) = (usize::try_from(spec.shards)?, usize::try_from(spec.replicas)?);
     let ready = async {
         cluster.wait_healthy(shards, replicas, RECOVERY_TIMEOUT).await?;
         cluster.ready(began, RECOVERY_TIMEOUT).await
@@ -305,29 +337,4 @@ async fn remedy_refused_layout(context: &TestContext, cluster: &Cluster) -> Resu
     };
     context.say(format_args!("applying {spec} for: {refusal}"));
     patch(cluster, json!({ "spec": spec })).await
-}
-
-fn ensure_no_lost_writes(context: &TestContext, report: &WriteReport) -> Result<()> {
-    let round_at = |at: f64| {
-        let before = report.marks.iter().rev().find(|mark| mark.at_ms <= at);
-        before.map_or("before the first round", |mark| mark.name.as_str())
-    };
-    let mut rounds = BTreeSet::new();
-    for lane in &report.lanes {
-        for regression in &lane.regressions {
-            context.say(format_args!(
-                "slot {}: a counter went back from {} to {} at {:.0} ms, in {}",
-                lane.slot,
-                regression.acknowledged,
-                regression.found,
-                regression.at_ms,
-                round_at(regression.at_ms)
-            ));
-            rounds.insert(round_at(regression.at_ms));
-        }
-    }
-    ensure!(report.judged.unread == 0, "{} writes could not be read back", report.judged.unread);
-    let lost = report.lost();
-    ensure!(lost == 0, "{lost} acknowledged writes were lost, in {rounds:?}: {}", report.summary());
-    Ok(())
 }

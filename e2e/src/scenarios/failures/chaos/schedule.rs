@@ -6,10 +6,15 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use rand::rngs::StdRng;
+use rand::seq::IteratorRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 
 /// Maximum number of faults in one round.
 const MAX_FAULTS: usize = 3;
+/// The number of faults from one comparison to the next.
+const FAULTS_PER_COMPARISON: usize = 5;
+/// By how much a quick schedule divides all delays and durations.
+const QUICK_DIVISOR: u32 = 3;
 
 /// The desired cluster size.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -44,12 +49,22 @@ impl fmt::Display for Size {
 /// The kinds of faults in a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum FaultMix {
-    /// Failures of Pods, workers and the control plane.
-    Failures,
     /// Planned work, plus operator and backup failures. None of these may lose a write.
     PlannedWork,
-    /// Failures and planned work, with equal probability.
+    /// Planned work and, with equal probability, failures of Pods, workers and the control plane.
     Both,
+}
+
+/// What a schedule depends on, apart from its seed.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Setting {
+    pub(crate) workers: usize,
+    pub(crate) initial_size: Size,
+    pub(crate) mix: FaultMix,
+    /// Whether the cluster has a journal, which adds comparisons, reloads and faults of its own.
+    pub(crate) has_journal: bool,
+    /// Whether the faults are shorter and closer together.
+    pub(crate) is_quick: bool,
 }
 
 /// A member, identified by its shard index and its role at the time of the fault.
@@ -87,6 +102,10 @@ pub(crate) enum Fault {
     KillOperator { both: bool },
     /// Suspends the API server.
     HangApi(Duration),
+    /// Sends SIGKILL to the journal Pod's process.
+    KillJournal,
+    /// Suspends the S3 server.
+    HangBucket(Duration),
     /// Changes the size of the cluster.
     Resize(Size),
     /// A rolling restart of all members.
@@ -127,9 +146,19 @@ impl Fault {
                 | Self::Pause(..)
                 | Self::Busy(..)
                 | Self::Isolate(..)
+                | Self::KillJournal
                 | Self::Planned(Work::Evict(_) | Work::FreezeBackup(_))
         )
     }
+}
+
+/// A load from the journal into the running cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Reload {
+    /// Kills every server of this shard.
+    Refill(u16),
+    /// Rewinds the cluster by a few seconds.
+    Rewind,
 }
 
 /// A sequence of faults, each with a delay from the previous fault. Afterwards, all are repaired and
@@ -137,9 +166,11 @@ impl Fault {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Round {
     pub number: usize,
+    /// Precedes the faults. It loses unconfirmed writes, so it only follows a comparison.
+    pub reload: Option<Reload>,
     pub faults: Vec<(Duration, Fault)>,
-    /// The size at the end of the round.
-    pub size: Size,
+    /// Whether the round ends with a comparison of the replicas and a restore with the primaries.
+    pub is_compared: bool,
 }
 
 /// An endless sequence of rounds.
@@ -147,23 +178,27 @@ pub(crate) struct Schedule {
     rng: StdRng,
     number: usize,
     size: Size,
-    workers: usize,
-    mix: FaultMix,
+    setting: Setting,
+    /// The number of faults and reloads since the last comparison.
+    uncompared: usize,
     /// Whether the faults generated so far leave `spec.balance` set.
     has_balance_spec: bool,
 }
 
 impl Schedule {
-    /// Creates the schedule for a seed, worker count and initial cluster size.
-    pub(crate) fn new(seed: u64, workers: usize, size: Size, mix: FaultMix) -> Self {
+    pub(crate) fn new(seed: u64, setting: Setting) -> Self {
         Self {
             rng: StdRng::seed_from_u64(seed),
             number: 0,
-            size,
-            workers: workers.max(1),
-            mix,
+            size: setting.initial_size,
+            setting,
+            uncompared: 0,
             has_balance_spec: false,
         }
+    }
+
+    fn worker(&mut self) -> WorkerIndex {
+        self.rng.random_range(0..self.setting.workers.max(1))
     }
 
     fn member(&mut self) -> MemberRole {
@@ -171,23 +206,20 @@ impl Schedule {
         if self.rng.random_bool(0.6) { MemberRole::Primary(shard) } else { MemberRole::Replica(shard) }
     }
 
-    /// Returns a duration between `min` and `max` seconds, with millisecond resolution.
+    /// Returns a duration between `min` and `max` seconds, or a third of that in a quick schedule.
     fn random_duration(&mut self, min: u64, max: u64) -> Duration {
-        Duration::from_millis(self.rng.random_range(min * 1000..=max * 1000))
+        let duration = Duration::from_millis(self.rng.random_range(min * 1000..=max * 1000));
+        if self.setting.is_quick { duration / QUICK_DIVISOR } else { duration }
     }
 
     fn fault(&mut self) -> Fault {
-        let is_planned = match self.mix {
-            FaultMix::Failures => false,
-            FaultMix::PlannedWork => true,
-            FaultMix::Both => self.rng.random_bool(0.5),
-        };
+        let is_planned = self.setting.mix == FaultMix::PlannedWork || self.rng.random_bool(0.5);
         if is_planned { self.planned_work() } else { self.failure() }
     }
 
     fn planned_work(&mut self) -> Fault {
-        let worker = self.rng.random_range(0..self.workers);
-        let work = match self.rng.random_range(0..16) {
+        let worker = self.worker();
+        let work = match self.rng.random_range(0..20) {
             0..=2 => Work::Drain(worker, self.random_duration(10, 30)),
             3 => Work::Evict(self.member()),
             4 => Work::Backup,
@@ -199,21 +231,37 @@ impl Schedule {
                 self.has_balance_spec = !self.has_balance_spec;
                 Work::Balance(self.has_balance_spec)
             }
-            13 => {
-                // Keep at least two shards if the run includes failures, because an election needs
-                // another primary.
-                let minimum = if self.mix == FaultMix::PlannedWork { 1 } else { 2 };
-                self.size.shards = self.rng.random_range(minimum..=3);
-                return Fault::Resize(self.size);
-            }
+            13..=17 => return self.scaling(),
             _ => return Fault::Restart,
         };
         Fault::Planned(work)
     }
 
+    /// Returns a change to another number of shards, and to the initial number of replicas.
+    fn scaling(&mut self) -> Fault {
+        // Keep at least two shards if the run includes failures, because an election needs another primary.
+        let allowed = if self.setting.mix == FaultMix::PlannedWork { 1..=3 } else { 2..=4 };
+        let others = allowed.filter(|shards| *shards != self.size.shards);
+        let shards = others.choose(&mut self.rng).unwrap_or(self.size.shards);
+        self.size = Size { shards, ..self.setting.initial_size };
+        Fault::Resize(self.size)
+    }
+
+    /// Returns a reload for two of three rounds that may have one.
+    fn reload(&mut self) -> Option<Reload> {
+        if !self.setting.has_journal || self.setting.mix == FaultMix::PlannedWork || self.uncompared > 0 {
+            return None;
+        }
+        match self.rng.random_range(0..3) {
+            0 => Some(Reload::Refill(self.rng.random_range(0..self.size.shards))),
+            1 => Some(Reload::Rewind),
+            _ => None,
+        }
+    }
+
     fn failure(&mut self) -> Fault {
-        let worker = self.rng.random_range(0..self.workers);
-        match self.rng.random_range(0..26) {
+        let worker = self.worker();
+        match self.rng.random_range(0..if self.setting.has_journal { 30 } else { 26 }) {
             0..=2 => Fault::Delete(self.member()),
             3 | 4 => Fault::ForceDelete(self.member()),
             5..=7 => Fault::Kill(self.member()),
@@ -236,7 +284,9 @@ impl Schedule {
                 MemberRole::Primary(self.rng.random_range(0..self.size.shards)),
                 self.random_duration(1, 10),
             ),
-            _ => Fault::Restart,
+            25 => Fault::Restart,
+            26 | 27 => Fault::KillJournal,
+            _ => Fault::HangBucket(self.random_duration(2, 25)),
         }
     }
 }
@@ -246,12 +296,26 @@ impl Iterator for Schedule {
 
     fn next(&mut self) -> Option<Round> {
         self.number += 1;
-        // A single planned change is known to be safe, so a run without failures has at least two per round.
-        let minimum = if self.mix == FaultMix::PlannedWork { 2 } else { 1 };
-        let faults = (0..self.rng.random_range(minimum..=MAX_FAULTS))
-            .map(|_| (self.random_duration(0, 6), self.fault()));
-        let faults = faults.collect();
-        Some(Round { number: self.number, faults, size: self.size })
+        let reload = self.reload();
+        // A single planned change is known to be safe, so a run without failures has at least two per round. So has a
+        // quick run, since most of a round's time goes into the recovery.
+        let minimum = if self.setting.mix == FaultMix::PlannedWork || self.setting.is_quick { 2 } else { 1 };
+        let mut count = self.rng.random_range(minimum..=MAX_FAULTS);
+        let mut is_compared = false;
+        if self.setting.has_journal {
+            self.uncompared += usize::from(reload.is_some());
+            let room = FAULTS_PER_COMPARISON - self.uncompared;
+            if room <= MAX_FAULTS {
+                count = room;
+            }
+            self.uncompared += count;
+            is_compared = self.uncompared + minimum > FAULTS_PER_COMPARISON;
+        }
+        if is_compared {
+            self.uncompared = 0;
+        }
+        let faults = (0..count).map(|_| (self.random_duration(0, 6), self.fault())).collect();
+        Some(Round { number: self.number, reload, faults, is_compared })
     }
 }
 
@@ -280,6 +344,8 @@ impl fmt::Display for Fault {
             Self::KillOperator { both: true } => write!(f, "kill both operators"),
             Self::KillOperator { both: false } => write!(f, "kill the operator leader"),
             Self::HangApi(d) => write!(f, "the API server hangs for {:.1} s", secs(d)),
+            Self::KillJournal => write!(f, "kill the journal"),
+            Self::HangBucket(d) => write!(f, "the bucket hangs for {:.1} s", secs(d)),
             Self::Resize(size) => write!(f, "resize to {size}"),
             Self::Restart => write!(f, "replace every member"),
             Self::Planned(work) => work.fmt(f),
@@ -307,6 +373,11 @@ impl fmt::Display for Work {
 impl fmt::Display for Round {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "round {}:", self.number)?;
+        match self.reload {
+            Some(Reload::Refill(shard)) => write!(f, " kill all of shard {shard} and refill it;")?,
+            Some(Reload::Rewind) => write!(f, " rewind;")?,
+            None => {}
+        }
         for (delay, fault) in &self.faults {
             write!(f, " +{:.1} s {fault};", delay.as_secs_f64())?;
         }
@@ -318,31 +389,64 @@ impl fmt::Display for Round {
 mod tests {
     use super::*;
 
+    const DEFAULT: Setting = Setting {
+        workers: 3,
+        initial_size: Size::INITIAL,
+        mix: FaultMix::Both,
+        has_journal: true,
+        is_quick: false,
+    };
+
+    #[test]
+    fn compares_every_five_faults_and_before_each_reload() {
+        for is_quick in [false, true] {
+            let (mut uncompared, mut reloads) = (0, 0);
+            for round in Schedule::new(1, Setting { is_quick, ..DEFAULT }).take(300) {
+                assert!(round.reload.is_none() || uncompared == 0, "{round}");
+                reloads += usize::from(round.reload.is_some());
+                uncompared += usize::from(round.reload.is_some()) + round.faults.len();
+                assert!(uncompared <= 5 && !round.faults.is_empty(), "{round}");
+                if round.is_compared {
+                    uncompared = 0;
+                }
+            }
+            assert!(reloads > 30);
+        }
+    }
+
+    #[test]
+    fn cluster_without_journal_gets_nothing_that_needs_one() {
+        for round in Schedule::new(1, Setting { has_journal: false, ..DEFAULT }).take(300) {
+            assert!(round.reload.is_none() && !round.is_compared, "{round}");
+            assert!(
+                !round.faults.iter().any(|(_, f)| matches!(f, Fault::KillJournal | Fault::HangBucket(_)))
+            );
+        }
+    }
+
     #[test]
     fn same_seed_gives_same_rounds() {
-        let rounds = |seed| {
-            Schedule::new(seed, 3, Size::INITIAL, FaultMix::Both)
-                .take(50)
-                .map(|r| r.to_string())
-                .collect::<Vec<_>>()
-        };
+        let rounds = |seed| Schedule::new(seed, DEFAULT).take(50).map(|r| r.to_string()).collect::<Vec<_>>();
         assert_eq!(rounds(7), rounds(7));
         assert_ne!(rounds(7), rounds(8));
     }
 
     #[test]
     fn planned_mix_keeps_members_and_replica_count() {
-        let rounds: Vec<Round> =
-            Schedule::new(1, 3, "2x0".parse().unwrap(), FaultMix::PlannedWork).take(100).collect();
-        assert!(rounds.iter().all(|round| round.size.replicas == 0));
+        let setting = Setting { initial_size: "2x0".parse().unwrap(), mix: FaultMix::PlannedWork, ..DEFAULT };
+        let rounds: Vec<Round> = Schedule::new(1, setting).take(100).collect();
+        assert!(rounds.iter().all(|round| round.reload.is_none()));
         let faults = || rounds.iter().flat_map(|round| &round.faults).map(|(_, fault)| fault);
-        assert!(faults().all(|f| matches!(f, Fault::Planned(_) | Fault::Resize(_) | Fault::Restart)));
+        assert!(faults().all(|f| matches!(
+            f,
+            Fault::Planned(_) | Fault::Resize(Size { replicas: 0, .. }) | Fault::Restart
+        )));
         assert!(faults().any(|f| *f == Fault::Planned(Work::Balance(false))));
     }
 
     #[test]
-    fn covers_all_faults_and_tracks_size() {
-        let rounds: Vec<Round> = Schedule::new(1, 3, Size::INITIAL, FaultMix::Failures).take(300).collect();
+    fn covers_all_faults() {
+        let rounds: Vec<Round> = Schedule::new(1, DEFAULT).take(600).collect();
         let count_faults = |predicate: fn(&Fault) -> bool| {
             rounds.iter().flat_map(|r| &r.faults).filter(|(_, f)| predicate(f)).count()
         };
@@ -351,12 +455,5 @@ mod tests {
         assert!(count_faults(|f| matches!(f, Fault::Partition(_, time) if time.as_secs() == 0)) > 0);
         assert!(count_faults(|f| matches!(f, Fault::Busy(MemberRole::Primary(_), _))) > 10);
         assert!(count_faults(|f| *f == Fault::Restart) > 0);
-        for pair in rounds.windows(2) {
-            let last = pair[1].faults.iter().rev().find_map(|(_, f)| match f {
-                Fault::Resize(size) => Some(*size),
-                _ => None,
-            });
-            assert_eq!(pair[1].size, last.unwrap_or(pair[0].size));
-        }
     }
 }

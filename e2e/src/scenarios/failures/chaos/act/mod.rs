@@ -13,11 +13,13 @@ use anyhow::{Context as _, Result, ensure};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
 use kube::{Api, ResourceExt};
+use nix::sys::signal::Signal;
 use sandbox::Sandbox;
 use serde_json::json;
 
 use super::schedule::{Fault, MemberRole, Round, Size};
 use super::survivable::{keeps_a_copy_of_every_shard, partition_lacks_majority};
+use crate::harness::backup_storage::BackupStorage;
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::{self, FaultGuard};
 use crate::harness::operator::operator_install;
@@ -40,6 +42,7 @@ pub(crate) struct FaultInjector<'a> {
     context: &'a TestContext,
     sandbox: &'a Sandbox,
     cluster: &'a Cluster,
+    storage: &'a BackupStorage,
     workers: Vec<String>,
     /// The number of rolling restarts so far, which serves as a unique `restartedAt` value.
     restarts: u64,
@@ -84,10 +87,11 @@ impl<'a> FaultInjector<'a> {
         context: &'a TestContext,
         sandbox: &'a Sandbox,
         cluster: &'a Cluster,
+        storage: &'a BackupStorage,
     ) -> Result<Self> {
         let mut workers = context.workers().await?;
         workers.sort();
-        Ok(Self { context, sandbox, cluster, workers, restarts: 0 })
+        Ok(Self { context, sandbox, cluster, storage, workers, restarts: 0 })
     }
 
     /// Returns the number of workers.
@@ -95,16 +99,16 @@ impl<'a> FaultInjector<'a> {
         self.workers.len()
     }
 
-    /// Runs one round: injects its faults, then repairs everything.
+    /// Runs one round: injects its faults, then repairs everything. Returns how many were not skipped.
     ///
     /// # Errors
     /// If a fault cannot be injected or repaired.
-    pub(crate) async fn run_round(&mut self, round: &Round) -> Result<()> {
-        let mut state = RoundState::default();
+    pub(crate) async fn run_round(&mut self, round: &Round) -> Result<usize> {
+        let (mut state, mut injected) = (RoundState::default(), 0);
         for (delay, fault) in &round.faults {
             self.sleep_and_repair(*delay, &mut state).await?;
             match self.inject(*fault, &mut state).await {
-                Ok(None) => {}
+                Ok(None) => injected += 1,
                 Ok(Some(why)) => self.context.say(format_args!("skipped: {fault}: {why}")),
                 // The member disappeared between the lookup and the fault.
                 Err(why) if fault.targets_pod() => {
@@ -116,7 +120,8 @@ impl<'a> FaultInjector<'a> {
         while let Some(until) = state.active_faults.iter().map(|active| active.until).max() {
             self.sleep_and_repair(until.saturating_duration_since(Instant::now()), &mut state).await?;
         }
-        self.wait_for_workers().await
+        self.wait_for_workers().await?;
+        Ok(injected)
     }
 
     /// Sleeps for `time`, repairing faults as they expire.
@@ -201,6 +206,13 @@ impl<'a> FaultInjector<'a> {
                     time,
                     Remedy::Api(fault_guard::suspend_component(self.sandbox, "kube-apiserver")?),
                 );
+            }
+            Fault::KillJournal => {
+                let journal = fault_guard::running_journal(self.sandbox, self.cluster).await?;
+                self.sandbox.signal_running(&journal, Signal::SIGKILL)?;
+            }
+            Fault::HangBucket(time) => {
+                state.add_fault(time, Remedy::Machine(fault_guard::suspend_bucket(self.storage)?));
             }
             Fault::Resize(Size { shards, replicas }) => {
                 self.change(json!({ "shards": shards, "replicas": replicas })).await?;
