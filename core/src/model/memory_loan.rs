@@ -108,7 +108,9 @@ pub enum LoanStage {
     Shrinking,
     /// Only the record is left.
     Repaid,
-    /// Someone else has resized the Pod, and that limit stands.
+    /// Someone else has set the limit, but the memory request still includes the loan.
+    RequestOwed,
+    /// Someone else has resized the Pod, and that size stands.
     Superseded,
 }
 
@@ -119,6 +121,9 @@ pub enum LoanWrite {
     Record(Loan),
     /// Resizes the `server` container.
     Resize(MemorySize),
+    /// Lowers only the memory request of the `server` container, to this many bytes. If admission prevents that,
+    /// as a `LimitRange` can, the limit needs the larger request, and the record is removed instead.
+    LowerRequest(u64),
     /// Removes the record.
     Forget,
 }
@@ -129,6 +134,7 @@ impl fmt::Display for LoanWrite {
         match self {
             Self::Record(loan) => write!(f, "{:?} loan of {} MiB", loan.state, loan.bytes >> 20),
             Self::Resize(size) => write!(f, "resize to {} MiB", size.limit >> 20),
+            Self::LowerRequest(bytes) => write!(f, "lower the request to {} MiB", bytes >> 20),
             Self::Forget => write!(f, "remove the record"),
         }
     }

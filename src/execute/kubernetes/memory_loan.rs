@@ -21,6 +21,25 @@ impl Executor<'_> {
             LoanWrite::Record(loan) => self.record_loan(pod, &live, Some(loan)).await,
             LoanWrite::Forget => self.record_loan(pod, &live, None).await,
             LoanWrite::Resize(size) => self.resize_for_loan(pod, &live, size).await,
+            LoanWrite::LowerRequest(bytes) => self.lower_request(pod, &live, bytes).await,
+        }
+    }
+
+    /// Lowers the Pod's memory request. If admission does not allow that, the request stands and the loan ends.
+    async fn lower_request(&self, pod: &PodRef, live: &Pod, request: u64) -> kube::Result<Outcome> {
+        let Some(before) = pod_resources(live).requested.memory() else { return Ok(stale_outcome(pod)) };
+        let resources = Resources::default().with_memory(MemorySize { request, ..before });
+        match self.request_resize(live, &resources).await? {
+            ResizeReply::Conflict => Ok(stale_outcome(pod)),
+            ResizeReply::Accepted(resized) if pod_resources(&resized).requested.memory() == Some(before) => {
+                tracing::info!(pod = %pod.name, "an admission webhook keeps the larger memory request");
+                self.record_loan(pod, &resized, None).await
+            }
+            ResizeReply::Accepted(_) => Ok(Outcome::Done),
+            ResizeReply::Rejected(why) => {
+                tracing::info!(pod = %pod.name, why, "cannot lower the memory request");
+                self.record_loan(pod, live, None).await
+            }
         }
     }
 

@@ -24,6 +24,7 @@ pub(crate) fn settle_loans(v: &ClusterView<'_>) -> Plan {
             LoanStage::Owed => shrink(v, member, loan),
             LoanStage::Shrinking => None,
             LoanStage::Repaid => (!delays_next_loan(v, member, loan)).then(|| forget(member)),
+            LoanStage::RequestOwed => return_request(v, member, loan),
             LoanStage::Superseded => (!may_concern_backup(v, member)).then(|| forget(member)),
         };
         plan.steps.extend(step);
@@ -71,6 +72,15 @@ fn shrink(v: &ClusterView<'_>, m: &Member<'_>, loan: Loan) -> Option<Proposal> {
         && !is_sized_for_undone_resize(v, m);
     let size = loan.repayment(&m.pod.resources.requested);
     (was_never_applied || is_unused).then(|| return_step(m, LoanWrite::Resize(size), "its loan has ended"))
+}
+
+/// Returns the borrowed part of the request once no fork needs the worker to reserve it.
+fn return_request(v: &ClusterView<'_>, m: &Member<'_>, loan: Loan) -> Option<Proposal> {
+    let node = m.node()?;
+    if may_be_forked(v, m, node) || is_held_by_backup(v, node) {
+        return None;
+    }
+    Some(return_step(m, LoanWrite::LowerRequest(loan.own.request), "someone else has set its limit"))
 }
 
 /// Whether the loan undoes a resize, and something still counts on the larger limit. Unlike borrowed memory, that

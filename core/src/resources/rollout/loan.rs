@@ -31,9 +31,12 @@ impl PodResources {
         let loan = self.loan?;
         let (requested, applied) = (self.requested_limit(), self.applied_limit());
         let is_open = loan.state == LoanState::Open;
+        let request = self.requested.memory().map(|size| size.request);
+        let has_grown_request = loan.bytes > 0 && request == Some(loan.grown().request);
         let stage = if requested == Some(loan.own.limit) {
             match (is_open, applied > requested) {
                 (true, _) => LoanStage::Recorded,
+                (false, _) if has_grown_request => LoanStage::RequestOwed,
                 (false, true) => LoanStage::Shrinking,
                 (false, false) => LoanStage::Repaid,
             }
@@ -43,6 +46,8 @@ impl PodResources {
                 (true, false) => LoanStage::Growing,
                 (false, _) => LoanStage::Owed,
             }
+        } else if has_grown_request {
+            LoanStage::RequestOwed
         } else {
             LoanStage::Superseded
         };
@@ -107,6 +112,21 @@ impl Loan {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn grown_request_is_owed_under_any_foreign_limit() {
+        let stage = |bytes, limit, request| {
+            let own = MemorySize { limit: 1000, request: 400 };
+            let loan = Some(Loan { own, bytes, state: LoanState::Withdrawn, since: Moment(0) });
+            let requested = Resources::default().with_memory(MemorySize { limit, request });
+            PodResources { requested, loan, ..PodResources::default() }.loan_stage().unwrap().1
+        };
+        for limit in [950, 1000, 1200, 2000] {
+            assert_eq!(stage(500, limit, 900), LoanStage::RequestOwed, "{limit}");
+        }
+        assert_eq!([400, 700].map(|request| stage(500, 2000, request)), [LoanStage::Superseded; 2]);
+        assert_eq!([500, 0].map(|bytes| stage(bytes, 1000, 400)), [LoanStage::Repaid; 2]);
+    }
 
     #[test]
     fn repayment_keeps_foreign_request() {

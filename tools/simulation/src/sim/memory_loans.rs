@@ -1,7 +1,7 @@
 //! Simulates the writes for a memory loan, and checks that nothing but a fork relies on borrowed memory.
 
 use valkey_cluster_operator::model::memory_budget::MemoryBudget;
-use valkey_cluster_operator::model::memory_loan::{LoanState, LoanWrite};
+use valkey_cluster_operator::model::memory_loan::{LoanState, LoanWrite, MemorySize};
 use valkey_cluster_operator::model::{Pod, PodRef, Snapshot};
 
 use crate::sim::kubernetes::ResizeOutcome;
@@ -34,6 +34,10 @@ impl World {
                     (Some(loan), live.memory_limit.min(Some(loan.own.limit)));
             }
             (LoanWrite::Forget, _) => resources.loan = None,
+            (LoanWrite::LowerRequest(request), _) => {
+                let size = resources.requested.memory().ok_or("it has no memory limit")?;
+                resources.requested = resources.requested.with_memory(MemorySize { request, ..size });
+            }
             (LoanWrite::Resize(_), Some(loan)) if is_rejected => {
                 resources.loan = Some(loan.entering(LoanState::Withdrawn, snapshot.now));
             }

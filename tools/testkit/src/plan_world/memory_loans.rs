@@ -53,6 +53,10 @@ pub(super) fn apply_loan(s: &mut Snapshot, member: &str, words: &[&str]) -> Pars
             ("withdrawn", "") => loan.state = LoanState::Withdrawn,
             ("age", ms) => loan.since = Moment(NOW - parse::<i64>(ms)?),
             ("requested", mib) => pod.requested = resources(parse(mib)?),
+            ("limit", mib) => {
+                let request = pod.requested.memory().ok_or("no memory limit")?.request;
+                pod.requested = pod.requested.with_memory(MemorySize { request, ..size(parse(mib)?) });
+            }
             ("applied", mib) => pod.applied = Some(resources(parse(mib)?)),
             ("infeasible", "") => {
                 pod.condition = Some(ResizeCondition { is_infeasible: true, message: String::new() });

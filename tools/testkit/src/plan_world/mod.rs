@@ -29,7 +29,7 @@
 //! worker w1 old                  # The kubelet cannot shrink Pods.
 //! borrowing 100                  # All members are full 1Gi nodes, and may borrow this percentage.
 //! loan 0-0 closed age=500        # The Pod has a loan of 700 MiB. Also: withdrawn, infeasible, requested=<MiB>,
-//!                                # applied=<MiB>.
+//!                                # limit=<MiB> (which keeps the request), applied=<MiB>.
 //! unpodded 1-0                   # The Pod object is gone, but its node still responds.
 //! ```
 //!
