@@ -1,13 +1,17 @@
 //! Tests workloads that fragment the memory of a primary and its replica alike, without exceeding `maxmemory`.
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::ops::Range;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use ledger::resp::Reply;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use serde_json::Value;
+use tokio::time::sleep;
+use valkey_cluster_operator::valkey::protocol::Info;
 
 use super::rows::Usage;
 use super::trial::{Allocator, CaseRun, spec_with_memory_limit, with_policy};
@@ -30,6 +34,8 @@ const READ_RATE: u32 = 800_000;
 pub(crate) const MEMORY_LIMIT: &str = "256Mi";
 /// The number of 1,000-byte values that take the place of the small ones.
 const LARGER_VALUES: usize = 110_000;
+/// The interval for reading `maxmemory`. The operator changes it once per pass, and passes are at least 30 ms apart.
+const MAXMEMORY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A full node's values grow from 200 to 1,000 bytes, while a random quarter of the small ones remains.
 pub(super) async fn growing_values(trial: &CaseRun<'_>, usage: Usage, allocator: Allocator) -> Result<()> {
@@ -47,15 +53,37 @@ pub(super) async fn growing_values(trial: &CaseRun<'_>, usage: Usage, allocator:
         delete_most_small_values(&mut client, small_keys).await?;
     }
     let (before, began) = (count_keys(&cluster).await?, Instant::now());
-    let accepted = write_larger_values(&mut client).await?;
-    trial.record_measurement(format_args!("{accepted} values in {:.1} s", began.elapsed().as_secs_f64()));
-    ensure_recovers(trial, &cluster, &pods, allocator).await?;
+    let [usual] = Server::primary(&cluster, 0).await?.info(["maxmemory"]).await?;
+    let mut lowest = usual;
+    let write_and_recover = async {
+        let accepted = write_larger_values(&mut client).await?;
+        trial.record_measurement(format_args!("{accepted} values in {:.1} s", began.elapsed().as_secs_f64()));
+        ensure_recovers(trial, &cluster, &pods, allocator).await.map(|()| accepted)
+    };
+    let accepted = tokio::select! {
+        accepted = write_and_recover => accepted?,
+        Err(error) = track_lowest_maxmemory(&cluster, &mut lowest) => return Err(error),
+    };
     let keys = count_keys(&cluster).await?;
     let accepted = i64::try_from(accepted)?;
-    // A cache may have had only a quarter of its `maxmemory`.
-    let expected = if usage == Usage::Cache { accepted / 4 } else { before + accepted };
+    // All new keys fit into the usual `maxmemory`, so a cache may lose them only as far as that was lowered.
+    let kept_percent = i64::try_from(lowest * 100 / usual)?;
+    let expected = if usage == Usage::Cache { accepted * kept_percent / 100 } else { before + accepted };
+    trial.record_measurement(format_args!("{keys} keys, at least {kept_percent} % of maxmemory"));
     ensure!(keys >= expected, "expected at least {expected} keys, found {keys}");
     Ok(())
+}
+
+/// Records the lowest `maxmemory` of the primary, in bytes, until it is cancelled.
+async fn track_lowest_maxmemory(cluster: &Cluster, lowest: &mut u64) -> Result<Infallible> {
+    let mut client = PacedClient::new(cluster, 1);
+    loop {
+        // A former primary redirects the command with a key, so the client follows failovers.
+        let replies = client.send(&[argv(&["EXISTS", "any"]), argv(&["INFO", "memory"])]).await?;
+        let info = Info::parse(replies.last().and_then(Reply::text).context("the INFO reply is not text")?)?;
+        *lowest = info.number::<u64>("maxmemory")?.min(*lowest);
+        sleep(MAXMEMORY_INTERVAL).await;
+    }
 }
 
 /// Most keys of a 1Gi cache expire, and larger values follow.
