@@ -31,7 +31,7 @@ impl LoadRatios {
         let mean = facts.load.mean(facts.owners.len());
         let ratio = |load| u32::try_from(mul_div(1000, load, mean)).unwrap_or(u32::MAX);
         let hottest_slot = (0..SLOTS).rev().max_by_key(|slot| weights.of(*slot))?;
-        let shards = weights.by_shard(&facts.owners).into_iter().map(|(shard, load)| (shard, ratio(load)));
+        let shards = facts.load.by_shard(&facts.owners).into_iter().map(|(shard, load)| (shard, ratio(load)));
         Some(Self { shards: shards.collect(), hottest_slot, hottest_ratio: ratio(weights.of(hottest_slot)) })
     }
 }

@@ -60,7 +60,7 @@ pub fn render_moving_slots(cluster: &ValkeyCluster, style: &Style) -> Option<Vec
 /// that triggers rebalancing.
 fn shard_rows(facts: &LoadFacts) -> Vec<Vec<Cell>> {
     let row = |(shard, slots): (&Shard, &Slots)| {
-        let load = facts.load.weights.sum(slots);
+        let load = facts.load.of_shard(slots);
         let tone =
             if is_above_tolerance(facts, load) && load >= facts.floor { Tone::Bad } else { Tone::Plain };
         vec![
@@ -222,7 +222,7 @@ fn describe_move(SlotMove { from, to, slots }: &SlotMove) -> String {
 
 /// Describes a shard's load as a percentage of the mean.
 fn describe_excess(facts: &LoadFacts, shard: Shard) -> String {
-    let load = facts.owners.get(&shard).map_or(0, |slots| facts.load.weights.sum(slots));
+    let load = facts.owners.get(&shard).map_or(0, |slots| facts.load.of_shard(slots));
     format!("the {} of shard {shard} is {} of the mean", facts.load.by, format_share(facts, load))
 }
 

@@ -74,6 +74,7 @@ fn facts(cluster: &ValkeyCluster, hot: &[(u16, u64)]) -> LoadFacts {
         by: settings.by,
         looks: vec![weights.by_shard(&owners); SAMPLES_PER_WINDOW],
         weights,
+        overhead: 0,
         bytes: per_slot(64 << 10, |_| 20 << 20),
         keys: per_slot(60, |_| 20_000),
         owners: owners.clone(),

@@ -154,7 +154,7 @@ fn sticky_remedy(
 /// Returns the shards that exceeded the tolerance in at least one sample and have nearly as much load as the
 /// busiest one.
 fn busiest_shards(facts: &LoadFacts) -> Vec<Shard> {
-    let loads = facts.load.weights.by_shard(&facts.owners);
+    let loads = facts.load.by_shard(&facts.owners);
     let threshold = mul_div(loads.values().copied().max().unwrap_or(0), SIMILAR_PERCENT, 100);
     let is_above = |shard: &Shard| facts.load.samples_above(*shard, facts.settings.tolerance_percent) > 0;
     loads

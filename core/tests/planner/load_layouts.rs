@@ -77,7 +77,7 @@ fn facts(owners: Layout, weights: PerSlot) -> LoadFacts {
     let (bytes, keys) = (PerSlot::default(), PerSlot::default());
     LoadFacts {
         settings: BalanceSettings { by, is_automatic: true, tolerance_percent: 25, window_ms: 300_000 },
-        load: Load { by, weights, bytes, keys, owners: owners.clone(), looks: samples },
+        load: Load { by, weights, overhead: 0, bytes, keys, owners: owners.clone(), looks: samples },
         room: owners.keys().map(|shard| (*shard, u64::MAX)).collect(),
         room_of_new_shard: u64::MAX,
         floor: 0,

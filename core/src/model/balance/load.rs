@@ -81,6 +81,9 @@ pub struct Load {
     pub by: Measure,
     /// Each slot's *weight*: its mean load over the window.
     pub weights: PerSlot,
+    /// The load that each shard has in addition to its slots' weights. Only `CPU` has any.
+    #[serde(default)]
+    pub overhead: u64,
     /// The estimated size of each slot, in bytes.
     pub bytes: PerSlot,
     /// The number of keys in each slot.
@@ -95,12 +98,23 @@ pub struct Load {
 impl Load {
     /// Returns the load per shard if it were spread evenly over `shards` shards.
     pub fn mean(&self, shards: usize) -> u64 {
-        self.weights.sum(&Slots::all()) / u64::try_from(shards.max(1)).unwrap_or(u64::MAX)
+        let weight = self.weights.sum(&Slots::all()) / u64::try_from(shards.max(1)).unwrap_or(u64::MAX);
+        weight.saturating_add(self.overhead)
+    }
+
+    /// Returns the load of a shard that owns these slots.
+    pub fn of_shard(&self, slots: &Slots) -> u64 {
+        self.weights.sum(slots).saturating_add(self.overhead)
+    }
+
+    /// Returns the load of each shard in this layout.
+    pub fn by_shard(&self, layout: &Layout) -> BTreeMap<Shard, u64> {
+        layout.iter().map(|(shard, slots)| (*shard, self.of_shard(slots))).collect()
     }
 
     /// Returns the shard with the highest load in this layout, and that load.
     pub fn busiest(&self, layout: &Layout) -> Option<(Shard, u64)> {
-        self.weights.by_shard(layout).into_iter().rev().max_by_key(|(_, load)| *load)
+        self.by_shard(layout).into_iter().rev().max_by_key(|(_, load)| *load)
     }
 
     /// Counts the samples in which the shard exceeded the mean by more than `tolerance_percent`.

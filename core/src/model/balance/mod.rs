@@ -7,6 +7,7 @@
 
 mod facts;
 mod load;
+mod overhead;
 mod record;
 mod settings;
 mod sizes;

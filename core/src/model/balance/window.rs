@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::load::{Load, PerSlot, mul_div};
+use super::overhead::{CpuUse, fixed_overhead};
 use super::record::{Layout, covers_all_slots_once};
 use super::settings::{BalanceSettings, Measure, SAMPLES_PER_WINDOW};
 use crate::model::ids::{Moment, NodeId, Shard};
@@ -72,13 +73,27 @@ impl Reading {
 /// A load sample: one reading from each primary.
 pub type LoadSample = BTreeMap<Shard, Reading>;
 
+/// The load between two consecutive samples, as in [`Load`].
+#[derive(Clone, Debug)]
+struct Interval {
+    weights: PerSlot,
+    overhead: u64,
+}
+
+impl Interval {
+    fn by_shard(&self, layout: &Layout) -> BTreeMap<Shard, u64> {
+        let load = |slots| self.weights.sum(slots).saturating_add(self.overhead);
+        layout.iter().map(|(shard, slots)| (*shard, load(slots))).collect()
+    }
+}
+
 /// A sliding window of a cluster's load samples.
 #[derive(Clone, Debug)]
 pub struct LoadWindow {
     by: Measure,
     last: Option<LoadSample>,
-    /// The weights for each interval between consecutive samples, oldest first.
-    intervals: VecDeque<PerSlot>,
+    /// The intervals, oldest first.
+    intervals: VecDeque<Interval>,
     /// When keys were last sampled, and each slot's mean key size in bytes.
     key_sizes: Option<(Moment, PerSlot)>,
     load: Option<Arc<Load>>,
@@ -130,17 +145,18 @@ impl LoadWindow {
         let unsampled = PerSlot::default();
         let key_sizes = self.key_sizes.as_ref().map_or(&unsampled, |(_, sizes)| sizes);
         let bytes: PerSlot = now.values().flat_map(|reading| reading.slot_bytes(key_sizes)).collect();
-        let Some(weights) = self.weights_between(before, now, &bytes) else { return self.restart() };
+        let Some(interval) = self.interval_between(before, now, &bytes) else { return self.restart() };
         let owners = sample_layout(now);
         let keys = now.values().flat_map(|reading| &reading.slots).map(|s| (s.slot, s.keys)).collect();
         if self.intervals.len() == SAMPLES_PER_WINDOW {
             self.intervals.pop_front();
         }
-        self.intervals.push_back(weights);
-        let samples = self.intervals.iter().map(|weights| weights.by_shard(&owners)).collect();
+        self.intervals.push_back(interval);
+        let samples = self.intervals.iter().map(|interval| interval.by_shard(&owners)).collect();
         self.load = Some(Arc::new(Load {
             by: self.by,
-            weights: self.mean_weights(),
+            weights: (0..SLOTS).map(|slot| (slot, self.mean(|interval| interval.weights.of(slot)))).collect(),
+            overhead: self.mean(|interval| interval.overhead),
             bytes,
             keys,
             owners,
@@ -156,43 +172,71 @@ impl LoadWindow {
         }
     }
 
-    fn mean_weights(&self) -> PerSlot {
+    /// Returns the mean of a value over the window.
+    fn mean(&self, value: impl Fn(&Interval) -> u64) -> u64 {
         let count = u64::try_from(self.intervals.len()).unwrap_or(u64::MAX);
-        let sum = |slot| self.intervals.iter().map(|weights| weights.of(slot)).fold(0, u64::saturating_add);
-        (0..SLOTS).map(|slot| (slot, mul_div(sum(slot), 1, count))).collect()
+        mul_div(self.intervals.iter().map(value).fold(0, u64::saturating_add), 1, count)
     }
 
-    /// Returns the weights between two samples, or `None` if the samples are not comparable.
-    fn weights_between(&self, before: &LoadSample, now: &LoadSample, bytes: &PerSlot) -> Option<PerSlot> {
+    /// Returns the load between two samples, or `None` if the samples are not comparable.
+    fn interval_between(&self, before: &LoadSample, now: &LoadSample, bytes: &PerSlot) -> Option<Interval> {
         if sample_layout(before) != sample_layout(now) {
             return None;
         }
-        let shard_weights = |(before, now): (&Reading, &Reading)| {
-            let elapsed_us =
-                now.at_us.checked_sub(before.at_us).filter(|us| *us > 0 && before.node == now.node)?;
-            match self.by {
-                Measure::Memory => Some(now.slots.iter().map(|s| (s.slot, bytes.of(s.slot))).collect()),
-                Measure::Traffic => {
-                    let per_second = |(slot, bytes)| (slot, mul_div(bytes, 1_000_000, elapsed_us));
-                    Some(
-                        counter_deltas(before, now, |s| s.network_bytes)?
-                            .into_iter()
-                            .map(per_second)
-                            .collect(),
-                    )
-                }
-                // The per-slot CPU counters exclude I/O, which accounts for up to 95% of the time, so they cannot
-                // be compared across shards. Use them only to split the node's busy time among its slots.
-                Measure::Cpu => {
-                    let busy = mul_div(now.busy_us?.checked_sub(before.busy_us?)?, 1_000_000_000, elapsed_us);
-                    Some(apportion(busy, command_times(before, now)?))
-                }
-            }
-        };
-        let shards: Option<Vec<Vec<(u16, u64)>>> =
-            before.values().zip(now.values()).map(shard_weights).collect();
-        Some(shards?.into_iter().flatten().collect())
+        let periods = before.values().zip(now.values()).map(|(before, now)| Period::between(before, now));
+        let periods: Vec<Period<'_>> = periods.collect::<Option<_>>()?;
+        match self.by {
+            Measure::Memory => Some(Interval { weights: bytes.clone(), overhead: 0 }),
+            Measure::Traffic => traffic_load(&periods),
+            Measure::Cpu => cpu_load(&periods),
+        }
     }
+}
+
+/// Two consecutive readings of the same node.
+struct Period<'a> {
+    before: &'a Reading,
+    now: &'a Reading,
+    elapsed_us: u64,
+}
+
+impl<'a> Period<'a> {
+    /// Returns `None` if the node has changed, or its clock has not advanced.
+    fn between(before: &'a Reading, now: &'a Reading) -> Option<Self> {
+        let elapsed_us = now.at_us.checked_sub(before.at_us)?;
+        (elapsed_us > 0 && before.node == now.node).then_some(Self { before, now, elapsed_us })
+    }
+}
+
+/// Returns each slot's traffic, in bytes per second.
+fn traffic_load(periods: &[Period<'_>]) -> Option<Interval> {
+    let mut weights = PerSlot::default();
+    for Period { before, now, elapsed_us } in periods {
+        let per_second = |(slot, bytes)| (slot, mul_div(bytes, 1_000_000, *elapsed_us));
+        weights.extend(counter_deltas(before, now, |s| s.network_bytes)?.into_iter().map(per_second));
+    }
+    Some(Interval { weights, overhead: 0 })
+}
+
+/// Returns the CPU time of each slot and the fixed overhead, in nanoseconds per second.
+///
+/// The per-slot CPU counters exclude I/O, which accounts for up to 95% of the time, so they cannot be compared across
+/// shards. They only split the rest of a node's busy time among its slots.
+fn cpu_load(periods: &[Period<'_>]) -> Option<Interval> {
+    let (mut primaries, mut slot_times) = (Vec::new(), Vec::new());
+    for Period { before, now, elapsed_us } in periods {
+        let per_second = |us| mul_div(us, 1_000_000_000, *elapsed_us);
+        let times = command_times(before, now)?;
+        primaries.push(CpuUse {
+            busy: per_second(now.busy_us?.checked_sub(before.busy_us?)?),
+            commands: per_second(times.iter().map(|(_, us)| *us).fold(0, u64::saturating_add)),
+        });
+        slot_times.push(times);
+    }
+    let overhead = fixed_overhead(&primaries);
+    let slot_weights =
+        |(primary, times): (&CpuUse, _)| apportion(primary.busy.saturating_sub(overhead), times);
+    Some(Interval { weights: primaries.iter().zip(slot_times).flat_map(slot_weights).collect(), overhead })
 }
 
 fn sample_layout(sample: &LoadSample) -> Layout {

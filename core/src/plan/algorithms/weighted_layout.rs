@@ -39,7 +39,7 @@ pub(super) fn even_out_load(facts: &LoadFacts, draft: &DraftLayout) -> DraftLayo
     let mut shifter = LoadShifter::new(facts, draft);
     shifter.return_isolated_slots();
     let heaviest = (0..SLOTS).map(|slot| facts.load.weights.of(slot)).max().unwrap_or(0);
-    let goal = percent_of(shifter.mean.max(heaviest), GOAL_PERCENT);
+    let goal = percent_of(shifter.mean.max(heaviest.saturating_add(facts.load.overhead)), GOAL_PERCENT);
     let mut exhausted = BTreeSet::new();
     while let Some((load, from)) = shifter.busiest_except(&exhausted).filter(|(load, _)| *load > goal) {
         // Prefer a run that keeps the target within the goal, or the target would have to shed slots in
@@ -89,7 +89,7 @@ impl<'f> LoadShifter<'f> {
         let state = |(shard, slots): (&Shard, &Slots)| {
             let (heavy, light): (Vec<u16>, Vec<u16>) = slots.iter().partition(is_heavy);
             let state = ShardState {
-                load: load.weights.sum(slots),
+                load: load.of_shard(slots),
                 room: draft.room.get(shard).copied().unwrap_or(0),
                 slots: slots.len().into(),
                 heavy: heavy.into_iter().map(|slot| (load.weights.of(slot), slot)).collect(),
@@ -105,7 +105,7 @@ impl<'f> LoadShifter<'f> {
             }
         }
         let by_load = states.iter().map(|(shard, state)| ((state.load, *shard), state.room)).collect();
-        Self { facts, mean, total: load.mean(1), owners, states, by_load }
+        Self { facts, mean, total: load.weights.sum(&Slots::all()), owners, states, by_load }
     }
 
     /// Moves each isolated light slot back to the shard that owns both its neighbours. Such a slot was moved

@@ -24,10 +24,9 @@ const COLD_SLOT_STRIDE: u16 = 32;
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Size of each value, in bytes.
 const VALUE_BYTES: usize = 30_000;
-/// A script that takes about 1 ms, so that it outweighs a node's fixed cost per pipeline, which belongs to no slot.
-/// The shebang makes Valkey attribute its CPU time to the key's slot.
+/// A script that takes about 0.2 ms. The shebang makes Valkey attribute its CPU time to the key's slot.
 const SCRIPT: &str =
-    "#!lua\nlocal x = 0; for i = 1, 100000 do x = x + i end; return redis.call('INCR', KEYS[1])";
+    "#!lua\nlocal x = 0; for i = 1, 20000 do x = x + i end; return redis.call('INCR', KEYS[1])";
 
 /// What each request does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -50,8 +50,15 @@ pub(super) fn apply_load(s: &mut Snapshot, kind: &str, words: &[&str]) -> ParseR
     }
     let (by, owners) = (s.desired.balance.ok_or("load requires spec.balance")?.by, owners(s));
     let none = PerSlot::default;
-    let empty =
-        || Load { by, weights: none(), bytes: none(), keys: none(), owners: Layout::new(), looks: vec![] };
+    let empty = || Load {
+        by,
+        weights: none(),
+        overhead: 0,
+        bytes: none(),
+        keys: none(),
+        owners: Layout::new(),
+        looks: vec![],
+    };
     let load = Arc::make_mut(s.valkey.load.latest.get_or_insert_with(|| Arc::new(empty())));
     match (kind, words) {
         ("weights", _) => {

@@ -60,10 +60,13 @@ fn splits_cpu_time_by_slot_counters() {
     reading(&mut busy, 0).busy_us = Some(8_000_000);
     reading(&mut busy, 0).slots[1].cpu_us = Some(30);
     reading(&mut busy, 0).slots[2].cpu_us = Some(10);
-    // The second shard is busy, but none of its slots has run a command.
-    reading(&mut busy, 1).busy_us = Some(81_920);
+    // None of the second shard's slots has run a command, so all its time is overhead.
+    reading(&mut busy, 1).busy_us = Some(400_000);
     let load = window_after(Measure::Cpu, [idle(0), busy]).load().unwrap();
-    assert_eq!([0, 1, 2, 9000].map(|slot| load.weights.of(slot)), [0, 600_000_000, 200_000_000, 1000]);
+    assert_eq!([0, 1, 2, 9000].map(|slot| load.weights.of(slot)), [0, 570_000_000, 190_000_000, 0]);
+    let shards = [(Shard(0), 800_000_000), (Shard(1), 40_000_000)].into();
+    assert_eq!((load.overhead, load.mean(2)), (40_000_000, 420_000_000));
+    assert_eq!([&load.by_shard(&load.owners), &load.looks[0]], [&shards; 2]);
 }
 
 #[test]
