@@ -113,7 +113,7 @@ impl Executor<'_> {
                         return outcome;
                     }
                 }
-                if let NodeStep::HandOver { on, from } = node_step
+                if let NodeStep::HandOver { on, from, .. } = node_step
                     && self.snapshot.desired.access.has_standalone_clients
                     && let Err(error) = Box::pin(self.lock_out_clients(nodes, on, from)).await
                 {

@@ -291,7 +291,7 @@ impl ObservationHistory {
         }
         let (on, dead) = match step {
             Step::Node(NodeStep::ForceFailover { on, dead, .. }) => (on, Some(dead.clone())),
-            Step::Node(NodeStep::HandOver { on, from }) => {
+            Step::Node(NodeStep::HandOver { on, from, .. }) => {
                 self.clients.activity.remove(&from.node);
                 (on, None)
             }
@@ -404,7 +404,7 @@ mod tests {
             node: NodeId::new(n),
             ip: IpAddr::from([10, 0, 0, 1]),
         };
-        let step = Step::Node(NodeStep::HandOver { on: target("a"), from: target("b") });
+        let step = Step::Node(NodeStep::HandOver { on: target("a"), from: target("b"), detach: Vec::new() });
         let failovers_after = |outcome: Outcome| {
             let mut observations = ObservationHistory::default();
             observations.record_outcome(&step, &outcome, Moment(0));

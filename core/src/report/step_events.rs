@@ -200,7 +200,7 @@ fn event_for_node_step(step: &NodeStep, proposal: &Proposal) -> Option<StepEvent
         NodeStep::RemoveUser { on, user } => {
             (5, event_reason::USERS_REMOVED, "Removed users:", format!("{user} ({})", on.pod))
         }
-        NodeStep::HandOver { on, from } => {
+        NodeStep::HandOver { on, from, .. } => {
             let subject = format!("{} to {}", from.pod, noted(on));
             (5, event_reason::HAND_OVER_STARTED, "Planned failover:", subject)
         }

@@ -304,6 +304,12 @@ pub fn check_mark_stale(
     }
 }
 
+/// Checks that a node may be detached from the new `primary` after a planned failover. If it still owned slots, its
+/// stale mark would be reported as a loss.
+pub fn check_detach(facts: &NodeFacts, primary: &NodeId) -> Result<(), String> {
+    if facts.is_replica_of(primary) { Ok(()) } else { Err(format!("it does not replicate from {primary}")) }
+}
+
 /// Checks that a node whose Pod is gone may be shut down: it has this ID and is not a working primary. A node
 /// that owns slots and reaches one of its replicas may have just been promoted. A replaced primary may still
 /// claim its slots, but reaches no replica.

@@ -37,8 +37,8 @@ impl ValkeyExecutor {
     }
 
     /// Starts a planned failover from the primary `from` to the replica `on`, if fresh state from both nodes
-    /// confirms that the replica can take over.
-    pub(super) async fn hand_over(&self, on: &Target, from: &Target) -> NodeResult {
+    /// confirms that the replica can take over. The members in `detach` then stop replicating.
+    pub(super) async fn hand_over(&self, on: &Target, from: &Target, detach: &[Target]) -> NodeResult {
         let (replica, facts) = self.facts(on).await?;
         let (primary, primary_facts) = self.facts(from).await?;
         guard::check_hand_over(&facts, &primary_facts).map_err(|why| stale_error(on, &why))?;
@@ -56,7 +56,8 @@ impl ValkeyExecutor {
         let suspended_fork_guard = self.guards.suspend(&from.uid).await;
         // A size of 0 means that the primary did not report one.
         let has_small_backlog = (1..DEFAULT_BACKLOG).contains(&info.count("repl_backlog_size"));
-        let pauses_writes = suspended_fork_guard.is_some() || has_small_backlog || needs_replicas;
+        let pauses_writes =
+            suspended_fork_guard.is_some() || has_small_backlog || needs_replicas || !detach.is_empty();
         if pauses_writes {
             pause::pause_writes(primary.as_ref(), WRITE_PAUSE_MS)
                 .await
@@ -71,6 +72,9 @@ impl ValkeyExecutor {
         if pauses_writes {
             let replica_count = info.replication().map_or(1, |before| before.online_replicas().len());
             let has_taken_over = result.is_ok() && wait_for_replicas(replica.as_ref(), replica_count).await;
+            if has_taken_over {
+                self.detach_replicas(detach, on).await;
+            }
             // If the replica has not taken over, the old primary's fork may still be running. Its fork guard,
             // if it has one, then decides when to lift the pause.
             if has_taken_over || suspended_fork_guard.is_none() {
@@ -221,8 +225,11 @@ mod tests {
             interrupt: Arc::new(|| false),
             large_key_limit: Duration::MAX,
         });
-        let step =
-            NodeStep::HandOver { on: target(&b, replica_server.addr), from: target(&a, primary_server.addr) };
+        let step = NodeStep::HandOver {
+            on: target(&b, replica_server.addr),
+            from: target(&a, primary_server.addr),
+            detach: Vec::new(),
+        };
         let outcome = executor.run(&step).await;
         assert!(!primary_got_failover.load(Relaxed));
         (outcome, got_failover.load(Relaxed))

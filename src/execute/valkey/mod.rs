@@ -196,7 +196,7 @@ impl ValkeyExecutor {
             NodeStep::ClaimImportedSlots { on, from, at, slots } => {
                 self.claim_imported_slots(on, from, *at, slots).await
             }
-            NodeStep::HandOver { on, from } => self.hand_over(on, from).await,
+            NodeStep::HandOver { on, from, detach } => self.hand_over(on, from, detach).await,
             NodeStep::AdmitClients { on } => self.admit_clients(on).await,
             NodeStep::CloseClients { on, which: selection } => self.close_clients(on, *selection).await,
             NodeStep::AllowTermination { on, only_if } => self.allow_termination(on, *only_if).await,

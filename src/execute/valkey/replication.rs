@@ -120,6 +120,30 @@ impl ValkeyExecutor {
         Ok(())
     }
 
+    /// Marks these replicas of `primary` as stale and disconnects them, so that they get no further writes.
+    ///
+    /// Failures are only logged. These replicas are about to be removed anyway, and clients are waiting.
+    pub(super) async fn detach_replicas(&self, replicas: &[Target], primary: &Target) {
+        for replica in replicas {
+            if let Err(StepError::Stale(why) | StepError::Failed(why)) =
+                self.detach_replica(replica, primary).await
+            {
+                tracing::warn!(why, "cannot stop a departing member from replicating");
+            }
+        }
+    }
+
+    async fn detach_replica(&self, target: &Target, primary: &Target) -> NodeResult {
+        let (replica, facts) = self.facts(target).await?;
+        guard::check_detach(&facts, &primary.node).map_err(|why| stale_error(target, &why))?;
+        commands::config_set(replica.as_ref(), &stale_settings(STALE_USER, "yes"))
+            .await
+            .map_err(|e| refusal_error(target, &e))?;
+        let source = self.connect_verified(primary).await?;
+        let closed = commands::disconnect_replicas(source.as_ref(), |ip| ip == Some(target.ip)).await;
+        closed.map_err(|e| refusal_error(primary, &e))
+    }
+
     /// Clears the stale mark on a node that now owns slots.
     pub(super) async fn accept_stale(&self, target: &Target) -> NodeResult {
         let (node, facts) = self.facts(target).await?;

@@ -63,6 +63,11 @@ impl PressureLevels {
         resident.wasted() >= self.limit / 16
     }
 
+    /// Whether the node would be under pressure if its data grew to `maxmemory` bytes, without reusing what it wastes.
+    pub fn lacks_room_for(&self, resident: &Resident, maxmemory: u64) -> bool {
+        resident.wasted().saturating_add(maxmemory) >= self.warn
+    }
+
     /// Whether the node is near its limit, and `MEMORY PURGE` would take it clearly further away.
     pub fn needs_purge(&self, resident: &Resident) -> bool {
         resident.total >= self.urgent && resident.purgeable >= self.limit / 32

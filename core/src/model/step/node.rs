@@ -269,6 +269,9 @@ pub enum NodeStep {
         on: Target,
         /// The current primary.
         from: Target,
+        /// The departing members that have too little memory to replicate from the new primary. They are marked as
+        /// stale and disconnected before clients resume writing.
+        detach: Vec<Target>,
     },
     /// Closes application connections.
     CloseClients {

@@ -56,7 +56,7 @@ impl fmt::Display for NodeStep {
             Self::StopBusyPrimary { on, .. } => write!(f, "shut down busy {}", on.pod),
             Self::Retire { on } => write!(f, "retire {}", on.pod),
             Self::CancelRetirement { on } => write!(f, "keep {}", on.pod),
-            Self::HandOver { on, from } => write!(f, "hand over {} to {}", from.pod, on.pod),
+            Self::HandOver { on, from, detach } => f.write_str(&hand_over_text(on, from, detach)),
             Self::AdmitClients { on } => write!(f, "admit clients of {}", on.pod),
             Self::CloseClients { on, which: Clients::All } => write!(f, "close clients of {}", on.pod),
             Self::CloseClients { on, which } => write!(f, "close clients of {} ({which:?})", on.pod),
@@ -84,6 +84,12 @@ fn library_text(name: &str, on: &Target, from: Option<&Target>) -> String {
         Some(from) => format!("library {name} of {} to {}", from.pod, on.pod),
         None => format!("remove library {name} on {}", on.pod),
     }
+}
+
+fn hand_over_text(on: &Target, from: &Target, detach: &[Target]) -> String {
+    let detached =
+        if detach.is_empty() { String::new() } else { format!(" and detach {}", pod_names(detach)) };
+    format!("hand over {} to {}{detached}", from.pod, on.pod)
 }
 
 fn fork_guard_text(on: &Target, allows_sync: bool, is_cautious: bool) -> String {

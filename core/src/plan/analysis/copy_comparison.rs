@@ -13,7 +13,7 @@ use crate::view::{ClusterView, Member};
 /// A primary that is about to stop cannot wait for a result, and hands over even to a replica whose difference is
 /// confirmed.
 pub fn comparison_before(s: &Snapshot, step: &Step) -> Option<NodeStep> {
-    let Step::Node(NodeStep::HandOver { on: successor, from }) = step else { return None };
+    let Step::Node(NodeStep::HandOver { on: successor, from, .. }) = step else { return None };
     let v = ClusterView::new(s);
     let can_wait = v.by_id(&from.node)?.is_staying();
     let (mut replicas, mut required) = (Vec::new(), BTreeSet::new());

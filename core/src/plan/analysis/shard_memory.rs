@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use super::members::is_leaving;
 use crate::model::memory_budget::MemoryBudget;
+use crate::model::memory_pressure::PressureLevels;
 use crate::model::memory_pressure::lowered_maxmemory::Maxmemory;
 use crate::model::setting_values::parse_bytes;
 use crate::model::valkey_config::{BACKLOG, MAXMEMORY};
@@ -83,4 +84,13 @@ fn current_maxmemory(member: &Member<'_>) -> Option<u64> {
 
 fn maxmemory_for_limit(limit: u64) -> u64 {
     MemoryBudget::new(limit, &BTreeMap::new()).data
+}
+
+/// Whether a compact primary's writes could get this member `OOMKilled`. A replica ignores `maxmemory`, so only a
+/// primary that is as fragmented as it is stops in time.
+pub(crate) fn is_too_fragmented_to_follow(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+    let Some(limit) = m.pod.memory_limit else { return false };
+    let Some(memory) = m.node().and_then(|node| node.memory) else { return false };
+    let maxmemory = MemoryBudget::new(limit, &v.snapshot.desired.config).data;
+    PressureLevels::new(limit, maxmemory).lacks_room_for(&memory.resident, maxmemory)
 }

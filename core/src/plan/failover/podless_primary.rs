@@ -54,7 +54,7 @@ fn podless_hand_over_step(
     let pod = PodName::new(format!("node-{}", short_id(primary.id)));
     let from =
         Target { pod, uid: PodUid::new(""), shard: on.shard, node: primary.id.clone(), ip: primary.address? };
-    let step = NodeStep::HandOver { on, from };
+    let step = NodeStep::HandOver { on, from, detach: Vec::new() };
     Some(
         Proposal::new(step, Reason::Repair, "the primary's Pod was deleted, and its process will exit")
             .urgent(),

@@ -29,5 +29,5 @@ pub(crate) fn hand_over_on_request(v: &ClusterView<'_>) -> Plan {
 fn requested_step(v: &ClusterView<'_>) -> Option<Proposal> {
     let successor = requested_successor(v)?;
     let (primary, _) = v.primary(requested_shard(v)?)?;
-    hand_over_step(primary, successor, Reason::Requested, "requested by annotation")
+    hand_over_step(v, primary, successor, Reason::Requested, "requested by annotation")
 }

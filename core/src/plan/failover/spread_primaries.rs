@@ -29,7 +29,7 @@ pub(crate) fn spread_primaries(v: &ClusterView<'_>) -> Plan {
     if !awaits_clients && let Some((from, to)) = next_hand_over(v, &choices) {
         let (source, target) = (location_of(v, from), location_of(v, to));
         let note = format!("balance primaries: from worker {} to {}", source.worker, target.worker);
-        plan.steps.extend(hand_over_step(from, to, Reason::SpreadPrimaries, note));
+        plan.steps.extend(hand_over_step(v, from, to, Reason::SpreadPrimaries, note));
     } else if is_delayed && let Some((from, to)) = delayed_hand_over(v) {
         let (shard, from, to) = (from.pod.shard, &from.pod.name, &to.pod.name);
         let until = if awaits_clients {

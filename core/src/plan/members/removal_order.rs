@@ -5,6 +5,7 @@ use crate::model::valkey_config::CLUSTER_DATABASES;
 use crate::model::{NodeReport, Phase, PodName, Reason, Shard, WorkerName};
 use crate::plan::analysis::addresses::connections::is_still_redirecting;
 use crate::plan::analysis::failover_candidates::{failover_candidates, last_resort_candidates};
+use crate::plan::analysis::shard_memory::is_too_fragmented_to_follow;
 use crate::plan::analysis::{addresses, members, prestarted};
 use crate::view::{ClusterView, Member};
 
@@ -215,7 +216,7 @@ fn is_primary_next(v: &ClusterView<'_>, shard: Shard, primary: &Member<'_>) -> b
 /// must keep redirecting clients for a while before it exits. If replacement Pods cannot currently be prestarted, the
 /// next Pod would have to wait for that exit. Failing over first lets the redirects overlap with the replacement of the
 /// replicas. The old members must then replicate from the new primary, so all members need the same version, database
-/// count and memory limit, and no modules.
+/// count and memory limit, no modules, and room for its writes.
 fn should_redirect_early(v: &ClusterView<'_>, primary: &Member<'_>) -> bool {
     if addresses::are_enabled(v) || !prestarted::is_prestart_suspended(v) {
         return false;
@@ -226,6 +227,7 @@ fn should_redirect_early(v: &ClusterView<'_>, primary: &Member<'_>) -> bool {
             && member.pod.module_paths.is_empty()
             && node.config.get(CLUSTER_DATABASES) == primary_node.config.get(CLUSTER_DATABASES)
             && member.pod.memory_limit == primary.pod.memory_limit
+            && !is_too_fragmented_to_follow(v, member)
     })
 }
 

@@ -123,7 +123,7 @@ fn hand_over_stopping_primary<'a>(v: &ClusterView<'a>, m: &Member<'a>, plan: &mu
     };
     match candidate {
         Some(to) if is_primary => {
-            let step = hand_over_step(m, to, Reason::Repair, "the primary is terminating");
+            let step = hand_over_step(v, m, to, Reason::Repair, "the primary is terminating");
             plan.steps.extend(step.map(Proposal::urgent));
         }
         _ => plan.waiting.push(still_serving_wait(m, Stage::Syncing, "until a replica can take over")),

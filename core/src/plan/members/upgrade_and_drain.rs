@@ -43,7 +43,7 @@ pub(crate) fn replace_outdated_members(v: &ClusterView<'_>) -> Plan {
     for (reason, shard) in queue {
         let Some((primary, _)) = v.primary(shard) else { continue };
         if let Some(successor) = primary_successor(v, shard, primary) {
-            hand_over(primary, successor, reason, &mut plan);
+            hand_over(v, primary, successor, reason, &mut plan);
             continue;
         }
         report_progress(v, shard, reason, &mut plan);
@@ -147,13 +147,19 @@ fn is_worth_replacing(v: &ClusterView<'_>, shard: Shard, reason: Reason) -> bool
         || has_unreadable_keys(v, shard)
 }
 
-fn hand_over(primary: &Member<'_>, successor: &Member<'_>, reason: Reason, plan: &mut Plan) {
+fn hand_over(
+    v: &ClusterView<'_>,
+    primary: &Member<'_>,
+    successor: &Member<'_>,
+    reason: Reason,
+    plan: &mut Plan,
+) {
     let shard = primary.pod.shard;
     let message =
         format!("Planned failover of shard {shard} from {} to {}", primary.pod.name, successor.pod.name);
     plan.wait(Some(shard), Stage::HandingOver, message);
     let note = replacement_note(reason, &format!("{} is the primary of shard {shard}", primary.pod.name));
-    plan.steps.extend(hand_over_step(primary, successor, reason, note));
+    plan.steps.extend(hand_over_step(v, primary, successor, reason, note));
 }
 
 fn report_progress(v: &ClusterView<'_>, shard: Shard, reason: Reason, plan: &mut Plan) {

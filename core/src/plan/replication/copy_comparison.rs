@@ -80,7 +80,13 @@ fn promote_chosen_replica(v: &ClusterView<'_>, copy: &DifferingCopy, plan: &mut 
     plan.wait(Some(copy.shard), Stage::HandingOver, message);
     for candidate in failover_candidates(v, copy.shard) {
         if candidate.node().is_some_and(|node| node.id == copy.node) {
-            plan.steps.extend(hand_over_step(primary, candidate, Reason::Requested, "its data was chosen"));
+            plan.steps.extend(hand_over_step(
+                v,
+                primary,
+                candidate,
+                Reason::Requested,
+                "its data was chosen",
+            ));
         }
     }
 }

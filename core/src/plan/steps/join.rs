@@ -24,7 +24,7 @@ pub(crate) fn plan_join<'a>(
     if let Some((primary, successor)) = failover_before_join(v, joining) {
         if failover_candidates(v, shard).iter().any(|candidate| candidate.pod.uid == successor.pod.uid) {
             let explanation = format!("{name} is about to join in the primary's failure domain");
-            plan.steps.extend(hand_over_step(primary, successor, Reason::Placement, explanation));
+            plan.steps.extend(hand_over_step(v, primary, successor, Reason::Placement, explanation));
         } else if v.synced_replicas(shard).len() >= usize::from(v.snapshot.desired.replicas) {
             // Only a planned change waits. A repair needs its copy now.
             let message = format!("{name} joins once {} can take over the clients", successor.pod.name);

@@ -4,6 +4,7 @@
 //! `VALKEY_SERVERS=/path/valkey-server[:…] cargo test --lib -- --ignored on_real_servers`.
 
 mod brief;
+mod detach;
 
 use std::time::{Duration, Instant};
 

@@ -179,7 +179,8 @@ async fn failed_rollback_keeps_keys_readable_on_real_servers() {
 /// Swaps the roles in a shard, and checks that the new primary has the slot open.
 async fn hand_over(env: &TestCluster, primary: usize, replica: usize) {
     env.wait_until("the replicas catch up", |n| n[2].keys + n[3].keys == MOVED_KEYS + 1).await;
-    env.run_ok(NodeStep::HandOver { on: env.target(replica), from: env.target(primary) }).await;
+    env.run_ok(NodeStep::HandOver { on: env.target(replica), from: env.target(primary), detach: Vec::new() })
+        .await;
     let lists_with_role = |n: &NodeReport, i: usize, as_replica: bool| {
         n.id == env.ids[i] || n.peers.get(&env.ids[i]).is_some_and(|p| p.replica_of.is_some() == as_replica)
     };

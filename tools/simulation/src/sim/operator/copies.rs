@@ -37,6 +37,19 @@ impl World {
         Ok(())
     }
 
+    /// Marks those of these nodes that replicate from `primary` as stale, and disconnects them.
+    pub(crate) fn detach_replicas(&mut self, replicas: &[Target], primary: &Target) {
+        for replica in replicas {
+            if self
+                .verified_facts(replica)
+                .is_ok_and(|facts| guard::check_detach(&facts, &primary.node).is_ok())
+                && self.set_staleness_settings(&replica.node, STALE_USER, "yes").is_ok()
+            {
+                self.valkey.disconnect(&primary.node, &replica.node, self.now);
+            }
+        }
+    }
+
     /// Clears the stale mark of a copy that has become a primary, which accepts the loss of the writes it
     /// missed.
     pub(crate) fn accept_stale(&mut self, target: &Target) -> Result<(), SkipReason> {

@@ -242,7 +242,10 @@ impl World {
                 // check that copies are spread over the workers.
                 self.checks.invalidated_at = self.now;
             }
-            NodeStep::HandOver { on, from } => self.hand_over(on, from, facts)?,
+            NodeStep::HandOver { on, from, detach } => {
+                self.hand_over(on, from, facts)?;
+                self.detach_replicas(detach, on);
+            }
             NodeStep::AdmitClients { on } => {
                 self.verified_facts(on).map_err(stale)?;
                 self.admit_clients(&on.node, facts);
