@@ -189,11 +189,21 @@ impl World {
 
     /// Returns the first violation of the network partition guarantees.
     pub(crate) fn partition_violation(&mut self) -> Option<String> {
+        self.end_unfenced_exemption();
         self.unfenced_primary()
             .or_else(|| self.prolonged_split_brain())
             .or_else(|| self.unreported_partition_losses())
             .or_else(|| self.needless_fence())
             .or_else(|| self.needless_outage())
+    }
+
+    /// Once the partition has healed, stops tolerating a second owner for each slot that no longer has one.
+    fn end_unfenced_exemption(&mut self) {
+        if self.checks.partitions.unfenced_slots.is_empty() || !self.valkey.partitioned.is_empty() {
+            return;
+        }
+        let contested = contested_slots(self.valkey.nodes.values());
+        self.checks.partitions.unfenced_slots = self.checks.partitions.unfenced_slots.and(&contested);
     }
 
     /// Returns an error if a primary that was replaced without a majority still accepts writes after its
@@ -217,13 +227,11 @@ impl World {
     /// Returns an error if, during a partition, two nodes accept writes for one slot for longer than the node
     /// timeout plus `SPLIT_BRAIN_MARGIN_MS`. Skips the slots of primaries that were replaced without a fence.
     fn prolonged_split_brain(&mut self) -> Option<String> {
-        let (mut writable, mut contested) = (Slots::none(), Slots::none());
-        if !self.valkey.partitioned.is_empty() {
-            for node in self.valkey.nodes.values().filter(|n| n.cluster == 0 && n.accepts_writes(self.now)) {
-                contested = contested.or(&writable.and(&node.slots));
-                writable = writable.or(&node.slots);
-            }
-        }
+        let contested = if self.valkey.partitioned.is_empty() {
+            Slots::none()
+        } else {
+            contested_slots(self.valkey.nodes.values().filter(|n| n.accepts_writes(self.now)))
+        };
         let partitions = &mut self.checks.partitions;
         let contested = contested.minus(&partitions.unfenced_slots);
         if contested.is_empty() {
@@ -259,8 +267,7 @@ impl World {
                 write.lost_at = write.lost_at.map(|_| self.now);
             }
             if let Some(lost_at) = write.lost_at {
-                let was_unfenced = self.checks.partitions.unfenced_slots.contains(write.slot);
-                if was_unfenced || self.reports_loss_of(&write) || self.was_loss_undetectable(&id, lost_at) {
+                if self.reports_loss_of(&write) || self.was_loss_undetectable(&id, lost_at) {
                     continue;
                 }
                 if self.now - lost_at.max(self.checks.partitions.impaired_at) > REACTION_TICKS {
@@ -354,4 +361,14 @@ impl World {
         let stopped = primaries.find(|n| n.lacks_replicas(self.now) && !was_recently_fenced(n))?;
         Some(format!("the fence of {} stops its writes without a reason", stopped.id))
     }
+}
+
+/// Returns the slots of the cluster that more than one of these nodes claims.
+fn contested_slots<'a>(nodes: impl Iterator<Item = &'a Node>) -> Slots {
+    let (mut claimed, mut contested) = (Slots::none(), Slots::none());
+    for node in nodes.filter(|node| node.cluster == 0) {
+        contested = contested.or(&claimed.and(&node.slots));
+        claimed = claimed.or(&node.slots);
+    }
+    contested
 }

@@ -62,7 +62,8 @@ pub(crate) struct Partitions {
     pub writes: BTreeMap<NodeId, PartitionedWrite>,
     /// The tick from which each replaced primary must reject writes.
     pub must_refuse_from: BTreeMap<NodeId, i64>,
-    /// The slots of primaries that were replaced without a fence, and so may still accept writes.
+    /// The slots that may have two writers because a primary was replaced without a fence, until that partition
+    /// has healed.
     pub unfenced_slots: Slots,
     /// The unreachable nodes that the operator treats as dead, as the spec allows.
     pub presumed_dead: BTreeSet<NodeId>,
