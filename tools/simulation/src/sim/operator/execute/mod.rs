@@ -232,7 +232,7 @@ impl World {
             }
             NodeStep::AcceptStale { on } => self.accept_stale(on).map_err(stale)?,
             NodeStep::CompareCopies { on, replicas, required } => {
-                self.compare_copies(on, replicas, required)?
+                self.compare_copies(on, replicas, required)?;
             }
             NodeStep::Shutdown { id, at } => self.shut_down(id, *at).map_err(stale)?,
             NodeStep::Retire { on } => self.retire(on, true)?,
