@@ -4,6 +4,7 @@ use anyhow::{Context as _, Result, ensure};
 use k8s_openapi::api::core::v1::Event;
 use kube::Api;
 use kube::api::ListParams;
+use valkey_cluster_operator::api::StatusReason;
 
 use crate::harness::comparison::compare_with_primaries;
 use crate::harness::comparison::data::ClusterData;
@@ -15,7 +16,7 @@ use crate::harness::valkey_cluster::Cluster;
 
 /// The reasons with which the operator says that a copy of the data is wrong. No fault in a run damages a copy, so
 /// each is either a false alarm or a bug that a later change hid from the comparison.
-const ALARMS: [&str; 2] = ["RestoreIncomplete", "CopiesDiffer"];
+const ALARMS: [StatusReason; 2] = [StatusReason::RestoreIncomplete, StatusReason::CopiesDiffer];
 
 /// Checks one cluster again and again.
 pub(super) struct Checks<'a> {
