@@ -3954,7 +3954,7 @@ spec:
                     nullable: true
                     type: string
                   comparison:
-                    description: Result of comparing key counts and sampled values with the source at cutover.
+                    description: Result of comparing the loaded keys with the source, or why they were not.
                     nullable: true
                     type: string
                   complete:
