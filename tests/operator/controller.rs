@@ -431,8 +431,8 @@ async fn omits_new_status_fields_for_old_crd() {
     let mut a = server.put(&cluster("ns", "a"));
     let ctx = start_watches(&server, &Namespaces::All).await;
     // Simulate a CRD that lacks `status.waiting`. The operator retries a rejected status in the format of
-    // each older CRD, so reject the first four writes, which all still include that field.
-    let mut refusals = 0..5;
+    // each older CRD, so reject the first six writes, which all still include that field.
+    let mut refusals = 0..6;
     server.fault(move |call| {
         let is_refused = call.resource == "valkeyclusters/status" && refusals.next().is_some();
         is_refused.then_some(Fault::Refuse(500, ".status.waiting: field not declared in schema"))

@@ -52,7 +52,9 @@ async fn flush_alone(replica: &dyn Connection) {
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn expiry_and_eviction_cause_no_difference_on_real_servers() {
     for program in server_binaries() {
-        let (env, _) = TestCluster::formed(&program, &["--maxmemory-policy", "allkeys-random"]).await;
+        // The backlog counts towards `maxmemory`. A larger one would leave no room for a key to reach its expiry.
+        let settings = ["--maxmemory-policy", "allkeys-random", "--repl-backlog-size", "64kb"];
+        let (env, _) = TestCluster::formed(&program, &settings).await;
         let (primary, writer) = (client(&env, 0).await, client(&env, 0).await);
         let used = commands::info(primary.as_ref(), &["memory"]).await.unwrap().count("used_memory");
         run(primary.as_ref(), &format!("CONFIG SET maxmemory {}", used + (1 << 20))).await;
@@ -67,16 +69,17 @@ async fn expiry_and_eviction_cause_no_difference_on_real_servers() {
             }
         };
         let compare = async {
-            let least_exercised = |info: &Info| {
-                info.calls("client|pause").min(info.count("evicted_keys")).min(info.count("expired_keys"))
-            };
             let start_time = Instant::now();
-            while count(primary.as_ref(), least_exercised).await < 50 {
+            loop {
                 assert_eq!(compare_until_conclusive(&env, 0, 2).await, Outcome::Done);
-                assert!(
-                    start_time.elapsed() < Duration::from_mins(1),
-                    "too few pauses, evictions or expirations"
-                );
+                let info = commands::info(primary.as_ref(), &["stats", "commandstats"]).await.unwrap();
+                let counts =
+                    [info.calls("client|pause"), info.count("evicted_keys"), info.count("expired_keys")];
+                if counts.iter().all(|count| *count >= 50) {
+                    break;
+                }
+                let is_in_time = start_time.elapsed() < Duration::from_mins(1);
+                assert!(is_in_time, "too few pauses, evictions or expirations: {counts:?}");
             }
             is_done.store(true, Relaxed);
         };
