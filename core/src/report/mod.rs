@@ -105,7 +105,6 @@ pub fn report(
     let last_loss = losses::with_refill_result(last_loss, last_restore.as_ref(), previous);
     let copies = copy_comparison::copies_status(&view, newest_backup, previous);
     let (refused, refusal_remedies) = delayed_steps::refused_steps(&health);
-    let count = |n: usize| i32::try_from(n).unwrap_or(i32::MAX);
     let status = ValkeyClusterStatus {
         observed_generation: Some(snapshot.desired.generation),
         state: Some(state),
@@ -150,15 +149,24 @@ pub fn report(
     events.extend(balance::rebalancing_event(&health, &status, previous));
     events.extend(verification::verification_event(&status, previous));
     events.extend(journal::journal_event(&status, previous));
-    let gauges = Gauges {
-        backup: backup::backup_gauges(snapshot, status.backup.as_ref()),
-        journal_lag: journal::journal_lag(snapshot, &status),
-        tripped_fences: count(fences::tripped_primaries(&health).len()).into(),
-        ..health.gauges()
-    };
+    let gauges = all_gauges(&health, &status);
     let unwanted_losses = losses.iter().filter(|loss| loss.reason != StatusReason::KeysPurged).count();
     let problems = conditions::listed_problems(&health).into_iter().cloned().collect();
     Report { status, events, gauges, unwanted_losses, load: health.load, problems, refusal_remedies }
+}
+
+fn all_gauges(health: &Health<'_, '_>, status: &ValkeyClusterStatus) -> Gauges {
+    let snapshot = health.view.snapshot;
+    Gauges {
+        backup: backup::backup_gauges(snapshot, status.backup.as_ref()),
+        journal_lag: journal::journal_lag(snapshot, status),
+        tripped_fences: count(fences::tripped_primaries(health).len()).into(),
+        ..health.gauges()
+    }
+}
+
+fn count(number: usize) -> i32 {
+    i32::try_from(number).unwrap_or(i32::MAX)
 }
 
 fn backup_and_journal_status(

@@ -13,7 +13,7 @@ pub(crate) fn log_libraries(log: &mut LibraryLog, args: &[&[u8]], at: u64) -> Re
     match args {
         [_, action, .., code] if is_one_of(action, &["LOAD"]) => log.load(code, at),
         [_, action, deleted] if is_one_of(action, &["DELETE"]) => {
-            log.delete(|name| name.as_bytes() == *deleted, at)
+            log.delete(|name| name.as_bytes() == *deleted, at);
         }
         [_, action, ..] if is_one_of(action, &["FLUSH"]) => log.delete(|_| true, at),
         [_, action, payload, policy @ ..] if is_one_of(action, &["RESTORE"]) => {

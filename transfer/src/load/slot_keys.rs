@@ -20,7 +20,7 @@ impl Targets<'_> {
     /// Returns the number of keys in each slot and database, including expired ones that were not deleted yet.
     pub(crate) fn count_by_slot(&self) -> Result<KeysBySlot> {
         let lists = self.on_each(|target, node| {
-            let (slots, mut counts) = (Vec::from_iter(target.shard.slots.iter()), Vec::new());
+            let (slots, mut counts) = (target.shard.slots.iter().collect::<Vec<_>>(), Vec::new());
             for database in node.info(&["keyspace"])?.used_databases() {
                 node.call(&["SELECT", &database.to_string()])?;
                 for batch in slots.chunks(COUNTS_PER_BATCH) {

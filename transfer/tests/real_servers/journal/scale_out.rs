@@ -37,7 +37,9 @@ fn add_followed_primary(cluster: &mut Cluster, pod: &JournalPod) {
 
 /// Rewrites the header of every segment, and deletes the indexes that repeat them.
 fn rewrite_headers(folder: &BackupFolder, mut change: impl FnMut(&mut Header, &Segment)) {
-    files_with(&folder.path(), "index").iter().for_each(|path| fs::remove_file(path).unwrap());
+    for path in files_with(&folder.path(), "index") {
+        fs::remove_file(path).unwrap();
+    }
     for path in segments_in(&folder.path()) {
         let file = fs::read(&path).unwrap();
         let (_, size): (Envelope, _) = parse_first_line(&file).unwrap();
@@ -75,7 +77,10 @@ fn hidden_keys_of_atomic_import_are_restored_or_reported() {
     let (folder, uploads) = (BackupFolder::new(), Arc::new(Mutex::new(())));
     fill_shard(&source, 0, (KEYS, 5000));
     let gate = Arc::clone(&uploads);
-    let archive = folder.with_hook(move |_| Ok(drop(gate.lock())));
+    let archive = folder.with_hook(move |_| {
+        drop(gate.lock());
+        Ok(())
+    });
     let pod = JournalPod::with_base_backup(&source, archive);
 
     // With the uploads held, the first segment that has the new shard is closed after its import.
