@@ -36,10 +36,11 @@ const NEW_IMAGE: &str = "docker.io/valkey/valkey:9.1.2";
 
 async fn run(context: &TestContext) -> Result<()> {
     let databases = json!({ "config": { "cluster-databases": "16" } });
-    change_shards(context, "jobs", databases, (3, &[4, 3]), None).await?;
-    // Only the full suite runs this. CI already covers key-by-key migration twice: in the scale-in above, which
-    // has keys in a second database, and by running the simulation script `scale_out_3_to_4` on real processes.
+    change_shards(context, "several databases", databases, (3, &[4, 3]), None).await?;
+    // Only the full suite runs these. CI covers key-by-key migration above, and atomic migration in
+    // `scale_out_with_journal`.
     for _ in 0..context.times(0, 1) {
+        change_shards(context, "atomic", json!({}), (3, &[4]), None).await?;
         let old = json!({ "image": OLD_IMAGE });
         change_shards(context, "key by key", old, (4, &[3]), Some(NEW_IMAGE)).await?;
     }
@@ -56,7 +57,7 @@ fn spec(shards: u16, extra_fields: &Value) -> Value {
 
 /// Scales from `initial_shards` to each count in `targets`. Uses `kubectl scale` unless `new_image` is set,
 /// in which case the image changes too and slots move between two versions. `method` labels the run in
-/// messages: "jobs" stands for atomic slot migration.
+/// messages.
 async fn change_shards(
     context: &TestContext,
     method: &str,
@@ -70,8 +71,7 @@ async fn change_shards(
     functions_and_databases::load_function(&cluster).await?;
     let mut other_db_keys = 0;
     for shards in targets.iter().copied() {
-        // The scale-out uses atomic migration. Keys in a second database make the scale-in go key by
-        // key.
+        // The scale-in also has to move the keys of a second database.
         if new_image.is_none() && shards == 3 {
             other_db_keys = functions_and_databases::write_to_other_database(&cluster).await?;
             ensure!(other_db_keys > 0, "no keys were written to the non-default database");
