@@ -32,8 +32,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// The `INFO` sections for a [`CopySample`].
 const SECTIONS: [&str; 2] = ["replication", "keyspace"];
 
-/// A replica and this pass's connection to it.
-type Replica<'a> = (&'a Target, Arc<dyn Connection>);
+/// A node and this pass's connection to it.
+type ConnectedNode<'a> = (&'a Target, Arc<dyn Connection>);
 
 impl ValkeyExecutor {
     /// Compares the replicas with the primary `on`. The step is skipped if one of the `required` replicas cannot be
@@ -44,22 +44,28 @@ impl ValkeyExecutor {
         replicas: &[Target],
         required: &BTreeSet<NodeId>,
     ) -> Outcome {
-        let connections = join_all(replicas.iter().map(|replica| self.connect_verified(replica))).await;
-        let replicas =
-            replicas.iter().zip(connections).filter_map(|(replica, node)| Some((replica, node.ok()?)));
-        let replicas: Vec<Replica<'_>> = replicas.collect();
-        let comparison = match self.connect_verified(on).await {
-            Ok(primary) => compare(primary.as_ref(), replicas).await.unwrap_or_else(|error| {
-                tracing::debug!(pod = %on.pod, %error, "failed to compare the replicas");
-                Comparison::default()
-            }),
-            Err(_) => Comparison::default(),
+        let replicas = join_all(replicas.iter().map(|replica| self.connect_for_comparison(replica))).await;
+        let Some((_, primary)) = self.connect_for_comparison(on).await else {
+            return Comparison::default().outcome(required);
         };
-        comparison.outcome(required)
+        let comparison = compare(primary.as_ref(), replicas.into_iter().flatten().collect()).await;
+        comparison
+            .inspect_err(|error| tracing::debug!(pod = %on.pod, %error, "failed to compare the replicas"))
+            .unwrap_or_default()
+            .outcome(required)
+    }
+
+    async fn connect_for_comparison<'a>(&self, node: &'a Target) -> Option<ConnectedNode<'a>> {
+        let connection = self.connect_verified(node).await;
+        let log = |error: &_| tracing::debug!(pod = %node.pod, ?error, "failed to connect for a comparison");
+        Some((node, connection.inspect_err(log).ok()?))
     }
 }
 
-async fn compare(primary: &dyn Connection, replicas: Vec<Replica<'_>>) -> Result<Comparison, ValkeyError> {
+async fn compare(
+    primary: &dyn Connection,
+    replicas: Vec<ConnectedNode<'_>>,
+) -> Result<Comparison, ValkeyError> {
     let mut comparison = Comparison::default();
     let sample = commands::info(primary, &SECTIONS).await?.copy_sample()?;
     // A replica that lags behind is not in the result, so it never causes a pause.
@@ -77,9 +83,9 @@ async fn compare(primary: &dyn Connection, replicas: Vec<Replica<'_>>) -> Result
 /// Compares the replicas that stop at the primary's offset, and returns those that have passed it.
 async fn compare_at<'a>(
     primary: &CopySample,
-    replicas: Vec<Replica<'a>>,
+    replicas: Vec<ConnectedNode<'a>>,
     comparison: &mut Comparison,
-) -> Vec<Replica<'a>> {
+) -> Vec<ConnectedNode<'a>> {
     let offset = primary.history.end.offset;
     let reads =
         replicas.iter().map(|(_, node)| timeout(CATCH_UP_TIMEOUT, sample_from(node.as_ref(), offset)));
@@ -117,7 +123,7 @@ async fn sample_from(replica: &dyn Connection, offset: u64) -> Option<CopySample
 /// before, or if this one has run out while the operator was frozen.
 async fn compare_while_paused(
     primary: &dyn Connection,
-    replicas: Vec<Replica<'_>>,
+    replicas: Vec<ConnectedNode<'_>>,
     comparison: &mut Comparison,
 ) -> Result<(), ValkeyError> {
     let (sent_at, pause_ms) = (Instant::now(), WRITE_PAUSE_MS.to_string());
@@ -130,11 +136,14 @@ async fn compare_while_paused(
     let [before, paused, during] = <[_; 3]>::try_from(replies).map_err(|_| ValkeyError::Reset)?;
     paused?.ok()?;
     let was_paused = may_be_paused(&Info::parse(&before?.lossy_text()?)?);
-    compare_at(&Info::parse(&during?.lossy_text()?)?.copy_sample()?, replicas, comparison).await;
+    let sample = during.and_then(|reply| Ok(Info::parse(&reply.lossy_text()?)?.copy_sample()?));
+    if let Ok(sample) = &sample {
+        compare_at(sample, replicas, comparison).await;
+    }
     if !was_paused && sent_at.elapsed() < Duration::from_millis(WRITE_PAUSE_MS) {
         pause::lift_pause(primary).await?;
     }
-    Ok(())
+    sample.map(drop)
 }
 
 /// Whether a client may have paused the node. Valkey 8.0 does not report pauses, so any fork counts there, because its

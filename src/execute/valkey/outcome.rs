@@ -4,6 +4,7 @@ use crate::model::{Outcome, Target};
 use crate::valkey::protocol::error::ValkeyError;
 
 /// Why a step was not executed.
+#[derive(Debug)]
 pub(crate) enum StepError {
     /// The state has changed since planning, or could not be read. The next pass plans again.
     Stale(String),
