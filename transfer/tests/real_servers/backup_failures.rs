@@ -40,7 +40,10 @@ fn assert_survives(consistency: Consistency, fault: impl FnOnce(&mut Cluster)) {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn retries_shard_when_source_dies() {
-    assert_survives(Consistency::Shard, |source| source.replicas[0].kill());
+    assert_survives(Consistency::Shard, |source| {
+        assert_eq!(count(&source.replicas[0], "connected_slaves"), 1, "the backup should read the replica");
+        source.replicas[0].kill();
+    });
 }
 
 #[test]

@@ -7,6 +7,7 @@ use std::process::Command;
 use testkit::valkey::{Config, PORT, Server, Subnet, binaries_by_version, start_formation};
 use valkey_cluster_core::model::transfer::{self, Origin, Task, Trigger, Work};
 use valkey_cluster_core::model::{ClusterKey, Slots};
+use valkey_cluster_core::protocol::parse_cluster_nodes;
 use valkey_cluster_core::resources::system_users::{
     BACKUP_USER, JOURNAL_USER, RESTORE_USER, transfer_permissions,
 };
@@ -148,15 +149,19 @@ impl Cluster {
             wait_until("the cluster is formed", || {
                 let (info, nodes) =
                     (call(server, "CLUSTER INFO").text(), call(server, "CLUSTER NODES").text());
+                // Gossip flags a node as a replica before naming its primary, and a backup only uses the latter.
+                let lines = parse_cluster_nodes(&nodes).unwrap();
                 info.contains("cluster_state:ok")
                     && info.contains("cluster_slots_ok:16384")
-                    && nodes.matches("slave").count() == self.replicas.len()
+                    && lines.iter().filter(|line| line.primary.is_some()).count() == self.replicas.len()
             });
         }
-        for primary in self.primaries.iter().take(self.replicas.len()) {
-            wait_until("the replica is online", || {
+        for (primary, replica) in self.primaries.iter().zip(&self.replicas) {
+            let written = count(primary, "master_repl_offset");
+            wait_until("the replica is online and has caught up", || {
                 call(primary, "INFO replication").text().contains("state=online")
                     && matches!(call(primary, "WAIT 1 100"), Value::Number(1..))
+                    && count(replica, "master_repl_offset") >= written
             });
         }
         self.wait_for_forks();
