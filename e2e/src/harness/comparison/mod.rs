@@ -43,7 +43,8 @@ impl Comparison {
     }
 }
 
-/// Returns the names of the clusters in a namespace that have a journal, however they were created.
+/// Returns the names of the clusters in a namespace that have a journal, however they were created. A cluster that has
+/// never formed, such as a sample that was applied paused, has no data to compare.
 ///
 /// # Errors
 /// If the API server does not list them within 30 s.
@@ -58,8 +59,10 @@ pub(crate) async fn clusters_with_journal(client: &Client, namespace: &str) -> R
         Err(error) => Err(error.into()),
     };
     let clusters = eventually("the list of clusters", DEFAULT_TIMEOUT, list).await?;
-    let has_journal =
-        |cr: &&DynamicObject| cr.data.pointer("/spec/backup/continuous") == Some(&Value::Bool(true));
+    let has_journal = |cr: &&DynamicObject| {
+        let is_true = |field| cr.data.pointer(field) == Some(&Value::Bool(true));
+        is_true("/spec/backup/continuous") && is_true("/status/formed")
+    };
     Ok(clusters.iter().filter(has_journal).map(DynamicObject::name_any).collect())
 }
 
