@@ -15,6 +15,7 @@ use kube::{Api, ResourceExt as _};
 use ledger::resp::Reply;
 use serde_json::json;
 use tokio::time::sleep;
+use valkey_cluster_operator::resources::labels::SHARD_INDEX;
 
 use super::cases::{LIMIT, ensure_no_shard_lost};
 use super::rows::Usage;
@@ -49,7 +50,11 @@ const CLUSTERS: [(&str, Usage, Allocator); 4] = [
 const UPDATES: u32 = 8;
 const MIN_UPDATE_INTERVAL: Duration = Duration::from_secs(45);
 const CONFIRMED_WRITE_INTERVAL: Duration = Duration::from_millis(100);
-const SAMPLE_INTERVAL: Duration = Duration::from_secs(3);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
+/// The number of samples after the workload has ended. In CI, they make up most of the last quarter.
+const FINAL_SAMPLES: usize = 8;
+/// The size of each cluster: a primary and its replica.
+const MEMBERS: usize = 2;
 
 async fn run(context: &TestContext) -> Result<()> {
     let (seed, duration) = (context.seed()?, duration(context.suite)?);
@@ -63,7 +68,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let runs =
         clusters.iter().zip(seed..).map(|((cluster, usage), seed)| age(&trial, cluster, *usage, seed, end));
     let mut memory = MemoryWatch::new(context, &trial.namespace);
-    memory.during(try_join(try_join_all(runs), watch_for_leaks(&trial, end))).await?;
+    memory.during(try_join(try_join_all(runs), watch_for_leaks(&trial, clusters.len(), end))).await?;
     context.say(format_args!("peak {} % of a limit", memory.peak_percent.unwrap_or_default()));
     ensure_no_shard_lost(&trial).await
 }
@@ -171,16 +176,24 @@ async fn maintain(trial: &CaseRun<'_>, cluster: &Cluster, usage: Usage, end: Ins
 }
 
 /// Checks that the memory and file descriptors of the operator and the journals level off by `end`.
-async fn watch_for_leaks(trial: &CaseRun<'_>, end: Instant) -> Result<()> {
-    let (context, mut watch) = (trial.context, LeakWatch::default());
+///
+/// Each member costs connections, so a sample only counts if no member is being replaced. The last ones are taken after
+/// the last replacement, where its leaks would show.
+async fn watch_for_leaks(trial: &CaseRun<'_>, clusters: usize, end: Instant) -> Result<()> {
+    let (context, mut watch, mut final_samples) = (trial.context, LeakWatch::default(), 0);
     let sandbox = context.require_sandbox("reads the resource usage of processes")?;
     let api = Api::<Pod>::namespaced(context.client.clone(), &trial.namespace);
-    while Instant::now() < end {
+    while final_samples < FINAL_SAMPLES {
+        ensure!(Instant::now() < end + trial.limit, "members are still being replaced");
         let mut pods = api.list(&ListParams::default()).await?.items;
-        pods.retain(|pod| pod.name_any().contains("-journal-"));
-        pods.extend(operator_pods(&context.client).await?);
-        for pod in &pods {
-            watch.sample(sandbox, pod).await;
+        let members = pods.iter().filter(|pod| pod.labels().contains_key(SHARD_INDEX)).count();
+        if members == clusters * MEMBERS {
+            pods.retain(|pod| pod.name_any().contains("-journal-"));
+            pods.extend(operator_pods(&context.client).await?);
+            for pod in &pods {
+                watch.sample(sandbox, pod).await;
+            }
+            final_samples += usize::from(Instant::now() >= end);
         }
         sleep(SAMPLE_INTERVAL).await;
     }
