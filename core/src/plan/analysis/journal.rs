@@ -10,6 +10,9 @@ use crate::view::{ClusterView, Member};
 
 /// How long other work waits for a new journal Pod, in milliseconds.
 const START_TIMEOUT_MS: i64 = 60_000;
+/// The operator's version, and a revision to raise when the recorder changes between two releases. Running journal
+/// Pods keep their old code until one of the two changes.
+const RECORDER_VERSION: (&str, u32) = (env!("CARGO_PKG_VERSION"), 1);
 
 /// Returns `spec.backup` if continuous backup is enabled.
 pub fn journal_settings(s: &Snapshot) -> Option<&BackupSettings> {
@@ -23,12 +26,12 @@ pub fn journal_report(s: &Snapshot) -> Option<&JournalReport> {
     journal_settings(s).and(contact.report.as_ref())
 }
 
-/// Fingerprints everything whose change requires a new journal Pod, including its password and the operator
-/// version.
+/// Fingerprints everything whose change requires a new journal Pod, including its password and
+/// [`RECORDER_VERSION`].
 pub(crate) fn journal_fingerprint(s: &Snapshot, settings: &BackupSettings) -> Fingerprint {
     let password = s.secrets.system_users.as_ref().map(|accounts| &accounts.transfer);
     let template = &s.desired.template;
-    let process_settings = (template.tls.is_some(), password, env!("CARGO_PKG_VERSION"));
+    let process_settings = (template.tls.is_some(), password, RECORDER_VERSION);
     let storage = storage_and_keys_fingerprint(s, settings);
     let fingerprint =
         fingerprint_of(&(storage, &settings.pod, settings.journal_interval_ms, process_settings));
