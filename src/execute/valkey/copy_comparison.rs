@@ -136,7 +136,7 @@ async fn compare_while_paused(
     let [before, paused, during] = <[_; 3]>::try_from(replies).map_err(|_| ValkeyError::Reset)?;
     paused?.ok()?;
     let was_paused = may_be_paused(&Info::parse(&before?.lossy_text()?)?);
-    let sample = during.and_then(|reply| Ok(Info::parse(&reply.lossy_text()?)?.copy_sample()?));
+    let sample = during.and_then(|reply| Info::parse(&reply.lossy_text()?)?.copy_sample());
     if let Ok(sample) = &sample {
         compare_at(sample, replicas, comparison).await;
     }
