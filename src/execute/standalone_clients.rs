@@ -11,6 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use super::Executor;
 use super::valkey::ValkeyExecutor;
+use super::valkey::hand_over::check_hand_over;
 use super::valkey::outcome::{NodeResult, stale_error};
 use crate::model::addresses::external::ServiceTarget;
 use crate::model::{ApiStep, Outcome, Target};
@@ -30,7 +31,7 @@ impl Executor<'_> {
         on: &Target,
         from: &Target,
     ) -> NodeResult {
-        nodes.check_hand_over(on, from).await?;
+        check_hand_over(&mut &*nodes, on, from).await?;
         self.withdraw_primary_service().await;
         if !self.ctx.leadership.holds_lease() {
             return Err(stale_error(on, "this operator does not hold the lease"));

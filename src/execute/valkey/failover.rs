@@ -9,8 +9,9 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
+use super::failover_effects::{FailoverEffects, ForcedFailover};
 use super::guard::{self, Checked};
 use super::outcome::{NodeResult, StepError, refusal_error, stale_error, unreachable_error};
 use super::{PARALLEL, ValkeyExecutor};
@@ -54,69 +55,59 @@ fn reply_timeout(attempt: u32) -> Duration {
     doubled_delay(INITIAL_TIMEOUT, attempt, MAX_TIMEOUT)
 }
 
-impl ValkeyExecutor {
-    /// Promotes the replica `candidate` once its own state and that of the `witnesses` confirm that its primary
-    /// may be replaced. Succeeds without a change if it has already taken over.
-    pub(crate) async fn force_failover(
-        &self,
-        candidate: &Target,
-        witnesses: &[Target],
-        primary_ip: Option<IpAddr>,
-        request: FailoverRequest<'_>,
-    ) -> NodeResult {
-        let kind = if request.by.needs_votes() { Failover::Force } else { Failover::Takeover };
-        let required_confirmations = match request.by {
-            FailoverBasis::WithoutVotes(DeathEvidence::Refused)
-            | FailoverBasis::WithoutData(DeathEvidence::Refused) => CONFIRMATIONS,
-            _ => 1,
-        };
-        let mut confirmations = 0;
-        let mut last_rejection = String::new();
-        for attempt in 0..MAX_ATTEMPTS {
-            if attempt > 0 {
-                sleep(RETRY_DELAY).await;
-            }
-            let evidence =
-                self.read_evidence(candidate, witnesses, primary_ip, request, reply_timeout(attempt)).await?;
-            match check_forced_failover(&evidence, request) {
-                Ok(Checked::AlreadyDone) => return Ok(()),
-                Ok(Checked::Proceed(())) => confirmations += 1,
-                Err(why) => {
-                    confirmations = 0;
-                    last_rejection = why;
-                }
-            }
-            if confirmations >= required_confirmations {
-                let node = self.node(candidate.ip).await.map_err(|e| refusal_error(candidate, &e))?;
-                commands::cluster_failover(node.as_ref(), kind)
-                    .await
-                    .map_err(|e| refusal_error(candidate, &e))?;
-                // This replica never synced, so it lacks the function libraries. It accepts `FUNCTION LOAD`
-                // now that it is a primary.
-                if matches!(request.by, FailoverBasis::WithoutData(_)) {
-                    self.load_all_functions(candidate, node.as_ref(), &evidence.candidate).await;
-                }
-                return Ok(());
+/// Promotes the candidate once its own state and that of the witnesses confirm that its primary may be replaced.
+/// Succeeds without a change if it has already taken over.
+pub async fn force_failover<E: FailoverEffects>(effects: &mut E, failover: ForcedFailover<'_>) -> NodeResult {
+    let ForcedFailover { candidate, request, .. } = failover;
+    let kind = if request.by.needs_votes() { Failover::Force } else { Failover::Takeover };
+    let required_confirmations = match request.by {
+        FailoverBasis::WithoutVotes(DeathEvidence::Refused)
+        | FailoverBasis::WithoutData(DeathEvidence::Refused) => CONFIRMATIONS,
+        _ => 1,
+    };
+    let mut confirmations = 0;
+    let mut last_rejection = String::new();
+    for attempt in 0..MAX_ATTEMPTS {
+        if attempt > 0 {
+            effects.sleep(RETRY_DELAY).await;
+        }
+        let evidence = effects.evidence(failover, reply_timeout(attempt)).await?;
+        match check_forced_failover(&evidence, request) {
+            Ok(Checked::AlreadyDone) => return Ok(()),
+            Ok(Checked::Proceed(())) => confirmations += 1,
+            Err(why) => {
+                confirmations = 0;
+                last_rejection = why;
             }
         }
-        Err(stale_error(candidate, &last_rejection))
+        if confirmations >= required_confirmations {
+            let node = effects.connect(candidate.ip).await.map_err(|e| refusal_error(candidate, &e))?;
+            effects.cluster_failover(&node, kind).await.map_err(|e| refusal_error(candidate, &e))?;
+            // This replica never synced, so it lacks the function libraries. It accepts `FUNCTION LOAD`
+            // now that it is a primary.
+            if matches!(request.by, FailoverBasis::WithoutData(_)) {
+                effects.load_functions(candidate, &node, &evidence.candidate).await;
+            }
+            return Ok(());
+        }
     }
+    Err(stale_error(candidate, &last_rejection))
+}
 
+impl ValkeyExecutor {
     /// Concurrently reads all the state that a forced failover depends on.
-    async fn read_evidence(
+    pub(super) async fn read_evidence(
         &self,
-        candidate_target: &Target,
-        witnesses: &[Target],
-        primary_ip: Option<IpAddr>,
-        request: FailoverRequest<'_>,
+        failover: ForcedFailover<'_>,
         reply_timeout: Duration,
     ) -> Result<FailoverFacts, StepError> {
+        let ForcedFailover { candidate, witnesses, primary_ip, request } = failover;
         let mut reads: Vec<BoxFuture<'_, Option<Witness>>> = Vec::with_capacity(witnesses.len());
         for target in witnesses {
             reads.push(async { timeout(reply_timeout, self.read_witness(target)).await.ok()?.ok() }.boxed());
         }
         let (candidate, others, address_owner) = tokio::join!(
-            self.read_witness(candidate_target),
+            self.read_witness(candidate),
             parallel::join_limited(reads, PARALLEL),
             self.probe_address(primary_ip, request)
         );

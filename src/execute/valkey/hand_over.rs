@@ -3,16 +3,13 @@
 
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
-
+use super::failover_effects::FailoverEffects;
+use super::guard;
 use super::outcome::{NodeResult, StepError, refusal_error, stale_error, unreachable_error};
-use super::{ValkeyExecutor, guard};
 use crate::model::Target;
 use crate::model::memory_budget::DEFAULT_BACKLOG;
 use crate::model::writes::MIN_REPLICAS;
-use crate::valkey::commands::{self, Failover};
-use crate::valkey::connection::Connection;
-use crate::valkey::pause;
+use crate::valkey::commands::Failover;
 use crate::valkey::protocol::Replication;
 
 /// Timeout for a replica to catch up with its primary. On a healthy network, this takes less than 1 ms.
@@ -24,65 +21,61 @@ const WRITE_PAUSE_MS: u64 = 700;
 /// Interval for polling the replication offset.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-impl ValkeyExecutor {
-    /// Checks that the replica `on` could take over from the primary `from` now.
-    pub(in crate::execute) async fn check_hand_over(&self, on: &Target, from: &Target) -> NodeResult {
-        let (replica, facts) = self.facts(on).await?;
-        let (_, primary_facts) = self.facts(from).await?;
-        guard::check_hand_over(&facts, &primary_facts).map_err(|why| stale_error(on, &why))?;
-        match read_replication(replica.as_ref(), on).await? {
-            Replication::Replica { link, .. } if link.in_sync() && !link.is_stalled() => Ok(()),
-            _ => Err(stale_error(on, "it is not in sync with its primary")),
-        }
+/// Checks that the replica `on` could take over from the primary `from` now.
+pub async fn check_hand_over<E: FailoverEffects>(effects: &mut E, on: &Target, from: &Target) -> NodeResult {
+    let (replica, facts) = effects.query(on).await?;
+    let (_, primary_facts) = effects.query(from).await?;
+    guard::check_hand_over(&facts, &primary_facts).map_err(|why| stale_error(on, &why))?;
+    match read_replication(effects, &replica, on).await? {
+        Replication::Replica { link, .. } if link.in_sync() && !link.is_stalled() => Ok(()),
+        _ => Err(stale_error(on, "it is not in sync with its primary")),
     }
+}
 
-    /// Starts a planned failover from the primary `from` to the replica `on`, if fresh state from both nodes
-    /// confirms that the replica can take over. The members in `detach` then stop replicating.
-    pub(super) async fn hand_over(&self, on: &Target, from: &Target, detach: &[Target]) -> NodeResult {
-        let (replica, facts) = self.facts(on).await?;
-        let (primary, primary_facts) = self.facts(from).await?;
-        guard::check_hand_over(&facts, &primary_facts).map_err(|why| stale_error(on, &why))?;
-        let info = commands::info(primary.as_ref(), &["replication"])
-            .await
-            .map_err(|e| unreachable_error(from, &e))?;
-        // If `min-replicas-to-write` is set, the promoted replica rejects writes until the shard's other
-        // members replicate from it. Clients are then kept paused on the old primary during that time.
-        let settings = commands::config_get(replica.as_ref(), &[MIN_REPLICAS])
-            .await
-            .map_err(|e| unreachable_error(on, &e))?;
-        let needs_replicas = settings.get(MIN_REPLICAS).is_some_and(|count| count != "0");
-        // A fork guard also pauses and unpauses writes. Suspend it until this function returns, so that it cannot lift
-        // the write pause set below.
-        let suspended_fork_guard = self.guards.suspend(&from.uid).await;
-        // A size of 0 means that the primary did not report one.
-        let has_small_backlog = (1..DEFAULT_BACKLOG).contains(&info.count("repl_backlog_size"));
-        let pauses_writes =
-            suspended_fork_guard.is_some() || has_small_backlog || needs_replicas || !detach.is_empty();
-        if pauses_writes {
-            pause::pause_writes(primary.as_ref(), WRITE_PAUSE_MS)
-                .await
-                .map_err(|e| refusal_error(from, &e))?;
-        }
-        let mut result = wait_for_writes(replica.as_ref(), on, primary.as_ref(), from).await;
-        if result.is_ok() {
-            result = commands::cluster_failover(replica.as_ref(), Failover::Planned)
-                .await
-                .map_err(|e| refusal_error(on, &e));
-        }
-        if pauses_writes {
-            let replica_count = info.replication().map_or(1, |before| before.online_replicas().len());
-            let has_taken_over = result.is_ok() && wait_for_replicas(replica.as_ref(), replica_count).await;
-            if has_taken_over {
-                self.detach_replicas(detach, on).await;
-            }
-            // If the replica has not taken over, the old primary's fork may still be running. Its fork guard,
-            // if it has one, then decides when to lift the pause.
-            if has_taken_over || suspended_fork_guard.is_none() {
-                pause::lift_pause(primary.as_ref()).await.map_err(|e| refusal_error(from, &e))?;
-            }
-        }
-        result
+/// Starts a planned failover from the primary `from` to the replica `on`, if fresh state from both nodes
+/// confirms that the replica can take over. The members in `detach` then stop replicating.
+pub async fn hand_over<E: FailoverEffects>(
+    effects: &mut E,
+    on: &Target,
+    from: &Target,
+    detach: &[Target],
+) -> NodeResult {
+    let (replica, facts) = effects.query(on).await?;
+    let (primary, primary_facts) = effects.query(from).await?;
+    guard::check_hand_over(&facts, &primary_facts).map_err(|why| stale_error(on, &why))?;
+    let before = effects.replication(&primary).await.map_err(|e| unreachable_error(from, &e))?;
+    // If `min-replicas-to-write` is set, the promoted replica rejects writes until the shard's other
+    // members replicate from it. Clients are then kept paused on the old primary during that time.
+    let min_replicas =
+        effects.setting(&replica, MIN_REPLICAS).await.map_err(|e| unreachable_error(on, &e))?;
+    let needs_replicas = min_replicas.is_some_and(|count| count != "0");
+    // A fork guard also pauses and unpauses writes. Suspend it until this function returns, so that it cannot lift
+    // the write pause set below.
+    let suspended_fork_guard = effects.suspend_fork_guard(&from.uid).await;
+    let has_small_backlog = (1..DEFAULT_BACKLOG).contains(&before.backlog_bytes);
+    let pauses_writes =
+        suspended_fork_guard.is_some() || has_small_backlog || needs_replicas || !detach.is_empty();
+    if pauses_writes {
+        effects.pause_writes(&primary, WRITE_PAUSE_MS).await.map_err(|e| refusal_error(from, &e))?;
     }
+    let mut result = wait_for_writes(effects, &replica, on, &primary, from).await;
+    if result.is_ok() {
+        result =
+            effects.cluster_failover(&replica, Failover::Planned).await.map_err(|e| refusal_error(on, &e));
+    }
+    if pauses_writes {
+        let replica_count = before.state.online_replicas().len();
+        let has_taken_over = result.is_ok() && wait_for_replicas(effects, &replica, replica_count).await;
+        if has_taken_over {
+            effects.detach(detach, on).await;
+        }
+        // If the replica has not taken over, the old primary's fork may still be running. Its fork guard,
+        // if it has one, then decides when to lift the pause.
+        if has_taken_over || suspended_fork_guard.is_none() {
+            effects.lift_pause(&primary).await.map_err(|e| refusal_error(from, &e))?;
+        }
+    }
+    result
 }
 
 /// Waits up to [`WRITE_PAUSE_MS`] for the new primary to have `replica_count` replicas. Returns whether
@@ -91,11 +84,15 @@ impl ValkeyExecutor {
 /// The shard's other members connect to the new primary within 100 ms. In that time, a fast client could
 /// overflow a small replication backlog, which would force them all into a full sync. Clients therefore stay
 /// paused on the old primary until the members have connected.
-async fn wait_for_replicas(new_primary: &dyn Connection, replica_count: usize) -> bool {
-    let deadline = Instant::now() + Duration::from_millis(WRITE_PAUSE_MS);
+async fn wait_for_replicas<E: FailoverEffects>(
+    effects: &mut E,
+    new_primary: &E::Node,
+    replica_count: usize,
+) -> bool {
+    let deadline = effects.now() + Duration::from_millis(WRITE_PAUSE_MS);
     loop {
-        let state = commands::info(new_primary, &["replication"]).await.and_then(|info| info.replication());
-        let has_timed_out = Instant::now() >= deadline;
+        let state = effects.replication(new_primary).await.map(|info| info.state);
+        let has_timed_out = effects.now() >= deadline;
         if let Ok(primary @ Replication::Primary { .. }) = state {
             if primary.online_replicas().len() >= replica_count || has_timed_out {
                 return true;
@@ -103,40 +100,45 @@ async fn wait_for_replicas(new_primary: &dyn Connection, replica_count: usize) -
         } else if has_timed_out {
             return false;
         }
-        sleep(POLL_INTERVAL / 2).await;
+        effects.sleep(POLL_INTERVAL / 2).await;
     }
 }
 
 /// Waits for the replica to receive the primary's writes so far. After a network failure, a link can be
 /// up but stalled for seconds until TCP retransmits. The primary would then pause writes for the whole
 /// `cluster-manual-failover-timeout`, and the failover would fail.
-pub(super) async fn wait_for_writes(
-    replica: &dyn Connection,
+pub async fn wait_for_writes<E: FailoverEffects>(
+    effects: &mut E,
+    replica: &E::Node,
     on: &Target,
-    primary: &dyn Connection,
+    primary: &E::Node,
     from: &Target,
 ) -> NodeResult {
-    let primary_state = read_replication(primary, from).await?;
-    let deadline = Instant::now() + CATCH_UP_TIMEOUT;
+    let primary_state = read_replication(effects, primary, from).await?;
+    let deadline = effects.now() + CATCH_UP_TIMEOUT;
     loop {
-        let lag = guard::replication_lag(&primary_state, &read_replication(replica, on).await?);
+        let lag = guard::replication_lag(&primary_state, &read_replication(effects, replica, on).await?);
         match lag.map_err(|why| stale_error(on, &why))? {
             0 => return Ok(()),
-            bytes if Instant::now() >= deadline => {
+            bytes if effects.now() >= deadline => {
                 let timeout_ms = CATCH_UP_TIMEOUT.as_millis();
                 return Err(stale_error(
                     on,
                     &format!("it is still {bytes} bytes behind its primary after {timeout_ms} ms"),
                 ));
             }
-            _ => sleep(POLL_INTERVAL).await,
+            _ => effects.sleep(POLL_INTERVAL).await,
         }
     }
 }
 
-async fn read_replication(node: &dyn Connection, target: &Target) -> Result<Replication, StepError> {
-    let info = commands::info(node, &["replication"]).await.map_err(|e| unreachable_error(target, &e))?;
-    info.replication().map_err(|e| unreachable_error(target, &e))
+async fn read_replication<E: FailoverEffects>(
+    effects: &mut E,
+    node: &E::Node,
+    target: &Target,
+) -> Result<Replication, StepError> {
+    let info = effects.replication(node).await.map_err(|e| unreachable_error(target, &e))?;
+    Ok(info.state)
 }
 
 #[cfg(test)]
@@ -146,7 +148,7 @@ mod tests {
     use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
     use super::*;
-    use crate::execute::valkey::ExecutorOptions;
+    use crate::execute::valkey::{ExecutorOptions, ValkeyExecutor};
     use crate::model::{NodeId, NodeStep, Outcome, PodName, PodUid, Shard};
     use crate::valkey::testing::{MockServer, access, bulk};
     use crate::valkey::{ConnectionPool, FredConnector, Ports};

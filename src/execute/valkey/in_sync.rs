@@ -32,7 +32,7 @@ impl ValkeyExecutor {
         // replicas have it. So they only need to catch up to the current offset.
         for joining in &change.joining {
             let replica = self.connect_verified(joining).await?;
-            wait_for_writes(replica.as_ref(), joining, primary.as_ref(), target).await?;
+            wait_for_writes(&mut &*self, &replica, joining, &primary, target).await?;
         }
         Ok(())
     }

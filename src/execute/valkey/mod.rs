@@ -9,16 +9,17 @@ mod busy_primary;
 mod copy_comparison;
 mod epochs;
 pub mod failover;
+pub mod failover_effects;
 pub mod failover_guard;
 mod functions;
 pub mod guard;
-mod hand_over;
+pub mod hand_over;
 mod in_sync;
 mod membership;
 mod memory_pressure;
 mod migrate_keys;
 mod migrate_slots;
-pub(crate) mod outcome;
+pub mod outcome;
 mod removal;
 mod replication;
 mod settings;
@@ -42,6 +43,7 @@ use crate::valkey::connection::{CommandTimeouts, ConnectOptions, Connection, Con
 use crate::valkey::fork_guard::GuardRequest;
 use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::{ConnectionPool, ForkGuards, Interrupt, Ports, commands};
+use failover_effects::ForcedFailover;
 use failover_guard::FailoverRequest;
 use guard::{Checked, NodeFacts};
 
@@ -196,14 +198,17 @@ impl ValkeyExecutor {
             NodeStep::ClaimImportedSlots { on, from, at, slots } => {
                 self.claim_imported_slots(on, from, *at, slots).await
             }
-            NodeStep::HandOver { on, from, detach } => self.hand_over(on, from, detach).await,
+            NodeStep::HandOver { on, from, detach } => {
+                hand_over::hand_over(&mut &*self, on, from, detach).await
+            }
             NodeStep::AdmitClients { on } => self.admit_clients(on).await,
             NodeStep::CloseClients { on, which: selection } => self.close_clients(on, *selection).await,
             NodeStep::AllowTermination { on, only_if } => self.allow_termination(on, *only_if).await,
             NodeStep::Forget { id, on } => self.forget(id, on).await,
             NodeStep::ForceFailover { on, dead, at, by, offset, witnesses } => {
-                self.force_failover(on, witnesses, *at, FailoverRequest { dead, by: *by, offset: *offset })
-                    .await
+                let request = FailoverRequest { dead, by: *by, offset: *offset };
+                let failover = ForcedFailover { candidate: on, witnesses, primary_ip: *at, request };
+                failover::force_failover(&mut &*self, failover).await
             }
             NodeStep::ForgetLostPrimary { id, at, on } => self.forget_lost_primary(id, *at, on).await,
             NodeStep::ReassignLostSlots { on, slots } | NodeStep::RestoreSlots { on, slots } => {

@@ -5,7 +5,7 @@ use crate::valkey::protocol::error::ValkeyError;
 
 /// Why a step was not executed.
 #[derive(Debug)]
-pub(crate) enum StepError {
+pub enum StepError {
     /// The state has changed since planning, or could not be read. The next pass plans again.
     Stale(String),
     /// A command failed.
@@ -22,7 +22,7 @@ impl From<StepError> for Outcome {
 }
 
 /// The result of a step on a node: `Ok` if the step succeeded.
-pub(crate) type NodeResult = Result<(), StepError>;
+pub type NodeResult = Result<(), StepError>;
 
 pub(crate) fn stale_error(target: &Target, why: &str) -> StepError {
     StepError::Stale(format!("{}: {why}", target.pod))
