@@ -86,7 +86,6 @@ impl World {
             users: initial_acl_users(&self.system_secret.password_hashes()),
             primary_password: self.system_secret.password_hashes().replication,
             data: BTreeMap::new(),
-            dropped_writes: 0,
             lineage: self.lineage_count,
             repl: Replication { down_since: self.now, ..Replication::default() },
             stream: Stream::default(),

@@ -84,6 +84,11 @@ impl World {
         self.guards.values().any(|task| task.state.is_running)
     }
 
+    /// Whether the operator that is reconciling runs a fork guard for this Pod.
+    pub(crate) fn is_guarding(&self, pod: &PodUid) -> bool {
+        self.guards.get(&(self.current_operator, pod.clone())).is_some_and(|task| task.state.is_running)
+    }
+
     /// Freezes all fork guards for `seconds`.
     pub(crate) fn freeze_guards(&mut self, seconds: i64) {
         for task in self.guards.values_mut() {

@@ -22,6 +22,7 @@ use valkey_cluster_operator::report::hand_over_request;
 use valkey_cluster_operator::resources::rollout::add_rollout;
 use valkey_cluster_operator::state::history::PassHistory;
 use valkey_cluster_operator::state::sampling::{ReportSampler, Sampling, ShardMembership};
+use valkey_cluster_operator::valkey::protocol::{ReplicaLine, Replication};
 use valkey_cluster_operator::view::ClusterView;
 use valkey_cluster_operator::view::history::nodes_on_returned_workers;
 
@@ -290,10 +291,24 @@ impl World {
     }
 }
 
-/// Returns the state of a replica's link to its primary. The replication offset is approximated by the number
-/// of client writes: the sum of the node's counters, plus the writes to keys that were dropped.
+/// Returns a node's reply to `INFO replication`.
+pub(crate) fn replication_state(valkey: &Valkey, node: &Node) -> Replication {
+    if node.replica_of.is_some() {
+        return Replication::Replica {
+            host: String::new(),
+            link: replication_link(node),
+            down_seconds: None,
+        };
+    }
+    let line = |ip| ReplicaLine { ip, port: 6379, online: true, offset: 0, lag: 0 };
+    let replicas = online_replicas(valkey, node).into_iter().map(line).collect();
+    Replication::Primary { replicas, offset: node.write_history.end.offset }
+}
+
+/// Returns the state of a replica's link to its primary. Its offset is comparable with the one in the primary's
+/// write history, and is 0 only before the first sync.
 pub(crate) fn replication_link(node: &Node) -> ReplicationLink {
-    let offset = if node.repl.synced { 1 + node.dropped_writes + node.data.values().sum::<u64>() } else { 0 };
+    let offset = if node.repl.synced { node.write_history.end.offset.max(1) } else { 0 };
     ReplicationLink { up: node.repl.up, syncing: node.repl.sync_until.is_some(), offset, idle_seconds: 0 }
 }
 

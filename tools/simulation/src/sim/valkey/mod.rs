@@ -175,9 +175,6 @@ pub struct Node {
     pub(crate) data: BTreeMap<u16, u64>,
     /// The number of keys that are not in the replication stream. Only a full sync copies or removes them.
     pub(crate) stray_keys: u64,
-    /// The sum of the counters in `data` that `FLUSHALL` has dropped. The replication offset still includes
-    /// their writes.
-    pub(crate) dropped_writes: u64,
     /// Identifies the data's replication history. Nodes with the same history can continue without a full
     /// sync.
     pub(crate) lineage: u64,

@@ -110,7 +110,6 @@ impl Node {
         if self.data != source.data {
             self.data.clone_from(&source.data);
         }
-        self.dropped_writes = source.dropped_writes;
         self.follow_history(source);
         self.memory.follow(&source.memory);
         (self.stream.at, self.stream.previous_end) = (source.stream.at, source.stream.previous_end);

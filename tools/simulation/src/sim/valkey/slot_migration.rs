@@ -130,7 +130,6 @@ impl Valkey {
         let node = self.get_mut(id);
         let slots_with_keys = node.data.keys().map(|s| SlotRange { first: *s, last: *s });
         let slots = node.slots.or(&Slots::from_ranges(slots_with_keys));
-        node.dropped_writes += node.data.values().sum::<u64>();
         node.data.clear();
         slots
     }

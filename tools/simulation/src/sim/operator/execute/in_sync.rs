@@ -2,9 +2,10 @@
 
 use futures::FutureExt as _;
 use valkey_cluster_operator::execute::in_sync::{InSyncEffects, StoredSets, change_sets};
+use valkey_cluster_operator::execute::valkey::outcome::StepError::{Failed, Stale};
 use valkey_cluster_operator::model::in_sync::InSyncSets;
 use valkey_cluster_operator::model::step::{NodeSettings, SetChange, SetChanges};
-use valkey_cluster_operator::model::{Outcome, Target};
+use valkey_cluster_operator::model::{NodeId, Outcome, Target};
 use valkey_cluster_operator::report::{in_sync_status, recorded_in_sync};
 
 use super::StepError;
@@ -67,8 +68,9 @@ impl World {
             self.verified_facts(joining)?;
             let link = &self.valkey.nodes[&joining.node].repl;
             if !link.up || link.partner.as_ref() != Some(&primary.node) {
-                return Err("it is behind its primary".to_owned());
+                return Err("it does not replicate from its primary".to_owned());
             }
+            self.wait_for_writes(joining, primary).map_err(|(Stale(why) | Failed(why))| why)?;
         }
         Ok(())
     }
@@ -84,9 +86,14 @@ impl World {
     /// Pauses a node's writes for at least `ms` milliseconds.
     pub(super) fn hold_writes(&mut self, on: &Target, ms: u64) -> Result<(), StepError> {
         self.verified_facts(on).map_err(StepError::Stale)?;
-        let until = self.moment().0 + ms.cast_signed();
-        let node = self.valkey.get_mut(&on.node);
-        node.paused_until_ms = node.paused_until_ms.max(until);
+        self.pause_writes(&on.node, ms);
         Ok(())
+    }
+
+    /// `CLIENT PAUSE WRITE`, which never shortens a pause.
+    pub(super) fn pause_writes(&mut self, id: &NodeId, ms: u64) {
+        let until = self.moment().0 + ms.cast_signed();
+        let node = self.valkey.get_mut(id);
+        node.paused_until_ms = node.paused_until_ms.max(until);
     }
 }

@@ -2,30 +2,26 @@
 
 use std::net::IpAddr;
 
+use valkey_cluster_operator::execute::valkey::failover_effects::ForcedFailover;
 use valkey_cluster_operator::execute::valkey::failover_guard::{self, FailoverRequest};
 use valkey_cluster_operator::execute::valkey::guard;
 use valkey_cluster_operator::execute::valkey::guard::Checked;
 use valkey_cluster_operator::model::node::{NODENAME, RELEASED_PREFIX};
 use valkey_cluster_operator::model::step::{DeathEvidence, FailoverBasis};
-use valkey_cluster_operator::model::{NodeId, NodeStep, Slots, Target};
+use valkey_cluster_operator::model::{NodeId, Slots, Target};
+use valkey_cluster_operator::valkey::commands::Failover;
 
 use super::StepError;
 use crate::sim::world::World;
 
 impl World {
-    /// Executes a `ForceFailover` step. Replacing a primary that is still running is a violation, unless the
+    /// Runs the command of a forced failover. Replacing a primary that is still running is a violation, unless the
     /// replica cannot reach that primary and the step does not claim that it has exited. A primary that only
     /// looks crashed because of a firewall is exempt too, if the replica cannot reach it.
-    pub(super) fn promote(&mut self, step: &NodeStep) -> Result<(), StepError> {
-        let NodeStep::ForceFailover { on, dead, at, by, offset, witnesses } = step else { return Ok(()) };
-        let failover_facts = self.failover_facts(on, witnesses, *at, dead).map_err(StepError::Stale)?;
-        let request = FailoverRequest { dead, by: *by, offset: *offset };
-        if failover_guard::check_forced_failover(&failover_facts, request).map_err(StepError::Stale)?
-            == Checked::AlreadyDone
-        {
-            return Ok(());
-        }
-        let needs_votes = by.needs_votes();
+    pub(super) fn promote(&mut self, failover: ForcedFailover<'_>, kind: Failover) -> Result<(), String> {
+        let (on, at) = (failover.candidate, failover.primary_ip);
+        let FailoverRequest { dead, by, .. } = failover.request;
+        let needs_votes = kind == Failover::Force;
         let is_given_up = matches!(
             by,
             FailoverBasis::WithoutVotes(DeathEvidence::GivenUp)
@@ -36,15 +32,15 @@ impl World {
         // `Safe`.
         let is_rejected =
             at.is_some_and(|ip| self.valkey.firewall_resets_at(ip, self.acting_process().worker.as_ref()));
-        if is_rejected && by == &FailoverBasis::WithoutVotes(DeathEvidence::Refused) {
+        if is_rejected && by == FailoverBasis::WithoutVotes(DeathEvidence::Refused) {
             self.record_firewall_failover(dead, &on.node);
-        } else if is_rejected && by == &FailoverBasis::ConnectionRefused {
+        } else if is_rejected && by == FailoverBasis::ConnectionRefused {
             self.record_unfenced(dead);
         }
         let may_be_alive =
             needs_votes || is_rejected || is_given_up || matches!(by, FailoverBasis::WithoutMajority(_));
         self.check_promotion(on);
-        self.record_takeover(dead, *by);
+        self.record_takeover(dead, by);
         if let Some(alive) = self.valkey.nodes.get(dead)
             && (!may_be_alive || self.valkey.responds_to(alive, Some(&self.valkey.nodes[&on.node].worker)))
         {
@@ -66,7 +62,7 @@ impl World {
         if result.is_ok() && self.valkey.nodes.get(&on.node).is_some_and(is_released) {
             self.clients.doomed_nodes.insert(on.node.clone());
         }
-        result.map_err(StepError::Failed)
+        result
     }
 
     /// Makes `targets` forget the dead primary `id` although it still owns slots, and accepts the loss of its

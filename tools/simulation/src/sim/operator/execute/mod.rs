@@ -3,12 +3,15 @@
 
 mod api_steps;
 mod copy_comparison;
+mod failover;
 mod in_sync;
 mod lost_primary;
 
 use rand::RngExt as _;
+use valkey_cluster_operator::execute::valkey::failover_effects::ForcedFailover;
+use valkey_cluster_operator::execute::valkey::failover_guard::FailoverRequest;
 use valkey_cluster_operator::execute::valkey::guard::Checked;
-use valkey_cluster_operator::execute::valkey::{failover_guard, guard};
+use valkey_cluster_operator::execute::valkey::{failover_guard, guard, outcome};
 use valkey_cluster_operator::model::acl::encode_refusal;
 use valkey_cluster_operator::model::copy_sample::KeyDifference;
 use valkey_cluster_operator::model::memory_pressure::defrag::ACTIVE_DEFRAG;
@@ -26,9 +29,6 @@ use crate::sim::run::tally;
 use crate::sim::state::operator::AppliedSettings;
 use crate::sim::world::World;
 
-/// Milliseconds for which a planned failover pauses writes while the replicas reconnect.
-const RECONNECT_PAUSE_MS: i64 = 300;
-
 /// Maximum rounds of epoch bumps within one step.
 const EPOCH_ROUNDS: usize = 10;
 
@@ -41,6 +41,15 @@ pub enum StepError {
     Failed(String),
     /// The step was skipped, because these replicas differ from their primary.
     CopiesDiffer(Vec<KeyDifference>),
+}
+
+impl From<outcome::StepError> for StepError {
+    fn from(error: outcome::StepError) -> Self {
+        match error {
+            outcome::StepError::Stale(why) => Self::Stale(why),
+            outcome::StepError::Failed(why) => Self::Failed(why),
+        }
+    }
 }
 
 impl World {
@@ -242,10 +251,7 @@ impl World {
                 // check that copies are spread over the workers.
                 self.checks.invalidated_at = self.now;
             }
-            NodeStep::HandOver { on, from, detach } => {
-                self.hand_over(on, from, facts)?;
-                self.detach_replicas(detach, on);
-            }
+            NodeStep::HandOver { on, from, detach } => self.hand_over(on, from, detach, facts)?,
             NodeStep::AdmitClients { on } => {
                 self.verified_facts(on).map_err(stale)?;
                 self.admit_clients(&on.node, facts);
@@ -255,7 +261,10 @@ impl World {
                 self.close_clients(&on.node);
             }
             NodeStep::AllowTermination { on, only_if } => self.allow_termination(on, *only_if, desired)?,
-            NodeStep::ForceFailover { .. } => self.promote(step)?,
+            NodeStep::ForceFailover { on, dead, at, by, offset, witnesses } => {
+                let request = FailoverRequest { dead, by: *by, offset: *offset };
+                self.force_failover(ForcedFailover { candidate: on, witnesses, primary_ip: *at, request })?;
+            }
             NodeStep::ForgetLostPrimary { id, at, on } => self.forget_lost_primary(id, *at, on)?,
             NodeStep::ReassignLostSlots { on, slots } | NodeStep::RestoreSlots { on, slots } => {
                 let facts = self.verified_facts(on).map_err(stale)?;
@@ -367,28 +376,6 @@ impl World {
         }
         let value = if retired { "yes" } else { "no" };
         self.valkey.config_set(&on.node, "cluster-replica-no-failover", value).map_err(StepError::Failed)
-    }
-
-    fn hand_over(&mut self, on: &Target, from: &Target, snapshot: &Snapshot) -> Result<(), StepError> {
-        let (replica, primary) = (
-            self.verified_facts(on).map_err(StepError::Stale)?,
-            self.verified_facts(from).map_err(StepError::Stale)?,
-        );
-        guard::check_hand_over(&replica, &primary).map_err(StepError::Stale)?;
-        if !self.valkey.nodes[&on.node].repl.up {
-            return Err(StepError::Stale("its replication link is down".to_owned()));
-        }
-        if snapshot.desired.access.has_standalone_clients {
-            self.lock_out_clients(&from.node, snapshot).map_err(StepError::Stale)?;
-        }
-        self.check_disruption(from.shard);
-        let succeeded = self.valkey.failover(&on.node, self.now, &mut self.rng).map_err(StepError::Failed)?;
-        if succeeded && self.valkey.load.is_some() {
-            self.valkey.get_mut(&on.node).paused_until_ms = self.valkey.clock_ms + RECONNECT_PAUSE_MS;
-        }
-        self.check_hand_over_start(on.shard, succeeded);
-        self.checks.count_hand_over(succeeded);
-        Ok(())
     }
 
     /// Lets the Pod's preStop hook finish, by setting the marker on the node that the hook waits for.
