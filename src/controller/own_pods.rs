@@ -9,6 +9,7 @@ use kube::core::Selector;
 use kube::{Api, ResourceExt};
 
 use crate::installation::spread::standby_to_move;
+use crate::model::WorkerName;
 use crate::model::backoff::doubled_delay;
 use crate::resources::labels::operator_selector;
 use crate::state::context::Ctx;
@@ -43,6 +44,10 @@ async fn move_standby(ctx: &Ctx) -> kube::Result<bool> {
     let api = Api::<Pod>::default_namespaced(ctx.clients.api.clone());
     let selector: Selector = operator_selector().into_iter().collect();
     let pods = api.list(&ListParams::default().labels_from(&selector)).await?.items;
+    let own_pod = pods.iter().find(|pod| pod.name_any() == ctx.instance);
+    if let Some(worker) = own_pod.and_then(|pod| pod.spec.as_ref()?.node_name.as_ref()) {
+        ctx.own_worker.get_or_init(|| WorkerName::new(worker));
+    }
     let workers = ctx.workers();
     let Some(standby) = standby_to_move(&ctx.instance, &pods, workers.iter().map(AsRef::as_ref)) else {
         return Ok(false);

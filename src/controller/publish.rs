@@ -107,6 +107,13 @@ fn cluster_gauges(plan: &Plan, report: &Report) -> ClusterGauges {
         last_backup: report.gauges.backup.and_then(|backup| backup.last_success),
         load: report.load.as_ref().and_then(LoadRatios::of),
         journal_lag: report.gauges.journal_lag,
+        unconfirmed_write_age: report.gauges.unconfirmed_write_age,
+        replica_lags: report
+            .gauges
+            .replica_lags
+            .iter()
+            .map(|r| ([r.shard.to_string(), r.pod.to_string(), r.worker.to_string()], r.lag))
+            .collect(),
         is_backup_due: report.gauges.backup.map(|backup| backup.is_due),
     }
 }

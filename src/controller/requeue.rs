@@ -109,6 +109,17 @@ pub fn requeue_delay(snapshot: &Snapshot, plan: &Plan, results: &[StepResult], e
         let has_news = end.history.comparisons != snapshot.history.comparisons;
         delay = delay.min(if has_news { AFTER_STEP } else { MAX_POLL_INTERVAL });
     }
+    // Only frequent readings show whether a follower catches up.
+    if end.history.lag.has_follower_behind() {
+        delay = delay.min(MAX_POLL_INTERVAL);
+    }
+    // No event announces that a worker may have primaries again.
+    let now = snapshot.now;
+    let probations =
+        end.history.unreliable_workers.values().filter(|incidents| incidents.is_on_probation(now));
+    if let Some(ms) = probations.map(|incidents| incidents.probation_ends.since(now)).min() {
+        delay = delay.min(Duration::from_millis(ms.unsigned_abs()));
+    }
     // Monitors only report changes in memory, but a node that stays fragmented is replaced.
     if !snapshot.history.memory.pressure.is_empty() {
         delay = delay.min(MAX_POLL_INTERVAL);

@@ -203,6 +203,8 @@ fn monitor_state(ctx: &Ctx, spec: &Desired, memory: &ClusterMemory) -> MonitorSt
         slow: ctx.monitors.slow(&spec.key),
         unacknowledged: ctx.monitors.unacknowledged(&spec.key),
         last_contacts: ctx.monitors.last_contacts(&spec.key),
+        offsets: ctx.monitors.offsets(&spec.key, ctx.clock.now()),
+        own_worker: ctx.own_worker.get().cloned(),
         guards: memory.connections.guards.states(),
     }
 }

@@ -73,6 +73,8 @@ pub struct Ctx {
     pub deletion_policies: Vec<String>,
     /// The UID of the `kube-system` namespace, once it has been read.
     pub identity: OnceLock<String>,
+    /// The worker that this process runs on, once it has listed the operator's Pods as the leader.
+    pub own_worker: OnceLock<WorkerName>,
     /// Held from measuring a worker's free memory until a loan has taken it, so that no two loans count on the same.
     pub lending: tokio::sync::Mutex<()>,
     /// Sampling settings for observing large clusters.
@@ -128,6 +130,7 @@ impl Ctx {
             default_clients: None,
             deletion_policies: deletion_policy_names(None),
             identity: OnceLock::new(),
+            own_worker: OnceLock::new(),
             lending: tokio::sync::Mutex::default(),
             sampling: Sampling::default(),
             clock: Clock::default(),

@@ -10,6 +10,7 @@ use prometheus::core::Collector;
 use super::load::{LoadMetrics, LoadRatios};
 use super::naming::{cluster_label_names, cluster_labels, metric_opts};
 use crate::model::Shard;
+use crate::model::offset_log::Lag;
 use crate::util::mutex::lock;
 
 // These help texts also appear in docs/reference/metrics.md.
@@ -19,7 +20,7 @@ const SPREAD_HELP: &str = "Difference between the highest and lowest number of p
 const BLOCKED_HELP: &str = "Currently blocked steps, as listed in `status.refused`, by reason code.";
 const SHARDS_HELP: &str = "Shards by state: `ready` (a primary with all replicas in sync), `short` (fewer \
     replicas in sync) or `lost` (no primary responds). An unresponsive primary counts as lost after 5 s, \
-    or sooner if other nodes suspect it. `short` and `lost` are 0 during cluster deletion.";
+    or sooner if other nodes suspect it, unless the cluster still reaches it. `short` and `lost` are 0 during cluster deletion.";
 const MEMBERS_HELP: &str = "Members by state: `pending` (Pod not running yet), `joining` (not ready yet), \
     `ready`, `silent` (node unresponsive), `leaving` (Pod terminating) or `ended` (Pod finished).";
 const FENCES_HELP: &str = "Primaries whose fence has tripped and cannot be reset. The standby also publishes \
@@ -32,6 +33,14 @@ const BACKUP_DUE_HELP: &str =
 const JOURNAL_LAG_HELP: &str = "Age of the oldest write that continuous backup cannot restore yet. While a \
     shard is not being recorded, or after a gap until the next backup, this is the time since the last \
     recovery point.";
+const UNCONFIRMED_HELP: &str = "Age of the oldest write that `WAITAOF` does not confirm yet, because the storage or \
+    a member of `status.inSync` lacks it.";
+const LAG_SECONDS_HELP: &str = "Age of the oldest write that a replica lacks. A replica has no series while it \
+    syncs or catches up after a sync, unless it is stuck.";
+const LAG_BYTES_HELP: &str = "Bytes of the replication stream that a replica lacks.";
+
+/// The labels that identify a replica.
+const REPLICA_LABELS: [&str; 3] = ["shard", "valkey_pod", "worker"];
 
 /// A cluster's gauge values after a pass.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -53,6 +62,10 @@ pub struct ClusterGauges {
     /// Age in seconds of the oldest write that continuous backup has not stored yet, or `None` without
     /// continuous backup.
     pub journal_lag: Option<i64>,
+    /// Age in seconds of the oldest unconfirmed write, or `None` without continuous backup.
+    pub unconfirmed_write_age: Option<i64>,
+    /// Each replica's lag, by its shard, Pod and worker.
+    pub replica_lags: BTreeMap<[String; 3], Lag>,
     /// The load ratios, or `None` if they are unknown or `spec.balance` is unset.
     pub load: Option<LoadRatios>,
 }
@@ -70,6 +83,9 @@ pub(super) struct GaugeFamilies {
     last_backup: IntGaugeVec,
     backup_due: IntGaugeVec,
     journal_lag: IntGaugeVec,
+    unconfirmed: IntGaugeVec,
+    lag_seconds: IntGaugeVec,
+    lag_bytes: IntGaugeVec,
     load: LoadMetrics,
     /// The exported series, keyed by namespace and cluster name. If an update panics, the next pass
     /// repairs the gauges.
@@ -85,6 +101,7 @@ struct ExportedLabels {
     shards: BTreeSet<String>,
     members: BTreeSet<String>,
     loads: BTreeSet<Shard>,
+    replicas: BTreeSet<[String; 3]>,
 }
 
 impl GaugeFamilies {
@@ -103,21 +120,38 @@ impl GaugeFamilies {
             last_backup: gauge("last_backup_timestamp_seconds", LAST_BACKUP_HELP, &[])?,
             backup_due: gauge("backup_due", BACKUP_DUE_HELP, &[])?,
             journal_lag: gauge("journal_lag_seconds", JOURNAL_LAG_HELP, &[])?,
+            unconfirmed: gauge("unconfirmed_write_age_seconds", UNCONFIRMED_HELP, &[])?,
+            lag_seconds: gauge("replication_lag_seconds", LAG_SECONDS_HELP, &REPLICA_LABELS)?,
+            lag_bytes: gauge("replication_lag_bytes", LAG_BYTES_HELP, &REPLICA_LABELS)?,
             load: LoadMetrics::new()?,
             exported: Arc::default(),
         })
     }
 
     pub(super) fn collectors(&self) -> impl Iterator<Item = Box<dyn Collector>> {
-        let labelled = [&self.conditions, &self.blocked, &self.shards, &self.members];
+        let labelled = [
+            &self.conditions,
+            &self.blocked,
+            &self.shards,
+            &self.members,
+            &self.lag_seconds,
+            &self.lag_bytes,
+        ];
         let all = labelled.into_iter().chain(self.single_gauges()).chain([&self.fences]);
         all.map(|gauge| Box::new(gauge.clone()) as Box<dyn Collector>).chain(self.load.collectors())
     }
 
     /// Returns the gauges that have no extra label and that `export` sets, in the same order as its `values`
     /// array.
-    fn single_gauges(&self) -> [&IntGaugeVec; 5] {
-        [&self.spread, &self.expires, &self.last_backup, &self.backup_due, &self.journal_lag]
+    fn single_gauges(&self) -> [&IntGaugeVec; 6] {
+        [
+            &self.spread,
+            &self.expires,
+            &self.last_backup,
+            &self.backup_due,
+            &self.journal_lag,
+            &self.unconfirmed,
+        ]
     }
 
     /// Replaces a cluster's series, except for its conditions.
@@ -128,17 +162,37 @@ impl GaugeFamilies {
         replace_series(&self.shards, namespace, cluster, &mut old.shards, &gauges.shards);
         replace_series(&self.members, namespace, cluster, &mut old.members, &gauges.members);
         self.load.export(namespace, cluster, &mut old.loads, gauges.load.as_ref());
+        self.export_lags(namespace, cluster, &mut old.replicas, &gauges.replica_lags);
         let values = [
             Some(gauges.worker_spread),
             gauges.certificate_expires,
             gauges.last_backup,
             gauges.is_backup_due.map(i64::from),
             gauges.journal_lag,
+            gauges.unconfirmed_write_age,
         ];
         let labels = cluster_labels(namespace, cluster, &[]);
         for (gauge, value) in self.single_gauges().into_iter().zip(values) {
             set_or_remove(gauge, &labels, value);
         }
+    }
+
+    /// Replaces the series of a cluster's replicas. `exported` tracks their label values.
+    fn export_lags(
+        &self,
+        namespace: &str,
+        cluster: &str,
+        exported: &mut BTreeSet<[String; 3]>,
+        lags: &BTreeMap<[String; 3], Lag>,
+    ) {
+        exported.extend(lags.keys().cloned());
+        exported.retain(|replica| {
+            let labels = cluster_labels(namespace, cluster, &replica.each_ref().map(String::as_str));
+            let lag = lags.get(replica);
+            set_or_remove(&self.lag_seconds, &labels, lag.map(|lag| lag.ms / 1000));
+            set_or_remove(&self.lag_bytes, &labels, lag.and_then(|lag| lag.bytes.try_into().ok()));
+            lag.is_some()
+        });
     }
 
     /// Replaces a cluster's condition series.
@@ -165,6 +219,7 @@ impl GaugeFamilies {
         replace_series(&self.shards, namespace, cluster, &mut old.shards, &empty);
         replace_series(&self.members, namespace, cluster, &mut old.members, &empty);
         self.load.export(namespace, cluster, &mut old.loads, None);
+        self.export_lags(namespace, cluster, &mut old.replicas, &BTreeMap::new());
         for gauge in self.single_gauges() {
             let _ = gauge.remove_label_values(&cluster_labels(namespace, cluster, &[]));
         }

@@ -102,6 +102,9 @@ reasons! {
         SyncFails: "A shard's full syncs are failing repeatedly. The operator keeps retrying.",
             "raise `spec.resources.limits.memory` if a buffer overflows, and check both Pods' logs: `kubectl \
              valkey logs NAME -n NAMESPACE`";
+        ReplicaLagging: "A replica has been seconds behind its primary for 5 s, or has received nothing from it for \
+            30 s. The operator replaces it if another worker may be better.",
+            "check the network between the two workers, lower the write rate, or add shards";
         NotEmpty: "A node cannot join the cluster because it already holds keys or slots.",
             "copy any keys you need from that node; then delete its Pod, which discards its data";
         AddressInUse: "A new Pod's address is still listed for a removed node.", "";
@@ -274,7 +277,7 @@ reasons! {
             "reload these slots' data from its source or from the backup in `status.lastLoss.backup`, and \
              consider adding replicas";
         WritesLost: "A shard lost its most recent writes: its primary accepted them during a network \
-            partition and was then replaced, only a stale replica was left to take over, or a load did not match its \
+            partition and was then replaced, only a lagging or stale replica was left to take over, or a load did not match its \
             source's key counts.",
             "replay recent writes to these slots if you can, and consider `spec.failoverPolicy.mode: Safe`";
         KeysPurged: "All keys were deleted because `spec.purgeKeysOnRebalance` is set.", "";
@@ -302,7 +305,7 @@ reasons! {
         JournalInterrupted: "Continuous backup is not recording a shard's writes, or has a gap until the \
             next backup. `WAITAOF` times out in the meantime. Also reported in the `ContinuousBackupReady` \
             condition.",
-            "make sure the journal Pod is running and can reach the storage; the operator then takes a \
+            "make sure the journal Pod is running and can reach the primaries and the storage; the operator then takes a \
              backup if the journal needs one";
         RetentionFailed: "A backup completed, but older ones could not be deleted.",
             "grant permission to remove objects from the storage";

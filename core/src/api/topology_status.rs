@@ -54,7 +54,7 @@ pub struct ReplicaRef {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub worker: String,
 
-    /// Whether it has the primary's data and is replicating.
+    /// Whether it has the primary's data and keeps up with its writes.
     pub in_sync: bool,
 }
 

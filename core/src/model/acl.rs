@@ -8,6 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::ids::{Moment, NodeId};
 
+/// The journal Pod's user, which exists on shards that are open to clients if `spec.backup.continuous` is set.
+pub const JOURNAL_USER: &str = "_journal";
+
 /// A hex-encoded SHA-256 password hash, as Valkey stores it.
 pub type Digest = String;
 

@@ -11,6 +11,8 @@ use super::backoff::doubled_delay;
 use super::copy_comparison::ComparisonHistory;
 use super::full_sync::CopyHistory;
 use super::ids::{Moment, NodeId, PodName, PodUid, Shard, WorkerName};
+use super::incidents::Incidents;
+use super::lag::LagHistory;
 use super::lost_writes::LossHistory;
 use super::memory_pressure::history::MemoryHistory;
 use super::plan::Outcome;
@@ -70,8 +72,10 @@ pub struct ObservationHistory {
     /// When each shard was last seen with its recorded primary missing and no other node serving its
     /// slots.
     pub unserved_at: BTreeMap<Shard, Moment>,
-    /// Workers that recently had an unresponsive Pod, and when.
-    pub unresponsive_workers: BTreeMap<WorkerName, Moment>,
+    /// Workers that were cut off, or on which a replica or the journal Pod could not keep up.
+    pub unreliable_workers: BTreeMap<WorkerName, Incidents>,
+    /// How far replicas and the journal Pod are behind their primaries.
+    pub lag: LagHistory,
     /// The cluster's highest config epoch at the time of the most recent loss of a primary. Kept until all former
     /// primaries respond or are gone.
     pub epoch_before_loss: Option<u64>,

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::ids::{Moment, NodeId, PodName, Shard};
+use super::offset_log::Lag;
 use super::slots::Slots;
 
 /// The maximum number of bytes that an idle, partitioned primary adds to its replication stream: a
@@ -38,6 +39,8 @@ pub struct WriteHistory {
 pub enum LossExtent {
     /// The successor lacks this many bytes of the replication stream.
     Bytes(u64),
+    /// The successor was this far behind when the primary failed.
+    Lag(Lag),
     /// The node changed keys, but there is no way to tell whether its successor received all the
     /// changes.
     Unknown,
@@ -150,7 +153,7 @@ impl Absence {
     }
 }
 
-/// Unreplicated writes found on a former primary when it returned.
+/// Writes that a former primary did not replicate to its successor.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LostWrites {
     /// When the loss was detected.

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::fence::LastContact;
 use super::full_sync::GuardState;
-use super::ids::PodUid;
+use super::ids::{PodUid, WorkerName};
+use super::offset_log::OffsetSample;
 
 /// The current state of the node monitors and fork guards.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -16,6 +17,10 @@ pub struct MonitorState {
     pub unacknowledged: BTreeSet<PodUid>,
     /// The last reading from each Pod to which the operator has lost its monitoring connection.
     pub last_contacts: BTreeMap<PodUid, LastContact>,
+    /// The last few readings that showed new writes on each primary, oldest first. They outlast a lost connection.
+    pub offsets: BTreeMap<PodUid, Vec<OffsetSample>>,
+    /// The worker that this operator process runs on, if known.
+    pub own_worker: Option<WorkerName>,
     /// Each Pod's running or recently finished fork guard.
     pub guards: BTreeMap<PodUid, GuardState>,
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
 
-use crate::model::acl::{AclList, Digest};
+use crate::model::acl::{AclList, Digest, JOURNAL_USER, is_on};
 use crate::model::full_sync::FullSyncs;
 use crate::model::ids::{NodeId, PodName, PodUid, Version};
 use crate::model::lost_writes::WriteHistory;
@@ -238,6 +238,11 @@ impl NodeReport {
     /// Whether an atomic slot migration (`CLUSTER MIGRATESLOTS`) to or from this node is running.
     pub fn runs_slot_migration(&self) -> bool {
         self.slot_migrations.iter().any(|j| j.state == MigrationState::Running)
+    }
+
+    /// Whether the journal user is enabled on the node.
+    pub fn admits_journal(&self) -> bool {
+        self.users.as_ref().and_then(|users| users.get(JOURNAL_USER)).is_some_and(|acl| is_on(acl))
     }
 
     /// Whether the operator has marked the node as a stale copy.

@@ -34,6 +34,8 @@ pub enum Reason {
     Compact,
     /// A replica's data may differ from its primary's.
     Diverged,
+    /// A replica cannot keep up with its primary.
+    Lagging,
     /// A member would be better placed on another worker.
     Placement,
     /// Primaries are spread unevenly over workers or zones.
@@ -63,6 +65,7 @@ impl Reason {
         Self::Evacuate,
         Self::Compact,
         Self::Diverged,
+        Self::Lagging,
         Self::Placement,
         Self::SpreadPrimaries,
         Self::Scale,
@@ -89,6 +92,7 @@ impl Reason {
             Self::Evacuate => "A worker is draining, or a member is terminating",
             Self::Compact => "A member's resident memory is close to its limit",
             Self::Diverged => "A replica's data may differ from its primary's",
+            Self::Lagging => "A replica cannot keep up with its primary",
             Self::Placement => "A member would be better placed on another worker",
             Self::SpreadPrimaries => "Primaries are spread unevenly over workers or zones",
             Self::Scale => "Slots belong to another shard",
@@ -162,6 +166,8 @@ pub enum BlockReason {
     SlotsStuck,
     /// A shard's full syncs keep failing.
     SyncFails,
+    /// A replica is behind its primary, or cannot reach it.
+    ReplicaLagging,
     /// Members lack a module that the data needs.
     ModuleMissing,
     /// Too few copies are in sync to remove one.

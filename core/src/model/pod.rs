@@ -105,6 +105,14 @@ impl Pod {
         self.role_label == Some(RoleLabel::Primary)
     }
 
+    /// Names the Pod and its worker, for messages about the network.
+    pub fn name_and_worker(&self) -> String {
+        match &self.worker {
+            Some(worker) => format!("{} on worker {worker}", self.name),
+            None => self.name.to_string(),
+        }
+    }
+
     /// Returns the shard and index, which Services use to select the Pod.
     pub fn place(&self) -> (Shard, u16) {
         (self.shard, self.index)

@@ -436,6 +436,17 @@ impl Snapshot {
         self.kubernetes.workers.get(pod.worker.as_ref()?)
     }
 
+    /// If the worker is unreliable, returns when it will be trusted again.
+    pub fn unreliable_until(&self, worker: &WorkerName) -> Option<Moment> {
+        let incidents = self.history.unreliable_workers.get(worker)?;
+        incidents.is_on_probation(self.now).then_some(incidents.probation_ends)
+    }
+
+    /// Whether the Pod runs on an unreliable worker.
+    pub fn has_unreliable_worker(&self, pod: &Pod) -> bool {
+        pod.worker.as_ref().is_some_and(|worker| self.unreliable_until(worker).is_some())
+    }
+
     /// Whether there is a worker that a member may be assigned to.
     pub fn has_schedulable_worker(&self) -> bool {
         self.kubernetes.workers.values().any(|w| w.schedulable)

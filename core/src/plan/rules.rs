@@ -124,6 +124,7 @@ const MEMBERS: &[Rule] = &[
     ("requested hand-over", failover::requested_hand_over::hand_over_on_request),
     ("remove members with obsolete data", members::obsolete::delete_obsolete_members),
     ("remove surplus members", members::surplus::remove_surplus_members),
+    ("replace stuck replicas", members::lagging::replace_stuck_replicas),
     ("create missing members", members::missing::create_missing_members),
     ("prestart replacements", members::prestart::prestart_replacements),
 ];

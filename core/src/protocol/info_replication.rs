@@ -178,7 +178,11 @@ impl Info {
     }
 }
 
-fn parse_replica_line(name: &str, line: &str) -> Result<ReplicaLine, ValkeyError> {
+/// Parses the value of a field such as `slave0`.
+///
+/// # Errors
+/// If the value does not describe a replica with an IP address.
+pub fn parse_replica_line(name: &str, line: &str) -> Result<ReplicaLine, ValkeyError> {
     Ok(ReplicaLine {
         ip: parse_field(name, line, "ip")?,
         port: parse_field(name, line, "port")?,

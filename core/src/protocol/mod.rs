@@ -26,7 +26,7 @@ pub use acl::{AclUser, parse_acl_list};
 pub use cluster_info::ClusterInfo;
 pub use cluster_nodes::{Direction, Flag, NodeLine, OpenSlot, parse_cluster_nodes, parse_own_line};
 pub use info::Info;
-pub use info_replication::{ReplicaLine, Replication};
+pub use info_replication::{ReplicaLine, Replication, parse_replica_line};
 pub use slot_migrations::parse_slot_migrations;
 pub use slot_stats::{SLOT_STATS, parse_owned_slots, parse_slot_stats};
 

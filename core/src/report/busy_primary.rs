@@ -5,6 +5,7 @@
 use super::lockout::is_locked_out;
 use super::types::short_list;
 use crate::model::{NodeId, Observed, Peer, Phase, ProbeFailure, Shard};
+use crate::plan::analysis::paths::serves_elsewhere;
 use crate::view::{ClusterView, Member};
 
 /// How long a primary may be unreachable before it is reported as missing, in milliseconds, unless
@@ -23,13 +24,14 @@ pub(super) fn busy_primaries_message(v: &ClusterView<'_>, without_primary: &[Sha
 /// within the grace period.
 pub(super) fn has_busy_primary(v: &ClusterView<'_>, shard: Shard) -> bool {
     v.snapshot.recorded.formation_complete
-        && unresponsive_primaries(v, shard)
-            .any(|m| v.is_alive(m) || is_locked_out(v, m) || is_briefly_unresponsive(v, m))
+        && unresponsive_primaries(v, shard).any(|m| {
+            v.is_alive(m) || serves_elsewhere(v, m) || is_locked_out(v, m) || is_briefly_unresponsive(v, m)
+        })
 }
 
-/// Whether the shard's primary has only just stopped responding.
-pub(super) fn is_briefly_busy(v: &ClusterView<'_>, shard: Shard) -> bool {
-    unresponsive_primaries(v, shard).any(|m| is_briefly_unresponsive(v, m))
+/// Whether the shard's primary has only just stopped responding, or serves where the operator cannot reach it.
+pub(super) fn is_presumed_serving(v: &ClusterView<'_>, shard: Shard) -> bool {
+    unresponsive_primaries(v, shard).any(|m| is_briefly_unresponsive(v, m) || serves_elsewhere(v, m))
 }
 
 /// Returns the shard's running but unresponsive members that could be its primary.

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::busy_primary::is_briefly_busy;
+use super::busy_primary::is_presumed_serving;
+use super::lag;
 use super::types::{Gauges, Problem};
 use crate::model::advice::Warning;
 use crate::model::balance::{BalanceRecord, LoadFacts};
@@ -107,7 +108,7 @@ impl<'v, 'a> Health<'v, 'a> {
         for member in self.view.all_members() {
             *members.entry(self.member_state(&user_rules, member).to_owned()).or_default() += 1;
         }
-        let lost = self.without_primary.iter().filter(|shard| !is_briefly_busy(self.view, **shard));
+        let lost = self.without_primary.iter().filter(|shard| !is_presumed_serving(self.view, **shard));
         // A shard cannot lose its primary before the cluster has formed.
         let lost = if self.view.snapshot.recorded.formation_complete { lost.count() } else { 0 };
         // Members are expected to terminate while a cluster is being deleted, so that must not raise an
@@ -122,6 +123,8 @@ impl<'v, 'a> Health<'v, 'a> {
             tripped_fences: 0,
             backup: None,
             journal_lag: None,
+            unconfirmed_write_age: lag::unconfirmed_write_age(self.view),
+            replica_lags: lag::replica_lags(self.view),
             certificate_expires: self
                 .view
                 .snapshot

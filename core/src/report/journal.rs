@@ -8,6 +8,7 @@ use super::types::{api_time, moment_of};
 use crate::api::journal_status::{CONTINUOUS_BACKUP_READY, ContinuousStatus, Flush, Period, RewindDowntime};
 use crate::api::{StatusReason, ValkeyClusterStatus};
 use crate::model::event::EventNote;
+use crate::model::follower::Standing;
 use crate::model::in_sync::InSyncSet;
 use crate::model::transfer::journal::{Downtime, JournalReport, SegmentId, Span};
 use crate::model::transfer::{
@@ -211,6 +212,9 @@ fn interruption_reason(v: &ClusterView<'_>, status: &ContinuousStatus) -> Option
     let Some(report) = journal_report(s).filter(|report| report.has_begun || report.problem.is_some()) else {
         return status.last_error.clone();
     };
+    if let Some(why) = bad_path(v) {
+        return Some(why);
+    }
     let interval_ms = journal_settings(s)?.journal_interval_ms?;
     let is_late = report.lag_ms > u64::from(interval_ms) + TOLERATED_LAG_MS;
     let has_recorded_before = status.last_restorable_time.is_some();
@@ -226,6 +230,21 @@ fn interruption_reason(v: &ClusterView<'_>, status: &ContinuousStatus) -> Option
         }
         Some(_) | None => None,
     }
+}
+
+/// Names a primary that the journal Pod cannot keep up with, and the workers of both.
+fn bad_path(v: &ClusterView<'_>) -> Option<String> {
+    let (primary, node) = v.lag.shards_with_journal(Standing::Stuck).find_map(|shard| v.primary(shard))?;
+    let (_, worker) = v.lag.journal_pod.as_ref()?;
+    let is_followed = journal_report(v.snapshot)?.followed.contains(&node.id);
+    let trouble = if is_followed { "cannot keep up with" } else { "cannot read from" };
+    let is_delayed = v.lag.stuck_journals.delays_repair(v.snapshot.now);
+    let outlook = if is_delayed { ", and moving it did not help" } else { "" };
+    Some(format!(
+        "the journal Pod on worker {worker} {trouble} {}{outlook}; check the network between these workers, and the \
+         write rate",
+        primary.pod.name_and_worker()
+    ))
 }
 
 /// Whether every slot has a responsive primary, and the journal Pod is reading from all of them.

@@ -138,6 +138,11 @@ fn former_primary_loss(lost: &LostWrites) -> Loss {
              partition or a stall, and had accepted about {bytes} bytes of writes that the new primary is \
              missing"
         ),
+        LossExtent::Lag(lag) => format!(
+            "The last writes to shard {shard} were lost: when {pod} failed, its successor was at least {} ms and {} \
+             bytes behind",
+            lag.ms, lag.bytes
+        ),
         LossExtent::Unknown => format!(
             "The last writes to shard {shard} may have been lost: {pod} was replaced as the primary during \
              a network partition or a stall, and may have accepted writes that the new primary is missing"

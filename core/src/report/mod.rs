@@ -21,6 +21,7 @@ mod health;
 mod import;
 mod in_sync;
 mod journal;
+mod lag;
 mod lockout;
 mod losses;
 mod memory_pressure;

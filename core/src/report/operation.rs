@@ -180,7 +180,7 @@ fn replacement_kind(
                 match (most_urgent, reason) {
                     (_, Reason::Evacuate) | (OperationKind::Evacuating, _) => OperationKind::Evacuating,
                     (_, Reason::Upgrade) => OperationKind::Upgrading,
-                    (OperationKind::Rebalancing, Reason::Compact | Reason::Diverged) => {
+                    (OperationKind::Rebalancing, Reason::Compact | Reason::Diverged | Reason::Lagging) => {
                         OperationKind::Repairing
                     }
                     (most_urgent, _) => most_urgent,

@@ -19,6 +19,7 @@ use crate::model::{
     BlockReason, Blocked, Moment, Observed, Outcome, Phase, Pod, ProbeFailure, Proposal, Scheduling, Shard,
     Stage, StepFailure, StepKind, StepResult,
 };
+use crate::plan::analysis::paths::{serves_elsewhere, workers_without_path};
 use crate::report::types::{Problem, short_list};
 use crate::resources::needs;
 use crate::view::{ClusterView, Member};
@@ -195,6 +196,7 @@ fn replicas_blocked_by_downgrade(view: &ClusterView<'_>) -> Option<Problem> {
 /// kind of failure.
 fn unresponsive_nodes(view: &ClusterView<'_>) -> Vec<Problem> {
     let mut pods_by_failure: BTreeMap<ProbeFailure, Vec<String>> = BTreeMap::new();
+    let mut cut_off = Vec::new();
     let history = &view.snapshot.history;
     let is_overdue = |since: &Moment| view.snapshot.now.since(*since) > REPORT_GRACE_MS;
     // A terminating node is expected to stop responding, but a busy one can neither hand over nor exit.
@@ -212,7 +214,11 @@ fn unresponsive_nodes(view: &ClusterView<'_>) -> Vec<Problem> {
             }
             _ => continue,
         };
-        pods_by_failure.entry(kind).or_default().push(m.pod.name.to_string());
+        if kind == ProbeFailure::Timeout && serves_elsewhere(view, m) {
+            cut_off.push(m);
+        } else {
+            pods_by_failure.entry(kind).or_default().push(m.pod.name.to_string());
+        }
     }
     let problems = pods_by_failure.into_iter().map(|(kind, names)| {
         let (reason, description) = match kind {
@@ -236,7 +242,22 @@ fn unresponsive_nodes(view: &ClusterView<'_>) -> Vec<Problem> {
         };
         Problem::new(reason, format!("{}: {description}", short_list(names)))
     });
-    problems.collect()
+    problems.chain(bad_paths(view, &cut_off)).collect()
+}
+
+/// Reports members that only some workers cannot reach.
+fn bad_paths(view: &ClusterView<'_>, members: &[&Member<'_>]) -> Option<Problem> {
+    if members.is_empty() {
+        return None;
+    }
+    let workers: BTreeSet<_> = members.iter().flat_map(|m| workers_without_path(view, m)).collect();
+    let origins = workers.into_iter().map(|worker| format!("worker {worker}"));
+    let message = format!(
+        "{}: running and reached by other nodes, but not from {}; check the network between these workers",
+        short_list(members.iter().map(|m| m.pod.name_and_worker()).collect()),
+        short_list(["the operator".to_owned()].into_iter().chain(origins).collect())
+    );
+    Some(Problem::new(StatusReason::NodeSilent, message))
 }
 
 /// Returns the shards whose primary is lost, as opposed to busy, not yet created or deleted on purpose.
@@ -305,6 +326,7 @@ impl From<BlockReason> for StatusReason {
             BlockReason::WouldNotFit => Self::WouldNotFit,
             BlockReason::MigrationFailed => Self::MigrationFailed,
             BlockReason::SlotsStuck => Self::SlotsStuck,
+            BlockReason::ReplicaLagging => Self::ReplicaLagging,
             BlockReason::SyncFails => Self::SyncFails,
             BlockReason::ModuleMissing => Self::ModuleMissing,
             BlockReason::WouldLoseCopy => Self::WouldLoseCopy,

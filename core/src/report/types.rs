@@ -6,10 +6,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
 use crate::api::{StatusReason, ValkeyClusterStatus};
-use crate::model::Moment;
 use crate::model::advice::Remedy;
 use crate::model::balance::LoadFacts;
 use crate::model::event::EventNote;
+use crate::model::offset_log::Lag;
+use crate::model::{Moment, PodName, Shard, WorkerName};
 
 /// The status, events and metrics from one reconciliation pass.
 #[derive(Clone, Debug, PartialEq)]
@@ -48,6 +49,23 @@ pub struct Gauges {
     pub backup: Option<BackupGauges>,
     /// The age in seconds of the oldest write that is not stored; `None` without a journal.
     pub journal_lag: Option<i64>,
+    /// The age in seconds of the oldest write that `WAITAOF` would not confirm; `None` without a journal.
+    pub unconfirmed_write_age: Option<i64>,
+    /// The lag of each replica.
+    pub replica_lags: Vec<ReplicaLag>,
+}
+
+/// How far a replica is behind its primary.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReplicaLag {
+    /// The replica's shard.
+    pub shard: Shard,
+    /// Its Pod.
+    pub pod: PodName,
+    /// Its worker.
+    pub worker: WorkerName,
+    /// The lag.
+    pub lag: Lag,
 }
 
 /// One cluster's backup gauges.

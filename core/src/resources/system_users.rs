@@ -11,6 +11,7 @@ use sha2::{Digest, Sha256};
 use super::revision::to_hex;
 use super::valkey_conf::{PRIMARY_FILE, USERS_FILE};
 use crate::model::NodeReport;
+pub use crate::model::acl::JOURNAL_USER;
 
 /// The operator's user.
 pub const OPERATOR_USER: &str = "_operator";
@@ -26,8 +27,6 @@ pub const SYSTEM_USERS: [&str; 3] = [OPERATOR_USER, REPLICATION_USER, EXPORTER_U
 pub const BACKUP_USER: &str = "_backup";
 /// The restore or import Pod's user, which only exists on closed shards.
 pub const RESTORE_USER: &str = "_restore";
-/// The journal Pod's user, which exists on shards that are open to clients if `spec.backup.continuous` is set.
-pub const JOURNAL_USER: &str = "_journal";
 
 /// Secret key for the operator's previous password, which nodes may still require. Outside a rotation,
 /// it holds the current password.

@@ -6,8 +6,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::IpAddr;
 
 use super::{
-    ClusterView, addresses, comparison_history, copy_history, isolation_history, loss_history,
-    memory_history, template_history,
+    ClusterView, addresses, comparison_history, copy_history, isolation_history, loaded_modules,
+    loss_history, members_by_shard, memory_history, template_history, worker_history,
 };
 use crate::model::history::{DNS_CACHE_MS, DepartedNode, HAND_OVER_MS, ObservationHistory, SyncRecord};
 use crate::model::ids::{NodeId, PodUid, Shard, Version, WorkerName};
@@ -38,6 +38,7 @@ pub fn record_snapshot(history: &mut ObservationHistory, s: &Snapshot) {
     }
     addresses::record_clients(&mut history.clients, s);
     record_workers(history, s);
+    history.lag = super::lag::measure_lag(&history.lag, s, &members_by_shard(s, &loaded_modules(s)));
     record_replication(history, s, &reports);
     copy_history::record_copies(history, s);
     comparison_history::record_replicas(&mut history.comparisons, s);
@@ -45,11 +46,12 @@ pub fn record_snapshot(history: &mut ObservationHistory, s: &Snapshot) {
     loss_history::record_losses(history, s, &reports);
     record_unreachable_nodes(history, s);
     record_cluster_down(history, s);
-    record_loading(history, s);
+    record_loading(history, s, &reports);
     record_full_memory(history, s);
     memory_history::record_memory(&mut history.memory, s, is_first);
     record_missing_primary(history, s, &reports);
     isolation_history::record_isolation(history, s, &reports);
+    worker_history::record_unreliable_workers(history, s);
     record_epoch_before_loss(history, s, &reports);
     record_unowned_slots(history, s, &reports);
     record_refused_workers(history, s);
@@ -198,11 +200,15 @@ fn record_cluster_down(history: &mut ObservationHistory, s: &Snapshot) {
 }
 
 /// Records when each node started loading its primary's data. A node that becomes unresponsive while
-/// loading keeps its entry.
-fn record_loading(history: &mut ObservationHistory, s: &Snapshot) {
+/// loading keeps its entry, and one that its primary is sending a sync gets one.
+fn record_loading(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
+    let senders = reports.iter().filter(|node| node.syncs.is_forked);
+    let receivers: BTreeSet<&Option<IpAddr>> = senders.flat_map(|node| &node.syncs.receivers).collect();
+    let receiving = s.kubernetes.pods.values().filter(|pod| receivers.contains(&pod.ip));
+    let receiving: BTreeSet<&PodUid> = receiving.map(|pod| &pod.uid).collect();
     let loading = pods_where(s, |uid, observed| match observed {
         Observed::Reported(node) => node.loading,
-        Observed::Unreachable(_) => history.loading.contains_key(uid),
+        Observed::Unreachable(_) => history.loading.contains_key(uid) || receiving.contains(uid),
         Observed::NotProbed => false,
     });
     history.loading.update(loading, s.now);

@@ -1,23 +1,17 @@
-//! Tracks how long primaries and workers have been unreachable.
+//! Tracks how long primaries have been unreachable.
 
 use std::collections::BTreeSet;
 
 use crate::model::failover_settings::FailoverMode;
 use crate::model::history::ObservationHistory;
 use crate::model::node::one_per_peer_list;
-use crate::model::transfer::JournalContact;
 use crate::model::{NodeId, NodeReport, Observed, ProbeFailure, Role, Snapshot, Worker};
-
-/// How long a worker is avoided after one of its Pods fails to respond, in milliseconds. Kubernetes
-/// marks a dead worker as `NotReady` within that time.
-const AVOID_WORKER_MS: i64 = 60_000;
 
 /// Updates the history. `history.primary_missing_since` must be up to date.
 pub(super) fn record_isolation(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     record_lost_primaries(history, s, reports);
     record_outnumbered_primaries(history, s, reports);
     record_unserved_shards(history, s, reports);
-    record_unresponsive_workers(history, s);
     drop_settled_takeovers(history, s, reports);
 }
 
@@ -129,28 +123,4 @@ fn drop_settled_takeovers(history: &mut ObservationHistory, s: &Snapshot, report
         };
         !is_recorded && !is_replica
     });
-}
-
-/// Records the workers to avoid because a member or the journal Pod on them has stopped responding.
-fn record_unresponsive_workers(history: &mut ObservationHistory, s: &Snapshot) {
-    history.unresponsive_workers.retain(|_, at| s.now.since(*at) < AVOID_WORKER_MS);
-    let transfers = &s.kubernetes.transfers;
-    let is_journal_unresponsive =
-        transfers.contact.as_ref().is_some_and(JournalContact::has_stopped_responding);
-    let journal = transfers
-        .active_journal()
-        .filter(|_| is_journal_unresponsive)
-        .and_then(|(_, pod)| pod.worker.clone());
-    let members = s.kubernetes.pods.values().filter(|pod| {
-        // A Pod's readiness gate is first written when the Pod enters service.
-        let was_serving = pod.gate.is_some() && !pod.terminating;
-        was_serving
-            && matches!(
-                s.valkey.nodes.get(&pod.uid),
-                Some(Observed::Unreachable(ProbeFailure::Timeout | ProbeFailure::Refused))
-            )
-    });
-    for worker in members.filter_map(|pod| pod.worker.clone()).chain(journal) {
-        history.unresponsive_workers.insert(worker, s.now);
-    }
 }

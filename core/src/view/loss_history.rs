@@ -13,12 +13,13 @@ use crate::model::{NodeReport, Observed, Peer, Pod, ProbeFailure, Role, Shard, S
 /// unavailable, and a standby only reports losses once it becomes the leader.
 const LOSS_RETENTION_MS: i64 = 3_600_000;
 
-/// Updates the history of losses. `history.copies` and `history.safety.departed` must be up to date.
+/// Updates the history of losses. `history.copies`, `history.lag` and `history.safety.departed` must be up to date.
 pub(super) fn record_losses(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     if !s.recorded.formation_complete {
         return;
     }
     record_absences(history, s, reports);
+    record_lagging_successors(history, s);
     record_untracked_podless_primaries(&mut history.losses, s);
     if history.losses.absent.is_empty() && history.losses.recent_losses.is_empty() {
         return;
@@ -68,6 +69,27 @@ fn record_absences(history: &mut ObservationHistory, s: &Snapshot, reports: &[&N
                 history.losses.absent.entry(node.id.clone()).or_insert_with(|| absence(pod, true));
             }
             Some(_) | None => {}
+        }
+    }
+}
+
+/// Records the writes that a new primary had not received from its failed predecessor. The promotion of a stale copy,
+/// or of one from outside the in-sync set, has its own report.
+fn record_lagging_successors(history: &mut ObservationHistory, s: &Snapshot) {
+    for (shard, lost) in
+        history.lag.shards.iter().filter_map(|(shard, lag)| Some((*shard, lag.lost.as_ref()?)))
+    {
+        let Some((primary, _)) = primary_and_all_respond(s, shard) else { continue };
+        let is_stale = primary.is_marked_stale() || s.history.copies.behind.contains(&primary.id);
+        let was_excluded = s.recorded.in_sync.get(&shard).is_some_and(|set| {
+            // The record has whole seconds.
+            let has_new_loss = set.loss.as_ref().is_some_and(|loss| loss.since > lost.at.plus_ms(-1000));
+            has_new_loss || !set.members.contains_key(&primary.id)
+        });
+        if !is_stale && !was_excluded {
+            let (pod, slots, extent) =
+                (Some(lost.pod.clone()), primary.slots().clone(), LossExtent::Lag(lost.lag));
+            history.losses.recent_losses.push(LostWrites { at: s.now, pod, shard, slots, extent });
         }
     }
 }

@@ -1,7 +1,9 @@
 //! A member: a Pod together with its node.
 
+use crate::model::follower::{Follower, Standing};
 use crate::model::ids::{NodeId, PodUid, WorkerName};
 use crate::model::node::{NodeReport, Observed, ProbeFailure, ReplicationLink, Role};
+use crate::model::offset_log::Lag;
 use crate::model::plan::Reason;
 use crate::model::pod::{Phase, Pod};
 use crate::model::snapshot::Snapshot;
@@ -16,6 +18,8 @@ pub struct Member<'a> {
     pub observed: &'a Observed<NodeReport>,
     /// See [`Self::is_stale`].
     pub(super) is_stale: bool,
+    /// See [`Self::progress`].
+    pub(super) progress: Option<Follower>,
     /// Why the Pod needs a replacement, whatever its node's state and wherever the other members run.
     pub(super) outdated_reason: Option<Reason>,
 }
@@ -77,6 +81,26 @@ impl<'a> Member<'a> {
     /// Whether the node is a replica that can no longer converge with its primary.
     pub fn is_stale(&self) -> bool {
         self.is_stale
+    }
+
+    /// Returns how the member keeps up with its primary; `None` for a primary, and for a member that has not joined.
+    pub fn progress(&self) -> Option<&Follower> {
+        self.progress.as_ref()
+    }
+
+    /// Returns the verdict on its [progress](Self::progress).
+    pub fn standing(&self) -> Standing {
+        self.progress.map_or_default(|progress| progress.standing)
+    }
+
+    /// Returns how far it is behind its primary.
+    pub fn lag(&self) -> Lag {
+        self.progress.map_or_default(|progress| progress.lag)
+    }
+
+    /// Whether nothing shows that it is a second or more behind its primary right now.
+    pub fn is_caught_up(&self) -> bool {
+        self.progress.is_none_or(|progress| progress.is_caught_up())
     }
 
     /// Whether the Pod is terminating, evicted, or on a worker that is shutting down.
@@ -148,10 +172,30 @@ pub(crate) fn may_skip_writes(replica: &NodeReport, primary: &NodeReport) -> boo
     replica.modules.first_missing(&primary.modules).is_some() && !replica.exits_on_write_error()
 }
 
-/// Whether the replica has all of this primary's data and is receiving its writes.
-pub fn is_in_sync_with(member: &Member<'_>, primary: &NodeReport) -> bool {
+/// Whether the replica has finished its sync from this primary, and both report the link as up.
+pub(crate) fn is_connected_to(member: &Member<'_>, primary: &NodeReport) -> bool {
     member.link().is_some_and(|(of, link)| *of == primary.id && link.in_sync())
         && member.pod.ip.is_some_and(|ip| primary.online_replicas.contains(&ip))
-        && !member.node().is_some_and(|n| n.loading || n.is_retiring())
+        && !member.node().is_some_and(|n| n.loading)
+}
+
+/// Whether the replica is connected to this primary and can be elected, however far behind it is.
+pub fn is_working_replica_of(member: &Member<'_>, primary: &NodeReport) -> bool {
+    is_connected_to(member, primary)
+        && !member.node().is_some_and(NodeReport::is_retiring)
         && !member.is_stale()
+}
+
+/// Whether the replica has all of this primary's data and keeps up with its writes.
+pub fn is_in_sync_with(member: &Member<'_>, primary: &NodeReport) -> bool {
+    is_working_replica_of(member, primary) && member.standing() == Standing::InSync
+}
+
+/// Returns the slot owner with the highest config epoch.
+pub(super) fn primary_of<'a>(members: &[Member<'a>]) -> Option<(Member<'a>, &'a NodeReport)> {
+    members
+        .iter()
+        .filter_map(|m| m.node().map(|n| (*m, n)))
+        .filter(|(_, n)| !n.slots().is_empty())
+        .max_by_key(|(m, n)| (n.epoch, std::cmp::Reverse(m.pod.index)))
 }

@@ -7,23 +7,27 @@ pub(crate) mod comparison_history;
 mod copy_history;
 pub mod history;
 mod isolation_history;
+mod lag;
 mod loss_history;
 pub mod member;
 mod memory_history;
 pub mod peer_lists;
 mod template_history;
+mod worker_history;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use crate::model::follower::Standing;
 use crate::model::ids::{NodeId, Shard, WorkerName};
+use crate::model::lag::LagHistory;
 use crate::model::node::{NodeReport, Observed, ProbeFailure, Role};
 use crate::model::peers::Peer;
 use crate::model::plan::Reason;
 use crate::model::pod::Pod;
 use crate::model::slots::Slots;
 use crate::model::snapshot::Snapshot;
-use member::{MisplacedMember, is_in_sync_with, may_skip_writes};
+use member::{MisplacedMember, is_in_sync_with, is_working_replica_of, may_skip_writes, primary_of};
 use peer_lists::{PeerList, PeerLists, missing_from};
 
 pub use member::Member;
@@ -37,6 +41,10 @@ pub struct ClusterView<'a> {
     primaries: BTreeMap<Shard, (Member<'a>, &'a NodeReport)>,
     /// Each shard's in-sync replicas, as observed in this pass.
     in_sync: BTreeMap<Shard, Vec<Member<'a>>>,
+    /// Those, and the connected replicas that are behind.
+    connected: BTreeMap<Shard, Vec<Member<'a>>>,
+    /// The replication lag, including this pass's observation.
+    pub lag: LagHistory,
     /// The responsive members, by node ID.
     ids: BTreeMap<&'a NodeId, Member<'a>>,
     /// The member that should move to a better worker, if there is one. `new` leaves it unset, and it is filled in
@@ -62,19 +70,13 @@ pub struct ClusterView<'a> {
 impl<'a> ClusterView<'a> {
     /// Combines the Pods of a snapshot with the reports of their nodes.
     pub fn new(s: &'a Snapshot) -> Self {
-        const NOT_PROBED: &Observed<NodeReport> = &Observed::NotProbed;
-        let mut shards: BTreeMap<Shard, Vec<Member<'a>>> =
-            s.desired.shards().map(|sh| (sh, Vec::new())).collect();
-        let reports = s.valkey.nodes.values().filter_map(Observed::reported);
-        let modules: BTreeSet<&str> = reports.flat_map(|node| node.modules.names()).collect();
-        for pod in s.kubernetes.pods.values() {
-            let observed = s.valkey.nodes.get(&pod.uid).unwrap_or(NOT_PROBED);
-            let is_stale = observed.reported().is_some_and(|node| is_stale(s, pod, node, &modules));
-            let has_diverged =
-                observed.reported().is_some_and(|node| s.recorded.copies.is_replaced_now(&node.id));
-            let outdated_reason = outdated_reason(s, pod).or(has_diverged.then_some(Reason::Diverged));
-            let member = Member { pod, observed, is_stale, outdated_reason };
-            shards.entry(pod.shard).or_default().push(member);
+        let modules = loaded_modules(s);
+        let mut shards = members_by_shard(s, &modules);
+        let lag = lag::measure_lag(&s.history.lag, s, &shards);
+        for member in shards.values_mut().flatten() {
+            member.progress = lag.replica(member.pod.shard, &member.pod.uid).copied();
+            let is_stuck = member.standing() == Standing::Stuck;
+            member.outdated_reason = member.outdated_reason.or(is_stuck.then_some(Reason::Lagging));
         }
         // Iterate in shard order, so that results do not depend on Pod names.
         let responsive = || shards.values().flatten().filter_map(|m| m.node().map(|n| (*m, n)));
@@ -107,17 +109,22 @@ impl<'a> ClusterView<'a> {
         for worker in primaries.values().filter_map(|(m, _)| m.pod.worker.as_ref()) {
             *primaries_by_worker.entry(worker).or_default() += 1;
         }
-        let members = |shard: &Shard| shards.get(shard).map_or(&[][..], Vec::as_slice);
-        let in_sync = primaries
-            .iter()
-            .map(|(shard, (_, n))| (*shard, replicas_in_sync_with(members(shard), n)))
-            .collect();
+        let replicas_where = |matches: fn(&Member<'_>, &NodeReport) -> bool| {
+            let of_shard = |(shard, (_, primary)): (&Shard, &(Member<'_>, &NodeReport))| {
+                let members = shards.get(shard).into_iter().flatten();
+                (*shard, members.filter(|m| m.is_staying() && matches(m, primary)).copied().collect())
+            };
+            primaries.iter().map(of_shard).collect()
+        };
+        let (in_sync, connected) = (replicas_where(is_in_sync_with), replicas_where(is_working_replica_of));
         let misplaced = None;
         Self {
             snapshot: s,
             shards,
             primaries,
             in_sync,
+            connected,
+            lag,
             ids,
             misplaced,
             addresses,
@@ -183,7 +190,7 @@ impl<'a> ClusterView<'a> {
     }
 
     /// Returns why a working member needs a replacement: it is stale, its worker is draining, it is
-    /// fragmented or outdated, it differs from its primary, or it would be better placed elsewhere.
+    /// fragmented or outdated, it differs from its primary or is stuck, or it would be better placed elsewhere.
     pub fn replacement_reason(&self, member: &Member<'_>) -> Option<Reason> {
         if member.is_stale {
             return Some(Reason::Repair);
@@ -208,6 +215,11 @@ impl<'a> ClusterView<'a> {
     /// stopping.
     pub fn synced_replicas(&self, shard: Shard) -> &[Member<'a>] {
         self.in_sync.get(&shard).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the [`Self::synced_replicas`], and the replicas that would be among them if they caught up.
+    pub fn connected_replicas(&self, shard: Shard) -> &[Member<'a>] {
+        self.connected.get(&shard).map_or(&[], Vec::as_slice)
     }
 
     /// Returns the slots that the nodes report as their own.
@@ -262,6 +274,28 @@ impl<'a> ClusterView<'a> {
     }
 }
 
+/// Returns the names of the modules that any responsive node has loaded.
+fn loaded_modules(s: &Snapshot) -> BTreeSet<&str> {
+    s.valkey.nodes.values().filter_map(Observed::reported).flat_map(|node| node.modules.names()).collect()
+}
+
+/// Returns the members of every shard that is in the spec or has Pods, without their lag.
+fn members_by_shard<'a>(s: &'a Snapshot, modules: &BTreeSet<&str>) -> BTreeMap<Shard, Vec<Member<'a>>> {
+    const NOT_PROBED: &Observed<NodeReport> = &Observed::NotProbed;
+    let mut shards: BTreeMap<Shard, Vec<Member<'a>>> =
+        s.desired.shards().map(|sh| (sh, Vec::new())).collect();
+    for pod in s.kubernetes.pods.values() {
+        let observed = s.valkey.nodes.get(&pod.uid).unwrap_or(NOT_PROBED);
+        let is_stale = observed.reported().is_some_and(|node| is_stale(s, pod, node, modules));
+        let has_diverged =
+            observed.reported().is_some_and(|node| s.recorded.copies.is_replaced_now(&node.id));
+        let outdated_reason = outdated_reason(s, pod).or(has_diverged.then_some(Reason::Diverged));
+        let member = Member { pod, observed, is_stale, progress: None, outdated_reason };
+        shards.entry(pod.shard).or_default().push(member);
+    }
+    shards
+}
+
 /// Returns the members by node id. If two members report the same id, the one at the listed address
 /// is used.
 fn members_by_id<'a>(
@@ -313,18 +347,4 @@ fn entries_without_member<'a>(
     ids: &BTreeMap<&'a NodeId, Member<'a>>,
 ) -> Vec<(&'a NodeId, &'a Peer)> {
     missing_from(ids.keys().copied(), list.lines().filter(|(_, p)| !p.handshake))
-}
-
-/// Returns the replicas that are in sync with this primary and not stopping.
-fn replicas_in_sync_with<'a>(members: &[Member<'a>], primary: &NodeReport) -> Vec<Member<'a>> {
-    members.iter().filter(|m| m.is_staying() && is_in_sync_with(m, primary)).copied().collect()
-}
-
-/// Returns the slot owner with the highest config epoch.
-fn primary_of<'a>(members: &[Member<'a>]) -> Option<(Member<'a>, &'a NodeReport)> {
-    members
-        .iter()
-        .filter_map(|m| m.node().map(|n| (*m, n)))
-        .filter(|(_, n)| !n.slots().is_empty())
-        .max_by_key(|(m, n)| (n.epoch, std::cmp::Reverse(m.pod.index)))
 }

@@ -1,6 +1,7 @@
 //! Tests the gauges that alerts depend on. A shard is counted as `lost` if it has no primary, and as `short` if
 //! it has too few replicas.
 
+use valkey_cluster_core::model::fence::LastContact;
 use valkey_cluster_core::model::{Observed, ProbeFailure, Snapshot};
 
 use super::clusters::{formed, lose_member, pod_uid, report_for};
@@ -22,6 +23,8 @@ fn unresponsive_primary_is_lost_after_five_seconds() {
     let mut s = formed(1);
     s.valkey.nodes.insert(pod_uid(1, 0), Observed::Unreachable(ProbeFailure::Timeout));
     s.history.unreachable_since.insert(pod_uid(1, 0), s.now);
+    // The node's monitor was connected, and its host still acknowledges packets.
+    s.monitors.last_contacts.insert(pod_uid(1, 0), LastContact { was_armed: false, changes: 0 });
     s.now = s.now.plus_ms(4_999);
     assert_eq!(lost(&s), 0);
     s.now = s.now.plus_ms(1);

@@ -24,6 +24,7 @@ mod drains;
 mod external;
 mod gauges;
 mod generated_secrets;
+mod lag;
 mod losses;
 mod memory_pressure;
 mod modules;

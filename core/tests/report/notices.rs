@@ -33,11 +33,13 @@ fn briefly_busy_primary_is_not_lost() {
         assert_eq!((condition.reason.as_str(), early.events), ("PrimaryBusy", vec![]), "{failure:?}");
         assert!(early.status.conditions.iter().all(|c| c.type_ != "Degraded"), "{failure:?}");
     }
-    let mut lost_by_peer = unresponsive(ProbeFailure::Timeout, 5_000);
-    change_node(&mut lost_by_peer, 0, 0, |n| {
-        n.peers.entries_mut().get_mut(&id(1, 0)).unwrap().answers = false;
-    });
-    assert_eq!(report(&lost_by_peer).status.reason, "PrimaryLost");
+    let mut lost_by_peers = unresponsive(ProbeFailure::Timeout, 5_000);
+    for (shard, index) in member_positions(1).filter(|position| *position != (1, 0)) {
+        change_node(&mut lost_by_peers, shard, index, |n| {
+            n.peers.entries_mut().get_mut(&id(1, 0)).unwrap().answers = false;
+        });
+    }
+    assert_eq!(report(&lost_by_peers).status.reason, "PrimaryLost");
     for (failure, reason) in [
         (ProbeFailure::Timeout, "NodeSilent"),
         (ProbeFailure::Busy, "NodeBusy"),

@@ -3,6 +3,7 @@
 use testkit::defaults::START;
 use testkit::plan_world;
 use valkey_cluster_core::api::{ValkeyCluster, ValkeyClusterSpec, ValkeyClusterStatus};
+use valkey_cluster_core::model::fence::LastContact;
 use valkey_cluster_core::model::plan::FailureBackoff;
 use valkey_cluster_core::model::{
     ApiStep, Memory, Moment, Object, Observed, Outcome, Plan, PodProblem, ProbeFailure, Proposal, Reason,
@@ -323,6 +324,8 @@ fn each_probe_failure_has_distinct_reason() {
         let mut s = formed(1);
         s.valkey.nodes.insert(pod_uid(1, 1), Observed::Unreachable(kind));
         s.history.unreachable_since.insert(pod_uid(1, 1), s.now);
+        // The node's monitor was connected, and its host still acknowledges packets.
+        s.monitors.last_contacts.insert(pod_uid(1, 1), LastContact { was_armed: false, changes: 0 });
         let degraded_condition = |s: &Snapshot| {
             let status = report_for(s, Some(&healthy_status())).status;
             let degraded = status.conditions.into_iter().find(|c| c.type_ == "Degraded");

@@ -24,6 +24,8 @@ fn gauges(blocked: &[(&str, i64)]) -> ClusterGauges {
         load: None,
         last_backup: None,
         journal_lag: None,
+        unconfirmed_write_age: None,
+        replica_lags: BTreeMap::new(),
         is_backup_due: None,
         blocked: blocked.iter().map(|(code, n)| ((*code).to_owned(), *n)).collect(),
         shards: BTreeMap::from([("ok".into(), 3)]),

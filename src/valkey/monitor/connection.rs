@@ -1,7 +1,7 @@
 //! Monitors one node by sending `PING` and a short `INFO` over a persistent connection. It detects a
 //! process exit within milliseconds, because the socket closes, and the loss of a primary's worker
 //! within a second, because packets go unacknowledged. It also notices within a second when a node
-//! forks, has a pending sync, rejects writes, nears its memory limit or is reconfigured manually.
+//! forks, has a pending sync or a lagging replica, rejects writes, nears its memory limit or is reconfigured manually.
 //!
 //! Monitor events only trigger a pass, which then makes its own observation.
 
@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep};
 use super::contact::ContactLog;
 use super::health_info::{self, HealthInfo};
 use super::memory_watch::MemoryWatch;
+use super::offsets::RecentOffsets;
 use crate::model::backoff::doubled_delay;
 use crate::util::mutex::lock;
 use crate::util::ticks;
@@ -111,7 +112,8 @@ pub enum Change {
     /// The node became slow (`true`) or recovered (`false`).
     Slow(bool),
     /// The node started a fork, lost its primary, was reconfigured, rejected connections, started or stopped
-    /// accepting writes, has a full sync waiting for a fork, evicted clients, or is close to its memory limit.
+    /// accepting writes, has a full sync waiting for a fork or a replica that is behind, evicted clients, or is close
+    /// to its memory limit.
     Unsettled,
 }
 
@@ -152,6 +154,8 @@ pub(super) struct Link {
     pub(super) connection: Option<SharedConnection>,
     /// The node's memory, as far as passes need to know about it.
     pub(super) memory: MemoryWatch,
+    /// The node's last offsets as a primary.
+    pub(super) offsets: RecentOffsets,
 }
 
 /// Monitors one node until it is dropped.
@@ -255,7 +259,8 @@ impl HealthMonitor {
             let info = read_info(node, if has_limit { &INFO_WITH_MEMORY } else { &INFO }).await?;
             lock(&self.contact).record_reply(&info, Instant::now());
             let has_memory_changed = lock(&self.link).memory.record(&info);
-            if has_memory_changed || info.needs_pass(previous.as_ref()) {
+            let has_replica_behind = lock(&self.link).offsets.record(&info, Instant::now());
+            if has_memory_changed || has_replica_behind || info.needs_pass(previous.as_ref()) {
                 report(Change::Unsettled);
             }
             if let Some(slow) = latency.record(poll_due_at.elapsed() >= self.settings.slow) {

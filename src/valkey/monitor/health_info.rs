@@ -3,15 +3,21 @@
 
 use memchr::{memchr, memchr_iter};
 
+use crate::valkey::protocol::parse_replica_line;
+
 /// The command whose reply [`HealthInfo`] describes.
 pub(super) const COMMAND: [&str; 6] =
     ["INFO", "clients", "persistence", "stats", "replication", "commandstats"];
+
+/// A replica acknowledges once a second. After more than this many seconds, it also reports its own link as stalled.
+const MAX_ACK_DELAY_S: i64 = 4;
 
 /// A node state that triggers a pass when it begins.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Alarm {
     SyncWaiting,
     PrimaryLinkDown,
+    ReplicaSilent,
     Saving,
     RewritingAof,
     AofEnabled,
@@ -30,6 +36,11 @@ pub(super) struct HealthInfo {
     pub(super) has_blocked_clients: bool,
     /// `rdb_changes_since_last_save`, which counts writes.
     pub(super) changes: Option<u64>,
+    pub(super) is_primary: bool,
+    /// `master_repl_offset`, in bytes.
+    pub(super) offset: Option<u64>,
+    /// The lowest offset that an online replica has acknowledged, in bytes.
+    pub(super) acknowledged: Option<u64>,
     /// The `CLIENT KILL` statistics, which change whenever an operator renews the node's fence, because a renewal kills
     /// the previous connection.
     pub(super) client_kill_stats: String,
@@ -60,6 +71,8 @@ impl HealthInfo {
             "rdb_bgsave_in_progress" => self.has_no_fork = true,
             "aof_rewrite_in_progress" if value == "1" => self.alarms.push(Alarm::RewritingAof),
             "aof_enabled" if value == "1" => self.alarms.push(Alarm::AofEnabled),
+            "role" => self.is_primary = value == "master",
+            "master_repl_offset" => self.offset = value.parse().ok(),
             "blocked_clients" => self.has_blocked_clients = value != "0",
             "rdb_changes_since_last_save" => self.changes = value.parse().ok(),
             "used_memory_rss" => self.rss = value.parse().ok(),
@@ -83,6 +96,14 @@ impl HealthInfo {
                 self.has_replica |= name == "slave0";
                 if value.contains("state=wait_bgsave") {
                     self.alarms.push(Alarm::SyncWaiting);
+                }
+                if let Some(replica) =
+                    parse_replica_line(name, value).ok().filter(|r| r.online && r.port != 0)
+                {
+                    self.acknowledged = Some(self.acknowledged.unwrap_or(u64::MAX).min(replica.offset));
+                    if replica.lag > MAX_ACK_DELAY_S {
+                        self.alarms.push(Alarm::ReplicaSilent);
+                    }
                 }
             }
             _ => {}
@@ -114,6 +135,7 @@ mod tests {
     fn alarms_trigger_once() {
         for line in [
             "slave1:ip=::1,state=wait_bgsave",
+            "slave0:ip=::1,port=6379,state=online,offset=9,lag=5",
             "master_link_status:down",
             "rdb_bgsave_in_progress:1",
             "aof_rewrite_in_progress:1",

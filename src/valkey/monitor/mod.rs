@@ -4,6 +4,7 @@ pub mod connection;
 mod contact;
 mod health_info;
 mod memory_watch;
+mod offsets;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -17,13 +18,16 @@ use tokio::time::Instant;
 use super::connection::ConnectOptions;
 use super::protocol::error::ValkeyError;
 use super::session::SharedConnection;
+use crate::model::Moment;
 use crate::model::fence::LastContact;
 use crate::model::memory_pressure::PressureLevels;
+use crate::model::offset_log::OffsetSample;
 use crate::util::mutex::lock;
 use crate::util::ticks::last_tick;
 use connection::{Change, Event, HealthMonitor, Link, MonitorSettings};
 use contact::ContactLog;
 use memory_watch::MemoryWatch;
+use offsets::RecentOffsets;
 
 /// Maximum concurrent connection attempts. This allows a thousand nodes per second without a spike at
 /// startup.
@@ -232,6 +236,13 @@ where
         lost.filter_map(|(member, handle)| Some((member.clone(), lock(&handle.contact).last?))).collect()
     }
 
+    /// Returns each primary's last offsets, on a clock that now shows `now`.
+    pub fn offsets(&self, cluster: &C, now: Moment) -> BTreeMap<M, Vec<OffsetSample>> {
+        let clusters = lock(&self.handles);
+        let links = clusters.get(cluster).into_iter().flatten();
+        links.map(|(member, handle)| (member.clone(), lock(&handle.link).offsets.samples(now))).collect()
+    }
+
     /// Returns the current connection counts.
     pub fn counts(&self) -> LinkCounts {
         let clusters = lock(&self.handles);
@@ -253,7 +264,12 @@ where
         first_tick: Instant,
     ) -> MonitorHandle {
         let contact = Arc::<Mutex<ContactLog>>::default();
-        let link = Arc::new(Mutex::new(Link { access, connection: None, memory: MemoryWatch::default() }));
+        let link = Arc::new(Mutex::new(Link {
+            access,
+            connection: None,
+            memory: MemoryWatch::default(),
+            offsets: RecentOffsets::default(),
+        }));
         let monitor = HealthMonitor {
             contact: Arc::clone(&contact),
             addr,

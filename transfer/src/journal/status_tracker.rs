@@ -97,6 +97,7 @@ impl StatusTracker {
             has_begun: self.stored.is_some(),
             is_whole,
             followed: recorder.followed().cloned().collect(),
+            progress: recorder.progress(&self.confirmed),
             lag_ms,
             problem: self.problem(outbox.in_flight.front().map(|upload| upload.closed_at)),
             wants_backup: self.backup_reason(recorder).map(str::to_owned),

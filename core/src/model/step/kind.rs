@@ -88,7 +88,7 @@ step_kinds! {
         AssignSlots = "AssignSlots", "Assigns slots to a new primary";
         SetEpoch = "SetEpoch", "Sets a node's initial config epoch";
         KeepServing = "KeepServing", "Resets a node's fence, or lets it serve without a quorum";
-        HoldWrites = "HoldWrites", "Pauses writes on a replica until its isolated primary has stopped";
+        HoldWrites = "HoldWrites", "Pauses writes until an isolated primary has stopped, or a successor has caught up";
         EnableDefrag = "EnableDefrag", "Enables active defragmentation, if the node supports it";
         PurgeMemory = "PurgeMemory", "Returns a node's free pages to the kernel";
         AdjustMaxmemory = "AdjustMaxmemory", "Lowers maxmemory under memory pressure, or restores it";

@@ -150,9 +150,10 @@ pub enum NodeStep {
         /// The settings to apply.
         settings: BTreeMap<String, String>,
     },
-    /// Pauses writes on a replica, in case Valkey elects it before its primary has stopped accepting them.
+    /// Pauses writes on a replica, in case Valkey elects it before its primary has stopped accepting them, or on a
+    /// stopping primary, so that its successor catches up.
     HoldWrites {
-        /// The replica.
+        /// The node.
         on: Target,
         /// The length of the pause, in milliseconds.
         ms: u64,

@@ -190,10 +190,10 @@ fn better_address<'f, 'a>(
     })
 }
 
-/// Whether the member is its shard's primary or an in-sync replica.
+/// Whether the member is its shard's primary or a connected replica.
 fn has_data(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     let primary = v.primary(member.pod.shard).map(|(primary, _)| primary);
-    primary.into_iter().chain(v.synced_replicas(member.pod.shard)).any(|m| m.pod.uid == member.pod.uid)
+    primary.into_iter().chain(v.connected_replicas(member.pod.shard)).any(|m| m.pod.uid == member.pod.uid)
 }
 
 /// Whether clients may be routed to the member: it is running and not about to exit.

@@ -4,7 +4,7 @@
 //! writes for its whole timeout (measured on Valkey 8.0.1, 8.1.1 and 9.1.2). It is therefore sent
 //! only to a replica that will win:
 //!
-//! - It is in sync, and has the same migrating and importing slots as the primary.
+//! - It has caught up, and has the same migrating and importing slots as the primary.
 //! - A majority of the slot owners, including every responsive one, lists it as a replica of this
 //!   primary.
 //! - It has working links to and from a majority of the slot owners, because it requests each vote
@@ -36,22 +36,25 @@ use crate::view::{ClusterView, Member};
 /// [`CandidateRank`]).
 pub(crate) fn failover_candidates<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Vec<&'v Member<'a>> {
     let mut candidates = last_resort_candidates(v, shard);
-    candidates.retain(|m| reach::can_take_clients(v, m) && !is_indexing(m) && !is_distrusted(v, m));
+    candidates.retain(|m| {
+        m.is_caught_up() && reach::can_take_clients(v, m) && !is_indexing(m) && !is_distrusted(v, m)
+    });
     candidates
 }
 
-/// Returns the [`failover_candidates`], followed by replicas that clients cannot reach yet, whose search
-/// indexes are incomplete or whose data differs. If the primary is about to exit, such a replica is better than none.
+/// Returns the [`failover_candidates`], followed by replicas that are behind, that clients cannot reach yet, whose
+/// search indexes are incomplete or whose data differs. If the primary is about to exit, such a replica is better
+/// than none.
 pub(crate) fn last_resort_candidates<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Vec<&'v Member<'a>> {
     let Some((_, primary)) = v.primary(shard) else { return Vec::new() };
     // A planned failover would cancel a running slot migration, which would have to start over.
     if is_migrating_slots(v, shard) {
         return Vec::new();
     }
-    electable_replicas(v, v.synced_replicas(shard), primary)
+    electable_replicas(v, v.connected_replicas(shard), primary)
 }
 
-/// Filters the given in-sync replicas down to those that can take over from this primary, best first.
+/// Filters the given connected replicas down to those that can take over from this primary, best first.
 pub(crate) fn electable_replicas<'v, 'a>(
     v: &'v ClusterView<'a>,
     replicas: impl IntoIterator<Item = &'v Member<'a>>,
@@ -60,9 +63,11 @@ pub(crate) fn electable_replicas<'v, 'a>(
     let mut candidates: Vec<_> = replicas.into_iter().filter(|m| can_take_over(v, m, primary)).collect();
     candidates.sort_by_key(|m| CandidateRank {
         is_distrusted: is_distrusted(v, m),
+        lag_ms: (!m.is_caught_up()).then(|| m.lag().ms),
         is_unreachable_for_clients: !reach::can_take_clients(v, m),
         is_indexing: is_indexing(m),
         needs_replacement: v.replacement_reason(m).is_some(),
+        is_on_unreliable_worker: v.snapshot.has_unreliable_worker(m.pod),
         is_at_spare_address: addresses::uses_spare_address(v, m),
         primaries_on_worker: m.pod.worker.as_ref().map_or(0, |worker| v.primaries_on(worker)),
         index: m.pod.index,
@@ -76,10 +81,13 @@ pub(crate) fn electable_replicas<'v, 'a>(
 struct CandidateRank {
     /// The replica's data differs from the primary's.
     is_distrusted: bool,
+    /// The replica's lag in milliseconds, unless it has caught up.
+    lag_ms: Option<i64>,
     is_unreachable_for_clients: bool,
     /// The replica's search indexes are incomplete.
     is_indexing: bool,
     needs_replacement: bool,
+    is_on_unreliable_worker: bool,
     /// The replica announces an address that it cannot keep, and that most clients do not know.
     is_at_spare_address: bool,
     primaries_on_worker: usize,

@@ -15,7 +15,7 @@ pub(crate) fn initial_primaries<'v, 'a>(v: &'v ClusterView<'a>) -> BTreeMap<Shar
         let primaries = all.filter(|m| m.link().is_none());
         let (owners, others): (Vec<_>, Vec<_>) =
             primaries.partition(|m| m.node().is_some_and(|n| !n.slots().is_empty()));
-        choices.insert(shard, if owners.is_empty() { others } else { owners });
+        choices.insert(shard, if owners.is_empty() { prefer_reliable_workers(v, others) } else { owners });
     }
     let locations: BTreeMap<Shard, Vec<Location<'_>>> = choices
         .iter()
@@ -26,6 +26,16 @@ pub(crate) fn initial_primaries<'v, 'a>(v: &'v ClusterView<'a>) -> BTreeMap<Shar
         .into_iter()
         .filter_map(|(shard, members)| Some((shard, *members.get(*chosen.get(&shard)?)?)))
         .collect()
+}
+
+/// Returns those of the possible primaries whose workers are reliable, or all of them if there is none.
+pub(crate) fn prefer_reliable_workers<'v, 'a>(
+    v: &ClusterView<'a>,
+    members: Vec<&'v Member<'a>>,
+) -> Vec<&'v Member<'a>> {
+    let (unreliable, reliable): (Vec<_>, Vec<_>) =
+        members.into_iter().partition(|m| v.snapshot.has_unreliable_worker(m.pod));
+    if reliable.is_empty() { unreliable } else { reliable }
 }
 
 /// Returns whether the spec spreads primaries across workers and across zones.

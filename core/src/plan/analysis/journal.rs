@@ -1,11 +1,9 @@
 //! Queries about the journal, the continuous backup's log of writes. No other work waits for a broken
 //! journal.
 
-use crate::model::acl::is_on;
 use crate::model::transfer::journal::{JournalReport, REPLAY_SINCE};
 use crate::model::transfer::{BackupSettings, JOURNAL_TIMEOUT_MS, TransferState, fingerprint_of};
-use crate::model::{Fingerprint, NodeReport, Snapshot, Version};
-use crate::resources::system_users::JOURNAL_USER;
+use crate::model::{Fingerprint, Snapshot, Version};
 use crate::view::{ClusterView, Member};
 
 /// How long other work waits for a new journal Pod, in milliseconds.
@@ -75,11 +73,6 @@ pub(crate) fn has_outdated_journal(s: &Snapshot) -> bool {
     };
     let mut tasks = s.kubernetes.transfers.journals.iter().flatten().filter_map(|pod| pod.task.as_ref());
     tasks.any(|task| task.order.settings != expected)
-}
-
-/// Whether the journal user is enabled on the node.
-pub(crate) fn journal_user_enabled(node: &NodeReport) -> bool {
-    node.users.as_ref().and_then(|users| users.get(JOURNAL_USER)).is_some_and(|acl| is_on(acl))
 }
 
 /// Returns the version of a node that is too old to replay a journal, if there is one.

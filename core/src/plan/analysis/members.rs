@@ -61,6 +61,10 @@ pub(crate) fn is_missing(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
         return false;
     }
     let Some((_, primary)) = v.primary(m.pod.shard) else { return false };
+    // On a slow link, a node that loads a sync can be silent for long. The primary notices if it has died.
+    if primary.syncs.is_forked && primary.syncs.receivers.contains(&m.pod.ip) {
+        return false;
+    }
     let is_host_lost = v.snapshot.is_unacknowledged(m.pod);
     let is_small = primary.memory.is_some_and(|memory| memory.data <= SMALL_SHARD_BYTES);
     let timeout_ms = if is_host_lost && is_small { SMALL_SHARD_TIMEOUT_MS } else { UNREACHABLE_MS };

@@ -77,7 +77,7 @@ pub(crate) fn awaits_kubelet(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 /// Returns the members that borrow for a backup: in each shard an in-sync replica, or else the primary. The backup Pod
 /// prefers a replica that has a loan.
 pub(crate) fn backup_sources<'v, 'a>(v: &'v ClusterView<'a>) -> impl Iterator<Item = &'v Member<'a>> {
-    v.shards().filter_map(|(shard, _)| v.synced_replicas(shard).first().or(Some(v.primary(shard)?.0)))
+    v.shards().filter_map(|(shard, _)| v.connected_replicas(shard).first().or(Some(v.primary(shard)?.0)))
 }
 
 /// Returns the loans, as memory limits by node, that the backup Pod may still fork on.

@@ -3,7 +3,7 @@
 
 use super::closed_shards::{closed_shards, restore_user_enabled};
 use super::in_sync::{is_unaccounted_for, missing_branch};
-use super::journal::{journal_report, journal_user_enabled};
+use super::journal::journal_report;
 use super::liveness::{UnresponsiveNode, possibly_alive_replicas};
 use super::users::UserRules;
 use crate::model::advice::Remedy;
@@ -160,7 +160,7 @@ fn is_closed_on_nodes(v: &ClusterView<'_>, shard: Shard) -> bool {
 /// Whether the node has the ACL rules of a closed shard. Only the restore user then has access to keys. The journal
 /// is locked out too, because it must not record a shard that is not loaded yet.
 pub(crate) fn has_closed_acl(users: &UserRules<'_, '_>, node: &NodeReport) -> bool {
-    restore_user_enabled(node) == Some(true) && !journal_user_enabled(node) && users.has_all_users(node)
+    restore_user_enabled(node) == Some(true) && !node.admits_journal() && users.has_all_users(node)
 }
 
 /// Returns the other node in a key-by-key migration, if it died without leaving a copy. Only the

@@ -21,6 +21,7 @@ pub(crate) struct Candidate<'v, 'a> {
     pub last_synced_offset: Option<u64>,
     /// Whether the replica is not known to differ from the primary.
     is_trusted: bool,
+    has_reliable_worker: bool,
 }
 
 impl Candidate<'_, '_> {
@@ -59,6 +60,7 @@ pub(crate) fn surviving_replicas<'v, 'a>(
             offset: link.offset,
             last_synced_offset,
             is_trusted: !is_distrusted(v, member),
+            has_reliable_worker: !v.snapshot.has_unreliable_worker(member.pod),
         });
     }
     candidates
@@ -80,6 +82,7 @@ struct PromotionRank {
     is_staying: bool,
     /// The replica is not retired.
     is_electable: bool,
+    has_reliable_worker: bool,
     lowest_index: Reverse<u16>,
 }
 
@@ -94,6 +97,7 @@ pub(crate) fn candidate_with_most_data<'c, 'v, 'a>(
         is_trusted: candidate.is_trusted,
         is_staying: candidate.member.is_staying(),
         is_electable: !candidate.node.is_retiring(),
+        has_reliable_worker: candidate.has_reliable_worker,
         lowest_index: Reverse(candidate.member.pod.index),
     })
 }

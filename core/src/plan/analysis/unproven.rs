@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use super::liveness::declared_dead;
 use super::liveness::{UnresponsiveNode, possibly_alive_replicas};
+use super::paths::serves_elsewhere;
 use crate::model::ids::short_id;
 use crate::view::ClusterView;
 
@@ -29,7 +30,9 @@ pub(crate) fn explain_unconfirmed_failures(
         ids.extend(possibly_alive_replicas(v, primary));
     }
     let unproven: Vec<_> = ids.into_iter().map(|id| UnresponsiveNode::of(v, id)).collect();
-    if unproven.is_empty() || unproven.iter().filter_map(|node| node.pod).any(|m| v.is_alive(m)) {
+    if unproven.is_empty()
+        || unproven.iter().filter_map(|node| node.pod).any(|m| v.is_alive(m) || serves_elsewhere(v, m))
+    {
         return None;
     }
     let names: Vec<&str> = unproven.iter().map(|a| short_id(a.id)).collect();

@@ -1,21 +1,22 @@
 //! Records each shard's [in-sync set](crate::model::in_sync). `Safe` failover mode and `WAITAOF` depend on it.
 //!
-//! A replica joins the set once it is replicating from its primary, and is removed when it stops.
+//! A replica joins the set once it has caught up with its primary, and is removed when it stops replicating.
 //! Removal is always safe, so the delays here only determine how long writers wait for a lost replica.
-//! No member is removed while the primary is missing.
+//! A lagging replica is only removed if that helps, and no member is removed while the primary is missing.
 
 use std::collections::BTreeMap;
 
 use crate::model::failover_settings::FailoverMode;
+use crate::model::follower::Standing;
 use crate::model::in_sync::{InSyncMember, InSyncSet, Recovery};
 use crate::model::step::SetChanges;
-use crate::model::{ApiStep, NodeId, NodeReport, Peer, Plan, Proposal, Reason, Shard, Stage};
+use crate::model::{ApiStep, NodeId, NodeReport, Plan, Proposal, Reason, Shard, Stage};
 use crate::plan::analysis::failover_candidates::has_stalled_link;
 use crate::plan::analysis::failure_domains::FailureDomains;
 use crate::plan::analysis::fences::is_synced_copy_of;
 use crate::plan::analysis::fences::safe::{desired_fence, desired_replica_fence};
 use crate::plan::analysis::in_sync::{has_only_excluded_replicas, unseen_successor};
-use crate::plan::analysis::journal::confirming_storage;
+use crate::plan::analysis::journal::{confirming_storage, journal_report};
 use crate::plan::analysis::liveness::{may_serve_unseen, missing_primaries};
 use crate::plan::analysis::missing_writes::{
     missing_writes_on_last_replica, missing_writes_on_primary, stale_copy_problem, whole_seconds,
@@ -96,20 +97,30 @@ fn set_with_primary<'a>(
         let recorded_id = recorded.and_then(|set| set.id_of(member.pod));
         let id = match member.node() {
             Some(node) if node.id == primary.id => Some(&node.id),
-            Some(node) if member.is_stale() || node.is_released(&member.pod.uid) => None,
-            Some(_) if is_replaced(v, member) => None,
-            Some(node) if is_synced_copy_of(member, primary) && !has_stalled_link(member) => Some(&node.id),
+            Some(_) if is_departing(v, member) => None,
+            Some(node) if acknowledges_writes(member, primary) => {
+                let stays = recorded_id == Some(&node.id) && !should_exclude_for_lag(v, member, primary);
+                (member.is_caught_up() || stays).then_some(&node.id)
+            }
             Some(node) => recorded_id.filter(|id| **id == node.id && is_new_primary),
-            None => recorded_id.filter(|id| stays_while_unresponsive(v, domains, primary, id, member)),
+            None => recorded_id.filter(|_| stays_while_unresponsive(v, domains, primary, member)),
         };
         members.extend(id.map(|id| (id, member)));
     }
-    // The primary's fence does not count replicas that are still connecting, or they would block writes.
+    // The primary's fence does not count replicas that are still connecting, or they would block writes. It does count
+    // lagging ones outside the set, because they satisfy it and Valkey may elect them.
     let counts_for_fence = |other: &&Member<'_>| {
-        other.node().is_none_or(|node| node.id != primary.id && is_synced_copy_of(other, primary))
+        let is_member = members.iter().any(|(_, member)| member.pod.uid == other.pod.uid);
+        match other.node() {
+            Some(node) if node.id == primary.id => false,
+            Some(_) if is_member => is_synced_copy_of(other, primary),
+            Some(_) => acknowledges_writes(other, primary) && !is_departing(v, other),
+            None => {
+                is_member || (other.standing() >= Standing::Lagging && is_still_online(v, primary, other))
+            }
+        }
     };
-    let replicas: Vec<&Member<'a>> =
-        members.iter().map(|(_, other)| *other).filter(counts_for_fence).collect();
+    let replicas: Vec<&Member<'a>> = v.members(shard).iter().filter(counts_for_fence).collect();
     for (id, member) in members {
         let fence = match member.node() {
             Some(node) if node.id == primary.id => desired_fence(v, domains, member, &replicas),
@@ -133,11 +144,38 @@ fn set_with_primary<'a>(
     Some(set)
 }
 
-/// Whether a terminating replica is no longer needed. It leaves the set before it may exit, so that writes never wait
-/// for it.
-fn is_replaced(v: &ClusterView<'_>, replica: &Member<'_>) -> bool {
-    replica.is_stopping()
-        && v.synced_replicas(replica.pod.shard).len() >= usize::from(v.snapshot.desired.replicas)
+/// Whether the replica is connected to the primary, and its link is not stalled.
+fn acknowledges_writes(replica: &Member<'_>, primary: &NodeReport) -> bool {
+    is_synced_copy_of(replica, primary) && !has_stalled_link(replica)
+}
+
+/// Whether the replica is stale, or is terminating and no longer needed. It leaves the set before it may exit, so that
+/// writes never wait for it.
+fn is_departing(v: &ClusterView<'_>, replica: &Member<'_>) -> bool {
+    let is_replaced = replica.is_stopping()
+        && v.synced_replicas(replica.pod.shard).len() >= usize::from(v.snapshot.desired.replicas);
+    is_replaced || replica.is_stale() || replica.node().is_some_and(|node| node.is_released(&replica.pod.uid))
+}
+
+/// Whether a connected member leaves the set because it lags. It does if another member has caught up, or if the
+/// journal is only waiting for it. Otherwise the shard would lose its last successor and gain nothing.
+fn should_exclude_for_lag(v: &ClusterView<'_>, replica: &Member<'_>, primary: &NodeReport) -> bool {
+    let (s, shard) = (v.snapshot, replica.pod.shard);
+    if replica.standing() == Standing::InSync {
+        return false;
+    }
+    let is_recorded =
+        |m: &Member<'_>| s.recorded.in_sync.get(&shard).is_some_and(|set| set.id_of(m.pod).is_some());
+    if v.synced_replicas(shard).iter().any(|other| other.is_caught_up() && is_recorded(other)) {
+        return true;
+    }
+    let journal = v.lag.shards.get(&shard).and_then(|lag| lag.journal);
+    let can_confirm = journal_report(s).is_some_and(|report| {
+        report.has_begun && report.problem.is_none() && !report.unrecoverable.contains(&primary.id)
+    });
+    let has_lagged_for_long =
+        replica.standing() >= Standing::Lagging || replica.lag().ms >= RECONNECT_GRACE_MS;
+    has_lagged_for_long && can_confirm && journal.is_some_and(|journal| journal.is_caught_up())
 }
 
 /// Returns the fence of a member outside the set, if it has or needs one.
@@ -164,20 +202,24 @@ fn stays_while_unresponsive(
     v: &ClusterView<'_>,
     domains: &FailureDomains<'_, '_>,
     primary: &NodeReport,
-    id: &NodeId,
     member: &Member<'_>,
 ) -> bool {
-    let s = v.snapshot;
     if domains.can_elect_across_partition() && may_serve_unseen(v, member) {
         // The unreachable majority may elect this member, so the primary must not accept writes without
         // it.
         return true;
     }
-    if !member.pod.ip.is_some_and(|ip| primary.online_replicas.contains(&ip)) {
+    is_still_online(v, primary, member)
+}
+
+/// Whether the primary lists an unresponsive replica as online, and either reaches it or has only just lost it.
+fn is_still_online(v: &ClusterView<'_>, primary: &NodeReport, replica: &Member<'_>) -> bool {
+    let s = v.snapshot;
+    if !replica.pod.ip.is_some_and(|ip| primary.online_replicas.contains(&ip)) {
         return false;
     }
-    primary.peers.get(id).is_some_and(Peer::is_reached)
-        || s.history.unreachable_for_ms(&member.pod.uid, s.now) < UNRESPONSIVE_MS
+    primary.peers.values().any(|peer| peer.ip == replica.pod.ip && peer.is_reached())
+        || s.history.unreachable_for_ms(&replica.pod.uid, s.now) < UNRESPONSIVE_MS
 }
 
 /// Whether some node lists a newer owner of all of this primary's slots.

@@ -13,7 +13,7 @@ use crate::model::{NodeReport, NodeStep, Observed, Plan, PodName, PodUid, Propos
 use crate::plan::analysis::failover_candidates::electable_replicas;
 use crate::plan::analysis::liveness::{Reachability, UnresponsiveNode, missing_primaries};
 use crate::view::ClusterView;
-use crate::view::member::is_in_sync_with;
+use crate::view::member::is_working_replica_of;
 
 pub(crate) fn hand_over_podless_primaries(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
@@ -48,7 +48,7 @@ fn podless_hand_over_step(
     primary: &UnresponsiveNode<'_, '_>,
     node: &NodeReport,
 ) -> Option<Proposal> {
-    let ready = primary.replicas.iter().copied().filter(|m| m.is_staying() && is_in_sync_with(m, node));
+    let ready = primary.replicas.iter().copied().filter(|m| m.is_staying() && is_working_replica_of(m, node));
     let on = electable_replicas(v, ready, node).first()?.target()?;
     // A placeholder name for logs, since the node no longer has a Pod name or UID.
     let pod = PodName::new(format!("node-{}", short_id(primary.id)));

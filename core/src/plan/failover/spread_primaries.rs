@@ -52,8 +52,8 @@ fn has_replica(v: &ClusterView<'_>, predicate: impl Fn(&Member<'_>) -> bool) -> 
 /// The possible primaries of each shard that has slots, starting with the current primary.
 type PrimaryChoices<'v, 'a> = BTreeMap<Shard, Vec<&'v Member<'a>>>;
 
-/// Returns each shard's primary, followed by those of `replicas(shard)` that are not due to be replaced. Returns
-/// `None` while any shard with slots has no responsive primary.
+/// Returns each shard's primary, followed by those of `replicas(shard)` that are not due to be replaced and whose
+/// workers are reliable. Returns `None` while any shard with slots has no responsive primary.
 fn possible_primaries<'v, 'a>(
     v: &'v ClusterView<'a>,
     replicas: impl Fn(Shard) -> Vec<&'v Member<'a>>,
@@ -64,7 +64,10 @@ fn possible_primaries<'v, 'a>(
         let mut members = vec![primary];
         // Keep a primary that the user has requested.
         if requested_hand_over::requested_shard(v) != Some(shard) {
-            members.extend(replicas(shard).into_iter().filter(|m| v.replacement_reason(m).is_none()));
+            let is_suitable = |m: &&Member<'_>| {
+                v.replacement_reason(m).is_none() && !v.snapshot.has_unreliable_worker(m.pod)
+            };
+            members.extend(replicas(shard).into_iter().filter(is_suitable));
         }
         choices.insert(shard, members);
     }
@@ -95,10 +98,12 @@ fn delayed_hand_over<'v, 'a>(v: &'v ClusterView<'a>) -> Option<(&'v Member<'a>, 
 }
 
 /// Returns a problem if the spec requires an even spread of primaries and a fully replicated cluster
-/// does not have it.
+/// does not have it. Avoiding an unreliable worker matters more, and ends by itself.
 fn uneven_spread_problem(v: &ClusterView<'_>) -> Option<Blocked> {
     let desired = usize::from(v.snapshot.desired.replicas);
-    if v.snapshot.desired.shards().any(|s| v.synced_replicas(s).len() < desired) {
+    if v.snapshot.desired.shards().any(|s| v.synced_replicas(s).len() < desired)
+        || has_replica(v, |m| v.snapshot.has_unreliable_worker(m.pod))
+    {
         return None;
     }
     let scheduling = &v.snapshot.desired.template.scheduling;

@@ -2,6 +2,7 @@
 
 pub mod finished_pods;
 pub(crate) mod given_up;
+pub(crate) mod lagging;
 pub(crate) mod memory_loans;
 pub(crate) mod missing;
 pub(crate) mod new_member;

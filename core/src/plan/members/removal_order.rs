@@ -1,10 +1,12 @@
 //! The removal order for a shard with a surplus copy. Wherever possible, the remaining members keep the data
 //! on more than one worker.
 
+use crate::model::follower::Standing;
 use crate::model::valkey_config::CLUSTER_DATABASES;
 use crate::model::{NodeReport, Phase, PodName, Reason, Shard, WorkerName};
 use crate::plan::analysis::addresses::connections::is_still_redirecting;
 use crate::plan::analysis::failover_candidates::{failover_candidates, last_resort_candidates};
+use crate::plan::analysis::lag::{is_superseded, replicas_needed_without};
 use crate::plan::analysis::shard_memory::is_too_fragmented_to_follow;
 use crate::plan::analysis::{addresses, members, prestarted};
 use crate::view::{ClusterView, Member};
@@ -22,8 +24,8 @@ pub(crate) enum Removal<'v, 'a> {
     /// Keep this replica until the pending copy is in sync. Otherwise all synced copies would be on one
     /// worker.
     WaitForSpread { replica: &'v Member<'a>, pending: &'v PodName },
-    /// Delete this replica, which is already retired.
-    Delete(&'v Member<'a>),
+    /// Delete this replica, which is already retired, provided that this many others are connected.
+    Delete { replica: &'v Member<'a>, others: u16 },
     /// Retire this replica as the first step of its removal.
     Retire(&'v Member<'a>),
 }
@@ -32,7 +34,8 @@ pub(crate) enum Removal<'v, 'a> {
 /// primary or no replica to remove.
 pub(crate) fn next_removal<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Option<Removal<'v, 'a>> {
     let (primary, primary_node) = v.primary(shard)?;
-    let never_joined = removable_members(v, shard).filter(|m| never_started(m) || m.is_unused());
+    let never_joined =
+        removable_members(v, shard).filter(|m| never_started(m) || m.is_unused() || cannot_join(m));
     if let Some(member) = never_joined.max_by_key(|m| m.pod.index) {
         return Some(Removal::DeleteNeverJoined(member));
     }
@@ -41,19 +44,19 @@ pub(crate) fn next_removal<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Opti
         return Some(Removal::HandOverFirst);
     }
     let replica = next_replica_to_remove(v, shard, primary_node)?;
-    let others_in_sync = v.synced_replicas(shard).iter().filter(|m| m.pod.uid != replica.pod.uid).count();
-    if others_in_sync < usize::from(v.snapshot.desired.replicas) {
+    let Some(others) = replicas_needed_without(v, shard, replica) else {
+        let others_in_sync = v.synced_replicas(shard).iter().filter(|m| m.pod.uid != replica.pod.uid).count();
         return Some(if replacing {
             Removal::WaitForReplacement(replica)
         } else {
             Removal::WouldLoseCopy { replica, others_in_sync }
         });
-    }
+    };
     if let Some(pending) = pending_copy_on_other_worker(v, shard, replica) {
         return Some(Removal::WaitForSpread { replica, pending });
     }
     let retired = replica.node().is_some_and(NodeReport::is_retiring);
-    Some(if retired { Removal::Delete(replica) } else { Removal::Retire(replica) })
+    Some(if retired { Removal::Delete { replica, others } } else { Removal::Retire(replica) })
 }
 
 /// Whether any of the shard's members needs replacing. If so, that member is removed rather than the
@@ -81,11 +84,18 @@ pub(crate) fn never_started(m: &Member<'_>) -> bool {
     m.pod.phase == Phase::Pending
 }
 
+/// Whether the member is stuck without ever having been attached to its primary.
+fn cannot_join(m: &Member<'_>) -> bool {
+    m.standing() == Standing::Stuck && m.node().is_some() && m.link().is_none()
+}
+
 /// Ranks replicas for removal. Fields are compared in order, and the highest rank is removed first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 #[expect(clippy::struct_excessive_bools, reason = "independent sort criteria")]
 struct RemovalRank {
     is_retired: bool,
+    /// The replica cannot keep up, and others have more data.
+    is_superseded: bool,
     /// Removing the replica does not leave all synced copies on one worker.
     keeps_copies_apart: bool,
     is_out_of_sync: bool,
@@ -106,6 +116,7 @@ fn next_replica_to_remove<'v, 'a>(
         .filter(|m| m.node().is_some_and(|node| node.id != primary.id && node.slots().is_empty()));
     replicas.max_by_key(|replica| RemovalRank {
         is_retired: replica.node().is_some_and(NodeReport::is_retiring),
+        is_superseded: is_superseded(v, replica),
         keeps_copies_apart: only_remaining_worker(v, shard, replica).is_none(),
         is_out_of_sync: !has_synced_data(v, replica),
         is_on_draining_worker: v.replacement_reason(replica) == Some(Reason::Evacuate),

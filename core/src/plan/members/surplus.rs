@@ -159,8 +159,8 @@ fn remove_surplus(v: &ClusterView<'_>, shard: Shard, removal: &Removal<'_, '_>, 
                 replica.pod.name
             ),
         ),
-        Removal::Delete(replica) => {
-            plan.steps.extend(delete_if_safe(replica, replicas, "surplus member, and it is retired"));
+        Removal::Delete { replica, others } => {
+            plan.steps.extend(delete_if_safe(replica, *others, "surplus member, and it is retired"));
         }
         Removal::Retire(replica) => plan.steps.extend(retire_step(replica, "surplus member")),
     }

@@ -14,10 +14,12 @@ use crate::plan::analysis::addresses::connections::{
     has_new_connections, is_still_redirecting, is_still_routed_to,
 };
 use crate::plan::analysis::failover_candidates::last_resort_candidates;
+use crate::plan::analysis::lag::replicas_needed_without;
 use crate::plan::analysis::members::holds_obsolete_data;
 use crate::plan::analysis::shard_memory::caps_maxmemory;
 use crate::plan::analysis::shards::has_slots;
 use crate::plan::placement::successor::successor;
+use crate::plan::steps::catch_up::{must_catch_up, pause_step};
 use crate::plan::steps::hand_over::hand_over_step;
 use crate::view::{ClusterView, Member};
 
@@ -110,23 +112,34 @@ fn is_isolated_duplicate_owner(v: &ClusterView<'_>, node: &NodeReport) -> bool {
 }
 
 fn has_grace_time_left(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
-    m.pod.grace_ends.is_some_and(|end| end.since(v.snapshot.now) > LAST_RESORT_GRACE_MS)
+    spare_grace_ms(v, m) > 0
+}
+
+/// Returns how many milliseconds are left until a stopping member has to settle for the last resort.
+fn spare_grace_ms(v: &ClusterView<'_>, m: &Member<'_>) -> i64 {
+    m.pod.grace_ends.map_or(0, |end| end.since(v.snapshot.now) - LAST_RESORT_GRACE_MS)
 }
 
 /// Fails a stopping primary over to a replica that is staying.
 fn hand_over_stopping_primary<'a>(v: &ClusterView<'a>, m: &Member<'a>, plan: &mut Plan) {
     let is_primary = v.primary(m.pod.shard).is_some_and(|(p, _)| p.pod.uid == m.pod.uid);
+    let last_resort = last_resort_candidates(v, m.pod.shard).first().copied();
     let candidate = if has_grace_time_left(v, m) {
-        successor(v, m)
+        successor(v, m).or(last_resort.filter(|replica| must_catch_up(v, replica, spare_grace_ms(v, m))))
     } else {
-        last_resort_candidates(v, m.pod.shard).first().copied()
+        last_resort
     };
-    match candidate {
-        Some(to) if is_primary => {
-            let step = hand_over_step(v, m, to, Reason::Repair, "the primary is terminating");
-            plan.steps.extend(step.map(Proposal::urgent));
-        }
-        _ => plan.waiting.push(still_serving_wait(m, Stage::Syncing, "until a replica can take over")),
+    let Some(to) = candidate.filter(|_| is_primary) else {
+        return plan.waiting.push(still_serving_wait(m, Stage::Syncing, "until a replica can take over"));
+    };
+    plan.steps.extend(pause_step(v, m, to));
+    if to.is_caught_up() {
+        let step = hand_over_step(v, m, to, Reason::Repair, "the primary is terminating");
+        plan.steps.extend(step.map(Proposal::urgent));
+    } else {
+        let message =
+            format!("{} is terminating and pauses writes until {} has caught up", m.pod.name, to.pod.name);
+        plan.wait(Some(m.pod.shard), Stage::HandingOver, message);
     }
 }
 
@@ -140,9 +153,8 @@ fn release_stopping_replica(v: &ClusterView<'_>, m: &Member<'_>, primary_id: &No
     };
     // Only the other replicas must be in sync, not this one: it may be a former primary that has just handed
     // over.
-    let desired = v.snapshot.desired.replicas;
-    if v.synced_replicas(shard).len() >= usize::from(desired) {
-        let only_if = DeletionPrecondition::Replaced { others: desired };
+    if let Some(others) = replicas_needed_without(v, shard, m) {
+        let only_if = DeletionPrecondition::Replaced { others };
         plan.steps.extend(release_step(
             m,
             Some(only_if),

@@ -90,9 +90,9 @@ fn is_pending_on_lost_worker(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 /// terminating.
 fn has_lasting_copy(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let Some((primary, _)) = v.primary(m.pod.shard) else { return false };
-    !primary.is_stopping() || !v.synced_replicas(m.pod.shard).is_empty()
+    !primary.is_stopping() || !v.connected_replicas(m.pod.shard).is_empty()
 }
 
 fn is_fully_replicated_without(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
-    v.synced_replicas(m.pod.shard).len() >= usize::from(v.snapshot.desired.replicas)
+    v.connected_replicas(m.pod.shard).len() >= usize::from(v.snapshot.desired.replicas)
 }

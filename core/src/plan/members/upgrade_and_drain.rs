@@ -17,7 +17,7 @@ use crate::plan::analysis::closed_shards::closed_shards;
 use crate::plan::analysis::purge;
 use crate::plan::analysis::replacement_backoff;
 use crate::plan::analysis::slot_ownership::has_unreadable_keys;
-use crate::plan::analysis::{members, modules, prestarted, shards};
+use crate::plan::analysis::{lag, members, modules, prestarted, shards};
 use crate::plan::members::new_member;
 use crate::plan::members::removal_order::{copies_without_replacement, primary_successor};
 use crate::plan::placement::unschedulable;
@@ -136,7 +136,10 @@ impl Urgency {
 fn most_urgent_reason(v: &ClusterView<'_>, shard: Shard) -> Option<Reason> {
     let reasons =
         v.staying(shard).filter(|m| !members::is_leaving(m)).filter_map(|m| v.replacement_reason(m));
-    reasons.min_by_key(|reason| Urgency::of(*reason).min(Urgency::Outdated))
+    // Stuck replicas have their own rule.
+    reasons
+        .filter(|reason| *reason != Reason::Lagging)
+        .min_by_key(|reason| Urgency::of(*reason).min(Urgency::Outdated))
 }
 
 /// Whether members of the shard are replaced for this reason. In a shard that is being removed, they are
@@ -173,12 +176,14 @@ fn report_progress(v: &ClusterView<'_>, shard: Shard, reason: Reason, plan: &mut
 }
 
 /// Whether the next replacement may start: the shard has exactly its usual number of members, they
-/// are in sync, and no backoff is running after a failed replacement.
+/// are connected, and no backoff is running after a failed replacement. Lag does not hold it up, because the change
+/// may be the remedy.
 fn is_ready_for_replacement(v: &ClusterView<'_>, shard: Shard) -> bool {
     let desired = copies_without_replacement(v, shard);
-    let synced_copies = v.synced_replicas(shard).len() + 1;
+    let connected_copies = v.connected_replicas(shard).len() + 1;
     remaining_members(v, shard).count() == desired
-        && synced_copies >= desired
+        && connected_copies >= desired
+        && !lag::is_replacement_delayed(v, shard)
         && !v.members(shard).iter().any(|m| replacement_backoff::delays_next_pod(v, m))
 }
 

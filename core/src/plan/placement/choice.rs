@@ -1,6 +1,6 @@
 //! Chooses the best worker for one member.
 
-use crate::model::{Phase, PlacementConstraints, Shard, SpreadMode, Worker, WorkerName, Zone};
+use crate::model::{Moment, Phase, PlacementConstraints, Shard, SpreadMode, Worker, WorkerName, Zone};
 use crate::plan::analysis::failover_candidates::failover_candidates;
 use crate::plan::placement::occupancy::Occupancy;
 use crate::view::{ClusterView, Member};
@@ -12,6 +12,8 @@ pub(crate) struct Score {
     is_full: bool,
     /// Copies of the same shard on the worker.
     shard_on_worker: usize,
+    /// If the worker is unreliable, when it will be trusted again.
+    unreliable_until: Option<Moment>,
     /// Members recently `OOMKilled` or evicted on the worker.
     recent_kills: usize,
     /// Copies of the same shard in the worker's zone.
@@ -84,8 +86,8 @@ pub(crate) fn best_worker(
     best_worker_among(v, occupancy, shard, constraints, |_| true)
 }
 
-/// Returns the best worker to relocate a member to, skipping workers that the scheduler recently
-/// rejected.
+/// Returns the best worker to relocate a member to, skipping workers that are unreliable or that the scheduler
+/// recently rejected.
 pub(crate) fn best_worker_to_move_to(
     v: &ClusterView<'_>,
     occupancy: &Occupancy<'_>,
@@ -94,6 +96,7 @@ pub(crate) fn best_worker_to_move_to(
 ) -> Option<WorkerName> {
     best_worker_among(v, occupancy, shard, constraints, |worker| {
         !v.snapshot.history.is_worker_in_backoff(&worker.name, v.snapshot.now)
+            && v.snapshot.unreliable_until(&worker.name).is_none()
     })
 }
 
@@ -164,6 +167,7 @@ pub(crate) fn score_worker(
     Score {
         is_full: worker.capacity.is_some_and(|capacity| member_count >= capacity),
         shard_on_worker: counts.shard_on_worker,
+        unreliable_until: v.snapshot.unreliable_until(&worker.name),
         recent_kills: occupancy.killed_on(worker_index),
         shard_in_zone: counts.shard_in_zone,
         is_discouraged: worker.avoid,

@@ -23,26 +23,30 @@ const START_TIMEOUT_MS: i64 = 15_000;
 /// Returns the replica that a stopping primary hands over to now; `None` if it has to wait.
 pub(crate) fn successor<'v, 'a>(v: &'v ClusterView<'a>, primary: &'v Member<'a>) -> Option<&'v Member<'a>> {
     let shard = primary.pod.shard;
-    let candidates = failover_candidates(v, shard);
-    let first = candidates.first().copied()?;
+    let all_candidates = failover_candidates(v, shard);
+    let first = all_candidates.first().copied()?;
     if !primary.is_deleted_in_place(v.snapshot) {
         return Some(first);
     }
-    let is_candidate = |m: &Member<'_>| candidates.iter().any(|candidate| candidate.pod.uid == m.pod.uid);
+    let is_candidate = |m: &Member<'_>| all_candidates.iter().any(|candidate| candidate.pod.uid == m.pod.uid);
     let replacement =
         members::expected_members(v, shard).find(|m| !is_candidate(m) && !members::is_leaving(m));
     let is_missing = members::expected_members(v, shard).count() < v.snapshot.desired.copies();
     // If the replacement has no Pod yet, assume that it will run on the same worker as the primary.
     let future_location = replacement.or(is_missing.then_some(primary));
-    let future_location =
-        future_location.and_then(actual_or_requested_worker).map(|worker| location_on(v, worker));
+    let future_worker = future_location.and_then(actual_or_requested_worker);
+    let future_location = future_worker
+        .filter(|worker| v.snapshot.unreliable_until(worker).is_none())
+        .map(|worker| location_on(v, worker));
+    let mut candidates = all_candidates;
+    candidates.retain(|m| !v.snapshot.has_unreliable_worker(m.pod));
     let options: Vec<Location<'_>> =
         candidates.iter().map(|m| location_of(v, m)).chain(future_location).collect();
     let best = (0..options.len()).find(|chosen| is_balanced(v, shard, &options, *chosen)).unwrap_or(0);
     // An index past the candidates means that the replacement's location is the best one.
     match candidates.get(best) {
         Some(candidate) => Some(candidate),
-        None if can_wait_for_replacement(v, primary, replacement) => None,
+        None if future_location.is_some() && can_wait_for_replacement(v, primary, replacement) => None,
         None => Some(first),
     }
 }
@@ -56,7 +60,8 @@ fn location_on<'a>(v: &ClusterView<'a>, worker: &'a WorkerName) -> Location<'a> 
 /// shard's primary were at `options[chosen]`.
 fn is_balanced(v: &ClusterView<'_>, shard: Shard, options: &[Location<'_>], chosen: usize) -> bool {
     let shard_locations = |(other, _): (Shard, _)| {
-        let members = [v.primary(other)?.0].into_iter().chain(v.synced_replicas(other));
+        let replicas = v.synced_replicas(other).iter().filter(|m| !v.snapshot.has_unreliable_worker(m.pod));
+        let members = [v.primary(other)?.0].into_iter().chain(replicas);
         Some((other, members.map(|m| location_of(v, m)).collect()))
     };
     let mut choices: BTreeMap<Shard, Vec<Location<'_>>> = v.shards().filter_map(shard_locations).collect();

@@ -1,5 +1,6 @@
 //! Builders for the steps that several rules propose.
 
+pub(super) mod catch_up;
 pub(super) mod fork_guard;
 pub(super) mod hand_over;
 pub(crate) mod in_sync;

@@ -1,13 +1,16 @@
 //! Builds the steps that start and stop backup, restore and journal Pods.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use crate::model::setting_values::{parse_bytes, without_quotes};
 use crate::model::transfer::{
     Findings, Follow, JournalLink, LastRun, NodeMemory, Provenance, Task, TransferKind, Trigger, Work,
 };
-use crate::model::{ApiStep, Fingerprint, NodeId, Proposal, Reason, Shard, Slots, Snapshot, Worker};
+use crate::model::{
+    ApiStep, Fingerprint, NodeId, Observed, ProbeFailure, Proposal, Reason, Shard, Slots, Snapshot, Worker,
+    WorkerName,
+};
 use crate::plan::analysis::backups::JOURNAL_REQUEST_REASON;
 use crate::plan::analysis::closed_layout::ClosedLayout;
 use crate::plan::analysis::closed_shards::initial_load;
@@ -16,7 +19,7 @@ use crate::plan::analysis::memory_loans::{backup_sources, is_recalled};
 use crate::plan::analysis::transfers::is_result_recorded;
 use crate::plan::analysis::{forks, tls};
 use crate::resources::valkey_conf::CLIENT_PORT;
-use crate::view::ClusterView;
+use crate::view::{ClusterView, Member};
 
 /// The number of seed nodes passed to a Pod. Any one of them lists all the others.
 const MAX_SEEDS: usize = 16;
@@ -78,12 +81,29 @@ pub(crate) fn start_step(
             generation: s.desired.generation,
             request: request.clone(),
             at: s.now,
-            avoided_workers: s.history.unresponsive_workers.keys().cloned().collect(),
+            avoided_workers: workers_to_avoid(v).into_iter().collect(),
             required_backup: required_backup(s, &work),
         },
         work,
     };
     Some(Proposal::new(ApiStep::StartTransfer(Box::new(task)), Reason::Transfer, note))
+}
+
+/// Returns the unreliable workers, and those on which a member is unresponsive right now. If that would be all
+/// workers, the one that will be trusted first is left out.
+fn workers_to_avoid(v: &ClusterView<'_>) -> BTreeSet<WorkerName> {
+    let s = v.snapshot;
+    let has_timed_out = |m: &&Member<'_>| *m.observed == Observed::Unreachable(ProbeFailure::Timeout);
+    let silent = v.all_members().filter(has_timed_out).filter_map(|m| m.pod.worker.as_ref());
+    let unreliable = s.history.unreliable_workers.keys().filter(|name| s.unreliable_until(name).is_some());
+    let mut avoided: BTreeSet<WorkerName> = unreliable.chain(silent).cloned().collect();
+    let schedulable = || s.kubernetes.workers.values().filter(|worker| worker.schedulable);
+    if schedulable().all(|worker| avoided.contains(&worker.name))
+        && let Some(best) = schedulable().min_by_key(|worker| s.unreliable_until(&worker.name))
+    {
+        avoided.remove(&best.name);
+    }
+    avoided
 }
 
 /// Returns the backup named in `status.backup.refillFrom` if the restore reads a different storage than the one

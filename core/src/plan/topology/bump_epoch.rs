@@ -5,7 +5,7 @@
 //! messages as stale and would never vote for the replica (measured on Valkey 9.1.2).
 
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason};
-use crate::view::member::is_in_sync_with;
+use crate::view::member::is_working_replica_of;
 use crate::view::{ClusterView, Member};
 
 /// The uptime after which gossip should have propagated a node's role, in milliseconds.
@@ -27,8 +27,9 @@ pub(crate) fn bump_outranked_epochs(v: &ClusterView<'_>) -> Plan {
 /// Whether the member replicates from this primary, and is listed as an empty primary with a higher
 /// epoch.
 fn is_ignored_as_stale(v: &ClusterView<'_>, member: &Member<'_>, primary: &NodeReport) -> bool {
-    let replica =
-        member.node().filter(|n| n.uptime_ms >= ROLE_PROPAGATION_MS && is_in_sync_with(member, primary));
+    let replica = member
+        .node()
+        .filter(|n| n.uptime_ms >= ROLE_PROPAGATION_MS && is_working_replica_of(member, primary));
     replica.is_some_and(|node| {
         let mut entries = v.peer_lists().entries_for(&node.id);
         entries.any(|p| p.replica_of.is_none() && p.slots.is_empty() && p.epoch > primary.epoch)

@@ -5,14 +5,15 @@
 //! name, and the old one exits once it sees in the backup storage that the new one is recording.
 
 use crate::model::backoff::doubled_delay;
+use crate::model::follower::Standing;
+use crate::model::lag::LagHistory;
 use crate::model::transfer::{
     JournalContact, JournalTurn, LastRun, TransferKind, TransferPod, TransferResult, Work,
 };
 use crate::model::{ApiStep, Moment, NodeReport, Plan, Proposal, Reason, Slots};
 use crate::plan::analysis::in_sync::is_unaccounted_for;
 use crate::plan::analysis::journal::{
-    journal_fingerprint, journal_report, journal_settings, journal_user_enabled,
-    storage_and_keys_fingerprint, too_old_version,
+    journal_fingerprint, journal_settings, storage_and_keys_fingerprint, too_old_version,
 };
 use crate::plan::analysis::transfers::{has_different_settings, is_result_recorded};
 use crate::plan::steps::transfers::{start_step, stop_step};
@@ -23,9 +24,6 @@ use crate::view::ClusterView;
 const INITIAL_BACKOFF_MS: i64 = 5_000;
 /// The maximum backoff, in milliseconds.
 const MAX_BACKOFF_MS: i64 = 60_000;
-/// How long a Pod may fail to find a primary before it is recreated with new seed addresses, in
-/// milliseconds.
-const DISCOVERY_TIMEOUT_MS: u64 = 120_000;
 
 pub(crate) fn ensure_journal(v: &ClusterView<'_>) -> Plan {
     let (s, mut plan) = (v.snapshot, Plan::default());
@@ -68,7 +66,7 @@ fn why_obsolete(v: &ClusterView<'_>, pod: &TransferPod) -> Option<&'static str> 
             Some("its settings have changed")
         }
         None if has_stopped_responding(v) => Some("it has stopped responding"),
-        None if cannot_find_primaries(v, pod) => Some("it cannot find all primaries"),
+        None if should_move(v) => Some("it cannot keep up with a primary from its worker"),
         None => None,
     }
 }
@@ -80,15 +78,14 @@ fn has_stopped_responding(v: &ClusterView<'_>) -> bool {
     contact.is_some_and(JournalContact::has_stopped_responding)
 }
 
-/// Whether the Pod has lagged for longer than `DISCOVERY_TIMEOUT_MS` without reporting a problem, and there is a
-/// primary that it does not read from although the journal user is enabled there.
-fn cannot_find_primaries(v: &ClusterView<'_>, pod: &TransferPod) -> bool {
-    let s = v.snapshot;
-    let Some((report, task)) = journal_report(s).zip(pod.task.as_ref()) else { return false };
-    let has_timed_out =
-        report.lag_ms.min(s.now.since(task.order.at).max(0).unsigned_abs()) > DISCOVERY_TIMEOUT_MS;
-    let is_unfollowed = |node: &NodeReport| journal_user_enabled(node) && !report.followed.contains(&node.id);
-    has_timed_out && report.problem.is_none() && v.responding_owners().any(is_unfollowed)
+/// Whether the Pod is stuck on a responsive primary, and no earlier move has recently failed to help. The next Pod
+/// avoids its worker, and gets fresh seed addresses.
+fn should_move(v: &ClusterView<'_>) -> bool {
+    // The history has the verdict once the worker is recorded as unreliable.
+    let is_stuck = |lag: &LagHistory| lag.shards_with_journal(Standing::Stuck).next().is_some();
+    is_stuck(&v.lag)
+        && is_stuck(&v.snapshot.history.lag)
+        && !v.lag.stuck_journals.delays_repair(v.snapshot.now)
 }
 
 fn start_journal(v: &ClusterView<'_>) -> Option<Proposal> {
@@ -107,7 +104,7 @@ fn start_journal(v: &ClusterView<'_>) -> Option<Proposal> {
     if !s.recorded.formation_complete
         || s.is_loading_rewind()
         || too_old_version(v).is_some()
-        || !v.responding().any(|(_, node)| journal_user_enabled(node) && has_data_to_record(node))
+        || !v.responding().any(|(_, node)| node.admits_journal() && has_data_to_record(node))
     {
         return None;
     }

@@ -28,7 +28,7 @@ use super::modules::parse_spec_modules;
 use super::nodes::{apply_node, parse_probe_failure};
 use super::places::{apply_request, apply_spread};
 use super::words::{ParseResult, parse, parse_member, split_pair};
-use super::{copy_comparison, in_sync, memory_loans, transfers};
+use super::{copy_comparison, in_sync, lag, memory_loans, transfers};
 
 pub(super) fn apply_line(s: &mut Snapshot, line: &str) -> ParseResult {
     let words: Vec<&str> = line.split_whitespace().collect();
@@ -40,6 +40,7 @@ pub(super) fn apply_line(s: &mut Snapshot, line: &str) -> ParseResult {
         }
         // request <pod or shard> from=<s>-<i> done
         ["request", wanted, rest @ ..] => apply_request(s, wanted, rest),
+        ["writes", seconds, rest @ ..] => lag::pass_time(s, seconds, rest),
         ["in-sync", rest @ ..] => in_sync::apply_line(s, rest),
         ["copy", member, state] => copy_comparison::apply_line(s, member, state),
         ["borrowing", percent] => memory_loans::allow_borrowing(s, percent),

@@ -46,6 +46,7 @@ pub(super) fn apply_history(s: &mut Snapshot, words: &[&str]) -> ParseResult {
             let (shard, index) = parse_member(at)?;
             s.monitors.unacknowledged.insert(PodUid::new(format!("u{shard}-{index}")));
         }
+        ["acknowledged"] => s.monitors.unacknowledged.clear(),
         ["cut-off", at, ms] => {
             let (shard, index) = parse_member(at)?;
             s.monitors.unacknowledged.insert(PodUid::new(format!("u{shard}-{index}")));

@@ -121,6 +121,7 @@
 //! past unowned 3000              # Some slots have had no owner for 3000 ms.
 //! past home 1-0 w2               # The node's last known worker.
 //! past unacknowledged 1-0        # The node's host does not acknowledge the operator's TCP packets.
+//! past acknowledged              # All hosts acknowledge them again.
 //! past cut-off 1-0 500           # Likewise, and this primary has been unreachable for 500 ms.
 //! past armed 1-0                 # The node's fence was armed at the last contact.
 //! past synced 1-1 500            # The replica finished its sync 500 ms ago.
@@ -128,6 +129,7 @@
 //! past pressure 0-0 800          # The node has been close to its memory limit, with at least 800 MiB.
 //! past compacting 0-0            # The member is to be replaced with a fresh copy.
 //! past api 3000                  # The API server last responded 3000 ms ago.
+//! writes 40 slow=0-1,journal     # Clients write for 40 s, with a pass every second. These receive half.
 //! past standby                   # The operator is not the leader. Also: expired (its Lease expired).
 //! ```
 //!
@@ -169,6 +171,7 @@ mod external;
 mod functions;
 mod host_names;
 mod in_sync;
+mod lag;
 mod load;
 mod memory;
 mod memory_loans;

@@ -42,7 +42,7 @@ pub use mark::Mark;
 pub use peak_memory::PeakMemory;
 pub use primary::{Primary, Replica, Replicas};
 pub use recorder::{Confirmations, Recorder};
-pub use report::JournalReport;
+pub use report::{JournalReport, StreamProgress};
 pub use retention::NeededSegments;
 pub use routes::{Piece, Replay, Route, Routes, SlotRoute, Snapshot};
 pub use segment::{Chunk, Claim, Header, Importer};

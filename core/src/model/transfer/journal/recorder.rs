@@ -10,9 +10,10 @@ mod confirmations;
 use std::collections::{BTreeMap, VecDeque};
 
 use super::bookmark::{Bookmark, Start};
-use super::confirmed::ConfirmedWrites;
+use super::confirmed::{Ancestry, ConfirmedWrites};
 use super::mark::Mark;
 use super::primary::Primary;
+use super::report::StreamProgress;
 use super::segment::{Chunk, Claim, Header};
 use super::slot_map::SlotMap;
 use super::timeline::Timeline;
@@ -343,6 +344,18 @@ impl Recorder {
     /// Returns the primaries that are being recorded and have been observed at least once.
     pub fn followed(&self) -> impl Iterator<Item = &NodeId> {
         self.connected_streams().map(|(_, primary)| &primary.node)
+    }
+
+    /// Returns the progress for each followed primary. `stored` has the confirmed writes of the last stored segment.
+    pub fn progress(&self, stored: &ConfirmedWrites) -> BTreeMap<NodeId, StreamProgress> {
+        let progress = |(stream, primary): (&Stream, &Primary)| {
+            let ancestry = Ancestry::of_primary(self.ancestors_of(primary), &primary.end.id);
+            let confirmed = stored.branch_of(&ancestry).map_or(0, |branch| branch.end.offset);
+            let received = stream.read_offset;
+            let confirmed = if stream.last_write <= confirmed { received } else { confirmed };
+            (primary.node.clone(), StreamProgress { received, confirmed })
+        };
+        self.connected_streams().map(progress).collect()
     }
 
     /// Returns the primaries whose current data cannot be recovered by replaying from the newest

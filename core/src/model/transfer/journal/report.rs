@@ -22,6 +22,8 @@ pub struct JournalReport {
     pub is_whole: bool,
     /// The primaries whose replication streams the Pod is reading.
     pub followed: BTreeSet<NodeId>,
+    /// How far the Pod has got with each of them.
+    pub progress: BTreeMap<NodeId, StreamProgress>,
     /// The age of the oldest write that is not restorable yet, in milliseconds.
     pub lag_ms: u64,
     /// Why writes cannot be stored.
@@ -56,4 +58,13 @@ pub struct JournalReport {
     pub unrecoverable: BTreeSet<NodeId>,
     /// The time of the report, by the journal's clock.
     pub at: Moment,
+}
+
+/// The journal's progress in one primary's replication stream, as offsets in bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct StreamProgress {
+    /// The end of the last command that was read.
+    pub received: u64,
+    /// The offset up to which all writes are confirmed. It equals `received` if only heartbeats are not.
+    pub confirmed: u64,
 }

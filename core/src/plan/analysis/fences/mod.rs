@@ -12,13 +12,11 @@ use crate::model::NodeReport;
 use crate::model::fence::SUSPENDED_TIMEOUT_MS;
 use crate::model::valkey_config::NODE_TIMEOUT;
 use crate::view::Member;
+use crate::view::member::is_connected_to;
 
-/// Whether the member is this primary or acknowledges its writes, even if the member is about to leave.
+/// Whether the member is this primary or acknowledges its writes, even if the member lags or is about to leave.
 pub(crate) fn is_synced_copy_of(member: &Member<'_>, primary: &NodeReport) -> bool {
-    let Some(node) = member.node() else { return false };
-    let follows = member.link().is_some_and(|(of, link)| *of == primary.id && link.in_sync());
-    let is_online = member.pod.ip.is_some_and(|ip| primary.online_replicas.contains(&ip));
-    node.id == primary.id || (follows && is_online && !node.loading)
+    member.node().is_some_and(|node| node.id == primary.id) || is_connected_to(member, primary)
 }
 
 /// Whether `cluster-node-timeout` is suspended on the node, so that it serves without a majority.

@@ -362,6 +362,7 @@ impl World {
             | BlockReason::MigrationFailed
             | BlockReason::SlotsStuck
             | BlockReason::SyncFails
+            | BlockReason::ReplicaLagging
             | BlockReason::CrashLoop
             | BlockReason::CredentialsLost
             | BlockReason::ForeignOperator

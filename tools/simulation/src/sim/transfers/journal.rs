@@ -139,6 +139,7 @@ impl World {
             has_begun: true,
             is_whole: process.recorder.is_whole(),
             followed: process.recorder.followed().cloned().collect(),
+            progress: process.recorder.progress(&header.confirmed),
             wants_backup: process.recorder.needs_snapshot().then(|| "the journal has a gap".to_owned()),
             newest_backup: newest.map(|backup| backup.name.clone()),
             windows: folder.catalog.windows(&cluster, &header.timeline, &needed),

@@ -87,7 +87,7 @@ impl Recorder {
 
     /// Returns the ancestors of a primary's stream. If the recording started after a gap, it lists none, so this
     /// falls back to the immediate ancestor that the primary reports.
-    fn ancestors_of<'a>(&'a self, primary: &'a Primary) -> &'a [StreamPosition] {
+    pub(super) fn ancestors_of<'a>(&'a self, primary: &'a Primary) -> &'a [StreamPosition] {
         match self.streams.get(&primary.end.id) {
             Some(stream) if !stream.track.ancestors.is_empty() => &stream.track.ancestors,
             Some(_) | None => primary.branch.as_slice(),

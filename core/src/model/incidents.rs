@@ -1,0 +1,71 @@
+//! Counts recurring trouble, so that each recurrence is remembered for longer.
+
+use super::backoff::doubled_delay;
+use super::ids::Moment;
+
+/// Observations that are less than this many milliseconds apart belong to one incident.
+const SAME_INCIDENT_MS: i64 = 10_000;
+
+/// How long to stay cautious after an incident.
+#[derive(Clone, Copy, Debug)]
+pub struct Probation {
+    /// The time after the first incident, in milliseconds. It doubles with each further one.
+    pub initial_ms: i64,
+    /// The longest time, in milliseconds.
+    pub max_ms: i64,
+}
+
+/// A series of incidents.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Incidents {
+    /// The number of incidents.
+    pub count: u32,
+    /// The last observation of the last one.
+    pub last: Moment,
+    /// When the probation after the last one ends.
+    pub probation_ends: Moment,
+}
+
+impl Incidents {
+    /// Records an observation of the trouble.
+    pub fn record(&mut self, now: Moment, probation: Probation) {
+        if self.is_forgotten(now) {
+            self.count = 1;
+        } else if now.since(self.last) >= SAME_INCIDENT_MS {
+            self.count = self.count.saturating_add(1);
+        }
+        self.last = now;
+        self.probation_ends =
+            now.plus_ms(doubled_delay(probation.initial_ms, self.count - 1, probation.max_ms));
+    }
+
+    /// Whether the probation is running.
+    pub fn is_on_probation(&self, now: Moment) -> bool {
+        self.count > 0 && now < self.probation_ends
+    }
+
+    /// Whether a repair has to wait, because the trouble has already returned after an earlier one.
+    pub fn delays_repair(&self, now: Moment) -> bool {
+        self.count > 1 && self.is_on_probation(now)
+    }
+
+    /// Whether the next incident would count as the first, because four times the probation has passed without one.
+    pub fn is_forgotten(&self, now: Moment) -> bool {
+        self.count == 0 || now.since(self.last) >= 4 * self.probation_ends.since(self.last)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn probation_doubles_until_the_trouble_is_forgotten() {
+        let mut incidents = Incidents::default();
+        let probation_s = [0, 5, 30, 60, 90, 2000].map(|second| {
+            incidents.record(Moment(second * 1000), Probation { initial_ms: 60_000, max_ms: 300_000 });
+            incidents.probation_ends.since(incidents.last) / 1000
+        });
+        assert_eq!(probation_s, [60, 60, 120, 240, 300, 60]);
+    }
+}

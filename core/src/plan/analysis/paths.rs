@@ -1,0 +1,52 @@
+//! Members that are cut off from some workers, but not from the cluster.
+
+use std::collections::BTreeSet;
+
+use super::quorum::election_quorum;
+use crate::model::{NodeId, Observed, Peer, ProbeFailure, WorkerName};
+use crate::view::{ClusterView, Member};
+
+/// Whether the network keeps the operator from a member that the cluster still reaches: a majority of the slot owners,
+/// or one of its replicas while no majority suspects it.
+pub(crate) fn serves_elsewhere(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
+    let (s, lists) = (v.snapshot, v.peer_lists());
+    let is_on_live_worker = s.worker_of(member.pod).is_some_and(|worker| !worker.out_of_service);
+    if *member.observed != Observed::Unreachable(ProbeFailure::Timeout) || !is_on_live_worker {
+        return false;
+    }
+    let Some(id) = listed_id(v, member) else { return false };
+    // A node that accepts the monitor's packets and answers only its peers has paused its clients.
+    let has_paused_clients = s.monitors.last_contacts.contains_key(&member.pod.uid)
+        && !s.monitors.unacknowledged.contains(&member.pod.uid)
+        && lists.entries_for(id).all(Peer::is_reached);
+    if has_paused_clients {
+        return false;
+    }
+    let reaching_owners = lists.count_owners_if(id, |entry| entry.is_some_and(Peer::is_reached));
+    let own_vote = usize::from(!v.listed_slots(id).is_empty());
+    if reaching_owners > 0 && reaching_owners + own_vote >= election_quorum(v) {
+        return true;
+    }
+    let suspecting_owners =
+        lists.count_owners_if(id, |entry| entry.is_some_and(|peer| peer.suspected || peer.failed));
+    let is_receiving = |replica: &Member<'_>| {
+        replica.link().is_some_and(|(_, link)| link.in_sync() && !link.is_stalled())
+            && replica.node().and_then(|node| node.peers.get(id)).is_some_and(Peer::is_reached)
+    };
+    suspecting_owners < election_quorum(v) && v.replicas_of(id).iter().any(is_receiving)
+}
+
+/// Returns the workers from which the operator or a responsive node cannot reach this unresponsive member.
+pub(crate) fn workers_without_path<'a>(v: &ClusterView<'a>, member: &Member<'_>) -> BTreeSet<&'a WorkerName> {
+    let id = listed_id(v, member);
+    let cut_off = v
+        .responding()
+        .filter(|(_, node)| id.and_then(|id| node.peers.get(id)).is_some_and(|peer| !peer.is_reached()));
+    cut_off.filter_map(|(m, _)| m.pod.worker.as_ref()).chain(&v.snapshot.monitors.own_worker).collect()
+}
+
+/// Returns the unresponsive node that peers list at this member's address.
+fn listed_id<'a>(v: &ClusterView<'a>, member: &Member<'_>) -> Option<&'a NodeId> {
+    let ip = member.pod.ip?;
+    v.listed_ids_without_reply().iter().copied().find(|id| v.peer_lists().address(id) == Some(ip))
+}
