@@ -34,7 +34,8 @@ const MEMORY_WARNING_PERCENT: u64 = 90;
 /// How long data loss is reported at warning level, in seconds. After that, it is only informational.
 const RECENT_LOSS_S: i64 = 7 * 86_400;
 /// Status reasons that blocked network traffic can cause.
-const NETWORK_REASONS: [StatusReason; 5] = [
+const NETWORK_REASONS: [StatusReason; 6] = [
+    StatusReason::ReplicaLagging,
     StatusReason::NodeSilent,
     StatusReason::NodeRefuses,
     StatusReason::NodeResets,

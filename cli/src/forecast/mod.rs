@@ -7,6 +7,7 @@ mod failover;
 pub mod fields;
 mod forks;
 mod journal;
+mod lag;
 pub mod manifest;
 pub mod obstacles;
 mod pods;
@@ -171,6 +172,7 @@ pub fn forecast_change(
             .notes
             .into_iter()
             .chain(by_key)
+            .chain(lag::delay_note(old).filter(|_| replaces_pods || slots.count > 0))
             .chain(pods.notes)
             .chain(forks::throttling_note(&before, &after, &measured.sizes).filter(|_| forks))
             .chain(restore.note)

@@ -11,6 +11,7 @@ mod command_line;
 mod copy_comparison;
 mod defaults;
 mod hidden_faults;
+mod lag;
 mod manifests;
 mod needs;
 mod objects;
