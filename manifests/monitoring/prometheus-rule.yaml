@@ -77,6 +77,23 @@ spec:
         cluster: "{{ $labels.valkey_cluster }}"
         namespace: "{{ $labels.valkey_namespace }}"
         severity: warning
+    - alert: ValkeyReplicaLagging
+      annotations:
+        description: >-
+          It lacks the writes of the last {{ $value | humanizeDuration }}, which a
+          failover would lose. Check the ValkeyCluster status for the primary's worker, and the
+          network between the two.
+        runbook_url: docs/runbooks/ValkeyReplicaLagging.md
+        summary: "{{ $labels.valkey_namespace }}/{{ $labels.valkey_pod }} on {{ $labels.worker }} is lagging"
+      expr: >-
+        max by (valkey_namespace, valkey_cluster, shard, valkey_pod, worker)
+        (valkey_operator_replication_lag_seconds) > 10
+      for: 2m
+      labels:
+        cluster: "{{ $labels.valkey_cluster }}"
+        namespace: "{{ $labels.valkey_namespace }}"
+        pod: "{{ $labels.valkey_pod }}"
+        severity: warning
     - alert: ValkeyReplicasMissing
       annotations:
         description: The shards are still serving, but another node failure could cause data loss.
@@ -85,7 +102,8 @@ spec:
       expr: >-
         max by (valkey_namespace, valkey_cluster)
         (valkey_operator_shards{state="short"}) > 0 unless max by (valkey_namespace, valkey_cluster)
-        (valkey_operator_members{state="pending"}) > 0
+        (valkey_operator_members{state="pending"}) > 0 unless max by (valkey_namespace, valkey_cluster)
+        (valkey_operator_replication_lag_seconds) > 10
       for: 30m
       labels:
         cluster: "{{ $labels.valkey_cluster }}"
@@ -117,7 +135,7 @@ spec:
         (increase(valkey_operator_migrated_slots_total[15m])) > 0 unless max by (valkey_namespace,
         valkey_cluster) (changes(valkey_operator_members{state="ready"}[15m])) > 0 unless max by
         (valkey_namespace, valkey_cluster) (ALERTS{alertstate="firing",
-        alertname=~"ValkeyShardDown|ValkeyPodPending|ValkeyReplicasMissing|ValkeyChangeBlocked|ValkeyMemoryFull|ValkeyCertificateRefused"})
+        alertname=~"ValkeyShardDown|ValkeyPodPending|ValkeyReplicasMissing|ValkeyChangeBlocked|ValkeyMemoryFull|ValkeyReplicaLagging|ValkeyCertificateRefused"})
       for: 60m
       labels:
         cluster: "{{ $labels.valkey_cluster }}"
@@ -308,6 +326,24 @@ spec:
       expr: >-
         max by (valkey_namespace, valkey_cluster) (valkey_operator_journal_lag_seconds)
         > 90
+      for: 5m
+      labels:
+        cluster: "{{ $labels.valkey_cluster }}"
+        namespace: "{{ $labels.valkey_namespace }}"
+        severity: warning
+    - alert: ValkeyWritesUnconfirmed
+      annotations:
+        description: >-
+          WAITAOF has not confirmed the writes of the last {{ $value | humanizeDuration
+          }}. Check the ValkeyCluster status for a lagging replica or journal Pod.
+        runbook_url: docs/runbooks/ValkeyWritesUnconfirmed.md
+        summary: >-
+          Writes to {{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }} are not
+          being confirmed
+      expr: >-
+        max by (valkey_namespace, valkey_cluster)
+        (valkey_operator_unconfirmed_write_age_seconds) > 90 unless max by (valkey_namespace, valkey_cluster)
+        (valkey_operator_journal_lag_seconds) > 90
       for: 5m
       labels:
         cluster: "{{ $labels.valkey_cluster }}"

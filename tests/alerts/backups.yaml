@@ -51,3 +51,19 @@ tests:
   - {eval_time: 5m, expr: *firing}
   - {eval_time: 15m, expr: *firing, exp_samples: [{labels: '{alertname="ValkeyJournalBehind", cluster="b"}', value: 1}]}
   - {eval_time: 30m, expr: *firing}
+
+- name: writes that stay unconfirmed, with a working journal and with a broken one
+  interval: 1m
+  input_series:
+  - *leader
+  - {series: 'valkey_operator_unconfirmed_write_age_seconds{valkey_namespace="a", valkey_cluster="b"}', values: 0+60x20}
+  - {series: 'valkey_operator_journal_lag_seconds{valkey_namespace="a", valkey_cluster="b"}', values: 1x20}
+  - {series: 'valkey_operator_unconfirmed_write_age_seconds{valkey_namespace="a", valkey_cluster="c"}', values: 0+60x20}
+  - {series: 'valkey_operator_journal_lag_seconds{valkey_namespace="a", valkey_cluster="c"}', values: 0+60x20}
+  promql_expr_test:
+  - {eval_time: 5m, expr: *firing}
+  - eval_time: 15m
+    expr: *firing
+    exp_samples:
+    - {labels: '{alertname="ValkeyWritesUnconfirmed", cluster="b"}', value: 1}
+    - {labels: '{alertname="ValkeyJournalBehind", cluster="c"}', value: 1}

@@ -71,6 +71,19 @@ tests:
   - {eval_time: 31m, expr: *firing, exp_samples: [{labels: '{alertname="ValkeyReplicasMissing", cluster="b"}', value: 1}]}
   - {eval_time: 36m, expr: *firing}
 
+- name: a replica that lags for good, and one that the operator moves
+  interval: 30s
+  input_series:
+  - *leader
+  - {series: 'valkey_operator_replication_lag_seconds{valkey_namespace="a", valkey_cluster="b", shard="1", worker="w"}', values: 0+15x80 0x20}
+  - {series: 'valkey_operator_shards{valkey_namespace="a", valkey_cluster="b", state="short"}', values: 1x80 0x20}
+  - {series: 'valkey_operator_replication_lag_seconds{valkey_namespace="a", valkey_cluster="c", shard="0", worker="w"}', values: 0 15 30 0x90}
+  promql_expr_test:
+  - {eval_time: 2m, expr: *firing}
+  - {eval_time: 3m, expr: *firing, exp_samples: &lagging [{labels: '{alertname="ValkeyReplicaLagging", cluster="b", shard="1"}', value: 1}]}
+  - {eval_time: 35m, expr: *firing, exp_samples: *lagging}
+  - {eval_time: 42m, expr: *firing}
+
 - name: a change that the operator blocks, and a step that keeps failing between retries
   interval: 30s
   input_series:

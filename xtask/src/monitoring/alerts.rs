@@ -69,13 +69,24 @@ const CLUSTER_ALERTS: &[Alert] = &[
         description: "They cannot be scheduled, or an image cannot be pulled. The other Pods keep serving, \
                       but a change or repair is incomplete.",
     },
+    // The operator moves a replica after 30 s of lag, so this mostly fires if that is impossible or has not helped.
+    Alert {
+        name: "ValkeyReplicaLagging",
+        severity: Warning,
+        minutes: 2,
+        expression: "max by (@, shard, valkey_pod, worker) (valkey_operator_replication_lag_seconds) > 10",
+        summary: "{{ $labels.valkey_namespace }}/{{ $labels.valkey_pod }} on {{ $labels.worker }} is lagging",
+        description: "It lacks the writes of the last {{ $value | humanizeDuration }}, which a failover would lose. \
+                      Check the ValkeyCluster status for the primary's worker, and the network between the two.",
+    },
     // Wait 30 minutes before firing, because a large shard's initial sync can take many minutes.
     Alert {
         name: "ValkeyReplicasMissing",
         severity: Warning,
         minutes: 30,
         expression: "max by (@) (valkey_operator_shards{state=\"short\"}) > 0 \
-                     unless max by (@) (valkey_operator_members{state=\"pending\"}) > 0",
+                     unless max by (@) (valkey_operator_members{state=\"pending\"}) > 0 \
+                     unless max by (@) (valkey_operator_replication_lag_seconds) > 10",
         summary: "{{ $value }} shards in @ have too few replicas in sync",
         description: "The shards are still serving, but another node failure could cause data loss.",
     },
@@ -103,7 +114,7 @@ const CLUSTER_ALERTS: &[Alert] = &[
                      unless max by (@) (changes(valkey_operator_members{state=\"ready\"}[15m])) > 0 \
                      unless max by (@) (ALERTS{alertstate=\"firing\", alertname=~\"ValkeyShardDown|\
                      ValkeyPodPending|ValkeyReplicasMissing|ValkeyChangeBlocked|ValkeyMemoryFull|\
-                     ValkeyCertificateRefused\"})",
+                     ValkeyReplicaLagging|ValkeyCertificateRefused\"})",
         summary: "@ is not Ready and is not making progress",
         description: "No other alert explains this. Check the ValkeyCluster's Ready condition.",
     },
@@ -234,6 +245,16 @@ const BACKUP_ALERTS: &[Alert] = &[
         summary: "Continuous backup of @ is lagging",
         description: "Writes from the last {{ $value | humanizeDuration }} cannot be restored, and WAITAOF \
                       times out. Check the ContinuousBackupReady condition.",
+    },
+    Alert {
+        name: "ValkeyWritesUnconfirmed",
+        severity: Warning,
+        minutes: 5,
+        expression: "max by (@) (valkey_operator_unconfirmed_write_age_seconds) > 90 \
+                     unless max by (@) (valkey_operator_journal_lag_seconds) > 90",
+        summary: "Writes to @ are not being confirmed",
+        description: "WAITAOF has not confirmed the writes of the last {{ $value | humanizeDuration }}. Check the \
+                      ValkeyCluster status for a lagging replica or journal Pod.",
     },
 ];
 
