@@ -75,12 +75,12 @@ tests:
   interval: 30s
   input_series:
   - *leader
-  - {series: 'valkey_operator_replication_lag_seconds{valkey_namespace="a", valkey_cluster="b", shard="1", worker="w"}', values: 0+15x80 0x20}
+  - {series: 'valkey_operator_replication_lag_seconds{valkey_namespace="a", valkey_cluster="b", shard="1", valkey_pod="p", worker="w"}', values: 0+15x80 0x20}
   - {series: 'valkey_operator_shards{valkey_namespace="a", valkey_cluster="b", state="short"}', values: 1x80 0x20}
   - {series: 'valkey_operator_replication_lag_seconds{valkey_namespace="a", valkey_cluster="c", shard="0", worker="w"}', values: 0 15 30 0x90}
   promql_expr_test:
   - {eval_time: 2m, expr: *firing}
-  - {eval_time: 3m, expr: *firing, exp_samples: &lagging [{labels: '{alertname="ValkeyReplicaLagging", cluster="b", shard="1"}', value: 1}]}
+  - {eval_time: 3m, expr: *firing, exp_samples: &lagging [{labels: '{alertname="ValkeyReplicaLagging", cluster="b", pod="p", shard="1"}', value: 1}]}
   - {eval_time: 35m, expr: *firing, exp_samples: *lagging}
   - {eval_time: 42m, expr: *firing}
 
