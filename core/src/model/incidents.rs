@@ -44,8 +44,8 @@ impl Incidents {
         self.count > 0 && now < self.probation_ends
     }
 
-    /// Whether a repair has to wait, because the trouble has already returned after an earlier one.
-    pub fn delays_repair(&self, now: Moment) -> bool {
+    /// Whether the trouble has returned at least once, and its probation is running.
+    pub fn is_recurring(&self, now: Moment) -> bool {
         self.count > 1 && self.is_on_probation(now)
     }
 

@@ -238,7 +238,7 @@ fn bad_path(v: &ClusterView<'_>) -> Option<String> {
     let (_, worker) = v.lag.journal_pod.as_ref()?;
     let is_followed = journal_report(v.snapshot)?.followed.contains(&node.id);
     let trouble = if is_followed { "cannot keep up with" } else { "cannot read from" };
-    let is_delayed = v.lag.stuck_journals.delays_repair(v.snapshot.now);
+    let is_delayed = v.lag.stuck_journals.is_recurring(v.snapshot.now);
     let outlook = if is_delayed { ", and moving it did not help" } else { "" };
     Some(format!(
         "the journal Pod on worker {worker} {trouble} {}{outlook}; check the network between these workers, and the \

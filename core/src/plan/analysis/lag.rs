@@ -41,5 +41,5 @@ pub(crate) fn is_superseded(v: &ClusterView<'_>, replica: &Member<'_>) -> bool {
 
 /// Whether the shard's replicas keep getting stuck, so that the next replacement has to wait.
 pub(crate) fn is_replacement_delayed(v: &ClusterView<'_>, shard: Shard) -> bool {
-    v.lag.shards.get(&shard).is_some_and(|lag| lag.stuck_replicas.delays_repair(v.snapshot.now))
+    v.lag.shards.get(&shard).is_some_and(|lag| lag.stuck_replicas.is_recurring(v.snapshot.now))
 }

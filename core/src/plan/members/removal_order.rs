@@ -1,6 +1,8 @@
 //! The removal order for a shard with a surplus copy. Wherever possible, the remaining members keep the data
 //! on more than one worker.
 
+use std::collections::BTreeSet;
+
 use crate::model::follower::Standing;
 use crate::model::valkey_config::CLUSTER_DATABASES;
 use crate::model::{NodeReport, Phase, PodName, Reason, Shard, WorkerName};
@@ -46,7 +48,7 @@ pub(crate) fn next_removal<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Opti
     let replica = next_replica_to_remove(v, shard, primary_node)?;
     let Some(others) = replicas_needed_without(v, shard, replica) else {
         let others_in_sync = v.synced_replicas(shard).iter().filter(|m| m.pod.uid != replica.pod.uid).count();
-        return Some(if replacing {
+        return Some(if replacing || is_dispensable_on_flapping_worker(v, replica) {
             Removal::WaitForReplacement(replica)
         } else {
             Removal::WouldLoseCopy { replica, others_in_sync }
@@ -65,10 +67,31 @@ pub(crate) fn is_replacing(v: &ClusterView<'_>, shard: Shard) -> bool {
     v.staying(shard).any(|m| v.replacement_reason(m).is_some())
 }
 
-/// Returns the members that may be removed: those that need replacement, or all if none does.
+/// Returns the members that may be removed: those that need replacement, or else those on flapping workers, or else
+/// all.
 fn removable_members<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> impl Iterator<Item = &'v Member<'a>> {
     let replacing = is_replacing(v, shard);
-    v.staying(shard).filter(move |m| !replacing || v.replacement_reason(m).is_some())
+    let has_flapping = v.staying(shard).any(|m| is_dispensable_on_flapping_worker(v, m));
+    v.staying(shard).filter(move |m| {
+        if replacing {
+            v.replacement_reason(m).is_some()
+        } else {
+            !has_flapping || is_dispensable_on_flapping_worker(v, m)
+        }
+    })
+}
+
+/// Whether the replica's worker keeps dropping out, and each of the shard's copies has a reliable worker of its own
+/// without it. If it stayed, every outage would start a replacement, and every return would cancel that.
+fn is_dispensable_on_flapping_worker(v: &ClusterView<'_>, replica: &Member<'_>) -> bool {
+    let s = v.snapshot;
+    let incidents = replica.pod.worker.as_ref().and_then(|worker| s.history.unreliable_workers.get(worker));
+    if replica.link().is_none() || !incidents.is_some_and(|incidents| incidents.is_recurring(s.now)) {
+        return false;
+    }
+    let workers = v.staying(replica.pod.shard).filter_map(|m| m.pod.worker.as_ref());
+    let reliable: BTreeSet<_> = workers.filter(|worker| s.unreliable_until(worker).is_none()).collect();
+    reliable.len() >= s.desired.copies()
 }
 
 /// Whether the primary leaves before the next replica, and has a successor. A successor counts even

@@ -85,7 +85,7 @@ fn should_move(v: &ClusterView<'_>) -> bool {
     let is_stuck = |lag: &LagHistory| lag.shards_with_journal(Standing::Stuck).next().is_some();
     is_stuck(&v.lag)
         && is_stuck(&v.snapshot.history.lag)
-        && !v.lag.stuck_journals.delays_repair(v.snapshot.now)
+        && !v.lag.stuck_journals.is_recurring(v.snapshot.now)
 }
 
 fn start_journal(v: &ClusterView<'_>) -> Option<Proposal> {
