@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use hyper::header::{RETRY_AFTER, USER_AGENT};
 use hyper::{Request, Response, StatusCode};
+use kube::client::Body;
 use kube::client::retry::RetryPolicy;
-use kube::client::{Body, ClientBuilder};
 use kube::config::{Cluster, KubeConfigOptions, Kubeconfig, KubeconfigError};
 use kube::{Client, Config};
 use tower::buffer::BufferLayer;
@@ -24,14 +24,18 @@ use tower::util::BoxCloneService;
 use tower::{BoxError, Service, ServiceBuilder, ServiceExt, service_fn};
 use valkey_cluster_core::proxy::proxy_for;
 
+use super::transport::client_builder;
 use super::urgency::current_pass_is_urgent;
 
 /// Default connect timeout.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Default response timeout.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
-/// Server-side timeout for each watch request, after which the watch resumes where it left off. It
-/// limits how long a dead connection goes unnoticed (kube's default is 295 s).
+/// Default time for which packets may go unacknowledged. It spans five attempts to send a request, or four keepalive
+/// probes. A dead connection is noticed within twice this time, because a new request restarts the count.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Server-side timeout for each watch request, after which the watch resumes where it left off. It limits how long
+/// a watch can hang on a peer that still acknowledges packets, such as a stuck proxy (kube's default is 295 s).
 pub const WATCH_TIMEOUT: Duration = Duration::from_mins(1);
 /// Extra time after [`WATCH_TIMEOUT`] before the client drops an idle watch connection.
 const WATCH_GRACE: Duration = Duration::from_secs(15);
@@ -53,18 +57,20 @@ pub struct Clients {
     pub lease: Client,
 }
 
-/// Timeouts for the `api` and `lease` clients.
+/// Timeouts for the clients.
 #[derive(Clone, Copy, Debug)]
 pub struct Timeouts {
     /// Connect timeout.
     pub connect: Duration,
-    /// Read timeout, which applies to the start of the response and to each later read.
+    /// Read timeout of the `api` and `lease` clients. It applies to the start of the response and to each later read.
     pub response: Duration,
+    /// How long packets may go unacknowledged before their connection is closed.
+    pub silence: Duration,
 }
 
 impl Default for Timeouts {
     fn default() -> Self {
-        Self { connect: CONNECT_TIMEOUT, response: RESPONSE_TIMEOUT }
+        Self { connect: CONNECT_TIMEOUT, response: RESPONSE_TIMEOUT, silence: SILENCE_TIMEOUT }
     }
 }
 
@@ -120,13 +126,13 @@ pub fn create_clients(config: Config, qps: NonZeroU32, timeouts: Timeouts) -> an
     request_config.read_timeout = Some(timeouts.response);
     request_config.reset_reader_on_write = true;
     Ok(Clients {
-        watch: Client::try_from(watch_config)?,
-        api: ClientBuilder::try_from(request_config.clone())?
+        watch: client_builder(&watch_config, timeouts.silence)?.build(),
+        api: client_builder(&request_config, timeouts.silence)?
             .with_layer(&BufferLayer::new(QUEUE_CAPACITY))
             .with_layer(&layer_fn(|inner| rate_limited(inner, qps)))
             .with_layer(&RetryLayer::new(RetryAfterPolicy { budget: RETRY_BUDGET }))
             .build(),
-        lease: Client::try_from(request_config)?,
+        lease: client_builder(&request_config, timeouts.silence)?.build(),
     })
 }
 
@@ -220,8 +226,11 @@ mod tests {
 
     use super::*;
 
-    const SHORT_TIMEOUTS: Timeouts =
-        Timeouts { connect: Duration::from_millis(300), response: Duration::from_millis(300) };
+    const SHORT_TIMEOUTS: Timeouts = Timeouts {
+        connect: Duration::from_millis(300),
+        response: Duration::from_millis(300),
+        silence: SILENCE_TIMEOUT,
+    };
 
     const BUSY_FOR_A_SECOND: &str =
         "HTTP/1.1 429 Too Many Requests\r\nRetry-After: 1\r\nContent-Length: 0\r\n\r\n";

@@ -24,6 +24,7 @@ pub mod pod_identity;
 pub(crate) mod pod_resources;
 mod podless;
 mod records;
+mod repeats;
 pub mod sampled;
 pub mod secrets;
 mod transfers;
@@ -59,6 +60,7 @@ pub async fn observe(
     spec: Desired,
     memory: &mut ClusterMemory,
 ) -> Result<Snapshot> {
+    Box::pin(repeats::check_cache(ctx, &spec.key, &mut memory.history.observations.repeats)).await;
     let api_wait = ApiWait::new(ctx, &spec.key, min_node_timeout_ms(&spec), memory);
     let ObservedMembers { mut snapshot, is_urgent } =
         Box::pin(observe_members(ctx, cluster, spec, &api_wait, memory)).await?;

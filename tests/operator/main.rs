@@ -19,6 +19,8 @@ mod namespace_deletion;
 mod older_crd;
 mod polling;
 mod process;
+mod silent_connections;
 mod slot_traffic;
 mod slow_reports;
+mod undone_writes;
 mod unreadable_objects;

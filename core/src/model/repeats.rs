@@ -1,10 +1,13 @@
 //! Detects changes that keep being reverted: the same step succeeds repeatedly, although neither the
 //! spec nor the members have changed.
+//!
+//! A write to the API server is also repeated while the cache has not seen it. It is therefore reported only if it is
+//! needed again after the cache was found to be current.
 
 use std::collections::BTreeMap;
 
 use super::backoff::doubled_delay;
-use super::{Moment, Proposal, Reason, Step, StepKind};
+use super::{ApiStep, Moment, Proposal, Reason, Step, StepKind};
 
 /// How many times a step may run before backoff starts. A lagging watch also causes a few repeats.
 const BACKOFF_THRESHOLD: u32 = 5;
@@ -16,6 +19,8 @@ const INITIAL_DELAY_MS: i64 = 500;
 const MAX_DELAY_MS: i64 = 30_000;
 /// A change is considered stable after this many milliseconds without a repeat.
 const STABLE_AFTER_MS: i64 = 75_000;
+/// Milliseconds between checks of a cache that is behind. Two checks fit into the delay before the reported repeat.
+const CACHE_CHECK_INTERVAL_MS: i64 = 3000;
 
 /// Counts how often each step that corrects drift has recently succeeded.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -30,6 +35,20 @@ pub struct Repeats {
 struct RepeatCount {
     count: u32,
     last: Moment,
+    evidence: Evidence,
+}
+
+/// What is known about why a step is repeated.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Evidence {
+    /// The cache has not been compared with the API server.
+    Missing,
+    /// The cache was not known to be current at this time.
+    CacheBehind(Moment),
+    /// The cache has seen the last write.
+    CacheCurrent,
+    /// The step was needed again although its effect had been observed.
+    Undone,
 }
 
 impl Repeats {
@@ -44,10 +63,36 @@ impl Repeats {
 
     /// Records a step that has succeeded.
     pub fn record(&mut self, proposal: &Proposal, now: Moment) {
-        if corrects_drift(proposal) {
-            let series =
-                self.series.entry(proposal.step.clone()).or_insert(RepeatCount { count: 0, last: now });
-            *series = RepeatCount { count: series.count.saturating_add(1), last: now };
+        if !corrects_drift(proposal) {
+            return;
+        }
+        let first = RepeatCount { count: 0, last: now, evidence: Evidence::Missing };
+        let series = self.series.entry(proposal.step.clone()).or_insert(first);
+        series.count = series.count.saturating_add(1);
+        series.last = now;
+        // Valkey nodes are read without a cache.
+        if matches!(proposal.step, Step::Node(_)) || series.evidence == Evidence::CacheCurrent {
+            series.evidence = Evidence::Undone;
+        }
+    }
+
+    /// Returns a write whose next repeat would be reported if the cache were known to have seen it.
+    pub fn step_to_verify(&self, now: Moment) -> Option<&ApiStep> {
+        self.series.iter().find_map(|(step, series)| {
+            let Step::Api(step) = step else { return None };
+            let is_due = match series.evidence {
+                Evidence::Missing => true,
+                Evidence::CacheBehind(at) => now.since(at) >= CACHE_CHECK_INTERVAL_MS,
+                Evidence::CacheCurrent | Evidence::Undone => false,
+            };
+            (is_due && series.count >= REPORT_THRESHOLD - 1).then_some(step)
+        })
+    }
+
+    /// Records whether the cache matches the API server for the objects that this step writes.
+    pub fn record_cache_check(&mut self, step: ApiStep, is_current: bool, now: Moment) {
+        if let Some(series) = self.series.get_mut(&Step::Api(step)) {
+            series.evidence = if is_current { Evidence::CacheCurrent } else { Evidence::CacheBehind(now) };
         }
     }
 
@@ -62,7 +107,9 @@ impl Repeats {
 
     /// Returns a step that keeps being undone.
     pub fn reverted_step(&self) -> Option<&Step> {
-        self.series.iter().find(|(_, series)| series.count >= REPORT_THRESHOLD).map(|(step, _)| step)
+        let is_reverted =
+            |series: &RepeatCount| series.count >= REPORT_THRESHOLD && series.evidence == Evidence::Undone;
+        self.series.iter().find(|(_, series)| is_reverted(series)).map(|(step, _)| step)
     }
 }
 
