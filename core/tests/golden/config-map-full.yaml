@@ -35,6 +35,7 @@ data:
     repl-backlog-size 33554432
     repl-timeout 20
     repl-ping-replica-period 2
+    loading-process-events-interval-bytes 32768
     client-output-buffer-limit replica 149635989 0 0
     dual-channel-replication-enabled yes
 

@@ -40,6 +40,7 @@ data:
     repl-backlog-size 67108864
     repl-timeout 20
     repl-ping-replica-period 2
+    loading-process-events-interval-bytes 32768
     client-output-buffer-limit replica 512mb 256mb 60
     dual-channel-replication-enabled yes
 
