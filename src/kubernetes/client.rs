@@ -31,9 +31,13 @@ use super::urgency::current_pass_is_urgent;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Default response timeout.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
-/// Default time for which packets may go unacknowledged. It spans five attempts to send a request, or four keepalive
-/// probes. A dead connection is noticed within twice this time, because a new request restarts the count.
-const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Default time for which packets may go unacknowledged. It spans four attempts to send a request, and is short
+/// because a failover may be waiting. A dead connection is noticed within twice this time, since a new request
+/// restarts the count.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Extra silence that a watch tolerates. Watches are mostly idle, and with only two keepalive probes, 10% packet loss
+/// would end each twice a minute.
+const WATCH_SILENCE_GRACE: Duration = Duration::from_secs(1);
 /// Server-side timeout for each watch request, after which the watch resumes where it left off. It limits how long
 /// a watch can hang on a peer that still acknowledges packets, such as a stuck proxy (kube's default is 295 s).
 pub const WATCH_TIMEOUT: Duration = Duration::from_mins(1);
@@ -126,7 +130,7 @@ pub fn create_clients(config: Config, qps: NonZeroU32, timeouts: Timeouts) -> an
     request_config.read_timeout = Some(timeouts.response);
     request_config.reset_reader_on_write = true;
     Ok(Clients {
-        watch: client_builder(&watch_config, timeouts.silence)?.build(),
+        watch: client_builder(&watch_config, timeouts.silence + WATCH_SILENCE_GRACE)?.build(),
         api: client_builder(&request_config, timeouts.silence)?
             .with_layer(&BufferLayer::new(QUEUE_CAPACITY))
             .with_layer(&layer_fn(|inner| rate_limited(inner, qps)))
