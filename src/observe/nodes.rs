@@ -47,10 +47,14 @@ pub(super) async fn probe_members(
     let unacknowledged = ctx.monitors.unacknowledged(&spec.key);
     let unacknowledged_pods = pods.values().filter(|pod| unacknowledged.contains(&pod.uid));
     let lost_workers: BTreeSet<_> = unacknowledged_pods.map(|pod| &pod.worker).collect();
+    // A node whose monitor is connected gets the usual timeout even after a failed probe. On a congested link, it
+    // would never answer within the shorter one.
+    let is_still_silent =
+        |uid| history.unreachable_since.contains_key(uid) && !ctx.monitors.is_up(&spec.key, uid);
     let probes = running.iter().map(|(ip, pod)| Probe {
         uid: pod.uid.clone(),
         addr: SocketAddr::new(*ip, ctx.ports.client),
-        silent: history.unreachable_since.contains_key(&pod.uid) || lost_workers.contains(&pod.worker),
+        silent: is_still_silent(&pod.uid) || lost_workers.contains(&pod.worker),
     });
     let options = ProbeOptions {
         settings: &valkey_config::settings_to_read(spec, pods.values()),
