@@ -132,7 +132,7 @@ impl Addresses {
 }
 
 /// A worker, numbered from 1 and named `w1`, `w2` and so on.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Worker(u8);
 
 impl Worker {

@@ -2,12 +2,14 @@
 
 use std::net::IpAddr;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use nix::sys::signal::Signal;
 
-use crate::actions::{fault, imitate};
+use crate::actions::{bad_links, fault, imitate};
+use crate::host::link::Link;
 use crate::host::network;
 use crate::instance::Machine;
+use crate::link_faults::{Flapping, LinkFaults, Loss, Rate};
 use crate::progress::Progress;
 use crate::{Container, RunningContainer, Sandbox, Worker};
 
@@ -20,12 +22,103 @@ impl Sandbox {
         network::set_link_up(&self.instance, self.check_worker(worker)?, false)
     }
 
-    /// Connects a worker to the network again.
+    /// Ends a worker's partition.
     ///
     /// # Errors
     /// If there is no such worker.
     pub fn heal(&self, worker: Worker) -> Result<()> {
         network::set_link_up(&self.instance, self.check_worker(worker)?, true)
+    }
+
+    /// Limits a worker's link to this rate in each direction. Pass `None` to undo.
+    ///
+    /// # Errors
+    /// If there is no such worker, or the kernel cannot shape traffic.
+    pub fn set_link_rate(&self, worker: Worker, rate: Option<Rate>) -> Result<()> {
+        self.change_link(worker, |faults| faults.rate = rate)
+    }
+
+    /// Drops a random share of the packets in each direction of a worker's link. Pass `None` to undo.
+    ///
+    /// # Errors
+    /// If there is no such worker.
+    pub fn set_packet_loss(&self, worker: Worker, loss: Option<Loss>) -> Result<()> {
+        self.change_link(worker, |faults| faults.loss = loss)
+    }
+
+    /// Makes a worker's link drop all packets periodically, starting now. Pass `None` to undo.
+    ///
+    /// # Errors
+    /// If there is no such worker.
+    pub fn set_flapping(&self, worker: Worker, flapping: Option<Flapping>) -> Result<()> {
+        self.change_link(worker, |faults| faults.flapping = flapping)
+    }
+
+    /// Runs the background process of [`Sandbox::set_flapping`], forever.
+    ///
+    /// # Errors
+    /// If the link is not meant to flap.
+    pub fn run_flapper(&self, worker: Worker) -> Result<()> {
+        bad_links::flap_forever(self.link(worker)?)
+    }
+
+    /// Drops all packets between two workers and their Pods, while the other machines reach both. Pass
+    /// `is_separated = false` to undo.
+    ///
+    /// # Errors
+    /// If a worker does not exist, or both are the same.
+    pub fn set_separated(&self, first: Worker, second: Worker, is_separated: bool) -> Result<()> {
+        ensure!(first != second, "{first} cannot be separated from itself: name two different workers");
+        self.check_worker(second)?;
+        for (worker, other) in [(first, second), (second, first)] {
+            self.change_link(worker, |faults| {
+                if is_separated {
+                    faults.separated_from.insert(other);
+                } else {
+                    faults.separated_from.remove(&other);
+                }
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Drops all packets of a Pod's open connections to the API server, like a NAT that has forgotten them. New
+    /// connections work.
+    ///
+    /// # Errors
+    /// If there is no such worker, or the Pod has no such connection.
+    pub fn silence_api_connections(&self, worker: Worker, pod: IpAddr) -> Result<()> {
+        let connections = self.link(worker)?.api_connections(pod)?;
+        ensure!(!connections.is_empty(), "{pod} on {worker} has no connection to the API server");
+        self.change_link(worker, |faults| faults.silent_connections.extend(connections))
+    }
+
+    /// Undoes [`Sandbox::silence_api_connections`] for all Pods on a worker.
+    ///
+    /// # Errors
+    /// If there is no such worker.
+    pub fn restore_api_connections(&self, worker: Worker) -> Result<()> {
+        self.change_link(worker, |faults| faults.silent_connections.clear())
+    }
+
+    /// Ends a worker's partition and all other faults of its link, including its separations.
+    ///
+    /// # Errors
+    /// If there is no such worker.
+    pub fn heal_link(&self, worker: Worker) -> Result<()> {
+        self.heal(worker)?;
+        let _lock = self.instance.lock()?;
+        bad_links::remove_faults(self.link(worker)?)
+    }
+
+    fn change_link(&self, worker: Worker, edit: impl FnOnce(&mut LinkFaults)) -> Result<()> {
+        let _lock = self.instance.lock()?;
+        bad_links::change_faults(self.link(worker)?, edit)
+    }
+
+    fn link(&self, worker: Worker) -> Result<Link<'_>> {
+        let worker = self.check_worker(worker)?;
+        Ok(Link { instance: &self.instance, family: self.configuration.ip_family, worker })
     }
 
     /// Simulates a power failure: the worker becomes unreachable, and all its processes are killed.

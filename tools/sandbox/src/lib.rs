@@ -1,6 +1,7 @@
 //! The sandbox: a real multi-node Kubernetes cluster on one Linux host, without a container engine.
 //!
 //! * `address`, `instance`: addresses, names and paths
+//! * `link_faults`: what can be wrong with a worker's link
 //! * `programs`: builds or downloads binaries and images
 //! * `host`: machines, each a set of namespaces with an init process
 //! * `components`: Kubernetes on these machines
@@ -18,6 +19,7 @@ pub mod progress;
 
 pub mod address;
 pub mod instance;
+pub mod link_faults;
 
 mod actions;
 mod components;

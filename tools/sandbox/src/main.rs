@@ -11,6 +11,7 @@ use clap::{Parser, Subcommand};
 use sandbox::address::Worker;
 use sandbox::build_cache::Cache;
 use sandbox::cli::{ClusterOptions, exit_code, print_line};
+use sandbox::link_faults::{Flapping, Loss, Rate, parse_seconds};
 use sandbox::progress::Progress;
 use sandbox::{
     DEFAULT_NAME, IpFamily, Kubernetes, Platform, Sandbox, UpOptions, demo, images, init, logs, run_relay,
@@ -86,10 +87,42 @@ enum Action {
         /// w1, w2, …
         worker: Worker,
     },
-    /// Reconnect a worker to the network.
-    Heal {
+    /// Limit a worker's link to a rate, in each direction.
+    Slow {
         /// w1, w2, …
         worker: Worker,
+        /// Such as 500kbit or 2mbit.
+        rate: Rate,
+    },
+    /// Drop a random share of a worker's packets, in each direction.
+    Drop {
+        /// w1, w2, …
+        worker: Worker,
+        /// Such as 10%.
+        share: Loss,
+    },
+    /// Drop all of a worker's packets periodically, starting now.
+    Flap {
+        /// w1, w2, …
+        worker: Worker,
+        /// How long the link is down each time.
+        #[arg(long, value_name = "SECONDS", default_value = "2", value_parser = parse_seconds)]
+        down: Duration,
+        /// The time from the start of one outage to the start of the next.
+        #[arg(long, value_name = "SECONDS", default_value = "20", value_parser = parse_seconds)]
+        every: Duration,
+    },
+    /// Drop all packets between two workers; the other machines still reach both.
+    Separate {
+        /// w1, w2, …
+        worker: Worker,
+        /// Another worker.
+        other: Worker,
+    },
+    /// Undo cut, slow, drop, flap and separate.
+    Heal {
+        /// w1, w2, … (default: all workers).
+        worker: Option<Worker>,
     },
     /// Imitate the network of another platform, until `imitate default`.
     Imitate {
@@ -112,6 +145,9 @@ enum Action {
     /// Relay connections from 127.0.0.1 to the API server.
     #[command(hide = true)]
     Relay,
+    /// Take a flapping link down and up.
+    #[command(hide = true)]
+    Flapper { worker: Worker },
 }
 
 fn main() -> ExitCode {
@@ -156,12 +192,24 @@ fn run_action(arguments: Arguments) -> Result<ExitCode> {
             demo::run_on_sandbox(&arguments.name, &progress)?;
         }
         Action::Cut { worker } => open()?.partition(worker)?,
-        Action::Heal { worker } => open()?.heal(worker)?,
+        Action::Slow { worker, rate } => open()?.set_link_rate(worker, Some(rate))?,
+        Action::Drop { worker, share } => open()?.set_packet_loss(worker, Some(share))?,
+        Action::Flap { worker, down, every } => {
+            let flapping = Flapping::new(down, every)?;
+            open()?.set_flapping(worker, Some(flapping))?;
+        }
+        Action::Separate { worker, other } => open()?.set_separated(worker, other, true)?,
+        Action::Heal { worker: Some(worker) } => open()?.heal_link(worker)?,
+        Action::Heal { worker: None } => {
+            let sandbox = open()?;
+            sandbox.workers().try_for_each(|worker| sandbox.heal_link(worker))?;
+        }
         Action::Imitate { platform } => open()?.imitate(platform, &progress)?,
         Action::Kill { worker } => open()?.kill(worker)?,
         Action::Start { worker } => open()?.start(worker, &progress)?,
         Action::Machine { description } => init::run_machine(&description)?,
         Action::Relay => run_relay(&arguments.name)?,
+        Action::Flapper { worker } => open()?.run_flapper(worker)?,
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -1,5 +1,6 @@
 //! Implementations of the `cargo sandbox` subcommands.
 
+pub(crate) mod bad_links;
 pub(crate) mod down;
 pub(crate) mod fault;
 pub(crate) mod imitate;

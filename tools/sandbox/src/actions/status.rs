@@ -6,6 +6,7 @@ use std::fmt;
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
+use crate::actions::bad_links;
 use crate::address::Worker;
 use crate::components::cluster::NodeState;
 use crate::components::{cluster, load_images, relay};
@@ -31,6 +32,8 @@ struct WorkerStatus {
     /// `up`, `cut` (running, but disconnected from the network) or `lost` (not running).
     machine: &'static str,
     unready_reason: Option<String>,
+    /// What is wrong with the worker's link.
+    link_faults: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,6 +49,7 @@ impl Status {
         self.control == ComponentState::Ready
             && self.relay != ComponentState::Down
             && self.workers.iter().all(|worker| worker.machine == "up" && worker.unready_reason.is_none())
+            && self.workers.iter().all(|worker| worker.link_faults.is_empty())
     }
 }
 
@@ -90,7 +94,11 @@ fn worker_status(instance: &Instance, worker: Worker, states: &BTreeMap<String, 
         Some(state) => state.unready_reason.clone(),
         None => Some("unknown to Kubernetes".to_owned()),
     };
-    WorkerStatus { worker, machine, unready_reason }
+    let link_faults = match bad_links::faults_of(instance, worker) {
+        Ok(faults) => faults.descriptions(),
+        Err(error) => vec![format!("unknown: {error:#}")],
+    };
+    WorkerStatus { worker, machine, unready_reason, link_faults }
 }
 
 impl fmt::Display for Status {
@@ -110,8 +118,8 @@ impl fmt::Display for Status {
         writeln!(f, "Kubernetes {}", self.configuration.kubernetes)?;
         writeln!(f, "kubeconfig {} (https://127.0.0.1:{})", self.kubeconfig, self.configuration.port)?;
         let mut table = Builder::default();
-        table.push_record(["WORKER", "ADDRESS", "MACHINE", "KUBERNETES", "ZONE"]);
-        for WorkerStatus { worker, machine, unready_reason } in &self.workers {
+        table.push_record(["WORKER", "ADDRESS", "MACHINE", "KUBERNETES", "ZONE", "LINK"]);
+        for WorkerStatus { worker, machine, unready_reason, link_faults } in &self.workers {
             let zone = if self.configuration.zones > 0 {
                 worker.zone(self.configuration.zones)
             } else {
@@ -122,7 +130,8 @@ impl fmt::Display for Status {
                 .map_or_else(|| "Ready".to_owned(), |unready_reason| format!("not Ready: {unready_reason}"));
             let machine = (*machine).to_owned();
             let address = self.configuration.ip_family.primary().worker(*worker).to_string();
-            table.push_record([worker.to_string(), address, machine, ready, zone]);
+            let link = if link_faults.is_empty() { "-".to_owned() } else { link_faults.join(", ") };
+            table.push_record([worker.to_string(), address, machine, ready, zone, link]);
         }
         writeln!(f, "{}", table.build().with(Style::blank()))?;
         write!(f, "images: {}", self.images.join(" "))

@@ -8,11 +8,13 @@ use std::panic::resume_unwind;
 use anyhow::{Context as _, Result, bail};
 use jiff::Timestamp;
 
+use crate::actions::bad_links;
 use crate::address::{IpFamily, MAX_WORKERS, Worker};
 use crate::build_cache::Cache;
 use crate::components::{
     addons, certificates, cluster, control_plane, kubeconfig, load_images, relay, worker,
 };
+use crate::host::link::Link;
 use crate::host::{cgroup, machine, network, sysctl};
 use crate::instance::{Instance, Machine, SandboxConfig};
 use crate::programs::image_archive::Archive;
@@ -63,6 +65,9 @@ pub(crate) fn start_sandbox(
     kubeconfig::write_all(instance, &configuration)?;
     let step = progress.step("network");
     network::create_missing(instance, &configuration)?;
+    for worker in Worker::first(configuration.workers) {
+        bad_links::remove_faults(Link { instance, family: configuration.ip_family, worker })?;
+    }
     step.done(format_args!("{} workers", configuration.workers));
     let start_times = start(instance, &configuration)?;
     let workers: Vec<Worker> = Worker::first(configuration.workers).collect();

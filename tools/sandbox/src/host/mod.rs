@@ -3,6 +3,7 @@
 pub mod background;
 pub(crate) mod cgroup;
 pub mod init;
+pub(crate) mod link;
 pub(crate) mod machine;
 pub(crate) mod network;
 pub(crate) mod procfs;

@@ -14,7 +14,7 @@ use crate::programs::debian::KEYRING;
 use crate::progress::Progress;
 
 /// Each required binary or file, and the package that provides it.
-const REQUIRED_PACKAGES: [(&str, &str); 10] = [
+const REQUIRED_PACKAGES: [(&str, &str); 11] = [
     (KEYRING, "debian-archive-keyring"),
     ("containerd", "containerd"),
     ("ctr", "containerd"),
@@ -24,6 +24,7 @@ const REQUIRED_PACKAGES: [(&str, &str); 10] = [
     ("ipset", "ipset"),
     ("conntrack", "conntrack"),
     ("ip", "iproute2"),
+    ("tc", "iproute2"),
     ("nsenter", "util-linux"),
 ];
 /// Long enough to update the package lists and download 60 MB over a slow connection.
