@@ -12,6 +12,7 @@ use crate::harness::context::TestContext;
 use crate::harness::operator::operator_install;
 use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
 use sandbox::address::Worker;
+use sandbox::link_faults::{Flapping, Loss, Rate};
 use sandbox::progress::Progress;
 use sandbox::{Container, Platform, RunningContainer, Sandbox};
 
@@ -67,6 +68,48 @@ pub(crate) fn partition_worker(sandbox: &Sandbox, name: &str) -> Result<FaultGua
     let (target, sandbox) = (parse_worker(name)?, sandbox.clone());
     sandbox.partition(target)?;
     Ok(FaultGuard::new(format!("the network partition of {name}"), move || sandbox.heal(target)))
+}
+
+/// Limits a worker's link to this rate in each direction.
+///
+/// # Errors
+/// If there is no such worker.
+pub(crate) fn slow_link(sandbox: &Sandbox, name: &str, rate: Rate) -> Result<FaultGuard> {
+    let (target, sandbox) = (parse_worker(name)?, sandbox.clone());
+    sandbox.set_link_rate(target, Some(rate))?;
+    Ok(FaultGuard::new(format!("the slow link of {name}"), move || sandbox.set_link_rate(target, None)))
+}
+
+/// Drops a share of a worker's packets in each direction.
+///
+/// # Errors
+/// If there is no such worker.
+pub(crate) fn drop_packets(sandbox: &Sandbox, name: &str, loss: Loss) -> Result<FaultGuard> {
+    let (target, sandbox) = (parse_worker(name)?, sandbox.clone());
+    sandbox.set_packet_loss(target, Some(loss))?;
+    Ok(FaultGuard::new(format!("the packet loss of {name}"), move || sandbox.set_packet_loss(target, None)))
+}
+
+/// Drops all of a worker's packets periodically, starting now.
+///
+/// # Errors
+/// If there is no such worker.
+pub(crate) fn flap_link(sandbox: &Sandbox, name: &str, flapping: Flapping) -> Result<FaultGuard> {
+    let (target, sandbox) = (parse_worker(name)?, sandbox.clone());
+    sandbox.set_flapping(target, Some(flapping))?;
+    Ok(FaultGuard::new(format!("the flapping link of {name}"), move || sandbox.set_flapping(target, None)))
+}
+
+/// Drops all packets between two workers, while the other machines reach both.
+///
+/// # Errors
+/// If a worker does not exist, or both are the same.
+pub(crate) fn separate_workers(sandbox: &Sandbox, first: &str, second: &str) -> Result<FaultGuard> {
+    let (one, other, sandbox) = (parse_worker(first)?, parse_worker(second)?, sandbox.clone());
+    sandbox.set_separated(one, other, true)?;
+    Ok(FaultGuard::new(format!("the separation of {first} and {second}"), move || {
+        sandbox.set_separated(one, other, false)
+    }))
 }
 
 /// Makes a worker's firewall reset all inbound and outbound Valkey connections. The kubelet still

@@ -4,10 +4,12 @@
 //!
 //! * `options`: the parameters of a run
 //! * `schedule`: generates the faults (pure)
+//! * `bad_link`: generates the faults that degrade a link (pure)
 //! * `survivable`: decides which faults to skip because they could lose data (pure)
 //! * `act`: injects the faults
 //! * `reload`: refills and rewinds the cluster
 //! * `traffic`: writes, and checks for lost writes
+//! * `unreplicated`: checks that a crash on a bad network loses no write silently
 //! * `checks`: compares the data, and looks for false alarms
 //! * this file: runs the rounds
 //!
@@ -18,12 +20,14 @@
 //! clusters. Their rounds contain only planned work, so they must keep every acknowledged write even without `WAIT`.
 
 mod act;
+mod bad_link;
 mod checks;
 mod options;
 mod reload;
 mod schedule;
 mod survivable;
 mod traffic;
+mod unreplicated;
 
 use std::time::{Duration, Instant};
 
@@ -251,6 +255,9 @@ impl Run<'_> {
             "round {}: recovered {took:.1} s after the faults were repaired",
             round.number
         ));
+        for write in std::mem::take(&mut self.injector.unreplicated) {
+            write.ensure_kept_or_reported(self.cluster).await?;
+        }
         Ok(traffic)
     }
 

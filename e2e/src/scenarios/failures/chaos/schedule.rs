@@ -9,6 +9,8 @@ use rand::rngs::StdRng;
 use rand::seq::IteratorRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 
+use super::bad_link::BadLink;
+
 /// Maximum number of faults in one round.
 const MAX_FAULTS: usize = 3;
 /// The number of faults from one comparison to the next.
@@ -96,6 +98,8 @@ pub(crate) enum Fault {
     PowerOff(WorkerIndex, Duration),
     /// Disconnects a worker from the network.
     Partition(WorkerIndex, Duration),
+    /// Degrades a link.
+    Link(BadLink, Duration),
     /// Cordons a worker.
     Cordon(WorkerIndex, Duration),
     /// Force-deletes the leader Pod, or both operator Pods.
@@ -136,6 +140,18 @@ pub(crate) enum Work {
 }
 
 impl Fault {
+    /// Whether the fault keeps the operator from observing the cluster or from writing its status.
+    pub(crate) fn hinders_operator(self) -> bool {
+        matches!(
+            self,
+            Self::KillOperator { .. }
+                | Self::HangApi(_)
+                | Self::PowerOff(..)
+                | Self::Partition(..)
+                | Self::Planned(Work::FreezeOperator(_) | Work::PauseCluster(_))
+        )
+    }
+
     /// Whether the fault targets a single Pod, which may have just disappeared.
     pub(crate) fn targets_pod(self) -> bool {
         matches!(
@@ -212,7 +228,11 @@ impl Schedule {
         if self.setting.is_quick { duration / QUICK_DIVISOR } else { duration }
     }
 
-    fn fault(&mut self) -> Fault {
+    fn fault(&mut self, previous: Option<Fault>) -> Fault {
+        // A bad link does most harm together with a crash.
+        if matches!(previous, Some(Fault::Link(..))) && self.rng.random_bool(0.3) {
+            return Fault::Kill(MemberRole::Primary(self.rng.random_range(0..self.size.shards)));
+        }
         let is_planned = self.setting.mix == FaultMix::PlannedWork || self.rng.random_bool(0.5);
         if is_planned { self.planned_work() } else { self.failure() }
     }
@@ -260,6 +280,12 @@ impl Schedule {
     }
 
     fn failure(&mut self) -> Fault {
+        if self.rng.random_bool(0.2) {
+            return Fault::Link(
+                BadLink::random(&mut self.rng, self.setting.workers),
+                self.random_duration(15, 60),
+            );
+        }
         let worker = self.worker();
         match self.rng.random_range(0..if self.setting.has_journal { 30 } else { 26 }) {
             0..=2 => Fault::Delete(self.member()),
@@ -314,7 +340,11 @@ impl Iterator for Schedule {
         if is_compared {
             self.uncompared = 0;
         }
-        let faults = (0..count).map(|_| (self.random_duration(0, 6), self.fault())).collect();
+        let mut faults: Vec<(Duration, Fault)> = Vec::new();
+        for _ in 0..count {
+            let previous = faults.last().map(|(_, fault)| *fault);
+            faults.push((self.random_duration(0, 6), self.fault(previous)));
+        }
         Some(Round { number: self.number, reload, faults, is_compared })
     }
 }
@@ -340,6 +370,7 @@ impl fmt::Display for Fault {
             Self::Isolate(member, d) => write!(f, "isolate {member} for {:.1} s", secs(d)),
             Self::PowerOff(index, d) => write!(f, "worker {} powered off for {:.1} s", index + 1, secs(d)),
             Self::Partition(index, d) => write!(f, "worker {} partitioned for {:.1} s", index + 1, secs(d)),
+            Self::Link(link, d) => write!(f, "{link} for {:.1} s", secs(d)),
             Self::Cordon(index, d) => write!(f, "worker {} cordoned for {:.1} s", index + 1, secs(d)),
             Self::KillOperator { both: true } => write!(f, "kill both operators"),
             Self::KillOperator { both: false } => write!(f, "kill the operator leader"),
@@ -455,5 +486,6 @@ mod tests {
         assert!(count_faults(|f| matches!(f, Fault::Partition(_, time) if time.as_secs() == 0)) > 0);
         assert!(count_faults(|f| matches!(f, Fault::Busy(MemberRole::Primary(_), _))) > 10);
         assert!(count_faults(|f| *f == Fault::Restart) > 0);
+        assert!(count_faults(|f| matches!(f, Fault::Link(..))) > 10);
     }
 }

@@ -3,6 +3,7 @@
 //!
 //! Any fault that the sandbox supports can be injected.
 
+mod links;
 mod planned;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +20,7 @@ use serde_json::json;
 
 use super::schedule::{Fault, MemberRole, Round, Size};
 use super::survivable::{keeps_a_copy_of_every_shard, partition_lacks_majority};
+use super::unreplicated::{self, UnreplicatedWrite};
 use crate::harness::backup_storage::BackupStorage;
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::{self, FaultGuard};
@@ -46,6 +48,8 @@ pub(crate) struct FaultInjector<'a> {
     workers: Vec<String>,
     /// The number of rolling restarts so far, which serves as a unique `restartedAt` value.
     restarts: u64,
+    /// The writes that preceded crashes on a bad network, until the caller takes them to check them.
+    pub(super) unreplicated: Vec<UnreplicatedWrite>,
 }
 
 /// An active fault, and when it ends.
@@ -76,6 +80,10 @@ struct RoundState {
     active_faults: Vec<ActiveFault>,
     /// Members that were killed or force-deleted and may exit at any moment.
     doomed: BTreeSet<SocketAddr>,
+    /// Workers that have had a bad link. Their replicas may lag even after it is repaired.
+    badly_linked: BTreeSet<String>,
+    /// Whether no fault of the round keeps the operator from seeing a loss.
+    is_operator_unhindered: bool,
 }
 
 impl<'a> FaultInjector<'a> {
@@ -91,7 +99,7 @@ impl<'a> FaultInjector<'a> {
     ) -> Result<Self> {
         let mut workers = context.workers().await?;
         workers.sort();
-        Ok(Self { context, sandbox, cluster, storage, workers, restarts: 0 })
+        Ok(Self { context, sandbox, cluster, storage, workers, restarts: 0, unreplicated: Vec::new() })
     }
 
     /// Returns the number of workers.
@@ -104,7 +112,8 @@ impl<'a> FaultInjector<'a> {
     /// # Errors
     /// If a fault cannot be injected or repaired.
     pub(crate) async fn run_round(&mut self, round: &Round) -> Result<usize> {
-        let (mut state, mut injected) = (RoundState::default(), 0);
+        let is_operator_unhindered = !round.faults.iter().any(|(_, fault)| fault.hinders_operator());
+        let (mut state, mut injected) = (RoundState { is_operator_unhindered, ..RoundState::default() }, 0);
         for (delay, fault) in &round.faults {
             self.sleep_and_repair(*delay, &mut state).await?;
             match self.inject(*fault, &mut state).await {
@@ -177,12 +186,11 @@ impl<'a> FaultInjector<'a> {
             }
             Fault::PowerOff(index, time) | Fault::Partition(index, time) => {
                 let worker = self.worker(index)?;
-                let worker_pods =
-                    self.pods().await?.into_values().filter(|p| p.worker.as_ref() == Some(&worker));
-                let gone: BTreeSet<SocketAddr> = worker_pods.map(|p| p.addr).collect();
+                let gone = self.members_on(|name| *name == worker).await?;
+                let unreliable = self.unreliable_copies(state).await?;
                 let is_power_off = matches!(fault, Fault::PowerOff(..));
                 let check = self.cluster.check().await?;
-                if is_power_off && !keeps_a_copy_of_every_shard(&check, &gone, &state.doomed) {
+                if is_power_off && !keeps_a_copy_of_every_shard(&check, &gone, &unreliable) {
                     return Ok(Some("a shard would lose its last copy".to_owned()));
                 }
                 if !is_power_off && !partition_lacks_majority(&check, &gone) {
@@ -195,6 +203,7 @@ impl<'a> FaultInjector<'a> {
                 };
                 state.add_fault(time, Remedy::Machine(remedy));
             }
+            Fault::Link(link, time) => return self.degrade_link(link, time, state).await,
             Fault::Cordon(index, time) => {
                 let worker = self.worker(index)?;
                 self.context.kubectl(&["cordon", &worker]).await?;
@@ -228,7 +237,7 @@ impl<'a> FaultInjector<'a> {
 
     /// Deletes, force-deletes or kills a member, or returns the reason for skipping the fault.
     async fn remove_member(
-        &self,
+        &mut self,
         fault: Fault,
         target: MemberRole,
         state: &mut RoundState,
@@ -238,8 +247,14 @@ impl<'a> FaultInjector<'a> {
             self.cluster.delete_pod(&name).await?;
             return Ok(None);
         }
+        let is_primary_crash = matches!(fault, Fault::Kill(MemberRole::Primary(_)));
+        if is_primary_crash && !state.badly_linked.is_empty() && state.is_operator_unhindered {
+            self.unreplicated.extend(UnreplicatedWrite::send(self.cluster, pod.addr).await?);
+            self.sleep_and_repair(unreplicated::AGE, state).await?;
+        }
+        let unreliable = self.unreliable_copies(state).await?;
         let check = self.cluster.check().await?;
-        if !keeps_a_copy_of_every_shard(&check, &BTreeSet::from([pod.addr]), &state.doomed) {
+        if !keeps_a_copy_of_every_shard(&check, &BTreeSet::from([pod.addr]), &unreliable) {
             return Ok(Some("the shard would lose its last copy".to_owned()));
         }
         state.doomed.insert(pod.addr);
