@@ -9,6 +9,7 @@
 //!   status's advice. Their seeds start at 2000000000.
 //! - One extra run per 25 has overlapping faults and continuous backup. Their seeds start
 //!   at 3000000000.
+//! - One extra run per 25 has slow, flapping or broken links. Their seeds start at 4000000000.
 //! - `LOADED=1` selects only runs with nodes near their memory limit.
 //! - `WITH=<text>` selects only runs whose scripts contain this text.
 //! - `BRIEF=1` makes the operator in every run fetch full reports from only a sample of the nodes.
@@ -25,6 +26,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use simulation::sim::operator::mutant::{LIMITS, Mutant};
 use simulation::sim::run::random::{random_script, shrink_script};
+use simulation::sim::run::random_links::{self, script_with_bad_links};
 use simulation::sim::run::random_overlaps::{self, script_with_overlaps};
 use simulation::sim::run::random_recoveries::{self, script_with_recovery};
 use simulation::sim::run::random_rounds::{FIRST_SEED, script_with_rounds};
@@ -44,11 +46,15 @@ const RUNS_PER_RECOVERY: u64 = 100;
 /// Number of regular runs per run with overlapping faults.
 const RUNS_PER_OVERLAP: u64 = 25;
 
+/// Number of regular runs per run with bad links.
+const RUNS_PER_BAD_LINK: u64 = 25;
+
 fn script_for_seed(seed: u64) -> Script {
     match seed {
         ..FIRST_SEED => random_script(seed),
         FIRST_SEED..random_recoveries::FIRST_SEED => script_with_rounds(seed),
-        random_overlaps::FIRST_SEED.. => script_with_overlaps(seed),
+        random_overlaps::FIRST_SEED..random_links::FIRST_SEED => script_with_overlaps(seed),
+        random_links::FIRST_SEED.. => script_with_bad_links(seed),
         _ => script_with_recovery(seed),
     }
 }
@@ -70,6 +76,7 @@ fn all_runs_converge() {
     let seeds = extra_seeds(FIRST_SEED, RUNS_PER_REBALANCING)
         .chain(extra_seeds(random_recoveries::FIRST_SEED, RUNS_PER_RECOVERY))
         .chain(extra_seeds(random_overlaps::FIRST_SEED, RUNS_PER_OVERLAP))
+        .chain(extra_seeds(random_links::FIRST_SEED, RUNS_PER_BAD_LINK))
         .chain(first..first + runs);
     let chosen = seeds.filter(|seed| !only_loaded || script_for_seed(*seed).start.load.is_some());
     let required_text = std::env::var("WITH").ok();

@@ -16,6 +16,7 @@ impl World {
         is_ready
             && self.api_outage.is_none()
             && self.valkey.partitioned.is_empty()
+            && self.valkey.bad_links.is_empty()
             && self.valkey.hidden_from_operator.is_empty()
             && self.spec_mismatch(&Plan::default(), false).is_none()
     }

@@ -119,10 +119,19 @@ impl Clients {
             if !others.is_empty() && !others.iter().any(is_linked) {
                 return;
             }
+            // Any replica may be elected, including one that the write reaches late. `checks::lag` checks that such
+            // a loss is reported.
+            let owner_worker = &valkey.nodes[&owner].worker;
+            let is_late = |n: &&Node| {
+                valkey.bad_links.is_slow(owner_worker, &n.worker) || !n.in_flight.batches.is_empty()
+            };
+            if others.iter().any(is_late) {
+                return;
+            }
             // During a one-way partition, Valkey may elect a replica that missed the write.
-            let worker = &valkey.nodes[&owner].worker;
             let is_unreachable = |n: &Node| {
-                !valkey.can_reach(worker, Some(&n.worker)) || !valkey.can_reach(&n.worker, Some(worker))
+                !valkey.can_reach(owner_worker, Some(&n.worker))
+                    || !valkey.can_reach(&n.worker, Some(owner_worker))
             };
             if others.iter().any(|n| !valkey.is_out_of_contact(n) && !is_linked(n) && is_unreachable(n)) {
                 return;

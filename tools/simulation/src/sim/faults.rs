@@ -54,6 +54,7 @@ impl World {
         }
         self.note(&action.to_string());
         self.count(action);
+        self.restart_pod_count();
         if !action.is_planned() {
             self.checks.last_fault_at = self.now;
         }
@@ -139,7 +140,7 @@ impl World {
             Action::Quota(spare) => self.kube.quota = spare.map(|spare| self.kube.pods_in_quota() + spare),
             Action::Partition(w) => {
                 self.valkey.rejecting.remove(&worker(*w));
-                self.valkey.partitioned.insert(worker(*w));
+                self.partition(worker(*w));
             }
             Action::Reject(w) => {
                 self.valkey.partitioned.insert(worker(*w));
@@ -189,7 +190,8 @@ impl World {
                 self.processes[0].frozen_until = self.now + ticks(seconds * 1000);
             }
             Action::PartitionTogether(first, second) => {
-                self.valkey.partitioned.extend([worker(*first), worker(*second)]);
+                self.partition(worker(*first));
+                self.partition(worker(*second));
                 self.valkey.partitioned_together.extend([worker(*first), worker(*second)]);
             }
             Action::LargeSlots => self.valkey.has_large_slots = true,
@@ -212,6 +214,7 @@ impl World {
             Action::SlowPasses(n) => self.operator_faults.slow_passes += n,
             Action::StartForeignNodes => self.start_foreign_nodes(),
             Action::Transfer(action) => self.apply_transfer_action(*action),
+            Action::Link(action) => self.apply_link_action(*action),
             Action::AddWorker => self.add_worker(),
             Action::FollowAdvice(choice) => {
                 self.advice_follower = Some(AdviceFollower { choice: *choice, ..AdviceFollower::default() });

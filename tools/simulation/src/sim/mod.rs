@@ -6,6 +6,7 @@
 //! an operator decision, node behaviour follows the Valkey 8.1 to 9.1 source code.
 
 mod advice;
+mod bad_links;
 mod by_hand;
 mod checks;
 pub mod clients;

@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use valkey_cluster_operator::model::{Pod, PodUid, Snapshot};
+use valkey_cluster_operator::model::{Pod, PodUid, Snapshot, WorkerName};
 
 use crate::sim::run::script::{Action, TransferAction};
 use crate::sim::state::operator::{Operator, WatchCaches};
@@ -117,15 +117,17 @@ impl World {
         if self.acting_process().frozen_caches.is_some() {
             return self.reachable_node(ip).is_none();
         }
-        let hidden = &self.valkey.hidden_from_operator;
-        let has_ip = |o: &&crate::sim::kubernetes::PodObject| o.pod.ip == Some(ip);
-        !hidden.is_empty()
-            && (self.valkey.nodes.values().any(|n| n.ip == ip && hidden.contains(&n.worker))
-                || self
-                    .kube
-                    .pods
-                    .values()
-                    .filter(has_ip)
-                    .any(|o| o.pod.worker.as_ref().is_some_and(|w| hidden.contains(w))))
+        if self.valkey.hidden_from_operator.is_empty() && self.valkey.bad_links.separated.is_empty() {
+            return false;
+        }
+        let nodes = self.valkey.nodes.values().filter(|n| n.ip == ip).map(|n| &n.worker);
+        let pods = self.kube.pods.values().filter(|o| o.pod.ip == Some(ip));
+        nodes.chain(pods.filter_map(|o| o.pod.worker.as_ref())).any(|w| self.is_worker_hidden(w))
+    }
+
+    /// Whether the operator that is reconciling cannot reach a worker that others can reach.
+    pub(crate) fn is_worker_hidden(&self, worker: &WorkerName) -> bool {
+        self.valkey.hidden_from_operator.contains(worker)
+            || self.is_separated_from(self.acting_process(), worker)
     }
 }

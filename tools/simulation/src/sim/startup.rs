@@ -23,6 +23,7 @@ use valkey_cluster_operator::resources::system_users::REPLICATION_USER;
 use valkey_cluster_operator::resources::valkey_conf::valkey_conf;
 
 use crate::sim::state::demand::Counters;
+use crate::sim::state::links::InFlight;
 use crate::sim::state::load::Load;
 use crate::sim::state::memory::{MemoryUsage, Stream};
 use crate::sim::valkey::memory::EARLIER_RELEASE_SETTINGS;
@@ -88,6 +89,7 @@ impl World {
             data: BTreeMap::new(),
             lineage: self.lineage_count,
             repl: Replication { down_since: self.now, ..Replication::default() },
+            in_flight: InFlight::default(),
             stream: Stream::default(),
             hand_overs: 0,
             write_history: WriteHistory {

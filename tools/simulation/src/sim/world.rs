@@ -247,6 +247,7 @@ impl World {
     /// Advances machines, processes and clients by one tick, and checks the invariants.
     pub(crate) fn tick(&mut self) {
         self.now += 1;
+        self.run_flaps();
         self.valkey.end_scripts(self.now);
         self.resolve_stale_copies();
         self.run_evictions();

@@ -45,7 +45,8 @@ impl World {
         let is_network_healthy = valkey.partitioned.is_empty()
             && valkey.hidden_from_operator.is_empty()
             && valkey.powered_off_ips.is_empty()
-            && valkey.one_way_partitions.is_empty();
+            && valkey.one_way_partitions.is_empty()
+            && valkey.bad_links.is_empty();
         let is_impaired = !self.has_acting_leader()
             || self.operator_faults.steps_to_reject > 0
             || !is_network_healthy

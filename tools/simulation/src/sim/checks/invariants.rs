@@ -73,7 +73,10 @@ impl World {
             return Some(why);
         }
         if self.resource.formation_complete {
-            self.ownership_violation().or_else(|| self.partition_violation())
+            self.ownership_violation()
+                .or_else(|| self.partition_violation())
+                .or_else(|| self.bad_path_violation())
+                .or_else(|| self.lag_violation())
         } else {
             None
         }
@@ -87,9 +90,7 @@ impl World {
         // A low timeout is harmless on an empty node without slots, which has no vote and nothing to
         // lose. It is also tolerated on a node that is, or recently was, unreachable.
         let is_empty_primary = |n: &Node| n.replica_of.is_none() && n.slots.is_empty() && n.data.is_empty();
-        let is_unreachable = |w: &WorkerName| {
-            self.valkey.partitioned.contains(w) || self.valkey.hidden_from_operator.contains(w)
-        };
+        let is_unreachable = |w: &WorkerName| self.valkey.partitioned.contains(w) || self.is_worker_hidden(w);
         let out_of_reach = |n: &Node| {
             is_unreachable(&n.worker)
                 || n.is_blocked()
@@ -122,7 +123,9 @@ impl World {
     fn ownership_violation(&mut self) -> Option<String> {
         let claims: Vec<(&NodeId, &Slots)> = self
             .cluster_nodes()
-            .filter(|n| n.owns_slots() && !self.valkey.is_out_of_contact(n))
+            .filter(|n| {
+                n.owns_slots() && !self.valkey.is_out_of_contact(n) && !self.is_separated_from_successor(n)
+            })
             .map(|n| (&n.id, &n.slots))
             .collect();
         let mut claimed = Slots::none();
@@ -160,6 +163,15 @@ impl World {
         None
     }
 
+    /// Whether a primary has been replaced by a node on a worker that it cannot reach, and so may not know it.
+    fn is_separated_from_successor(&self, old: &Node) -> bool {
+        self.cluster_nodes().any(|new| {
+            self.valkey.bad_links.are_separated(&old.worker, &new.worker)
+                && new.epoch > old.epoch
+                && new.slots.overlaps(&old.slots)
+        })
+    }
+
     /// Returns an error if deleting this member would leave all of a shard's copies on one worker, although
     /// another worker already had room when the newest copy was created. The operator then either misplaced
     /// that copy or chose the wrong member to remove.
@@ -181,6 +193,7 @@ impl World {
             || workers_before.len() < 2
             || requires_zone_spread
             || was_overridden
+            || !self.valkey.bad_links.is_empty()
             || self.checks.invalidated_at.max(self.valkey.healed_at) >= newest_created_at
         {
             return None;

@@ -133,7 +133,7 @@ impl World {
     fn is_partly_hidden(&self, shard: Shard) -> bool {
         let mut workers =
             self.kube.pods.values().filter(|o| o.pod.shard == shard).filter_map(|o| o.pod.worker.as_ref());
-        workers.any(|worker| self.valkey.hidden_from_operator.contains(worker))
+        workers.any(|worker| self.is_worker_hidden(worker))
     }
 
     /// Whether all of the shard's slots have moved to other shards. The status only reflects this after

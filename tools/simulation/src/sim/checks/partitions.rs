@@ -197,9 +197,14 @@ impl World {
             .or_else(|| self.needless_outage())
     }
 
+    /// Whether a worker is partitioned, or two are separated.
+    fn is_network_divided(&self) -> bool {
+        !self.valkey.partitioned.is_empty() || !self.valkey.bad_links.separated.is_empty()
+    }
+
     /// Once the partition has healed, stops tolerating a second owner for each slot that no longer has one.
     fn end_unfenced_exemption(&mut self) {
-        if self.checks.partitions.unfenced_slots.is_empty() || !self.valkey.partitioned.is_empty() {
+        if self.checks.partitions.unfenced_slots.is_empty() || self.is_network_divided() {
             return;
         }
         let contested = contested_slots(self.valkey.nodes.values());
@@ -227,10 +232,10 @@ impl World {
     /// Returns an error if, during a partition, two nodes accept writes for one slot for longer than the node
     /// timeout plus `SPLIT_BRAIN_MARGIN_MS`. Skips the slots of primaries that were replaced without a fence.
     fn prolonged_split_brain(&mut self) -> Option<String> {
-        let contested = if self.valkey.partitioned.is_empty() {
-            Slots::none()
-        } else {
+        let contested = if self.is_network_divided() {
             contested_slots(self.valkey.nodes.values().filter(|n| n.accepts_writes(self.now)))
+        } else {
+            Slots::none()
         };
         let partitions = &mut self.checks.partitions;
         let contested = contested.minus(&partitions.unfenced_slots);
@@ -330,7 +335,8 @@ impl World {
         {
             self.checks.partitions.impaired_at = self.now;
         }
-        if !is_network_healthy || is_backing_off || !valkey.one_way_partitions.is_empty() {
+        let has_broken_path = !valkey.one_way_partitions.is_empty() || !valkey.bad_links.separated.is_empty();
+        if !is_network_healthy || is_backing_off || has_broken_path {
             self.checks.partitions.disturbed_at = self.now;
         }
         let is_safe = self.resource.desired.failover.mode == FailoverMode::Safe;

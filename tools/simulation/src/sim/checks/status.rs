@@ -46,7 +46,7 @@ impl World {
         has_current_snapshot: bool,
     ) {
         let step_results = &pass.results;
-        let Report { mut status, events, problems, refusal_remedies, .. } =
+        let Report { mut status, events, gauges, problems, refusal_remedies, .. } =
             report(snapshot, &pass.plan, step_results, self.resource.status.as_ref());
         if let Some(manifest) = &self.resource.manifest {
             working_spec::record(manifest, snapshot, &mut status);
@@ -89,6 +89,7 @@ impl World {
             .or(wrongly_ready)
             .or(wrongly_unready)
             .or(needless_status_write)
+            .or_else(|| self.falsely_lost_shard(&status, &gauges, has_current_snapshot))
             .or_else(|| Self::unreported_loss(pass, &events))
         {
             self.checks.record_violation(self.now, why);

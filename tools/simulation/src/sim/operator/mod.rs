@@ -77,6 +77,9 @@ impl World {
             Arc::make_mut(&mut snapshot).valkey.sizes = sizes;
         }
         operator.history.record_observation(&snapshot);
+        if fresh {
+            self.record_unreachable_workers(&snapshot, &mut operator);
+        }
         let plan = self.mutant.plan(&snapshot, &operator.history.failures);
         self.check_determinism(&snapshot, &operator.history.failures, &plan);
         if let Some(why) = self.migration_outside_layout(&snapshot, &plan) {
@@ -246,6 +249,7 @@ impl World {
             }
             self.checks.operations.current_step =
                 Some(StepContext { operator: index, has_current_snapshot, why: proposal.why });
+            self.check_balancing_target(proposal, operator);
             let outcome = self.execute(&proposal.step, snapshot, &mut operator.applied);
             if matches!(outcome, Outcome::Failed(_)) {
                 operator.backoff_until = Some(self.now + ticks(30_000));

@@ -152,9 +152,15 @@ impl World {
     /// Whether a process's packets reach a worker.
     pub(crate) fn reaches_worker(&self, process: &Process, worker: &WorkerName) -> bool {
         let from = process.worker.as_ref().filter(|own| self.valkey.partitioned.contains(own));
-        let is_hidden = self.valkey.hidden_from_operator.contains(worker) && from.is_none();
+        let is_hidden = (self.valkey.hidden_from_operator.contains(worker) && from.is_none())
+            || self.is_separated_from(process, worker);
         let is_off = self.kube.workers.get(worker).is_some_and(|object| object.powered_off);
         self.valkey.can_reach(worker, from) && !is_hidden && !is_off
+    }
+
+    /// Whether the path between a process's own worker and this one is broken.
+    pub(crate) fn is_separated_from(&self, process: &Process, worker: &WorkerName) -> bool {
+        process.worker.as_ref().is_some_and(|own| self.valkey.bad_links.are_separated(own, worker))
     }
 
     /// Closes an exiting process's connections, which disarms its fences. Unreachable nodes do not see

@@ -5,6 +5,7 @@ mod hindered_evictions;
 pub mod pairs;
 mod passing_faults;
 pub mod random;
+pub mod random_links;
 pub mod random_overlaps;
 mod random_partitions;
 pub mod random_recoveries;
@@ -108,6 +109,7 @@ fn continue_with(mut world: World, script: &Script) -> RunResult {
             || world.has_waiting_eviction()
             || world.is_storage_moving()
             || world.has_stuck_client()
+            || world.has_lagging_replica()
         {
             quiet_since = world.now;
         }

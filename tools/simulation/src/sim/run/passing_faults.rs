@@ -1,7 +1,7 @@
 //! Defines the faults that `pairs` and `random_overlaps` combine, and the events that begin and end
 //! each fault.
 
-use crate::sim::run::script::{Action, TargetPod, TransferAction, When};
+use crate::sim::run::script::{Action, LinkAction, TargetPod, TransferAction, When};
 use crate::sim::ticks;
 
 /// A kind of fault.
@@ -32,6 +32,12 @@ pub(super) enum Fault {
     KillJournal,
     /// The backup encryption key is replaced, and the old key is unavailable until the fault ends.
     Key,
+    /// The worker receives replication streams more slowly than clients write.
+    SlowLink,
+    /// The worker drops out again and again, at this interval in seconds.
+    Flap(u16),
+    /// Two workers cannot reach each other.
+    Separation,
 }
 
 impl Fault {
@@ -54,6 +60,7 @@ impl Fault {
     pub(super) fn can_last(self) -> bool {
         use Fault::{NoApi, NoOperator, NoStorage, Partition, PowerOff, Reject, Stall};
         matches!(self, Stall | Partition | Reject | PowerOff | NoOperator | NoApi | NoStorage)
+            || matches!(self, Self::SlowLink | Self::Flap(_) | Self::Separation)
     }
 
     /// Whether the fault only affects a cluster with a continuous backup.
@@ -72,6 +79,8 @@ impl Fault {
     ) -> Vec<(i64, Action)> {
         let on_each = |action: fn(u16) -> Action| workers.iter().copied().map(action).collect::<Vec<_>>();
         let transfer = |action| vec![Action::Transfer(action)];
+        let links =
+            |action: &dyn Fn(u16) -> LinkAction| workers.iter().map(|w| Action::Link(action(*w))).collect();
         let duration = seconds.unwrap_or(FOREVER_SECONDS);
         let (start, end) = match (self, workers) {
             (Self::None, _) => (vec![], vec![]),
@@ -95,6 +104,13 @@ impl Fault {
             }
             (Self::KillJournal, _) => (transfer(TransferAction::KillJournal), vec![]),
             (Self::Key, _) => (transfer(TransferAction::ReplaceKey), transfer(TransferAction::ReturnKeys)),
+            (Self::SlowLink, _) => (links(&LinkAction::Slow), links(&LinkAction::Fast)),
+            (Self::Flap(period), _) => (links(&|w| LinkAction::Flap(w, period)), links(&LinkAction::Steady)),
+            (Self::Separation, [first, second]) => (
+                vec![Action::Link(LinkAction::Separate(*first, *second))],
+                vec![Action::Link(LinkAction::Rejoin(*first, *second))],
+            ),
+            (Self::Separation, _) => unreachable!("a separation should have two workers"),
         };
         let mut events: Vec<_> = start.into_iter().map(|action| (at, action)).collect();
         if let Some(seconds) = seconds {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::sim::run::script::{Action, Command, TargetPod, TransferAction};
+use crate::sim::run::script::{Action, Command, LinkAction, TargetPod, TransferAction};
 
 /// Counts by kind. A fault is not counted if it had no target, or was skipped because a shard would not have
 /// survived it.
@@ -82,6 +82,9 @@ pub(crate) fn kind_of(action: &Action) -> Option<&'static str> {
         Action::Resizes(..) => "worker answers resizes differently",
         Action::AddWorker => "worker added",
         Action::OneWayPartition(.., true) => "one-way cut between two workers",
+        Action::Link(LinkAction::Slow(_)) => "slow link to a worker",
+        Action::Link(LinkAction::Flap(..)) => "flapping worker",
+        Action::Link(LinkAction::Separate(..)) => "two workers separated",
         Action::Rotate => "spec: new passwords",
         Action::Certificate(leaf, _) if leaf == "off" => "spec: plain text",
         Action::Certificate(leaf, _) if leaf == "spoilt" => "certificate that cannot be used",
@@ -156,6 +159,7 @@ pub(crate) fn kind_of(action: &Action) -> Option<&'static str> {
         | Action::Capacity(..)
         | Action::Quota(None)
         | Action::Heal(_)
+        | Action::Link(LinkAction::Fast(_) | LinkAction::Steady(_) | LinkAction::Rejoin(..))
         | Action::RevealToOperator(_)
         | Action::ApiReachable(true)
         | Action::Boot(_)

@@ -6,6 +6,7 @@ use valkey_cluster_operator::model::lost_writes::StreamPosition;
 use valkey_cluster_operator::model::{BlockReason, NodeId, PodUid, Reason, Shard, Slots};
 
 use crate::sim::state::guarantees::Guarantees;
+use crate::sim::state::links::LinkChecks;
 
 /// The combined state of all checks.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -53,6 +54,7 @@ pub(crate) struct CheckState {
     pub rounds: RebalancingTicks,
     pub partitions: Partitions,
     pub guarantees: Guarantees,
+    pub links: LinkChecks,
 }
 
 /// State for the network partition checks.

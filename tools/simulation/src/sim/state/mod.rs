@@ -6,6 +6,7 @@ pub(crate) mod checks;
 pub mod demand;
 pub(crate) mod fork_guard;
 pub(crate) mod guarantees;
+pub(crate) mod links;
 pub mod load;
 pub(crate) mod memory;
 pub(crate) mod operator;

@@ -27,6 +27,8 @@ pub(crate) struct Operator {
     pub backoff_until: Option<i64>,
     /// Whether the process started during an API server outage, and so has empty caches.
     pub has_empty_caches: bool,
+    /// The last tick at which a pass found each worker unreachable.
+    pub saw_unreachable: BTreeMap<WorkerName, i64>,
     /// Earlier snapshots, which a stale cache may still return.
     pub old_snapshots: VecDeque<Arc<Snapshot>>,
     /// The load sampler, if `spec.balance` is set.

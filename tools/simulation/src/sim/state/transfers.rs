@@ -54,6 +54,7 @@ pub(crate) struct Segment {
 #[derive(Clone, Debug)]
 pub(crate) struct JournalProcess {
     pub worker: WorkerName,
+    pub started_at: Moment,
     pub storage: Storage,
     /// The encryption key version that the Pod read at startup.
     pub key: u32,

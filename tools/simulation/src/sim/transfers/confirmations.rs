@@ -36,6 +36,7 @@ impl World {
         if primary.is_closed() || !self.replicas_of(primary).allow_acknowledgement() {
             return false;
         }
+        self.checks.links.confirmed_offsets.insert(id.to_owned(), until);
         let (journal, mut writes) = (&self.transfers.journal, Vec::new());
         for (slot, value) in journal.state_at(id, until).into_iter().flatten() {
             // The key may have been flushed or moved since.

@@ -58,8 +58,12 @@ impl World {
                 let from = process.recorder.resume(primary, now).expect("the primary should have a backlog");
                 process.chunks.entry(id.clone()).or_insert(Chunk { id: id.clone(), from, length: 0 });
             }
-            process.chunks.entry(id.clone()).and_modify(|chunk| chunk.length = offset - chunk.from);
-            process.recorder.note_read(&id, (offset, offset), &[]);
+            let node = &self.valkey.nodes[&primary.node];
+            let is_slow = self.valkey.bad_links.is_slow(&node.worker, &process.worker);
+            let chunk = process.chunks.get_mut(&id).expect("a linked stream should have a chunk");
+            let read = if is_slow { offset.min(chunk.end() + node.slow_bytes_per_tick()) } else { offset };
+            chunk.length = read - chunk.from;
+            process.recorder.note_read(&id, (read, read), &[]);
         }
         process.linked = reachable;
         process.recorder.observe(&primaries, &primaries, now);
@@ -135,9 +139,12 @@ impl World {
         let (header, confirmations) =
             process.recorder.close_segment(Bookmark { segment, at, ..Bookmark::default() }, chunks);
         let needed = NeededSegments { starts: Vec::new(), trims: Vec::new() };
+        let is_whole = process.recorder.is_whole();
+        let incomplete_ms = at.since(header.timeline.complete_until.unwrap_or(process.started_at));
         let report = JournalReport {
             has_begun: true,
-            is_whole: process.recorder.is_whole(),
+            is_whole,
+            lag_ms: if is_whole { 0 } else { incomplete_ms.unsigned_abs() },
             followed: process.recorder.followed().cloned().collect(),
             progress: process.recorder.progress(&header.confirmed),
             wants_backup: process.recorder.needs_snapshot().then(|| "the journal has a gap".to_owned()),

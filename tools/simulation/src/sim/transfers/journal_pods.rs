@@ -90,6 +90,7 @@ impl World {
         recorder.end_takeover(last_header);
         let process = JournalProcess {
             worker: pod.worker.clone().expect("the Pod should be scheduled"),
+            started_at: self.moment(),
             storage: storage.clone(),
             key: self.transfers.key,
             oldest_key: self.transfers.oldest_key,

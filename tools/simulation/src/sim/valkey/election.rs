@@ -2,6 +2,7 @@
 
 use rand::RngExt as _;
 use rand_chacha::ChaCha12Rng;
+use valkey_cluster_operator::model::valkey_config::MANUAL_FAILOVER_TIMEOUT_MS;
 use valkey_cluster_operator::model::{NodeId, Slots, Version};
 use valkey_cluster_operator::resources::system_users::{HAND_OVER_PERMISSION, REPLICATION_USER};
 
@@ -97,6 +98,7 @@ impl Valkey {
             down_since: node.repl.down_since,
             ..Replication::default()
         };
+        node.in_flight.batches.clear();
         node.stream.branch(epoch);
         node.branch_history(epoch);
         node.promoted_at = Some(now);
@@ -163,8 +165,8 @@ impl Valkey {
         Ok(())
     }
 
-    /// `shutdown-on-sigterm failover` (9.0 and newer): a primary that receives SIGTERM fails over to an
-    /// in-sync replica, if a majority of the slot owners can vote.
+    /// `shutdown-on-sigterm failover` (9.0 and newer): a primary that receives SIGTERM fails over to a
+    /// replica that has all its writes, if a majority of the slot owners can vote.
     ///
     /// This also applies to a primary without slots. Replicas with `cluster-replica-no-failover` are
     /// eligible, since only automatic elections exclude them (both observed on 9.1.2).
@@ -176,10 +178,10 @@ impl Valkey {
         };
         let (slots, quorum) = (node.slots.clone(), node.voters() / 2 + 1);
         let is_reachable = |n: &&Node| self.responds_to(n, Some(&node.worker));
-        let replica =
-            self.nodes.values().filter(is_reachable).find(|n| {
-                n.repl.up && n.repl.partner.as_ref() == Some(id) && n.replica_of.as_ref() == Some(id)
-            });
+        let replica = self.nodes.values().filter(is_reachable).find(|n| {
+            let is_linked = n.repl.up && n.repl.partner.as_ref() == Some(id);
+            is_linked && n.replica_of.as_ref() == Some(id) && n.in_flight.batches.is_empty()
+        });
         let Some(replica) = replica.map(|n| n.id.clone()) else { return };
         let can_vote = |n: &&Node| {
             n.owns_slots() && n.peers.get(&replica).is_some_and(|e| e.replica_of.as_ref() == Some(id))
@@ -214,8 +216,9 @@ impl Valkey {
     }
 
     /// `CLUSTER FAILOVER` on a replica: the primary pauses writes, and the replica catches up and requests
-    /// votes, which are granted even though the primary has not failed. Without a majority, the failover
-    /// times out and nothing changes. Returns whether the replica was promoted.
+    /// votes, which are granted even though the primary has not failed. Without a majority, or if the replica
+    /// is too far behind, the failover times out and nothing changes.
+    /// Returns whether the replica was promoted.
     pub(crate) fn failover(&mut self, id: &NodeId, now: i64, rng: &mut ChaCha12Rng) -> Result<bool, String> {
         let node = &self.nodes[id];
         let Some(primary) = node.replica_of.clone() else {
@@ -231,7 +234,12 @@ impl Valkey {
             n.owns_slots() && n.peers.get(id).is_some_and(|e| e.replica_of.as_ref() == Some(&primary))
         };
         let votes = self.nodes.values().filter(is_reachable).filter(can_vote).count();
-        if !linked || !self.responds_to(old, Some(&node.worker)) || votes < node.voters() / 2 + 1 {
+        let is_in_time = node.in_flight.remaining_ms() <= u64::from(MANUAL_FAILOVER_TIMEOUT_MS);
+        if !linked
+            || !is_in_time
+            || !self.responds_to(old, Some(&node.worker))
+            || votes < node.voters() / 2 + 1
+        {
             return Ok(false);
         }
         let old = old.clone();

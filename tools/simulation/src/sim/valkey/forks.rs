@@ -119,6 +119,7 @@ impl Valkey {
     fn begin_full_sync(&mut self, source: &NodeId, until: i64, now: i64) {
         let sent = self.nodes[source].stream.at.offset;
         for id in self.replicas_awaiting_fork(source).map(|n| n.id.clone()).collect::<Vec<_>>() {
+            let until = now + (until - now) * self.full_sync_slowdown(source, &self.nodes[&id]);
             let replica = self.get_mut(&id);
             (replica.repl.waits_since, replica.repl.sync_until) = (None, Some(until));
             let link = ReplicaLink { ip: replica.ip, sent, last_heard_at: now };

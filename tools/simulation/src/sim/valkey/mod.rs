@@ -10,6 +10,7 @@ mod replication;
 mod scripts;
 pub(crate) mod slot_migration;
 mod slot_stats;
+mod slow_links;
 mod stream;
 pub(crate) mod users;
 mod writes;
@@ -25,6 +26,7 @@ use valkey_cluster_operator::model::node::{PRIMARY_USER, STALE_USER};
 use valkey_cluster_operator::model::{MigrationState, NodeId, PodUid, Slots, Version, WorkerName};
 
 use crate::sim::state::demand::{Counters, Demand};
+use crate::sim::state::links::{BadLinks, InFlight};
 use crate::sim::state::load::Load;
 use crate::sim::state::memory::{Fork, MemoryUsage, Stream};
 
@@ -180,6 +182,8 @@ pub struct Node {
     pub(crate) lineage: u64,
     /// The replication link to the node's primary.
     pub repl: Replication,
+    /// The writes that are on their way to the node over a slow link.
+    pub(crate) in_flight: InFlight,
     /// The replication stream of the bulk writes in runs with a `Load`, which determines buffer sizes.
     pub(crate) stream: Stream,
     /// The replication position and history for the clients' counter writes.
@@ -268,6 +272,7 @@ pub struct Valkey {
     /// One-way partitions. The first worker cannot connect to the second, but the reverse direction
     /// works.
     pub(crate) one_way_partitions: BTreeSet<(WorkerName, WorkerName)>,
+    pub(crate) bad_links: BadLinks,
     /// Workers that only the operator cannot reach.
     pub(crate) hidden_from_operator: BTreeSet<WorkerName>,
     /// When the last partition ended.
@@ -344,7 +349,9 @@ impl Valkey {
         let Some(from) = from else { return !self.partitioned.contains(to) };
         let is_on_same_side = (!self.partitioned.contains(from) && !self.partitioned.contains(to))
             || (self.partitioned_together.contains(from) && self.partitioned_together.contains(to));
-        from == to || (is_on_same_side && !self.one_way_partitions.iter().any(|(a, b)| a == from && b == to))
+        let is_path_broken = self.one_way_partitions.iter().any(|(a, b)| a == from && b == to)
+            || self.bad_links.are_separated(from, to);
+        from == to || (is_on_same_side && !is_path_broken)
     }
 
     /// Whether all packets to and from a worker are dropped, including those of its kubelet.

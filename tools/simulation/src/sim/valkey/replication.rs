@@ -5,6 +5,7 @@ use rand::RngExt as _;
 use rand_chacha::ChaCha12Rng;
 use valkey_cluster_operator::model::NodeId;
 
+use crate::sim::valkey::slow_links::FULL_SYNC_SLOWDOWN;
 use crate::sim::valkey::{Node, Replication, Valkey};
 
 impl Valkey {
@@ -45,7 +46,8 @@ impl Valkey {
         // Take the replica out of the map, so that it can be mutated while its source is borrowed.
         let mut node = self.nodes.remove(id).expect("the replica should exist");
         if node.repl.partner.as_ref() == Some(source) {
-            node.advance_link(&self.nodes[source], now);
+            let source = &self.nodes[source];
+            node.advance_link(source, self.bad_links.is_slow(&source.worker, &node.worker), now);
         } else {
             node.link_lost(now);
             if rng.random_bool(0.6) {
@@ -59,6 +61,7 @@ impl Valkey {
     /// fork.
     fn connect(&mut self, node: &mut Node, source: &NodeId, now: i64, rng: &mut ChaCha12Rng) {
         let has_load = self.load.is_some();
+        let slowdown = self.full_sync_slowdown(source, node);
         let source = self.get_mut(source);
         node.repl.partner = Some(source.id.clone());
         // A node that has never synced, such as a shard's original primary, can get a partial sync in Valkey.
@@ -77,14 +80,23 @@ impl Valkey {
             node.stale_since = node.stale_since.or((!node.data.is_empty()).then_some(now));
         } else {
             source.stream.forks += 1;
-            node.repl.sync_until = Some(now + rng.random_range(2..=25));
+            node.repl.sync_until = Some(now + slowdown * rng.random_range(2..=25));
+        }
+    }
+
+    /// Returns how many times longer than usual this replica's full sync takes.
+    pub(super) fn full_sync_slowdown(&self, source: &NodeId, replica: &Node) -> i64 {
+        if self.bad_links.is_slow(&self.nodes[source].worker, &replica.worker) {
+            FULL_SYNC_SLOWDOWN
+        } else {
+            1
         }
     }
 }
 
 impl Node {
     /// Advances the open link to this source by one tick.
-    fn advance_link(&mut self, source: &Node, now: i64) {
+    fn advance_link(&mut self, source: &Node, is_slow: bool, now: i64) {
         match self.repl.sync_until {
             None if self.repl.waits_since.is_some() => {}
             Some(until) if until > now => self.repl.loading = until - now <= 2,
@@ -96,10 +108,18 @@ impl Node {
                     self.stream.unreplicated_write = source.stream.unreplicated_write;
                     self.memory.load_compact_copy(&source.memory);
                 }
+                let is_continued = !self.repl.is_full && source.has_written_up_to(&self.write_history.end);
                 let (partner, down_since) = (self.repl.partner.take(), self.repl.down_since);
                 self.repl =
                     Replication { partner, up: true, synced: true, down_since, ..Replication::default() };
-                self.catch_up(source);
+                if is_slow && is_continued {
+                    self.resume_slowly(source, now);
+                } else {
+                    self.catch_up(source);
+                }
+            }
+            None if is_slow && self.write_history.end.id == source.write_history.end.id => {
+                self.follow_slowly(source, now);
             }
             None => self.catch_up(source),
         }
@@ -107,6 +127,7 @@ impl Node {
 
     /// Applies all of the source's writes.
     fn catch_up(&mut self, source: &Node) {
+        self.in_flight.batches.clear();
         if self.data != source.data {
             self.data.clone_from(&source.data);
         }

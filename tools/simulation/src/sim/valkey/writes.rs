@@ -8,7 +8,7 @@ use crate::sim::ticks;
 use crate::sim::valkey::{Acknowledgement, Node, Valkey};
 
 /// Bytes of one write in the replication stream.
-const WRITE_BYTES: u64 = 50;
+pub(super) const WRITE_BYTES: u64 = 50;
 
 /// How many milliseconds Valkey may take to notice that a replica's lag exceeds `min-replicas-max-lag`. Until
 /// then, the replica still counts towards `min-replicas-to-write`.

@@ -37,7 +37,9 @@ enum Purpose<'a> {
         from: &'a Target,
     },
     /// Waiting for a replica that joins an in-sync set.
-    CatchUp,
+    CatchUp {
+        replica: &'a Target,
+    },
 }
 
 /// The world as one step sees it.
@@ -168,6 +170,12 @@ impl FailoverEffects for Effects<'_> {
     async fn sleep(&mut self, duration: Duration) {
         self.waited += duration;
         self.hold_back_clients();
+        if let Purpose::Planned { on: replica, .. } | Purpose::CatchUp { replica } = self.purpose {
+            let node = self.world.valkey.get_mut(&replica.node);
+            if node.repl.up {
+                node.receive_for(duration.as_millis().try_into().expect("the wait should be short"));
+            }
+        }
     }
 }
 
@@ -207,7 +215,7 @@ impl World {
 
     /// Waits for a replica to receive its primary's writes so far. Both nodes must have been verified.
     pub(super) fn wait_for_writes(&mut self, replica: &Target, primary: &Target) -> NodeResult {
-        let mut effects = Effects::new(self, Purpose::CatchUp);
+        let mut effects = Effects::new(self, Purpose::CatchUp { replica });
         complete(wait_for_writes(&mut effects, &replica.node, replica, &primary.node, primary))
     }
 }

@@ -12,6 +12,7 @@ use valkey_cluster_operator::model::{NodeId, Slots, Target};
 use valkey_cluster_operator::valkey::commands::Failover;
 
 use super::StepError;
+use crate::sim::valkey::Node;
 use crate::sim::world::World;
 
 impl World {
@@ -41,7 +42,9 @@ impl World {
             needs_votes || is_rejected || is_given_up || matches!(by, FailoverBasis::WithoutMajority(_));
         self.check_promotion(on);
         self.record_takeover(dead, by);
+        // Valkey itself replaces a primary that is separated from most others, even if its replica reaches it.
         if let Some(alive) = self.valkey.nodes.get(dead)
+            && (by != FailoverBasis::MajoritySuspects || !self.is_separated_from_majority(alive))
             && (!may_be_alive || self.valkey.responds_to(alive, Some(&self.valkey.nodes[&on.node].worker)))
         {
             self.checks.record_violation(
@@ -56,13 +59,16 @@ impl World {
         };
         // The operator has already let a released node's preStop hook finish. Such a node is about to exit, so
         // the writes that it accepts as a primary may be lost.
-        let is_released = |n: &crate::sim::valkey::Node| {
-            n.config.get(NODENAME).is_some_and(|mark| mark.starts_with(RELEASED_PREFIX))
-        };
+        let is_released =
+            |n: &Node| n.config.get(NODENAME).is_some_and(|mark| mark.starts_with(RELEASED_PREFIX));
         if result.is_ok() && self.valkey.nodes.get(&on.node).is_some_and(is_released) {
             self.clients.doomed_nodes.insert(on.node.clone());
         }
         result
+    }
+
+    fn is_separated_from_majority(&self, primary: &Node) -> bool {
+        !self.valkey.bad_links.separated.is_empty() && !self.valkey.reaches_majority(&primary.id)
     }
 
     /// Makes `targets` forget the dead primary `id` although it still owns slots, and accepts the loss of its

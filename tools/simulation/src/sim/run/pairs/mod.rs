@@ -16,6 +16,7 @@ pub use self::sample::sampled_pairs;
 use crate::sim::run::passing_faults::Fault;
 
 /// The node that a fault hits. A fault of a worker hits that node's worker, or its whole zone if there are zones.
+/// A separation breaks the path between that worker and the worker of shard 0's primary.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Victim {
     /// The primary of this shard.
@@ -24,6 +25,8 @@ enum Victim {
     Replica,
     /// The primary of the shard that a scale-out adds or a scale-in removes.
     LastPrimary,
+    /// The leading operator.
+    Leader,
 }
 
 /// A fault's name, kind and victim.
@@ -32,7 +35,7 @@ type TargetedFault = (&'static str, Fault, Victim);
 /// The second fault of a pair that has only one.
 static NO_FAULT: TargetedFault = ("none", Fault::None, Victim::Primary(0));
 
-static FAULTS: [TargetedFault; 25] = [
+static FAULTS: [TargetedFault; 31] = [
     ("kill-primary", Fault::Kill, Victim::Primary(0)),
     ("kill-replica", Fault::Kill, Victim::Replica),
     ("kill-other", Fault::Kill, Victim::Primary(1)),
@@ -50,6 +53,12 @@ static FAULTS: [TargetedFault; 25] = [
     ("power-replica", Fault::PowerOff, Victim::Replica),
     ("vanish-primary", Fault::Vanish, Victim::Primary(0)),
     ("vanish-replica", Fault::Vanish, Victim::Replica),
+    ("slow-primary", Fault::SlowLink, Victim::Primary(0)),
+    ("slow-replica", Fault::SlowLink, Victim::Replica),
+    ("flap-primary", Fault::Flap(12), Victim::Primary(0)),
+    ("flap-replica", Fault::Flap(20), Victim::Replica),
+    ("apart-replica", Fault::Separation, Victim::Replica),
+    ("apart-leader", Fault::Separation, Victim::Leader),
     ("maxclients", Fault::MaxClients, Victim::Primary(0)),
     ("no-operator", Fault::NoOperator, Victim::Primary(0)),
     ("leader-exit", Fault::LeaderExit, Victim::Primary(0)),

@@ -32,6 +32,9 @@ const RECOVERY_MS: i64 = 120_000;
 /// How much longer it may take if it waits for a timeout, such as that of a rewind, in milliseconds.
 const SLOW_RECOVERY_MS: i64 = 300_000;
 
+/// How long a bad link that never heals is watched, in milliseconds.
+const BAD_LINK_MS: i64 = 150_000;
+
 /// Runs each pair on a clone of a world that is built once per cluster, change and stage.
 #[derive(Debug, Default)]
 pub struct PairRunner {
@@ -73,13 +76,23 @@ fn events_of(world: &World, pair: &Pair, hit: Hit, (at, seconds): (i64, i64)) ->
     let target_pod = match victim {
         Victim::Primary(shard) => TargetPod::Primary(shard),
         Victim::Replica => TargetPod::Replica(0),
+        Victim::Leader => TargetPod::Primary(0),
         Victim::LastPrimary => TargetPod::Primary(pair.cluster.size.0 - u16::from(is_scaling_in)),
     };
     let zone_of = |number| world.kube.workers[&worker(number)].worker.zone.as_ref();
-    let own = worker_of(world, &target_pod).unwrap_or(1);
+    let own = match victim {
+        Victim::Leader => (1..=3).find(|number| world.processes[0].worker == Some(worker(*number))),
+        _ => worker_of(world, &target_pod),
+    };
+    let own = own.unwrap_or(1);
     let shares_fate =
         |other: &u16| *other == own || (zone_of(own).is_some() && zone_of(own) == zone_of(*other));
-    let workers: Vec<u16> = (1..=3).filter(shares_fate).collect();
+    let workers: Vec<u16> = if fault == Fault::Separation {
+        let primary = worker_of(world, &TargetPod::Primary(0)).filter(|primary| *primary != own);
+        vec![primary.unwrap_or(own % 3 + 1), own]
+    } else {
+        (1..=3).filter(shares_fate).collect()
+    };
     fault.events(target_pod, &workers, at, (!hit.never_heals).then_some(seconds))
 }
 
@@ -93,6 +106,7 @@ fn run_without_healing(mut world: World, events: &[(i64, Action)], faults: usize
         }
         world.apply_action(action, false);
     }
+    endure_bad_links(&mut world);
     await_recovery(&mut world, RECOVERY_MS);
     if world.unlisted_wait(faults).is_some() {
         await_recovery(&mut world, SLOW_RECOVERY_MS);
@@ -100,6 +114,19 @@ fn run_without_healing(mut world: World, events: &[(i64, Action)], faults: usize
     let violation = world.checks.first_violation.clone().map(|(_, why)| why);
     let failure = violation.or_else(|| world.unlisted_wait(faults));
     finish_run(world, failure)
+}
+
+/// Advances for long enough to check the repairs around a bad link, which needs no outage to do harm. Then ends
+/// the flapping, because no cluster serves without interruption while it lasts.
+fn endure_bad_links(world: &mut World) {
+    let deadline = world.now + ticks(BAD_LINK_MS);
+    while !world.valkey.bad_links.is_empty() && world.now < deadline && world.checks.first_violation.is_none()
+    {
+        world.advance();
+    }
+    for number in 1..=3 {
+        world.stop_flapping(&worker(number));
+    }
 }
 
 /// Advances until the cluster has served for a while, for at most this many milliseconds.

@@ -95,6 +95,7 @@ fn is_possible(pair: &Pair) -> bool {
         let has_victim = match victim {
             Victim::Primary(shard) => *shard < shards,
             Victim::Replica => replicas > 0,
+            Victim::Leader => true,
             Victim::LastPrimary => matches!(change, Some(Change::ScaleOut | Change::ScaleIn)),
         };
         has_victim && (cluster.has_journal() || !fault.needs_backup())

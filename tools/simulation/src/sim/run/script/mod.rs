@@ -25,9 +25,14 @@
 //! quiet failover safe give-up 20        # or fast, unfenced; `give-up` is optional, in seconds
 //! quiet leader on w1 standby on w2      # by default, the operator runs on the control plane
 //! quiet cut w1 with w2                  # partitions both workers from the rest, but not each other
+//! quiet slow link to w2                 # until `fast link to w2`
+//! quiet flap w2 every 12                # drops out for 2 s in every 12 s, until `steady w2`
+//! quiet separate w1 and w2              # only this path is broken, until `rejoin w1 and w2`
 //! at 0 follow advice 1                  # from now on, applies each problem's second suggested fix
 //! ```
 
+mod command;
+mod link_action;
 mod parse;
 mod transfer_action;
 
@@ -37,6 +42,8 @@ use valkey_cluster_operator::model::addresses::Addresses;
 use valkey_cluster_operator::model::balance::{BalanceSettings, Measure};
 use valkey_cluster_operator::model::failover_settings::FailoverSettings;
 
+pub use self::command::Command;
+pub use self::link_action::LinkAction;
 pub use self::transfer_action::TransferAction;
 use crate::sim::kubernetes::ResizeOutcome;
 use crate::sim::state::demand::Demand;
@@ -51,30 +58,6 @@ pub enum TargetPod {
     Replica(u16),
     /// The Pod with this shard and index.
     Pod(u16, u16),
-}
-
-/// A command that an administrator runs manually.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Command {
-    /// `CLUSTER DELSLOTS` of some slots.
-    DeleteSlots,
-    /// `FLUSHALL` and `CLUSTER RESET`.
-    Reset,
-    /// `CONFIG SET`.
-    Set(String, String),
-    /// An interrupted `valkey-cli --cluster reshard` of some slots to this shard.
-    Reshard(u16),
-}
-
-impl fmt::Display for Command {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Command::DeleteSlots => write!(f, "delslots"),
-            Command::Reset => write!(f, "reset"),
-            Command::Set(key, value) => write!(f, "set {key} {value}"),
-            Command::Reshard(to) => write!(f, "reshard to {to}"),
-        }
-    }
 }
 
 /// The script keywords for `spec.balance.by`.
@@ -256,6 +239,8 @@ pub enum Action {
     FollowAdvice(usize),
     /// Drops (true) or allows the connections that the first worker opens to the second.
     OneWayPartition(u16, u16, bool),
+    /// A slow, flapping or broken link, or its repair.
+    Link(LinkAction),
     /// Requests new passwords for the system users.
     Rotate,
     /// Adds or updates a user in the spec with this ACL rule. `None` removes the user.
@@ -319,6 +304,7 @@ impl Action {
                 | Action::Quota(_)
                 | Action::ApiReachable(true)
                 | Action::Heal(_)
+                | Action::Link(LinkAction::Fast(_) | LinkAction::Steady(_) | LinkAction::Rejoin(..))
                 | Action::RevealToOperator(_)
                 | Action::Boot(_)
         )
@@ -426,6 +412,7 @@ impl fmt::Display for Action {
             Action::StartOperator => write!(f, "start the operator"),
             Action::LeaderExits => write!(f, "the leader exits"),
             Action::Transfer(action) => action.fmt(f),
+            Action::Link(action) => action.fmt(f),
             Action::Heal(w) => write!(f, "heal w{w}"),
             Action::HideFromOperator(w) => write!(f, "hide w{w}"),
             Action::RevealToOperator(w) => write!(f, "show w{w}"),

@@ -6,7 +6,9 @@ use valkey_cluster_operator::model::Version;
 use valkey_cluster_operator::model::addresses::Addresses;
 use valkey_cluster_operator::model::failover_settings::{FailoverMode, FailoverSettings};
 
-use super::{Action, Command, MEASURES, Script, TargetPod, TransferAction, When, balance_with_short_window};
+use super::{
+    Action, Command, LinkAction, MEASURES, Script, TargetPod, TransferAction, When, balance_with_short_window,
+};
 use crate::sim::kubernetes::ResizeOutcome;
 use crate::sim::state::start::Start;
 
@@ -243,6 +245,12 @@ fn parse_action(text: &str) -> Result<Action, String> {
         ["refuse", _] => Action::RejectSteps(usize_at(1)?),
         ["lose", _] => Action::LoseResponses(usize_at(1)?),
         ["slow", _] => Action::SlowPasses(usize_at(1)?),
+        ["slow", "link", "to", _] => Action::Link(LinkAction::Slow(u16_at(3)?)),
+        ["fast", "link", "to", _] => Action::Link(LinkAction::Fast(u16_at(3)?)),
+        ["flap", _, "every", _] => Action::Link(LinkAction::Flap(u16_at(1)?, u16_at(3)?)),
+        ["steady", _] => Action::Link(LinkAction::Steady(u16_at(1)?)),
+        ["separate", _, "and", _] => Action::Link(LinkAction::Separate(u16_at(1)?, u16_at(3)?)),
+        ["rejoin", _, "and", _] => Action::Link(LinkAction::Rejoin(u16_at(1)?, u16_at(3)?)),
         ["stranger"] => Action::StartForeignNodes,
         ["drift"] => Action::Drift,
         ["certificate", leaf, authorities @ ..] => {
