@@ -10,6 +10,7 @@ mod guard;
 mod load_sampler;
 pub mod mutant;
 pub(crate) mod observe;
+mod offsets;
 mod processes;
 mod reorder;
 mod schedule;
@@ -66,6 +67,8 @@ impl World {
             guards: self.guard_states(index),
             unacknowledged: self.unacknowledged(&operator),
             last_contacts: self.last_contacts(),
+            offsets: self.processes[index].offsets.clone(),
+            own_worker: self.processes[index].worker.clone(),
             ..MonitorState::default()
         };
         let (mut snapshot, fresh) = self.observe(&mut operator);

@@ -169,6 +169,7 @@ impl World {
         self.processes[index].fence_orders.clear();
         self.processes[index].contacts.clear();
         self.processes[index].links.clear();
+        self.processes[index].offsets.clear();
         self.disarm_unrequested_fences(index);
     }
 
@@ -264,6 +265,7 @@ impl World {
         let readings: Vec<_> = readings.collect();
         self.processes[index].links = readings.iter().map(|(uid, _)| uid.clone()).collect();
         self.processes[index].contacts.extend(readings);
+        self.sample_offsets(index);
     }
 
     /// Returns the last monitor reading for each node that the current operator process can no longer

@@ -43,6 +43,12 @@ pub(crate) fn with_reversed_uids(s: &Snapshot) -> Snapshot {
     out.rollout.resizes =
         s.rollout.resizes.iter().map(|(uid, resize)| (remap(uid), resize.clone())).collect();
     remap_memory_history(&mut out.history.memory, remap);
+    out.monitors.offsets =
+        s.monitors.offsets.iter().map(|(uid, samples)| (remap(uid), samples.clone())).collect();
+    for lag in out.history.lag.shards.values_mut() {
+        lag.primary.0 = remap(&lag.primary.0);
+        lag.replicas = lag.replicas.iter().map(|(uid, replica)| (remap(uid), *replica)).collect();
+    }
     out.history.role_changes.reverse();
     out
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use valkey_cluster_operator::model::fence::{Fence, FenceOrder, LastContact};
+use valkey_cluster_operator::model::offset_log::OffsetSample;
 use valkey_cluster_operator::model::{NodeId, PodUid, WorkerName};
 
 use crate::sim::state::operator::WatchCaches;
@@ -39,6 +40,8 @@ pub(crate) struct Process {
     /// What the monitor last saw on each Pod's node: whether its fence was armed, and its count of key changes.
     /// An entry remains after the connection is lost.
     pub contacts: BTreeMap<PodUid, LastContact>,
+    /// The last polls that showed new writes on each Pod's primary, oldest first.
+    pub offsets: BTreeMap<PodUid, Vec<OffsetSample>>,
 }
 
 /// An armed fence.

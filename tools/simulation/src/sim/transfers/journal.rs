@@ -175,6 +175,7 @@ impl World {
                 confirmed,
                 downtimes: report.downtimes.clone(),
                 restorable: report.restorable.clone(),
+                progress: report.progress.clone(),
                 at,
                 ..previous_report
             })
