@@ -112,6 +112,22 @@ pub(crate) fn separate_workers(sandbox: &Sandbox, first: &str, second: &str) -> 
     }))
 }
 
+/// Drops all packets of a Pod's open connections to the API server. New connections work.
+///
+/// # Errors
+/// If the Pod has no such connection.
+pub(crate) fn silence_api_connections(sandbox: &Sandbox, pod: &Pod) -> Result<FaultGuard> {
+    let worker =
+        pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()).context("the Pod has no worker")?;
+    let ip =
+        pod.status.as_ref().and_then(|status| status.pod_ip.as_deref()).context("the Pod has no address")?;
+    let (target, sandbox) = (parse_worker(worker)?, sandbox.clone());
+    sandbox.silence_api_connections(target, ip.parse()?)?;
+    Ok(FaultGuard::new(format!("the connections of {}", pod.name_any()), move || {
+        sandbox.restore_api_connections(target)
+    }))
+}
+
 /// Makes a worker's firewall reset all inbound and outbound Valkey connections. The kubelet still
 /// reports its status, and Pods can still reach the backup storage.
 ///
@@ -305,17 +321,25 @@ pub(crate) async fn kill_operator(context: &TestContext, pod: &str) -> Result<()
     context.require_sandbox("kills processes on the workers")?.signal(&container, Signal::SIGKILL).await
 }
 
-/// Finds the process of the cluster's journal Pod, which records writes for the continuous backup.
+/// Returns the cluster's journal Pod, which records writes for the continuous backup.
 ///
 /// # Errors
 /// If no journal Pod is running.
-pub(crate) async fn running_journal(sandbox: &Sandbox, cluster: &Cluster) -> Result<RunningContainer> {
+pub(crate) async fn journal_pod(cluster: &Cluster) -> Result<Pod> {
     let prefix = format!("{}-journal-", labels::common_name(&cluster.name));
     let running = ListParams::default().labels(labels::TRANSFER_OF).fields("status.phase=Running");
     let pods = cluster.pod_api().list(&running).await?;
     let is_journal =
-        |pod: &&Pod| pod.name_any().starts_with(&prefix) && pod.metadata.deletion_timestamp.is_none();
-    let pod = pods.iter().find(is_journal).with_context(|| format!("{} has no journal Pod", cluster.name))?;
+        |pod: &Pod| pod.name_any().starts_with(&prefix) && pod.metadata.deletion_timestamp.is_none();
+    pods.into_iter().find(is_journal).with_context(|| format!("{} has no journal Pod", cluster.name))
+}
+
+/// Finds the process of the cluster's journal Pod.
+///
+/// # Errors
+/// If no journal Pod is running.
+pub(crate) async fn running_journal(sandbox: &Sandbox, cluster: &Cluster) -> Result<RunningContainer> {
+    let pod = journal_pod(cluster).await?;
     let container =
         pod.spec.as_ref().and_then(|spec| spec.containers.first()).context("the Pod has no container")?;
     sandbox

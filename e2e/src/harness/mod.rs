@@ -16,6 +16,7 @@ pub(crate) mod host_server;
 pub(crate) mod kubectl_watch;
 pub(crate) mod leak_watch;
 pub(crate) mod load;
+pub(crate) mod membership;
 pub(crate) mod memory_watch;
 pub(crate) mod operator;
 pub(crate) mod prometheus;

@@ -5,7 +5,7 @@
 ///
 /// * Too slow: `autoscaler` takes minutes to do what `scale_shards` does immediately,
 ///   `reproducible_image` builds twice, and `module_keys` takes four minutes. `module_matrix` repeats
-///   changes and faults in many combinations.
+///   changes and faults in many combinations, and `saturation` runs for half an hour.
 /// * Too demanding: `client_libraries` and `external_client_libraries` need more language toolchains,
 ///   and `secure_start` compiles cert-manager. `many_clusters` compares timings, which are unreliable on a busy
 ///   machine.
@@ -78,6 +78,7 @@ pub(super) const FULL_ONLY: &[&str] = &[
     "required_spread",
     "restore_failures",
     "restore_layouts",
+    "saturation",
     "scale_large_data",
     "scale_replicas",
     "scale_under_load",

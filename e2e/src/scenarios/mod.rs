@@ -61,6 +61,7 @@ pub fn all_scenarios() -> Vec<Scenario> {
         failures::lost_member::SCENARIO,
         failures::process_crash::SCENARIO,
         failures::degraded_servers::SCENARIO,
+        failures::bad_networks::SCENARIO,
         failures::by_hand::SCENARIO,
         failures::control_plane_outage::SCENARIO,
         failures::busy_api_server::SCENARIO,
@@ -93,6 +94,7 @@ pub fn all_scenarios() -> Vec<Scenario> {
         full_nodes::changes_when_full::SCENARIO,
         full_nodes::memory_pressure::SCENARIO,
         full_nodes::aging::SCENARIO,
+        full_nodes::saturation::SCENARIO,
         full_nodes::resize::SCENARIO,
         full_nodes::memory_loans::SCENARIO,
         transfer::backup_and_restore::SCENARIO,
@@ -170,8 +172,9 @@ pub fn all_scenarios() -> Vec<Scenario> {
 
 /// Scenarios that mostly wait, and so can run alongside any other. The rest constantly start Pods or
 /// move data, and need [`CORES_PER_SCENARIO`] cores each.
-const MOSTLY_IDLE: [&str; 36] = [
+const MOSTLY_IDLE: [&str; 37] = [
     "alerts",
+    "bad_networks",
     "broken_installations",
     "busy_api_server",
     "by_hand",

@@ -37,7 +37,7 @@ pub(crate) async fn pages_by_pod(context: &TestContext, path: &str) -> Result<BT
 }
 
 /// Returns, per Pod, the sum of the series that contain every string in `patterns`.
-async fn counts_by_pod(context: &TestContext, patterns: &[&str]) -> Result<BTreeMap<String, u64>> {
+pub(crate) async fn counts_by_pod(context: &TestContext, patterns: &[&str]) -> Result<BTreeMap<String, u64>> {
     let sum = |page: &str| {
         let lines = page.lines().filter(|line| patterns.iter().all(|pattern| line.contains(pattern)));
         lines.filter_map(|line| line.rsplit_once(' ')?.1.parse::<u64>().ok()).sum()

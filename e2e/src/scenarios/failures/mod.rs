@@ -1,5 +1,6 @@
-//! Failures of processes, workers and the control plane.
+//! Failures of processes, workers, networks and the control plane.
 
+pub(crate) mod bad_networks;
 pub(crate) mod busy_api_server;
 pub(crate) mod by_hand;
 pub(crate) mod chaos;

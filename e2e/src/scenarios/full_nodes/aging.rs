@@ -73,7 +73,8 @@ async fn run(context: &TestContext) -> Result<()> {
     ensure_no_shard_lost(&trial).await
 }
 
-fn duration(suite: Suite) -> Result<Duration> {
+/// Returns the time in `MINUTES`, or the default for the suite.
+pub(super) fn duration(suite: Suite) -> Result<Duration> {
     match (std::env::var(MINUTES_ENV_VAR), suite) {
         (Ok(text), _) => {
             let minutes: u16 =

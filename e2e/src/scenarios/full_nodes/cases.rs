@@ -37,14 +37,14 @@ pub(crate) trait Case {
 type CaseFn = for<'a> fn(&'a CaseRun<'a>) -> LocalBoxFuture<'a, Result<()>>;
 
 /// A case defined by a function.
-pub(super) struct FnCase {
+pub(crate) struct FnCase {
     name: &'static str,
     /// `Ci` if both suites run the case, or `Full` if only the full suite does.
     suite: Suite,
     run: CaseFn,
 }
 
-pub(super) const fn fn_case(name: &'static str, suite: Suite, run: CaseFn) -> FnCase {
+pub(crate) const fn fn_case(name: &'static str, suite: Suite, run: CaseFn) -> FnCase {
     FnCase { name, suite, run }
 }
 

@@ -13,5 +13,6 @@ pub(crate) mod memory_loans;
 pub(crate) mod memory_pressure;
 pub(crate) mod resize;
 mod rows;
+pub(crate) mod saturation;
 mod scale_in;
 pub(crate) mod trial;
