@@ -150,6 +150,12 @@ pub fn is_marked_by_guard(settings: &BTreeMap<String, String>) -> bool {
 /// Setting that controls how a non-empty replica loads a full sync.
 pub const SYNC_LOAD: &str = "repl-diskless-load";
 
+/// Setting for how many bytes of a full sync a node loads before it answers commands again.
+pub const LOADING_INTERVAL: &str = "loading-process-events-interval-bytes";
+/// The default [`LOADING_INTERVAL`]. At 2 Mbit/s, a batch takes 0.13 s, and one of Valkey's default 2 MiB takes 8 s
+/// (Valkey 8.0 to 9.1).
+pub const LOADING_INTERVAL_BYTES: u32 = 32 * 1024;
+
 /// Setting that streams new writes over a second connection during a full sync.
 pub const DUAL_CHANNEL: &str = "dual-channel-replication-enabled";
 
@@ -228,6 +234,7 @@ pub fn settings_to_read<'a>(desired: &'a Desired, pods: impl IntoIterator<Item =
     let managed = [
         NODE_TIMEOUT,
         PING_INTERVAL,
+        LOADING_INTERVAL,
         "cluster-replica-no-failover",
         "cluster-manual-failover-timeout",
         NODENAME,
@@ -290,6 +297,9 @@ pub fn managed_settings(
     let mut settings = BTreeMap::from([(NODE_TIMEOUT.to_owned(), node_timeout_ms.to_string())]);
     if !desired.config.contains_key(PING_INTERVAL) {
         settings.insert(PING_INTERVAL.to_owned(), ping_interval_ms(desired, node_timeout_ms).to_string());
+    }
+    if !desired.config.contains_key(LOADING_INTERVAL) {
+        settings.insert(LOADING_INTERVAL.to_owned(), LOADING_INTERVAL_BYTES.to_string());
     }
     if version >= Version::new(8, 1, 0) {
         settings.insert("cluster-manual-failover-timeout".to_owned(), MANUAL_FAILOVER_TIMEOUT_MS.to_string());

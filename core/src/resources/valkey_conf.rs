@@ -11,7 +11,7 @@ use super::tls::secret;
 use crate::model::certificates::AUTH_CLIENTS;
 use crate::model::memory_budget::{DEFAULT_BACKLOG, MemoryBudget};
 use crate::model::modules::Module;
-use crate::model::valkey_config::REPLICATION_TIMEOUT_S;
+use crate::model::valkey_config::{LOADING_INTERVAL_BYTES, REPLICATION_TIMEOUT_S};
 use crate::model::{Desired, EffectiveSpec, valkey_config};
 
 /// Port for clients.
@@ -31,10 +31,6 @@ pub const PRIMARY_FILE: &str = "primary.conf";
 
 /// Unix socket on which a node listens for processes in its own container.
 pub const SOCKET: &str = "/dev/shm/valkey.sock";
-
-/// A node that loads a full sync answers commands only after each batch of this many bytes. At 2 Mbit/s, a batch takes
-/// 0.13 s, and one of Valkey's default 2 MiB takes 8 s (Valkey 8.0 to 9.1).
-const LOADING_INTERVAL_BYTES: u32 = 32 * 1024;
 
 /// Marker line that precedes the `spec.config` settings at the end of the file.
 const SPEC_SETTINGS_MARKER: &str = "# From spec.config, as far as a running server does not change it.";

@@ -17,8 +17,8 @@ use crate::model::certificates::{AUTH_CLIENTS, AUTH_CLIENTS_USER, CertificateLog
 use crate::model::modules::{ON_WRITE_ERROR, PANIC_ON_REPLICAS};
 use crate::model::setting_names::canonical_name;
 use crate::model::valkey_config::{
-    self, FORMING_TIMEOUT_LARGE_MS, FORMING_TIMEOUT_MS, KEYSPACE_EVENTS, NODE_TIMEOUT, PING_INTERVAL,
-    SERVE_STALE_DATA, SLOT_STATISTICS, is_in_effect, managed_settings,
+    self, FORMING_TIMEOUT_LARGE_MS, FORMING_TIMEOUT_MS, KEYSPACE_EVENTS, LOADING_INTERVAL, NODE_TIMEOUT,
+    PING_INTERVAL, SERVE_STALE_DATA, SLOT_STATISTICS, is_in_effect, managed_settings,
 };
 use crate::model::{
     ApiStep, BlockReason, Blocked, NodeReport, NodeStep, Plan, Proposal, Reason, Step, Version,
@@ -272,7 +272,7 @@ fn restore_removed_settings(v: &ClusterView<'_>, member: &Member<'_>, node: &Nod
             save_original(plan, member, name, Some(original), "it was saved under another name");
             save_original(plan, member, key, None, "it was saved under another name");
         } else if managed.contains_key(key)
-            || [PING_INTERVAL, SERVE_STALE_DATA].contains(&key.as_str())
+            || [LOADING_INTERVAL, PING_INTERVAL, SERVE_STALE_DATA].contains(&key.as_str())
             || settings::is_overridden(v, member, key)
             || !node.config.contains_key(key)
             || is_in_effect(node, key, original, &v.snapshot.valkey.applied)

@@ -11,8 +11,8 @@ use valkey_cluster_operator::model::node::NODENAME;
 use valkey_cluster_operator::model::node::PRIMARY_USER;
 use valkey_cluster_operator::model::transfer::journal::CONFIRMATION_POLICY;
 use valkey_cluster_operator::model::valkey_config::{
-    BACKLOG, MANUAL_FAILOVER_TIMEOUT_MS, MAXMEMORY, MAXMEMORY_RECORD, PING_INTERVAL, SERVE_STALE_DATA,
-    SLOT_STATISTICS, ping_interval_ms,
+    BACKLOG, LOADING_INTERVAL, LOADING_INTERVAL_BYTES, MANUAL_FAILOVER_TIMEOUT_MS, MAXMEMORY,
+    MAXMEMORY_RECORD, PING_INTERVAL, SERVE_STALE_DATA, SLOT_STATISTICS, ping_interval_ms,
 };
 use valkey_cluster_operator::model::writes::{MAX_LAG, MIN_REPLICAS};
 use valkey_cluster_operator::model::{
@@ -146,6 +146,7 @@ impl World {
         let timeout = spec.node_timeout_ms();
         config.insert("cluster-node-timeout".into(), timeout.to_string());
         config.insert(PING_INTERVAL.into(), ping_interval_ms(desired, timeout).to_string());
+        config.insert(LOADING_INTERVAL.into(), LOADING_INTERVAL_BYTES.to_string());
         config.extend(self.start_settings_in_file());
         config.extend(self.valkey.load.into_iter().flat_map(|load| self.memory_settings(&spec, load)));
         config
