@@ -277,8 +277,8 @@ reasons! {
             "reload these slots' data from its source or from the backup in `status.lastLoss.backup`, and \
              consider adding replicas";
         WritesLost: "A shard lost its most recent writes: its primary accepted them during a network \
-            partition and was then replaced, only a lagging or stale replica was left to take over, or a load did not match its \
-            source's key counts.",
+            partition and was then replaced, only a lagging or stale replica was left to take over, or a load did not \
+            match its source's key counts.",
             "replay recent writes to these slots if you can, and consider `spec.failoverPolicy.mode: Safe`";
         KeysPurged: "All keys were deleted because `spec.purgeKeysOnRebalance` is set.", "";
     }
@@ -305,8 +305,8 @@ reasons! {
         JournalInterrupted: "Continuous backup is not recording a shard's writes, or has a gap until the \
             next backup. `WAITAOF` times out in the meantime. Also reported in the `ContinuousBackupReady` \
             condition.",
-            "make sure the journal Pod is running and can reach the primaries and the storage; the operator then takes a \
-             backup if the journal needs one";
+            "make sure the journal Pod is running and can reach the primaries and the storage; the operator then \
+             takes a backup if the journal needs one";
         RetentionFailed: "A backup completed, but older ones could not be deleted.",
             "grant permission to remove objects from the storage";
         BackupDamaged: "Verification found a missing or modified backup file.",

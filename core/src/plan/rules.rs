@@ -98,6 +98,7 @@ const REPAIRS: &[Rule] = &[
     ("replace unreachable members", members::unreachable::delete_unreachable_members),
     ("shut down podless nodes", members::podless::shut_down_podless_nodes),
     ("let terminating members go", members::terminating::release_terminating_members),
+    ("replace outnumbered primaries", failover::outnumbered_primary::replace_outnumbered_primaries),
 ];
 
 /// Decides which shards keep slots and keys, and empties the others.

@@ -25,6 +25,7 @@ enum Alarm {
 
 /// One reply to [`COMMAND`].
 #[derive(Default, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent fields of INFO")]
 pub(super) struct HealthInfo {
     alarms: Vec<Alarm>,
     /// The concatenated `INFO` fields that trigger a pass whenever they change: whether the node accepts writes and

@@ -2,7 +2,7 @@
 
 use crate::model::history::UNREACHABLE_MS;
 use crate::model::{NodeReport, Observed, Peer, Phase, ProbeFailure, Reason, Role, Shard, WorkerName};
-use crate::plan::analysis::quorum::election_quorum;
+use crate::plan::analysis::quorum::{election_quorum, has_responding_majority};
 use crate::plan::analysis::shards::has_slots;
 use crate::plan::analysis::slot_ownership;
 use crate::plan::analysis::users::UserRules;
@@ -14,6 +14,9 @@ const SMALL_SHARD_BYTES: u64 = 256 << 20;
 
 /// How long a small shard's member must be unreachable before it is replaced early, in milliseconds.
 const SMALL_SHARD_TIMEOUT_MS: i64 = 1000;
+
+/// How long a replica must be unreachable if most slot owners still reach it, in milliseconds.
+const CUT_OFF_MS: i64 = 30_000;
 
 /// How long backups are suspended to free capacity for a member that a quota or the scheduler rejects, in
 /// milliseconds.
@@ -54,7 +57,8 @@ fn is_terminating_on_lost_worker(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 
 /// Whether the member needs a replacement because neither the operator nor a majority of the slot owners can
 /// reach it. This normally takes `UNREACHABLE_MS`, but only `SMALL_SHARD_TIMEOUT_MS` if its worker is lost
-/// and the shard is so small that replacing it needlessly costs little.
+/// and the shard is so small that replacing it needlessly costs little. A replica that only the operator and its
+/// primary have lost is missing too, after `CUT_OFF_MS`.
 pub(crate) fn is_missing(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let has_no_reply = *m.observed == Observed::Unreachable(ProbeFailure::Timeout);
     if !(has_no_reply && v.snapshot.recorded.formation_complete && m.pod.phase == Phase::Running) {
@@ -68,8 +72,12 @@ pub(crate) fn is_missing(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let is_host_lost = v.snapshot.is_unacknowledged(m.pod);
     let is_small = primary.memory.is_some_and(|memory| memory.data <= SMALL_SHARD_BYTES);
     let timeout_ms = if is_host_lost && is_small { SMALL_SHARD_TIMEOUT_MS } else { UNREACHABLE_MS };
-    if v.snapshot.history.unreachable_for_ms(&m.pod.uid, v.snapshot.now) < timeout_ms {
+    let unreachable_ms = v.snapshot.history.unreachable_for_ms(&m.pod.uid, v.snapshot.now);
+    if unreachable_ms < timeout_ms {
         return false;
+    }
+    if unreachable_ms >= CUT_OFF_MS && is_cut_off_from(m, primary) && has_responding_majority(v) {
+        return true;
     }
     let mut witnesses = 0;
     for list in v.peer_lists().iter() {
@@ -82,6 +90,12 @@ pub(crate) fn is_missing(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
         }
     }
     witnesses >= election_quorum(v)
+}
+
+/// Whether the primary neither sends this member its writes nor reaches it on the cluster bus.
+fn is_cut_off_from(m: &Member<'_>, primary: &NodeReport) -> bool {
+    !m.pod.ip.is_some_and(|ip| primary.online_replicas.contains(&ip))
+        && !primary.peers.values().any(|peer| peer.ip == m.pod.ip && peer.is_reached())
 }
 
 /// Whether a quota or the scheduler recently rejected a new member. A running backup's Pod is then deleted to free

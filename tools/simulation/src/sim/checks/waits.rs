@@ -68,6 +68,7 @@ impl World {
         let may_lack_fence = faults > 1 || self.checks.guarantees.had_new_primary_at_fault;
         lost.iter().any(|pod| self.has_no_reachable_copy(pod.shard))
             || self.has_firewalled_primary_or_journal()
+            || self.is_leader_separated_from_primary()
             || self.has_no_room()
             || (lacks_majority && (domains.len() > 1 || has_hung_node || mode == FailoverMode::Unfenced))
             || (lacks_majority && mode == FailoverMode::Safe && may_lack_fence)
@@ -77,6 +78,14 @@ impl World {
         let primaries = self.valkey.nodes.values().filter(|node| node.owns_slots()).map(|node| &node.worker);
         let journals = self.transfers.pods.journals.iter().flatten().filter_map(|pod| pod.worker.as_ref());
         primaries.chain(journals).any(|worker| self.valkey.rejecting.contains(worker))
+    }
+
+    fn is_leader_separated_from_primary(&self) -> bool {
+        let leaders = self.processes.iter().filter(|process| !process.is_standby);
+        leaders.filter_map(|leader| leader.worker.as_ref()).any(|worker| {
+            let mut primaries = self.valkey.nodes.values().filter(|node| node.owns_slots());
+            primaries.any(|primary| self.valkey.bad_links.are_separated(worker, &primary.worker))
+        })
     }
 
     /// Whether a worker is off or cut off, although its Node exists.
