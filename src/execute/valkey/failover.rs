@@ -95,6 +95,17 @@ pub async fn force_failover<E: FailoverEffects>(effects: &mut E, failover: Force
 }
 
 impl ValkeyExecutor {
+    /// Runs [`force_failover`] on the real nodes.
+    pub(super) async fn force_failover(
+        &self,
+        candidate: &Target,
+        witnesses: &[Target],
+        primary_ip: Option<IpAddr>,
+        request: FailoverRequest<'_>,
+    ) -> NodeResult {
+        force_failover(&mut &*self, ForcedFailover { candidate, witnesses, primary_ip, request }).await
+    }
+
     /// Concurrently reads all the state that a forced failover depends on.
     pub(super) async fn read_evidence(
         &self,

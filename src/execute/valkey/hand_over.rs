@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use super::failover_effects::FailoverEffects;
-use super::guard;
 use super::outcome::{NodeResult, StepError, refusal_error, stale_error, unreachable_error};
+use super::{ValkeyExecutor, guard};
 use crate::model::Target;
 use crate::model::memory_budget::DEFAULT_BACKLOG;
 use crate::model::writes::MIN_REPLICAS;
@@ -141,6 +141,13 @@ async fn read_replication<E: FailoverEffects>(
     Ok(info.state)
 }
 
+impl ValkeyExecutor {
+    /// Runs [`hand_over`] on the real nodes.
+    pub(super) async fn hand_over(&self, on: &Target, from: &Target, detach: &[Target]) -> NodeResult {
+        hand_over(&mut &*self, on, from, detach).await
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::net::SocketAddr;
@@ -148,7 +155,7 @@ mod tests {
     use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
     use super::*;
-    use crate::execute::valkey::{ExecutorOptions, ValkeyExecutor};
+    use crate::execute::valkey::ExecutorOptions;
     use crate::model::{NodeId, NodeStep, Outcome, PodName, PodUid, Shard};
     use crate::valkey::testing::{MockServer, access, bulk};
     use crate::valkey::{ConnectionPool, FredConnector, Ports};

@@ -43,7 +43,6 @@ use crate::valkey::connection::{CommandTimeouts, ConnectOptions, Connection, Con
 use crate::valkey::fork_guard::GuardRequest;
 use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::{ConnectionPool, ForkGuards, Interrupt, Ports, commands};
-use failover_effects::ForcedFailover;
 use failover_guard::FailoverRequest;
 use guard::{Checked, NodeFacts};
 
@@ -198,17 +197,14 @@ impl ValkeyExecutor {
             NodeStep::ClaimImportedSlots { on, from, at, slots } => {
                 self.claim_imported_slots(on, from, *at, slots).await
             }
-            NodeStep::HandOver { on, from, detach } => {
-                hand_over::hand_over(&mut &*self, on, from, detach).await
-            }
+            NodeStep::HandOver { on, from, detach } => self.hand_over(on, from, detach).await,
             NodeStep::AdmitClients { on } => self.admit_clients(on).await,
             NodeStep::CloseClients { on, which: selection } => self.close_clients(on, *selection).await,
             NodeStep::AllowTermination { on, only_if } => self.allow_termination(on, *only_if).await,
             NodeStep::Forget { id, on } => self.forget(id, on).await,
             NodeStep::ForceFailover { on, dead, at, by, offset, witnesses } => {
                 let request = FailoverRequest { dead, by: *by, offset: *offset };
-                let failover = ForcedFailover { candidate: on, witnesses, primary_ip: *at, request };
-                failover::force_failover(&mut &*self, failover).await
+                self.force_failover(on, witnesses, *at, request).await
             }
             NodeStep::ForgetLostPrimary { id, at, on } => self.forget_lost_primary(id, *at, on).await,
             NodeStep::ReassignLostSlots { on, slots } | NodeStep::RestoreSlots { on, slots } => {

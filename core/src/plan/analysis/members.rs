@@ -15,6 +15,9 @@ const SMALL_SHARD_BYTES: u64 = 256 << 20;
 /// How long a small shard's member must be unreachable before it is replaced early, in milliseconds.
 const SMALL_SHARD_TIMEOUT_MS: i64 = 1000;
 
+/// The number of outages in a row for which a worker's members are replaced early.
+const MAX_EARLY_REPLACEMENTS: u32 = 3;
+
 /// How long a replica must be unreachable if most slot owners still reach it, in milliseconds.
 const CUT_OFF_MS: i64 = 30_000;
 
@@ -71,7 +74,11 @@ pub(crate) fn is_missing(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     }
     let is_host_lost = v.snapshot.is_unacknowledged(m.pod);
     let is_small = primary.memory.is_some_and(|memory| memory.data <= SMALL_SHARD_BYTES);
-    let timeout_ms = if is_host_lost && is_small { SMALL_SHARD_TIMEOUT_MS } else { UNREACHABLE_MS };
+    let timeout_ms = if is_host_lost && is_small && !keeps_dropping_out(v, m) {
+        SMALL_SHARD_TIMEOUT_MS
+    } else {
+        UNREACHABLE_MS
+    };
     let unreachable_ms = v.snapshot.history.unreachable_for_ms(&m.pod.uid, v.snapshot.now);
     if unreachable_ms < timeout_ms {
         return false;
@@ -90,6 +97,13 @@ pub(crate) fn is_missing(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
         }
     }
     witnesses >= election_quorum(v)
+}
+
+/// Whether the member has outlasted several outages of its worker, so that early replacements have not helped.
+fn keeps_dropping_out(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+    let incidents =
+        m.pod.worker.as_ref().and_then(|worker| v.snapshot.history.unreliable_workers.get(worker));
+    incidents.is_some_and(|incidents| incidents.count > MAX_EARLY_REPLACEMENTS)
 }
 
 /// Whether the primary neither sends this member its writes nor reaches it on the cluster bus.

@@ -9,6 +9,7 @@ pub mod copy_comparison;
 pub(crate) mod descent;
 pub(crate) mod disrupted_shards;
 pub(crate) mod failover_candidates;
+pub(crate) mod failover_decision;
 pub(crate) mod failure_domains;
 pub mod faults;
 pub mod fences;

@@ -20,10 +20,10 @@
 //! cannot see an election in progress. Shards take turns, so an unwinnable election does not block the
 //! others.
 
-use super::decision::{Decision, decide_failover, votes_refused_repeatedly};
 use crate::model::ids::short_id;
 use crate::model::step::{DeathEvidence, FailoverBasis, StopEvidence};
 use crate::model::{BlockReason, Blocked, NodeId, NodeStep, Plan, Proposal, Reason, Stage, Target, Waiting};
+use crate::plan::analysis::failover_decision::{Decision, decide_failover, votes_refused_repeatedly};
 use crate::plan::analysis::failure_domains::FailureDomains;
 use crate::plan::analysis::liveness::{UnresponsiveNode, missing_primaries};
 use crate::plan::analysis::unproven::explain_unconfirmed_failures;

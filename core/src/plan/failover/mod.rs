@@ -1,7 +1,6 @@
 //! Rules for a primary that is dead, has no Pod, or should hand over to another member.
 
 pub(crate) mod busy_primary;
-mod decision;
 pub(crate) mod fences;
 pub(crate) mod forced_failover;
 pub(crate) mod hold_writes;

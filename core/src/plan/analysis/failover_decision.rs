@@ -1,5 +1,5 @@
 //! Decides whether a missing primary is replaced, by which replica, and on what evidence. The rule for
-//! [forced failovers](super::forced_failover) turns the decisions into steps.
+//! [forced failovers](crate::plan::failover::forced_failover) turns the decisions into steps.
 
 use crate::model::failover_settings::FailoverMode;
 use crate::model::step::{DeathEvidence, FailoverBasis};
@@ -31,7 +31,7 @@ const REPORT_AFTER_MS: i64 = 5_000;
 const ONLY_STALE_COPY_MESSAGE: &str = "only a stale copy is responding, and it is missing writes";
 
 /// What to do about a missing primary.
-pub(super) enum Decision {
+pub(crate) enum Decision {
     /// This replica takes over.
     Promote {
         on: Target,
@@ -65,7 +65,7 @@ struct Successor<'a> {
 
 /// Decides what to do about a missing primary, by three questions: is a failover allowed, to whom, and on what
 /// evidence? The first two return the decision as an error if their answer settles it.
-pub(super) fn decide_failover<'a>(
+pub(crate) fn decide_failover<'a>(
     v: &ClusterView<'a>,
     domains: &FailureDomains<'_, 'a>,
     primary: &UnresponsiveNode<'_, 'a>,
@@ -320,7 +320,7 @@ fn is_election_overdue(v: &ClusterView<'_>) -> bool {
 
 /// Whether the operator has been forcing elections for longer than `MIN_ELECTION_TIMEOUT_MS` without replacing this
 /// primary. The slot owners are then assumed to be withholding their votes.
-pub(super) fn votes_refused_repeatedly(v: &ClusterView<'_>, primary: &UnresponsiveNode<'_, '_>) -> bool {
+pub(crate) fn votes_refused_repeatedly(v: &ClusterView<'_>, primary: &UnresponsiveNode<'_, '_>) -> bool {
     v.snapshot
         .history
         .forced_since(primary.id)
