@@ -40,8 +40,8 @@ pub(super) fn new_losses(
     step_results: &[StepResult],
     last: Option<&DataLoss>,
 ) -> Vec<Loss> {
-    let detected =
-        v.snapshot.history.losses.recent_losses.iter().filter(|lost| !is_already_reported(lost, last));
+    let recent = &v.snapshot.history.losses.recent_losses;
+    let detected = recent.iter().filter(|lost| !is_already_reported(lost, recent, last));
     let succeeded = step_results.iter().filter(|result| result.outcome == Outcome::Done);
     let recorded =
         v.snapshot.recorded.in_sync.iter().filter_map(|(shard, set)| recorded_loss(v, *shard, set, last));
@@ -53,13 +53,21 @@ pub(super) fn new_losses(
         .collect()
 }
 
-/// Whether `status.lastLoss` already shows these lost writes or a later loss.
-fn is_already_reported(writes: &LostWrites, last: Option<&DataLoss>) -> bool {
+/// Whether `status.lastLoss` already shows these lost writes or a later loss. `recent` are all losses
+/// that this process has detected.
+fn is_already_reported(writes: &LostWrites, recent: &[LostWrites], last: Option<&DataLoss>) -> bool {
     let Some(last) = last else { return false };
     let recorded_later_by_s = last.time.0.as_second() - api_time(writes.at).0.as_second();
     let is_same = last.reason == StatusReason::WritesLost.as_str()
         && last.slots.parse().is_ok_and(|slots: Slots| writes.slots.minus(&slots).is_empty());
-    recorded_later_by_s > 0 || (is_same && recorded_later_by_s >= -DUPLICATE_WINDOW_S)
+    // A primary that returns after a lossy failover may have accepted further writes, which is no duplicate.
+    let follows_lossy_failover = recent.iter().any(|earlier| {
+        earlier.shard == writes.shard
+            && earlier.at < writes.at
+            && matches!(earlier.extent, LossExtent::Lag(_))
+    });
+    let window_s = if follows_lossy_failover { 0 } else { DUPLICATE_WINDOW_S };
+    recorded_later_by_s > 0 || (is_same && recorded_later_by_s >= -window_s)
 }
 
 /// Returns the loss recorded in a shard's in-sync set, unless `status.lastLoss` (`last`) already shows it or
@@ -246,6 +254,7 @@ pub(super) fn with_refill_result(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::offset_log::Lag;
 
     fn lost(at_ms: i64, slots: &str) -> LostWrites {
         let (pod, slots) = (Some(PodName::new("p")), slots.parse().unwrap());
@@ -267,20 +276,27 @@ mod tests {
     #[test]
     fn reports_each_loss_once() {
         let first = lost(100_100, "0-9");
-        assert!(!is_already_reported(&first, None));
+        assert!(!is_already_reported(&first, &[], None));
         let status = last_loss(None, &[former_primary_loss(&first)], None, Moment(100_200));
-        assert!(is_already_reported(&first, status.as_ref()));
+        assert!(is_already_reported(&first, &[], status.as_ref()));
         assert!(
-            is_already_reported(&lost(102_000, "0-9"), status.as_ref()),
+            is_already_reported(&lost(102_000, "0-9"), &[], status.as_ref()),
             "a standby should not report the same loss again"
         );
         assert!(
-            !is_already_reported(&lost(100_900, "10-19"), status.as_ref()),
+            !is_already_reported(&lost(100_900, "10-19"), &[], status.as_ref()),
             "another shard's loss in the same second should be new"
         );
         assert!(
-            !is_already_reported(&lost(130_000, "0-9"), status.as_ref()),
+            !is_already_reported(&lost(130_000, "0-9"), &[], status.as_ref()),
             "a later loss of the same slots should be new"
         );
+    }
+
+    #[test]
+    fn returning_primary_adds_to_a_lossy_failover() {
+        let failover = LostWrites { extent: LossExtent::Lag(Lag::default()), ..lost(100_100, "0-9") };
+        let status = last_loss(None, &[former_primary_loss(&failover)], None, Moment(100_200));
+        assert!(!is_already_reported(&lost(102_000, "0-9"), &[failover], status.as_ref()));
     }
 }

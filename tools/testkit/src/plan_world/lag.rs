@@ -43,7 +43,7 @@ fn write_for_a_second(s: &mut Snapshot, slow_nodes: &[NodeId], is_journal_slow: 
                 node.write_history.changes += 1;
             }
             Role::Replica { link, .. } if link.in_sync() => {
-                link.offset += rate(slow_nodes.contains(&node.id))
+                link.offset += rate(slow_nodes.contains(&node.id));
             }
             Role::Replica { .. } => {}
         }

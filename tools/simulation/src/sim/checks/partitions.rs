@@ -277,7 +277,7 @@ impl World {
                 }
                 if self.now - lost_at.max(self.checks.partitions.impaired_at) > REACTION_TICKS {
                     return Some(format!(
-                        "{id} has returned with lost writes to slot {}, and no loss is reported since {:?}",
+                        "{id} has returned with lost writes to slot {}, and no loss is reported after {:?}",
                         write.slot,
                         self.resource.status.as_ref().and_then(|status| status.last_loss.as_ref())
                     ));
