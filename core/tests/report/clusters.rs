@@ -136,6 +136,7 @@ pub(crate) fn node(replicas: u16, shard: u16, index: u16) -> NodeReport {
             ("cluster-ping-interval", "250"),
             ("cluster-manual-failover-timeout", "2000"),
             ("cluster-replica-no-failover", "no"),
+            ("loading-process-events-interval-bytes", "32768"),
             ("shutdown-on-sigterm", "failover"),
         ]
         .map(|(k, v)| (k.to_owned(), v.to_owned()))
