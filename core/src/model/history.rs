@@ -63,6 +63,9 @@ pub struct ObservationHistory {
     /// When each primary's worker was lost. A worker is lost once no responsive node can reach it, and the operator or
     /// Kubernetes has lost contact with it too.
     pub lost_primaries: SinceMap<NodeId>,
+    /// Unreachable primaries that went on replicating after this process had lost contact. Another operator process may
+    /// have reset their fences since.
+    pub outlived_contact: BTreeSet<PodUid>,
     /// In `Safe` failover mode: since when each primary may have been cut off from a majority of the slot owners.
     /// Unresponsive owners are assumed to have lost contact with it.
     pub maybe_outnumbered_since: SinceMap<NodeId>,

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::model::failover_settings::FailoverMode;
+use crate::model::fence::{RENEWAL_MS, TRIPS_AFTER_MS};
 use crate::model::history::ObservationHistory;
 use crate::model::node::one_per_peer_list;
 use crate::model::{NodeId, NodeReport, Observed, ProbeFailure, Role, Snapshot, Worker};
@@ -10,6 +11,7 @@ use crate::model::{NodeId, NodeReport, Observed, ProbeFailure, Role, Snapshot, W
 /// Updates the history. `history.primary_missing_since` must be up to date.
 pub(super) fn record_isolation(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     record_lost_primaries(history, s, reports);
+    record_outlived_contacts(history, s, reports);
     record_outnumbered_primaries(history, s, reports);
     record_unserved_shards(history, s, reports);
     drop_settled_takeovers(history, s, reports);
@@ -51,6 +53,26 @@ fn record_lost_primaries(history: &mut ObservationHistory, s: &Snapshot, reports
             && let Some(since) = history.lost_primaries.get_mut(of)
         {
             *since = s.now.plus_ms(-1000 * link.idle_seconds).max(*since);
+        }
+    }
+}
+
+/// Records the unreachable primaries from which a replica received data after their fences could have tripped.
+fn record_outlived_contacts(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
+    history.outlived_contact.retain(|uid| history.unreachable_since.contains_key(uid));
+    for pod in s.kubernetes.pods.values() {
+        let Some(lost_at) = history.unreachable_since.get(&pod.uid) else { continue };
+        let earliest_trip = lost_at.plus_ms((TRIPS_AFTER_MS - RENEWAL_MS).cast_signed());
+        let has_received_since = |node: &&NodeReport| match &node.role {
+            Role::Replica { of, link } => {
+                link.up
+                    && node.peers.get(of).is_some_and(|peer| peer.ip == pod.ip)
+                    && s.now.plus_ms(-1000 * link.idle_seconds) >= earliest_trip
+            }
+            Role::Primary { .. } => false,
+        };
+        if reports.iter().any(has_received_since) {
+            history.outlived_contact.insert(pod.uid.clone());
         }
     }
 }

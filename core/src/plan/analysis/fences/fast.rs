@@ -226,7 +226,8 @@ fn may_replace_primary(
     (replica.is_in_service() || was_in_sync) && !replica.is_stale()
 }
 
-/// Whether a lost member's fence was being renewed when the member last responded.
+/// Whether a lost member's fence was being renewed when the member last responded, and cannot have been reset since.
 fn was_armed(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     v.snapshot.monitors.last_contacts.get(&member.pod.uid).is_some_and(|contact| contact.was_armed)
+        && !v.snapshot.history.outlived_contact.contains(&member.pod.uid)
 }

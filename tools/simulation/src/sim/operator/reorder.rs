@@ -36,6 +36,7 @@ pub(crate) fn with_reversed_uids(s: &Snapshot) -> Snapshot {
     }
     *out.history.unreachable_since =
         s.history.unreachable_since.iter().map(|(uid, since)| (remap(uid), *since)).collect();
+    out.history.outlived_contact = s.history.outlived_contact.iter().map(remap).collect();
     out.monitors.unacknowledged = s.monitors.unacknowledged.iter().map(remap).collect();
     out.monitors.last_contacts =
         s.monitors.last_contacts.iter().map(|(uid, last)| (remap(uid), *last)).collect();
