@@ -125,7 +125,8 @@ fn hand_over_stopping_primary<'a>(v: &ClusterView<'a>, m: &Member<'a>, plan: &mu
     let is_primary = v.primary(m.pod.shard).is_some_and(|(p, _)| p.pod.uid == m.pod.uid);
     let last_resort = last_resort_candidates(v, m.pod.shard).first().copied();
     let candidate = if has_grace_time_left(v, m) {
-        successor(v, m).or(last_resort.filter(|replica| must_catch_up(v, replica, spare_grace_ms(v, m))))
+        let until_hook_ends_ms = spare_grace_ms(v, m) + LAST_RESORT_GRACE_MS / 2;
+        successor(v, m).or(last_resort.filter(|replica| must_catch_up(v, replica, until_hook_ends_ms)))
     } else {
         last_resort
     };
