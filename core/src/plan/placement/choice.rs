@@ -86,8 +86,7 @@ pub(crate) fn best_worker(
     best_worker_among(v, occupancy, shard, constraints, |_| true)
 }
 
-/// Returns the best worker to relocate a member to, skipping workers that are unreliable or that the scheduler
-/// recently rejected.
+/// Returns the best worker to relocate a member to, skipping workers that the scheduler recently rejected.
 pub(crate) fn best_worker_to_move_to(
     v: &ClusterView<'_>,
     occupancy: &Occupancy<'_>,
@@ -96,7 +95,6 @@ pub(crate) fn best_worker_to_move_to(
 ) -> Option<WorkerName> {
     best_worker_among(v, occupancy, shard, constraints, |worker| {
         !v.snapshot.history.is_worker_in_backoff(&worker.name, v.snapshot.now)
-            && v.snapshot.unreliable_until(&worker.name).is_none()
     })
 }
 

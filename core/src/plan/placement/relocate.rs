@@ -191,6 +191,9 @@ fn relocation_of(
     let to = best_worker_to_move_to(v, occupancy, shard, &constraints)
         .filter(|w| *w != current_worker.name && has_been_ready_long_enough(v, w))?;
     let gain = spread_improvement(v, occupancy, shard, current_worker, &to);
+    if v.snapshot.unreliable_until(&to).is_some() && !gain.improves_shard_spread() {
+        return None;
+    }
     let misplaced = MisplacedMember { uid: m.pod.uid.clone(), to };
     // Only replicas have a replication link.
     let moves_primary = m.link().is_none();
