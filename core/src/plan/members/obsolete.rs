@@ -8,8 +8,9 @@
 //! An empty replica is also deleted if its primary goes missing before the shard gets slots, because it can
 //! neither be elected nor made a primary.
 
+use crate::model::history::UNREACHABLE_MS;
 use crate::model::step::DeletionPrecondition;
-use crate::model::{ApiStep, Plan, Proposal, Reason};
+use crate::model::{ApiStep, Observed, Plan, ProbeFailure, Proposal, Reason};
 use crate::plan::analysis::members::{has_migrating_slots, holds_obsolete_data, replicates_no_slot_owner};
 use crate::plan::analysis::shards::{self, has_slots, orphaned_slots};
 use crate::view::{ClusterView, Member};
@@ -52,5 +53,13 @@ fn is_empty_orphaned_replica(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     }
     let gets_first_slots = v.owned_slots().is_all() && !has_slots(v, shard);
     let awaits_slots = gets_first_slots || !orphaned_slots(v).is_empty();
-    awaits_slots && shards::primary_or_designated(v, shard).is_none()
+    awaits_slots
+        && shards::primary_or_designated(v, shard).is_none()
+        && !v.staying(shard).any(|other| may_be_back_soon(v, other))
+}
+
+/// Whether the member has only been timing out for a short while, as on a flapping link.
+fn may_be_back_soon(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+    *m.observed == Observed::Unreachable(ProbeFailure::Timeout)
+        && v.snapshot.history.unreachable_for_ms(&m.pod.uid, v.snapshot.now) < UNREACHABLE_MS
 }
