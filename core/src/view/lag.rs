@@ -17,9 +17,11 @@ const REPLICA_TRIAL_MS: i64 = 30_000;
 const JOURNAL_TRIAL_MS: i64 = 15_000;
 /// The greatest age of a responsive journal Pod's report, in milliseconds: it is fetched once a second.
 const JOURNAL_REPORT_AGE_MS: i64 = 3_000;
-/// The wait before the next move when a follower gets stuck again: 2 minutes after the second time, and then up to
+/// The wait before the next move when a replica gets stuck again: 2 minutes after the second time, and then up to
 /// about 4 hours.
 const MOVE_BACKOFF: Probation = Probation { initial_ms: 60_000, max_ms: 256 * 60_000 };
+/// The same wait for the journal Pod: 30 seconds after the second time, and then up to 16 minutes.
+const JOURNAL_MOVE_BACKOFF: Probation = Probation { initial_ms: 15_000, max_ms: 16 * 60_000 };
 /// A failover has lost writes if the successor lagged by this many milliseconds. Offsets are sampled every second, so
 /// an unreported loss is at most a second more.
 const REPORTED_LOSS_MS: i64 = 500;
@@ -50,7 +52,7 @@ pub(super) fn measure_lag(
     }
     let is_stuck = |lag: &LagHistory| lag.shards_with_journal(Standing::Stuck).next().is_some();
     if is_stuck(&after) && !is_stuck(before) {
-        after.stuck_journals.record(s.now, MOVE_BACKOFF);
+        after.stuck_journals.record(s.now, JOURNAL_MOVE_BACKOFF);
     }
     after
 }
