@@ -29,9 +29,13 @@ pub(super) fn has_busy_primary(v: &ClusterView<'_>, shard: Shard) -> bool {
         })
 }
 
-/// Whether the shard's primary has only just stopped responding, or serves where the operator cannot reach it.
+/// Whether the shard's primary has only just stopped responding, serves where the operator cannot reach it, or
+/// only turns new connections away.
 pub(super) fn is_presumed_serving(v: &ClusterView<'_>, shard: Shard) -> bool {
-    unresponsive_primaries(v, shard).any(|m| is_briefly_unresponsive(v, m) || serves_elsewhere(v, m))
+    let is_full =
+        |m: &Member<'_>| *m.observed == Observed::Unreachable(ProbeFailure::TooManyClients) && v.is_alive(m);
+    unresponsive_primaries(v, shard)
+        .any(|m| is_briefly_unresponsive(v, m) || serves_elsewhere(v, m) || is_full(m))
 }
 
 /// Returns the shard's running but unresponsive members that could be its primary.
