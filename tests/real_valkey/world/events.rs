@@ -113,6 +113,7 @@ impl World {
             | Action::StopOperator
             | Action::StartOperator
             | Action::LeaderExits
+            | Action::Link(_)
             | Action::Damage(_)
             | Action::OverflowBacklog(_) => {
                 return Err(format!("{action}: not supported with real processes"));
