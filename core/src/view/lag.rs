@@ -81,20 +81,21 @@ fn measure_shard(
 }
 
 /// Returns the record for a new primary or a new replication stream. Whatever was behind stays so until it has caught
-/// up, but is no longer stuck, because its path has changed.
+/// up, but is no longer stuck, because its path has changed. A new primary also ends the backoff.
 fn start_stream(
     earlier: Option<ShardLag>,
     s: &Snapshot,
     primary: &Member<'_>,
     node: &NodeReport,
 ) -> ShardLag {
+    let same_primary = earlier.as_ref().filter(|lag| lag.primary.0 == primary.pod.uid);
     let mut lag = ShardLag {
         primary: (primary.pod.uid.clone(), primary.pod.name.clone()),
         stream: node.write_history.end.id.clone(),
         silent_since: None,
         log: OffsetLog::default(),
         replicas: BTreeMap::new(),
-        stuck_replicas: earlier.as_ref().map_or_else(Incidents::default, |lag| lag.stuck_replicas),
+        stuck_replicas: same_primary.map_or_else(Incidents::default, |lag| lag.stuck_replicas),
         journal: None,
         confirmed: None,
         lost: None,
