@@ -11,7 +11,9 @@ use crate::model::pod::RoleLabel;
 use crate::model::valkey_config::NODE_TIMEOUT;
 use crate::model::{NodeReport, NodeStep, Peer, Plan, Proposal, Reason};
 use crate::plan::analysis::failure_domains::FailureDomains;
-use crate::plan::analysis::fences::fast::{OtherCopies, is_tripped, may_renew_fences};
+use crate::plan::analysis::fences::fast::{
+    OtherCopies, is_tripped, may_elect_unfenced_copy, may_renew_fences,
+};
 use crate::plan::analysis::fences::has_suspended_timeout;
 use crate::plan::analysis::fences::safe::is_safe_without_timeout;
 use crate::plan::analysis::quorum::{election_quorum, has_responding_majority};
@@ -57,10 +59,12 @@ fn may_keep_serving<'a>(
     if is_deposed || disconnected_from(v, node).next().is_some() {
         return false;
     }
-    if s.desired.failover.mode == FailoverMode::Safe
-        && !node.slots().is_empty()
-        && !is_safe_without_timeout(s, member)
-    {
+    let needs_timeout = match s.desired.failover.mode {
+        FailoverMode::Safe => !is_safe_without_timeout(s, member),
+        FailoverMode::Fast => may_elect_unfenced_copy(v, domains, member.pod.shard),
+        FailoverMode::Unfenced => false,
+    };
+    if needs_timeout && !node.slots().is_empty() {
         return false;
     }
     let has_unresponsive_copy = OtherCopies::of(v, domains, member).unresponsive > 0;

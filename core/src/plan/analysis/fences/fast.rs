@@ -207,12 +207,17 @@ fn will_lost_majority_trip<'a>(v: &ClusterView<'a>, domains: &FailureDomains<'_,
             return false;
         }
     }
-    if !domains.can_elect_across_partition() {
-        return true;
-    }
-    let mut partitioned_copies =
-        v.all_members().filter(|m| v.primary(m.pod.shard).is_some() && may_serve_unseen(v, m));
-    partitioned_copies.all(|m| was_armed(v, m))
+    !v.shards().any(|(shard, _)| v.primary(shard).is_some() && may_elect_unfenced_copy(v, domains, shard))
+}
+
+/// Whether the other side of a partition could elect a copy of this shard that has no fence.
+pub(crate) fn may_elect_unfenced_copy<'a>(
+    v: &ClusterView<'a>,
+    domains: &FailureDomains<'_, 'a>,
+    shard: Shard,
+) -> bool {
+    domains.can_elect_across_partition()
+        && v.members(shard).iter().any(|m| may_replicate_unseen(v, m) && !was_armed(v, m))
 }
 
 /// Whether Valkey or the operator could promote this replica of a lost primary.
