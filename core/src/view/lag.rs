@@ -196,16 +196,16 @@ fn is_excused(
     earlier: Option<&Follower>,
 ) -> bool {
     let Some(node) = member.node() else { return true };
-    let is_loading_data = !s.recorded.formation_complete || s.recorded.restore.is_some();
+    let has_path = primary.peers.get(&node.id).is_some_and(Peer::is_reached);
+    // A restore ends only once the replicas are in sync, so it does not excuse a broken path.
+    let is_loading_data = !s.recorded.formation_complete || (s.recorded.restore.is_some() && has_path);
     let has_failed_fork = s.monitors.guards.get(primary_pod).is_some_and(|guard| guard.failure.is_some());
     if is_loading_data || has_failed_fork || node.version.line() < primary.version.line() {
         return true;
     }
     let Some((_, link)) = member.link().filter(|(of, _)| **of == primary.id) else {
         // It has yet to be attached, which only the network prevents for long.
-        return node.keys > 0
-            || s.desired.paused
-            || primary.peers.get(&node.id).is_some_and(Peer::is_reached);
+        return node.keys > 0 || s.desired.paused || has_path;
     };
     let attempts = s.history.copies.attempts.get(&primary.id);
     let keeps_failing_syncs = attempts

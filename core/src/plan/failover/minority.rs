@@ -64,7 +64,8 @@ fn may_keep_serving<'a>(
         FailoverMode::Fast => may_elect_unfenced_copy(v, domains, member.pod.shard),
         FailoverMode::Unfenced => false,
     };
-    if needs_timeout && !node.slots().is_empty() {
+    // An atomic slot migration within the isolated domain can still give an empty node slots.
+    if needs_timeout && (!node.slots().is_empty() || node.is_moving_slots()) {
         return false;
     }
     let has_unresponsive_copy = OtherCopies::of(v, domains, member).unresponsive > 0;
