@@ -123,6 +123,10 @@ impl Follower {
         let elapsed_ms = if self.is_caught_up() { 0 } else { reading.at.since(self.read_at).min(MAX_GAP_MS) };
         let behind_ms = self.behind_ms + elapsed_ms;
         let mut trial = Trial { elapsed_ms: self.trial.elapsed_ms + elapsed_ms, ..self.trial };
+        // The offset that a follower reports during a full sync may belong to another stream.
+        if self.connection == Connection::Down && self.trial.elapsed_ms == 0 {
+            trial.bytes = trial.bytes.max(reading.lag.bytes);
+        }
         let has_gained = trial.elapsed_ms >= trial_ms
             && reading.connection == Connection::Up
             && reading.lag.bytes < trial.bytes - trial.bytes / 10;
