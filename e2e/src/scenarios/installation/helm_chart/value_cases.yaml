@@ -46,7 +46,7 @@
 - {set: "monitoring.dashboards=true,labels.grafana_dashboard=1,monitoring.labels.grafana_dashboard=2", kind: ConfigMap, at: /metadata/labels/grafana_dashboard, has: "2", count: 2}
 - {set: "monitoring.rules=true,monitoring.runbookBase=https://example.org/a/", kind: PrometheusRule, at: /spec/groups/0/rules/0/annotations/runbook_url, has: "https://example.org/a/docs/runbooks/ValkeyShardDown.md"}
 - {set: "monitoring.rules=true,monitoring.alerts.ValkeyShardDown.enabled=false", kind: PrometheusRule, at: /spec/groups/0/rules/0/alert, has: ValkeyFenceTripped}
-- {set: "monitoring.rules=true,monitoring.alerts.ValkeyBackupMissing.enabled=false,monitoring.alerts.ValkeyJournalBehind.enabled=false", kind: PrometheusRule, at: /spec/groups/3/name, has: valkey-operator}
+- {set: "monitoring.rules=true,monitoring.alerts.ValkeyBackupMissing.enabled=false,monitoring.alerts.ValkeyJournalBehind.enabled=false,monitoring.alerts.ValkeyWritesUnconfirmed.enabled=false", kind: PrometheusRule, at: /spec/groups/3/name, has: valkey-operator}
 - {set: monitoring.rules=true, json: 'monitoring.alerts.ValkeyShardDown={"for": "5m", "severity": "page", "expr": "up == 0", "labels": {"tier": 1}, "annotations": {"summary": "a", "description": "b"}}', kind: PrometheusRule, at: /spec/groups/0/rules/0,
    has: {alert: ValkeyShardDown, for: 5m, expr: up == 0, labels: {severity: page, tier: "1", namespace: "{{ $labels.valkey_namespace }}", cluster: "{{ $labels.valkey_cluster }}"}, annotations: {summary: a, description: b, runbook_url: docs/runbooks/ValkeyShardDown.md}}}
 - {set: "monitoring.rules=true,monitoring.alerts.ValkeyMemoryFull.threshold=0.9", json: monitoring.alerts.ValkeyMemoryNearlyFull.threshold=0.7, kind: PrometheusRule, at: /spec/groups/1/rules/0/expr, ends: "> 0.7 < 0.9"}
