@@ -12,8 +12,9 @@ use crate::harness::operator::operator_install;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 
-/// The taints that Kubernetes puts on a worker that is not Ready.
-const OUTAGE_TAINTS: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
+/// The taints that Kubernetes puts on a worker that is not Ready, or cordoned. It removes them asynchronously.
+const OUTAGE_TAINTS: [&str; 3] =
+    ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable", "node.kubernetes.io/unschedulable"];
 
 /// Creates a three-shard cluster and waits until it is Ready and healthy.
 pub(super) async fn create_healthy_cluster(context: &TestContext, replicas: usize) -> Result<Cluster> {
@@ -36,7 +37,7 @@ pub(crate) async fn primary_on(
             return Ok((shard, primary.clone(), worker.clone()));
         }
     }
-    anyhow::bail!("no primary is on a matching worker")
+    anyhow::bail!("no primary is on a matching worker; the Pods are on {workers:?}")
 }
 
 /// Waits until a worker is Ready in Kubernetes and has lost the taints of its outage, which can take 5 s longer.
@@ -67,16 +68,27 @@ pub(crate) async fn leader_worker(context: &TestContext) -> Result<String> {
     .await
 }
 
+/// Returns the workers of the operator Pods that are not terminating.
+pub(super) async fn operator_workers(context: &TestContext) -> Result<Vec<String>> {
+    let pods = operator_install::operator_pods(&context.client).await?;
+    let staying = pods.into_iter().filter(|pod| pod.metadata.deletion_timestamp.is_none());
+    Ok(staying.filter_map(|pod| pod.spec?.node_name).collect())
+}
+
 /// Moves the standby operator off the leader's worker, where an earlier drain may have put it.
 pub(super) async fn separate_operators(context: &TestContext) -> Result<()> {
     let worker = leader_worker(context).await?;
+    if operator_workers(context).await?.iter().any(|other| *other != worker) {
+        return Ok(());
+    }
     let leader = operator_install::leader_pod(&context.client).await?;
     let standby_selector = format!("--field-selector=spec.nodeName={worker},metadata.name!={leader}");
     let cordon = cordon_worker(context, &worker).await?;
     let (namespace, selector) = (operator_install::NAMESPACE, operator_install::SELECTOR);
     context.kubectl(&["delete", "pods", "-n", namespace, "-l", selector, &standby_selector]).await?;
     operator_install::scale_operator(&context.client, 2).await?;
-    cordon.repair()
+    cordon.repair()?;
+    wait_for_worker(context, &worker).await
 }
 
 /// Returns the workers that do not host the operator leader.
