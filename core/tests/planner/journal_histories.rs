@@ -3,6 +3,9 @@
 
 mod model;
 
+use valkey_cluster_core::model::Slots;
+use valkey_cluster_core::model::transfer::journal::Span;
+
 use self::model::{Counters, History, Shard, counters_after, single_slot};
 
 #[test]
@@ -69,4 +72,27 @@ fn first_confirmation_after_failover_needs_all_shards() {
     history.pod.recorder.resume(&promoted, history.now);
     history.pod.recorder.observe(&[promoted], &[], history.now);
     assert!(!history.pod.recorder.are_shards_independent());
+}
+
+#[test]
+fn slot_that_leaves_a_slowly_read_shard_is_untimed_until_its_next_claim() {
+    let mut history = History::new(0);
+    history.settle();
+    let last_claim = history.now;
+    let observe = |history: &mut History| {
+        history.now = history.now.plus_ms(100);
+        let primaries = [history.primary(1), history.primary(2)];
+        history.pod.recorder.observe(&primaries, &[], history.now);
+    };
+    history.shards[1].stream.push((1, Some(7)));
+    observe(&mut history);
+    history.shards[1].slots = Slots::none();
+    history.shards[2].stream.push((1, Some(7)));
+    (history.shards[2].slots, history.shards[2].epoch) = (single_slot(1), 9);
+    observe(&mut history);
+    let moved = history.now;
+    observe(&mut history);
+    history.read(2);
+    history.store_segment();
+    assert_eq!(history.last_header().timeline.untimed, [Span { from: last_claim, until: moved }]);
 }

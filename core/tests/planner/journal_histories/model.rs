@@ -244,7 +244,7 @@ impl History {
     }
 
     /// Lets the journal Pod read the rest of a shard's stream, if it is connected.
-    fn read(&mut self, shard_index: usize) {
+    pub(super) fn read(&mut self, shard_index: usize) {
         let shard = &self.shards[shard_index];
         let Some(read_offset) = self.pod.read_offsets.get_mut(&shard.id) else { return };
         let (from, end) =
@@ -256,7 +256,11 @@ impl History {
         ));
     }
 
-    fn store_segment(&mut self) {
+    pub(super) fn last_header(&self) -> &Header {
+        &self.segments.last().unwrap().0
+    }
+
+    pub(super) fn store_segment(&mut self) {
         self.pod.recorder.set_base(self.backup.as_ref().map(|(base, ..)| base.clone()));
         let segment = SegmentId { run: String::new(), sequence: self.segments.len() as u64 };
         let (chunks, commands) = std::mem::take(&mut self.pod.chunks).into_iter().unzip();

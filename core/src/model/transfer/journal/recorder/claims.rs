@@ -10,6 +10,7 @@ use crate::model::slots::Slots;
 use crate::model::transfer::journal::mark::Mark;
 use crate::model::transfer::journal::primary::Primary;
 use crate::model::transfer::journal::segment::{Claim, Importer};
+use crate::model::transfer::journal::slot_map::SlotMap;
 use crate::model::transfer::journal::timeline::{Flush, Span};
 use crate::model::transfer::journal::track::EmptyPoint;
 
@@ -102,7 +103,7 @@ impl Recorder {
 
     /// Returns the claims whose stream data is now in closed segments, omitting redundant claims.
     pub(super) fn emit_claims(&mut self, closed_at: Moment) -> Vec<Claim> {
-        let mut emitted = Vec::new();
+        let (mut emitted, mut delayed) = (Vec::new(), SlotMap::default());
         for observation in std::mem::take(&mut self.pending) {
             let mut importers = observation.claims.iter().filter_map(|claim| claim.importer.as_ref());
             if self.is_in_closed_segment(&observation.primary.end)
@@ -110,6 +111,7 @@ impl Recorder {
             {
                 self.advance_track(&observation, closed_at);
                 self.record_initial_gap(&observation);
+                self.record_overtaken_claims(&observation, &delayed);
                 self.drop_accepted_loss(&observation.primary);
                 let is_stale = self.is_stale(&observation.primary);
                 for claim in &observation.claims {
@@ -121,6 +123,7 @@ impl Recorder {
                     );
                 }
             } else {
+                delayed.set(&observation.primary.slots, observation.round);
                 self.pending.push(observation);
             }
         }
@@ -192,6 +195,18 @@ impl Recorder {
         }
         track.server_version = observation.primary.version.to_string();
         stream.last = Some(observation.clone());
+    }
+
+    /// Records an untimed period if the observation claims slots whose former owner is still being read. A replay
+    /// follows the order of the segments, so that owner's remaining claims cannot be emitted afterwards. `delayed` has
+    /// the last round for which each slot's claim is waiting for stream data.
+    fn record_overtaken_claims(&mut self, observation: &Observation, delayed: &SlotMap<u64>) {
+        for (slots, round) in delayed.within(&observation.primary.slots) {
+            let overtaken = self.claimed.within(&slots).filter(|(_, latest)| latest.round < *round);
+            if let Some(from) = overtaken.map(|(_, latest)| latest.at).min() {
+                self.timeline.add_untimed(Span { from, until: observation.at });
+            }
+        }
     }
 
     /// Records the claim for those of its slots that no later round has claimed. Returns it for the segment header,
