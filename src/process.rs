@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use valkey_cluster_core::protocol::tls_verifier::crypto_provider;
 
 use crate::cli::{Command, Flags};
-use crate::controller::{self, cleanup, last_pass, own_pods, reconcile};
+use crate::controller::{self, better_leader, cleanup, last_pass, own_pods, reconcile};
 use crate::installation::{TOKEN_REFUSED_EXIT_CODE, deletion_policy_names};
 use crate::kubernetes::client::{self, Timeouts};
 use crate::kubernetes::installed_crd::{CrdWait, wait_for_usable_crd};
@@ -294,7 +294,7 @@ async fn run_controllers(ctx: Arc<Ctx>, concurrency: std::num::NonZeroU16, stop:
             stop.run_until_cancelled(own_pods::keep_on_separate_workers(&ctx))
         );
     };
-    tokio::join!(passes, leader_tasks);
+    tokio::join!(passes, leader_tasks, stop.run_until_cancelled(better_leader::replace_cut_off_leader(&ctx)));
 }
 
 /// SIGTERM (from Kubernetes) and SIGINT (from a terminal).

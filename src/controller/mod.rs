@@ -4,6 +4,7 @@
 //! panics delays only its own cluster. Concurrency is limited, with a separate pool for urgent passes
 //! that may have to force a failover.
 
+pub mod better_leader;
 pub mod cleanup;
 pub mod last_pass;
 mod log;

@@ -9,20 +9,26 @@
 //! changes, keeps its connections to the Valkey nodes, and resumes as soon as it holds the Lease again. It only
 //! exits when another process takes the Lease from it, or when its credentials are permanently rejected.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
-use kube::Api;
 use kube::api::{ObjectMeta, PostParams};
+use kube::{Api, ResourceExt};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::model::LeadershipState;
+use crate::model::{LeadershipState, PodUid};
 use crate::telemetry::Metrics;
 use crate::util::mutex::lock;
+
+/// The Lease annotation in which the leader lists the UIDs of the primaries' Pods that it is cut off from.
+const CUT_OFF_ANNOTATION: &str = "valkey.io/cut-off-from";
+/// The most UIDs in that annotation, which keeps it below 40 kB.
+const MAX_CUT_OFF_PODS: usize = 1_000;
 
 /// Name and timing of the lease.
 #[derive(Clone, Debug)]
@@ -62,14 +68,27 @@ pub struct Leadership {
     contact: Arc<ApiContact>,
 }
 
+/// Another process that holds the Lease.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OtherLeader {
+    /// Its holder identity.
+    pub identity: String,
+    /// The primaries' Pods that it is cut off from.
+    pub cut_off: BTreeSet<PodUid>,
+}
+
 /// Tracks when a Lease request last succeeded, which tells the process whether it is on the API
-/// server's side of a network partition.
+/// server's side of a network partition, and what such requests read and write.
 #[derive(Debug, Default)]
 struct ApiContact {
     /// Start time of the last attempt that renewed the Lease or read its holder.
     last: Mutex<Option<Instant>>,
     /// Starts the next attempt early.
     retry_now: Notify,
+    /// The holder, if the last attempt found another one.
+    other_leader: Mutex<Option<OtherLeader>>,
+    /// What this process lists in [`CUT_OFF_ANNOTATION`] while it is the holder.
+    cut_off: Mutex<BTreeSet<PodUid>>,
 }
 
 /// Minimum interval between attempts when `refresh_lease_now` requests an early one.
@@ -117,6 +136,17 @@ impl Leadership {
         lock(&self.contact.last).map_or(Duration::MAX, |began| began.elapsed())
     }
 
+    /// Returns the process that held the Lease at the last attempt. Returns `None` if that is this process, or the
+    /// attempt failed.
+    pub fn other_leader(&self) -> Option<OtherLeader> {
+        lock(&self.contact.other_leader).clone()
+    }
+
+    /// Sets the primaries that this process is cut off from. Each renewal writes them to the Lease.
+    pub fn publish_cut_off(&self, pods: BTreeSet<PodUid>) {
+        *lock(&self.contact.cut_off) = pods;
+    }
+
     /// Renews or reads the Lease now instead of at the next attempt.
     pub fn refresh_lease_now(&self) {
         self.contact.retry_now.notify_one();
@@ -157,8 +187,8 @@ pub const UNAUTHORIZED_TIMEOUT: Duration = Duration::from_secs(30);
 enum AttemptOutcome {
     /// This process holds the Lease.
     Held,
-    /// The process with this identity holds the Lease.
-    HeldBy(String),
+    /// Another process holds the Lease.
+    HeldBy(OtherLeader),
     /// Another process has written the Lease between the read and the write.
     Raced,
 }
@@ -204,9 +234,13 @@ impl Election {
             if unauthorized_since.is_some_and(|since| began - since >= UNAUTHORIZED_TIMEOUT) {
                 return ElectionOutcome::Unauthorized;
             }
+            *lock(&self.contact.other_leader) = match &attempt {
+                Ok(Ok(AttemptOutcome::HeldBy(leader))) => Some(leader.clone()),
+                _ => None,
+            };
             match attempt {
                 Ok(Ok(AttemptOutcome::Held)) => self.record_renewal(began),
-                Ok(Ok(AttemptOutcome::HeldBy(holder))) => {
+                Ok(Ok(AttemptOutcome::HeldBy(OtherLeader { identity: holder, .. }))) => {
                     if self.was_held() {
                         self.metrics.set_leader(false);
                         self.validity.send_replace(LeaseValidity::Standby);
@@ -276,8 +310,12 @@ impl Election {
         if let Some(holder) = spec.holder_identity.as_ref().filter(|h| !is_holder && !h.is_empty())
             && !self.observed.has_expired(&spec, self.settings.duration)
         {
-            return Ok(AttemptOutcome::HeldBy(holder.clone()));
+            return Ok(AttemptOutcome::HeldBy(OtherLeader {
+                identity: holder.clone(),
+                cut_off: read_cut_off(&lease),
+            }));
         }
+        write_cut_off(&mut lease, &lock(&self.contact.cut_off));
         let now = MicroTime(jiff::Timestamp::now());
         if !is_holder {
             spec.acquire_time = Some(now.clone());
@@ -369,6 +407,22 @@ impl ObservedLease {
             spec.lease_duration_seconds.and_then(|s| u64::try_from(s).ok()).filter(|s| *s > 0);
         let duration = lease_seconds.map_or(default_duration, Duration::from_secs);
         self.changed_at.is_some_and(|changed_at| changed_at.elapsed() > duration)
+    }
+}
+
+fn read_cut_off(lease: &Lease) -> BTreeSet<PodUid> {
+    lease
+        .annotations()
+        .get(CUT_OFF_ANNOTATION)
+        .map_or_default(|uids| uids.split(',').map(PodUid::new).collect())
+}
+
+fn write_cut_off(lease: &mut Lease, pods: &BTreeSet<PodUid>) {
+    let uids: Vec<&str> = pods.iter().take(MAX_CUT_OFF_PODS).map(PodUid::as_str).collect();
+    if uids.is_empty() {
+        lease.annotations_mut().remove(CUT_OFF_ANNOTATION);
+    } else {
+        lease.annotations_mut().insert(CUT_OFF_ANNOTATION.to_owned(), uids.join(","));
     }
 }
 

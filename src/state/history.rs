@@ -2,6 +2,7 @@
 //! the operator.
 
 use super::sampling::{ReportSampler, ShardMembership};
+use crate::model::reach::Reach;
 use crate::model::{FailureBackoff, Moment, ObservationHistory, Outcome, Phase, Plan, Snapshot, StepResult};
 use crate::view::history::record_snapshot;
 
@@ -12,6 +13,8 @@ pub struct PassHistory {
     pub failures: FailureBackoff,
     /// Results of earlier observations.
     pub observations: ObservationHistory,
+    /// The primaries that the last observation reached.
+    pub reach: Reach,
     /// Selects which nodes in a large cluster are queried for a full report next.
     pub sampler: ReportSampler,
     /// The spec generation that `failures` applies to.
@@ -29,6 +32,7 @@ impl PassHistory {
         let generation = snapshot.desired.generation;
         let template_depth = self.observations.template_fallback.depth(generation);
         record_snapshot(&mut self.observations, snapshot);
+        self.reach = Reach::of(snapshot, &self.observations);
         if (self.generation, self.template_depth) != (generation, template_depth) {
             (self.generation, self.template_depth) = (generation, template_depth);
             self.failures.clear();

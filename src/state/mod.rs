@@ -29,6 +29,7 @@ use crate::model::balance::LoadFacts;
 use crate::model::deletion_policy::PolicyProblem;
 use crate::model::functions::NodeLibraries;
 use crate::model::in_sync::InSyncSets;
+use crate::model::reach::Reach;
 use crate::model::transfer::journal::JournalReport;
 use crate::model::transfer::{TransferKind, TransferProgress};
 use crate::model::{Moment, NodeId, PodName, PodProblem, PodUid, acl};
@@ -245,8 +246,8 @@ pub struct OperatorMemory {
 }
 
 impl OperatorMemory {
-    /// Locks a cluster's state for the duration of a pass. The lock is uncontended, because each
-    /// cluster runs one pass at a time.
+    /// Locks a cluster's state for the duration of a pass. Passes do not compete for the lock, because each
+    /// cluster runs one at a time.
     pub async fn lock_cluster(&self, uid: &str) -> OwnedMutexGuard<ClusterMemory> {
         let memory = Arc::clone(lock(&self.clusters).entry(uid.to_owned()).or_default());
         memory.lock_owned().await
@@ -258,6 +259,16 @@ impl OperatorMemory {
         let stops =
             clusters.iter().map(|memory| async { memory.lock().await.connections.guards.stop().await });
         futures::future::join_all(stops).await;
+    }
+
+    /// Returns which primaries of all clusters this process reaches, waiting for any in-progress pass first.
+    pub async fn reach(&self) -> Reach {
+        let clusters: Vec<_> = lock(&self.clusters).values().cloned().collect();
+        let mut reach = Reach::default();
+        for memory in clusters {
+            reach.merge(&memory.lock().await.history.reach);
+        }
+        reach
     }
 
     /// Shares a cluster's connection options and pool with tasks that must not wait for the cluster's

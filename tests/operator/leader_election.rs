@@ -1,5 +1,6 @@
 //! Tests leader election against an in-process API server, on virtual time.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use k8s_openapi::api::coordination::v1::Lease;
@@ -9,8 +10,9 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use valkey_cluster_operator::kubernetes::leader_election::{
-    Election, ElectionOutcome, Leadership, LeaseSettings,
+    Election, ElectionOutcome, Leadership, LeaseSettings, OtherLeader,
 };
+use valkey_cluster_operator::model::PodUid;
 use valkey_cluster_operator::telemetry::Metrics;
 
 struct Candidate {
@@ -49,6 +51,24 @@ async fn elects_single_stable_leader() {
     }
     let lease: Lease = server.find("ns", "operator").unwrap();
     assert_eq!(lease.spec.unwrap().lease_transitions, Some(0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn standby_learns_what_the_leader_cannot_reach() {
+    let server = ApiServer::default();
+    let leader = candidate(&server, "leader");
+    sleep(Duration::from_secs(1)).await;
+    let standby = candidate(&server, "standby");
+    for uids in [&["a", "b"][..], &[]] {
+        let cut_off: BTreeSet<PodUid> = uids.iter().copied().map(PodUid::new).collect();
+        leader.leadership.publish_cut_off(cut_off.clone());
+        sleep(Duration::from_secs(5)).await;
+        assert_eq!(
+            standby.leadership.other_leader(),
+            Some(OtherLeader { identity: "leader".to_owned(), cut_off })
+        );
+        assert_eq!(leader.leadership.other_leader(), None);
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -123,7 +123,7 @@ pub const OPERATOR_NAMESPACE: &[Permission] = &[
         "",
         &["pods"],
         &["get", "list", "delete"],
-        "Look up the operator's own image, which exporters and backups also use, and move the standby off the \
-         leader's worker.",
+        "Look up the operator's own image, which exporters and backups also use, move the standby off the \
+         leader's worker, and replace a leader that is cut off from primaries.",
     ),
 ];

@@ -54,6 +54,7 @@ pub mod plan;
 pub mod pod;
 pub mod progress;
 pub mod quantity;
+pub mod reach;
 pub mod repeats;
 pub mod resident;
 pub mod rollout;

@@ -36,7 +36,9 @@ impl World {
         if self.lacks_operator_or_storage() || self.has_undecided_stale_copy() {
             return None;
         }
-        let Some(outage) = self.outage() else { return self.unrecovered_write() };
+        let Some(outage) = self.outage() else {
+            return self.unrecovered_write().filter(|_| !self.has_firewalled_primary_or_journal());
+        };
         if self.is_listed_wait(faults) {
             return None;
         }
@@ -68,7 +70,7 @@ impl World {
         let may_lack_fence = faults > 1 || self.checks.guarantees.had_new_primary_at_fault;
         lost.iter().any(|pod| self.has_no_reachable_copy(pod.shard))
             || self.has_firewalled_primary_or_journal()
-            || self.is_leader_separated_from_primary()
+            || self.is_every_operator_cut_off_from_a_primary()
             || self.has_no_room()
             || (lacks_majority && (domains.len() > 1 || has_hung_node || mode == FailoverMode::Unfenced))
             || (lacks_majority && mode == FailoverMode::Safe && may_lack_fence)
@@ -80,11 +82,14 @@ impl World {
         primaries.chain(journals).any(|worker| self.valkey.rejecting.contains(worker))
     }
 
-    fn is_leader_separated_from_primary(&self) -> bool {
-        let leaders = self.processes.iter().filter(|process| !process.is_standby);
-        leaders.filter_map(|leader| leader.worker.as_ref()).any(|worker| {
+    /// Whether the leader is separated from a primary, and no standby could replace it because none reaches them all.
+    fn is_every_operator_cut_off_from_a_primary(&self) -> bool {
+        self.processes.iter().filter(|process| process.api_contact_at == self.now).all(|process| {
             let mut primaries = self.valkey.nodes.values().filter(|node| node.owns_slots());
-            primaries.any(|primary| self.valkey.bad_links.are_separated(worker, &primary.worker))
+            primaries.any(|primary| {
+                self.is_separated_from(process, &primary.worker)
+                    || (process.is_standby && !self.can_query(process, primary))
+            })
         })
     }
 

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use valkey_cluster_operator::controller::last_pass::plan_resets;
+use valkey_cluster_operator::model::reach::COMPARISON_INTERVAL_MS;
 
 use crate::sim::state::operator::Operator;
 use crate::sim::ticks;
@@ -44,6 +45,26 @@ impl World {
         self.processes[index].frozen_until = self.now + ticks(RESTART_MS);
         for process in &mut self.processes {
             process.lease_retry_at = self.now + ticks(LEASE_RETRY_MS);
+        }
+    }
+
+    /// Lets a standby delete the Pod of a leader that reaches fewer primaries. Both need the API server for that.
+    pub(super) fn replace_cut_off_leader(&mut self) {
+        if self.now % ticks(COMPARISON_INTERVAL_MS.cast_signed()) != 0 {
+            return;
+        }
+        let reach_of = |is_standby: bool| {
+            let mut processes = self.processes.iter().zip(&self.operators);
+            let found = processes.find(|(p, _)| p.is_standby == is_standby && p.api_contact_at == self.now);
+            found.map(|(_, operator)| &operator.history.reach)
+        };
+        if let (Some(leader), Some(standby)) = (reach_of(false), reach_of(true))
+            && standby.is_better_than_leader(&leader.cut_off)
+        {
+            self.note("the standby deletes the leader's Pod");
+            self.exit_leader();
+            // The new leader has its own backoff.
+            self.restart_pod_count();
         }
     }
 

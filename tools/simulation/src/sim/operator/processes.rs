@@ -89,6 +89,7 @@ impl World {
             self.disarm_on_tcp_reset(index);
             self.trip_and_expire_fences(index);
         }
+        self.replace_cut_off_leader();
     }
 
     fn acquire_or_renew_lease(&mut self, index: usize) {

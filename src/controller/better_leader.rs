@@ -1,0 +1,43 @@
+//! Lets a standby replace a leader that is cut off from primaries which the standby reaches.
+//!
+//! The leader lists those primaries on the Lease. The standby then deletes the leader's Pod, so that the leader shuts
+//! down in order and releases the Lease, as in a rolling update.
+
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{DeleteParams, Preconditions};
+use kube::{Api, ResourceExt};
+
+use crate::model::reach::COMPARISON_INTERVAL_MS;
+use crate::state::context::Ctx;
+
+/// Publishes what this process cannot reach, and replaces a leader that reaches less. Never returns.
+pub async fn replace_cut_off_leader(ctx: &Ctx) {
+    loop {
+        tokio::time::sleep(Duration::from_millis(COMPARISON_INTERVAL_MS)).await;
+        let reach = ctx.memory.reach().await;
+        if let Some(leader) = ctx.leadership.other_leader()
+            && reach.is_better_than_leader(&leader.cut_off)
+            && let Err(error) = delete_leader(ctx, &leader.identity).await
+        {
+            tracing::warn!(%error, "failed to replace a leader that cannot reach some primaries");
+        }
+        ctx.leadership.publish_cut_off(reach.cut_off);
+    }
+}
+
+/// Deletes the leader's Pod, if it has one that a controller will replace.
+async fn delete_leader(ctx: &Ctx, name: &str) -> kube::Result<()> {
+    let api = Api::<Pod>::default_namespaced(ctx.clients.api.clone());
+    let Some(pod) = api.get_opt(name).await? else { return Ok(()) };
+    if pod.owner_references().is_empty() || pod.metadata.deletion_timestamp.is_some() {
+        return Ok(());
+    }
+    tracing::warn!(
+        pod = name,
+        "deleting the leader's Pod, because it cannot reach primaries that this Pod reaches"
+    );
+    let same_uid = Preconditions { uid: pod.uid(), resource_version: None };
+    api.delete(name, &DeleteParams::default().preconditions(same_uid)).await.map(drop)
+}
