@@ -60,13 +60,10 @@ fn is_already_reported(writes: &LostWrites, recent: &[LostWrites], last: Option<
     let recorded_later_by_s = last.time.0.as_second() - api_time(writes.at).0.as_second();
     let is_same = last.reason == StatusReason::WritesLost.as_str()
         && last.slots.parse().is_ok_and(|slots: Slots| writes.slots.minus(&slots).is_empty());
-    // A primary that returns after a lossy failover may have accepted further writes, which is no duplicate.
-    let follows_lossy_failover = recent.iter().any(|earlier| {
-        earlier.shard == writes.shard
-            && earlier.at < writes.at
-            && matches!(earlier.extent, LossExtent::Lag(_))
-    });
-    let window_s = if follows_lossy_failover { 0 } else { DUPLICATE_WINDOW_S };
+    // The status may show this shard's previous loss instead, such as that of the failover which deposed the primary.
+    let follows_other_loss =
+        recent.iter().any(|earlier| earlier.shard == writes.shard && earlier.at < writes.at);
+    let window_s = if follows_other_loss { 0 } else { DUPLICATE_WINDOW_S };
     recorded_later_by_s > 0 || (is_same && recorded_later_by_s >= -window_s)
 }
 

@@ -3,7 +3,7 @@
 //!
 //! Only the Pods of current and former primaries have a role label.
 
-use crate::model::history::ObservationHistory;
+use crate::model::history::{ObservationHistory, UNREACHABLE_MS};
 use crate::model::lost_writes::{Absence, LossExtent, LossHistory, LostWrites, WriteHistory};
 use crate::model::node::one_per_peer_list;
 use crate::model::pod::RoleLabel;
@@ -29,14 +29,23 @@ pub(super) fn record_losses(history: &mut ObservationHistory, s: &Snapshot, repo
     }
     run_deferred_comparisons(&mut history.losses, s);
     let lists: Vec<_> = one_per_peer_list(reports.iter().copied()).collect();
-    record_locked_out_primaries(&mut history.losses, s, &lists);
+    record_returns_without_comparison(&mut history.losses, s, &lists);
     history.losses.recent_losses.retain(|loss| s.now.since(loss.at) < LOSS_RETENTION_MS);
     history.losses.absent.retain(|id, absence| {
         let is_listed = lists.is_empty() || lists.iter().any(|node| node.peers.lines().contains_key(id));
         let has_shard = || s.kubernetes.pods.values().any(|pod| pod.shard == absence.shard);
         let awaits_comparison = absence.uncompared.is_some() && has_shard();
-        is_listed || history.safety.departed.contains_key(id) || awaits_comparison
+        is_listed
+            || history.safety.departed.contains_key(id)
+            || awaits_comparison
+            || has_silent_pod(s, absence)
     });
+}
+
+/// Whether the member still has a Pod, which does not respond.
+fn has_silent_pod(s: &Snapshot, absence: &Absence) -> bool {
+    let pod = absence.pod.as_ref().and_then(|name| s.kubernetes.pods.get(name));
+    pod.is_some_and(|pod| matches!(s.valkey.nodes.get(&pod.uid), Some(Observed::Unreachable(_))))
 }
 
 /// Starts tracking members that are unresponsive or may have been deposed, so that they are compared on their return.
@@ -50,6 +59,7 @@ fn record_absences(history: &mut ObservationHistory, s: &Snapshot, reports: &[&N
         changes: s.monitors.last_contacts.get(&pod.uid).map(|contact| contact.changes),
         is_compared: false,
         was_replaced: false,
+        rejoined_at: None,
     };
     for pod in s.kubernetes.pods.values() {
         match s.valkey.nodes.get(&pod.uid) {
@@ -59,7 +69,8 @@ fn record_absences(history: &mut ObservationHistory, s: &Snapshot, reports: &[&N
                     let tracked =
                         history.losses.absent.entry(id.clone()).or_insert_with(|| absence(pod, false));
                     if !tracked.is_compared {
-                        tracked.was_primary |= !peer.slots.is_empty() || pod.role_label.is_some();
+                        tracked.was_primary |=
+                            !peer.slots.is_empty() || pod.role_label.is_some() || was_promoted(pod, peer);
                         tracked.slots = tracked.slots.or(&peer.slots);
                     }
                 }
@@ -71,6 +82,12 @@ fn record_absences(history: &mut ObservationHistory, s: &Snapshot, reports: &[&N
             Some(_) | None => {}
         }
     }
+}
+
+/// Whether a peer lists a member that has been in service as a primary with an epoch. It has then been promoted, even
+/// if the operator did not see that and it has lost its slots again.
+fn was_promoted(pod: &Pod, listed: &Peer) -> bool {
+    pod.gate.is_some() && listed.replica_of.is_none() && listed.epoch > 0
 }
 
 /// Records the writes that a new primary had not received from its failed predecessor. The promotion of a stale copy,
@@ -116,19 +133,26 @@ fn record_untracked_podless_primaries(losses: &mut LossHistory, s: &Snapshot) {
                     uncompared: None,
                     is_compared: false,
                     was_replaced: false,
+                    rejoined_at: None,
                 });
             }
         }
     }
 }
 
-/// Records a possible loss for each former primary that its peers can reach again, but that rejects the
-/// operator's password because it missed a rotation.
-fn record_locked_out_primaries(losses: &mut LossHistory, s: &Snapshot, lists: &[&NodeReport]) {
+/// Records a possible loss for each former primary that its peers can reach again, but that the operator cannot
+/// compare: it has missed a password rotation, or the path to it has stayed broken since it rejoined.
+fn record_returns_without_comparison(losses: &mut LossHistory, s: &Snapshot, lists: &[&NodeReport]) {
     for (id, absence) in losses.absent.iter_mut().filter(|(_, absence)| absence.was_primary) {
         let refuses = s.valkey.podless_nodes.get(id) == Some(&Observed::Unreachable(ProbeFailure::Auth));
-        let is_back = lists.iter().any(|node| node.peers.get(id).is_some_and(Peer::is_reached));
-        if refuses && is_back {
+        let mut listings =
+            lists.iter().filter_map(|node| node.peers.get(id)).filter(|peer| peer.is_reached());
+        let is_back = listings.clone().next().is_some();
+        let has_rejoined = listings.any(|peer| peer.replica_of.is_some());
+        absence.rejoined_at =
+            (has_rejoined && has_silent_pod(s, absence)).then(|| absence.rejoined_at.unwrap_or(s.now));
+        let is_overdue = absence.rejoined_at.is_some_and(|at| s.now.since(at) >= UNREACHABLE_MS);
+        if (refuses && is_back) || is_overdue {
             losses.recent_losses.extend(absence.record_loss(LossExtent::Unknown, &Slots::none(), s.now));
         }
     }

@@ -6,6 +6,7 @@
 
 use valkey_cluster_operator::model::failover_settings::FailoverMode;
 use valkey_cluster_operator::model::fence::LAST_WAIT_MS;
+use valkey_cluster_operator::model::history::UNREACHABLE_MS;
 use valkey_cluster_operator::model::step::{FailoverBasis, StopEvidence};
 use valkey_cluster_operator::model::{NodeId, Slots};
 
@@ -251,6 +252,7 @@ impl World {
     /// Returns an error if a primary lost writes on rejoining the cluster, and the status does not
     /// report the loss although the operator has had time to detect it.
     fn unreported_partition_losses(&mut self) -> Option<String> {
+        let reaction_ticks = self.ticks_to_report_loss();
         for (id, mut write) in std::mem::take(&mut self.checks.partitions.writes) {
             if write.lost_at.is_none() {
                 let Some(node) = self.valkey.nodes.get(&id) else { continue };
@@ -275,7 +277,7 @@ impl World {
                 if self.reports_loss_of(&write) || self.was_loss_undetectable(&id, lost_at) {
                     continue;
                 }
-                if self.now - lost_at.max(self.checks.partitions.impaired_at) > REACTION_TICKS {
+                if self.now - lost_at.max(self.checks.partitions.impaired_at) > reaction_ticks {
                     return Some(format!(
                         "{id} has returned with lost writes to slot {}, and no loss is reported after {:?}",
                         write.slot,
@@ -286,6 +288,19 @@ impl World {
             self.checks.partitions.writes.insert(id, write);
         }
         None
+    }
+
+    /// Returns how long the leader may take to report a returning primary's lost writes. If it is separated from a
+    /// worker, it first waits for the chance to compare.
+    fn ticks_to_report_loss(&mut self) -> i64 {
+        let mut leaders = self.processes.iter().filter(|process| !process.is_standby);
+        if leaders.any(|leader| self.kube.workers.keys().any(|worker| self.is_separated_from(leader, worker)))
+        {
+            self.checks.partitions.leader_separated_at = Some(self.now);
+        }
+        let is_waiting =
+            self.checks.partitions.leader_separated_at.is_some_and(|at| self.now - at <= REACTION_TICKS);
+        REACTION_TICKS + if is_waiting { ticks(UNREACHABLE_MS) } else { 0 }
     }
 
     fn reports_loss_of(&self, write: &PartitionedWrite) -> bool {

@@ -83,6 +83,8 @@ pub(crate) struct Partitions {
     pub impaired_at: i64,
     /// When the network last had a fault, or a node was blocked.
     pub disturbed_at: i64,
+    /// When the leader was last separated from a worker.
+    pub leader_separated_at: Option<i64>,
     /// When an operator process last exited.
     pub restarted_at: i64,
 }
