@@ -3,8 +3,9 @@
 use super::backoff::doubled_delay;
 use super::ids::Moment;
 
-/// Observations that are less than this many milliseconds apart belong to one incident.
-const SAME_INCIDENT_MS: i64 = 10_000;
+/// Trouble that returns within this many milliseconds belongs to the same incident. Connections take up to 2 s to
+/// recover, and do so one by one.
+const SAME_INCIDENT_MS: i64 = 3_000;
 
 /// How long to stay cautious after an incident.
 #[derive(Clone, Copy, Debug)]
@@ -24,14 +25,24 @@ pub struct Incidents {
     pub last: Moment,
     /// When the probation after the last one ends.
     pub probation_ends: Moment,
+    /// Whether [`Self::observe`] last found the trouble.
+    pub is_ongoing: bool,
 }
 
 impl Incidents {
-    /// Records an observation of the trouble.
+    /// Records whether a lasting kind of trouble is present. It is one incident until it has been seen to end.
+    pub fn observe(&mut self, is_present: bool, now: Moment, probation: Probation) {
+        if is_present {
+            self.record(now, probation);
+        }
+        self.is_ongoing = is_present;
+    }
+
+    /// Records an occurrence of the trouble.
     pub fn record(&mut self, now: Moment, probation: Probation) {
         if self.is_forgotten(now) {
             self.count = 1;
-        } else if now.since(self.last) >= SAME_INCIDENT_MS {
+        } else if !self.is_ongoing && now.since(self.last) >= SAME_INCIDENT_MS {
             self.count = self.count.saturating_add(1);
         }
         self.last = now;
@@ -62,10 +73,24 @@ mod tests {
     #[test]
     fn probation_doubles_until_the_trouble_is_forgotten() {
         let mut incidents = Incidents::default();
-        let probation_s = [0, 5, 30, 60, 90, 2000].map(|second| {
+        let probation_s = [0, 2, 30, 60, 90, 2000].map(|second| {
             incidents.record(Moment(second * 1000), Probation { initial_ms: 60_000, max_ms: 300_000 });
             incidents.probation_ends.since(incidents.last) / 1000
         });
         assert_eq!(probation_s, [60, 60, 120, 240, 300, 60]);
+    }
+
+    #[test]
+    fn outages_count_once_however_long_or_frequent() {
+        let count = |observations: &[(i64, bool)]| {
+            let mut incidents = Incidents::default();
+            for (second, is_present) in observations {
+                let probation = Probation { initial_ms: 60_000, max_ms: 300_000 };
+                incidents.observe(*is_present, Moment(second * 1000), probation);
+            }
+            incidents.count
+        };
+        assert_eq!(count(&[(0, true), (30, true), (60, true)]), 1);
+        assert_eq!(count(&[(0, true), (2, false), (6, true), (8, false), (12, true)]), 3);
     }
 }

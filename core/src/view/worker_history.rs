@@ -3,6 +3,7 @@
 //! Only evidence about a worker or its network counts. A process that crashes, hangs or runs a slow command says
 //! nothing about its worker, whose kernel still acknowledges packets.
 
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 use crate::model::follower::Standing;
@@ -10,7 +11,7 @@ use crate::model::history::ObservationHistory;
 use crate::model::incidents::Probation;
 use crate::model::lag::LagHistory;
 use crate::model::transfer::JournalContact;
-use crate::model::{Phase, Pod, Snapshot, WorkerName};
+use crate::model::{Moment, Phase, Pod, Snapshot, WorkerName};
 
 /// How long a worker counts as unreliable: 2 minutes at first, and up to 32.
 const PROBATION: Probation = Probation { initial_ms: 120_000, max_ms: 32 * 60_000 };
@@ -19,7 +20,11 @@ const PROBATION: Probation = Probation { initial_ms: 120_000, max_ms: 32 * 60_00
 /// worker. It exits after 8 s if it reaches no node at all.
 const JOURNAL_UNREAD_MS: i64 = 4_000;
 
-/// Updates the record. `history.lag` must be up to date.
+/// How soon a connected operator has reached the API server after it loses a primary, in milliseconds. It then reads
+/// the Lease every 250 ms.
+const API_REPLY_MS: i64 = 500;
+
+/// Updates the record. `history.lag` and `history.lost_primaries` must be up to date.
 pub(super) fn record_unreliable_workers(history: &mut ObservationHistory, s: &Snapshot) {
     let not_ready = s.kubernetes.workers.values().filter(|worker| worker.unreachable_since.is_some());
     let is_stuck = |pod: &&Pod| {
@@ -27,12 +32,16 @@ pub(super) fn record_unreliable_workers(history: &mut ObservationHistory, s: &Sn
     };
     let stuck: Vec<&Pod> =
         s.kubernetes.pods.values().filter(|pod| !pod.terminating).filter(is_stuck).collect();
-    let mut failing = cut_off_workers(s);
+    let mut failing = cut_off_workers(history, s);
     failing.extend(not_ready.map(|worker| &worker.name));
     failing.extend(stuck.iter().filter_map(|pod| pod.worker.as_ref()));
     failing.extend(failing_journal_worker(&history.lag, s));
-    for worker in failing.into_iter().cloned().collect::<Vec<_>>() {
-        history.unreliable_workers.entry(worker).or_default().record(s.now, PROBATION);
+    let failing: BTreeSet<WorkerName> = failing.into_iter().cloned().collect();
+    for worker in &failing {
+        history.unreliable_workers.entry(worker.clone()).or_default();
+    }
+    for (worker, incidents) in &mut history.unreliable_workers {
+        incidents.observe(failing.contains(worker), s.now, PROBATION);
     }
     history.unreliable_workers.retain(|_, incidents| !incidents.is_forgotten(s.now));
     // A relocation that led to a bad path has failed.
@@ -44,22 +53,40 @@ pub(super) fn record_unreliable_workers(history: &mut ObservationHistory, s: &Sn
 }
 
 /// Returns the workers on the smaller side of a partition that the operator's own connections show. That is the
-/// operator's side if it has lost most workers.
-fn cut_off_workers(s: &Snapshot) -> BTreeSet<&WorkerName> {
+/// operator's side if it has lost the API server and most workers. If it has lost half of them, both sides count.
+fn cut_off_workers<'s>(history: &ObservationHistory, s: &'s Snapshot) -> BTreeSet<&'s WorkerName> {
     let serving =
         || s.kubernetes.pods.values().filter(|pod| pod.phase == Phase::Running && pod.gate.is_some());
     let workers_where = |matches: &dyn Fn(&Pod) -> bool| -> BTreeSet<&WorkerName> {
         serving().filter(|pod| matches(pod)).filter_map(|pod| pod.worker.as_ref()).collect()
     };
-    let unacknowledged =
-        workers_where(&|pod| !pod.terminating && s.monitors.unacknowledged.contains(&pod.uid));
+    let lost = s.kubernetes.pods.values().filter(|pod| pod.phase == Phase::Running && !pod.terminating);
+    let unacknowledged: BTreeSet<&WorkerName> = lost
+        .filter(|pod| s.monitors.unacknowledged.contains(&pod.uid))
+        .filter_map(|pod| pod.worker.as_ref())
+        .collect();
     if unacknowledged.is_empty() {
         return unacknowledged;
     }
     let reached =
         workers_where(&|pod| s.valkey.nodes.get(&pod.uid).is_some_and(|node| node.reported().is_some()));
     let silent_count = workers_where(&|_| true).len() - reached.len();
-    if silent_count > reached.len() { reached } else { unacknowledged }
+    let has_reached_api = history.unreachable_since.values().all(|since| s.has_reached_api_since(*since));
+    let has_lost_api =
+        |since: &Moment| s.now.since(*since) >= API_REPLY_MS && !s.has_reached_api_since(*since);
+    match silent_count.cmp(&reached.len()) {
+        // Several workers have failed at once. But if the API server only replied late, the operator's own worker may
+        // have just returned.
+        Ordering::Greater if has_reached_api => {
+            let is_new = history.unreachable_since.values().any(|since| s.now.since(*since) <= API_REPLY_MS);
+            let is_known =
+                |worker| history.unreliable_workers.get(worker).is_some_and(|record| record.is_ongoing);
+            unacknowledged.into_iter().filter(|worker| is_new || is_known(*worker)).collect()
+        }
+        Ordering::Greater => reached,
+        Ordering::Equal if history.lost_primaries.values().any(has_lost_api) => &reached | &unacknowledged,
+        Ordering::Equal | Ordering::Less => unacknowledged,
+    }
 }
 
 /// Returns the worker of a journal Pod that has stopped responding, is stuck, or has exited without reading.

@@ -1,5 +1,6 @@
 //! Member state: which members are staying, which are leaving, and which hold obsolete data.
 
+use crate::model::follower::Standing;
 use crate::model::history::UNREACHABLE_MS;
 use crate::model::{NodeReport, Observed, Peer, Phase, ProbeFailure, Reason, Role, Shard, WorkerName};
 use crate::plan::analysis::quorum::{election_quorum, has_responding_majority};
@@ -74,7 +75,7 @@ pub(crate) fn is_missing(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     }
     let is_host_lost = v.snapshot.is_unacknowledged(m.pod);
     let is_small = primary.memory.is_some_and(|memory| memory.data <= SMALL_SHARD_BYTES);
-    let timeout_ms = if is_host_lost && is_small && !keeps_dropping_out(v, m) {
+    let timeout_ms = if is_host_lost && is_small && !have_replacements_failed(v, m) {
         SMALL_SHARD_TIMEOUT_MS
     } else {
         UNREACHABLE_MS
@@ -99,11 +100,14 @@ pub(crate) fn is_missing(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     witnesses >= election_quorum(v)
 }
 
-/// Whether the member has outlasted several outages of its worker, so that early replacements have not helped.
-fn keeps_dropping_out(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+/// Whether early replacements have not helped: the member has outlasted several outages of its worker, or a copy
+/// there is stuck, and so its shard follows the backoff for stuck replicas.
+fn have_replacements_failed(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let incidents =
         m.pod.worker.as_ref().and_then(|worker| v.snapshot.history.unreliable_workers.get(worker));
+    let mut on_worker = v.staying(m.pod.shard).filter(|other| other.pod.worker == m.pod.worker);
     incidents.is_some_and(|incidents| incidents.count > MAX_EARLY_REPLACEMENTS)
+        || on_worker.any(|other| other.standing() == Standing::Stuck)
 }
 
 /// Whether the primary neither sends this member its writes nor reaches it on the cluster bus.

@@ -81,25 +81,29 @@ fn removable_members<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> impl Itera
     })
 }
 
-/// Whether the replica's worker keeps dropping out, and each of the shard's copies has a reliable worker of its own
-/// without it. If it stayed, every outage would start a replacement, and every return would cancel that.
+/// Whether the replica's worker keeps dropping out, and each of the shard's copies has a worker of its own without it,
+/// at least one of them reliable. If it stayed, every outage would start a replacement, and every return would cancel that.
 fn is_dispensable_on_flapping_worker(v: &ClusterView<'_>, replica: &Member<'_>) -> bool {
     let s = v.snapshot;
     let incidents = replica.pod.worker.as_ref().and_then(|worker| s.history.unreliable_workers.get(worker));
     if replica.link().is_none() || !incidents.is_some_and(|incidents| incidents.is_recurring(s.now)) {
         return false;
     }
-    let workers = v.staying(replica.pod.shard).filter_map(|m| m.pod.worker.as_ref());
-    let reliable: BTreeSet<_> = workers.filter(|worker| s.unreliable_until(worker).is_none()).collect();
-    reliable.len() >= s.desired.copies()
+    let others = v.staying(replica.pod.shard).filter(|m| m.pod.worker != replica.pod.worker);
+    let workers: BTreeSet<_> = others.filter_map(|m| m.pod.worker.as_ref()).collect();
+    workers.len() >= s.desired.copies() && workers.iter().any(|worker| s.unreliable_until(worker).is_none())
 }
 
 /// Whether the primary leaves before the next replica, and has a successor. A successor counts even
-/// if clients cannot reach it yet.
+/// if clients cannot reach it yet, or it has only just synced.
 fn must_hand_over_first(v: &ClusterView<'_>, shard: Shard, primary: &Member<'_>) -> bool {
+    let successors = || {
+        let just_synced = v.synced_replicas(shard).iter().filter(|m| !m.is_in_service());
+        last_resort_candidates(v, shard).into_iter().chain(just_synced)
+    };
     primary_should_go_first(v, shard, primary)
         && is_primary_next(v, shard, primary)
-        && last_resort_candidates(v, shard).iter().any(|m| v.replacement_reason(m).is_none())
+        && successors().any(|m| v.replacement_reason(m).is_none())
 }
 
 /// Whether no container of the Pod has started yet.

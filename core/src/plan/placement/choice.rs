@@ -1,5 +1,6 @@
 //! Chooses the best worker for one member.
 
+use crate::model::follower::Standing;
 use crate::model::{Moment, Phase, PlacementConstraints, Shard, SpreadMode, Worker, WorkerName, Zone};
 use crate::plan::analysis::failover_candidates::failover_candidates;
 use crate::plan::placement::occupancy::Occupancy;
@@ -10,7 +11,8 @@ use crate::view::{ClusterView, Member};
 pub(crate) struct Score {
     /// Whether the worker has no capacity for another member of this size.
     is_full: bool,
-    /// Copies of the same shard on the worker.
+    /// Copies of the same shard on the worker. A stuck one counts although it will leave, or it could get its
+    /// replacement on the same path.
     shard_on_worker: usize,
     /// If the worker is unreliable, when it will be trusted again.
     unreliable_until: Option<Moment>,
@@ -162,9 +164,11 @@ pub(crate) fn score_worker(
 ) -> Score {
     let counts = colocation_counts(v, occupancy, shard, worker_index);
     let member_count = occupancy.members_on(worker_index) + occupancy.leaving_on(worker_index);
+    let is_stuck_here =
+        |m: &&Member<'_>| m.standing() == Standing::Stuck && m.pod.worker.as_ref() == Some(&worker.name);
     Score {
         is_full: worker.capacity.is_some_and(|capacity| member_count >= capacity),
-        shard_on_worker: counts.shard_on_worker,
+        shard_on_worker: counts.shard_on_worker + v.staying(shard).filter(is_stuck_here).count(),
         unreliable_until: v.snapshot.unreliable_until(&worker.name),
         recent_kills: occupancy.killed_on(worker_index),
         shard_in_zone: counts.shard_in_zone,
