@@ -6,9 +6,6 @@ use std::net::IpAddr;
 use crate::model::ids::{Fingerprint, Moment, PodName, PodRef, PodUid, Revision, Shard, WorkerName, Zone};
 use crate::model::rollout::PodResources;
 
-/// The startup timeout for a Pod created only to relocate a member, in milliseconds, including the image pull.
-const MOVE_START_TIMEOUT_MS: i64 = 120_000;
-
 /// How long a scheduled Pod may take to start without a warning, in milliseconds. It allows for a first image pull.
 pub const START_GRACE_MS: i64 = 300_000;
 /// The reason of a [`PodProblem`] that only says what a Pod is waiting for.
@@ -187,17 +184,6 @@ impl Pod {
     /// Whether the scheduler cannot find a worker for the Pod.
     pub fn is_unschedulable(&self) -> bool {
         self.worker.is_none() && self.problem.as_ref().is_some_and(|t| t.reason == "Unschedulable")
-    }
-
-    /// Whether the Pod was created to move a member, but is taking too long to start, or exited before the operator
-    /// first wrote its readiness gate.
-    pub fn is_failed_move(&self, now: Moment) -> bool {
-        let has_failed = match self.phase {
-            Phase::Pending => now.since(self.created) >= MOVE_START_TIMEOUT_MS,
-            Phase::Running => false,
-            Phase::Finished { .. } => self.gate.is_none(),
-        };
-        self.placement.replaces.is_some() && has_failed
     }
 
     /// Whether the Pod was created to move a member, but was not scheduled on the requested worker.

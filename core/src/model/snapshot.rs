@@ -18,7 +18,7 @@ use super::effective_spec::EffectiveSpec;
 use super::functions::Functions;
 use super::generated_secret::GeneratedSecret;
 use super::hand_over_request::HandOverRequest;
-use super::history::ObservationHistory;
+use super::history::{ObservationHistory, UNREACHABLE_MS};
 use super::ids::{Moment, NodeId, PodName, PodUid, Revision, Shard, WorkerName};
 use super::in_sync::InSyncSets;
 use super::leadership::LeadershipState;
@@ -34,13 +34,19 @@ use super::transfer::{
     VerificationRecord,
 };
 use super::valkey_config::PING_INTERVAL;
-use crate::model::node::{NodeReport, Observed};
+use crate::model::node::{NodeReport, Observed, ProbeFailure};
 use crate::model::pod::{Phase, Pod};
 use crate::model::worker::{NodeLocation, Worker};
 
 /// The API server counts as unresponsive after this many milliseconds without an answer. A Lease request, which is
 /// sent every 2 s, is then a second overdue.
 pub const API_UNRESPONSIVE_MS: i64 = 3000;
+
+/// The startup timeout for a Pod created only to relocate a member, in milliseconds, including the image pull.
+const MOVE_START_TIMEOUT_MS: i64 = 120_000;
+/// How long such a Pod's node may time out, in milliseconds. The move must fail before the Pod counts as missing, or it
+/// would get another Pod on the same worker.
+const MOVE_REPLY_TIMEOUT_MS: i64 = UNREACHABLE_MS * 3 / 4;
 
 /// The planner's complete input, grouped by source.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -314,6 +320,21 @@ impl Snapshot {
     /// latest point would bring back the discarded writes.
     pub fn rewind_without_backup(&self) -> Option<Moment> {
         self.rewind()?.refill_to
+    }
+
+    /// Whether the Pod was created to move a member, but is taking too long to start or to respond, or exited before
+    /// the operator first wrote its readiness gate.
+    pub fn is_failed_move(&self, pod: &Pod) -> bool {
+        let has_failed = match pod.phase {
+            Phase::Pending => self.now.since(pod.created) >= MOVE_START_TIMEOUT_MS,
+            Phase::Running => {
+                pod.gate.is_none()
+                    && self.valkey.nodes.get(&pod.uid) == Some(&Observed::Unreachable(ProbeFailure::Timeout))
+                    && self.history.unreachable_for_ms(&pod.uid, self.now) >= MOVE_REPLY_TIMEOUT_MS
+            }
+            Phase::Finished { .. } => pod.gate.is_none(),
+        };
+        pod.placement.replaces.is_some() && has_failed
     }
 
     /// Whether this process has reached the API server at or after `time`. If so, it is on the API

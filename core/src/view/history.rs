@@ -243,9 +243,9 @@ fn record_unowned_slots(history: &mut ObservationHistory, s: &Snapshot, reports:
     history.slots_unowned_since = is_unowned.then(|| history.slots_unowned_since.unwrap_or(s.now));
 }
 
-/// Records the workers on which a Pod that was created to move a member failed to be scheduled or to start.
+/// Records the workers on which a Pod that was created to move a member failed to be scheduled, to start or to respond.
 fn record_refused_workers(history: &mut ObservationHistory, s: &Snapshot) {
-    for pod in s.kubernetes.pods.values().filter(|p| p.missed_its_worker() || p.is_failed_move(s.now)) {
+    for pod in s.kubernetes.pods.values().filter(|p| p.missed_its_worker() || s.is_failed_move(p)) {
         if let Some(worker) = &pod.placement.requested_worker {
             history.record_failed_move(worker, pod.created);
         }

@@ -37,7 +37,7 @@ pub(crate) fn misplaced_member(v: &ClusterView<'_>) -> Option<MisplacedMember> {
 /// abandoned if the replacement does not start or lands on a worker that is no better. It also ends if the shard
 /// has since lost another member: the new Pod then replaces the lost member instead.
 fn relocation_in_progress(v: &ClusterView<'_>) -> Option<MisplacedMember> {
-    let can_start = |m: &&Member<'_>| !m.pod.is_unschedulable() && !m.pod.is_failed_move(v.snapshot.now);
+    let can_start = |m: &&Member<'_>| !m.pod.is_unschedulable() && !v.snapshot.is_failed_move(m.pod);
     v.all_members().filter(|m| m.is_staying()).filter(can_start).find_map(|m| {
         let uid = m.pod.placement.replaces.as_ref().filter(|_| has_surplus_member(v, m.pod.shard))?;
         let old = v.staying(m.pod.shard).find(|old| old.pod.uid == *uid)?;
