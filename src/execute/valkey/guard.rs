@@ -285,19 +285,18 @@ pub fn check_retire(facts: &NodeFacts) -> Result<(), String> {
     if facts.own.primary.is_some() { Ok(()) } else { Err("it has become a primary".to_owned()) }
 }
 
-/// Checks that a node may be marked as holding stale data. It must be a replica of `primary`. It must also be a
-/// former primary that a failover replaced (`was_demoted`), or hold keys while waiting for a full sync
-/// (`awaits_full_sync`).
+/// Checks that a node may be marked as holding stale data. It must be a replica of `primary`. It must also have data that
+/// its primary may lack (`has_diverged`), or hold keys while waiting for a full sync (`awaits_full_sync`).
 pub fn check_mark_stale(
     facts: &NodeFacts,
     primary: &NodeId,
-    was_demoted: bool,
+    has_diverged: bool,
     awaits_full_sync: bool,
 ) -> Result<(), String> {
     if !facts.is_replica_of(primary) {
         return Err(format!("it no longer replicates from {primary}"));
     }
-    if was_demoted || (awaits_full_sync && facts.keys > 0) {
+    if has_diverged || (awaits_full_sync && facts.keys > 0) {
         Ok(())
     } else {
         Err("it does not need a second full sync".to_owned())

@@ -178,8 +178,8 @@ impl ValkeyExecutor {
             NodeStep::GuardFork { on, limits, sync } => {
                 self.guard_fork(on, GuardRequest { limits: *limits, sync: sync.clone() }).await
             }
-            NodeStep::MarkStale { on, primary, deposed: was_demoted } => {
-                self.mark_stale(on, primary, *was_demoted).await
+            NodeStep::MarkStale { on, primary, has_diverged } => {
+                self.mark_stale(on, primary, *has_diverged).await
             }
             NodeStep::AcceptStale { on } => self.accept_stale(on).await,
             NodeStep::CompareCopies { on, replicas, required } => {

@@ -99,7 +99,7 @@ impl ValkeyExecutor {
         &self,
         target: &Target,
         primary: &Target,
-        was_demoted: bool,
+        has_diverged: bool,
     ) -> NodeResult {
         // Read the replica before the primary. If the replica has keys and the primary then lists it as
         // waiting for a full sync, those keys must come from an earlier sync.
@@ -108,7 +108,7 @@ impl ValkeyExecutor {
         let info = commands::info(source.as_ref(), &["persistence", "replication"]).await;
         let awaits_full_sync =
             info.map_err(|e| unreachable_error(primary, &e))?.full_syncs().is_due_for(target.ip);
-        guard::check_mark_stale(&facts, &primary.node, was_demoted, awaits_full_sync)
+        guard::check_mark_stale(&facts, &primary.node, has_diverged, awaits_full_sync)
             .map_err(|why| stale_error(target, &why))?;
         commands::config_set(replica.as_ref(), &stale_settings(STALE_USER, "yes"))
             .await

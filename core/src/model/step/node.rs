@@ -227,9 +227,9 @@ pub enum NodeStep {
         on: Target,
         /// The replica's primary, which disconnects the replica if it is waiting for a fork.
         primary: Target,
-        /// Whether the replica is a former primary that was replaced while unresponsive. Such a node is stale
-        /// regardless of its link state. Any other replica is only marked if it is still waiting for a fork.
-        deposed: bool,
+        /// Whether the replica may have data that its primary lacks, as after a forced failover or a rewind. Such a
+        /// node is stale regardless of its link state. Any other replica is only marked if it is still waiting for a fork.
+        has_diverged: bool,
     },
     /// Removes the stale mark from a copy that has become a primary, accepting the loss of its missing
     /// writes.

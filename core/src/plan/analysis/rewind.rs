@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::closed_shards::restore_user_enabled;
 use super::fences::is_synced_copy_of;
 use super::journal::{confirming_storage, is_changing_storage, journal_report, journal_settings};
-use super::liveness::may_have_last_copy;
+use super::liveness::{may_have_last_copy, may_replicate_unseen};
 use super::missing_writes::has_closed_acl;
 use super::users::{UserRules, users_state};
 use crate::model::in_sync::InSyncSet;
@@ -52,7 +52,9 @@ pub(crate) fn obstacle(v: &ClusterView<'_>, to: Moment) -> Option<&'static str> 
         return Some("a shard is being repaired");
     }
     // An unresponsive node cannot be closed, and would keep serving the discarded data.
-    if v.all_members().any(|member| may_have_last_copy(v, member)) {
+    let may_serve =
+        |m: &Member<'_>| may_have_last_copy(v, m) || (m.pod.gate.is_some() && may_replicate_unseen(v, m));
+    if v.all_members().any(may_serve) {
         return Some("a node is not responding");
     }
     if !users_state(v).refused.is_empty() {

@@ -85,7 +85,7 @@ fn stop_syncs_step(v: &ClusterView<'_>, stuck: &Member<'_>, primary: &Member<'_>
     if !is_waiting || !v.staying(stuck.pod.shard).any(is_replacement) {
         return None;
     }
-    let step = NodeStep::MarkStale { on: stuck.target()?, primary: primary.target()?, deposed: false };
+    let step = NodeStep::MarkStale { on: stuck.target()?, primary: primary.target()?, has_diverged: false };
     Some(Proposal::new(step, Reason::Lagging, "its full syncs would delay those of its replacement"))
 }
 

@@ -8,10 +8,12 @@
 //! from elections. It no longer counts as a copy, so the rule for missing members creates a replacement. The
 //! stale replica is kept as a last resort until the replacement is in sync.
 
+use crate::model::follower::Standing;
 use crate::model::step::DeletionPrecondition;
 use crate::model::{ApiStep, NodeReport, NodeStep, Plan, Proposal, Reason, Stage};
 use crate::plan::analysis::forks;
 use crate::plan::analysis::layout_check::target_shard_count;
+use crate::plan::analysis::rewind::is_detached_replica;
 use crate::view::member::may_skip_writes;
 use crate::view::{ClusterView, Member};
 
@@ -37,6 +39,7 @@ pub(crate) fn replace_stale_copies(v: &ClusterView<'_>) -> Plan {
 fn mark_stale_step(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> Option<Proposal> {
     let (primary_id, _) = m.link()?;
     let primary = v.by_id(primary_id)?;
+    let misses_rewind = m.standing() == Standing::Stuck && holds_up_rewind(v, m);
     let explanation = if forks::blocks_next_sync(m, primary.node()?, &v.snapshot.desired) {
         if node.modules.support_async_load() {
             "it needs a full sync but has too little memory for one alongside its existing keys"
@@ -45,12 +48,15 @@ fn mark_stale_step(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> Op
         }
     } else if may_skip_writes(node, primary.node()?) && !node.is_marked_stale() {
         "it is missing one of its primary's modules and may have skipped writes"
+    } else if misses_rewind {
+        "it cannot receive the rewound data"
     } else if m.is_stale() && !node.is_marked_stale() {
         "it was replaced as the primary while running and may have writes that the new primary is missing"
     } else {
         return None;
     };
-    let step = NodeStep::MarkStale { on: m.target()?, primary: primary.target()?, deposed: m.is_stale() };
+    let has_diverged = m.is_stale() || misses_rewind;
+    let step = NodeStep::MarkStale { on: m.target()?, primary: primary.target()?, has_diverged };
     Some(Proposal::new(step, Reason::Repair, explanation))
 }
 
@@ -65,8 +71,8 @@ fn accept_stale_step(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> 
     Some(Proposal::new(step, Reason::Repair, "no better copy was left"))
 }
 
-/// Deletes a stale member when its shard is fully replicated without it, or when its replacement needs
-/// the capacity.
+/// Deletes a stale member when its shard is fully replicated without it, when its replacement needs the capacity, or
+/// when a rewind discards its keys.
 fn remove_stale_member(v: &ClusterView<'_>, m: &Member<'_>, plan: &mut Plan) {
     let shard = m.pod.shard;
     let desired_replicas = if shard.0 < target_shard_count(v) { v.snapshot.desired.replicas } else { 0 };
@@ -83,6 +89,9 @@ fn remove_stale_member(v: &ClusterView<'_>, m: &Member<'_>, plan: &mut Plan) {
             DeletionPrecondition::Retired { others: 0 },
             "it is stale, and no worker has capacity for its replacement",
         ),
+        Some(_) if holds_up_rewind(v, m) => {
+            (DeletionPrecondition::Retired { others: 0 }, "it is stale, and the rewind discards its keys")
+        }
         _ => {
             let message = format!("{} is stale but is kept until another copy is in sync", m.pod.name);
             return plan.wait(Some(shard), Stage::Syncing, message);
@@ -93,6 +102,11 @@ fn remove_stale_member(v: &ClusterView<'_>, m: &Member<'_>, plan: &mut Plan) {
         Reason::Repair,
         note,
     ));
+}
+
+/// Whether the cluster stays closed until this replica has the rewound data, or is gone.
+fn holds_up_rewind(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+    v.snapshot.is_loading_rewind() && is_detached_replica(v, m)
 }
 
 /// Whether a new member of the shard has been unschedulable for a while, and deleting this member would free

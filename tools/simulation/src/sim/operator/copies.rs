@@ -18,18 +18,18 @@ use crate::sim::world::World;
 
 impl World {
     /// Marks a replica as stale, which bars it from elections. If it is waiting for a full sync from `primary`,
-    /// also disconnects it. `deposed` means that it is a former primary that was replaced while still running.
+    /// also disconnects it. `has_diverged` means that it may have data that `primary` lacks.
     pub(crate) fn mark_stale(
         &mut self,
         target: &Target,
         primary: &Target,
-        deposed: bool,
+        has_diverged: bool,
     ) -> Result<(), SkipReason> {
         let facts = self.verified_facts(target)?;
         self.verified_facts(primary)?;
         let awaits_full_sync =
             self.valkey.full_syncs(&self.valkey.nodes[&primary.node]).is_due_for(target.ip);
-        guard::check_mark_stale(&facts, &primary.node, deposed, awaits_full_sync)?;
+        guard::check_mark_stale(&facts, &primary.node, has_diverged, awaits_full_sync)?;
         self.set_staleness_settings(&target.node, STALE_USER, "yes")?;
         if awaits_full_sync {
             self.valkey.disconnect(&primary.node, &target.node, self.now);

@@ -236,8 +236,8 @@ impl World {
                     StepError::Failed(self.resource.suggestions.record_error(&why, why.remedy()))
                 })?;
             }
-            NodeStep::MarkStale { on, primary, deposed } => {
-                self.mark_stale(on, primary, *deposed).map_err(stale)?;
+            NodeStep::MarkStale { on, primary, has_diverged } => {
+                self.mark_stale(on, primary, *has_diverged).map_err(stale)?;
             }
             NodeStep::AcceptStale { on } => self.accept_stale(on).map_err(stale)?,
             NodeStep::CompareCopies { on, replicas, required } => {
