@@ -14,8 +14,10 @@ pub struct LagHistory {
     pub shards: BTreeMap<Shard, ShardLag>,
     /// The journal Pod that [`ShardLag::journal`] describes, and its worker.
     pub journal_pod: Option<(PodUid, WorkerName)>,
-    /// How often a journal Pod has got stuck.
+    /// How many journal Pods have got stuck.
     pub stuck_journals: Incidents,
+    /// The last of them.
+    pub last_stuck_journal: Option<PodUid>,
 }
 
 /// The lag in one shard.

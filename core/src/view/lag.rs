@@ -9,7 +9,7 @@ use crate::model::incidents::{Incidents, Probation};
 use crate::model::lag::{LagHistory, LostInFailover, ShardLag};
 use crate::model::offset_log::{OffsetLog, OffsetSample};
 use crate::model::transfer::journal::JournalReport;
-use crate::model::{NodeReport, Peer, PodUid, Shard, Snapshot};
+use crate::model::{NodeId, NodeReport, Peer, PodUid, Shard, Snapshot};
 
 /// How long a replica may fail to gain on its primary, in milliseconds. Moving it costs a full sync.
 const REPLICA_TRIAL_MS: i64 = 30_000;
@@ -34,8 +34,12 @@ pub(super) fn measure_lag(
 ) -> LagHistory {
     let active = s.kubernetes.transfers.active_journal();
     let journal_pod = active.and_then(|(_, pod)| Some((pod.uid.clone(), pod.worker.clone()?)));
-    let mut after =
-        LagHistory { shards: BTreeMap::new(), journal_pod, stuck_journals: before.stuck_journals };
+    let mut after = LagHistory {
+        shards: BTreeMap::new(),
+        journal_pod,
+        stuck_journals: before.stuck_journals,
+        last_stuck_journal: before.last_stuck_journal.clone(),
+    };
     for (shard, members) in shards {
         let mut earlier = before.shards.get(shard).cloned();
         if let Some(lag) = &mut earlier {
@@ -46,15 +50,28 @@ pub(super) fn measure_lag(
         }
         let lag = match primary_of(members) {
             Some((primary, node)) => Some(measure_shard(earlier, s, members, &primary, node)),
-            None => earlier.map(|lag| ShardLag { silent_since: lag.silent_since.or(Some(s.now)), ..lag }),
+            None => earlier.map(|lag| without_primary(lag, s, members)),
         };
         after.shards.extend(lag.map(|lag| (*shard, lag)));
     }
-    let is_stuck = |lag: &LagHistory| lag.shards_with_journal(Standing::Stuck).next().is_some();
-    if is_stuck(&after) && !is_stuck(before) {
+    // Each Pod counts once, because the backoff is for moves that have not helped.
+    let uid = after.journal_pod.as_ref().map(|(uid, _)| uid.clone());
+    if after.shards_with_journal(Standing::Stuck).next().is_some() && uid != after.last_stuck_journal {
         after.stuck_journals.record(s.now, JOURNAL_MOVE_BACKOFF);
+        after.last_stuck_journal = uid;
     }
     after
+}
+
+/// Returns the record of a shard in which no slot owner responds. The verdicts stand, except on replicas that follow a
+/// responsive member, which is then waiting for slots.
+fn without_primary(mut lag: ShardLag, s: &Snapshot, members: &[Member<'_>]) -> ShardLag {
+    lag.silent_since.get_or_insert(s.now);
+    let responds = |id: &NodeId| members.iter().filter_map(Member::node).any(|node| node.id == *id);
+    for member in members.iter().filter(|m| m.link().is_some_and(|(of, _)| responds(of))) {
+        lag.replicas.remove(&member.pod.uid);
+    }
+    lag
 }
 
 fn measure_shard(
@@ -151,7 +168,9 @@ impl ShardLag {
         let presumed = if member.is_in_service() { Standing::InSync } else { Standing::Joining };
         let before = earlier.unwrap_or_else(|| Follower::new(presumed, &reading));
         let after = before.after(&reading, REPLICA_TRIAL_MS);
-        if after.standing == Standing::Stuck && before.standing != Standing::Stuck {
+        // A relocation that leads to a bad path has its own backoff, and must not delay the way back.
+        let is_relocated = member.pod.placement.replaces.is_some();
+        if after.standing == Standing::Stuck && before.standing != Standing::Stuck && !is_relocated {
             self.stuck_replicas.record(s.now, MOVE_BACKOFF);
         }
         self.replicas.insert(member.pod.uid.clone(), after);

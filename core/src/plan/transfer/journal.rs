@@ -29,15 +29,32 @@ pub(crate) fn ensure_journal(v: &ClusterView<'_>) -> Plan {
     let (s, mut plan) = (v.snapshot, Plan::default());
     for kind in JournalTurn::ALL.map(TransferKind::Journal) {
         let Some(pod) = s.kubernetes.transfers.of(kind) else { continue };
-        if may_confirm_with_old_keys(v, pod) {
+        if let Some(note) = why_stop_at_once(v, pod) {
             let step = ApiStep::StopTransfer { kind, uid: pod.uid.clone(), at_once: true };
-            plan.steps.push(Proposal::new(step, Reason::Transfer, "its encryption keys have changed"));
+            plan.steps.push(Proposal::new(step, Reason::Transfer, note));
         } else {
             plan.steps.extend(stop_step(v, kind, s.recorded.journal.run.as_ref(), why_obsolete(v, pod)));
         }
     }
     plan.steps.extend(start_journal(v));
     plan
+}
+
+/// Returns why the Pod must go without a grace period, if it must.
+fn why_stop_at_once(v: &ClusterView<'_>, pod: &TransferPod) -> Option<&'static str> {
+    if may_confirm_with_old_keys(v, pod) {
+        Some("its encryption keys have changed")
+    } else if delays_next_pod(v, pod) {
+        Some("its successor is stuck, and the next Pod needs its name")
+    } else {
+        None
+    }
+}
+
+/// Whether the Pod is still terminating, as after a change of storage, while its successor has to move.
+fn delays_next_pod(v: &ClusterView<'_>, pod: &TransferPod) -> bool {
+    let successor = v.snapshot.kubernetes.transfers.active_journal();
+    pod.terminating && successor.is_some() && should_move(v)
 }
 
 /// Whether the Pod may still confirm writes that it encrypts with outdated keys, and so must be deleted without a grace
