@@ -203,7 +203,9 @@ fn was_synced_copy_of(v: &ClusterView<'_>, replica: &NodeId, primary: &NodeId) -
 fn will_lost_majority_trip<'a>(v: &ClusterView<'a>, domains: &FailureDomains<'_, 'a>) -> bool {
     for primary in domains.missing() {
         let has_successor = primary.replicas.iter().any(|replica| may_replace_primary(v, replica, primary));
-        if has_successor && !has_effective_fence(v, domains, primary) {
+        // Until a replica has been seen in sync with a new primary, its fence may be the one that it had as a replica.
+        let has_own_fence = primary.replicas.iter().any(|replica| was_seen_in_sync(v, replica, primary));
+        if has_successor && !(has_own_fence && has_effective_fence(v, domains, primary)) {
             return false;
         }
     }
@@ -226,9 +228,12 @@ fn may_replace_primary(
     replica: &Member<'_>,
     primary: &UnresponsiveNode<'_, '_>,
 ) -> bool {
-    let was_in_sync =
-        replica.node().is_some_and(|node| v.snapshot.history.synced_with(&node.id, primary.id).is_some());
-    (replica.is_in_service() || was_in_sync) && !replica.is_stale()
+    let has_keys = replica.node().is_some_and(|node| node.keys > 0);
+    (replica.is_in_service() || has_keys || was_seen_in_sync(v, replica, primary)) && !replica.is_stale()
+}
+
+fn was_seen_in_sync(v: &ClusterView<'_>, replica: &Member<'_>, primary: &UnresponsiveNode<'_, '_>) -> bool {
+    replica.node().is_some_and(|node| v.snapshot.history.synced_with(&node.id, primary.id).is_some())
 }
 
 /// Whether a lost member's fence was being renewed when the member last responded, and cannot have been reset since.
