@@ -421,6 +421,15 @@ impl World {
         if electable.iter().any(|n| !doomed.contains(&n.id)) {
             doomed.extend(marked.into_iter().map(|n| n.id.clone()));
         }
+        // The operator must not promote a replica that has yet to join the in-sync set, even if it has more data.
+        let sets = self.in_sync_sets();
+        if let Some(set) = sets.values().find(|set| set.primary == *id) {
+            let (recorded, joining): (Vec<&Node>, Vec<&Node>) =
+                electable.into_iter().partition(|n| set.members.contains_key(&n.id));
+            if recorded.iter().any(|n| !doomed.contains(&n.id)) {
+                doomed.extend(joining.into_iter().map(|n| n.id.clone()));
+            }
+        }
         doomed.insert(id.clone());
         self.clients.accept_losses(&self.valkey, &doomed);
         self.clients.accept_losses_of_last_source(&self.valkey, id, &doomed);

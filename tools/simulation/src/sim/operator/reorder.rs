@@ -36,6 +36,10 @@ pub(crate) fn with_reversed_uids(s: &Snapshot) -> Snapshot {
     }
     *out.history.unreachable_since =
         s.history.unreachable_since.iter().map(|(uid, since)| (remap(uid), *since)).collect();
+    *out.history.cluster_down_since =
+        s.history.cluster_down_since.iter().map(|(uid, since)| (remap(uid), *since)).collect();
+    *out.history.loading = s.history.loading.iter().map(|(uid, since)| (remap(uid), *since)).collect();
+    out.history.out_of_memory = s.history.out_of_memory.iter().map(remap).collect();
     out.history.outlived_contact = s.history.outlived_contact.iter().map(remap).collect();
     out.monitors.unacknowledged = s.monitors.unacknowledged.iter().map(remap).collect();
     out.monitors.last_contacts =

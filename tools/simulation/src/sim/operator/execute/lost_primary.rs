@@ -37,6 +37,7 @@ impl World {
             self.record_firewall_failover(dead, &on.node);
         } else if is_rejected && by == FailoverBasis::ConnectionRefused {
             self.record_unfenced(dead);
+            self.checks.guarantees.unrecorded_successors.insert(on.node.clone());
         }
         let may_be_alive =
             needs_votes || is_rejected || is_given_up || matches!(by, FailoverBasis::WithoutMajority(_));
@@ -67,8 +68,12 @@ impl World {
         result
     }
 
+    /// Whether the primary reaches at most half of the voters. Its own list of them may predate a failover.
     fn is_separated_from_majority(&self, primary: &Node) -> bool {
-        !self.valkey.bad_links.separated.is_empty() && !self.valkey.reaches_majority(&primary.id)
+        let owners = self.valkey.nodes.values().filter(|node| node.cluster == 0 && node.owns_slots());
+        let reached = owners.filter(|owner| self.valkey.responds_to(owner, Some(&primary.worker)));
+        !self.valkey.bad_links.separated.is_empty()
+            && (!self.valkey.reaches_majority(&primary.id) || reached.count() <= primary.voters() / 2)
     }
 
     /// Makes `targets` forget the dead primary `id` although it still owns slots, and accepts the loss of its

@@ -32,7 +32,7 @@ const MAX_STAGES: usize = 60;
 
 /// Pairs that are in every sample. Each passes only because of one specific rule in the operator, so a random sample
 /// would rarely catch a regression in that rule.
-const ALWAYS_SAMPLED: [&str; 18] = [
+const ALWAYS_SAMPLED: [&str; 33] = [
     "1x0/safe/scale-out@13/kill-last/0.1/no-api",
     "1x0/safe/restart-primary/25.0/no-storage",
     "3x1-zones/safe/update@10/power-primary!/25.0/none",
@@ -51,6 +51,21 @@ const ALWAYS_SAMPLED: [&str; 18] = [
     "3x1/safe/reject-leader/25.0/kill-primary",
     "3x1/safe/reject-replica/1.5/kill-primary",
     "3x1-full/fast/cut-replica/25.0/reject-primary",
+    "3x1/fast/scale-out@14/slow-primary/25.0/kill-primary",
+    "2x1/safe/apart-leader!/0.1/flap-primary",
+    "1x1/fast/apart-leader/0.1/flap-primary",
+    "1x1-full/safe/apart-replica!/25.0/flap-replica!",
+    "3x1-zones/fast/drain@21/no-storage/0.1/flap-replica!",
+    "1x1-zones/unfenced/scale-out@34/apart-leader!/0.1/restart-primary",
+    "1x2/safe/rewind@50/apart-replica!/25.0/key",
+    "3x1-full/cache/reject-leader/1.5/cut-primary",
+    "1x2/fast/flap-primary!/1.5/flap-replica!",
+    "3x1/fast/update@48/slow-replica!/25.0/no-storage!",
+    "3x1-zones/safe/scale-out@15/slow-replica!/0.2/reject-leader",
+    "3x1/safe/drain@33/reject-leader/1.5/none",
+    "1x1/safe/rewind@35/apart-replica!/1.5/stall-replica",
+    "2x1/fast/rewind@6/slow-replica!/0.2/flap-primary",
+    "3x1-zones/cache/drain@45/cut-primary!/1.5/none",
 ];
 
 /// Returns an endless sample of pairs, starting with those that are in every sample.
