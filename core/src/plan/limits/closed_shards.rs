@@ -111,6 +111,12 @@ impl ClosedShards<'_, '_> {
         {
             return false;
         }
+        // A new primary may lack confirmed writes, which its set only shows once it names that primary. Slots that
+        // left before then would miss the refill.
+        let is_source_unchecked = sets.get(&source.shard).is_some_and(|set| set.primary != source.node);
+        if is_source_unchecked && source.shard != target.shard {
+            return false;
+        }
         let is_source_closed = self.recorded.contains(&source.shard);
         let is_target_closed = self.recorded.contains(&target.shard);
         if is_source_closed != is_target_closed {

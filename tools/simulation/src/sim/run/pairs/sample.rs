@@ -32,7 +32,7 @@ const MAX_STAGES: usize = 60;
 
 /// Pairs that are in every sample. Each passes only because of one specific rule in the operator, so a random sample
 /// would rarely catch a regression in that rule.
-const ALWAYS_SAMPLED: [&str; 33] = [
+const ALWAYS_SAMPLED: [&str; 34] = [
     "1x0/safe/scale-out@13/kill-last/0.1/no-api",
     "1x0/safe/restart-primary/25.0/no-storage",
     "3x1-zones/safe/update@10/power-primary!/25.0/none",
@@ -66,6 +66,7 @@ const ALWAYS_SAMPLED: [&str; 33] = [
     "1x1/safe/rewind@35/apart-replica!/1.5/stall-replica",
     "2x1/fast/rewind@6/slow-replica!/0.2/flap-primary",
     "3x1-zones/cache/drain@45/cut-primary!/1.5/none",
+    "3x1/fast/scale-out@2/apart-replica/25.0/none",
 ];
 
 /// Returns an endless sample of pairs, starting with those that are in every sample.
