@@ -67,11 +67,11 @@ pub(super) struct WaitaofStats {
 
 impl ObservedPrimary {
     /// Builds the state of the node at `addresses`; `None` if it is a replica. `myself` is its own line in `CLUSTER
-    /// NODES`, which lists `listed` replicas for it. `storage` is the fingerprint of this Pod's storage location.
+    /// NODES`. `storage` is the fingerprint of this Pod's storage location.
     pub(super) fn parse(
         addresses: Addresses,
         (info, settings): (&Info, &BTreeMap<String, String>),
-        (myself, listed): (&NodeLine, usize),
+        myself: &NodeLine,
         storage: &Fingerprint,
     ) -> Result<Option<Self>> {
         let Replication::Primary { replicas, .. } = info.replication()? else { return Ok(None) };
@@ -85,7 +85,6 @@ impl ObservedPrimary {
                     lag_s: line.lag.max(0).unsigned_abs(),
                 })
                 .collect(),
-            listed,
             confirm_policy: ConfirmationPolicy::in_settings(settings),
             condition: WriteCondition::in_settings(settings).ok_or_else(incomplete_reply)?,
         };

@@ -63,7 +63,7 @@ pub(super) struct Poller {
     /// The reply to `ROLE` with the last state, if that was permitted.
     role: Option<Role>,
     /// `None` until the node's list is read, and once it may be outdated.
-    layout: Option<Layout>,
+    own_line: Option<NodeLine>,
     /// The last values of the fields of `INFO` that change along with the layout.
     signs: Vec<Option<String>>,
     /// The last state; `None` for a replica.
@@ -81,19 +81,13 @@ enum Role {
     Replica,
 }
 
-/// What a node's list says about that node.
-struct Layout {
-    myself: NodeLine,
-    replicas: usize,
-}
-
 impl Poller {
     pub(super) fn new(connection: Connection) -> Self {
         let now = Instant::now();
         Self {
             connection,
             role: None,
-            layout: None,
+            own_line: None,
             signs: Vec::new(),
             observed: None,
             polled_at: now,
@@ -106,7 +100,7 @@ impl Poller {
     /// slots lack a primary.
     pub(super) fn routine_query(&self, is_searching: bool) -> Option<Query> {
         match &self.observed {
-            _ if self.layout.is_none() => Some(Query::Nodes),
+            _ if self.own_line.is_none() => Some(Query::Nodes),
             // A primary without slots is usually about to get some, or to become a replica.
             Some(observed) if observed.primary.slots.is_empty() => Some(Query::State),
             Some(_) if self.state_at.elapsed() >= MAX_STATE_AGE => Some(Query::State),
@@ -119,7 +113,7 @@ impl Poller {
 
     /// Returns the cheapest query that reads the state afresh.
     pub(super) fn state_query(&self) -> Query {
-        if self.layout.is_some() { Query::State } else { Query::Nodes }
+        if self.own_line.is_some() { Query::State } else { Query::Nodes }
     }
 
     /// Sends the commands in one packet, so that the offset and the slots are read at the same instant.
@@ -171,18 +165,17 @@ impl Poller {
         let settings: BTreeMap<_, _> = items.as_chunks::<2>().0.iter().cloned().map(<(_, _)>::from).collect();
         let earlier_signs = std::mem::replace(&mut self.signs, signs_in(&info));
         let is_unchanged = earlier_signs == self.signs;
-        let (layout, lines) = match self.layout.take() {
+        let (own_line, lines) = match self.own_line.take() {
             _ if query == Query::Nodes => self.read_nodes()?,
-            Some(layout) if is_unchanged => (layout, Vec::new()),
+            Some(own_line) if is_unchanged => (own_line, Vec::new()),
             _ => return Ok(Answer::Ask(Query::Nodes)),
         };
-        let own_line = (&layout.myself, layout.replicas);
         let dialed = self.connection.address().to_owned();
-        let announced = node_address(&layout.myself, &self.connection).filter(|address| *address != dialed);
+        let announced = node_address(&own_line, &self.connection).filter(|address| *address != dialed);
         self.observed =
-            ObservedPrimary::parse(Addresses { dialed, announced }, (&info, &settings), own_line, storage)?;
+            ObservedPrimary::parse(Addresses { dialed, announced }, (&info, &settings), &own_line, storage)?;
         (self.role, self.state_at) = (role, self.polled_at);
-        self.layout = Some(layout).filter(|layout| is_unchanged && !may_move_slots(&layout.myself, &info));
+        self.own_line = Some(own_line).filter(|own_line| is_unchanged && !may_move_slots(own_line, &info));
         let with_address = |line| {
             let address = node_address(&line, &self.connection);
             (line, address)
@@ -191,19 +184,18 @@ impl Poller {
     }
 
     /// Reads the reply to `CLUSTER NODES`, and also returns the nodes that have finished their handshake.
-    fn read_nodes(&mut self) -> Result<(Layout, Vec<NodeLine>)> {
+    fn read_nodes(&mut self) -> Result<(NodeLine, Vec<NodeLine>)> {
         let mut lines = parse_cluster_nodes(&self.connection.expect_reply()?.text())?;
         lines.retain(|line| !line.has_flag(Flag::Handshake));
         let myself =
             lines.iter().find(|line| line.has_flag(Flag::Myself)).ok_or_else(incomplete_reply)?.clone();
-        let replicas = lines.iter().filter(|line| line.primary.as_ref() == Some(&myself.id)).count();
         self.nodes_at = self.polled_at;
-        Ok((Layout { myself, replicas }, lines))
+        Ok((myself, lines))
     }
 
     /// Forgets the node's own line if a peer's list, given by node ID, has other slots for it and is not older.
     pub(super) fn compare_with(&mut self, lines: &BTreeMap<&NodeId, &NodeLine>) {
-        self.layout.take_if(|Layout { myself, .. }| {
+        self.own_line.take_if(|myself| {
             lines.get(&myself.id).is_some_and(|line| line.slots != myself.slots && line.epoch >= myself.epoch)
         });
     }

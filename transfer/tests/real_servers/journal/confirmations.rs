@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use testkit::valkey::Server;
 use valkey_cluster_core::model::Slots;
+use valkey_cluster_core::model::transfer::journal::{CONFIRMATION_POLICY, ConfirmationPolicy};
 use valkey_cluster_core::model::transfer::{BackupChoice, Task};
 use valkey_cluster_transfer::archive::Archive;
 use valkey_cluster_transfer::{Connection, Error, Value};
@@ -30,6 +31,17 @@ pub(super) fn durable_increment(node: &mut Connection, key: &str, limit_ms: &str
 /// Writes to the first shard's primary, and returns whether the journal confirms it within `limit_ms`.
 pub(super) fn is_confirmed(primary: &Server, limit_ms: &str) -> bool {
     durable_increment(&mut connect(primary.addr()), "{b}count", limit_ms).is_some()
+}
+
+/// Sets the conditions under which the journal may confirm the node's writes, as the operator would.
+pub(super) fn set_policy(node: &Server, policy: &ConfirmationPolicy) {
+    connect(node.addr()).call(&["CONFIG", "SET", CONFIRMATION_POLICY, &policy.to_setting()]).unwrap();
+}
+
+/// Lets the journal confirm the first shard's writes only once its replica has them.
+pub(super) fn require_replica(cluster: &Cluster) {
+    let in_sync = [cluster.replicas[0].addr().ip()].into();
+    set_policy(&cluster.primaries[0], &ConfirmationPolicy { in_sync, ..ConfirmationPolicy::default() });
 }
 
 #[test]
@@ -66,6 +78,9 @@ fn failover_discards_unreplicated_unconfirmed_write() {
         when_ready([(1, 1), (1, 0)].map(|shape| Cluster::start(&valkey("8.1"), shape, "")));
     let folder = BackupFolder::new();
     let pod = JournalPod::with_base_backup(&source, Archive { memory_limit: 1 << 30, ..folder.plain() });
+    call(&source.primaries[0], &format!("CONFIG SET {CONFIRMATION_POLICY} "));
+    assert!(!is_confirmed(&source.primaries[0], "300"), "confirmation should require a policy");
+    require_replica(&source);
     assert!(is_confirmed(&source.primaries[0], "30000"));
     source.replicas[0].signal("STOP");
     // Overflow the socket buffers, so that the replica never receives the whole write.
@@ -79,7 +94,7 @@ fn failover_discards_unreplicated_unconfirmed_write() {
     wait_until("a write to the new primary is confirmed", || {
         durable_increment(&mut connect(source.primaries[0].addr()), "{b}after", "300").is_some()
     });
-    assert_eq!(source.client().run("GET {b}count").text(), "1");
+    assert_eq!(source.client().run("GET {b}count").text(), "2");
     assert_eq!(pod.report().wants_backup, None);
     restore(&target.task(), &folder.plain()).unwrap();
     assert_equal(&target, &contents(&source));

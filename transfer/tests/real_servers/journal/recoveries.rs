@@ -3,11 +3,10 @@
 
 use std::time::Duration;
 
-use testkit::valkey::Server;
-use valkey_cluster_core::model::transfer::journal::{CONFIRMATION_POLICY, ConfirmationPolicy};
+use valkey_cluster_core::model::transfer::journal::ConfirmationPolicy;
 use valkey_cluster_core::model::transfer::{BackupChoice, Consistency, Retention};
 
-use super::confirmations::is_confirmed;
+use super::confirmations::{is_confirmed, require_replica, set_policy};
 use crate::support::journal::{JournalPod, now, restore_at, with_journal};
 use crate::support::{
     BackupFolder, Cluster, assert_refused, back_up_retaining, call, connect, count, restore_backup, valkey,
@@ -16,11 +15,6 @@ use crate::support::{
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Sets the conditions under which the journal may confirm the node's writes, as the operator would.
-fn set_policy(node: &Server, policy: &ConfirmationPolicy) {
-    connect(node.addr()).call(&["CONFIG", "SET", CONFIRMATION_POLICY, &policy.to_setting()]).unwrap();
-}
-
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn stale_primary_never_hides_confirmed_writes() {
@@ -28,13 +22,7 @@ fn stale_primary_never_hides_confirmed_writes() {
         when_ready([(1, 1), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
     let folder = BackupFolder::new();
     let pod = JournalPod::with_base_backup(&source, folder.plain());
-    set_policy(
-        &source.primaries[0],
-        &ConfirmationPolicy {
-            in_sync: [source.replicas[0].addr().ip()].into(),
-            ..ConfirmationPolicy::default()
-        },
-    );
+    require_replica(&source);
     assert!(is_confirmed(&source.primaries[0], "30000"));
     call(&source.replicas[0], "CONFIG SET primaryuser nobody primaryauth wrong");
     call(&source.replicas[0], "CLIENT KILL TYPE primary");

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::process::Command;
 
 use testkit::valkey::{Config, PORT, Server, Subnet, binaries_by_version, start_formation};
+use valkey_cluster_core::model::transfer::journal::{CONFIRMATION_POLICY, ConfirmationPolicy};
 use valkey_cluster_core::model::transfer::{self, Origin, Provenance, RestoreGuards, Task, Trigger, Work};
 use valkey_cluster_core::model::{ClusterKey, Slots};
 use valkey_cluster_core::protocol::parse_cluster_nodes;
@@ -102,6 +103,11 @@ impl Cluster {
         is_standalone: bool,
     ) -> Self {
         let mut config = Config::default().with_lines(SETTINGS).with_lines(lines);
+        if program.ends_with("valkey-server") {
+            // The journal confirms nothing without a policy. This one waits for no replica.
+            let policy = ConfirmationPolicy::default().to_setting();
+            config = config.with_lines(&format!("{CONFIRMATION_POLICY} '{policy}'"));
+        }
         let has_modules = lines.contains("loadmodule");
         if has_modules {
             // The test module does not support loading a snapshot while the old dataset is still in

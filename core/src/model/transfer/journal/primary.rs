@@ -69,8 +69,6 @@ impl Primary {
 pub struct Replicas {
     /// The replicas that are receiving writes.
     pub online: Vec<Replica>,
-    /// The number of replicas in the primary's `CLUSTER NODES`, including failed replicas.
-    pub listed: usize,
     /// The operator's confirmation policy, which names the replicas that may be promoted.
     pub confirm_policy: Option<ConfirmationPolicy>,
     /// How many replicas the primary needs to accept writes, and their maximum lag, as set by `spec.config` or its
@@ -112,16 +110,14 @@ impl Replicas {
 
     /// Returns the highest offset that a journal Pod writing to `storage` may report to clients as durable: the
     /// lowest offset among the promotable replicas, or 0 if one is offline or the policy names another storage.
-    /// Until the operator has set a policy, every listed replica counts as promotable.
+    ///
+    /// A primary without a policy confirms nothing. Valkey may have elected it before it joined the in-sync set, and
+    /// the recorded primary can still win the slots back.
     pub fn confirmable(&self, storage: &Fingerprint) -> u64 {
-        let are_all_online = match &self.confirm_policy {
-            Some(policy) if policy.storage != *storage => return 0,
-            Some(policy) => {
-                policy.in_sync.iter().all(|ip| self.online.iter().any(|replica| replica.ip == *ip))
-            }
-            None => self.online.len() >= self.listed,
-        };
-        if !are_all_online {
+        let is_online = |ip: &IpAddr| self.online.iter().any(|replica| replica.ip == *ip);
+        let is_met =
+            |policy: &ConfirmationPolicy| policy.storage == *storage && policy.in_sync.iter().all(is_online);
+        if !self.confirm_policy.as_ref().is_some_and(is_met) {
             return 0;
         }
         self.promotable().map(|replica| replica.offset).min().unwrap_or(u64::MAX)
@@ -151,7 +147,6 @@ mod tests {
                 .zip(online)
                 .map(|(n, &(offset, lag_s))| Replica { ip: ip(n), offset, lag_s })
                 .collect(),
-            listed: 2,
             confirm_policy: Some(ConfirmationPolicy {
                 in_sync: in_sync.iter().copied().map(ip).collect(),
                 ..ConfirmationPolicy::default()
@@ -170,10 +165,12 @@ mod tests {
             0,
             "a disconnected in-sync replica should block confirmation"
         );
-        assert_eq!(
-            Replicas { confirm_policy: None, ..replicas(&[(100, 0)], &[], 0) }.confirmable(storage),
-            0
-        );
+    }
+
+    #[test]
+    fn primary_without_policy_confirms_nothing() {
+        let elected = Replicas { confirm_policy: None, ..replicas(&[(100, 0)], &[], 0) };
+        assert_eq!(elected.confirmable(&Fingerprint::default()), 0);
     }
 
     #[test]

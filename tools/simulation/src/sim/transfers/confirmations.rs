@@ -19,7 +19,6 @@ impl World {
             online: online
                 .map(|ack| Replica { ip: ack.ip, offset: ack.offset, lag_s: lag_s(ack.at) })
                 .collect(),
-            listed: primary.peers.values().filter(|e| e.replica_of.as_ref() == Some(&primary.id)).count(),
             confirm_policy: ConfirmationPolicy::in_settings(&primary.config),
             condition: WriteCondition::in_settings(&primary.config).expect("every node has these settings"),
         }
