@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
-use kube::api::{DeleteParams, Preconditions};
 use kube::{Api, ResourceExt};
 
+use super::own_pods::delete_own_pod;
 use crate::model::reach::COMPARISON_INTERVAL_MS;
 use crate::state::context::Ctx;
 
@@ -38,6 +38,5 @@ async fn delete_leader(ctx: &Ctx, name: &str) -> kube::Result<()> {
         pod = name,
         "deleting the leader's Pod, because it cannot reach primaries that this Pod reaches"
     );
-    let same_uid = Preconditions { uid: pod.uid(), resource_version: None };
-    api.delete(name, &DeleteParams::default().preconditions(same_uid)).await.map(drop)
+    delete_own_pod(&api, &pod).await
 }

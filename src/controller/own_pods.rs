@@ -53,7 +53,12 @@ async fn move_standby(ctx: &Ctx) -> kube::Result<bool> {
         return Ok(false);
     };
     tracing::info!(pod = standby.name_any(), "moving the standby off the leader's worker");
-    let same_uid = Preconditions { uid: standby.uid(), resource_version: None };
-    api.delete(&standby.name_any(), &DeleteParams::default().preconditions(same_uid)).await?;
+    delete_own_pod(&api, standby).await?;
     Ok(true)
+}
+
+/// Deletes one of the operator's Pods, but not a later Pod with the same name.
+pub(super) async fn delete_own_pod(api: &Api<Pod>, pod: &Pod) -> kube::Result<()> {
+    let same_uid = Preconditions { uid: pod.uid(), resource_version: None };
+    api.delete(&pod.name_any(), &DeleteParams::default().preconditions(same_uid)).await.map(drop)
 }

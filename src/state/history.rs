@@ -32,7 +32,7 @@ impl PassHistory {
         let generation = snapshot.desired.generation;
         let template_depth = self.observations.template_fallback.depth(generation);
         record_snapshot(&mut self.observations, snapshot);
-        self.reach = Reach::of(snapshot, &self.observations);
+        self.reach = Reach::of(snapshot);
         if (self.generation, self.template_depth) != (generation, template_depth) {
             (self.generation, self.template_depth) = (generation, template_depth);
             self.failures.clear();

@@ -60,10 +60,16 @@ impl LagHistory {
         self.shards.get(&shard)?.replicas.get(pod)
     }
 
-    /// Returns the shards in which the journal Pod has this standing or a worse one.
-    pub fn shards_with_journal(&self, standing: Standing) -> impl Iterator<Item = Shard> {
-        let matches = move |lag: &ShardLag| lag.journal.is_some_and(|journal| journal.standing >= standing);
-        self.shards.iter().filter(move |(_, lag)| matches(lag)).map(|(shard, _)| *shard)
+    /// Returns the shards in which the journal Pod is stuck.
+    pub fn shards_with_stuck_journal(&self) -> impl Iterator<Item = Shard> {
+        let is_stuck =
+            |lag: &ShardLag| lag.journal.is_some_and(|journal| journal.standing == Standing::Stuck);
+        self.shards.iter().filter(move |(_, lag)| is_stuck(lag)).map(|(shard, _)| *shard)
+    }
+
+    /// Whether the journal Pod is stuck in any shard.
+    pub fn is_journal_stuck(&self) -> bool {
+        self.shards_with_stuck_journal().next().is_some()
     }
 
     /// Whether a follower is behind. Only frequent readings can then tell whether it is catching up.

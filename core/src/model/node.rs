@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 use crate::model::acl::{AclList, Digest, JOURNAL_USER, is_on};
 use crate::model::full_sync::FullSyncs;
-use crate::model::ids::{NodeId, PodName, PodUid, Version};
+use crate::model::ids::{Moment, NodeId, PodName, PodUid, Version};
 use crate::model::lost_writes::WriteHistory;
 use crate::model::modules::{LoadedModules, ON_WRITE_ERROR};
 use crate::model::peers::Peers;
@@ -320,6 +320,11 @@ impl ReplicationLink {
     /// After a 17 s outage, this was measured to take another 3 to 4 s.
     pub fn is_stalled(self) -> bool {
         self.up && self.idle_seconds > LONGEST_IDLE_SECONDS
+    }
+
+    /// Returns when the link last received data, to within a second, provided that it is up.
+    pub fn last_received(self, now: Moment) -> Moment {
+        now.plus_ms(-1000 * self.idle_seconds)
     }
 }
 

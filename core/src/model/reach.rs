@@ -5,9 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use super::history::ObservationHistory;
 use super::ids::PodUid;
-use super::node::{Observed, ProbeFailure};
+use super::node::Observed;
 use super::snapshot::Snapshot;
 
 /// How often the operator processes compare what they reach, in milliseconds.
@@ -29,19 +28,16 @@ pub struct Reach {
 }
 
 impl Reach {
-    /// Returns what a pass shows. `history` must include that pass.
-    pub fn of(s: &Snapshot, history: &ObservationHistory) -> Self {
+    /// Returns what a pass shows.
+    pub fn of(s: &Snapshot) -> Self {
         let mut reach = Self::default();
         for pod in s.kubernetes.pods.values().filter(|pod| pod.is_labelled_primary()) {
-            let observed = s.valkey.nodes.get(&pod.uid);
-            if observed.and_then(Observed::reported).is_some() {
+            if s.valkey.nodes.get(&pod.uid).and_then(Observed::reported).is_some() {
                 reach.reached.insert(pod.uid.clone());
                 continue;
             }
             reach.unreached.insert(pod.uid.clone());
-            if observed == Some(&Observed::Unreachable(ProbeFailure::Timeout))
-                && history.unreachable_for_ms(&pod.uid, s.now) >= CUT_OFF_MS
-            {
+            if s.timed_out_for_ms(pod).is_some_and(|ms| ms >= CUT_OFF_MS) {
                 reach.cut_off.insert(pod.uid.clone());
             }
         }

@@ -322,15 +322,19 @@ impl Snapshot {
         self.rewind()?.refill_to
     }
 
+    /// If the Pod's node has timed out in this pass, returns how long it has been unreachable, in milliseconds.
+    pub fn timed_out_for_ms(&self, pod: &Pod) -> Option<i64> {
+        (self.valkey.nodes.get(&pod.uid)? == &Observed::Unreachable(ProbeFailure::Timeout))
+            .then(|| self.history.unreachable_for_ms(&pod.uid, self.now))
+    }
+
     /// Whether the Pod was created to move a member, but is taking too long to start or to respond, or exited before
     /// the operator first wrote its readiness gate.
     pub fn is_failed_move(&self, pod: &Pod) -> bool {
         let has_failed = match pod.phase {
             Phase::Pending => self.now.since(pod.created) >= MOVE_START_TIMEOUT_MS,
             Phase::Running => {
-                pod.gate.is_none()
-                    && self.valkey.nodes.get(&pod.uid) == Some(&Observed::Unreachable(ProbeFailure::Timeout))
-                    && self.history.unreachable_for_ms(&pod.uid, self.now) >= MOVE_REPLY_TIMEOUT_MS
+                pod.gate.is_none() && self.timed_out_for_ms(pod).is_some_and(|ms| ms >= MOVE_REPLY_TIMEOUT_MS)
             }
             Phase::Finished { .. } => pod.gate.is_none(),
         };

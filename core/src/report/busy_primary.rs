@@ -52,8 +52,7 @@ fn unresponsive_primaries<'v, 'a>(
 fn is_briefly_unresponsive(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let lists = v.peer_lists();
     let is_flagged_failing = |entry: Option<&Peer>| entry.is_some_and(|peer| peer.suspected || peer.failed);
-    *m.observed == Observed::Unreachable(ProbeFailure::Timeout)
-        && v.snapshot.history.unreachable_for_ms(&m.pod.uid, v.snapshot.now) < BUSY_GRACE_MS
+    v.snapshot.timed_out_for_ms(m.pod).is_some_and(|ms| ms < BUSY_GRACE_MS)
         && missing_owner_at(v, m)
             .is_none_or(|id| lists.count_owners_if(id, is_flagged_failing) < lists.voters() / 2 + 1)
 }

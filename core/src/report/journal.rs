@@ -8,7 +8,6 @@ use super::types::{api_time, moment_of};
 use crate::api::journal_status::{CONTINUOUS_BACKUP_READY, ContinuousStatus, Flush, Period, RewindDowntime};
 use crate::api::{StatusReason, ValkeyClusterStatus};
 use crate::model::event::EventNote;
-use crate::model::follower::Standing;
 use crate::model::in_sync::InSyncSet;
 use crate::model::transfer::journal::{Downtime, JournalReport, SegmentId, Span};
 use crate::model::transfer::{
@@ -234,7 +233,7 @@ fn interruption_reason(v: &ClusterView<'_>, status: &ContinuousStatus) -> Option
 
 /// Names a primary that the journal Pod cannot keep up with, and the workers of both.
 fn bad_path(v: &ClusterView<'_>) -> Option<String> {
-    let (primary, node) = v.lag.shards_with_journal(Standing::Stuck).find_map(|shard| v.primary(shard))?;
+    let (primary, node) = v.lag.shards_with_stuck_journal().find_map(|shard| v.primary(shard))?;
     let (_, worker) = v.lag.journal_pod.as_ref()?;
     let is_followed = journal_report(v.snapshot)?.followed.contains(&node.id);
     let trouble = if is_followed { "cannot keep up with" } else { "cannot read from" };

@@ -52,7 +52,7 @@ fn record_lost_primaries(history: &mut ObservationHistory, s: &Snapshot, reports
             && link.up
             && let Some(since) = history.lost_primaries.get_mut(of)
         {
-            *since = s.now.plus_ms(-1000 * link.idle_seconds).max(*since);
+            *since = link.last_received(s.now).max(*since);
         }
     }
 }
@@ -67,7 +67,7 @@ fn record_outlived_contacts(history: &mut ObservationHistory, s: &Snapshot, repo
             Role::Replica { of, link } => {
                 link.up
                     && node.peers.get(of).is_some_and(|peer| peer.ip == pod.ip)
-                    && s.now.plus_ms(-1000 * link.idle_seconds) >= earliest_trip
+                    && link.last_received(s.now) >= earliest_trip
             }
             Role::Primary { .. } => false,
         };

@@ -56,7 +56,7 @@ pub(super) fn measure_lag(
     }
     // Each Pod counts once, because the backoff is for moves that have not helped.
     let uid = after.journal_pod.as_ref().map(|(uid, _)| uid.clone());
-    if after.shards_with_journal(Standing::Stuck).next().is_some() && uid != after.last_stuck_journal {
+    if after.is_journal_stuck() && uid != after.last_stuck_journal {
         after.stuck_journals.record(s.now, JOURNAL_MOVE_BACKOFF);
         after.last_stuck_journal = uid;
     }

@@ -99,6 +99,5 @@ fn failing_journal_worker<'a>(lag: &'a LagHistory, s: &'a Snapshot) -> Option<&'
     }
     let is_silent =
         s.kubernetes.transfers.contact.as_ref().is_some_and(JournalContact::has_stopped_responding);
-    let is_stuck = lag.shards_with_journal(Standing::Stuck).next().is_some();
-    lag.journal_pod.as_ref().filter(|_| is_silent || is_stuck).map(|(_, worker)| worker)
+    lag.journal_pod.as_ref().filter(|_| is_silent || lag.is_journal_stuck()).map(|(_, worker)| worker)
 }

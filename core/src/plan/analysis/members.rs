@@ -130,8 +130,7 @@ pub(crate) fn recently_lacked_capacity(v: &ClusterView<'_>) -> bool {
 
 /// Whether the node has not responded to this operator for a long time.
 pub(crate) fn is_long_unresponsive(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
-    *m.observed == Observed::Unreachable(ProbeFailure::Timeout)
-        && v.snapshot.history.unreachable_for_ms(&m.pod.uid, v.snapshot.now) >= UNREACHABLE_MS
+    v.snapshot.timed_out_for_ms(m.pod).is_some_and(|ms| ms >= UNREACHABLE_MS)
 }
 
 /// Whether slots may still be migrating to or from the member. A replica only mirrors its primary's partly migrated

@@ -10,7 +10,7 @@
 
 use crate::model::history::UNREACHABLE_MS;
 use crate::model::step::DeletionPrecondition;
-use crate::model::{ApiStep, Observed, Plan, ProbeFailure, Proposal, Reason};
+use crate::model::{ApiStep, Plan, Proposal, Reason};
 use crate::plan::analysis::members::{has_migrating_slots, holds_obsolete_data, replicates_no_slot_owner};
 use crate::plan::analysis::shards::{self, has_slots, orphaned_slots};
 use crate::view::{ClusterView, Member};
@@ -60,6 +60,5 @@ fn is_empty_orphaned_replica(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 
 /// Whether the member has only been timing out for a short while, as on a flapping link.
 fn may_be_back_soon(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
-    *m.observed == Observed::Unreachable(ProbeFailure::Timeout)
-        && v.snapshot.history.unreachable_for_ms(&m.pod.uid, v.snapshot.now) < UNREACHABLE_MS
+    v.snapshot.timed_out_for_ms(m.pod).is_some_and(|ms| ms < UNREACHABLE_MS)
 }

@@ -5,8 +5,6 @@
 //! name, and the old one exits once it sees in the backup storage that the new one is recording.
 
 use crate::model::backoff::doubled_delay;
-use crate::model::follower::Standing;
-use crate::model::lag::LagHistory;
 use crate::model::transfer::{
     JournalContact, JournalTurn, LastRun, TransferKind, TransferPod, TransferResult, Work,
 };
@@ -99,9 +97,8 @@ fn has_stopped_responding(v: &ClusterView<'_>) -> bool {
 /// avoids its worker, and gets fresh seed addresses.
 fn should_move(v: &ClusterView<'_>) -> bool {
     // The history has the verdict once the worker is recorded as unreliable.
-    let is_stuck = |lag: &LagHistory| lag.shards_with_journal(Standing::Stuck).next().is_some();
-    is_stuck(&v.lag)
-        && is_stuck(&v.snapshot.history.lag)
+    v.lag.is_journal_stuck()
+        && v.snapshot.history.lag.is_journal_stuck()
         && !v.lag.stuck_journals.is_recurring(v.snapshot.now)
 }
 
