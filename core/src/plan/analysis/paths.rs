@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::quorum::election_quorum;
+use crate::model::follower::Standing;
 use crate::model::{NodeId, Observed, Peer, ProbeFailure, WorkerName};
 use crate::view::{ClusterView, Member};
 
@@ -43,6 +44,19 @@ pub(crate) fn workers_without_path<'a>(v: &ClusterView<'a>, member: &Member<'_>)
         .responding()
         .filter(|(_, node)| id.and_then(|id| node.peers.get(id)).is_some_and(|peer| !peer.is_reached()));
     cut_off.filter_map(|(m, _)| m.pod.worker.as_ref()).chain(&v.snapshot.monitors.own_worker).collect()
+}
+
+/// Returns the workers with a bad path from some primary: a replica there is far behind, or a node there cannot reach
+/// a slot owner that another node reaches.
+pub(crate) fn workers_with_bad_path<'a>(v: &ClusterView<'a>) -> BTreeSet<&'a WorkerName> {
+    let is_cut_off = |(id, peer): (&NodeId, &Peer)| {
+        let is_running = || v.by_id(id).is_some() || v.peer_lists().entries_for(id).any(Peer::is_reached);
+        !peer.slots.is_empty() && !peer.is_reached() && is_running()
+    };
+    v.responding()
+        .filter(|(member, node)| member.standing() >= Standing::Lagging || node.peers.iter().any(is_cut_off))
+        .filter_map(|(member, _)| member.pod.worker.as_ref())
+        .collect()
 }
 
 /// Returns the unresponsive node that peers list at this member's address.

@@ -8,18 +8,18 @@ use crate::model::transfer::{
     Findings, Follow, JournalLink, LastRun, NodeMemory, Provenance, Task, TransferKind, Trigger, Work,
 };
 use crate::model::{
-    ApiStep, Fingerprint, NodeId, Observed, ProbeFailure, Proposal, Reason, Shard, Slots, Snapshot, Worker,
-    WorkerName,
+    ApiStep, Fingerprint, NodeId, Proposal, Reason, Shard, Slots, Snapshot, Worker, WorkerName,
 };
 use crate::plan::analysis::backups::JOURNAL_REQUEST_REASON;
 use crate::plan::analysis::closed_layout::ClosedLayout;
 use crate::plan::analysis::closed_shards::initial_load;
 use crate::plan::analysis::journal::{journal_settings, storage_and_keys_fingerprint};
 use crate::plan::analysis::memory_loans::{backup_sources, is_recalled};
+use crate::plan::analysis::paths::workers_with_bad_path;
 use crate::plan::analysis::transfers::is_result_recorded;
 use crate::plan::analysis::{forks, tls};
 use crate::resources::valkey_conf::CLIENT_PORT;
-use crate::view::{ClusterView, Member};
+use crate::view::ClusterView;
 
 /// The number of seed nodes passed to a Pod. Any one of them lists all the others.
 const MAX_SEEDS: usize = 16;
@@ -81,7 +81,7 @@ pub(crate) fn start_step(
             generation: s.desired.generation,
             request: request.clone(),
             at: s.now,
-            avoided_workers: workers_to_avoid(v).into_iter().collect(),
+            avoided_workers: workers_to_avoid(v),
             required_backup: required_backup(s, &work),
         },
         work,
@@ -89,21 +89,19 @@ pub(crate) fn start_step(
     Some(Proposal::new(ApiStep::StartTransfer(Box::new(task)), Reason::Transfer, note))
 }
 
-/// Returns the unreliable workers, and those on which a member is unresponsive right now. If that would be all
-/// workers, the one that will be trusted first is left out.
+/// Returns the workers that are a worse place for a Pod than the best schedulable one. From worst to best, a worker has
+/// an unresponsive member, has a bad path from a primary, or is unreliable for longer.
 fn workers_to_avoid(v: &ClusterView<'_>) -> BTreeSet<WorkerName> {
     let s = v.snapshot;
-    let has_timed_out = |m: &&Member<'_>| *m.observed == Observed::Unreachable(ProbeFailure::Timeout);
-    let silent = v.all_members().filter(has_timed_out).filter_map(|m| m.pod.worker.as_ref());
-    let unreliable = s.history.unreliable_workers.keys().filter(|name| s.unreliable_until(name).is_some());
-    let mut avoided: BTreeSet<WorkerName> = unreliable.chain(silent).cloned().collect();
-    let schedulable = || s.kubernetes.workers.values().filter(|worker| worker.schedulable);
-    if schedulable().all(|worker| avoided.contains(&worker.name))
-        && let Some(best) = schedulable().min_by_key(|worker| s.unreliable_until(&worker.name))
-    {
-        avoided.remove(&best.name);
-    }
-    avoided
+    let timed_out = v.all_members().filter(|m| s.timed_out_for_ms(m.pod).is_some());
+    let silent: BTreeSet<&WorkerName> = timed_out.filter_map(|m| m.pod.worker.as_ref()).collect();
+    let bad_path = workers_with_bad_path(v);
+    let trouble =
+        |name: &WorkerName| (silent.contains(name), bad_path.contains(name), s.unreliable_until(name));
+    let schedulable = s.kubernetes.workers.values().filter(|worker| worker.schedulable);
+    let least = schedulable.map(|worker| trouble(&worker.name)).min().unwrap_or_default();
+    let suspects = silent.union(&bad_path).copied().chain(s.history.unreliable_workers.keys());
+    suspects.filter(|name| trouble(name) > least).cloned().collect()
 }
 
 /// Returns the backup named in `status.backup.refillFrom` if the restore reads a different storage than the one
