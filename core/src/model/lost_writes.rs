@@ -122,7 +122,7 @@ pub struct Absence {
     pub is_compared: bool,
     /// Whether another node was last seen as the shard's primary.
     pub was_replaced: bool,
-    /// Since when its peers have reached the former primary as a replica, while the operator has not.
+    /// Since when its peers have reached the former primary again, while the operator has not.
     pub rejoined_at: Option<Moment>,
 }
 

@@ -34,7 +34,9 @@ pub(super) fn record_losses(history: &mut ObservationHistory, s: &Snapshot, repo
     history.losses.absent.retain(|id, absence| {
         let is_listed = lists.is_empty() || lists.iter().any(|node| node.peers.lines().contains_key(id));
         let has_shard = || s.kubernetes.pods.values().any(|pod| pod.shard == absence.shard);
-        let awaits_comparison = absence.uncompared.is_some() && has_shard();
+        let has_returned =
+            absence.uncompared.is_some() || (absence.rejoined_at.is_some() && !absence.is_compared);
+        let awaits_comparison = has_returned && has_shard();
         is_listed
             || history.safety.departed.contains_key(id)
             || awaits_comparison
@@ -42,10 +44,14 @@ pub(super) fn record_losses(history: &mut ObservationHistory, s: &Snapshot, repo
     });
 }
 
+fn pod_of<'a>(s: &'a Snapshot, absence: &Absence) -> Option<&'a Pod> {
+    s.kubernetes.pods.get(absence.pod.as_ref()?)
+}
+
 /// Whether the member still has a Pod, which does not respond.
 fn has_silent_pod(s: &Snapshot, absence: &Absence) -> bool {
-    let pod = absence.pod.as_ref().and_then(|name| s.kubernetes.pods.get(name));
-    pod.is_some_and(|pod| matches!(s.valkey.nodes.get(&pod.uid), Some(Observed::Unreachable(_))))
+    pod_of(s, absence)
+        .is_some_and(|pod| matches!(s.valkey.nodes.get(&pod.uid), Some(Observed::Unreachable(_))))
 }
 
 /// Starts tracking members that are unresponsive or may have been deposed, so that they are compared on their return.
@@ -144,13 +150,19 @@ fn record_untracked_podless_primaries(losses: &mut LossHistory, s: &Snapshot) {
 /// compare: it has missed a password rotation, or the path to it has stayed broken since it rejoined.
 fn record_returns_without_comparison(losses: &mut LossHistory, s: &Snapshot, lists: &[&NodeReport]) {
     for (id, absence) in losses.absent.iter_mut().filter(|(_, absence)| absence.was_primary) {
-        let refuses = s.valkey.podless_nodes.get(id) == Some(&Observed::Unreachable(ProbeFailure::Auth));
+        let failure = s.valkey.podless_nodes.get(id).filter(|observed| observed.reported().is_none());
+        let refuses = failure == Some(&Observed::Unreachable(ProbeFailure::Auth));
         let mut listings =
             lists.iter().filter_map(|node| node.peers.get(id)).filter(|peer| peer.is_reached());
         let is_back = listings.clone().next().is_some();
         let has_rejoined = listings.any(|peer| peer.replica_of.is_some());
-        absence.rejoined_at =
-            (has_rejoined && has_silent_pod(s, absence)).then(|| absence.rejoined_at.unwrap_or(s.now));
+        // A node without a Pod is forgotten or killed within seconds, so one sign of its return has to be enough.
+        let is_out_of_reach = if has_silent_pod(s, absence) {
+            has_rejoined
+        } else {
+            absence.rejoined_at.is_some() || (is_back && absence.was_replaced && failure.is_some())
+        };
+        absence.rejoined_at = is_out_of_reach.then(|| absence.rejoined_at.unwrap_or(s.now));
         let is_overdue = absence.rejoined_at.is_some_and(|at| s.now.since(at) >= UNREACHABLE_MS);
         if (refuses && is_back) || is_overdue {
             losses.recent_losses.extend(absence.record_loss(LossExtent::Unknown, &Slots::none(), s.now));
@@ -168,6 +180,7 @@ fn has_unseen_failover(history: &ObservationHistory, pod: &Pod, node: &NodeRepor
 /// may go on accepting writes, so it is compared again in later passes.
 fn compare_returning_node(losses: &mut LossHistory, s: &Snapshot, node: &NodeReport) {
     let Some(absence) = losses.absent.get_mut(&node.id) else { return };
+    absence.rejoined_at = None;
     let Some((primary, all_respond)) = primary_and_all_respond(s, absence.shard) else {
         // There is no primary to compare with yet. Save the node's history for `run_deferred_comparisons`.
         absence.uncompared = absence.was_primary.then(|| node.write_history.clone());
@@ -199,8 +212,7 @@ fn compare_returning_node(losses: &mut LossHistory, s: &Snapshot, node: &NodeRep
     }
     if let Role::Replica { link, .. } = node.role {
         absence.is_compared |= was_primary;
-        let pod = absence.pod.as_ref().and_then(|name| s.kubernetes.pods.get(name));
-        let is_labelled = pod.is_some_and(|pod| pod.role_label.is_some());
+        let is_labelled = pod_of(s, absence).is_some_and(|pod| pod.role_label.is_some());
         if link.in_sync() && !is_labelled && !s.history.copies.unresponsive_owners.contains(&node.id) {
             losses.absent.remove(&node.id);
         }
