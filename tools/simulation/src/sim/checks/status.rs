@@ -4,7 +4,7 @@
 //! limit. When the status says Ready, the cluster must match the spec. This is checked at observation time,
 //! because the operator cannot know about changes between observations.
 
-use valkey_cluster_operator::api::ValkeyClusterStatus;
+use valkey_cluster_operator::api::{StatusReason, ValkeyClusterStatus};
 use valkey_cluster_operator::model::spec_source::ProvenTemplate;
 use valkey_cluster_operator::model::{BlockReason, Blocked, Snapshot, SpecSource};
 use valkey_cluster_operator::report::types::Report;
@@ -176,7 +176,9 @@ impl World {
     /// may take, yet no problem is reported.
     fn unreported_stall(&mut self, status: &ValkeyClusterStatus, snapshot: &Snapshot) -> Option<String> {
         let last_progress = &mut self.checks.unreported.last_progress;
-        if reports_ready(status) || degraded(status) || snapshot.desired.paused {
+        let names_problem =
+            degraded(status) || StatusReason::from(status.reason.as_str()).is_backup_failure();
+        if reports_ready(status) || names_problem || snapshot.desired.paused {
             *last_progress = None;
             return None;
         }
