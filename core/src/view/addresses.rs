@@ -153,9 +153,6 @@ fn record_services(history: &mut ClientHistory, s: &Snapshot) {
 /// Records in `history.visits` which node each Service routes to. A previous route counts as ended once a probe
 /// confirms the new one, the Service is gone, or `SERVICE_TIMEOUT_MS` has passed.
 fn record_route_uses(history: &mut ClientHistory, s: &Snapshot) {
-    if !s.recorded.formation_complete {
-        return;
-    }
     let nodes: BTreeMap<(Shard, u16), &NodeId> =
         responding_members(s).map(|(pod, node)| (pod.place(), &node.id)).collect();
     let is_new_route_working = |target: ServiceTarget| {
@@ -171,7 +168,10 @@ fn record_route_uses(history: &mut ClientHistory, s: &Snapshot) {
             *route_use = RouteUse::Ended(s.now);
         }
     }
-    for (target, route) in s.kubernetes.routes() {
+    // Clients can connect through the primary Service before the first primary is chosen.
+    let has_clients =
+        |target: &ServiceTarget| s.recorded.formation_complete || *target == ServiceTarget::Primary;
+    for (target, route) in s.kubernetes.routes().filter(|(target, _)| has_clients(target)) {
         if let Some(&id) = nodes.get(&route.to) {
             history.visits.entry(id.clone()).or_default().insert(target, RouteUse::Open(s.now));
         }
