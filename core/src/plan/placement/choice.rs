@@ -1,7 +1,9 @@
 //! Chooses the best worker for one member.
 
 use crate::model::follower::Standing;
-use crate::model::{Moment, Phase, PlacementConstraints, Shard, SpreadMode, Worker, WorkerName, Zone};
+use crate::model::{
+    Moment, Phase, PlacementConstraints, Reason, Shard, SpreadMode, Worker, WorkerName, Zone,
+};
 use crate::plan::analysis::failover_candidates::failover_candidates;
 use crate::plan::placement::occupancy::Occupancy;
 use crate::view::{ClusterView, Member};
@@ -12,7 +14,7 @@ pub(crate) struct Score {
     /// Whether the worker has no capacity for another member of this size.
     is_full: bool,
     /// Copies of the same shard on the worker. A stuck one counts although it will leave, or it could get its
-    /// replacement on the same path.
+    /// replacement on the same path. So does an outdated primary that a replica on a draining worker will leave alone.
     shard_on_worker: usize,
     /// If the worker is unreliable, when it will be trusted again.
     unreliable_until: Option<Moment>,
@@ -166,14 +168,19 @@ pub(crate) fn score_worker(
     let member_count = occupancy.members_on(worker_index) + occupancy.leaving_on(worker_index);
     let is_stuck_here =
         |m: &&Member<'_>| m.standing() == Standing::Stuck && m.pod.worker.as_ref() == Some(&worker.name);
+    let hosts_primary = primary_worker == Some(&worker.name);
+    let outlasts_replica = hosts_primary
+        && v.snapshot.desired.template.scheduling.node.shard != SpreadMode::Disabled
+        && v.staying(shard).any(|m| v.replacement_reason(m) == Some(Reason::Evacuate));
     Score {
         is_full: worker.capacity.is_some_and(|capacity| member_count >= capacity),
-        shard_on_worker: counts.shard_on_worker + v.staying(shard).filter(is_stuck_here).count(),
+        shard_on_worker: counts.shard_on_worker.max(outlasts_replica.into())
+            + v.staying(shard).filter(is_stuck_here).count(),
         unreliable_until: v.snapshot.unreliable_until(&worker.name),
         recent_kills: occupancy.killed_on(worker_index),
         shard_in_zone: counts.shard_in_zone,
         is_discouraged: worker.avoid,
-        hosts_primary: primary_worker == Some(&worker.name),
+        hosts_primary,
         leaving_on_worker: occupancy.leaving_copies_on(shard, worker_index),
         members_on_worker: counts.members_on_worker,
         members_in_zone: counts.members_in_zone,
