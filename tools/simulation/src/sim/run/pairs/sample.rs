@@ -32,7 +32,7 @@ const MAX_STAGES: usize = 60;
 
 /// Pairs that are in every sample. Each passes only because of one specific rule in the operator, so a random sample
 /// would rarely catch a regression in that rule.
-const ALWAYS_SAMPLED: [&str; 34] = [
+const ALWAYS_SAMPLED: [&str; 38] = [
     "1x0/safe/scale-out@13/kill-last/0.1/no-api",
     "1x0/safe/restart-primary/25.0/no-storage",
     "3x1-zones/safe/update@10/power-primary!/25.0/none",
@@ -67,6 +67,10 @@ const ALWAYS_SAMPLED: [&str; 34] = [
     "2x1/fast/rewind@6/slow-replica!/0.2/flap-primary",
     "3x1-zones/cache/drain@45/cut-primary!/1.5/none",
     "3x1/fast/scale-out@2/apart-replica/25.0/none",
+    "3x1/fast/drain@14/reject-replica/25.0/power-primary",
+    "3x1-zones/safe/apart-replica!/1.5/storage",
+    "3x1/safe/cut-primary/25.0/apart-leader",
+    "2x1/fast/rewind@31/no-storage!/25.0/flap-primary!",
 ];
 
 /// Returns an endless sample of pairs, starting with those that are in every sample.
