@@ -98,9 +98,14 @@ impl Valkey {
         })
     }
 
-    /// Atomically moves the slots and their data to the target, which gets the highest epoch.
+    /// Atomically moves the slots and their data to the target, which gets a higher epoch than any that it can know of.
     fn hand_over_slots(&mut self, t: &Migration, now: i64, rng: &mut ChaCha12Rng) {
-        let epoch = self.nodes.values().map(|n| n.current_epoch.max(n.epoch)).max().unwrap_or(0) + 1;
+        let target = &self.nodes[&t.target];
+        let known = self
+            .nodes
+            .values()
+            .filter(|n| n.id == target.id || self.can_reach(&n.worker, Some(&target.worker)));
+        let epoch = known.map(|n| n.current_epoch.max(n.epoch)).max().unwrap_or(0) + 1;
         // A target that exceeds `maxmemory` during an import evicts keys. Before 9.0.7 and 9.1.3, it does not
         // replicate those evictions, so its data diverges from its replicas'.
         if self.overfills_target(t) {
