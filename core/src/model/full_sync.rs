@@ -22,6 +22,8 @@ pub struct FullSyncs {
     pub requested: u64,
     /// Number of connections closed for exceeding their output buffer limit.
     pub overflows: u64,
+    /// Number of replication clients that are not replicas, such as the journal Pod.
+    pub readers: u64,
 }
 
 impl FullSyncs {

@@ -128,6 +128,7 @@ impl Info {
             forks: self.count("total_forks"),
             requested: self.count("sync_full"),
             overflows: self.count("client_output_buffer_limit_disconnections"),
+            readers: self.count("connected_slaves").saturating_sub(self.count_replicas().into()),
         }
     }
 

@@ -8,6 +8,7 @@ use crate::model::full_sync::SyncAttempts;
 use crate::model::incidents::{Incidents, Probation};
 use crate::model::lag::{LagHistory, LostInFailover, ShardLag};
 use crate::model::offset_log::{OffsetLog, OffsetSample};
+use crate::model::transfer::JournalContact;
 use crate::model::transfer::journal::JournalReport;
 use crate::model::{NodeId, NodeReport, Peer, PodUid, Shard, Snapshot};
 
@@ -179,6 +180,9 @@ impl ShardLag {
     fn read_journal(&mut self, s: &Snapshot, primary: &NodeReport) {
         let Some(report) = current_journal_report(s) else {
             self.confirmed = self.confirmed.filter(|_| s.desired.has_journal());
+            if s.kubernetes.transfers.contact.as_ref().is_some_and(JournalContact::has_never_responded) {
+                self.read_silent_journal(s, primary);
+            }
             return;
         };
         let is_followed = report.followed.contains(&primary.id);
@@ -195,8 +199,29 @@ impl ShardLag {
             is_excused: report.problem.is_some() || !primary.admits_journal() || (is_followed && is_busy),
             forks: primary.syncs.forks,
         };
-        let before = self.journal.unwrap_or_else(|| Follower::new(Standing::Joining, &reading));
-        self.journal = Some(before.after(&reading, JOURNAL_TRIAL_MS));
+        self.judge_journal(&reading);
+    }
+
+    /// Judges a journal Pod that the operator cannot reach by whether it has connected to the primary.
+    fn read_silent_journal(&mut self, s: &Snapshot, primary: &NodeReport) {
+        if primary.syncs.readers > 0 {
+            self.journal = None;
+            return;
+        }
+        self.judge_journal(&Reading {
+            at: s.now,
+            connection: Connection::Down,
+            offset: 0,
+            lag: self.log.lag(0, s.now),
+            may_lag_more: true,
+            is_excused: !primary.admits_journal(),
+            forks: primary.syncs.forks,
+        });
+    }
+
+    fn judge_journal(&mut self, reading: &Reading) {
+        let before = self.journal.unwrap_or_else(|| Follower::new(Standing::Joining, reading));
+        self.journal = Some(before.after(reading, JOURNAL_TRIAL_MS));
     }
 }
 

@@ -39,6 +39,11 @@ impl JournalContact {
     pub fn has_stopped_responding(&self) -> bool {
         self.report.is_some() && self.silent_ms >= JOURNAL_TIMEOUT_MS
     }
+
+    /// Whether the Pod has missed several requests, and has never replied to this operator process.
+    pub fn has_never_responded(&self) -> bool {
+        self.report.is_none() && self.silent_ms >= JOURNAL_TIMEOUT_MS
+    }
 }
 
 impl Transfers {

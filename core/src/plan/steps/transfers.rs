@@ -90,11 +90,13 @@ pub(crate) fn start_step(
 }
 
 /// Returns the workers that are a worse place for a Pod than the best schedulable one. From worst to best, a worker has
-/// an unresponsive member, has a bad path from a primary, or is unreliable for longer.
+/// only unresponsive members, has a bad path from a primary, or is unreliable for longer.
 fn workers_to_avoid(v: &ClusterView<'_>) -> BTreeSet<WorkerName> {
     let s = v.snapshot;
     let timed_out = v.all_members().filter(|m| s.timed_out_for_ms(m.pod).is_some());
-    let silent: BTreeSet<&WorkerName> = timed_out.filter_map(|m| m.pod.worker.as_ref()).collect();
+    let responding: BTreeSet<&WorkerName> =
+        v.responding().filter_map(|(m, _)| m.pod.worker.as_ref()).collect();
+    let silent = &timed_out.filter_map(|m| m.pod.worker.as_ref()).collect::<BTreeSet<_>>() - &responding;
     let bad_path = workers_with_bad_path(v);
     let trouble =
         |name: &WorkerName| (silent.contains(name), bad_path.contains(name), s.unreliable_until(name));

@@ -87,7 +87,7 @@ fn why_obsolete(v: &ClusterView<'_>, pod: &TransferPod) -> Option<&'static str> 
 }
 
 /// Whether the journal Pod has stopped responding. A Pod that has never responded does not count,
-/// because it may only be unreachable from the operator.
+/// because it may only be unreachable from the operator. It is stuck if it does not connect to a primary either.
 fn has_stopped_responding(v: &ClusterView<'_>) -> bool {
     let contact = v.snapshot.kubernetes.transfers.contact.as_ref();
     contact.is_some_and(JournalContact::has_stopped_responding)

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use testkit::defaults;
 use valkey_cluster_operator::model::addresses::PodAddresses;
 use valkey_cluster_operator::model::addresses::announcement::announced_address_in;
+use valkey_cluster_operator::model::full_sync::FullSyncs;
 use valkey_cluster_operator::model::history::UNREACHABLE_MS;
 use valkey_cluster_operator::model::modules::LoadedModules;
 use valkey_cluster_operator::model::node::{self, ClusterCounters};
@@ -271,7 +272,7 @@ impl World {
             epoch: node.epoch,
             peers: peers(node),
             online_replicas: online_replicas(&self.valkey, node),
-            syncs: self.valkey.full_syncs(node),
+            syncs: FullSyncs { readers: self.count_readers(node), ..self.valkey.full_syncs(node) },
             modules: LoadedModules::default(),
             writes: WriteState::default(),
             write_history: node.write_history.clone(),

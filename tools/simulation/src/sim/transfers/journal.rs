@@ -117,6 +117,12 @@ impl World {
         self.valkey.nodes.values().filter(accepts_journal_pod).filter_map(primary).collect()
     }
 
+    /// Returns how many journal Pods are connected to a node.
+    pub(crate) fn count_readers(&self, node: &Node) -> u64 {
+        let is_reading = |process: &&JournalProcess| process.linked.contains(&node.write_history.end.id);
+        self.transfers.journal.processes.values().filter(is_reading).count() as u64
+    }
+
     /// Returns a primary's current stream position, if its stream is being recorded.
     fn stream_end_of(&self, node: &Node) -> Option<StreamPosition> {
         let end = &node.write_history.end;

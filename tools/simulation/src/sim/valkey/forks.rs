@@ -78,6 +78,7 @@ impl Valkey {
             forks: node.stream.forks,
             requested: node.stream.full_syncs,
             overflows: node.stream.overflows,
+            readers: 0,
         }
     }
 
