@@ -1,6 +1,6 @@
-//! Lets a standby replace a leader that is cut off from primaries which the standby reaches.
+//! Lets a standby replace a leader that is cut off from nodes which the standby reaches.
 //!
-//! The leader lists those primaries on the Lease. The standby then deletes the leader's Pod, so that the leader shuts
+//! The leader lists those nodes on the Lease. The standby then deletes the leader's Pod, so that the leader shuts
 //! down in order and releases the Lease, as in a rolling update.
 
 use std::time::Duration;
@@ -21,7 +21,7 @@ pub async fn replace_cut_off_leader(ctx: &Ctx) {
             && reach.is_better_than_leader(&leader.cut_off)
             && let Err(error) = delete_leader(ctx, &leader.identity).await
         {
-            tracing::warn!(%error, "failed to replace a leader that cannot reach some primaries");
+            tracing::warn!(%error, "failed to replace a leader that cannot reach some nodes");
         }
         ctx.leadership.publish_cut_off(reach.cut_off);
     }
@@ -36,7 +36,7 @@ async fn delete_leader(ctx: &Ctx, name: &str) -> kube::Result<()> {
     }
     tracing::warn!(
         pod = name,
-        "deleting the leader's Pod, because it cannot reach primaries that this Pod reaches"
+        "deleting the leader's Pod, because it cannot reach nodes that this Pod reaches"
     );
     delete_own_pod(&api, &pod).await
 }

@@ -25,7 +25,7 @@ use crate::model::{LeadershipState, PodUid};
 use crate::telemetry::Metrics;
 use crate::util::mutex::lock;
 
-/// The Lease annotation in which the leader lists the UIDs of the primaries' Pods that it is cut off from.
+/// The Lease annotation in which the leader lists the UIDs of the Valkey Pods that it is cut off from.
 const CUT_OFF_ANNOTATION: &str = "valkey.io/cut-off-from";
 /// The most UIDs in that annotation, which keeps it below 40 kB.
 const MAX_CUT_OFF_PODS: usize = 1_000;
@@ -73,7 +73,7 @@ pub struct Leadership {
 pub struct OtherLeader {
     /// Its holder identity.
     pub identity: String,
-    /// The primaries' Pods that it is cut off from.
+    /// The Valkey Pods that it is cut off from.
     pub cut_off: BTreeSet<PodUid>,
 }
 
@@ -142,7 +142,7 @@ impl Leadership {
         lock(&self.contact.other_leader).clone()
     }
 
-    /// Sets the primaries that this process is cut off from. Each renewal writes them to the Lease.
+    /// Sets the Pods that this process is cut off from. Each renewal writes them to the Lease.
     pub fn publish_cut_off(&self, pods: BTreeSet<PodUid>) {
         *lock(&self.contact.cut_off) = pods;
     }

@@ -13,7 +13,7 @@ pub struct PassHistory {
     pub failures: FailureBackoff,
     /// Results of earlier observations.
     pub observations: ObservationHistory,
-    /// The primaries that the last observation reached.
+    /// The nodes that the last observation reached.
     pub reach: Reach,
     /// Selects which nodes in a large cluster are queried for a full report next.
     pub sampler: ReportSampler,
@@ -32,7 +32,7 @@ impl PassHistory {
         let generation = snapshot.desired.generation;
         let template_depth = self.observations.template_fallback.depth(generation);
         record_snapshot(&mut self.observations, snapshot);
-        self.reach = Reach::of(snapshot);
+        self.reach = self.reach.after(snapshot);
         if (self.generation, self.template_depth) != (generation, template_depth) {
             (self.generation, self.template_depth) = (generation, template_depth);
             self.failures.clear();

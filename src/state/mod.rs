@@ -261,7 +261,7 @@ impl OperatorMemory {
         futures::future::join_all(stops).await;
     }
 
-    /// Returns which primaries of all clusters this process reaches, waiting for any in-progress pass first.
+    /// Returns which nodes of all clusters this process reaches, waiting for any in-progress pass first.
     pub async fn reach(&self) -> Reach {
         let clusters: Vec<_> = lock(&self.clusters).values().cloned().collect();
         let mut reach = Reach::default();
