@@ -99,7 +99,10 @@ impl World {
         let observations = &operator.history.observations;
         let is_unacknowledged = |pod: &&Pod| {
             let is_unreachable = |w| self.gets_no_response_from(self.acting_process(), w);
-            let was_connected = |w| observations.node_workers.values().any(|known| known == w);
+            let was_connected = |w| {
+                self.acting_process().contacts.contains_key(&pod.uid)
+                    || observations.node_workers.values().any(|known| known == w)
+            };
             observations.unreachable_since.contains_key(&pod.uid)
                 && pod.worker.as_ref().is_some_and(|w| is_unreachable(w) && was_connected(w))
         };

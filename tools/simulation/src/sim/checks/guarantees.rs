@@ -171,16 +171,17 @@ impl World {
     }
 
     /// Returns the tick at which the operator promoted this node, but only in this case: in failover mode
-    /// `Fast`, a firewall made the old primary look crashed, an operator process has restarted since the
+    /// `Fast`, a firewall made the old primary look crashed, the leader has changed or restarted since the
     /// promotion, and the status does not record the new primary yet.
-    fn unrecorded_promotion_tick(&self, id: &NodeId) -> Option<i64> {
+    pub(crate) fn unrecorded_promotion_tick(&self, id: &NodeId) -> Option<i64> {
         let guarantees = &self.checks.guarantees;
         if self.resource.desired.failover.mode == FailoverMode::Safe
             || !guarantees.unrecorded_successors.contains(id)
         {
             return None;
         }
-        guarantees.promoted_at.get(id).copied().filter(|at| *at <= self.checks.partitions.restarted_at)
+        let changed_at = guarantees.leader_changed_at.max(self.checks.partitions.restarted_at);
+        guarantees.promoted_at.get(id).copied().filter(|at| *at <= changed_at)
     }
 
     /// Returns the tick at which `Fast` replaced this primary, unless it has been promoted again since. It never

@@ -48,7 +48,7 @@ impl World {
         }
     }
 
-    /// Lets a standby delete the Pod of a leader that reaches fewer primaries. Both need the API server for that.
+    /// Lets a standby delete the Pod of a leader that reaches fewer nodes. Both need the API server for that.
     pub(super) fn replace_cut_off_leader(&mut self) {
         if self.now % ticks(COMPARISON_INTERVAL_MS.cast_signed()) != 0 {
             return;

@@ -114,6 +114,7 @@ impl World {
         {
             self.note(&format!("operator {index} becomes the leader"));
             self.processes[index].is_standby = false;
+            self.checks.guarantees.leader_changed_at = self.now;
             self.wake();
         } else if !process.is_standby
             && process.worker.is_some()

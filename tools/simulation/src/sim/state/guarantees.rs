@@ -19,6 +19,8 @@ pub(crate) struct Guarantees {
     /// The replicas that were promoted because a firewall made their running primary look crashed. Each is
     /// listed until the status records it as a primary.
     pub unrecorded_successors: BTreeSet<NodeId>,
+    /// The tick at which a standby last became the leader.
+    pub leader_changed_at: i64,
     /// Whether a fault that never heals came within a second of a failover.
     pub had_new_primary_at_fault: bool,
     /// Whether the status has ever listed a backup.

@@ -412,14 +412,15 @@ impl World {
             return;
         }
         // An unreachable or isolated node may still claim slots that other nodes have taken over. Such a
-        // claim does not make the deletion unsafe.
+        // claim does not make the deletion unsafe. Nor does one that the operator cannot know of.
         let is_unreachable = matches!(
             only_if,
             DeletionPrecondition::Unreachable
                 | DeletionPrecondition::Unresponsive
                 | DeletionPrecondition::Isolated
         );
-        let is_claim_valid = !is_unreachable || !self.is_superseded(node);
+        let is_unknown = self.unrecorded_promotion_tick(&node.id).is_some();
+        let is_claim_valid = !is_unreachable || !(self.is_superseded(node) || is_unknown);
         if !node.slots.is_empty() && is_claim_valid {
             let why = format!("{name} owns slots {} and is deleted ({only_if:?})", node.slots);
             self.checks.record_violation(self.now, why);
