@@ -8,7 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::next_migration::{self, MemberSlotMove};
 use super::open_slots::slots_with_stale_state;
-use crate::model::{MigrationState, NodeReport, Plan, Reason, Role, Shard, Stage, Waiting, valkey_config};
+use crate::model::{
+    MigrationState, NodeReport, Peer, Plan, Reason, Role, Shard, Stage, Waiting, valkey_config,
+};
 use crate::plan::algorithms::slot_moves::SlotMove;
 use crate::plan::analysis::addresses::host_names;
 use crate::plan::analysis::addresses::reach;
@@ -150,9 +152,19 @@ pub(crate) fn why_not_ready_for_slots(v: &ClusterView<'_>, shard: Shard) -> Opti
     {
         return Some(format!("{} still uses the node-timeout of an empty node", member.pod.name));
     }
-    let members = v.staying(shard).filter_map(Member::node);
-    let mut unlisted = members.filter(|n| !is_known_by_owners(v, n));
-    unlisted.next().map(|_| "not all primaries know its members yet".to_owned())
+    let mut members = v.staying(shard).filter_map(Member::node);
+    if !members.all(|n| is_known_by_owners(v, n)) {
+        return Some("not all primaries know its members yet".to_owned());
+    }
+    (node.slots().is_empty() && !reaches_all_owners(v, node))
+        .then(|| format!("{} cannot reach every primary", member.pod.name))
+}
+
+/// Whether the node reaches every slot owner. Its first slot gives it a vote, and an owner that does not learn of that
+/// would keep serving with the old majority while the new one replaces it.
+fn reaches_all_owners(v: &ClusterView<'_>, node: &NodeReport) -> bool {
+    let is_reached = |owner: &NodeReport| node.peers.get(&owner.id).is_some_and(Peer::is_reached);
+    v.missing_slot_owners().is_empty() && v.responding_owners().all(is_reached)
 }
 
 /// Whether the node and every slot owner list each other, and the owners know its current role.

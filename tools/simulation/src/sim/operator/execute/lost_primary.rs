@@ -7,7 +7,7 @@ use valkey_cluster_operator::execute::valkey::failover_guard::{self, FailoverReq
 use valkey_cluster_operator::execute::valkey::guard;
 use valkey_cluster_operator::execute::valkey::guard::Checked;
 use valkey_cluster_operator::model::node::{NODENAME, RELEASED_PREFIX};
-use valkey_cluster_operator::model::step::{DeathEvidence, FailoverBasis};
+use valkey_cluster_operator::model::step::{DeathEvidence, FailoverBasis, StopEvidence};
 use valkey_cluster_operator::model::{NodeId, Slots, Target};
 use valkey_cluster_operator::valkey::commands::Failover;
 
@@ -44,8 +44,12 @@ impl World {
         self.check_promotion(on);
         self.record_takeover(dead, by);
         // Valkey itself replaces a primary that is separated from most others, even if its replica reaches it.
+        // Without votes, it must also have stopped.
+        let has_stopped = !self.valkey.nodes.get(dead).is_some_and(|node| node.accepts_writes(self.now));
+        let expects_minority = by == FailoverBasis::MajoritySuspects
+            || (by == FailoverBasis::WithoutMajority(StopEvidence::Minority) && has_stopped);
         if let Some(alive) = self.valkey.nodes.get(dead)
-            && (by != FailoverBasis::MajoritySuspects || !self.is_separated_from_majority(alive))
+            && !(expects_minority && self.is_separated_from_majority(alive))
             && (!may_be_alive || self.valkey.responds_to(alive, Some(&self.valkey.nodes[&on.node].worker)))
         {
             self.checks.record_violation(
