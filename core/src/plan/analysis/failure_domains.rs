@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::liveness::{UnresponsiveNode, may_serve_unseen, missing_primaries};
+use super::liveness::{UnresponsiveNode, may_replicate_unseen, may_serve_unseen, missing_primaries};
 use super::quorum::{can_elect_after_failure, election_quorum};
 use crate::model::failover_settings::FailoverMode;
 use crate::model::{NodeReport, Peer, WorkerName, Zone};
@@ -126,9 +126,17 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
         self.is_majority_missing() && can_elect_after_failure(self.view)
     }
 
-    /// Whether the missing primaries are a majority, so that they keep serving on their own.
+    /// Whether the missing primaries are a majority, so that they keep serving on their own. A dead primary counts if
+    /// an unreachable replica may have succeeded it just before the partition.
     pub(crate) fn is_majority_missing(&self) -> bool {
-        self.missing.len() >= election_quorum(self.view) || self.may_have_elected_majority()
+        let v = self.view;
+        let without_primary = v.shards().filter(|(shard, _)| v.primary(*shard).is_none());
+        let unseen = without_primary.filter(|(shard, members)| {
+            v.snapshot.recorded.shards_with_slots.contains(shard)
+                && members.iter().any(|m| may_replicate_unseen(v, m))
+        });
+        let electable = if can_elect_after_failure(v) { unseen.count() } else { 0 };
+        self.missing.len().max(electable) >= election_quorum(v) || self.may_have_elected_majority()
     }
 
     /// With the `Safe` failover policy, whether the unreachable nodes may have become a majority through

@@ -5,7 +5,7 @@ use super::is_synced_copy_of;
 use crate::model::fence::{RENEW_WITHOUT_LEASE_MS, RENEWAL_MS, WriteCondition};
 use crate::model::step::StopEvidence;
 use crate::model::{LeadershipState, NodeId, NodeReport, Observed, Peer, Shard, Snapshot, Worker};
-use crate::plan::analysis::failure_domains::FailureDomains;
+use crate::plan::analysis::failure_domains::{FailureDomains, Spread};
 use crate::plan::analysis::liveness::{
     UnresponsiveNode, may_replicate_unseen, may_serve_unseen, possibly_alive_replicas,
 };
@@ -212,14 +212,16 @@ fn will_lost_majority_trip<'a>(v: &ClusterView<'a>, domains: &FailureDomains<'_,
     !v.shards().any(|(shard, _)| v.primary(shard).is_some() && may_elect_unfenced_copy(v, domains, shard))
 }
 
-/// Whether the other side of a partition could elect a copy of this shard that has no fence.
+/// Whether the other side of a partition could elect a copy of this shard that has no fence. With a wide spread,
+/// fences expire, and those of replicas are removed.
 pub(crate) fn may_elect_unfenced_copy<'a>(
     v: &ClusterView<'a>,
     domains: &FailureDomains<'_, 'a>,
     shard: Shard,
 ) -> bool {
+    let may_be_unfenced = |m: &Member<'_>| !was_armed(v, m) || domains.spread() == Spread::Wide;
     domains.can_elect_across_partition()
-        && v.members(shard).iter().any(|m| may_replicate_unseen(v, m) && !was_armed(v, m))
+        && v.members(shard).iter().any(|m| may_replicate_unseen(v, m) && may_be_unfenced(m))
 }
 
 /// Whether Valkey or the operator could promote this replica of a lost primary.
