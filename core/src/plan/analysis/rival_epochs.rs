@@ -21,12 +21,8 @@ const SPARE_EPOCHS: u64 = 4;
 /// replaced, the other side cannot gain an epoch, or all current primaries already exceed it.
 pub(crate) fn epoch_to_exceed(v: &ClusterView<'_>) -> Option<u64> {
     let epoch_before_loss = v.snapshot.history.epoch_before_loss?;
-    let lost: Vec<Shard> =
-        v.shards().map(|(shard, _)| shard).filter(|shard| has_lost_primary(v, *shard)).collect();
-    let was_replaced = lost.iter().any(|shard| v.primary(*shard).is_some());
-    if !was_replaced {
-        return None;
-    }
+    successors_of_lost_primaries(v).next()?;
+    let lost: Vec<Shard> = shards_with_lost_primary(v).collect();
     let is_replica = |m: &Member<'_>| !lost.contains(&m.pod.shard) || is_listed_as_replica(v, m);
     let has_partitioned_replica = v.all_members().any(|m| may_gain_epoch_unseen(v, m) && is_replica(m));
     let may_elect = lost.len() >= election_quorum(v) && has_partitioned_replica;
@@ -41,9 +37,17 @@ pub(crate) fn epoch_to_exceed(v: &ClusterView<'_>) -> Option<u64> {
     if is_too_low { Some(highest) } else { None }
 }
 
-/// Whether the shard's current or previous primary is unresponsive and may still be running.
-fn has_lost_primary(v: &ClusterView<'_>, shard: Shard) -> bool {
-    v.members(shard).iter().any(|m| may_gain_epoch_unseen(v, m) && has_been_primary(v, m))
+/// Returns the responsive primaries whose predecessors are unresponsive and may still be running.
+pub(crate) fn successors_of_lost_primaries<'v, 'a>(
+    v: &'v ClusterView<'a>,
+) -> impl Iterator<Item = &'v Member<'a>> {
+    shards_with_lost_primary(v).filter_map(|shard| Some(v.primary(shard)?.0))
+}
+
+/// Returns the shards whose current or previous primary is unresponsive and may still be running.
+fn shards_with_lost_primary(v: &ClusterView<'_>) -> impl Iterator<Item = Shard> {
+    let is_lost = |m: &Member<'_>| may_gain_epoch_unseen(v, m) && has_been_primary(v, m);
+    v.shards().filter(move |(_, members)| members.iter().any(is_lost)).map(|(shard, _)| shard)
 }
 
 /// Whether the member has a role label (primary or deposed), or stopped responding while it owned slots.

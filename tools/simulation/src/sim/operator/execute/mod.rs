@@ -412,15 +412,18 @@ impl World {
             return;
         }
         // An unreachable or isolated node may still claim slots that other nodes have taken over. Such a
-        // claim does not make the deletion unsafe. Nor does one that the operator cannot know of.
+        // claim does not make the deletion unsafe.
         let is_unreachable = matches!(
             only_if,
             DeletionPrecondition::Unreachable
                 | DeletionPrecondition::Unresponsive
                 | DeletionPrecondition::Isolated
         );
-        let is_unknown = self.unrecorded_promotion_tick(&node.id).is_some();
-        let is_claim_valid = !is_unreachable || !(self.is_superseded(node) || is_unknown);
+        // The new leader cannot know of this successor, which discards its rival's writes if it returns.
+        if is_unreachable && self.unrecorded_promotion_tick(&node.id).is_some() {
+            return self.record_presumed_dead(&node.id.clone());
+        }
+        let is_claim_valid = !is_unreachable || !self.is_superseded(node);
         if !node.slots.is_empty() && is_claim_valid {
             let why = format!("{name} owns slots {} and is deleted ({only_if:?})", node.slots);
             self.checks.record_violation(self.now, why);
