@@ -85,6 +85,8 @@ pub struct CopyHistory {
     /// Unresponsive slot owners. If such a node returns as a replica, it was deposed by a failover
     /// while still running.
     pub unresponsive_owners: BTreeSet<NodeId>,
+    /// The primaries that were deposed since the previous pass, although they responded in both.
+    pub just_deposed: BTreeSet<NodeId>,
     /// The last observed state of each responsive slot owner.
     pub last_seen_primaries: BTreeMap<NodeId, LastSeenPrimary>,
     /// Nodes last seen as ordinary replicas, meaning not in `unresponsive_owners`. A "deposed" role label on one of

@@ -10,6 +10,7 @@ use crate::model::full_sync::{CopyHistory, LastSeenPrimary, MeasuredSync, SyncAt
 use crate::model::history::{HAND_OVER_MS, ObservationHistory, SyncRecord};
 use crate::model::ids::{Moment, NodeId, Shard};
 use crate::model::node::{NodeReport, Role, one_per_peer_list};
+use crate::model::peers::Peer;
 use crate::model::pod::{Phase, Pod, RoleLabel};
 use crate::model::snapshot::Snapshot;
 
@@ -131,6 +132,7 @@ fn shards_with_silent_member(s: &Snapshot) -> BTreeSet<Shard> {
 
 /// Records the primaries that were deposed between two observations, as when this process was frozen.
 fn record_unseen_failovers(history: &mut CopyHistory, nodes: &Nodes<'_>) {
+    history.just_deposed.clear();
     for (id, (pod, node)) in nodes {
         let Some((before, successor)) = history.last_seen_primaries.get(id).zip(primary_of(node, nodes))
         else {
@@ -141,9 +143,10 @@ fn record_unseen_failovers(history: &mut CopyHistory, nodes: &Nodes<'_>) {
         let branch = successor.write_history.branch.as_ref();
         let was_replaced = branch.is_some_and(|branch| branch.id == before.replication_id);
         if was_replaced && !has_handed_over && !pod.terminating {
-            history.unresponsive_owners.insert((*id).clone());
+            history.just_deposed.insert((*id).clone());
         }
     }
+    history.unresponsive_owners.extend(history.just_deposed.iter().cloned());
 }
 
 /// Records each slot owner's replication ID and planned failover requests, for the next `record_unseen_failovers`.
@@ -194,7 +197,11 @@ fn record_unresponsive_owners(history: &mut CopyHistory, nodes: &Nodes<'_>, s: &
         return;
     }
     let listed = one_per_peer_list(nodes.values().map(|(_, node)| *node)).flat_map(|node| node.peers.iter());
-    let unresponsive = listed.filter(|(id, peer)| !peer.slots.is_empty() && !nodes.contains_key(id));
+    let has_owned_slots = |peer: &Peer| {
+        !peer.slots.is_empty()
+            || s.kubernetes.pods.values().any(|pod| pod.ip == peer.ip && was_promoted(pod, peer))
+    };
+    let unresponsive = listed.filter(|(id, peer)| !nodes.contains_key(id) && has_owned_slots(peer));
     // If no node responds, there are no peer lists. So also include the slot owners seen in earlier passes,
     // each of which has an entry in `attempts`.
     let known = history.attempts.keys().filter(|id| !nodes.contains_key(id));
@@ -202,6 +209,12 @@ fn record_unresponsive_owners(history: &mut CopyHistory, nodes: &Nodes<'_>, s: &
     let is_responding =
         |id: &NodeId| s.valkey.podless_nodes.get(id).is_some_and(|observed| observed.reported().is_some());
     history.unresponsive_owners.extend(unresponsive.into_iter().filter(|id| !is_responding(id)).cloned());
+}
+
+/// Whether a peer lists a member that has been in service as a primary with an epoch. It has then been promoted, even
+/// if the operator did not see that and it has lost its slots again.
+pub(super) fn was_promoted(pod: &Pod, listed: &Peer) -> bool {
+    pod.gate.is_some() && listed.replica_of.is_none() && listed.epoch > 0
 }
 
 /// Whether a deposed primary's data may have diverged from its successor's, with no full sync in

@@ -3,11 +3,12 @@
 //!
 //! Only the Pods of current and former primaries have a role label.
 
+use super::copy_history::was_promoted;
 use crate::model::history::{ObservationHistory, UNREACHABLE_MS};
 use crate::model::lost_writes::{Absence, LossExtent, LossHistory, LostWrites, WriteHistory};
 use crate::model::node::one_per_peer_list;
 use crate::model::pod::RoleLabel;
-use crate::model::{NodeReport, Observed, Peer, Pod, ProbeFailure, Role, Shard, Slots, Snapshot};
+use crate::model::{NodeReport, Observed, Pod, ProbeFailure, Role, Shard, Slots, Snapshot};
 
 /// How long a loss is remembered, in milliseconds. The status cannot be written while the API server is
 /// unavailable, and a standby only reports losses once it becomes the leader.
@@ -90,12 +91,6 @@ fn record_absences(history: &mut ObservationHistory, s: &Snapshot, reports: &[&N
     }
 }
 
-/// Whether a peer lists a member that has been in service as a primary with an epoch. It has then been promoted, even
-/// if the operator did not see that and it has lost its slots again.
-fn was_promoted(pod: &Pod, listed: &Peer) -> bool {
-    pod.gate.is_some() && listed.replica_of.is_none() && listed.epoch > 0
-}
-
 /// Records the writes that a new primary had not received from its failed predecessor. The promotion of a stale copy,
 /// or of one from outside the in-sync set, has its own report.
 fn record_lagging_successors(history: &mut ObservationHistory, s: &Snapshot) {
@@ -146,8 +141,8 @@ fn record_untracked_podless_primaries(losses: &mut LossHistory, s: &Snapshot) {
     }
 }
 
-/// Records a possible loss for each former primary that its peers can reach again, but that the operator cannot
-/// compare: it has missed a password rotation, or the path to it has stayed broken since it rejoined.
+/// Records a possible loss for each former primary that is back, but that the operator cannot compare: it has missed a
+/// password rotation, or the path to it has stayed broken since its peers reached it again.
 fn record_returns_without_comparison(losses: &mut LossHistory, s: &Snapshot, lists: &[&NodeReport]) {
     for (id, absence) in losses.absent.iter_mut().filter(|(_, absence)| absence.was_primary) {
         let failure = s.valkey.podless_nodes.get(id).filter(|observed| observed.reported().is_none());
@@ -164,7 +159,7 @@ fn record_returns_without_comparison(losses: &mut LossHistory, s: &Snapshot, lis
         };
         absence.rejoined_at = is_out_of_reach.then(|| absence.rejoined_at.unwrap_or(s.now));
         let is_overdue = absence.rejoined_at.is_some_and(|at| s.now.since(at) >= UNREACHABLE_MS);
-        if (refuses && is_back) || is_overdue {
+        if (refuses && (is_back || s.history.safety.departed.contains_key(id))) || is_overdue {
             losses.recent_losses.extend(absence.record_loss(LossExtent::Unknown, &Slots::none(), s.now));
         }
     }
@@ -173,7 +168,8 @@ fn record_returns_without_comparison(losses: &mut LossHistory, s: &Snapshot, lis
 /// Whether the node may have been deposed, according to its role label or to the history of unresponsive slot owners.
 fn has_unseen_failover(history: &ObservationHistory, pod: &Pod, node: &NodeReport) -> bool {
     let is_labelled = pod.role_label == Some(RoleLabel::Deposed) && !node.is_marked_stale();
-    is_labelled || history.copies.unresponsive_owners.contains(&node.id)
+    let copies = &history.copies;
+    is_labelled || copies.unresponsive_owners.contains(&node.id) || copies.just_deposed.contains(&node.id)
 }
 
 /// Compares the writes of a node that has returned with those of its shard's primary. A node that still claims slots

@@ -4,6 +4,7 @@
 //! `Fast` and `Safe` are the failover modes. To give up on a node is to treat it as dead after it has been unreachable
 //! for as long as the spec allows.
 
+use valkey_cluster_operator::api::StatusReason;
 use valkey_cluster_operator::model::failover_settings::FailoverMode;
 use valkey_cluster_operator::model::fence::LAST_WAIT_MS;
 use valkey_cluster_operator::model::history::UNREACHABLE_MS;
@@ -60,6 +61,7 @@ impl World {
                 position: node.write_history.end.clone(),
                 at: self.now,
                 lost_at: None,
+                was_visible: false,
             };
             self.checks.partitions.writes.insert(id, write);
             self.clients.acknowledged_writes += 1;
@@ -274,10 +276,14 @@ impl World {
                 write.lost_at = write.lost_at.map(|_| self.now);
             }
             if let Some(lost_at) = write.lost_at {
-                if self.reports_loss_of(&write) || self.was_loss_undetectable(&id, lost_at) {
+                if self.reports_loss_of(&id, &write) || self.was_loss_undetectable(&id, lost_at) {
                     continue;
                 }
-                if self.now - lost_at.max(self.checks.partitions.impaired_at) > reaction_ticks {
+                write.was_visible |=
+                    self.valkey.nodes.get(&id).is_some_and(|node| !self.is_out_of_sight(node));
+                if write.was_visible
+                    && self.now - lost_at.max(self.checks.partitions.impaired_at) > reaction_ticks
+                {
                     return Some(format!(
                         "{id} has returned with lost writes to slot {}, and no loss is reported after {:?}",
                         write.slot,
@@ -288,6 +294,14 @@ impl World {
             self.checks.partitions.writes.insert(id, write);
         }
         None
+    }
+
+    /// Whether the leader is separated from a node that all nodes on other workers have forgotten.
+    fn is_out_of_sight(&self, node: &Node) -> bool {
+        let mut leaders = self.processes.iter().filter(|process| !process.is_standby);
+        let mut others = self.valkey.nodes.values().filter(|other| other.worker != node.worker);
+        leaders.any(|leader| self.is_separated_from(leader, &node.worker))
+            && others.all(|other| !other.peers.contains_key(&node.id))
     }
 
     /// Returns how long the leader may take to report a returning primary's lost writes. If it is separated from a
@@ -303,11 +317,16 @@ impl World {
         REACTION_TICKS + if is_waiting { ticks(UNREACHABLE_MS) } else { 0 }
     }
 
-    fn reports_loss_of(&self, write: &PartitionedWrite) -> bool {
+    /// Whether the status reports the loss of this node's write. The report that its shard was given up covers all its
+    /// writes, also later ones.
+    fn reports_loss_of(&self, id: &NodeId, write: &PartitionedWrite) -> bool {
         let last_loss = self.resource.status.as_ref().and_then(|status| status.last_loss.as_ref());
         last_loss.is_some_and(|loss| {
             let is_later = loss.time.0.as_second() >= write.at * TICK_MS / 1000;
-            is_later && loss.slots.parse().is_ok_and(|slots: Slots| slots.contains(write.slot))
+            let was_given_up = loss.reason == StatusReason::ShardLost.as_str()
+                && self.checks.partitions.presumed_dead.contains(id);
+            (is_later || was_given_up)
+                && loss.slots.parse().is_ok_and(|slots: Slots| slots.contains(write.slot))
         })
     }
 

@@ -99,6 +99,8 @@ pub(crate) struct PartitionedWrite {
     /// When the write was lost: the tick at which the primary rejoined, if the slot's new owner lacked the
     /// write.
     pub lost_at: Option<i64>,
+    /// Whether a leader could query the primary since then, or a node that lists it.
+    pub was_visible: bool,
 }
 
 /// Timestamps for the rebalancing checks, in ticks.

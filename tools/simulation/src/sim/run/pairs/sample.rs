@@ -32,7 +32,7 @@ const MAX_STAGES: usize = 60;
 
 /// Pairs that are in every sample. Each passes only because of one specific rule in the operator, so a random sample
 /// would rarely catch a regression in that rule.
-const ALWAYS_SAMPLED: [&str; 38] = [
+const ALWAYS_SAMPLED: [&str; 44] = [
     "1x0/safe/scale-out@13/kill-last/0.1/no-api",
     "1x0/safe/restart-primary/25.0/no-storage",
     "3x1-zones/safe/update@10/power-primary!/25.0/none",
@@ -71,6 +71,12 @@ const ALWAYS_SAMPLED: [&str; 38] = [
     "3x1-zones/safe/apart-replica!/1.5/storage",
     "3x1/safe/cut-primary/25.0/apart-leader",
     "2x1/fast/rewind@31/no-storage!/25.0/flap-primary!",
+    "2x1/unfenced/apart-leader!/0.2/kill-other",
+    "3x1/safe/scale-out@15/storage/0.1/apart-replica",
+    "3x1-zones/cache/scale-out@41/apart-leader!/1.5/slow-replica!",
+    "1x1-zones/safe/update@13/apart-leader!/1.5/no-operator",
+    "3x1/fast/update@58/reject-primary!/0.2/cut-primary",
+    "3x1-zones/fast/drain@46/restart-primary/1.5/cut-replica!",
 ];
 
 /// Returns an endless sample of pairs, starting with those that are in every sample.
