@@ -95,10 +95,13 @@ fn is_dispensable_on_flapping_worker(v: &ClusterView<'_>, replica: &Member<'_>) 
 }
 
 /// Whether the primary leaves before the next replica, and has a successor. A successor counts even
-/// if clients cannot reach it yet, or it has only just synced.
+/// if clients cannot reach it yet, or it has only just synced. If the spread is at stake, so does one that cannot win an
+/// election yet.
 fn must_hand_over_first(v: &ClusterView<'_>, shard: Shard, primary: &Member<'_>) -> bool {
     let successors = || {
-        let just_synced = v.synced_replicas(shard).iter().filter(|m| !m.is_in_service());
+        let is_worth_waiting = is_replica_needed_for_spread(v, shard, primary);
+        let just_synced =
+            v.synced_replicas(shard).iter().filter(move |m| is_worth_waiting || !m.is_in_service());
         last_resort_candidates(v, shard).into_iter().chain(just_synced)
     };
     primary_should_go_first(v, shard, primary)
