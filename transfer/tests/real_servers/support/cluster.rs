@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::process::Command;
 
-use testkit::valkey::{Config, PORT, Server, Subnet, binaries_by_version, start_formation};
+use testkit::valkey::{Config, PORT, Server, Subnet, binaries_by_version, server_binaries, start_formation};
 use valkey_cluster_core::model::transfer::journal::{CONFIRMATION_POLICY, ConfirmationPolicy};
 use valkey_cluster_core::model::transfer::{self, Origin, Provenance, RestoreGuards, Task, Trigger, Work};
 use valkey_cluster_core::model::{ClusterKey, Slots};
@@ -103,7 +103,7 @@ impl Cluster {
         is_standalone: bool,
     ) -> Self {
         let mut config = Config::default().with_lines(SETTINGS).with_lines(lines);
-        if program.ends_with("valkey-server") {
+        if server_binaries().iter().any(|valkey| valkey == program) {
             // The journal confirms nothing without a policy. This one waits for no replica.
             let policy = ConfirmationPolicy::default().to_setting();
             config = config.with_lines(&format!("{CONFIRMATION_POLICY} '{policy}'"));
