@@ -10,12 +10,15 @@ use crate::view::{ClusterView, Member};
 
 /// The score of a worker. Smaller is better, field by field.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent sort criteria")]
 pub(crate) struct Score {
     /// Whether the worker has no capacity for another member of this size.
     is_full: bool,
     /// Copies of the same shard on the worker. A stuck one counts although it will leave, or it could get its
-    /// replacement on the same path. So does an outdated primary that a replica on a draining worker will leave alone.
+    /// replacement on the same path.
     shard_on_worker: usize,
+    /// Whether the worker has the shard's primary, which stays until the replica on a draining worker has left.
+    outlasts_replica: bool,
     /// If the worker is unreliable, when it will be trusted again.
     unreliable_until: Option<Moment>,
     /// Members recently `OOMKilled` or evicted on the worker.
@@ -174,8 +177,8 @@ pub(crate) fn score_worker(
         && v.staying(shard).any(|m| v.replacement_reason(m) == Some(Reason::Evacuate));
     Score {
         is_full: worker.capacity.is_some_and(|capacity| member_count >= capacity),
-        shard_on_worker: counts.shard_on_worker.max(outlasts_replica.into())
-            + v.staying(shard).filter(is_stuck_here).count(),
+        shard_on_worker: counts.shard_on_worker + v.staying(shard).filter(is_stuck_here).count(),
+        outlasts_replica,
         unreliable_until: v.snapshot.unreliable_until(&worker.name),
         recent_kills: occupancy.killed_on(worker_index),
         shard_in_zone: counts.shard_in_zone,
