@@ -234,7 +234,9 @@ fn record_lagging_replicas(
     for (pod, node) in nodes.values() {
         let primary = primary_of(node, nodes).filter(|primary| !primary.slots().is_empty());
         let Some(primary) = primary else { continue };
-        if is_synced_replica(node) || !synced.contains_key(&node.id) {
+        // A former primary has data without ever having been in sync.
+        let has_data = synced.contains_key(&node.id) || (node.keys > 0 && !node.loading);
+        if is_synced_replica(node) || !has_data {
             history.unlinked_since.remove(&node.id);
             history.behind.remove(&node.id);
             continue;
