@@ -12,7 +12,7 @@ use valkey_cluster_operator::api::config_keys::{Owner, owner};
 use valkey_cluster_operator::model::setting_names::canonical_name;
 use valkey_cluster_operator::model::setting_values::is_same_value;
 use valkey_cluster_operator::model::valkey_config::{
-    DATABASES, GUARD_MARKER_SETTING, PING_INTERVAL, SYNC_DELAY, SYNC_LOAD, UNCOUNTED_REPLIES,
+    DATABASES, DUAL_CHANNEL, GUARD_MARKER_SETTING, PING_INTERVAL, SYNC_DELAY, SYNC_LOAD, UNCOUNTED_REPLIES,
 };
 use valkey_cluster_operator::valkey::{ConnectOptions, Connection, Connector, FredConnector, ValkeyError};
 
@@ -31,7 +31,7 @@ const HIDDEN_SETTINGS: [&str; 6] = [
 ];
 /// Settings for which the operator may ignore the value in `spec.config`, as the manual documents. Some are
 /// only ignored if there is a memory limit, which this test sets.
-const IGNORED_SETTINGS: [&str; 4] = [DATABASES, GUARD_MARKER_SETTING, SYNC_DELAY, SYNC_LOAD];
+const IGNORED_SETTINGS: [&str; 5] = [DATABASES, DUAL_CHANNEL, GUARD_MARKER_SETTING, SYNC_DELAY, SYNC_LOAD];
 /// Settings whose non-default values need kernel support.
 const HOST_DEPENDENT: [&str; 3] = ["mptcp", "repl-mptcp", "socket-mark-id"];
 

@@ -122,8 +122,9 @@ pub struct ValkeyClusterSpec {
     /// exceed the limit; 0 means unlimited. A cluster that is created without a limit gets a
     /// `maxmemory` that fits its workers.
     ///
-    /// Three settings are overridden to keep full syncs safe. `repl-diskless-load` is `swapdb`
-    /// unless a module requires `on-empty-db`; other values are rejected. With a memory limit,
+    /// Four settings are overridden to keep full syncs safe. `repl-diskless-load` is `swapdb`
+    /// unless a module requires `on-empty-db`; other values are rejected.
+    /// `dual-channel-replication-enabled` is `no`. With a memory limit,
     /// `repl-diskless-sync-delay` is ignored and `rdbcompression` is off during a sync.
     ///
     /// `databases` is ignored; use `cluster-databases` (Valkey 9.0 or newer), which defaults to 16 in

@@ -156,14 +156,14 @@ pub const LOADING_INTERVAL: &str = "loading-process-events-interval-bytes";
 /// (Valkey 8.0 to 9.1).
 pub const LOADING_INTERVAL_BYTES: u32 = 32 * 1024;
 
-/// Setting that streams new writes over a second connection during a full sync.
+/// Setting that makes a replica buffer new writes during a full sync. It is always off: applying a buffer of 33 MiB
+/// takes up to 340 MiB of resident memory (measured on Valkey 9.1.2).
 pub const DUAL_CHANNEL: &str = "dual-channel-replication-enabled";
 
-/// Settings for a node whose modules do not support the `swapdb` load mode. An empty node can still sync without a
-/// file. A non-empty node needs a file, and blocks for 5 s each time it fails to open it. Dual-channel replication
-/// is turned off, because with it the node would retry immediately and never respond (measured on Valkey 8.0.1 to
+/// The [`SYNC_LOAD`] mode for a node whose modules do not support `swapdb`. An empty node can still sync without a
+/// file. A non-empty node needs a file, and blocks for 5 s each time it fails to open it (measured on Valkey 8.0.1 to
 /// 9.1.2).
-pub const SETTINGS_WITHOUT_SWAPDB: [(&str, &str); 2] = [(SYNC_LOAD, "on-empty-db"), (DUAL_CHANNEL, "no")];
+pub const LOAD_WITHOUT_SWAPDB: &str = "on-empty-db";
 
 /// Setting that suspends key expiration (Valkey 8.1 and later). It is used during an import, where the source
 /// decides when keys expire and sends the deletions.

@@ -75,7 +75,7 @@ pub const IMPORT_PERMISSIONS: [&str; 5] = [IMPORT_PERMISSION, "+select", "+@writ
 /// The first of [`IMPORT_PERMISSIONS`]. A node that has it has all of them.
 pub const IMPORT_PERMISSION: &str = "+cluster|syncslots";
 /// Permissions for full and partial syncs on Valkey 8.0.1 and 9.1.2. Dual-channel replication needs
-/// `SYNC` for its second connection.
+/// `SYNC`, and a running node may use it until the operator has turned it off.
 const REPLICATION_PERMISSIONS: &str = "resetchannels -@all +psync +sync +replconf";
 /// Permission for the preStop hook to ask a replica to take over. `Safe` mode withholds it, because
 /// promotions must go through `status.inSync`.

@@ -82,7 +82,6 @@ repl-timeout {REPLICATION_TIMEOUT_S}
 repl-ping-replica-period 2
 loading-process-events-interval-bytes {LOADING_INTERVAL_BYTES}
 client-output-buffer-limit replica {replica_buffer}
-dual-channel-replication-enabled yes
 
 # Users. The replication user is off until the operator has adopted the process.
 aclfile {ACCESS_DIR}/{USERS_FILE}

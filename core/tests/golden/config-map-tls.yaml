@@ -42,7 +42,6 @@ data:
     repl-ping-replica-period 2
     loading-process-events-interval-bytes 32768
     client-output-buffer-limit replica 512mb 256mb 60
-    dual-channel-replication-enabled yes
 
     # Users. The replication user is off until the operator has adopted the process.
     aclfile /etc/valkey-access/users.acl

@@ -19,7 +19,7 @@ use crate::model::transfer::journal::CONFIRMATION_POLICY;
 use crate::model::transfer::{BackupChoice, RestoreReason, Work};
 use crate::model::valkey_config::{
     BACKLOG, CLUSTER_DATABASES, COMPRESSION, DATABASES, DUAL_CHANNEL, GUARD_MARKER_SETTING, IMPORT_MODE,
-    MAXMEMORY, MAXMEMORY_RECORD, POSTPONE_SYNCS, SERVE_STALE_DATA, SETTINGS_WITHOUT_SWAPDB, SYNC_DELAY,
+    LOAD_WITHOUT_SWAPDB, MAXMEMORY, MAXMEMORY_RECORD, POSTPONE_SYNCS, SERVE_STALE_DATA, SYNC_DELAY,
     SYNC_LOAD, WITHOUT_FILES, check_start_value, is_in_effect, is_live, is_live_on, is_marked_by_guard,
     is_reported_immutable, stored_refusal,
 };
@@ -146,8 +146,9 @@ pub(crate) fn memory_settings(
     let desired = &v.snapshot.desired;
     let mut values: BTreeMap<_, _> =
         WITHOUT_FILES.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+    values.insert(DUAL_CHANNEL.to_owned(), "no".to_owned());
     if !node.modules.support_async_load() {
-        values.extend(SETTINGS_WITHOUT_SWAPDB.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        values.insert(SYNC_LOAD.to_owned(), LOAD_WITHOUT_SWAPDB.to_owned());
     }
     if let Some(mut budget) = forks::member_budget(member, desired) {
         budget.backlog = budget.backlog.min(largest_backlog(v, member.pod.shard));
@@ -252,7 +253,7 @@ fn maxmemory_for_replay(v: &ClusterView<'_>, member: &Member<'_>) -> Option<u64>
 /// from killing the node or never finishing, to prevent wrong replies, and to fence the node.
 pub(crate) fn is_overridden(v: &ClusterView<'_>, member: &Member<'_>, key: &str) -> bool {
     match key {
-        SYNC_LOAD => true,
+        SYNC_LOAD | DUAL_CHANNEL => true,
         CONFIRMATION_POLICY => v.snapshot.desired.has_journal(),
         MAXMEMORY => {
             maxmemory_for_replay(v, member).is_some()
@@ -263,7 +264,6 @@ pub(crate) fn is_overridden(v: &ClusterView<'_>, member: &Member<'_>, key: &str)
         }
         MAXMEMORY_RECORD => has_lowered_maxmemory(member),
         SERVE_STALE_DATA => lacks_data(member),
-        DUAL_CHANNEL => member.node().is_some_and(|node| !node.modules.support_async_load()),
         SYNC_DELAY | GUARD_MARKER_SETTING => forks::are_syncs_gated(v, member),
         COMPRESSION => forks::running_guard(v, member).is_some(),
         _ => is_fence_setting(&v.snapshot.desired, key),
