@@ -2,11 +2,14 @@
 //! [forced failovers](crate::plan::failover::forced_failover) turns the decisions into steps.
 
 use crate::model::failover_settings::FailoverMode;
+use crate::model::in_sync::Recovery;
 use crate::model::step::{DeathEvidence, FailoverBasis};
 use crate::model::{NodeReport, Target};
 use crate::plan::analysis::failure_domains::FailureDomains;
 use crate::plan::analysis::fences::safe::{may_have_rival_majority, minority_write_window_ms};
-use crate::plan::analysis::in_sync::{has_only_excluded_replicas, has_unseen_successor, in_sync_set_for};
+use crate::plan::analysis::in_sync::{
+    has_only_excluded_replicas, has_unseen_successor, in_sync_set_for, may_promote,
+};
 use crate::plan::analysis::liveness::declared_dead;
 use crate::plan::analysis::liveness::{
     Liveness, Reachability, UnresponsiveNode, possibly_alive_replicas, unresponsive_member_with_copy,
@@ -15,7 +18,7 @@ use crate::plan::analysis::quorum::{count_votes, election_quorum, has_responding
 use crate::plan::analysis::surviving_replicas::{Candidate, candidate_with_most_data, surviving_replicas};
 use crate::plan::analysis::takeover::{Takeover, decide_takeover, may_have_unreplicated_imports};
 use crate::plan::analysis::unproven::{explain_unconfirmed_failures, has_only_stale_copies};
-use crate::view::ClusterView;
+use crate::view::{ClusterView, Member};
 
 /// How long the kubelet may take to report an exit before the status asks for help, in milliseconds.
 const EXIT_REPORT_MS: i64 = 10_000;
@@ -113,7 +116,28 @@ fn check_failover_allowed<'a>(
         let why = "the nodes that are not responding may be a majority that is still serving";
         return Err(Decision::Wait(why));
     }
+    if evidence.proof.is_some()
+        && let Some(replica) = replica_lost_with(v, primary)
+    {
+        return Err(wait_for_replica(v, primary, replica));
+    }
     Ok(())
+}
+
+/// With `Safe`, returns an in-sync replica on a healthy worker that has not been silent for longer than the primary.
+/// The operator may have been cut off from both, so that only this replica has the primary's last writes.
+fn replica_lost_with<'v, 'a>(
+    v: &'v ClusterView<'a>,
+    primary: &'v UnresponsiveNode<'_, '_>,
+) -> Option<&'v Member<'a>> {
+    let s = v.snapshot;
+    let set = in_sync_set_for(v, primary).filter(|_| s.desired.failover.mode == FailoverMode::Safe)?;
+    let missing_since = s.history.primary_missing_since?;
+    let in_sync = possibly_alive_replicas(v, primary).filter(|id| set.members.contains_key(*id));
+    in_sync.filter_map(|id| UnresponsiveNode::of(v, id).pod).find(|replica| {
+        s.worker_of(replica.pod).is_some_and(|worker| !worker.is_given_up())
+            && s.history.unreachable_since.get(&replica.pod.uid).is_some_and(|since| *since >= missing_since)
+    })
 }
 
 /// Returns the replica with the most data among those that were seen in sync.
@@ -236,8 +260,8 @@ fn decide_without_majority<'a>(
     primary: &UnresponsiveNode<'_, 'a>,
 ) -> Decision {
     let candidates = surviving_replicas(v, primary);
-    let complete = candidates.iter().filter(|candidate| candidate.has_complete_copy(v));
-    let Some(best) = candidate_with_most_data(complete) else {
+    let usable = candidates.iter().filter(|c| c.has_complete_copy(v) || c.is_about_to_be_lost(v));
+    let Some(best) = candidate_with_most_data(usable) else {
         return decide_without_death_proof(v, primary);
     };
     match (decide_takeover(v, domains, primary, &best.node.id), best.member.target()) {
@@ -260,7 +284,13 @@ fn decide_without_synced_replica(
     proof: DeathEvidence,
     candidates: &[Candidate<'_, '_>],
 ) -> Decision {
-    let replicas = &primary.replicas;
+    // A refill replaces the keys of an excluded replica anyway.
+    let is_refilling =
+        in_sync_set_for(v, primary).is_some_and(|set| set.recovery() == Some(Recovery::Refill));
+    let is_discarded = |m: &Member<'_>| {
+        is_refilling && m.node().is_some_and(|node| node.keys > 0 && !may_promote(v, primary, node))
+    };
+    let replicas: Vec<&Member<'_>> = primary.replicas.iter().copied().filter(|m| !is_discarded(m)).collect();
     if replicas.iter().all(|m| m.has_no_data()) && possibly_alive_replicas(v, primary).next().is_none() {
         if let Some(waiting) = decide_unresponsive_copy(v, primary) {
             return waiting;
@@ -309,6 +339,22 @@ fn decide_unresponsive_copy(v: &ClusterView<'_>, primary: &UnresponsiveNode<'_, 
         "Slots {} are unavailable: {} is not responding but may still have their keys; {advice}",
         primary.slots, copy.pod.name
     )))
+}
+
+/// Handles a dead primary whose last writes may be only on this unresponsive replica.
+fn wait_for_replica(
+    v: &ClusterView<'_>,
+    primary: &UnresponsiveNode<'_, '_>,
+    replica: &Member<'_>,
+) -> Decision {
+    if v.snapshot.history.unreachable_for_ms(&replica.pod.uid, v.snapshot.now) < REPORT_AFTER_MS {
+        return Decision::Wait("a replica that may have newer writes is not responding");
+    }
+    let advice = declared_dead::give_up_advice(v, replica, " and lose those writes");
+    Decision::Blocked(format!(
+        "Slots {} are unavailable: {} is not responding but may have newer writes than the other replicas; {advice}",
+        primary.slots, replica.pod.name
+    ))
 }
 
 /// Whether Valkey has had enough time for its own election. A successful election finishes within two

@@ -2,6 +2,7 @@
 //!
 //! A shard's in-sync set lists the members that may be promoted.
 
+use valkey_cluster_core::model::in_sync::Recovery;
 use valkey_cluster_core::model::lost_writes::StreamPosition;
 use valkey_cluster_core::model::transfer::journal::{CONFIRMATION_POLICY, ConfirmedBranch};
 use valkey_cluster_core::model::{ApiStep, FailureBackoff, NodeReport, Observed, PodUid, Snapshot, Step};
@@ -25,6 +26,10 @@ pub(super) fn apply_line(s: &mut Snapshot, words: &[&str]) -> ParseResult {
         ["primary", member] => {
             let set = s.recorded.in_sync.get_mut(&parse_member(member)?.0).ok_or("no set is recorded")?;
             (set.primary, set.epoch) = (id_at(member)?, set.epoch + 1);
+        }
+        ["refilling", member] => {
+            let set = s.recorded.in_sync.get_mut(&parse_member(member)?.0).ok_or("no set is recorded")?;
+            set.loss.as_mut().ok_or("no missing writes are recorded")?.recovery = Recovery::Refill;
         }
         ["outnumbered", member, ms] => {
             s.history.outnumbered_since.insert(id_at(member)?, s.now.plus_ms(-parse::<i64>(ms)?));
