@@ -75,12 +75,25 @@ fn recorded_successor<'a>(v: &ClusterView<'a>, shard: Shard) -> Option<&'a NodeI
     if let Some(successor) = successors.find(|id| is_unaccounted_for(v, set, id)) {
         return Some(successor);
     }
-    let predates_recorded_primary = primary.id != set.primary && primary.epoch <= set.epoch;
-    if predates_recorded_primary && is_unaccounted_for(v, set, &set.primary) {
-        Some(&set.primary)
-    } else {
-        None
-    }
+    (predates(primary, set) && is_unaccounted_for(v, set, &set.primary)).then_some(&set.primary)
+}
+
+/// Whether this primary was replaced by the recorded one.
+fn predates(primary: &NodeReport, set: &InSyncSet) -> bool {
+    primary.id != set.primary && primary.epoch <= set.epoch
+}
+
+/// With `Safe`, whether the shard's responsive primary had been replaced, and no journal Pod has checked yet whether
+/// it lacks writes that were confirmed since. It must stay fenced until then.
+pub(crate) fn awaits_journal(v: &ClusterView<'_>, shard: Shard) -> bool {
+    let s = v.snapshot;
+    let (Some(set), Some((_, primary))) = (recorded_set(s, shard), v.primary(shard)) else { return false };
+    s.desired.failover.mode == FailoverMode::Safe
+        && s.desired.has_journal()
+        && predates(primary, set)
+        && !s.requests.accept_loss.contains(&primary.id)
+        && !s.requests.refill.contains(&primary.id)
+        && !journal_report(s).is_some_and(|report| report.has_begun)
 }
 
 /// Returns the journal branch with confirmed writes that the node lacks, if any. A branch is ignored once the shard

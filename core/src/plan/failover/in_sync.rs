@@ -15,7 +15,7 @@ use crate::plan::analysis::failover_candidates::has_stalled_link;
 use crate::plan::analysis::failure_domains::FailureDomains;
 use crate::plan::analysis::fences::is_synced_copy_of;
 use crate::plan::analysis::fences::safe::{desired_fence, desired_replica_fence};
-use crate::plan::analysis::in_sync::{has_only_excluded_replicas, unseen_successor};
+use crate::plan::analysis::in_sync::{awaits_journal, has_only_excluded_replicas, unseen_successor};
 use crate::plan::analysis::journal::{confirming_storage, journal_report};
 use crate::plan::analysis::liveness::{may_serve_unseen, missing_primaries};
 use crate::plan::analysis::missing_writes::{
@@ -123,7 +123,11 @@ fn set_with_primary<'a>(
     let replicas: Vec<&Member<'a>> = v.members(shard).iter().filter(counts_for_fence).collect();
     for (id, member) in members {
         let fence = match member.node() {
-            Some(node) if node.id == primary.id => desired_fence(v, domains, member, &replicas),
+            // A primary that lacks confirmed writes keeps its fence until it is closed to clients.
+            Some(node) if node.id == primary.id => {
+                let kept = recorded.filter(|_| set.recovery() == Some(Recovery::Closing));
+                desired_fence(v, domains, member, &replicas).max(kept.map_or(0, |set| set.fence_of(id)))
+            }
             Some(node) if node.slots().is_empty() => desired_replica_fence(v, domains, member),
             Some(_) | None => recorded.map_or(0, |set| set.fence_of(id)),
         };
@@ -137,7 +141,9 @@ fn set_with_primary<'a>(
     }
     // This primary may have been replaced without knowing it. Leave the record unchanged, because removing a member
     // could lower its fence and let it accept writes again.
-    if recorded != Some(&set) && (unseen_successor(v, shard).is_some() || is_outranked(v, primary)) {
+    let may_be_deposed =
+        || unseen_successor(v, shard).is_some() || awaits_journal(v, shard) || is_outranked(v, primary);
+    if recorded != Some(&set) && may_be_deposed() {
         return None;
     }
     report_recovery(v, shard, &set, plan);
