@@ -10,6 +10,7 @@ use crate::model::{ApiStep, NodeReport, Observed, Phase, Plan, ProbeFailure, Pro
 use crate::plan::analysis::addresses::connections::{is_being_demoted, is_departing};
 use crate::plan::analysis::addresses::services::MAX_SERVICES_PER_PASS;
 use crate::plan::analysis::addresses::{self, Address, Fit};
+use crate::plan::analysis::liveness::Liveness;
 use crate::plan::analysis::members::is_retired;
 use crate::plan::analysis::shards::has_slots;
 use crate::resources::addresses::services::{publishes_unready, service_name};
@@ -139,7 +140,12 @@ fn remaining_holder(v: &ClusterView<'_>, address: &Address<'_>, listed: &BTreeSe
         Some(member) => {
             addresses::desired_for(v, member).is_some_and(|desired| desired.index == address.index)
         }
-        None => v.responding().next().is_none() || v.listed_ids_without_reply().contains(&holder.node),
+        // The nodes that list the holder may be unresponsive too, and only the route leads them back to its Pod.
+        None => {
+            v.responding().next().is_none()
+                || v.listed_ids_without_reply().contains(&holder.node)
+                || v.members_at(holder.pod_ip).iter().any(|m| Liveness::of(v, m).may_hold_data())
+        }
     };
     (is_needed || listed.contains(&address.ip)).then(|| holder.clone())
 }
