@@ -159,7 +159,14 @@ fn capacity_after(
     }
     let is_disabling_balance =
         after.balance.is_none() && before.shards == after.shards && recorded_layout(old).is_some();
-    Headroom { memory, shards: after.shards, is_scale_in: after.shards < before.shards, is_disabling_balance }
+    let is_scale_in = after.shards < before.shards;
+    Headroom {
+        memory,
+        shards: after.shards,
+        is_scale_in,
+        is_disabling_balance,
+        is_finishing_scale_out: false,
+    }
 }
 
 /// Returns the load if it was measured with the new spec's metric, or else why it is unavailable.

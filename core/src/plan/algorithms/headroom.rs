@@ -56,6 +56,8 @@ pub struct Headroom {
     pub is_scale_in: bool,
     /// Whether slots move back to equal counts per shard only because `spec.balance` (load balancing) was removed.
     pub is_disabling_balance: bool,
+    /// Whether exactly the new layout's shards have slots, and `spec.balance` offers no other layout.
+    pub is_finishing_scale_out: bool,
 }
 
 impl Headroom {
@@ -106,8 +108,8 @@ impl Headroom {
     }
 
     /// Whether keys may be evicted to reach the new layout. This is allowed if every remaining shard has an
-    /// eviction policy and the data would fill them in any layout, so that keys are evicted anyway. It is never
-    /// allowed when disabling balancing.
+    /// eviction policy, and keys are evicted anyway: the data would fill the shards in any layout, or stopping a
+    /// scale-out would leave one of them full. It is never allowed when disabling balancing.
     pub fn may_evict(&self) -> bool {
         let (mut used, mut limit) = (0_u64, 0_u64);
         for shard in (0..self.shards).map(Shard) {
@@ -117,8 +119,11 @@ impl Headroom {
             (used, limit) = (used.saturating_add(memory.used), limit.saturating_add(memory.limit));
         }
         let leaving = self.memory.range(Shard(self.shards)..).map(|(_, memory)| memory.data);
+        let is_full = |used: u64, limit: u64| used >= percent_of(limit, FULL_PERCENT);
+        let has_full_shard = self.memory.range(..Shard(self.shards)).any(|(_, m)| is_full(m.used, m.limit));
         !self.is_disabling_balance
-            && leaving.fold(used, u64::saturating_add) >= percent_of(limit, FULL_PERCENT)
+            && (is_full(leaving.fold(used, u64::saturating_add), limit)
+                || (self.is_finishing_scale_out && has_full_shard))
     }
 }
 

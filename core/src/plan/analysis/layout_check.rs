@@ -29,6 +29,7 @@ pub(crate) fn headroom_for(v: &ClusterView<'_>, shards: u16) -> Headroom {
         shards,
         is_scale_in,
         is_disabling_balance: former_layout.is_some_and(|record| record.layout.len() == usize::from(shards)),
+        is_finishing_scale_out: s.desired.balance.is_none() && count_shards_with_slots(v) == shards,
     }
 }
 
