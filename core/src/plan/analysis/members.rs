@@ -203,7 +203,9 @@ pub(crate) fn reason_to_recreate(v: &ClusterView<'_>, m: &Member<'_>) -> Option<
         return None;
     };
     let is_moving = v.staying(shard).filter_map(Member::node).any(NodeReport::is_moving_slots);
-    if has_slots(v, shard) || is_moving {
+    // During formation, the status does not list the slots of an unresponsive primary yet.
+    let has_primary = m.link().is_some_and(|(primary, _)| !v.listed_slots(primary).is_empty());
+    if has_slots(v, shard) || has_primary || is_moving {
         return None;
     }
     Some(reason)
