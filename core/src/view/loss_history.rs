@@ -14,7 +14,8 @@ use crate::model::{NodeReport, Observed, Pod, ProbeFailure, Role, Shard, Slots, 
 /// unavailable, and a standby only reports losses once it becomes the leader.
 const LOSS_RETENTION_MS: i64 = 3_600_000;
 
-/// Updates the history of losses. `history.copies`, `history.lag` and `history.safety.departed` must be up to date.
+/// Updates the history of losses. `history.copies`, `history.lag` and `history.safety.departed` must be up to date,
+/// and `history.unreachable_since` must be from the previous pass.
 pub(super) fn record_losses(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     if !s.recorded.formation_complete {
         return;
@@ -73,6 +74,10 @@ fn record_absences(history: &mut ObservationHistory, s: &Snapshot, reports: &[&N
             Some(Observed::Unreachable(_)) => {
                 let peers = one_per_peer_list(reports.iter().copied()).flat_map(|node| node.peers.iter());
                 for (id, peer) in peers.filter(|(_, peer)| peer.ip == pod.ip && !peer.handshake) {
+                    // A primary that is still tracked from an earlier outage may have taken writes since.
+                    if !peer.slots.is_empty() && !history.unreachable_since.contains_key(&pod.uid) {
+                        history.losses.absent.entry(id.clone()).and_modify(|old| old.is_compared = false);
+                    }
                     let tracked =
                         history.losses.absent.entry(id.clone()).or_insert_with(|| absence(pod, false));
                     if !tracked.is_compared {
