@@ -153,7 +153,7 @@ fn api_row(step: &ApiStep, own_lane: ExecutionLane) -> Row {
         ApiStep::SetGate { .. } => (own_lane, Continue, Protection, Routine),
         ApiStep::PublishUnready { .. } => (own_lane, Continue, Protection, Background),
         ApiStep::RouteService { .. } => (own_lane, Continue, ProtectionIfUrgent, Required),
-        ApiStep::SetRole { .. } => (own_lane, Continue, Failover, Required),
+        ApiStep::SetRole { .. } => (own_lane, Continue, Protection, Required),
         ApiStep::SetMetadata { .. } => (own_lane, Continue, Change, Routine),
         ApiStep::StartTransfer(task) => transfer_row(task.work.kind(), own_lane),
         ApiStep::StopTransfer { kind, .. } => transfer_row(*kind, own_lane),
