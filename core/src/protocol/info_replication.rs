@@ -99,6 +99,11 @@ impl Info {
         u16::try_from(with_port.count()).unwrap_or(u16::MAX)
     }
 
+    /// Counts the replication clients that are not replicas, such as the journal Pod (section `replication`).
+    pub fn count_readers(&self) -> u64 {
+        self.count("connected_slaves").saturating_sub(self.count_replicas().into())
+    }
+
     fn replica_lines(&self) -> impl Iterator<Item = (&str, &str)> {
         self.with_prefix("slave").filter(|(name, _)| {
             name.strip_prefix("slave").is_some_and(|n| !n.is_empty() && n.bytes().all(|b| b.is_ascii_digit()))
@@ -128,7 +133,7 @@ impl Info {
             forks: self.count("total_forks"),
             requested: self.count("sync_full"),
             overflows: self.count("client_output_buffer_limit_disconnections"),
-            readers: self.count("connected_slaves").saturating_sub(self.count_replicas().into()),
+            readers: self.count_readers(),
         }
     }
 

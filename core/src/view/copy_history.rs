@@ -197,11 +197,11 @@ fn record_unresponsive_owners(history: &mut CopyHistory, nodes: &Nodes<'_>, s: &
         return;
     }
     let listed = one_per_peer_list(nodes.values().map(|(_, node)| *node)).flat_map(|node| node.peers.iter());
-    let has_owned_slots = |peer: &Peer| {
+    let is_or_was_primary = |peer: &Peer| {
         !peer.slots.is_empty()
             || s.kubernetes.pods.values().any(|pod| pod.ip == peer.ip && was_promoted(pod, peer))
     };
-    let unresponsive = listed.filter(|(id, peer)| !nodes.contains_key(id) && has_owned_slots(peer));
+    let unresponsive = listed.filter(|(id, peer)| !nodes.contains_key(id) && is_or_was_primary(peer));
     // If no node responds, there are no peer lists. So also include the slot owners seen in earlier passes,
     // each of which has an entry in `attempts`.
     let known = history.attempts.keys().filter(|id| !nodes.contains_key(id));

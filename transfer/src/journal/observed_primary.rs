@@ -75,7 +75,6 @@ impl ObservedPrimary {
         storage: &Fingerprint,
     ) -> Result<Option<Self>> {
         let Replication::Primary { replicas, .. } = info.replication()? else { return Ok(None) };
-        let readers = info.count("connected_slaves").saturating_sub(replicas.len() as u64);
         let online = replicas.iter().filter(|replica| replica.online);
         let replicas = Replicas {
             online: online
@@ -93,7 +92,7 @@ impl ObservedPrimary {
             addresses,
             primary,
             replicas,
-            readers,
+            readers: info.count_readers(),
             is_shutting_down: info.get("shutdown_in_milliseconds").is_some(),
             clients: WaitaofStats {
                 blocked: info.count("blocked_clients"),

@@ -98,13 +98,12 @@ fn is_dispensable_on_flapping_worker(v: &ClusterView<'_>, replica: &Member<'_>) 
 /// if clients cannot reach it yet, or it has only just synced. If the spread is at stake, so does one that cannot win an
 /// election yet.
 fn must_hand_over_first(v: &ClusterView<'_>, shard: Shard, primary: &Member<'_>) -> bool {
+    let is_spread_at_stake = is_replica_needed_for_spread(v, shard, primary);
     let successors = || {
-        let is_worth_waiting = is_replica_needed_for_spread(v, shard, primary);
-        let just_synced =
-            v.synced_replicas(shard).iter().filter(move |m| is_worth_waiting || !m.is_in_service());
-        last_resort_candidates(v, shard).into_iter().chain(just_synced)
+        let synced = v.synced_replicas(shard).iter().filter(|m| is_spread_at_stake || !m.is_in_service());
+        last_resort_candidates(v, shard).into_iter().chain(synced)
     };
-    primary_should_go_first(v, shard, primary)
+    (is_spread_at_stake || should_redirect_early(v, primary))
         && is_primary_next(v, shard, primary)
         && successors().any(|m| v.replacement_reason(m).is_none())
 }
