@@ -49,6 +49,24 @@ const RUNS_PER_OVERLAP: u64 = 25;
 /// Number of regular runs per run with bad links.
 const RUNS_PER_BAD_LINK: u64 = 25;
 
+/// Seeds whose runs each pass only because of one specific rule, so other runs would rarely catch a regression in it.
+const REGRESSION_SEEDS: [u64; 14] = [
+    7_700_966,
+    9_101_112,
+    11_001_274,
+    11_002_051,
+    12_001_134,
+    12_002_180,
+    13_000_063,
+    14_000_135,
+    15_000_138,
+    16_000_030,
+    16_000_215,
+    16_000_274,
+    3_000_480_051,
+    4_000_640_000,
+];
+
 fn script_for_seed(seed: u64) -> Script {
     match seed {
         ..FIRST_SEED => random_script(seed),
@@ -111,6 +129,11 @@ fn all_runs_converge() {
         failures.len(),
         seeds.first().unwrap_or(&0)
     );
+}
+
+#[test]
+fn rare_runs_converge() {
+    assert_eq!(run_seeds(REGRESSION_SEEDS.into_iter()).failures, []);
 }
 
 /// The results of one thread.

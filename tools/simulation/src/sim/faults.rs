@@ -136,6 +136,8 @@ impl World {
             }
             Action::Resizes(w, outcome) => {
                 self.kube.workers.entry(worker(*w)).and_modify(|worker| worker.resizes = *outcome);
+                // A member that is being replaced may now be resized, and stay instead.
+                self.checks.invalidated_at = self.now;
             }
             Action::Quota(spare) => self.kube.quota = spare.map(|spare| self.kube.pods_in_quota() + spare),
             Action::Partition(w) => {

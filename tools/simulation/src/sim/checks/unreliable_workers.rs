@@ -14,9 +14,10 @@ const DISTRUST_MS: i64 = 100_000;
 const MIN_OFFLINE_MS: i64 = 1_000;
 
 impl World {
-    /// Records the offline workers on which this pass has found a node unreachable that it knew before.
+    /// Records the offline workers on which this pass has found a node unreachable that it knew before. A terminating
+    /// Pod does not count, because its address also disappears on a healthy worker.
     pub(crate) fn record_unreachable_workers(&self, snapshot: &Snapshot, operator: &mut Operator) {
-        for pod in snapshot.kubernetes.pods.values() {
+        for pod in snapshot.kubernetes.pods.values().filter(|pod| !pod.terminating) {
             let Some(worker) = &pod.worker else { continue };
             let offline_since = self.kube.workers.get(worker).and_then(|object| object.offline_since);
             if offline_since.is_some_and(|since| self.now - since >= ticks(MIN_OFFLINE_MS))
