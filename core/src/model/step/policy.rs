@@ -45,8 +45,8 @@ pub enum Purpose {
     Failover,
     /// Like `Failover`, but the other primaries vote, so it is safe even if several processes request it.
     Election,
-    /// It keeps clients routed to serving nodes, or a forking node within its memory limit. Valkey fails over and
-    /// resyncs by itself at any time.
+    /// It keeps clients routed to serving nodes, role labels true, or a forking node within its memory limit. Valkey
+    /// fails over and resyncs by itself at any time.
     Protection,
     /// It is a `Protection` if its proposal [is urgent](crate::model::Proposal::is_urgent), and a `Change` otherwise.
     ProtectionIfUrgent,

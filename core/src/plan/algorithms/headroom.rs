@@ -56,7 +56,7 @@ pub struct Headroom {
     pub is_scale_in: bool,
     /// Whether slots move back to equal counts per shard only because `spec.balance` (load balancing) was removed.
     pub is_disabling_balance: bool,
-    /// Whether exactly the new layout's shards have slots, and `spec.balance` offers no other layout.
+    /// Whether the slots are already uneven, as during a scale-out, and `spec.balance` offers no other layout.
     pub is_finishing_scale_out: bool,
 }
 

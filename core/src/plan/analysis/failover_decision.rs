@@ -14,6 +14,7 @@ use crate::plan::analysis::liveness::declared_dead;
 use crate::plan::analysis::liveness::{
     Liveness, Reachability, UnresponsiveNode, possibly_alive_replicas, unresponsive_member_with_copy,
 };
+use crate::plan::analysis::missing_writes::has_give_up_timeout_elapsed;
 use crate::plan::analysis::quorum::{count_votes, election_quorum, has_responding_majority, has_stale_epoch};
 use crate::plan::analysis::surviving_replicas::{Candidate, candidate_with_most_data, surviving_replicas};
 use crate::plan::analysis::takeover::{Takeover, decide_takeover, may_have_unreplicated_imports};
@@ -132,7 +133,7 @@ fn replica_lost_with<'v, 'a>(
 ) -> Option<&'v Member<'a>> {
     let s = v.snapshot;
     let set = in_sync_set_for(v, primary).filter(|_| s.desired.failover.mode == FailoverMode::Safe)?;
-    let missing_since = s.history.primary_missing_since?;
+    let missing_since = s.history.primary_missing_since.filter(|_| !has_give_up_timeout_elapsed(s))?;
     let in_sync = possibly_alive_replicas(v, primary).filter(|id| set.members.contains_key(*id));
     in_sync.filter_map(|id| UnresponsiveNode::of(v, id).pod).find(|replica| {
         s.worker_of(replica.pod).is_some_and(|worker| !worker.is_given_up())
@@ -260,8 +261,9 @@ fn decide_without_majority<'a>(
     primary: &UnresponsiveNode<'_, 'a>,
 ) -> Decision {
     let candidates = surviving_replicas(v, primary);
-    let usable = candidates.iter().filter(|c| c.has_complete_copy(v) || c.is_about_to_be_lost(v));
-    let Some(best) = candidate_with_most_data(usable) else {
+    let complete = candidates.iter().filter(|candidate| candidate.has_complete_copy(v));
+    let expiring = candidates.iter().filter(|candidate| candidate.is_about_to_be_lost(v));
+    let Some(best) = candidate_with_most_data(complete).or_else(|| candidate_with_most_data(expiring)) else {
         return decide_without_death_proof(v, primary);
     };
     match (decide_takeover(v, domains, primary, &best.node.id), best.member.target()) {

@@ -1,6 +1,6 @@
 //! Determines which replicas belong in each shard's [in-sync set](crate::model::in_sync).
 
-use super::closed_shards::restore_user_enabled;
+use super::closed_shards::{closed_shards, restore_user_enabled};
 use super::descent::{abandoned_branch, ancestry_of};
 use super::journal::journal_report;
 use super::liveness::{Liveness, UnresponsiveNode};
@@ -83,14 +83,15 @@ fn predates(primary: &NodeReport, set: &InSyncSet) -> bool {
     primary.id != set.primary && primary.epoch <= set.epoch
 }
 
-/// With `Safe`, whether the shard's responsive primary had been replaced, and no journal Pod has checked yet whether
-/// it lacks writes that were confirmed since. It must stay fenced until then.
+/// Whether the shard's responsive primary was fenced and replaced, and no journal Pod has checked yet whether it
+/// lacks writes that were confirmed since. It must stay fenced until then. A closed shard is reloaded anyway.
 pub(crate) fn awaits_journal(v: &ClusterView<'_>, shard: Shard) -> bool {
     let s = v.snapshot;
     let (Some(set), Some((_, primary))) = (recorded_set(s, shard), v.primary(shard)) else { return false };
-    s.desired.failover.mode == FailoverMode::Safe
-        && s.desired.has_journal()
+    s.desired.has_journal()
+        && set.excluded.contains_key(&primary.id)
         && predates(primary, set)
+        && !closed_shards(v).contains(&shard)
         && !s.requests.accept_loss.contains(&primary.id)
         && !s.requests.refill.contains(&primary.id)
         && !journal_report(s).is_some_and(|report| report.has_begun)

@@ -16,7 +16,8 @@ use crate::view::ClusterView;
 /// Returns the memory available for a layout with the given shard count.
 pub(crate) fn headroom_for(v: &ClusterView<'_>, shards: u16) -> Headroom {
     let s = v.snapshot;
-    let is_scale_in = shards < count_shards_with_slots(v) && !s.desired.purge;
+    let current_shards = count_shards_with_slots(v);
+    let is_scale_in = shards < current_shards && !s.desired.purge;
     // A scale-in deletes Pods, so a shard with unknown memory usage is assumed to be full.
     let assumed_full = Memory { limit: 1, used: 1, ..Memory::default() };
     let memory = |shard: Shard| match primary_or_designated(v, shard) {
@@ -29,7 +30,9 @@ pub(crate) fn headroom_for(v: &ClusterView<'_>, shards: u16) -> Headroom {
         shards,
         is_scale_in,
         is_disabling_balance: former_layout.is_some_and(|record| record.layout.len() == usize::from(shards)),
-        is_finishing_scale_out: s.desired.balance.is_none() && count_shards_with_slots(v) == shards,
+        is_finishing_scale_out: s.desired.balance.is_none()
+            && current_shards <= shards
+            && !balancing_moves(&current_owners(v), current_shards).is_empty(),
     }
 }
 

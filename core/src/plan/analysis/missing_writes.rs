@@ -114,7 +114,7 @@ fn can_refill(s: &Snapshot) -> bool {
 
 /// Whether `giveUpShardAfterSeconds` has elapsed. Setting it accepts the loss of all keys, and
 /// therefore also a partial loss.
-fn has_give_up_timeout_elapsed(s: &Snapshot) -> bool {
+pub(crate) fn has_give_up_timeout_elapsed(s: &Snapshot) -> bool {
     match (s.desired.failover.give_up_after_ms, s.history.primary_missing_since) {
         (Some(limit), Some(since)) => s.now.since(since) >= limit,
         _ => false,

@@ -37,11 +37,14 @@ impl Candidate<'_, '_> {
         self.last_synced_offset.is_some() || (self.member.is_in_service() && !self.member.is_stale())
     }
 
-    /// Whether the replica has keys and has used up half of its grace period. The other half is for copying them.
+    /// Whether the replica has keys, is not stale, and has at most half of the usual grace period left for copying
+    /// them. It may be behind, but waiting could lose all keys.
     pub(crate) fn is_about_to_be_lost(&self, v: &ClusterView<'_>) -> bool {
         let s = v.snapshot;
         let half_ms = s.desired.template.grace_seconds_with(self.member.pod.memory_limit) * 1000 / 2;
-        self.node.keys > 0 && self.member.pod.grace_ends.is_some_and(|end| end.since(s.now) <= half_ms)
+        self.node.keys > 0
+            && !self.member.is_stale()
+            && self.member.pod.grace_ends.is_some_and(|end| end.since(s.now) <= half_ms)
     }
 }
 
