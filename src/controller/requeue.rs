@@ -100,6 +100,10 @@ pub fn requeue_delay(snapshot: &Snapshot, plan: &Plan, results: &[StepResult], e
         // This pass detected data loss, which the next pass reports.
         delay = AFTER_STEP;
     }
+    // No event announces that a returning primary has stayed out of reach for long enough to report it.
+    if end.history.losses.has_uncompared_return() {
+        delay = delay.min(MAX_POLL_INTERVAL);
+    }
     if end.history.memory.has_news_since(&snapshot.history.memory) {
         delay = AFTER_STEP;
     }

@@ -102,6 +102,13 @@ pub struct LossHistory {
     pub recent_losses: Vec<LostWrites>,
 }
 
+impl LossHistory {
+    /// Whether a former primary has returned out of the operator's reach, and its possible loss is not reported yet.
+    pub fn has_uncompared_return(&self) -> bool {
+        self.absent.values().any(|absence| absence.rejoined_at.is_some() && !absence.is_compared)
+    }
+}
+
 /// A member that became unresponsive.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Absence {

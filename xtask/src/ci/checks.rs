@@ -22,7 +22,7 @@ pub const CRD: &str = "crds/valkeyclusters.valkey.io.yaml";
 /// Number of randomly generated simulation runs in `cargo ci`.
 const RANDOM_RUN_COUNT: &str = "150";
 /// Number of two-fault combinations that the simulation tries in `cargo ci`. The nightly workflow tries more.
-const FAULT_PAIR_COUNT: &str = "70";
+const FAULT_PAIR_COUNT: &str = "80";
 /// Number of random runs in `cargo ci --quick`.
 const QUICK_RUN_COUNT: &str = "60";
 /// The name filter for tests that need Redis 8.
