@@ -6,6 +6,7 @@ use super::types::{Problem, short_list};
 use crate::api::StatusReason;
 use crate::model::pod::START_GRACE_MS;
 use crate::model::{BlockReason, NodeStep, Outcome, Shard, Stage, Step};
+use crate::plan::analysis::paths::separated_workers;
 use crate::view::ClusterView;
 
 /// How long steps may keep failing before they are reported, in milliseconds. This allows five
@@ -48,8 +49,16 @@ pub(super) fn undone_step(v: &ClusterView<'_>) -> Option<Problem> {
 
 /// Reports a cluster whose reconciliation has made no progress for too long.
 pub(super) fn no_progress(health: &Health<'_, '_>) -> Option<Problem> {
-    let (stalled_s, stall_timeout_s) = (stalled_for_s(health)?, stall_timeout_s(health));
-    let cause = (stalled_s >= stall_timeout_s).then(|| stall_cause(health)).flatten()?;
+    let stalled_s = stalled_for_s(health)?;
+    let cause = match separated_workers(health.view) {
+        Some((from, to)) if stalled_s >= DEFAULT_TIMEOUT_S => {
+            format!(
+                "nodes on worker {from} cannot reach worker {to}; check the network between these workers"
+            )
+        }
+        _ if stalled_s >= stall_timeout_s(health) => stall_cause(health)?,
+        _ => return None,
+    };
     Some(Problem::new(StatusReason::NoProgress, format!("No progress for longer than expected: {cause}")))
 }
 

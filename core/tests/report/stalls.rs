@@ -4,7 +4,7 @@ use valkey_cluster_core::api::ValkeyClusterStatus;
 use valkey_cluster_core::model::{Outcome, Snapshot, StepResult};
 use valkey_cluster_core::report::report;
 
-use super::clusters::{change_node, formed, healthy_status, plan_for};
+use super::clusters::{change_node, formed, healthy_status, id, plan_for};
 
 /// Runs one pass per second, giving every step this outcome, and returns the final status.
 fn status_after(mut s: Snapshot, seconds: i64, outcome: &Outcome) -> ValkeyClusterStatus {
@@ -48,4 +48,13 @@ fn reports_step_without_lasting_effect() {
     let status = status_after(with_changed_setting(), 70, &Outcome::Done);
     let (reason, message) = degraded_condition(&status).unwrap();
     assert!(reason == "NoProgress" && message.contains("valkey-c-1-1"), "{message}");
+}
+
+#[test]
+fn names_separated_workers_as_cause() {
+    let mut s = with_changed_setting();
+    change_node(&mut s, 0, 0, |n| n.peers.entries_mut().get_mut(&id(1, 0)).unwrap().suspected = true);
+    let status = status_after(s, 70, &Outcome::Done);
+    let (reason, message) = degraded_condition(&status).unwrap();
+    assert!(reason == "NoProgress" && message.contains("worker w0 cannot reach worker w1"), "{message}");
 }

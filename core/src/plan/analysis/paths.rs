@@ -59,6 +59,15 @@ pub(crate) fn workers_with_bad_path<'a>(v: &ClusterView<'a>) -> BTreeSet<&'a Wor
         .collect()
 }
 
+/// Returns two workers whose nodes respond to the operator, although one of them has timed out on the other.
+pub(crate) fn separated_workers<'a>(v: &ClusterView<'a>) -> Option<(&'a WorkerName, &'a WorkerName)> {
+    let timed_out = v.responding().flat_map(|(member, node)| {
+        let lost = node.peers.iter().filter(|(_, peer)| peer.suspected || peer.failed);
+        lost.filter_map(|(id, _)| member.pod.worker.as_ref().zip(v.by_id(id)?.pod.worker.as_ref()))
+    });
+    timed_out.filter(|(from, to)| from != to).min()
+}
+
 /// Returns the unresponsive node that peers list at this member's address.
 fn listed_id<'a>(v: &ClusterView<'a>, member: &Member<'_>) -> Option<&'a NodeId> {
     let ip = member.pod.ip?;
