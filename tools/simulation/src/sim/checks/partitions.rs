@@ -9,7 +9,7 @@ use valkey_cluster_operator::model::failover_settings::FailoverMode;
 use valkey_cluster_operator::model::fence::LAST_WAIT_MS;
 use valkey_cluster_operator::model::history::UNREACHABLE_MS;
 use valkey_cluster_operator::model::step::{FailoverBasis, StopEvidence};
-use valkey_cluster_operator::model::{NodeId, Slots};
+use valkey_cluster_operator::model::{MigrationState, NodeId, Slots};
 
 use crate::sim::clients::written_slots;
 use crate::sim::run::tally;
@@ -264,6 +264,7 @@ impl World {
                 match owner {
                     _ if self.valkey.is_out_of_contact(node) => {}
                     Some(owner) if owner.has_written_up_to(&write.position) => continue,
+                    Some(owner) if self.has_migrated(&write, &id, &owner.id) => continue,
                     Some(_) => {
                         self.tally.increment(tally::PARTITION_LOSSES);
                         write.lost_at = Some(self.now);
@@ -294,6 +295,16 @@ impl World {
             self.checks.partitions.writes.insert(id, write);
         }
         None
+    }
+
+    /// Whether a slot migration between these nodes took the write along.
+    fn has_migrated(&self, write: &PartitionedWrite, from: &NodeId, to: &NodeId) -> bool {
+        self.valkey.migrations.iter().any(|job| {
+            (&job.source, &job.target) == (from, to)
+                && job.slots.contains(write.slot)
+                && job.state == MigrationState::Done
+                && job.state_changed_at >= write.at
+        })
     }
 
     /// Whether the leader is separated from a node that all nodes on other workers have forgotten.

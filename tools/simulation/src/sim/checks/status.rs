@@ -200,9 +200,10 @@ impl World {
     }
 
     /// Returns an error if the status still says Ready after the operator has had time to observe
-    /// unowned slots or missing replicas. A pass with a stale snapshot restarts the timer.
+    /// unowned slots or missing replicas. A pass with a stale snapshot restarts the timer. A slow pass writes its
+    /// status last, so the check waits for its steps.
     pub(crate) fn false_readiness(&mut self) -> Option<String> {
-        if self.now % READY_CHECK_TICKS != 0 {
+        if self.now % READY_CHECK_TICKS != 0 || self.checks.operations.current_step.is_some() {
             return None;
         }
         if !self.has_acting_leader() {

@@ -71,6 +71,7 @@ impl World {
         lost.iter().any(|pod| self.has_no_reachable_copy(pod.shard))
             || self.has_firewalled_primary_or_journal()
             || self.is_every_operator_cut_off_from_a_primary()
+            || (self.unserved_slots().is_empty() && self.is_every_worker_bad_for_journal())
             || self.has_no_room()
             || (lacks_majority && (domains.len() > 1 || has_hung_node || mode == FailoverMode::Unfenced))
             || (lacks_majority && mode == FailoverMode::Safe && may_lack_fence)
@@ -91,6 +92,17 @@ impl World {
                     || (process.is_standby && !self.can_query(process, primary))
             })
         })
+    }
+
+    /// Whether two primaries are on separated workers, and every other worker has a slow link to one of them.
+    fn is_every_worker_bad_for_journal(&self) -> bool {
+        let links = &self.valkey.bad_links;
+        let primaries =
+            || self.valkey.nodes.values().filter(|node| node.owns_slots()).map(|node| &node.worker);
+        let is_cut_off =
+            |worker: &WorkerName| primaries().any(|primary| links.are_separated(primary, worker));
+        let is_slow = |worker: &WorkerName| primaries().any(|primary| links.is_slow(primary, worker));
+        primaries().any(is_cut_off) && self.kube.workers.keys().all(|w| is_cut_off(w) || is_slow(w))
     }
 
     /// Whether a worker is off or cut off, although its Node exists.
