@@ -10,7 +10,7 @@ use crate::model::lag::{LagHistory, LostInFailover, ShardLag};
 use crate::model::offset_log::{OffsetLog, OffsetSample};
 use crate::model::transfer::JournalContact;
 use crate::model::transfer::journal::JournalReport;
-use crate::model::{NodeId, NodeReport, Peer, PodUid, Shard, Snapshot};
+use crate::model::{LeadershipState, NodeId, NodeReport, Peer, PodUid, Shard, Snapshot};
 
 /// How long a replica may fail to gain on its primary, in milliseconds. Moving it costs a full sync.
 const REPLICA_TRIAL_MS: i64 = 30_000;
@@ -248,8 +248,9 @@ fn is_excused(
         return true;
     }
     let Some((_, link)) = member.link().filter(|(of, _)| **of == primary.id) else {
-        // It has yet to be attached, which only the network prevents for long.
-        return node.keys > 0 || s.desired.paused || has_path;
+        // It has yet to be attached, which only the network prevents for long. A standby cannot tell whether the
+        // leader has tried.
+        return node.keys > 0 || s.desired.paused || s.leadership == LeadershipState::Standby || has_path;
     };
     let attempts = s.history.copies.attempts.get(&primary.id);
     let keeps_failing_syncs = attempts

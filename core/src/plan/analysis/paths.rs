@@ -30,9 +30,11 @@ pub(crate) fn serves_elsewhere(v: &ClusterView<'_>, member: &Member<'_>) -> bool
     }
     let suspecting_owners =
         lists.count_owners_if(id, |entry| entry.is_some_and(|peer| peer.suspected || peer.failed));
+    // A replica keeps the `fail` flag for two node timeouts after its primary has answered again.
+    let answers = |peer: &Peer| peer.connected && peer.answers && !peer.suspected;
     let is_receiving = |replica: &Member<'_>| {
         replica.link().is_some_and(|(_, link)| link.in_sync() && !link.is_stalled())
-            && replica.node().and_then(|node| node.peers.get(id)).is_some_and(Peer::is_reached)
+            && replica.node().and_then(|node| node.peers.get(id)).is_some_and(answers)
     };
     suspecting_owners < election_quorum(v) && v.replicas_of(id).iter().any(is_receiving)
 }

@@ -108,8 +108,10 @@ fn create_steps(v: &ClusterView<'_>, shard: Shard) -> impl Iterator<Item = Propo
 fn delete_step(v: &ClusterView<'_>, m: &Member<'_>, note: &str) -> Option<Proposal> {
     let only_if = match (&m.pod.phase, m.observed) {
         (Phase::Pending, _) => DeletionPrecondition::NotRunning,
-        // A listed node has joined, and may have synced behind a firewall.
-        (_, Observed::Unreachable(ProbeFailure::Refused)) if !is_listed(v, m) => {
+        // It may have joined and synced behind a firewall, unless its primary responds and nobody lists it.
+        (_, Observed::Unreachable(ProbeFailure::Refused))
+            if v.primary(m.pod.shard).is_some() && !is_listed(v, m) =>
+        {
             DeletionPrecondition::Unresponsive
         }
         _ if m.is_unused() => DeletionPrecondition::Unused,

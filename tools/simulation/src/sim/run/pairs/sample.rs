@@ -32,7 +32,7 @@ const MAX_STAGES: usize = 60;
 
 /// Pairs that are in every sample. Each passes only because of one specific rule in the operator, so a random sample
 /// would rarely catch a regression in that rule.
-const ALWAYS_SAMPLED: [&str; 51] = [
+const ALWAYS_SAMPLED: [&str; 54] = [
     "1x0/safe/scale-out@13/kill-last/0.1/no-api",
     "1x0/safe/restart-primary/25.0/no-storage",
     "3x1-zones/safe/update@10/power-primary!/25.0/none",
@@ -84,6 +84,9 @@ const ALWAYS_SAMPLED: [&str; 51] = [
     "1x1/safe/vanish-primary/0.1/vanish-replica",
     "3x1-zones/cache/scale-out@48/cut-primary/25.0/apart-replica",
     "3x1/unfenced/update@8/slow-replica/1.5/apart-replica!",
+    "3x1-zones/safe/update@44/power-primary/0.2/reject-leader",
+    "3x1-zones/unfenced/drain@43/apart-leader/1.5/flap-replica",
+    "1x1-zones/cache/scale-out@12/apart-leader!/0.1/kill-replica",
 ];
 
 /// Returns an endless sample of pairs, starting with those that are in every sample.
