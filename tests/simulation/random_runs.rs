@@ -50,7 +50,7 @@ const RUNS_PER_OVERLAP: u64 = 25;
 const RUNS_PER_BAD_LINK: u64 = 25;
 
 /// Seeds whose runs each pass only because of one specific rule, so other runs would rarely catch a regression in it.
-const REGRESSION_SEEDS: [u64; 16] = [
+const REGRESSION_SEEDS: [u64; 17] = [
     7_700_966,
     9_101_112,
     11_001_274,
@@ -65,6 +65,7 @@ const REGRESSION_SEEDS: [u64; 16] = [
     16_000_274,
     17_001_148,
     17_002_103,
+    17_003_240,
     3_000_480_051,
     4_000_640_000,
 ];

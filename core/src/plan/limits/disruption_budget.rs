@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use super::review::{Review, Verdict};
+use crate::model::step::DeletionPrecondition;
 use crate::model::{ApiStep, BlockReason, Blocked, NodeStep, Proposal, Reason, Shard, Step};
 use crate::plan::analysis::disrupted_shards::{disrupted_shards, shards_waiting_for_worker};
 use crate::plan::analysis::purge;
@@ -23,6 +24,8 @@ struct Budget {
     disrupted: BTreeSet<Shard>,
     /// The disrupted shards that have all their copies and are only waiting for an unschedulable replacement.
     waiting_for_worker: BTreeSet<Shard>,
+    /// The shards whose unused replacement this plan deletes, which may end their disruption.
+    abandoned: BTreeSet<Shard>,
     /// Whether `spec.purgeKeysOnRebalance` has deleted all keys for this change.
     keys_were_purged: bool,
 }
@@ -47,7 +50,11 @@ impl Budget {
                 _ => {}
             }
         }
+        let unused = review.plan.steps.iter().map(|proposal| &proposal.step).filter(|step| {
+            matches!(step, Step::Api(ApiStep::DeletePod { only_if: DeletionPrecondition::Unused, .. }))
+        });
         Self {
+            abandoned: unused.filter_map(Step::member).map(|(_, shard)| shard).collect(),
             max_disrupted: usize::from(v.snapshot.desired.max_disrupted_shards).max(1),
             disrupted,
             waiting_for_worker,
@@ -89,7 +96,9 @@ impl Budget {
         }
         // A shard that is already disrupted may finish with a planned failover, but may not start another
         // replacement.
-        self.disrupted.contains(&shard) && matches!(proposal.step, Step::Node(NodeStep::HandOver { .. }))
+        self.disrupted.contains(&shard)
+            && !self.abandoned.contains(&shard)
+            && matches!(proposal.step, Step::Node(NodeStep::HandOver { .. }))
     }
 }
 
