@@ -3,7 +3,7 @@
 //! Fields use the same values as metric labels: `step` matches the `step` label, and `reason` matches `why` for
 //! a planned step or `code` for a blocked one.
 
-use crate::model::{BlockReason, Outcome, Plan, StepResult};
+use crate::model::{BlockReason, Failure, Outcome, Plan, StepResult};
 use crate::state::LastPublished;
 
 /// Logs a planned step with its Pod, shard and reason as fields. This is a macro because the log level must
@@ -64,7 +64,7 @@ pub(super) fn log_result(StepResult { proposal, outcome }: &StepResult) {
                 step!(warn, proposal, detail, "a replica differs from its primary");
             }
         }
-        Outcome::Failed(error) => step!(warn, proposal, error, "step failed"),
+        Outcome::Failed(Failure { message: error, .. }) => step!(warn, proposal, error, "step failed"),
     }
 }
 
@@ -97,7 +97,7 @@ mod tests {
                 log_changed_plan(&planned, &mut last);
                 assert_eq!(last.repeats, repeats);
             }
-            log_result(&StepResult { proposal, outcome: Outcome::Failed("forbidden".to_owned()) });
+            log_result(&StepResult { proposal, outcome: Outcome::Failed("forbidden".into()) });
         });
         let step_line = |message: &str, field: &str, text: &str| {
             json!({ "message": message, "step": "SetGate", "pod": "valkey-a-2-0", "shard": 2,

@@ -319,7 +319,7 @@ mod tests {
                 &ClusterMemory::default(),
             )
         };
-        assert_eq!([Outcome::Done, Outcome::Failed(String::new())].map(delay_after), [20, 500]);
+        assert_eq!([Outcome::Done, Outcome::Failed("".into())].map(delay_after), [20, 500]);
     }
 
     #[test]

@@ -137,7 +137,7 @@ mod tests {
             self.log.push(format!("tighten {}", changes.len()));
             let mut outcomes = vec![Outcome::Done; changes.len()];
             if let Some(first) = outcomes.first_mut().filter(|_| self.is_first_shard_down) {
-                *first = Outcome::Failed("down".to_owned());
+                *first = Outcome::Failed("down".into());
             }
             outcomes
         }
@@ -201,7 +201,7 @@ mod tests {
     #[test]
     fn records_only_tightened_shards() {
         let (outcome, log) = run(Stages { is_first_shard_down: true, ..Stages::default() });
-        assert_eq!(outcome, Ok(Outcome::Failed("down".to_owned())));
+        assert_eq!(outcome, Ok(Outcome::Failed("down".into())));
         assert_eq!(log, "tighten 2, write 1, relax 1");
     }
 }

@@ -57,7 +57,7 @@ impl PassHistory {
                 self.observations.repeats.record(&result.proposal, now);
             }
             Outcome::Stale(_) | Outcome::CopiesDiffer(_) => {}
-            Outcome::Failed(error) => self.failures.record_failure(step, now, error),
+            Outcome::Failed(error) => self.failures.record_failure(step, now, error.clone()),
         }
     }
 
@@ -75,6 +75,7 @@ mod tests {
     use testkit::plan_world::parse_world;
 
     use super::*;
+    use crate::model::Failure;
     use crate::plan::plan;
 
     #[test]
@@ -83,7 +84,7 @@ mod tests {
         let mut history = PassHistory::default();
         history.record_observation(&snapshot);
         let create = plan(&snapshot, &history.failures).steps.remove(0).step;
-        history.failures.record_failure(&create, snapshot.now, "exceeded quota: pods=4");
+        history.failures.record_failure(&create, snapshot.now, Failure::from_api("exceeded quota: pods=4"));
         history.record_observation(&snapshot);
         assert!(history.failures.pending_retry(&create, snapshot.now).is_some());
         snapshot.kubernetes.pods.pop_last();

@@ -16,8 +16,8 @@ use kube::api::ListParams;
 use kube::{Api, Resource, ResourceExt as _};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use valkey_cluster_core::model::FailureKind;
 use valkey_cluster_core::model::advice::Advice;
-use valkey_cluster_core::model::plan::EXCEEDED_QUOTA;
 use valkey_cluster_core::model::transfer::next_scheduled;
 use valkey_cluster_core::model::{Desired, Moment};
 use valkey_cluster_core::resources::labels;
@@ -196,7 +196,9 @@ pub async fn try_network_objects(connection: &Connection, needs: &Needs) -> Vec<
 
 fn ignore_quota_errors(outcome: CheckResult, subject: &str) -> CheckResult {
     match outcome {
-        CheckResult::Refused(why) if why.contains(EXCEEDED_QUOTA) => CheckResult::Allowed,
+        CheckResult::Refused(why) if FailureKind::of_api_error(&why) == FailureKind::QuotaExceeded => {
+            CheckResult::Allowed
+        }
         CheckResult::Refused(why) => CheckResult::Refused(format!("{subject} cannot be created: {why}")),
         CheckResult::Skipped(why) => CheckResult::Skipped(format!("whether {subject} can be created: {why}")),
         other => other,

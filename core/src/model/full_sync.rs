@@ -3,8 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::time::Duration;
 
-use super::backoff::doubled_delay;
+use super::backoff::{Attempts, Backoff};
 use super::ids::{Moment, NodeId, Shard};
 use super::pacing::GuardFailure;
 
@@ -125,29 +126,21 @@ pub struct SyncAttempts {
     pub members: BTreeSet<NodeId>,
     /// Number of initial syncs that new members have yet to request.
     pub expected: u64,
-    /// Number of repeat syncs, requested after a failed sync or by replicas that fell behind. Requests
+    /// Repeat syncs, requested after a failed sync or by replicas that fell behind. Requests
     /// with no fork in between count once.
-    pub failures: u32,
-    /// Time of the last failure.
-    pub failed_at: Moment,
+    pub failures: Attempts,
     /// [`FullSyncs::forks`] at the time of the last failure.
     pub forks: u64,
 }
 
 impl SyncAttempts {
-    /// The number of failures at which backoff and reporting start.
-    pub const BACKOFF_THRESHOLD: u32 = 2;
-    /// The initial backoff, in seconds. It doubles with each failure.
-    const FIRST_DELAY_S: u32 = 2;
-    /// The maximum backoff, in seconds.
-    const LONGEST_DELAY_S: u32 = 60;
+    /// The delay of the next sync.
+    pub const BACKOFF: Backoff =
+        Backoff { threshold: 2, initial: Duration::from_secs(2), max: Duration::from_mins(1) };
 
-    /// Returns how many seconds the next sync waits after the last failure: 2, 4 … 60.
-    pub fn delay_s(&self) -> u32 {
-        if self.failures < Self::BACKOFF_THRESHOLD {
-            return 0;
-        }
-        doubled_delay(Self::FIRST_DELAY_S, self.failures - Self::BACKOFF_THRESHOLD, Self::LONGEST_DELAY_S)
+    /// Whether enough syncs have failed to delay the next one and to report them.
+    pub fn keep_failing(&self) -> bool {
+        self.failures.count >= Self::BACKOFF.threshold
     }
 }
 

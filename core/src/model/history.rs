@@ -5,10 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::time::Duration;
 
 use super::addresses::history::ClientHistory;
-use super::backoff::doubled_delay;
+use super::backoff::{Attempts, Backoff};
 use super::copy_comparison::ComparisonHistory;
+use super::failure::FailureKind;
 use super::full_sync::CopyHistory;
 use super::ids::{Moment, NodeId, PodName, PodUid, Shard, WorkerName};
 use super::incidents::Incidents;
@@ -38,6 +40,14 @@ pub const UNREACHABLE_MS: i64 = 12_000;
 /// How long DNS caches may keep a deleted Pod's address, in milliseconds: up to 30 s in CoreDNS with
 /// kubeadm's defaults (`ttl 30`, `cache 30`), plus up to 30 s in a Java client.
 pub const DNS_CACHE_MS: i64 = 60_000;
+
+/// Delays moves to a worker whose capacity other workloads need, because every attempt starts and stops a Pod. The
+/// longest delay is reached at the seventh failure.
+const WORKER_BACKOFF: Backoff =
+    Backoff { threshold: 1, initial: Duration::from_mins(10), max: Duration::from_mins(640) };
+
+/// A failed move also delays all of the cluster's moves, whatever the worker.
+const MOVE_BACKOFF: Backoff = Backoff { initial: Duration::from_mins(1), ..WORKER_BACKOFF };
 
 /// Earlier observations of one cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -101,8 +111,9 @@ pub struct ObservationHistory {
     pub progress: Progress,
     /// Steps whose effect keeps being reverted.
     pub repeats: Repeats,
-    /// Workers that a member could not move to because its Pod was not scheduled there.
-    pub refused_workers: BTreeMap<WorkerName, RefusedWorker>,
+    /// Workers that a member could not move to because its Pod was not scheduled there. An attempt's time is its
+    /// Pod's creation time.
+    pub refused_workers: BTreeMap<WorkerName, Attempts>,
     /// When a prestarted Pod was last rejected, unschedulable, or terminated before entering service.
     pub prestart_failed_at: Option<Moment>,
     /// The latest series of quota rejections for member Pods.
@@ -147,37 +158,6 @@ pub struct DepartedNode {
     pub worker_back_at: Option<Moment>,
 }
 
-/// Backoff state for a worker that a member could not move to, because other workloads need its
-/// capacity.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct RefusedWorker {
-    /// Creation time of the last Pod intended for this worker.
-    pub since: Moment,
-    /// The number of consecutive failed attempts, at least 1.
-    pub times: u32,
-}
-
-impl RefusedWorker {
-    /// The initial backoff, in milliseconds. It doubles with each failure, because every attempt starts
-    /// and stops a Pod.
-    const INITIAL_BACKOFF_MS: i64 = 600_000;
-    /// The maximum backoff, in milliseconds: 640 minutes, reached at the seventh failure.
-    const MAX_BACKOFF_MS: i64 = 64 * Self::INITIAL_BACKOFF_MS;
-    /// A failure also delays all of the cluster's moves, whatever the worker. This is the initial delay, in
-    /// milliseconds.
-    const CLUSTER_BACKOFF_MS: i64 = 60_000;
-
-    fn backoff_ms(&self) -> i64 {
-        doubled_delay(Self::INITIAL_BACKOFF_MS, self.times.saturating_sub(1), Self::MAX_BACKOFF_MS)
-    }
-
-    /// Whether to keep this record. It is kept for twice the backoff, so that the next failure counts
-    /// as consecutive.
-    pub fn is_remembered(&self, now: Moment) -> bool {
-        now < self.since.plus_ms(2 * self.backoff_ms())
-    }
-}
-
 /// A planned or forced failover that was started.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RoleChange {
@@ -214,13 +194,13 @@ pub struct QuotaRefusals {
 }
 
 impl QuotaRefusals {
-    /// A rejection after a gap of this many milliseconds starts a new series. Pod creation is retried
+    /// A rejection after a gap of this length starts a new series. Pod creation is retried
     /// at least every 30 s.
-    const SERIES_GAP_MS: i64 = 120_000;
+    const SERIES_GAP: Duration = Duration::from_mins(2);
 
     /// Whether a Pod is still being rejected.
     pub fn is_ongoing(&self, now: Moment) -> bool {
-        now.since(self.last) < Self::SERIES_GAP_MS
+        now.duration_since(self.last) < Self::SERIES_GAP
     }
 }
 
@@ -239,7 +219,7 @@ impl ObservationHistory {
         self.template_fallback.was_rejected = matches!(outcome, Outcome::Failed(_));
         match outcome {
             Outcome::Done => self.quota_refusals = None,
-            Outcome::Failed(error) if error.contains(super::plan::EXCEEDED_QUOTA) => {
+            Outcome::Failed(error) if error.kind == FailureKind::QuotaExceeded => {
                 let series = self.quota_refusals.filter(|s| s.is_ongoing(now));
                 self.quota_refusals =
                     Some(QuotaRefusals { first: series.map_or(now, |s| s.first), last: now });
@@ -336,26 +316,31 @@ impl ObservationHistory {
 
     /// Records that a Pod intended for `worker` and created at `created` was not scheduled there.
     pub fn record_failed_move(&mut self, worker: &WorkerName, created: Moment) {
-        let first = RefusedWorker { since: created, times: 1 };
-        let record = self.refused_workers.entry(worker.clone()).or_insert(first);
-        if created > record.since {
-            *record = RefusedWorker { since: created, times: record.times.saturating_add(1) };
+        let attempts = self.refused_workers.entry(worker.clone()).or_default();
+        if attempts.count == 0 || created > attempts.last {
+            attempts.record(created);
         }
+    }
+
+    /// Forgets failed moves after twice their backoff. Until then, the next failure counts as consecutive.
+    pub fn forget_failed_moves(&mut self, now: Moment) {
+        self.refused_workers
+            .retain(|_, attempts| now < attempts.last + 2 * WORKER_BACKOFF.delay(attempts.count));
     }
 
     /// Whether moves to this worker are in backoff after a scheduling failure.
     pub fn is_worker_in_backoff(&self, worker: &WorkerName, now: Moment) -> bool {
-        self.refused_workers.get(worker).is_some_and(|r| now < r.since.plus_ms(r.backoff_ms()))
+        self.refused_workers
+            .get(worker)
+            .is_some_and(|attempts| attempts.remaining_delay(WORKER_BACKOFF, now).is_some())
     }
 
     /// Whether all moves are in backoff after a scheduling failure. The backoff doubles with each
     /// recorded failure on any worker.
     pub fn is_in_move_backoff(&self, now: Moment) -> bool {
-        let refusals = self.refused_workers.values();
-        let doublings = refusals.clone().map(|refused| refused.times).sum::<u32>().saturating_sub(1);
-        let delay_ms =
-            doubled_delay(RefusedWorker::CLUSTER_BACKOFF_MS, doublings, RefusedWorker::MAX_BACKOFF_MS);
-        refusals.map(|refused| refused.since).max().is_some_and(|last| now < last.plus_ms(delay_ms))
+        let add = |a: Attempts, b: Attempts| Attempts { count: a.count + b.count, last: a.last.max(b.last) };
+        let all = self.refused_workers.values().copied().fold(Attempts::default(), add);
+        all.remaining_delay(MOVE_BACKOFF, now).is_some()
     }
 
     /// Returns when a failover was last forced for this dead primary.
@@ -418,7 +403,7 @@ mod tests {
             observations.recent_planned_failovers(Moment(100)).count()
         };
         assert_eq!(failovers_after(Outcome::Done), 1);
-        assert_eq!(failovers_after(Outcome::Failed("no answer in time".to_owned())), 1);
+        assert_eq!(failovers_after(Outcome::Failed("no answer in time".into())), 1);
         assert_eq!(failovers_after(Outcome::Stale("it does not lead any more".to_owned())), 0);
     }
 
@@ -429,7 +414,7 @@ mod tests {
         let mut attempt_minutes = Vec::new();
         for minute in 0..3 * 24 * 60 {
             let now = Moment(minute * MINUTE);
-            observations.refused_workers.retain(|_, refused| refused.is_remembered(now));
+            observations.forget_failed_moves(now);
             if !observations.is_worker_in_backoff(&worker, now) {
                 attempt_minutes.push(minute);
                 observations.record_failed_move(&worker, now);

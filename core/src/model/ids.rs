@@ -4,8 +4,10 @@
 //! same node IDs.
 
 use std::fmt;
+use std::ops::Add;
 use std::str::FromStr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -115,6 +117,11 @@ impl Moment {
         self.0.saturating_sub(earlier.0).max(0)
     }
 
+    /// Like [`Self::since`], as a `Duration`.
+    pub fn duration_since(self, earlier: Moment) -> Duration {
+        Duration::from_millis(self.since(earlier).unsigned_abs())
+    }
+
     /// Returns the point in time `ms` milliseconds later.
     #[must_use]
     pub fn plus_ms(self, ms: i64) -> Moment {
@@ -125,6 +132,14 @@ impl Moment {
     pub fn time_of_day(self) -> String {
         let time = jiff::Timestamp::from_millisecond(self.0).unwrap_or(jiff::Timestamp::MAX);
         time.strftime("%H:%M:%S UTC on %Y-%m-%d").to_string()
+    }
+}
+
+impl Add<Duration> for Moment {
+    type Output = Moment;
+
+    fn add(self, duration: Duration) -> Moment {
+        self.plus_ms(i64::try_from(duration.as_millis()).unwrap_or(i64::MAX))
     }
 }
 

@@ -19,6 +19,7 @@ pub mod desired;
 pub mod effective_spec;
 pub mod event;
 pub mod failover_settings;
+pub mod failure;
 pub mod fence;
 pub mod follower;
 pub mod fork_guard;
@@ -81,6 +82,7 @@ pub use desired::{
     Template, TlsSettings,
 };
 pub use effective_spec::EffectiveSpec;
+pub use failure::{Failure, FailureBackoff, FailureKind, StepFailure};
 pub use full_sync::FullSyncs;
 pub use functions::Functions;
 pub use hand_over_request::HandOverRequest;
@@ -93,10 +95,7 @@ pub use leadership::LeadershipState;
 pub use node::{NodeReport, Observed, ProbeFailure, ReplicationLink, Role};
 pub use peers::{Peer, Peers};
 pub use placement::PlacementConstraints;
-pub use plan::{
-    BlockReason, Blocked, FailureBackoff, Outcome, Plan, Proposal, Reason, Stage, StepFailure, StepResult,
-    Waiting,
-};
+pub use plan::{BlockReason, Blocked, Outcome, Plan, Proposal, Reason, Stage, StepResult, Waiting};
 pub use pod::{Phase, Pod, PodPlacement, PodProblem};
 pub use slot_migration::{Memory, MigrationState, OpenSlots, SlotMigration};
 pub use slots::{SLOTS, SlotRange, Slots};

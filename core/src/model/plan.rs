@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::advice::Remedy;
-use super::backoff::doubled_delay;
 use super::balance::BalanceRecord;
 use super::copy_sample::KeyDifference;
+use super::failure::{Failure, StepFailure};
 use super::fence::FenceOrder;
-use super::ids::{Moment, PodName, PodUid, Shard};
+use super::ids::{PodName, PodUid, Shard};
 use super::slots::Slots;
-use super::step::{Step, StepKind};
+use super::step::Step;
 
 /// Why a step is proposed. The set of values is fixed because metrics and events use them as labels.
 ///
@@ -241,33 +241,6 @@ impl Blocked {
     }
 }
 
-/// The failure of a step.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct StepFailure {
-    /// The kind of the step.
-    pub kind: StepKind,
-    /// What the step does, as returned by [`Step::activity`].
-    pub activity: String,
-    /// The error.
-    pub error: String,
-    /// See [`Step::is_for_address`].
-    pub is_for_address: bool,
-}
-
-impl StepFailure {
-    /// Creates a failure record for `step`.
-    pub fn new(step: &Step, error: &str) -> Self {
-        let is_for_address = step.is_for_address();
-        Self { kind: step.kind(), activity: step.activity(), error: error.to_owned(), is_for_address }
-    }
-}
-
-impl fmt::Display for StepFailure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} failed: {}", self.activity, self.error)
-    }
-}
-
 /// A condition that has to be met before the plan can continue.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Waiting {
@@ -398,8 +371,8 @@ pub enum Outcome {
     Done,
     /// A precondition no longer holds, so nothing was done. Contains the explanation.
     Stale(String),
-    /// The request was rejected or its reply was lost. Contains the error.
-    Failed(String),
+    /// The request was rejected or its reply was lost.
+    Failed(Failure),
     /// These replicas differ from their primary, so nothing was done.
     CopiesDiffer(Vec<KeyDifference>),
 }
@@ -411,65 +384,4 @@ pub struct StepResult {
     pub proposal: Proposal,
     /// The outcome.
     pub outcome: Outcome,
-}
-
-/// The API server's error text for a rejection by a `ResourceQuota`, which has no status code of its own.
-pub const EXCEEDED_QUOTA: &str = "exceeded quota";
-
-/// Retry backoff for failed steps. It is kept in memory only, since losing it merely causes an earlier
-/// retry.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct FailureBackoff {
-    failed: BTreeMap<String, FailureRecord>,
-}
-
-#[derive(Clone, PartialEq, Eq, Debug)]
-struct FailureRecord {
-    failures: u32,
-    last: Moment,
-    error: String,
-}
-
-impl FailureBackoff {
-    /// Delay after the first failure, in milliseconds. It doubles with each further failure.
-    const INITIAL_DELAY_MS: i64 = 500;
-    /// Longest delay, in milliseconds.
-    const MAX_DELAY_MS: i64 = 30_000;
-
-    /// Records that the step failed.
-    pub fn record_failure(&mut self, step: &Step, now: Moment, error: impl Into<String>) {
-        let attempts = self.failed.entry(step.backoff_key()).or_insert(FailureRecord {
-            failures: 0,
-            last: now,
-            error: String::new(),
-        });
-        attempts.failures = attempts.failures.saturating_add(1);
-        attempts.last = now;
-        attempts.error = error.into();
-    }
-
-    /// Resets the step's backoff.
-    pub fn record_success(&mut self, step: &Step) {
-        self.failed.remove(&step.backoff_key());
-    }
-
-    /// Resets all backoffs. Called after a spec change, which may have fixed any of the failures.
-    pub fn clear(&mut self) {
-        self.failed.clear();
-    }
-
-    /// Removes the failures that a `ResourceQuota` has caused.
-    pub fn clear_quota_failures(&mut self) {
-        self.failed.retain(|_, attempt| !attempt.error.contains(EXCEEDED_QUOTA));
-    }
-
-    /// If the step is in backoff, returns its retry time and last error.
-    pub fn pending_retry(&self, step: &Step, now: Moment) -> Option<(Moment, &str)> {
-        // Computing the key of a step is expensive, and usually no step has failed.
-        let attempts = if self.failed.is_empty() { None } else { self.failed.get(&step.backoff_key()) }?;
-        let delay =
-            doubled_delay(Self::INITIAL_DELAY_MS, attempts.failures.saturating_sub(1), Self::MAX_DELAY_MS);
-        let until = attempts.last.plus_ms(delay);
-        (now < until).then_some((until, attempts.error.as_str()))
-    }
 }

@@ -5,22 +5,20 @@
 //! needed again after the cache was found to be current.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use super::backoff::doubled_delay;
+use super::backoff::{Attempts, Backoff};
 use super::{ApiStep, Moment, Proposal, Reason, Step, StepKind};
 
-/// How many times a step may run before backoff starts. A lagging watch also causes a few repeats.
-const BACKOFF_THRESHOLD: u32 = 5;
+/// A few repeats are not delayed, because a lagging watch also causes them.
+const BACKOFF: Backoff =
+    Backoff { threshold: 5, initial: Duration::from_millis(500), max: Duration::from_secs(30) };
 /// The repeat count at which a step is reported. The backoff up to that point totals 15 s.
 const REPORT_THRESHOLD: u32 = 10;
-/// The first delay in milliseconds. It doubles with each repeat.
-const INITIAL_DELAY_MS: i64 = 500;
-/// The longest delay in milliseconds.
-const MAX_DELAY_MS: i64 = 30_000;
-/// A change is considered stable after this many milliseconds without a repeat.
-const STABLE_AFTER_MS: i64 = 75_000;
-/// Milliseconds between checks of a cache that is behind. Two checks fit into the delay before the reported repeat.
-const CACHE_CHECK_INTERVAL_MS: i64 = 3000;
+/// A change is considered stable after this long without a repeat.
+const STABLE_AFTER: Duration = Duration::from_secs(75);
+/// The time between checks of a cache that is behind. Two checks fit into the delay before the reported repeat.
+const CACHE_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Counts how often each step that corrects drift has recently succeeded.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -28,20 +26,20 @@ pub struct Repeats {
     /// A hash of the cluster state, such as the spec and the members. When it changes, repeating a step is
     /// legitimate, so counting starts over.
     context_hash: u64,
-    series: BTreeMap<Step, RepeatCount>,
+    series: BTreeMap<Step, Series>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct RepeatCount {
-    count: u32,
-    last: Moment,
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+struct Series {
+    attempts: Attempts,
     evidence: Evidence,
 }
 
 /// What is known about why a step is repeated.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum Evidence {
     /// The cache has not been compared with the API server.
+    #[default]
     Missing,
     /// The cache was not known to be current at this time.
     CacheBehind(Moment),
@@ -57,7 +55,7 @@ impl Repeats {
     pub fn observe(&mut self, context_hash: u64, now: Moment) {
         let previous_hash = std::mem::replace(&mut self.context_hash, context_hash);
         self.series.retain(|_, series| {
-            previous_hash == self.context_hash && now.since(series.last) < STABLE_AFTER_MS
+            previous_hash == self.context_hash && now.duration_since(series.attempts.last) < STABLE_AFTER
         });
     }
 
@@ -66,10 +64,8 @@ impl Repeats {
         if !corrects_drift(proposal) {
             return;
         }
-        let first = RepeatCount { count: 0, last: now, evidence: Evidence::Missing };
-        let series = self.series.entry(proposal.step.clone()).or_insert(first);
-        series.count = series.count.saturating_add(1);
-        series.last = now;
+        let series = self.series.entry(proposal.step.clone()).or_default();
+        series.attempts.record(now);
         // Valkey nodes are read without a cache.
         if matches!(proposal.step, Step::Node(_)) || series.evidence == Evidence::CacheCurrent {
             series.evidence = Evidence::Undone;
@@ -82,10 +78,10 @@ impl Repeats {
             let Step::Api(step) = step else { return None };
             let is_due = match series.evidence {
                 Evidence::Missing => true,
-                Evidence::CacheBehind(at) => now.since(at) >= CACHE_CHECK_INTERVAL_MS,
+                Evidence::CacheBehind(at) => now.duration_since(at) >= CACHE_CHECK_INTERVAL,
                 Evidence::CacheCurrent | Evidence::Undone => false,
             };
-            (is_due && series.count >= REPORT_THRESHOLD - 1).then_some(step)
+            (is_due && series.attempts.count >= REPORT_THRESHOLD - 1).then_some(step)
         })
     }
 
@@ -99,16 +95,16 @@ impl Repeats {
     /// Whether the step must wait before it is repeated.
     pub fn is_in_backoff(&self, proposal: &Proposal, context_hash: u64, now: Moment) -> bool {
         let Some(series) = self.series.get(&proposal.step) else { return false };
-        let Some(doublings) = series.count.checked_sub(BACKOFF_THRESHOLD) else { return false };
         corrects_drift(proposal)
-            && now.since(series.last) < doubled_delay(INITIAL_DELAY_MS, doublings, MAX_DELAY_MS)
+            && series.attempts.remaining_delay(BACKOFF, now).is_some()
             && self.context_hash == context_hash
     }
 
     /// Returns a step that keeps being undone.
     pub fn reverted_step(&self) -> Option<&Step> {
-        let is_reverted =
-            |series: &RepeatCount| series.count >= REPORT_THRESHOLD && series.evidence == Evidence::Undone;
+        let is_reverted = |series: &Series| {
+            series.attempts.count >= REPORT_THRESHOLD && series.evidence == Evidence::Undone
+        };
         self.series.iter().find(|(_, series)| is_reverted(series)).map(|(step, _)| step)
     }
 }

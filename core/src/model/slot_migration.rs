@@ -47,6 +47,13 @@ pub struct SlotMigration {
     pub age_ms: i64,
 }
 
+impl SlotMigration {
+    /// Whether the migration failed for lack of memory. Valkey only says so in its error message.
+    pub fn is_out_of_memory(&self) -> bool {
+        self.message.contains("OOM") || self.message.contains("memory")
+    }
+}
+
 /// Stage of a slot migration.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum MigrationState {

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use super::failure::StepFailure;
 use super::ids::{Moment, Shard};
-use super::plan::{Outcome, StepFailure};
+use super::plan::Outcome;
 use super::step::{NodeStep, Step};
 
 /// How long a migration must keep failing to count as stalled, in milliseconds. A single timeout does

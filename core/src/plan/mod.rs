@@ -22,7 +22,7 @@ mod steps;
 pub mod topology;
 pub mod transfer;
 
-use crate::model::plan::FailureBackoff;
+use crate::model::FailureBackoff;
 use crate::model::{Plan, Snapshot};
 use crate::view::ClusterView;
 

@@ -13,11 +13,10 @@ use super::restore::refilling_problem;
 use super::scheduler_messages::{advice_for_size, with_related_fields};
 use super::stalls::{failing_step, no_progress, undone_step};
 use crate::api::{Severity, StatusReason};
-use crate::model::plan::EXCEEDED_QUOTA;
 use crate::model::pod::START_GRACE_MS;
 use crate::model::{
-    BlockReason, Blocked, Moment, Observed, Outcome, Phase, Pod, ProbeFailure, Proposal, Scheduling, Shard,
-    Stage, StepFailure, StepKind, StepResult,
+    BlockReason, Blocked, FailureKind, Moment, Observed, Outcome, Phase, Pod, ProbeFailure, Proposal,
+    Scheduling, Shard, Stage, StepFailure, StepKind, StepResult,
 };
 use crate::plan::analysis::paths::{serves_elsewhere, workers_without_path};
 use crate::report::types::{Problem, short_list};
@@ -299,7 +298,7 @@ pub(crate) fn persistent_problem(scheduling: &Scheduling, blocked: &Blocked) -> 
 fn address_failure(v: &ClusterView<'_>, failure: &StepFailure) -> Option<Problem> {
     let desired = &v.snapshot.desired;
     let mut problem = persistent_failure(&desired.template.scheduling, failure)?;
-    if failure.kind == StepKind::ApplyService && failure.error.contains(EXCEEDED_QUOTA) {
+    if failure.kind == StepKind::ApplyService && failure.error.kind == FailureKind::QuotaExceeded {
         problem.message = format!(
             "{}; raise the quota to allow {} Services for this cluster, or set spec.networking.addresses to Pod",
             problem.message,
@@ -438,7 +437,7 @@ mod tests {
                 &StepFailure {
                     kind,
                     activity: "Migrating".to_owned(),
-                    error: error.to_owned(),
+                    error: error.into(),
                     is_for_address: false,
                 },
             )

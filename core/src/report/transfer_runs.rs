@@ -4,12 +4,11 @@
 use super::types::{api_count, api_time, moment_of};
 use crate::api::transfer_status::TransferRun;
 use crate::api::{Operation, OperationKind, ValkeyClusterStatus};
-use crate::model::plan::EXCEEDED_QUOTA;
 use crate::model::quantity::format_count;
 use crate::model::transfer::{
     LastRun, Task, TransferKind, TransferPhase, TransferProgress, TransferResult, TransferState, Work,
 };
-use crate::model::{ApiStep, Moment, Outcome, Snapshot, Step, StepResult};
+use crate::model::{ApiStep, FailureKind, Moment, Outcome, Snapshot, Step, StepResult};
 use crate::plan::analysis::transfers::is_result_recorded;
 
 /// A finished run that is not recorded in the status yet.
@@ -32,8 +31,10 @@ pub(super) fn ended_run<'a>(
     let creation_failure =
         step_results.iter().find_map(|result| match (&result.proposal.step, &result.outcome) {
             (Step::Api(ApiStep::StartTransfer(task)), Outcome::Failed(error)) if is_relevant(&task.work) => {
-                let why =
-                    format!("its Pod cannot be created: {error}{}", refusal_hint(error, task.work.kind()));
+                let why = format!(
+                    "its Pod cannot be created: {error}{}",
+                    refusal_hint(error.kind, task.work.kind())
+                );
                 Some((&**task, "", TransferResult::Failed(why)))
             }
             _ => None,
@@ -57,17 +58,17 @@ pub(super) fn ended_run<'a>(
 
 /// Suggests a fix if the API server rejected a Pod because of a quota, its service account, or its CPU
 /// or memory.
-fn refusal_hint(error: &str, kind: TransferKind) -> &'static str {
-    match kind {
-        _ if error.contains(EXCEEDED_QUOTA) => "; raise that ResourceQuota",
-        _ if error.contains("looking up service account") => "; create it, or remove serviceAccountName",
-        _ if !error.contains("cpu") && !error.contains("memory") => "",
-        TransferKind::Backup | TransferKind::Journal(_) => {
+fn refusal_hint(cause: FailureKind, kind: TransferKind) -> &'static str {
+    match (cause, kind) {
+        (FailureKind::QuotaExceeded, _) => "; raise that ResourceQuota",
+        (FailureKind::MissingServiceAccount, _) => "; create it, or remove serviceAccountName",
+        (FailureKind::ResourcesRejected, TransferKind::Backup | TransferKind::Journal(_)) => {
             "; set its CPU and memory in spec.backup.resources"
         }
-        TransferKind::Restore => {
+        (FailureKind::ResourcesRejected, TransferKind::Restore) => {
             "; set its CPU and memory in spec.restore.resources or spec.backup.resources"
         }
+        (FailureKind::Other, _) => "",
     }
 }
 

@@ -106,17 +106,17 @@ fn record_sync_attempts(history: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapsh
         // After the first failure, a request only counts as another if the primary has forked since.
         let has_failed = requests > attempts.expected
             && !is_backup_or_export()
-            && (attempts.failures == 0 || syncs.forks != attempts.forks);
+            && (attempts.failures.count == 0 || syncs.forks != attempts.forks);
         attempts.requested = syncs.requested;
         attempts.expected = attempts.expected.saturating_sub(requests);
         if has_failed {
-            attempts.failures = attempts.failures.saturating_add(1);
-            (attempts.failed_at, attempts.forks) = (now, syncs.forks);
+            attempts.failures.record(now);
+            attempts.forks = syncs.forks;
         } else if replicas.iter().all(|node| is_synced_replica(node)) && !silent_shards.contains(&pod.shard) {
             attempts.expected = 0;
             attempts.members.retain(|id| nodes.contains_key(id));
-            if attempts.failures == 0 || now.since(attempts.failed_at) >= FAILURE_RESET_MS {
-                (attempts.failures, attempts.overflows) = (0, syncs.overflows);
+            if attempts.failures.count == 0 || now.since(attempts.failures.last) >= FAILURE_RESET_MS {
+                (attempts.failures.count, attempts.overflows) = (0, syncs.overflows);
             }
         }
     }

@@ -250,7 +250,7 @@ fn record_refused_workers(history: &mut ObservationHistory, s: &Snapshot) {
             history.record_failed_move(worker, pod.created);
         }
     }
-    history.refused_workers.retain(|_, refused| refused.is_remembered(s.now));
+    history.forget_failed_moves(s.now);
 }
 
 /// Records the time if a prestarted Pod is unschedulable or terminating without having entered service.

@@ -253,8 +253,7 @@ fn is_excused(
         return node.keys > 0 || s.desired.paused || s.leadership == LeadershipState::Standby || has_path;
     };
     let attempts = s.history.copies.attempts.get(&primary.id);
-    let keeps_failing_syncs = attempts
-        .is_some_and(|attempts| attempts.failures >= SyncAttempts::BACKOFF_THRESHOLD)
+    let keeps_failing_syncs = attempts.is_some_and(SyncAttempts::keep_failing)
         && earlier.is_some_and(|earlier| primary.syncs.forks > earlier.forks_before + 1);
     let is_syncing = link.syncing || node.loading || primary.syncs.receivers.contains(&member.pod.ip);
     let is_busy = primary.syncs.is_forked || node.syncs.is_forked || primary.is_moving_slots();

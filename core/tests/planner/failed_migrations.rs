@@ -13,7 +13,7 @@ fn backup_starts_during_migration_backoff() {
     let first = plan(&snapshot, &attempts);
     assert!(!starts_backup(&first), "{first}");
     for migration in first.steps.iter().filter(|p| p.step.kind() == StepKind::MigrateSlots) {
-        attempts.record_failure(&migration.step, snapshot.now, "refused");
+        attempts.record_failure(&migration.step, snapshot.now, "refused".into());
     }
     let second = plan(&snapshot, &attempts);
     assert!(starts_backup(&second), "{second}");

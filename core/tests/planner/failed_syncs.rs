@@ -27,6 +27,7 @@ fn retries_count_although_replica_blocks_during_each() {
         observe(&mut history, "node 0-1 link=down", syncs - 1);
         observe(&mut history, "node 0-1 silent=Timeout", syncs);
     }
-    let failures: Vec<u32> = history.copies.attempts.values().map(|attempts| attempts.failures).collect();
+    let failures: Vec<u32> =
+        history.copies.attempts.values().map(|attempts| attempts.failures.count).collect();
     assert_eq!(failures, [3], "every sync after the member's first should count");
 }

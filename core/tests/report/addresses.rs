@@ -1,7 +1,7 @@
 //! Tests what the status says about stable addresses.
 
 use testkit::plan_world::parse_world;
-use valkey_cluster_core::model::{Outcome, StepKind, StepResult};
+use valkey_cluster_core::model::{Failure, Outcome, StepKind, StepResult};
 use valkey_cluster_core::report::report;
 
 use super::clusters::plan_for;
@@ -20,7 +20,7 @@ fn reports_rejected_service_once_and_first() {
     let plan = plan_for(&s);
     let mut failed = Vec::new();
     for proposal in plan.steps.iter().filter(|p| p.step.kind() == StepKind::ApplyService) {
-        let outcome = Outcome::Failed(format!("Service {} exceeded quota", failed.len()));
+        let outcome = Outcome::Failed(Failure::from_api(&format!("Service {} exceeded quota", failed.len())));
         failed.push(StepResult { proposal: proposal.clone(), outcome });
     }
     assert_eq!(failed.len(), 2);

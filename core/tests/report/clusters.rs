@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use testkit::defaults::{self, START};
 use valkey_cluster_core::api::ValkeyClusterStatus;
-use valkey_cluster_core::model::plan::FailureBackoff;
+use valkey_cluster_core::model::FailureBackoff;
 use valkey_cluster_core::model::pod::RoleLabel;
 use valkey_cluster_core::model::{
     ClusterKey, Desired, EffectiveSpec, KubernetesState, Moment, NodeId, NodeReport, Observed, Outcome, Peer,

@@ -1,7 +1,7 @@
 //! Tests what the disruption budgets protect, and how the status reports a blocked drain.
 
 use testkit::plan_world::parse_world;
-use valkey_cluster_core::model::{Object, Outcome, Snapshot, StepKind, StepResult};
+use valkey_cluster_core::model::{Failure, Object, Outcome, Snapshot, StepKind, StepResult};
 use valkey_cluster_core::report::report;
 use valkey_cluster_core::resources::disruption_budgets::{min_available, protected_shards};
 
@@ -51,7 +51,7 @@ fn blocked_drain_reports_remedy() {
     for (extra_lines, creation, remedy) in [
         (&["worker w2 cordoned", "worker w3 cordoned"][..], Outcome::Done, "add or uncordon a worker"),
         (&["spec paused=true"], Outcome::Done, "resume reconciliation"),
-        (&[], Outcome::Failed(QUOTA_ERROR.to_owned()), "raise the quota"),
+        (&[], Outcome::Failed(Failure::from_api(QUOTA_ERROR)), "raise the quota"),
     ] {
         let message = drain_notice(&draining_with(extra_lines), &creation).unwrap();
         assert!(message.starts_with("The drain of w1 is waiting for valkey-c-0-0, "), "{message}");
@@ -82,14 +82,14 @@ fn tracks_consecutive_quota_rejections() {
     let mut s = world(&["cluster 1x1 healthy", "pod 0-1 absent"]);
     let steps = plan_for(&s).steps;
     let create = &steps.iter().find(|p| p.step.kind() == StepKind::CreatePod).unwrap().step;
-    let (start, refused) = (s.now, Outcome::Failed(QUOTA_ERROR.to_owned()));
+    let (start, refused) = (s.now, Outcome::Failed(Failure::from_api(QUOTA_ERROR)));
     // Records an outcome at `ms`, and returns when the current run of quota rejections began. Both are in milliseconds
     // since `start`.
     let mut series_start_after = |outcome: &Outcome, ms: i64| {
         s.history.record_outcome(create, outcome, start.plus_ms(ms));
         s.history.quota_refusals.map(|series| series.first.since(start))
     };
-    assert_eq!(series_start_after(&Outcome::Failed("timeout".to_owned()), 0), None);
+    assert_eq!(series_start_after(&Outcome::Failed("timeout".into()), 0), None);
     assert_eq!(series_start_after(&refused, 1_000), Some(1_000));
     assert_eq!(series_start_after(&refused, 31_000), Some(1_000));
     assert_eq!(series_start_after(&refused, 600_000), Some(600_000));

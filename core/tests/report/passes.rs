@@ -4,7 +4,8 @@ use testkit::plan_world::{change_world, execute, parse_world};
 use valkey_cluster_core::api::{State, ValkeyClusterStatus};
 use valkey_cluster_core::model::copy_sample::KeyDifference;
 use valkey_cluster_core::model::{
-    ApiStep, NodeStep, ObservationHistory, Observed, Outcome, Proposal, Snapshot, Step, StepKind, StepResult,
+    ApiStep, Failure, NodeStep, ObservationHistory, Observed, Outcome, Proposal, Snapshot, Step, StepKind,
+    StepResult,
 };
 use valkey_cluster_core::report::{recorded_state, report};
 use valkey_cluster_core::view::history::record_snapshot;
@@ -58,7 +59,7 @@ impl SimulatedCluster {
         let plan = plan_for(&observed);
         let result = |proposal: &Proposal| {
             let outcome = match (&proposal.step, transfer_pod_error) {
-                (Step::Api(ApiStep::StartTransfer(_)), Some(why)) => Outcome::Failed(why.to_owned()),
+                (Step::Api(ApiStep::StartTransfer(_)), Some(why)) => Outcome::Failed(Failure::from_api(why)),
                 (Step::Node(NodeStep::CompareCopies { replicas, .. }), _) => {
                     let is_compared =
                         |d: &&KeyDifference| replicas.iter().any(|replica| replica.node == d.replica);

@@ -2,7 +2,7 @@
 //! such a Pod, prestarting is suspended and the cluster does not become Degraded.
 
 use testkit::plan_world::{change_world, parse_world};
-use valkey_cluster_core::model::{FailureBackoff, Outcome, Snapshot, StepKind, StepResult};
+use valkey_cluster_core::model::{Failure, FailureBackoff, Outcome, Snapshot, StepKind, StepResult};
 use valkey_cluster_core::plan::plan;
 use valkey_cluster_core::report::report;
 use valkey_cluster_core::view::history::record_snapshot;
@@ -41,7 +41,7 @@ fn assert_prestarts_pause(mut s: Snapshot) {
 fn quota_rejection_silently_suspends_prestarts() {
     let mut s = upgrading_cluster();
     let proposal = plan_for(&s).steps.into_iter().find(|p| p.step.is_prestart()).unwrap();
-    let refused = StepResult { proposal, outcome: Outcome::Failed("exceeded quota".to_owned()) };
+    let refused = StepResult { proposal, outcome: Outcome::Failed(Failure::from_api("exceeded quota")) };
     assert_no_problem(&s, std::slice::from_ref(&refused));
     s.history.record_outcome(&refused.proposal.step, &refused.outcome, s.now);
     assert_prestarts_pause(s);
@@ -65,6 +65,6 @@ fn no_prestart_while_replacement_awaits_quota() {
     let s = parse_world(&["cluster 1x1 healthy", "pod 0-0 revision=old"]).unwrap();
     let needed = plan_for(&s).steps.into_iter().find(|p| p.step.kind() == StepKind::CreatePod).unwrap();
     let mut attempts = FailureBackoff::default();
-    attempts.record_failure(&needed.step, s.now, "exceeded quota");
+    attempts.record_failure(&needed.step, s.now, Failure::from_api("exceeded quota"));
     assert!(!needed.step.is_prestart() && !plans_prestart(&s, &attempts));
 }

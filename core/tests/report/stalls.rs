@@ -32,7 +32,7 @@ fn degraded_condition(status: &ValkeyClusterStatus) -> Option<(&str, &str)> {
 
 #[test]
 fn reports_repeatedly_failing_step() {
-    let failed = Outcome::Failed("ERR no".to_owned());
+    let failed = Outcome::Failed("ERR no".into());
     assert_eq!(degraded_condition(&status_after(with_changed_setting(), 10, &failed)), None);
     let status = status_after(with_changed_setting(), 20, &failed);
     let (reason, message) = degraded_condition(&status).unwrap();

@@ -3,11 +3,11 @@
 use testkit::defaults::START;
 use testkit::plan_world;
 use valkey_cluster_core::api::{ValkeyCluster, ValkeyClusterSpec, ValkeyClusterStatus};
+use valkey_cluster_core::model::FailureBackoff;
 use valkey_cluster_core::model::fence::LastContact;
-use valkey_cluster_core::model::plan::FailureBackoff;
 use valkey_cluster_core::model::{
-    ApiStep, Memory, Moment, Object, Observed, Outcome, Plan, PodProblem, ProbeFailure, Proposal, Reason,
-    Revision, Role, Slots, Snapshot, Step, StepResult, acl,
+    ApiStep, Failure, Memory, Moment, Object, Observed, Outcome, Plan, PodProblem, ProbeFailure, Proposal,
+    Reason, Revision, Role, Slots, Snapshot, Step, StepResult, acl,
 };
 use valkey_cluster_core::plan::plan;
 use valkey_cluster_core::report::types::Report;
@@ -283,15 +283,15 @@ fn reports_quota_rejection() {
         .into_iter()
         .find(|p| matches!(p.step, Step::Api(ApiStep::CreatePod { .. })))
         .unwrap();
-    backoff.record_failure(&failing.step, s.now, error);
+    backoff.record_failure(&failing.step, s.now, Failure::from_api(error));
     let held_back = plan(&s, &backoff);
     let step = failing.step.clone();
-    let failed = StepResult { proposal: failing, outcome: Outcome::Failed(error.into()) };
+    let failed = StepResult { proposal: failing, outcome: Outcome::Failed(Failure::from_api(error)) };
     let first = report(&s, &held_back, &[failed], None);
     golden("14-quota", &first);
     let mut later = s.clone();
     later.now = s.now.plus_ms(100);
-    backoff.record_failure(&step, later.now, error);
+    backoff.record_failure(&step, later.now, Failure::from_api(error));
     let next = report(&later, &plan(&later, &backoff), &[], Some(&first.status));
     assert_eq!(next.status, first.status, "the status should not include the retry delay");
 }

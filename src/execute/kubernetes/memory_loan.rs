@@ -12,7 +12,7 @@ use super::resize::{ResizeReply, stale_outcome};
 use crate::execute::Executor;
 use crate::model::memory_loan::{Loan, LoanState, LoanWrite, MemorySize};
 use crate::model::rollout::Resources;
-use crate::model::{Outcome, PodRef, WorkerName};
+use crate::model::{Failure, Outcome, PodRef, WorkerName};
 use crate::observe::pod_resources::pod_resources;
 use crate::resources::labels;
 use crate::resources::worker::free_memory::{can_preempt, free_memory, pods_on};
@@ -61,7 +61,7 @@ impl Executor<'_> {
         match (reply, open_loan) {
             (ResizeReply::Conflict, _) => Ok(stale_outcome(pod)),
             (ResizeReply::Accepted(_), None) => Ok(Outcome::Done),
-            (ResizeReply::Rejected(why), None) => Ok(Outcome::Failed(why)),
+            (ResizeReply::Rejected(why), None) => Ok(Outcome::Failed(Failure::from_api(&why))),
             (ResizeReply::Accepted(resized), Some(loan)) => {
                 let Some(withdrawn) = loan.after_mismatch(&pod_resources(&resized).requested) else {
                     return Ok(Outcome::Done);

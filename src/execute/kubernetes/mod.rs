@@ -25,7 +25,7 @@ use crate::api::ValkeyCluster;
 use crate::api::annotations::DEFAULTS;
 use crate::kubernetes::watch::triggers::owning_cluster;
 use crate::model::pod::RoleLabel;
-use crate::model::{ApiStep, Object, Outcome, PodName, PodRef, PodUid, PublishedCertificates};
+use crate::model::{ApiStep, Failure, Object, Outcome, PodName, PodRef, PodUid, PublishedCertificates};
 use crate::resources::{self, PodPlan, labels};
 use crate::util::mutex::lock;
 
@@ -35,7 +35,7 @@ impl Executor<'_> {
             match self.owner.get_or_try_init(|| self.owner_exists()).await {
                 Ok(true) => {}
                 Ok(false) => return Outcome::Stale("the ValkeyCluster was deleted".to_owned()),
-                Err(error) => return Outcome::Failed(error_message(&error)),
+                Err(error) => return Outcome::Failed(api_failure(&error)),
             }
         }
         if matches!(step, ApiStep::MarkFormed | ApiStep::PurgeKeys { .. }) {
@@ -108,7 +108,7 @@ impl Executor<'_> {
             ApiStep::StopTransfer { kind, uid, at_once } => self.stop_transfer(*kind, uid, *at_once).await,
             ApiStep::CutOver { uid, follow } => self.set_follow_mode(uid, *follow).await,
         };
-        result.unwrap_or_else(|error| Outcome::Failed(error_message(&error)))
+        result.unwrap_or_else(|error| Outcome::Failed(api_failure(&error)))
     }
 
     /// Whether the `ValkeyCluster` still exists, and its deletion has not begun since the snapshot. Queries the
@@ -237,13 +237,13 @@ fn creates_object(step: &ApiStep) -> bool {
     )
 }
 
-/// Returns the API server's error message, without the context that the client adds.
-fn error_message(error: &kube::Error) -> String {
+/// Returns the API server's error, without the context that the client adds.
+fn api_failure(error: &kube::Error) -> Failure {
     match error {
-        kube::Error::Api(status) => status.message.clone(),
+        kube::Error::Api(status) => Failure::from_api(&status.message),
         other => {
             let causes = std::iter::successors(Some(other as &dyn std::error::Error), |error| error.source());
-            format!("the API server cannot be reached: {}", causes.last().unwrap_or(other))
+            format!("the API server cannot be reached: {}", causes.last().unwrap_or(other)).into()
         }
     }
 }

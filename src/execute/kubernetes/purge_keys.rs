@@ -95,7 +95,7 @@ impl Executor<'_> {
                 Err(error) => return Err(error),
             }
         }
-        Ok(Outcome::Failed("the keys were deleted, but the status could not be written".to_owned()))
+        Ok(Outcome::Failed("the keys were deleted, but the status could not be written".into()))
     }
 }
 

@@ -33,13 +33,11 @@ impl Executor<'_> {
         if matches!(task.work, Work::CheckRewind { .. }) && self.read_recorded_state().await?.rewind.is_none()
         {
             return Ok(Outcome::Failed(
-                "the installed CRD has no status.rewind; apply this release's CRD".to_owned(),
+                "the installed CRD has no status.rewind; apply this release's CRD".into(),
             ));
         }
         let Some(image) = self.ctx.own_image().await? else {
-            return Ok(Outcome::Failed(
-                "the operator cannot determine its own image from its Pod".to_owned(),
-            ));
+            return Ok(Outcome::Failed("the operator cannot determine its own image from its Pod".into()));
         };
         let pod =
             build_transfer_pod(desired, task, settings, image, self.ctx.pod_ids(&desired.key.namespace));
@@ -81,7 +79,7 @@ impl Executor<'_> {
         Ok(if live.as_ref().is_none_or(is_transfer_pod) {
             Outcome::Stale(format!("{name} already exists"))
         } else {
-            Outcome::Failed(format!("another Pod is already named {name}; delete it"))
+            Outcome::Failed(format!("another Pod is already named {name}; delete it").into())
         })
     }
 

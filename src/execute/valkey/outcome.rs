@@ -16,7 +16,7 @@ impl From<StepError> for Outcome {
     fn from(error: StepError) -> Self {
         match error {
             StepError::Stale(why) => Self::Stale(why),
-            StepError::Failed(why) => Self::Failed(why),
+            StepError::Failed(why) => Self::Failed(why.into()),
         }
     }
 }

@@ -5,9 +5,9 @@ use std::fmt::Display;
 
 use k8s_openapi::jiff::Timestamp;
 use valkey_cluster_core::api::ValkeyCluster;
+use valkey_cluster_core::model::FailureKind;
 use valkey_cluster_core::model::deletion_policy::PolicyProblem;
 use valkey_cluster_core::model::generated_secret::GeneratedSecret;
-use valkey_cluster_core::model::plan::EXCEEDED_QUOTA;
 use valkey_cluster_core::model::{Desired, known_faults};
 use valkey_cluster_core::protocol::rdb::unknown_release_warning;
 use valkey_cluster_core::resources::generated_secret::Binding;
@@ -171,7 +171,8 @@ async fn check_member_pods(
         CheckResult::Allowed => {}
         // The dry run creates a Pod even if the change only resizes Pods. The same admission policies apply, but ignore
         // a quota error, because a resize adds no Pod.
-        CheckResult::Refused(why) if !creates_pods && why.contains(EXCEEDED_QUOTA) => {}
+        CheckResult::Refused(why)
+            if !creates_pods && FailureKind::of_api_error(&why) == FailureKind::QuotaExceeded => {}
         CheckResult::Refused(why) | CheckResult::Doubtful(why) => {
             forecast.refused.push(format!("a new Pod cannot be created: {why}"));
         }

@@ -27,8 +27,9 @@ pub(crate) fn running_guard(v: &ClusterView<'_>, m: &Member<'_>) -> Option<Guard
 }
 
 /// Returns the backoff before this primary's next full sync after earlier failures, in seconds.
-pub(crate) fn sync_delay_s(v: &ClusterView<'_>, primary: &NodeReport) -> u32 {
-    v.snapshot.history.copies.attempts.get(&primary.id).map_or(0, SyncAttempts::delay_s)
+pub(crate) fn sync_delay_s(v: &ClusterView<'_>, primary: &NodeReport) -> u64 {
+    let attempts = v.snapshot.history.copies.attempts.get(&primary.id);
+    attempts.map_or(0, |attempts| SyncAttempts::BACKOFF.delay(attempts.failures.count).as_secs())
 }
 
 /// Whether the replica has keys and cannot load a full sync alongside them. A replica keeps its old keys until the

@@ -10,9 +10,9 @@ pub(super) fn delay_failed_steps(v: &ClusterView<'_>, review: &mut Review<'_>) {
     let now = v.snapshot.now;
     let backoff = review.backoff;
     review.judge_steps(|proposal| {
-        let Some((until, error)) = backoff.pending_retry(&proposal.step, now) else { return Verdict::Allow };
+        let Some((delay, error)) = backoff.pending_retry(&proposal.step, now) else { return Verdict::Allow };
         let failure = StepFailure::new(&proposal.step, error);
-        let seconds = (until.since(now) + 999) / 1000;
+        let seconds = delay.as_millis().div_ceil(1000);
         let message = format!("{failure} (retrying in {seconds} s)");
         Verdict::Block(Blocked {
             failure: Some(failure),

@@ -78,7 +78,7 @@ fn is_head_start_over(snapshot: &Snapshot) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::plan::FailureBackoff;
+    use crate::model::FailureBackoff;
     use crate::model::step::{ApiStep, DeathEvidence, FailoverBasis, NodeStep, Step, Target};
     use crate::model::{Moment, NodeId, ObservationHistory, Plan, PodName, PodUid, Proposal, Reason, Shard};
 

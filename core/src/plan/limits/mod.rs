@@ -31,8 +31,8 @@ mod tls_mode;
 mod upgrade_warning;
 
 use self::review::Review;
+use crate::model::FailureBackoff;
 use crate::model::Plan;
-use crate::model::plan::FailureBackoff;
 use crate::view::ClusterView;
 
 type Limit = fn(&ClusterView<'_>, &mut Review<'_>);

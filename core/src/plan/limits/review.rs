@@ -1,6 +1,6 @@
 //! Tracks a plan as the limits are applied, and provides the ways to reject a step.
 
-use crate::model::plan::FailureBackoff;
+use crate::model::FailureBackoff;
 use crate::model::step::{Halt, Importance, Purpose};
 use crate::model::{BlockReason, Blocked, Moment, Plan, Proposal, Reason, Step, Waiting};
 use crate::view::ClusterView;

@@ -6,7 +6,7 @@
 //!
 //! Every relocation strictly improves placement in the policy's order of priority, so the process terminates.
 //! The scheduler decides where the replacement runs. If that location is no better, the replacement is removed
-//! and the member stays. The requested worker is then skipped with an increasing backoff (`RefusedWorker`). All
+//! and the member stays. The requested worker is then skipped with an increasing backoff (`refused_workers`). All
 //! other relocations in the cluster pause too; otherwise many full workers would be tried in quick succession.
 
 use super::choice::{best_worker_to_move_to, colocation_counts, pinned_zone, placement_constraints};

@@ -4,7 +4,6 @@
 //! With a memory limit, a full sync never starts without the operator (see docs/contribute/design/memory.md).
 
 use crate::model::advice::Remedy;
-use crate::model::full_sync::SyncAttempts;
 use crate::model::valkey_config::is_marked_by_guard;
 use crate::model::{BlockReason, Blocked, NodeReport, NodeStep, Plan, Proposal, Reason, Shard, Stage, Step};
 use crate::plan::analysis::forks;
@@ -83,8 +82,7 @@ fn repeated_failure_problem(
     node: &NodeReport,
 ) -> Option<Blocked> {
     let history = &v.snapshot.history;
-    let attempts =
-        history.copies.attempts.get(&node.id).filter(|a| a.failures >= SyncAttempts::BACKOFF_THRESHOLD)?;
+    let attempts = history.copies.attempts.get(&node.id).filter(|a| a.keep_failing())?;
     // A replica whose version is too old to read the data is reported separately.
     let has_older_version =
         v.staying(shard).filter_map(Member::node).any(|other| other.version.line() < node.version.line());

@@ -241,17 +241,18 @@ fn failed_migration_problem(
     let source_error = if last.message.is_empty() { "it was cancelled" } else { last.message.trim() };
     let is_matching_import =
         |j: &&SlotMigration| j.incoming && j.state == MigrationState::Failed && j.slots == last.slots;
-    let target_error = target_migrations.iter().find(is_matching_import).map(|j| j.message.trim());
-    let target_error =
-        target_error.filter(|target_error| !target_error.is_empty() && *target_error != source_error);
+    let import = target_migrations.iter().find(is_matching_import);
+    let target_error = import
+        .map(|j| j.message.trim())
+        .filter(|target_error| !target_error.is_empty() && *target_error != source_error);
     let target_error =
         target_error.map_or_default(|target_error| format!(" (the target reports: {target_error})"));
-    let errors = format!("{source_error}{target_error}");
-    let message = format!("Slot migration from {} to {} failed: {errors}", on.pod, to.pod);
+    let message =
+        format!("Slot migration from {} to {} failed: {source_error}{target_error}", on.pod, to.pod);
     if failure_count < STUCK_AFTER_FAILURES {
         return Blocked::new(BlockReason::MigrationFailed, Some(on.shard), message);
     }
-    let remedy = if errors.contains("OOM") || errors.contains("memory") {
+    let remedy = if last.is_out_of_memory() || import.is_some_and(SlotMigration::is_out_of_memory) {
         "raise the memory limits, or delete keys".to_owned()
     } else {
         format!(

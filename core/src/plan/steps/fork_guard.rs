@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::memory_loan::borrow_step;
+use crate::model::full_sync::SyncAttempts;
 use crate::model::full_sync::SyncPermission;
 use crate::model::pacing::{ForkLimits, GuardFailure};
 use crate::model::{NodeReport, NodeStep, Observed, Proposal, Reason, Shard};
@@ -90,7 +91,7 @@ pub(crate) fn guard_step(
 /// Whether a full sync from this primary failed so recently that the next one must wait.
 fn is_backing_off(v: &ClusterView<'_>, primary: &NodeReport) -> bool {
     let Some(attempts) = v.snapshot.history.copies.attempts.get(&primary.id) else { return false };
-    v.snapshot.now.since(attempts.failed_at) < i64::from(attempts.delay_s()) * 1000
+    attempts.failures.remaining_delay(SyncAttempts::BACKOFF, v.snapshot.now).is_some()
 }
 
 /// Whether a node in this shard previously died while forking. Later guards then assume that writes cost more

@@ -65,7 +65,9 @@ async fn check_dead_source(env: &mut TestCluster) {
     let (from, at) = (env.ids[0].clone(), Some(env.servers[0].ip));
     let step = NodeStep::ClaimImportedSlots { on: env.target(1), from, at, slots: slots.clone() };
     match env.executor.run(&step).await {
-        Outcome::Failed(why) | Outcome::Stale(why) => assert!(why.contains("it is alive"), "{why}"),
+        Outcome::Failed(crate::model::Failure { message: why, .. }) | Outcome::Stale(why) => {
+            assert!(why.contains("it is alive"), "{why}");
+        }
         other => panic!("the step should be rejected while the source is alive, got {other:?}"),
     }
     env.servers[0].kill();

@@ -292,7 +292,7 @@ async fn check_rejects_unsafe_steps(env: &mut TestCluster) {
         .run(&NodeStep::Configure { on: env.target(0), settings: invalid_settings, only_empty: false })
         .await;
     assert!(
-        matches!(&outcome, Outcome::Failed(why) if why.contains("must be a memory value")),
+        matches!(&outcome, Outcome::Failed(why) if why.message.contains("must be a memory value")),
         "{outcome:?}"
     );
     assert!(env.executor.check_removable(env.servers[0].ip, DeletionPrecondition::Unused).await.is_err());
@@ -380,7 +380,7 @@ async fn check_replica_loss(env: &mut TestCluster) {
     env.assert_stale(NodeStep::EnableReplication { on: env.target(0) }, "could not be queried").await;
     let outcome =
         env.executor.run(&NodeStep::Forget { id: dead_id, on: [env.target(0), env.target(1)].into() }).await;
-    assert!(matches!(&outcome, Outcome::Failed(why) if why.contains("pod-0")), "{outcome:?}");
+    assert!(matches!(&outcome, Outcome::Failed(why) if why.message.contains("pod-0")), "{outcome:?}");
     let nodes = env.wait_until("three nodes respond", |n| n.len() == 3).await;
     assert_eq!(nodes.iter().map(|n| n.keys).max(), Some(10));
 }

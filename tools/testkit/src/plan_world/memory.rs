@@ -1,6 +1,7 @@
 //! Parses the test case lines for the operator's observation history, and for how peers see a node.
 
 use valkey_cluster_core::model::LeadershipState;
+use valkey_cluster_core::model::backoff::Attempts;
 use valkey_cluster_core::model::fence::LastContact;
 use valkey_cluster_core::model::full_sync::{GuardState, MeasuredSync, SyncAttempts};
 use valkey_cluster_core::model::history::RoleChange;
@@ -77,8 +78,10 @@ pub(super) fn apply_history(s: &mut Snapshot, words: &[&str]) -> ParseResult {
         ["behind", at] => drop(s.history.copies.behind.insert(parse_member_id(at)?)),
         // failures <member> <number of failed syncs> <ms since the last one>
         ["failures", at, count, ms_ago] => {
-            let attempts =
-                SyncAttempts { failures: parse(count)?, failed_at: ago(ms_ago)?, ..SyncAttempts::default() };
+            let attempts = SyncAttempts {
+                failures: Attempts { count: parse(count)?, last: ago(ms_ago)? },
+                ..SyncAttempts::default()
+            };
             s.history.copies.attempts.insert(parse_member_id(at)?, attempts);
         }
         ["guard", at, state] => {
@@ -160,6 +163,6 @@ fn record_stall(s: &mut Snapshot, source: (Shard, u16), target: (Shard, u16)) {
         NodeStep::MigrateSlotsByKey { on: to_target(source), to: to_target(target), slots: Slots::none() }
             .into();
     for at in [NOW - 60_000, NOW] {
-        s.history.stalls.record(&step, &Outcome::Failed("a key is too large".to_owned()), Moment(at));
+        s.history.stalls.record(&step, &Outcome::Failed("a key is too large".into()), Moment(at));
     }
 }

@@ -357,7 +357,7 @@ async fn migrate_slot(env: &TestCluster, sizes: &DatasetSize, is_atomic: bool) {
     let until_failure = async {
         loop {
             if let Outcome::Failed(why) = env.executor.run(&step).await {
-                return why;
+                return why.message;
             }
         }
     };

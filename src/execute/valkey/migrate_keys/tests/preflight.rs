@@ -21,7 +21,10 @@ async fn assert_slot_stays_closed(env: &TestCluster, expected_message: &str) {
     for _ in 0..5 {
         outcome = env.executor.run(&step).await;
     }
-    assert!(matches!(&outcome, Outcome::Failed(why) if why.contains(expected_message)), "{outcome:?}");
+    assert!(
+        matches!(&outcome, Outcome::Failed(why) if why.message.contains(expected_message)),
+        "{outcome:?}"
+    );
     let nodes = env.wait_until("no slot is open", |n| n.iter().all(|n| n.open_slots.is_empty())).await;
     assert_eq!([3299, 3300, 3301].map(|slot| nodes[1].slots().contains(slot)), [true, false, true]);
     assert_eq!((nodes[0].keys, nodes[1].keys), (2, 0));

@@ -105,7 +105,7 @@ async fn run_workload(env: &TestCluster, client_id: usize, stop: &AtomicBool) ->
 async fn roll_back_under_load(env: &TestCluster) {
     let step = roll_back(env, 64 << 20);
     match env.executor.run(&step).await {
-        Outcome::Failed(why) if why.contains("changed while being read") => env.run_ok(step).await,
+        Outcome::Failed(why) if why.message.contains("changed while being read") => env.run_ok(step).await,
         outcome => assert_eq!(outcome, Outcome::Done),
     }
 }
@@ -152,7 +152,7 @@ async fn failed_rollback_keeps_keys_readable_on_real_servers() {
         let assert_fails = async |max_bytes, expected_message: &str| {
             let outcome = env.executor.run(&roll_back(&env, max_bytes)).await;
             assert!(
-                matches!(&outcome, Outcome::Failed(why) if why.contains(expected_message)),
+                matches!(&outcome, Outcome::Failed(why) if why.message.contains(expected_message)),
                 "{outcome:?}"
             );
             env.wait_until("the slot is open", |n| n.iter().all(|n| !n.open_slots.is_empty())).await;
@@ -219,7 +219,10 @@ async fn fails_over_with_open_slot_on_real_servers() {
             slots: [SLOT].into_iter().collect(),
         };
         let outcome = env.executor.run(&resume).await;
-        assert!(matches!(&outcome, Outcome::Failed(why) if why.contains("NOREPLICAS")), "{outcome:?}");
+        assert!(
+            matches!(&outcome, Outcome::Failed(why) if why.message.contains("NOREPLICAS")),
+            "{outcome:?}"
+        );
         hand_over(&env, 1, 3).await;
 
         let slots = [SLOT].into_iter().collect();

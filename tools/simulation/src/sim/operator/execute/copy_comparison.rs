@@ -37,7 +37,8 @@ impl World {
         }
         match comparison.outcome(required) {
             Outcome::Done => Ok(()),
-            Outcome::Stale(why) | Outcome::Failed(why) => Err(StepError::Stale(why)),
+            Outcome::Stale(why) => Err(StepError::Stale(why)),
+            Outcome::Failed(error) => Err(StepError::Stale(error.message)),
             Outcome::CopiesDiffer(differences) => Err(StepError::CopiesDiffer(differences)),
         }
     }

@@ -51,7 +51,7 @@ impl World {
         match change_sets(self, changes).now_or_never().expect("simulated effects should never wait")? {
             Outcome::Done => Ok(()),
             Outcome::Stale(why) => Err(StepError::Stale(why)),
-            Outcome::Failed(why) => Err(StepError::Failed(why)),
+            Outcome::Failed(why) => Err(StepError::Failed(why.message)),
             Outcome::CopiesDiffer(differences) => Err(StepError::CopiesDiffer(differences)),
         }
     }

@@ -19,7 +19,7 @@ use valkey_cluster_operator::model::node::{NODENAME, RELEASED_PREFIX};
 use valkey_cluster_operator::model::step::DeletionPrecondition;
 use valkey_cluster_operator::model::valkey_config::SERVE_STALE_DATA;
 use valkey_cluster_operator::model::{
-    DataLayout, Desired, NodeStep, Outcome, PodName, PodUid, Shard, Slots, Snapshot, Step, Target,
+    DataLayout, Desired, Failure, NodeStep, Outcome, PodName, PodUid, Shard, Slots, Snapshot, Step, Target,
 };
 use valkey_cluster_operator::plan::analysis::copy_comparison::comparison_before;
 use valkey_cluster_operator::plan::analysis::in_sync::required_successor_claim;
@@ -63,13 +63,13 @@ impl World {
         if self.operator_faults.steps_to_reject > 0 {
             self.operator_faults.steps_to_reject -= 1;
             self.tally.increment(tally::STEPS_REJECTED);
-            return Outcome::Failed("refused by the world".to_owned());
+            return Outcome::Failed("refused by the world".into());
         }
         // Some promotions must first record the successor in the status's in-sync set, which needs the API
         // server.
         let claim = required_successor_claim(snapshot, step);
         if self.outage_caches().is_some() && (matches!(step, Step::Api(_)) || claim.is_some()) {
-            return Outcome::Failed("the API server does not answer".to_owned());
+            return Outcome::Failed("the API server does not answer".into());
         }
         let result = claim.map_or(Ok(()), |claim| self.record_in_sync(&claim)).and_then(|()| match step {
             Step::Api(step) => self.run_api_step(step, snapshot),
@@ -83,13 +83,16 @@ impl World {
         let outcome = match result {
             Ok(()) => Outcome::Done,
             Err(StepError::Stale(why)) => Outcome::Stale(why),
-            Err(StepError::Failed(why)) => Outcome::Failed(why),
+            Err(StepError::Failed(why)) if matches!(step, Step::Api(_)) => {
+                Outcome::Failed(Failure::from_api(&why))
+            }
+            Err(StepError::Failed(why)) => Outcome::Failed(why.into()),
             Err(StepError::CopiesDiffer(differences)) => Outcome::CopiesDiffer(differences),
         };
         if self.operator_faults.responses_to_lose > 0 {
             self.operator_faults.responses_to_lose -= 1;
             self.tally.increment(tally::RESPONSES_LOST);
-            return Outcome::Failed("the answer never came".to_owned());
+            return Outcome::Failed("the answer never came".into());
         }
         outcome
     }
