@@ -42,7 +42,7 @@ fn log_plan(plan: &Plan) {
         plan.blocked.iter().partition(|blocked| blocked.code == BlockReason::DisruptionBudget);
     for blocked in others.into_iter().chain(queued.into_iter().take(1)) {
         let (step, shard) = (blocked.failure.as_ref().map(|f| f.kind.label()), blocked.shard.map(|s| s.0));
-        tracing::info!(step, shard, reason = ?blocked.code, detail = blocked.message, "step blocked");
+        tracing::info!(step, shard, reason = ?blocked.code, detail = blocked.advice.to_string(), "step blocked");
     }
     for waiting in &plan.waiting {
         let shard = waiting.shard.map(|s| s.0);

@@ -4,7 +4,7 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
 
 use crate::model::generated_secret::GeneratedSecret;
-use crate::model::{Desired, SecretState};
+use crate::model::{Advice, Desired, SecretState};
 use crate::resources::generated_secret::{Binding, valid_passwords};
 use crate::state::KnownCredentials;
 use crate::state::context::Ctx;
@@ -23,9 +23,8 @@ pub(super) async fn add_generated_secrets(
         if !is_urgent
             && let Err(error) = refresh_cached_secret(ctx, &desired.key.namespace, name, credentials).await
         {
-            secrets
-                .user_passwords
-                .insert(user.clone(), Err(format!("spec.users: the Secret {name} cannot be read: {error}")));
+            let problem = format!("spec.users: the Secret {name} cannot be read: {error}");
+            secrets.user_passwords.insert(user.clone(), Err(problem.into()));
             continue;
         }
         let ca = credentials.certificates.server_ca_bundle();
@@ -41,9 +40,8 @@ pub(super) async fn add_generated_secrets(
         // Never use passwords from a Secret of this name that was not generated for this user.
         if state != GeneratedSecret::Foreign {
             let passwords = valid_passwords(live).ok_or_else(|| {
-                format!(
-                    "spec.users: the generated Secret {name} has no password; put the key back, or rotate it"
-                )
+                let problem = format!("spec.users: the generated Secret {name} has no password");
+                Advice::new(problem, "put the key back, or rotate it")
             });
             secrets.user_passwords.insert(user.clone(), passwords);
         }

@@ -11,7 +11,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::failed_reads::failed_read;
-use crate::model::{Desired, FailedRead, Object, Shard, Snapshot};
+use crate::model::{Advice, Desired, FailedRead, Object, Shard, Snapshot};
 use crate::resources::addresses::name_slices;
 use crate::resources::{self, disruption_budgets, labels, ownership};
 use crate::state::context::Ctx;
@@ -39,7 +39,7 @@ enum Comparison {
     /// The object is not cached, and the live read failed.
     Unknown(FailedRead),
     /// The object belongs to someone else. The message describes the conflict.
-    Foreign(String),
+    Foreign(Advice),
 }
 
 /// Records in the snapshot which managed objects are missing or have drifted, and any ownership
@@ -195,7 +195,7 @@ fn compare_system_secret(ctx: &Ctx, s: &Snapshot) -> Comparison {
 }
 
 /// Describes the conflict if a Secret with this name exists and belongs to someone else.
-fn secret_conflict(ctx: &Ctx, desired: &Desired, name: &str) -> Option<String> {
+fn secret_conflict(ctx: &Ctx, desired: &Desired, name: &str) -> Option<Advice> {
     let secret = ctx.secret_meta(&desired.key.namespace, name)?;
     ownership::ownership_conflict("Secret", &secret.metadata, &desired.key.uid)
 }

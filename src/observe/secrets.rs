@@ -13,7 +13,7 @@ use super::generated_secrets::add_generated_secrets;
 use crate::api::annotations;
 use crate::error::Result;
 use crate::model::acl::{Digest, Passwords, SystemUserHashes};
-use crate::model::advice::Warning;
+use crate::model::advice::{Advice, Warning};
 use crate::model::{Desired, EffectiveSpec, Moment, SecretState};
 use crate::resources::system_users::{password_digest, transfer_password};
 use crate::resources::{self, Credentials, labels};
@@ -22,7 +22,7 @@ use crate::state::context::Ctx;
 use crate::state::user_secrets::{HashedPassword, UserSecret};
 
 /// Password digests, or an error message, for each user that has passwords.
-type UserPasswords = BTreeMap<String, Result<Vec<Digest>, String>>;
+type UserPasswords = BTreeMap<String, Result<Vec<Digest>, Advice>>;
 
 /// Reads the passwords of the system users (the ACL users that the operator creates for its own purposes), unless
 /// they are already cached or their Secret belongs to another cluster.
@@ -179,9 +179,7 @@ async fn user_passwords(
     for (user, user_spec) in &desired.users {
         let Passwords::In { secret, keys } = &user_spec.passwords else { continue };
         let digests = match (errors.get(secret), cached.get(secret)) {
-            (Some(why), _) => {
-                Err(format!("spec.users: {user} has no password: {why} (the user is left unchanged)"))
-            }
+            (Some(why), _) => Err(without_password(user, why.clone())),
             (None, Some(cached)) => password_digests(user, secret, keys, cached),
             (None, None) => continue,
         };
@@ -190,17 +188,24 @@ async fn user_passwords(
     by_user
 }
 
+fn without_password(user: &str, cause: Advice) -> Advice {
+    cause.causing(&format!("spec.users: {user} has no password")).with_suffix(" (the user is left unchanged)")
+}
+
 /// Reads the named Secret unless the cached copy is current.
 async fn refresh_user_secret(
     ctx: &Ctx,
     desired: &Desired,
     memory: &mut ClusterMemory,
     name: &str,
-) -> Result<(), String> {
+) -> Result<(), Advice> {
     let namespace = &desired.key.namespace;
     let Some(meta) = ctx.secret_meta(namespace, name) else {
         memory.credentials.user_secrets.remove(name);
-        return Err(format!("there is no Secret {name} in the namespace {namespace}; create it"));
+        return Err(Advice::new(
+            format!("there is no Secret {name} in the namespace {namespace}"),
+            "create it",
+        ));
     };
     if memory.credentials.user_secrets.get(name).is_some_and(|k| k.version == meta.metadata.resource_version)
     {
@@ -209,10 +214,10 @@ async fn refresh_user_secret(
     let api: Api<Secret> = Api::namespaced(ctx.clients.api.clone(), namespace);
     let secret = match api.get_opt(name).await {
         Ok(Some(secret)) => secret,
-        Ok(None) => return Err(format!("the Secret {name} was deleted; create it")),
+        Ok(None) => return Err(Advice::new(format!("the Secret {name} was deleted"), "create it")),
         // Fall back to the cached copy.
         Err(_) if memory.credentials.user_secrets.contains_key(name) => return Ok(()),
-        Err(error) => return Err(format!("the Secret {name} cannot be read: {error}")),
+        Err(error) => return Err(format!("the Secret {name} cannot be read: {error}").into()),
     };
     let passwords =
         secret.data.iter().flatten().map(|(key, bytes)| (key.clone(), password_hash(&bytes.0))).collect();
@@ -251,11 +256,11 @@ fn password_warnings(desired: &Desired, cached: &BTreeMap<String, UserSecret>) -
         };
         warnings.extend(keys.iter().filter(ends_with_newline).map(|key| Warning {
             id: format!("{user}/{secret}/{key}"),
-            message: format!(
+            advice: Advice::from(format!(
                 "spec.users: the password for {user} in key {key} of Secret {secret} ends with a newline \
                  and is accepted with or without it; to omit the newline, use printf %s PASSWORD > {key}, \
                  or kubectl create secret generic {secret} --from-literal"
-            ),
+            )),
         }));
     }
     warnings
@@ -266,14 +271,11 @@ fn password_digests(
     secret: &str,
     keys: &[String],
     cached: &UserSecret,
-) -> Result<Vec<Digest>, String> {
+) -> Result<Vec<Digest>, Advice> {
     let lookup = |key: &String| {
         let hashed_password = cached.passwords.get(key).cloned().unwrap_or(Err("is missing"));
         hashed_password.map_err(|problem| {
-            format!(
-                "spec.users: {user} has no password: key {key} in Secret {secret} {problem}; add it (the user \
-                 is left unchanged)"
-            )
+            without_password(user, Advice::new(format!("key {key} in Secret {secret} {problem}"), "add it"))
         })
     };
     let hashed_passwords: Vec<HashedPassword> = keys.iter().map(lookup).collect::<Result<_, _>>()?;
@@ -332,7 +334,8 @@ mod tests {
             warnings
                 .first()
                 .unwrap()
-                .message
+                .advice
+                .problem
                 .contains("for app in key a of Secret logins ends with a newline")
         );
     }
@@ -342,7 +345,7 @@ mod tests {
         let known = UserSecret { version: None, passwords: BTreeMap::from([("a".into(), Ok(plain(b"1")))]) };
         let keys = ["a".to_owned(), "b".to_owned()];
         let error = password_digests("app", "c-users", &keys, &known).unwrap_err();
-        assert!(error.contains("key b in Secret c-users is missing"), "{error}");
+        assert!(error.problem.contains("key b in Secret c-users is missing"), "{error}");
         assert_eq!(password_digests("app", "c-users", &keys[..1], &known), Ok(vec![password_digest(b"1")]));
     }
 }

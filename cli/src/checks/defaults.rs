@@ -32,7 +32,7 @@ pub(super) fn check_defaults(
     ];
     // 0.5.0 stored some of its defaults in the spec, where they look like explicit values.
     let origin = if desired.defaults.is_none() { "old default: " } else { "" };
-    let finding = |Advice { problem, next }| {
+    let finding = |Advice { problem, next, .. }| {
         Finding::new(&desired.key.name, Level::Warning, format!("{origin}{problem}")).with_next_step(next)
     };
     all.into_iter().flatten().map(finding).collect()

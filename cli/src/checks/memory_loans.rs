@@ -24,7 +24,7 @@ pub(super) fn check_borrowing(
     let (name, amount) = (&desired.key.name, format_bytes(loan.bytes));
     let runs_member = |worker: &&Node| member_workers(status).any(|name| *name == worker.name_any());
     let in_use: Vec<&Node> = workers.iter().flatten().filter(runs_member).collect();
-    if let Some(Advice { problem, next }) = obstacle(loan, &in_use) {
+    if let Some(Advice { problem, next, .. }) = obstacle(loan, &in_use) {
         let text = format!("a full node cannot borrow {amount}, so its forks throttle writes: {problem}");
         if desired.is_loan_default {
             return Finding::new(name, Level::Ok, text);

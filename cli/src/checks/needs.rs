@@ -49,7 +49,7 @@ pub(super) fn prerequisite_finding(
     subject: &str,
     outcome: &CheckResult<Advice>,
 ) -> Option<Finding> {
-    let (level, Advice { problem, next }) = match outcome {
+    let (level, Advice { problem, next, .. }) = match outcome {
         CheckResult::Allowed => return None,
         CheckResult::Skipped(why) => return Some(Finding::new(name, Level::Unchecked, why.as_str())),
         CheckResult::Refused(why) => (Level::Failure, why),

@@ -249,7 +249,7 @@ fn search_module_note(desired: &Desired) -> Option<String> {
 fn known_bug_warning(desired: &Desired) -> Option<String> {
     let version = known_faults::parse_image_version(&desired.template.image)?;
     known_faults::running_version_warning(version, |key| desired.config.get(key).map(String::as_str))
-        .map(|warning| warning.message)
+        .map(|warning| warning.advice.to_string())
 }
 
 /// Returns the changed fields: those that are applied live, and those that replace Pods. Each field is classified by

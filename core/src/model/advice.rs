@@ -7,28 +7,57 @@ use super::ids::NodeId;
 /// Separates multiple problems in a condition message.
 pub const PROBLEM_SEPARATOR: &str = "; also: ";
 
-/// A problem, and what to do about it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// A problem, and what to do about it. It is displayed as one message.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Advice {
     /// What is wrong.
     pub problem: String,
     /// The next step; empty if there is none.
     pub next: String,
+    /// What the message has between the two.
+    separator: &'static str,
 }
 
 impl Advice {
-    /// Pairs a problem with its next step.
+    /// Pairs a problem with its next step. The message joins them with a semicolon.
     pub fn new(problem: impl Into<String>, next: impl Into<String>) -> Self {
-        Self { problem: problem.into(), next: next.into() }
+        Self { problem: problem.into(), next: next.into(), separator: "; " }
+    }
+
+    /// Joins the two parts of the message with another separator. After a full stop, the next step is capitalised.
+    #[must_use]
+    pub fn joined_by(self, separator: &'static str) -> Self {
+        Self { separator, ..self }
+    }
+
+    /// Presents the problem as the cause of `effect`.
+    #[must_use]
+    pub fn causing(self, effect: &str) -> Self {
+        Self { problem: format!("{effect}: {}", self.problem), ..self }
+    }
+
+    /// Adds a remark to the end of the message.
+    #[must_use]
+    pub fn with_suffix(mut self, suffix: &str) -> Self {
+        let last_part = if self.next.is_empty() { &mut self.problem } else { &mut self.next };
+        last_part.push_str(suffix);
+        self
+    }
+}
+
+/// Text without a separate next step, such as an error from another program.
+impl<T: Into<String>> From<T> for Advice {
+    fn from(problem: T) -> Self {
+        Self::new(problem, "")
     }
 }
 
 impl fmt::Display for Advice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.next.is_empty() {
-            return f.write_str(&self.problem);
-        }
-        write!(f, "{}; {}", self.problem, self.next)
+        let mut next = self.next.chars();
+        let Some(first) = next.next() else { return f.write_str(&self.problem) };
+        let first = if self.separator == ". " { first.to_ascii_uppercase() } else { first };
+        write!(f, "{}{}{first}{}", self.problem, self.separator, next.as_str())
     }
 }
 
@@ -36,7 +65,7 @@ impl fmt::Display for Advice {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Warning {
     /// The text for users.
-    pub message: String,
+    pub advice: Advice,
     /// Identifies the warning in `status.reported`, regardless of its wording.
     pub id: String,
 }

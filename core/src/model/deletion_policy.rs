@@ -1,6 +1,6 @@
 //! The admission policy that enforces `spec.deletionProtection`.
 
-use std::fmt;
+use super::Advice;
 
 /// Name of the policy and of its binding.
 pub const DELETION_POLICY: &str = "valkey-deletion-protection";
@@ -14,21 +14,21 @@ pub enum PolicyProblem {
     Unreadable(String),
 }
 
-impl fmt::Display for PolicyProblem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Missing => write!(
-                f,
-                "spec.deletionProtection has no effect without its admission policy, so the cluster does not form; \
-                 set the operator chart's deletionProtection value or apply manifests/deletion-protection.yaml \
-                 (Kubernetes 1.30 or later)"
+impl PolicyProblem {
+    /// Returns the problem and its fix.
+    pub fn advice(&self) -> Advice {
+        let (problem, fix) = match self {
+            Self::Missing => (
+                "spec.deletionProtection has no effect without its admission policy".to_owned(),
+                "set the operator chart's deletionProtection value or apply manifests/deletion-protection.yaml \
+                 (Kubernetes 1.30 or later)",
             ),
-            Self::Unreadable(error) => write!(
-                f,
-                "the admission policy for spec.deletionProtection cannot be read ({error}), so the cluster does not \
-                 form; apply this release's RBAC rules"
+            Self::Unreadable(error) => (
+                format!("the admission policy for spec.deletionProtection cannot be read ({error})"),
+                "apply this release's RBAC rules",
             ),
-        }?;
-        f.write_str(", or set spec.deletionProtection to false")
+        };
+        let next = format!("{fix}, or set spec.deletionProtection to false");
+        Advice::new(format!("{problem}, so the cluster does not form"), next)
     }
 }

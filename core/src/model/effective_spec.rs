@@ -5,6 +5,7 @@ use std::ops::{Deref, DerefMut};
 use super::addresses::external::OpenUserHold;
 use super::desired::Desired;
 use super::node_timeout;
+use crate::model::Advice;
 
 /// A requested spec after `resources::effective_spec` has adjusted it to the running cluster. It
 /// dereferences to the adjusted spec.
@@ -17,7 +18,7 @@ pub struct EffectiveSpec {
     /// Why users without a password stay disabled in an exposed cluster.
     pub open_user_hold: Option<OpenUserHold>,
     /// Why the requested memory limit was rejected. `spec` then has the members' current limit.
-    pub memory_limit_refusal: Option<String>,
+    pub memory_limit_refusal: Option<Advice>,
 }
 
 impl EffectiveSpec {

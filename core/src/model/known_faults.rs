@@ -6,7 +6,7 @@
 //!
 //! "Fault" in a name here always means such a bug in Valkey, not a failure in the cluster.
 
-use super::advice::Warning;
+use super::advice::{Advice, Warning};
 use super::ids::Version;
 use super::modules::BUNDLE;
 
@@ -134,10 +134,15 @@ pub fn running_version_warning<'a>(
     let applicable = RUNNING_FAULTS.iter().filter(is_enabled).filter(|fault| fixed(fault).is_some());
     let (ids, effects): (Vec<&str>, Vec<&str>) = applicable.map(|fault| (fault.id, fault.effect)).unzip();
     let newest_fix = RUNNING_FAULTS.iter().filter_map(fixed).max().filter(|_| !effects.is_empty())?;
-    let effects = effects.join(", and ");
-    let message =
-        format!("Valkey {version} {effects}: set spec.image to an image with Valkey {newest_fix} or newer");
-    Some(Warning { message, id: format!("{version}/{}", ids.join("+")) })
+    let advice = upgrade_advice(
+        format!("Valkey {version} {}", effects.join(", and ")),
+        &format!("Valkey {newest_fix}"),
+    );
+    Some(Warning { advice, id: format!("{version}/{}", ids.join("+")) })
+}
+
+fn upgrade_advice(fault: impl Into<String>, fixed_in: &str) -> Advice {
+    Advice::new(fault, format!("set spec.image to an image with {fixed_in} or newer")).joined_by(": ")
 }
 
 /// valkey-search 1.2.1 as `INFO modules` encodes it, with one byte per component (`ValkeyVersion` in
@@ -146,10 +151,12 @@ const SEARCH_WITH_DEADLOCK: u32 = 0x01_02_01;
 
 /// Returns a warning if this valkey-search version has a known deadlock (upstream issue 1260).
 pub fn search_warning(version: u32) -> Option<Warning> {
-    let message = "valkey-search 1.2.1 can hang forever if FT.SEARCH arrives during a full sync or backup, after \
-         indexed writes in MULTI or Lua: set spec.image to an image with valkey-search 1.3.0 or newer";
-    (version == SEARCH_WITH_DEADLOCK)
-        .then(|| Warning { message: message.to_owned(), id: "search-deadlock".to_owned() })
+    let fault = "valkey-search 1.2.1 can hang forever if FT.SEARCH arrives during a full sync or backup, after \
+         indexed writes in MULTI or Lua";
+    (version == SEARCH_WITH_DEADLOCK).then(|| Warning {
+        advice: upgrade_advice(fault, "valkey-search 1.3.0"),
+        id: "search-deadlock".to_owned(),
+    })
 }
 
 /// Bugs triggered by an upgrade or downgrade.
@@ -255,7 +262,8 @@ mod tests {
             ("9.1.4", "script-debug+hsetex", "9.1.5"),
             ("9.2.1", "script-debug+hsetex", "9.2.2"),
         ] {
-            let Warning { id, message } = warning(faulty).unwrap();
+            let Warning { id, advice } = warning(faulty).unwrap();
+            let message = advice.to_string();
             assert_eq!(id, format!("{faulty}/{ids}"));
             assert!(message.ends_with(&format!("Valkey {fixed} or newer")), "{message}");
             assert!(warning(fixed).is_none(), "{fixed}");
@@ -266,7 +274,7 @@ mod tests {
     fn warns_until_fixed_version() {
         let warning = |version: &str, enabled_setting: &str| {
             running_version_warning(version.parse().unwrap(), |key| (key == enabled_setting).then_some("1"))
-                .map_or_default(|warning| warning.message)
+                .map_or_default(|warning| warning.advice.to_string())
         };
         for (faulty, fixed) in
             [("8.0.11", "8.0.12"), ("8.1.10", "8.1.11"), ("9.0.6", "9.0.7"), ("9.1.2", "9.1.3")]

@@ -74,6 +74,7 @@ pub mod valkey_config;
 pub mod worker;
 pub mod writes;
 
+pub use advice::Advice;
 pub use certificates::{CertificateSet, Certificates, PublishedCertificates};
 pub use creation_defaults::CreationDefaults;
 pub use data_layout::DataLayout;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::advice::Remedy;
+use super::advice::{Advice, Remedy};
 use super::balance::BalanceRecord;
 use super::copy_sample::KeyDifference;
 use super::failure::{Failure, StepFailure};
@@ -218,22 +218,22 @@ pub struct Blocked {
     /// The affected shard, if there is exactly one.
     pub shard: Option<Shard>,
     /// What is blocked, why, and what would unblock it.
-    pub message: String,
+    pub advice: Advice,
     /// The failure that caused the backoff, if the code is [`BlockReason::BackingOff`].
     pub failure: Option<StepFailure>,
     /// The Pod that has to stay, if the code is [`BlockReason::WouldLoseCopy`].
     pub kept_pod: Option<PodName>,
-    /// The fixes that the message suggests.
+    /// The fixes that the advice suggests.
     pub remedies: Vec<Remedy>,
 }
 
 impl Blocked {
     /// Creates a blocked action that is not caused by a step failure.
-    pub fn new(code: BlockReason, shard: Option<Shard>, message: String) -> Self {
-        Self { code, shard, message, failure: None, kept_pod: None, remedies: Vec::new() }
+    pub fn new(code: BlockReason, shard: Option<Shard>, advice: impl Into<Advice>) -> Self {
+        Self { code, shard, advice: advice.into(), failure: None, kept_pod: None, remedies: Vec::new() }
     }
 
-    /// Adds fixes that the message suggests.
+    /// Adds fixes that the advice suggests.
     #[must_use]
     pub fn with_remedies(mut self, remedies: impl IntoIterator<Item = Remedy>) -> Self {
         self.remedies.extend(remedies);
@@ -319,8 +319,8 @@ impl Plan {
     }
 
     /// Adds a blocked action.
-    pub fn block(&mut self, code: BlockReason, shard: Option<Shard>, message: String) {
-        self.blocked.push(Blocked::new(code, shard, message));
+    pub fn block(&mut self, code: BlockReason, shard: Option<Shard>, advice: impl Into<Advice>) {
+        self.blocked.push(Blocked::new(code, shard, advice));
     }
 
     /// Whether the plan is *quiet*: there is nothing to do or wait for. Blocked actions are ignored because waiting
@@ -355,7 +355,7 @@ impl fmt::Display for Plan {
             writeln!(f, "record {record}")?;
         }
         for b in &self.blocked {
-            writeln!(f, "blocked {:?} | {}", b.code, b.message)?;
+            writeln!(f, "blocked {:?} | {}", b.code, b.advice)?;
         }
         for w in &self.waiting {
             writeln!(f, "waiting {:?} | {}", w.stage, w.message)?;

@@ -55,7 +55,9 @@ impl Progress {
 fn pending_items(plan: &Plan) -> impl Iterator<Item = String> {
     let blocked_items = plan.blocked.iter().filter_map(|blocked| match (&blocked.failure, blocked.code) {
         (Some(failure), _) => (!failure.is_for_address).then(|| failure.activity.clone()),
-        (None, BlockReason::WouldLoseCopy | BlockReason::DisruptionBudget) => Some(blocked.message.clone()),
+        (None, BlockReason::WouldLoseCopy | BlockReason::DisruptionBudget) => {
+            Some(blocked.advice.to_string())
+        }
         (None, _) => None,
     });
     let steps = plan.steps.iter().filter(|p| !p.step.is_for_backup() && !p.step.is_for_address());

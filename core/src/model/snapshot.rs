@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::acl::{AppliedValues, Digest, SystemUserHashes};
 use super::addresses::external::{ExistingService, ServiceState, ServiceTarget};
 use super::addresses::{Addresses, PodAddresses, Route};
-use super::advice::Warning;
+use super::advice::{Advice, Warning};
 use super::balance::{BalanceRecord, Layout, LoadObservation, SizeObservation};
 use super::certificates::Certificates;
 use super::copy_comparison::CopiesRecord;
@@ -102,7 +102,7 @@ pub struct KubernetesState {
     pub outdated_objects: BTreeSet<Object>,
     /// Describes another manager that owns objects with this cluster's names. While this is set, the
     /// operator changes nothing.
-    pub conflicting_manager: Option<String>,
+    pub conflicting_manager: Option<Advice>,
     /// Objects that could not be read in this pass.
     pub failed_reads: Vec<FailedRead>,
     /// Set if a new cluster asks for `spec.deletionProtection`, and nothing is known to enforce it.
@@ -181,7 +181,7 @@ pub struct SecretState {
     /// Password hashes of the system users; `None` if the passwords are not available.
     pub system_users: Option<SystemUserHashes>,
     /// For each user in the spec that has passwords, their hashes or a message saying what is missing.
-    pub user_passwords: BTreeMap<String, Result<Vec<Digest>, String>>,
+    pub user_passwords: BTreeMap<String, Result<Vec<Digest>, Advice>>,
     /// The generated Secrets by username. Secrets whose state is unknown in this pass are omitted.
     pub generated: BTreeMap<String, GeneratedSecret>,
     /// Warnings about passwords in the spec that are still usable.

@@ -73,7 +73,7 @@ pub(super) fn all_conditions(
     let all = all.chain(journal).chain(paused_conditions(health)).chain(upgrade_condition(health));
     let notices = current_notices(health)
         .chain(backup_warnings)
-        .map(|n| draft_condition(n.reason.as_str(), true, n.reason.as_str(), n.message));
+        .map(|n| draft_condition(n.reason.as_str(), true, n.reason.as_str(), n.advice.to_string()));
     let unbalanced = unbalanced.map(|Unbalanced { reason, message, .. }| {
         draft_condition(StatusReason::Unbalanced.as_str(), true, reason, message)
     });
@@ -171,7 +171,7 @@ fn ready_condition(health: &Health<'_, '_>) -> ConditionDraft {
         );
     }
     if let Some(problem) = health.problems.first() {
-        return not_ready(problem.reason.as_str(), problem.message.clone());
+        return not_ready(problem.reason.as_str(), problem.advice.to_string());
     }
     if health.view.snapshot.desired.deleting {
         return not_ready(condition_reason::DELETING, DELETING.to_owned());
@@ -233,7 +233,7 @@ fn progressing_condition(health: &Health<'_, '_>) -> ConditionDraft {
     if health.plan.quiet()
         && let Some(problem) = health.problems.first()
     {
-        return draft(false, problem.reason.as_str(), problem.message.clone());
+        return draft(false, problem.reason.as_str(), problem.advice.to_string());
     }
     let reason = match health.first_wait().map(|w| w.stage) {
         _ if !health.was_formed() => condition_reason::INITIALIZING,
@@ -244,7 +244,7 @@ fn progressing_condition(health: &Health<'_, '_>) -> ConditionDraft {
         Some(_) | None => condition_reason::RECONCILING,
     };
     let held_back = health.plan.blocked.iter().find(|b| b.code == BlockReason::WouldLoseCopy);
-    let message = current_activity(health).or_else(|| held_back.map(|b| b.message.clone()));
+    let message = current_activity(health).or_else(|| held_back.map(|b| b.advice.to_string()));
     draft(true, reason, message.unwrap_or_else(|| "Applying the spec".to_owned()))
 }
 
@@ -266,7 +266,7 @@ const MAX_LISTED_PROBLEMS: usize = 3;
 pub(super) fn listed_problems<'h>(health: &'h Health<'_, '_>) -> Vec<&'h Problem> {
     let mut listed: Vec<&Problem> = Vec::new();
     for problem in &health.problems {
-        if listed.len() < MAX_LISTED_PROBLEMS && listed.iter().all(|other| other.message != problem.message) {
+        if listed.len() < MAX_LISTED_PROBLEMS && listed.iter().all(|other| other.advice != problem.advice) {
             listed.push(problem);
         }
     }
@@ -275,8 +275,8 @@ pub(super) fn listed_problems<'h>(health: &'h Health<'_, '_>) -> Vec<&'h Problem
 
 fn degraded_condition(health: &Health<'_, '_>) -> Option<ConditionDraft> {
     let worst = health.problems.first()?;
-    let messages: Vec<&str> =
-        listed_problems(health).into_iter().map(|problem| problem.message.as_str()).collect();
+    let messages: Vec<String> =
+        listed_problems(health).iter().map(|problem| problem.advice.to_string()).collect();
     Some(draft_condition(
         condition_type::DEGRADED,
         true,
@@ -326,11 +326,11 @@ fn users_condition(health: &Health<'_, '_>) -> Option<ConditionDraft> {
     let state = (desired_count > 0).then(|| users::users_state(health.view))?;
     let draft = |status, reason: &str, message: String| {
         let warnings = &health.view.snapshot.secrets.password_warnings;
-        let all = [message].into_iter().chain(warnings.iter().map(|warning| warning.message.clone()));
+        let all = [message].into_iter().chain(warnings.iter().map(|warning| warning.advice.to_string()));
         Some(draft_condition(condition_type::USERS_READY, status, reason, all.collect::<Vec<_>>().join("; ")))
     };
     if !state.refused.is_empty() {
-        let message = state.refused.into_iter().collect::<Vec<_>>().join("; ");
+        let message = state.refused.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
         return draft(false, StatusReason::UsersACLError.as_str(), message);
     }
     match (state.outdated_nodes, desired_count) {

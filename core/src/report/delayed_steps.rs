@@ -45,11 +45,11 @@ pub(super) fn refused_steps(health: &Health<'_, '_>) -> (Vec<DelayedStep>, Vec<R
         if let Some(problem) = persistent_problem(scheduling, &b) {
             return (
                 false,
-                status_entry(b.shard, problem.reason.to_string(), problem.message),
+                status_entry(b.shard, problem.reason.to_string(), problem.advice.to_string()),
                 problem.remedies,
             );
         }
-        let message = b.failure.as_ref().map_or_else(|| b.message.clone(), ToString::to_string);
+        let message = b.failure.as_ref().map_or_else(|| b.advice.to_string(), ToString::to_string);
         (true, status_entry(b.shard, StatusReason::from(b.code).to_string(), message), b.remedies)
     });
     let mut all: Vec<(bool, DelayedStep, Vec<Remedy>)> = all.collect();

@@ -37,7 +37,7 @@ pub(super) fn pass_events(
     all.extend(
         by_hand::undone_changes(health.view, status, step_results, previous)
             .into_iter()
-            .map(|p| warning_event(&p.reason, p.message)),
+            .map(|p| warning_event(&p.reason, p.advice.to_string())),
     );
     all.extend(difference_events(status, previous));
     all.extend(failover_events(status, previous));
@@ -136,7 +136,7 @@ fn transition_events(
     if let Some(note) = refused_users_message(status, previous_conditions) {
         // Skip this if the `Degraded` event already contains the message.
         let is_repeated = all.iter().any(|(e, _)| e.reason == StatusReason::UserRefused.as_str())
-            && listed_problems(health).iter().any(|problem| problem.message == note);
+            && listed_problems(health).iter().any(|problem| problem.advice.to_string() == note);
         all.extend((!is_repeated).then(|| warning_event(&StatusReason::UserRefused, note)));
     }
     all.extend(notice_events(status, previous));
@@ -229,7 +229,7 @@ fn password_events(
     }
     let reported = previous.map_or_default(|p| p.reported.user_warnings.as_slice());
     let new = s.secrets.password_warnings.iter().filter(|warning| !reported.contains(&warning.id));
-    new.map(|warning| warning_event(&StatusReason::PasswordEndsWithNewline, warning.message.clone()))
+    new.map(|warning| warning_event(&StatusReason::PasswordEndsWithNewline, warning.advice.to_string()))
         .collect()
 }
 

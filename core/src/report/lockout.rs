@@ -3,7 +3,7 @@
 
 use super::types::{Problem, api_time};
 use crate::api::StatusReason;
-use crate::model::{Observed, ProbeFailure};
+use crate::model::{Advice, Observed, ProbeFailure};
 use crate::resources::valkey_conf::SOCKET;
 use crate::view::{ClusterView, Member};
 
@@ -19,10 +19,10 @@ pub(super) fn expired_certificate(v: &ClusterView<'_>) -> Option<Problem> {
         ),
         Some(_) | None => "the operator loads a renewed one from the TLS Secret".to_owned(),
     };
-    let message = format!(
-        "The nodes' certificate or its CA expired at {at}, so new connections fail, but no data is lost; {remedy}"
+    let problem = format!(
+        "The nodes' certificate or its CA expired at {at}, so new connections fail, but no data is lost"
     );
-    Some(Problem::new(StatusReason::CertificateRefused, message))
+    Some(Problem::new(StatusReason::CertificateRefused, Advice::new(problem, remedy)))
 }
 
 /// Whether the operator cannot log in to this member, which says nothing about its health.

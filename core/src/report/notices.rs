@@ -24,7 +24,7 @@ use crate::view::ClusterView;
 /// Returns all current notices. Each notice's reason is also its condition type.
 pub(super) fn current_notices(health: &Health<'_, '_>) -> impl Iterator<Item = Problem> {
     let v = health.view;
-    let faults: Vec<&str> = health.known_faults.iter().map(|fault| fault.message.as_str()).collect();
+    let faults: Vec<String> = health.known_faults.iter().map(|fault| fault.advice.to_string()).collect();
     let all = [
         (StatusReason::KnownFault, (!faults.is_empty()).then(|| faults.join("; "))),
         (StatusReason::FunctionsDiffer, conflicting_functions_message(v)),

@@ -15,7 +15,7 @@ use super::stalls::{failing_step, no_progress, undone_step};
 use crate::api::{Severity, StatusReason};
 use crate::model::pod::START_GRACE_MS;
 use crate::model::{
-    BlockReason, Blocked, FailureKind, Moment, Observed, Outcome, Phase, Pod, ProbeFailure, Proposal,
+    Advice, BlockReason, Blocked, FailureKind, Moment, Observed, Outcome, Phase, Pod, ProbeFailure, Proposal,
     Scheduling, Shard, Stage, StepFailure, StepKind, StepResult,
 };
 use crate::plan::analysis::paths::{serves_elsewhere, workers_without_path};
@@ -154,12 +154,10 @@ fn slow_nodes(view: &ClusterView<'_>) -> Option<Problem> {
     let slow = view.responding().filter(|(m, _)| view.snapshot.monitors.slow.contains(&m.pod.uid));
     let names: Vec<String> = slow.map(|(m, _)| m.pod.name.to_string()).collect();
     (!names.is_empty()).then(|| {
-        let message = format!(
-            "{}: slow responses (250 ms or more), unlike the other nodes. Check the load on its worker, and \
-             look for long-running commands and scripts",
-            short_list(names)
-        );
-        Problem::new(StatusReason::NodeSlow, message)
+        let problem =
+            format!("{}: slow responses (250 ms or more), unlike the other nodes", short_list(names));
+        let next = "check the load on its worker, and look for long-running commands and scripts";
+        Problem::new(StatusReason::NodeSlow, Advice::new(problem, next).joined_by(". "))
     })
 }
 
@@ -182,12 +180,13 @@ fn replicas_blocked_by_downgrade(view: &ClusterView<'_>) -> Option<Problem> {
         .map(|(m, n)| format!("{} ({})", m.pod.name, n.version));
     let names: Vec<String> = replicas.collect();
     (!names.is_empty()).then(|| {
-        let message = format!(
+        let problem = format!(
             "{}: cannot replicate from a primary with a newer version because of data that only the newer \
-             version supports (such as HEXPIRE). Set spec.image to the newer version, or delete those keys",
+             version supports (such as HEXPIRE)",
             short_list(names)
         );
-        Problem::new(StatusReason::NoWayBack, message)
+        let next = "set spec.image to the newer version, or delete those keys";
+        Problem::new(StatusReason::NoWayBack, Advice::new(problem, next).joined_by(". "))
     })
 }
 
@@ -220,26 +219,31 @@ fn unresponsive_nodes(view: &ClusterView<'_>) -> Vec<Problem> {
         }
     }
     let problems = pods_by_failure.into_iter().map(|(kind, names)| {
-        let (reason, description) = match kind {
-            ProbeFailure::Refused => (StatusReason::NodeRefuses, "connection refused"),
-            ProbeFailure::Timeout => {
-                (StatusReason::NodeSilent, "request timed out. Check the process, its worker and the network")
-            }
-            ProbeFailure::Reset => (StatusReason::NodeResets, "connection reset"),
+        let (reason, description, next) = match kind {
+            ProbeFailure::Refused => (StatusReason::NodeRefuses, "connection refused", ""),
+            ProbeFailure::Timeout => (
+                StatusReason::NodeSilent,
+                "request timed out. Check the process, its worker and the network",
+                "",
+            ),
+            ProbeFailure::Reset => (StatusReason::NodeResets, "connection reset", ""),
             ProbeFailure::Auth => (
                 StatusReason::NodeRejectsOperator,
                 "the operator failed to authenticate. Check whether the ACL was changed manually",
+                "",
             ),
-            ProbeFailure::Busy => (StatusReason::NodeBusy, "loading data, or busy with a script or command"),
+            ProbeFailure::Busy => {
+                (StatusReason::NodeBusy, "loading data, or busy with a script or command", "")
+            }
             ProbeFailure::TooManyClients => (
                 StatusReason::TooManyClients,
-                "new connections fail with \"ERR max number of clients reached\". Raise maxclients in \
-                 spec.config, and close some client connections so that the operator can connect and apply \
-                 it",
+                "new connections fail with \"ERR max number of clients reached\"",
+                "raise maxclients in spec.config, and close some client connections so that the operator can \
+                 connect and apply it",
             ),
-            ProbeFailure::Garbled => (StatusReason::NodeUnclear, "unexpected response"),
+            ProbeFailure::Garbled => (StatusReason::NodeUnclear, "unexpected response", ""),
         };
-        Problem::new(reason, format!("{}: {description}", short_list(names)))
+        Problem::new(reason, Advice::new(description, next).joined_by(". ").causing(&short_list(names)))
     });
     problems.chain(bad_paths(view, &cut_off)).collect()
 }
@@ -251,12 +255,15 @@ fn bad_paths(view: &ClusterView<'_>, members: &[&Member<'_>]) -> Option<Problem>
     }
     let workers: BTreeSet<_> = members.iter().flat_map(|m| workers_without_path(view, m)).collect();
     let origins = workers.into_iter().map(|worker| format!("worker {worker}"));
-    let message = format!(
-        "{}: running and reached by other nodes, but not from {}; check the network between these workers",
+    let problem = format!(
+        "{}: running and reached by other nodes, but not from {}",
         short_list(members.iter().map(|m| m.pod.name_and_worker()).collect()),
         short_list(["the operator".to_owned()].into_iter().chain(origins).collect())
     );
-    Some(Problem::new(StatusReason::NodeSilent, message))
+    Some(Problem::new(
+        StatusReason::NodeSilent,
+        Advice::new(problem, "check the network between these workers"),
+    ))
 }
 
 /// Returns the shards whose primary is lost, as opposed to busy, not yet created or deleted on purpose.
@@ -289,7 +296,8 @@ pub(crate) fn persistent_problem(scheduling: &Scheduling, blocked: &Blocked) -> 
     let reason = StatusReason::from(blocked.code);
     (reason.severity() != Severity::Delay).then(|| Problem {
         reason,
-        message: blocked.message.clone(),
+        shard: blocked.shard,
+        advice: blocked.advice.clone(),
         remedies: blocked.remedies.clone(),
     })
 }
@@ -299,9 +307,8 @@ fn address_failure(v: &ClusterView<'_>, failure: &StepFailure) -> Option<Problem
     let desired = &v.snapshot.desired;
     let mut problem = persistent_failure(&desired.template.scheduling, failure)?;
     if failure.kind == StepKind::ApplyService && failure.error.kind == FailureKind::QuotaExceeded {
-        problem.message = format!(
-            "{}; raise the quota to allow {} Services for this cluster, or set spec.networking.addresses to Pod",
-            problem.message,
+        problem.advice.next = format!(
+            "raise the quota to allow {} Services for this cluster, or set spec.networking.addresses to Pod",
             needs::services(desired).len()
         );
     }
@@ -377,7 +384,7 @@ fn stuck_pods(view: &ClusterView<'_>) -> Vec<Problem> {
     problems
         .into_iter()
         .map(|(problem, extra_pods)| Problem {
-            message: problem.message + &extra_pods_suffix(extra_pods),
+            advice: problem.advice.with_suffix(&extra_pods_suffix(extra_pods)),
             ..problem
         })
         .collect()
@@ -395,13 +402,11 @@ fn is_for_optional_move(view: &ClusterView<'_>, pod: &Pod) -> bool {
 fn stuck_pod_problem(view: &ClusterView<'_>, pod: &Pod) -> Option<Problem> {
     let Some(problem) = &pod.problem else {
         return (view.snapshot.now.since(pod.created) > REPORT_GRACE_MS).then(|| {
-            let message = format!(
-                "Pod {name} did not start within {} s; to see why, run: kubectl describe pod {name} -n {}",
-                if pod.worker.is_some() { START_GRACE_MS } else { REPORT_GRACE_MS } / 1000,
-                view.snapshot.desired.key.namespace,
-                name = pod.name
-            );
-            Problem::new(StatusReason::PodNotStarted, message)
+            let (name, namespace) = (&pod.name, &view.snapshot.desired.key.namespace);
+            let seconds = if pod.worker.is_some() { START_GRACE_MS } else { REPORT_GRACE_MS } / 1000;
+            let problem = format!("Pod {name} did not start within {seconds} s");
+            let next = format!("to see why, run: kubectl describe pod {name} -n {namespace}");
+            Problem::new(StatusReason::PodNotStarted, Advice::new(problem, next))
         });
     };
     let reason = match problem.reason.as_str() {
@@ -419,9 +424,10 @@ fn stuck_pod_problem(view: &ClusterView<'_>, pod: &Pod) -> Option<Problem> {
     };
     let detail = if problem.message.is_empty() { problem.reason.as_str() } else { problem.message.as_str() };
     let template = &view.snapshot.desired.template;
-    let detail =
-        with_related_fields(detail, &template.scheduling) + &advice_for_size(detail, &template.resources);
-    Some(Problem::new(reason, format!("Pod {} {description}: {detail}", pod.name)))
+    let problem =
+        format!("Pod {} {description}: {}", pod.name, with_related_fields(detail, &template.scheduling));
+    let next = advice_for_size(detail, &template.resources).unwrap_or_default();
+    Some(Problem::new(reason, Advice::new(problem, next)))
 }
 
 #[cfg(test)]

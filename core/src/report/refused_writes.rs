@@ -2,7 +2,7 @@
 
 use super::types::{Problem, short_list};
 use crate::api::StatusReason;
-use crate::model::advice::Remedy;
+use crate::model::advice::{Advice, Remedy};
 use crate::model::failover_settings::FailoverMode;
 use crate::model::fence::MAX_REPLICA_PAUSE_MS;
 use crate::model::pacing::LONGEST_PAUSE_MS;
@@ -41,11 +41,9 @@ const ERROR_REPLIES: [ErrorReply; 6] = [
 
 impl ErrorReply {
     /// Builds the problem for Pods that return this error. `detail` is the error text after the prefix.
-    fn into_problem(self, pods: &str, detail: &str, advice: &str) -> Problem {
-        Problem::new(
-            self.reason,
-            format!("Writes are failing on {pods}: \"{} {detail}\"; {advice}", self.prefix),
-        )
+    fn into_problem(self, pods: &str, detail: &str, cause: &str, next: &str) -> Problem {
+        let problem = format!("Writes are failing on {pods}: \"{} {detail}\"; {cause}", self.prefix);
+        Problem::new(self.reason, Advice::new(problem, next))
     }
 }
 
@@ -113,7 +111,7 @@ fn refusal_problem(v: &ClusterView<'_>, refusal: WriteRefusal, members: &[&Membe
     let desired = &v.snapshot.desired;
     let pods = short_list(members.iter().map(|m| m.pod.name.to_string()).collect());
     let persistence_problem = |detail: &str, setting: &str| {
-        MISCONF.into_problem(&pods, detail, &format!("{setting} was set manually, but Pods have no disk"))
+        MISCONF.into_problem(&pods, detail, &format!("{setting} was set manually, but Pods have no disk"), "")
     };
     match refusal {
         WriteRefusal::FailingAof => persistence_problem("Errors writing to the AOF file", "appendonly"),
@@ -122,25 +120,23 @@ fn refusal_problem(v: &ClusterView<'_>, refusal: WriteRefusal, members: &[&Membe
             "save",
         ),
         WriteRefusal::TooFewReplicas { wanted } => {
-            let advice = if wanted > u64::from(desired.replicas) {
-                format!(
-                    "but spec.replicas is {}; raise spec.replicas, or lower the setting",
-                    desired.replicas
-                )
+            let (shortfall, remedy) = if wanted > u64::from(desired.replicas) {
+                (format!("spec.replicas is {}", desired.replicas), "raise spec.replicas")
             } else {
-                "but fewer replicas are in sync; wait for them, or lower the setting".to_owned()
+                ("fewer replicas are in sync".to_owned(), "wait for them")
             };
-            let advice = format!("{MIN_REPLICAS} is {wanted}, {advice} in spec.config");
-            NOREPLICAS.into_problem(&pods, "Not enough good replicas to write", &advice)
+            let cause = format!("{MIN_REPLICAS} is {wanted}, but {shortfall}");
+            let next = format!("{remedy}, or lower the setting in spec.config");
+            NOREPLICAS.into_problem(&pods, "Not enough good replicas to write", &cause, &next)
         }
         WriteRefusal::Paused { .. } => {
             let (key, first) = (&desired.key, members.first().map_or_default(|m| m.pod.name.as_str()));
-            let message = format!(
-                "Writes are blocked on {pods}: a client has sent CLIENT PAUSE; to resume them, run: kubectl \
-                 valkey cli {} -n {} --pod {first} -- client unpause",
+            let problem = format!("Writes are blocked on {pods}: a client has sent CLIENT PAUSE");
+            let next = format!(
+                "to resume them, run: kubectl valkey cli {} -n {} --pod {first} -- client unpause",
                 key.name, key.namespace
             );
-            Problem::new(StatusReason::WritesPaused, message)
+            Problem::new(StatusReason::WritesPaused, Advice::new(problem, next))
         }
     }
 }
@@ -163,13 +159,12 @@ fn memory_full(v: &ClusterView<'_>) -> Option<Problem> {
         let is_derived = valkey_conf::memory_limit(desired).is_some()
             && !desired.config.keys().any(|key| key.eq_ignore_ascii_case(MAXMEMORY));
         let field = if is_derived { "spec.resources.limits.memory" } else { "maxmemory in spec.config" };
-        let message = format!(
-            "Writes are failing because maxmemory has been reached: {}; raise {field}, add shards, delete \
-             keys, or set maxmemory-policy in spec.config to one that evicts keys",
-            short_list(shards)
+let problem = format!("Writes are failing because maxmemory has been reached: {}", short_list(shards));
+        let next = format!(
+            "raise {field}, add shards, delete keys, or set maxmemory-policy in spec.config to one that evicts keys"
         );
         let mut remedies = Vec::from_iter(is_derived.then_some(Remedy::RaiseMemoryLimit));
         remedies.push(Remedy::RaiseShards);
-        Problem { reason: StatusReason::MemoryFull, message, remedies }
+        Problem { remedies, ..Problem::new(StatusReason::MemoryFull, Advice::new(problem, next)) }
     })
 }

@@ -10,17 +10,14 @@ pub(super) fn with_related_fields(text: &str, scheduling: &Scheduling) -> String
     if fields.is_empty() { text.to_owned() } else { format!("{text} (see {})", fields.join(" and ")) }
 }
 
-/// Returns advice to append if the scheduler lacks a resource whose request the spec sets only through a limit.
-pub(super) fn advice_for_size(text: &str, resources: &ResourceRequirements) -> String {
+/// Returns the next step if the scheduler lacks a resource whose request the spec sets only through a limit.
+pub(super) fn advice_for_size(text: &str, resources: &ResourceRequirements) -> Option<String> {
     let is_requested = |name: &String| resources.requests.as_ref().is_some_and(|all| all.contains_key(name));
     let mut limits = resources.limits.iter().flatten().map(|(name, _)| name);
-    let lacking = limits.find(|name| text.contains(&format!("Insufficient {name}")) && !is_requested(name));
-    let advice = |name| {
-        format!(
-            "; lower spec.resources.limits.{name}, which is also the request, or add a worker with room for it"
-        )
-    };
-    lacking.map_or_default(advice)
+    let name = limits.find(|name| text.contains(&format!("Insufficient {name}")) && !is_requested(name))?;
+    Some(format!(
+        "lower spec.resources.limits.{name}, which is also the request, or add a worker with room for it"
+    ))
 }
 
 /// Returns the spec fields relevant to a message. The matched phrases come from the scheduler plugins

@@ -5,7 +5,7 @@ use super::health::Health;
 use super::types::{Problem, short_list};
 use crate::api::StatusReason;
 use crate::model::pod::START_GRACE_MS;
-use crate::model::{BlockReason, NodeStep, Outcome, Shard, Stage, Step};
+use crate::model::{Advice, BlockReason, NodeStep, Outcome, Shard, Stage, Step};
 use crate::plan::analysis::paths::separated_workers;
 use crate::view::ClusterView;
 
@@ -41,25 +41,22 @@ pub(super) fn undone_step(v: &ClusterView<'_>) -> Option<Problem> {
         }
         _ => step.activity(),
     };
-    let message = format!(
-        "{subject} keeps being undone; stop the tool or client that is reverting it, or put its value in the spec"
-    );
-    Some(Problem::new(StatusReason::StepFails, message))
+    let next = "stop the tool or client that is reverting it, or put its value in the spec";
+    Some(Problem::new(StatusReason::StepFails, Advice::new(format!("{subject} keeps being undone"), next)))
 }
 
 /// Reports a cluster whose reconciliation has made no progress for too long.
 pub(super) fn no_progress(health: &Health<'_, '_>) -> Option<Problem> {
     let stalled_s = stalled_for_s(health)?;
     let cause = match separated_workers(health.view) {
-        Some((from, to)) if stalled_s >= DEFAULT_TIMEOUT_S => {
-            format!(
-                "nodes on worker {from} cannot reach worker {to}; check the network between these workers"
-            )
-        }
+        Some((from, to)) if stalled_s >= DEFAULT_TIMEOUT_S => Advice::new(
+            format!("nodes on worker {from} cannot reach worker {to}"),
+            "check the network between these workers",
+        ),
         _ if stalled_s >= stall_timeout_s(health) => stall_cause(health)?,
         _ => return None,
     };
-    Some(Problem::new(StatusReason::NoProgress, format!("No progress for longer than expected: {cause}")))
+    Some(Problem::new(StatusReason::NoProgress, cause.causing("No progress for longer than expected")))
 }
 
 /// Returns the seconds since the last progress; `None` until [`FAILURE_GRACE_MS`] has passed.
@@ -101,38 +98,43 @@ fn stall_timeout_s(health: &Health<'_, '_>) -> i64 {
 }
 
 /// Describes what is stalled, the affected Pods and a remedy.
-fn stall_cause(health: &Health<'_, '_>) -> Option<String> {
+fn stall_cause(health: &Health<'_, '_>) -> Option<Advice> {
     describe_skipped_step(health)
         .or_else(|| describe_wait(health))
         .or_else(|| describe_delay(health))
         .or_else(|| describe_repeated_step(health))
 }
 
-fn describe_skipped_step(health: &Health<'_, '_>) -> Option<String> {
+fn describe_skipped_step(health: &Health<'_, '_>) -> Option<Advice> {
     health.step_results.iter().find_map(|result| match &result.outcome {
-        Outcome::Stale(why) => Some(format!("{} is not possible: {why}", result.proposal.step.activity())),
+        Outcome::Stale(why) => {
+            Some(format!("{} is not possible: {why}", result.proposal.step.activity()).into())
+        }
         Outcome::Done | Outcome::Failed(_) | Outcome::CopiesDiffer(_) => None,
     })
 }
 
-fn describe_wait(health: &Health<'_, '_>) -> Option<String> {
+fn describe_wait(health: &Health<'_, '_>) -> Option<Advice> {
     let first = health.first_wait()?;
     let pods = affected_pods(health.view, first.shard);
-    Some(format!("{}{pods}; {}", first.message, stage_advice(first.stage)))
+    Some(Advice::new(format!("{}{pods}", first.message), stage_advice(first.stage)))
 }
 
 /// Describes a step that is held back by the disruption budget, or because it would remove a needed copy.
-fn describe_delay(health: &Health<'_, '_>) -> Option<String> {
+fn describe_delay(health: &Health<'_, '_>) -> Option<Advice> {
     let is_delay = |code| matches!(code, BlockReason::WouldLoseCopy | BlockReason::DisruptionBudget);
     let first = health.plan.blocked.iter().find(|blocked| is_delay(blocked.code))?;
     let pods = affected_pods(health.view, None);
-    Some(format!("{}{pods}; {}", first.message, stage_advice(Stage::Syncing)))
+    Some(Advice::new(format!("{}{pods}", first.advice), stage_advice(Stage::Syncing)))
 }
 
-fn describe_repeated_step(health: &Health<'_, '_>) -> Option<String> {
+fn describe_repeated_step(health: &Health<'_, '_>) -> Option<Advice> {
     let activity =
         health.step_results.iter().find(|result| result.outcome == Outcome::Done)?.proposal.step.activity();
-    Some(format!("{activity} has no lasting effect; stop the tool or client that is reverting it"))
+    Some(Advice::new(
+        format!("{activity} has no lasting effect"),
+        "stop the tool or client that is reverting it",
+    ))
 }
 
 /// Lists the Pods that are terminating or whose readiness gate is not true, within `shard` if given. If there are

@@ -6,7 +6,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
 use crate::api::{StatusReason, ValkeyClusterStatus};
-use crate::model::advice::Remedy;
+use crate::model::advice::{Advice, Remedy};
 use crate::model::balance::LoadFacts;
 use crate::model::event::EventNote;
 use crate::model::offset_log::Lag;
@@ -98,15 +98,17 @@ pub(crate) fn api_time(moment: Moment) -> Time {
 pub struct Problem {
     /// The reason in the status.
     pub reason: StatusReason,
-    /// A description of the problem and its fix.
-    pub message: String,
-    /// The fixes that the message suggests.
+    /// The affected shard, if there is exactly one.
+    pub shard: Option<Shard>,
+    /// What is wrong, and what to do. Without a next step, the status suggests the reason's general remedy.
+    pub advice: Advice,
+    /// The fixes that the advice suggests.
     pub remedies: Vec<Remedy>,
 }
 
 impl Problem {
-    pub(crate) fn new(reason: StatusReason, message: String) -> Self {
-        Self { reason, message, remedies: Vec::new() }
+    pub(crate) fn new(reason: StatusReason, advice: impl Into<Advice>) -> Self {
+        Self { reason, shard: None, advice: advice.into(), remedies: Vec::new() }
     }
 }
 

@@ -44,7 +44,7 @@ fn rejection_mentions_unmeasured_sizes() {
     world.valkey.sizes = SizeObservation::default();
     let blocked = plan(&world, &FailureBackoff::default()).blocked;
     assert!(
-        blocked[0].message.contains("(worst case, because the slots have not been measured)"),
+        blocked[0].advice.to_string().contains("(worst case, because the slots have not been measured)"),
         "{blocked:?}"
     );
 }

@@ -237,7 +237,7 @@ fn cluster_with_warnings() -> Snapshot {
     let mut s = parse_world(&lines).unwrap();
     let primary = s.kubernetes.pods.values().next().unwrap().uid.clone();
     s.valkey.nodes.insert(primary, Observed::Unreachable(ProbeFailure::Refused));
-    s.secrets.password_warnings = [Warning { message: "newline".into(), id: "app/logins/a".into() }].into();
+    s.secrets.password_warnings = [Warning { advice: "newline".into(), id: "app/logins/a".into() }].into();
     s
 }
 

@@ -25,5 +25,5 @@ fn crash_loop_without_message() {
     }
     let problems = report_for(&s, None).problems;
     let crash_loop = problems.iter().find(|problem| problem.reason == StatusReason::CrashLoop).unwrap();
-    assert!(crash_loop.message.ends_with(": Error"), "{crash_loop:?}");
+    assert!(crash_loop.advice.problem.ends_with(": Error"), "{crash_loop:?}");
 }

@@ -28,7 +28,7 @@ fn invalid_user_keeps_cluster_ready() {
 fn warns_once_about_password_newline() {
     let mut s = plan_world::parse_world(&["cluster 3x1 healthy", "all nodes has=app", "user app"]).unwrap();
     s.secrets.password_warnings =
-        [Warning { message: "spec.users: it ends with a newline".into(), id: "app/logins/a".into() }].into();
+        [Warning { advice: "spec.users: it ends with a newline".into(), id: "app/logins/a".into() }].into();
     let first = report_for(&s, None);
     let users = first.status.conditions.iter().find(|c| c.type_ == "UsersReady").unwrap();
     assert!(

@@ -33,7 +33,7 @@ impl Executor<'_> {
                     &live.metadata,
                     &self.snapshot.desired.key.uid,
                 ) {
-                    return Ok(Outcome::Stale(why));
+                    return Ok(Outcome::Stale(why.to_string()));
                 }
                 // Keep the operator's current and previous passwords: the previous cluster's Pods may still be
                 // waiting in their preStop hooks, and the operator must log in to their nodes to release them.

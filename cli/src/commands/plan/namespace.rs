@@ -130,7 +130,7 @@ async fn check_deletion_policy(
             "spec.deletionProtection has no effect without its policy; kubectl valkey check shows how to install it"
                 .to_owned(),
         ),
-        Ok(false) => forecast.refused.push(PolicyProblem::Missing.to_string()),
+        Ok(false) => forecast.refused.push(PolicyProblem::Missing.advice().to_string()),
         Err(why) => forecast.unchecked.push(format!("whether spec.deletionProtection is enforced: {why}")),
     }
 }

@@ -5,6 +5,7 @@ use std::fmt;
 use std::net::IpAddr;
 
 use super::{Addresses, Route};
+use crate::model::Advice;
 use crate::model::ids::{Shard, Version};
 use crate::model::tls_mode::CLIENT_PORT;
 
@@ -148,7 +149,7 @@ pub enum ServiceState {
     /// The Service does not exist, so its name is available.
     Absent,
     /// The Service has another owner, as the message explains.
-    Foreign(String),
+    Foreign(Advice),
     /// The Service belongs to this cluster.
     Present(ExistingService),
 }

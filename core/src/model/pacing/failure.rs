@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::{ABORT_AFTER_PAUSE_MS, SLOWEST_STORAGE};
-use crate::model::advice::Remedy;
+use crate::model::advice::{Advice, Remedy};
 
 /// Why a guarded fork did not complete.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -23,32 +23,38 @@ impl GuardFailure {
     pub fn remedy(self) -> Option<Remedy> {
         matches!(self, Self::NoRoom | Self::SlowStorage).then_some(Remedy::RaiseMemoryLimit)
     }
+
+    /// Returns the cause and its fix.
+    pub fn advice(self) -> Advice {
+        match self {
+            Self::NoRoom => Advice::new(
+                "its memory limit leaves too little free memory for a fork",
+                "raise spec.resources.limits.memory, because deleting keys frees little if the memory is fragmented",
+            ),
+            Self::TooSlow => Advice::new(
+                format!(
+                    "writes used up the free memory, and the transfer did not finish within a {} s write pause",
+                    ABORT_AFTER_PAUSE_MS / 1000
+                ),
+                "temporarily reduce the write load, and check network and replica performance",
+            ),
+            Self::SourceLost => {
+                Advice::new("it stopped responding during its fork", "check its log and its worker")
+            }
+            Self::SlowStorage => Advice::new(
+                format!(
+                    "writes were throttled for too long because the backup was being stored at less than {} MB/s",
+                    SLOWEST_STORAGE / 1000
+                ),
+                "use faster storage, raise spec.resources.limits.memory, or schedule backups for a time with \
+                 fewer writes",
+            ),
+        }
+    }
 }
 
 impl fmt::Display for GuardFailure {
-    /// Writes the cause and the remedy.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoRoom => f.write_str(
-                "its memory limit leaves too little free memory for a fork; raise \
-                 spec.resources.limits.memory, because deleting keys frees little if the memory is fragmented",
-            ),
-            Self::TooSlow => write!(
-                f,
-                "writes used up the free memory, and the transfer did not finish within a {} s write pause; \
-                 temporarily reduce the write load, and check network and replica performance",
-                ABORT_AFTER_PAUSE_MS / 1000
-            ),
-            Self::SourceLost => {
-                f.write_str("it stopped responding during its fork; check its log and its worker")
-            }
-            Self::SlowStorage => write!(
-                f,
-                "writes were throttled for too long because the backup was being stored at less than {} \
-                 MB/s; use faster storage, raise spec.resources.limits.memory, or schedule backups for a \
-                 time with fewer writes",
-                SLOWEST_STORAGE / 1000
-            ),
-        }
+        self.advice().fmt(f)
     }
 }

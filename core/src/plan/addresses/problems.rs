@@ -3,10 +3,12 @@
 use crate::model::addresses::external::ServiceTarget;
 use crate::model::addresses::probes::Verdict;
 use crate::model::quantity::format_count;
-use crate::model::{BlockReason, Object, Plan, Shard, Stage};
+use crate::model::{Advice, BlockReason, Object, Plan, Shard, Stage};
 use crate::plan::analysis::addresses::{self, Address, host_names, reach};
 use crate::resources::addresses::services::service_name;
 use crate::view::ClusterView;
+
+const USE_POD_ADDRESSES: &str = "set spec.networking.addresses to Pod";
 
 pub(crate) fn report_address_problems(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
@@ -15,15 +17,15 @@ pub(crate) fn report_address_problems(v: &ClusterView<'_>) -> Plan {
         let message = "Waiting for the cluster domain to resolve".to_owned();
         plan.wait(None, Stage::SwitchingEndpoints, message);
     }
-    for message in [broken_route(v), wrong_domain(v).or_else(|| unresolved_name(v))].into_iter().flatten() {
-        plan.block(BlockReason::AddressUnusable, None, message);
+    for advice in [broken_route(v), wrong_domain(v).or_else(|| unresolved_name(v))].into_iter().flatten() {
+        plan.block(BlockReason::AddressUnusable, None, advice);
     }
     plan
 }
 
 /// Describes a Service that does not route to its node. The node keeps announcing the address, because
 /// the fault may affect only the operator's worker.
-fn broken_route(v: &ClusterView<'_>) -> Option<String> {
+fn broken_route(v: &ClusterView<'_>) -> Option<Advice> {
     if !addresses::are_enabled(v) {
         return None;
     }
@@ -34,30 +36,29 @@ fn broken_route(v: &ClusterView<'_>) -> Option<String> {
         let ip = v.snapshot.kubernetes.service(*target).and_then(|service| service.ip);
         ip.is_some_and(|ip| addresses::route_verdict(v, ip, node) == Verdict::Broken)
     })?;
-    Some(format!(
-        "Connections to Service {} do not reach {}; check its EndpointSlices, kube-proxy and the NetworkPolicies, \
-         or set spec.networking.addresses to Pod",
-        service_name(&v.snapshot.desired.key.name, target),
-        member.pod.name
+    let service = service_name(&v.snapshot.desired.key.name, target);
+    Some(Advice::new(
+        format!("Connections to Service {service} do not reach {}", member.pod.name),
+        format!("check its EndpointSlices, kube-proxy and the NetworkPolicies, or {USE_POD_ADDRESSES}"),
     ))
 }
 
 /// Describes the problem if the cluster domain in the spec does not resolve.
-fn wrong_domain(v: &ClusterView<'_>) -> Option<String> {
+fn wrong_domain(v: &ClusterView<'_>) -> Option<Advice> {
     let domain = v
         .snapshot
         .desired
         .host_names
         .as_ref()
         .filter(|_| host_names::domain_verdict(v) == Verdict::Broken)?;
-    Some(format!(
-        "Hostnames in {domain} do not resolve, so the nodes keep what they announce; set \
-         spec.networking.clusterDomain to the domain in a Pod's /etc/resolv.conf"
+    Some(Advice::new(
+        format!("Hostnames in {domain} do not resolve, so the nodes keep what they announce"),
+        "set spec.networking.clusterDomain to the domain in a Pod's /etc/resolv.conf",
     ))
 }
 
 /// Describes an announced stable address whose hostname does not resolve to its Service, if there is one.
-fn unresolved_name(v: &ClusterView<'_>) -> Option<String> {
+fn unresolved_name(v: &ClusterView<'_>) -> Option<Advice> {
     let mut announced = v.all_members().filter_map(|m| addresses::announced_by(v, m));
     let address =
         announced.find(|address| host_names::name_verdict(v, address.target()) == Verdict::Broken)?;
@@ -66,10 +67,10 @@ fn unresolved_name(v: &ClusterView<'_>) -> Option<String> {
     } else {
         "use a cluster DNS that reads EndpointSlices, which kube-dns does not"
     };
-    Some(format!(
-        "The hostname {} does not resolve to its Service, so clients are given Pod hostnames; {remedy}, or set \
-         spec.networking.addresses to Pod",
-        service_name(&v.snapshot.desired.key.name, address.target())
+    let name = service_name(&v.snapshot.desired.key.name, address.target());
+    Some(Advice::new(
+        format!("The hostname {name} does not resolve to its Service, so clients are given Pod hostnames"),
+        format!("{remedy}, or {USE_POD_ADDRESSES}"),
     ))
 }
 
@@ -108,17 +109,18 @@ fn report_members_awaiting_address(v: &ClusterView<'_>, plan: &mut Plan) {
         );
     }
     if let Some(member) = overdue.first() {
-        let cause = match addresses::desired_for(v, member) {
-            Some(address) => format!(
-                "the operator cannot reach it through Service {}; check kube-proxy and the NetworkPolicies",
-                service_name(&v.snapshot.desired.key.name, address.target())
-            ),
-            None => "its shard has no free Service; allow the operator to create one".to_owned(),
+        let (cause, remedy) = match addresses::desired_for(v, member) {
+            Some(address) => {
+                let service = service_name(&v.snapshot.desired.key.name, address.target());
+                (
+                    format!("the operator cannot reach it through Service {service}"),
+                    "check kube-proxy and the NetworkPolicies",
+                )
+            }
+            None => ("its shard has no free Service".to_owned(), "allow the operator to create one"),
         };
-        let message = format!(
-            "{} has no stable address because {cause}, or set spec.networking.addresses to Pod",
-            member.pod.name
-        );
-        plan.block(BlockReason::AddressUnusable, None, message);
+        let problem = format!("{} has no stable address because {cause}", member.pod.name);
+        let next = format!("{remedy}, or {USE_POD_ADDRESSES}");
+        plan.block(BlockReason::AddressUnusable, None, Advice::new(problem, next));
     }
 }

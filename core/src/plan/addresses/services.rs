@@ -58,7 +58,7 @@ fn report_obstacle(v: &ClusterView<'_>, plan: &mut Plan) {
         external::obstacle_to_exposing(v, external)
     };
     match obstacle {
-        Some(Obstacle::Refused(reason, message)) => plan.block(reason, None, message),
+        Some(Obstacle::Refused(reason, advice)) => plan.block(reason, None, advice),
         Some(Obstacle::Pending(message)) => plan.wait(None, Stage::SwitchingEndpoints, message),
         Some(Obstacle::Reported) | None => {}
     }

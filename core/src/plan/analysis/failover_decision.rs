@@ -4,7 +4,7 @@
 use crate::model::failover_settings::FailoverMode;
 use crate::model::in_sync::Recovery;
 use crate::model::step::{DeathEvidence, FailoverBasis};
-use crate::model::{NodeReport, Target};
+use crate::model::{Advice, NodeReport, Target};
 use crate::plan::analysis::failure_domains::FailureDomains;
 use crate::plan::analysis::fences::safe::{may_have_rival_majority, minority_write_window_ms};
 use crate::plan::analysis::in_sync::{
@@ -45,7 +45,7 @@ pub(crate) enum Decision {
         offset: u64,
     },
     Wait(&'static str),
-    Blocked(String),
+    Blocked(Advice),
     /// No action is needed, or another rule handles this primary.
     Nothing,
 }
@@ -336,11 +336,12 @@ fn decide_unresponsive_copy(v: &ClusterView<'_>, primary: &UnresponsiveNode<'_, 
     if Liveness::of(v, copy) == Liveness::PresumedStopped && unreachable_ms < EXIT_REPORT_MS {
         return Some(Decision::Wait("waiting until Kubernetes reports that its replica has exited"));
     }
-    let advice = declared_dead::give_up_advice(v, copy, declared_dead::last_copy_warning(v.snapshot));
-    Some(Decision::Blocked(format!(
-        "Slots {} are unavailable: {} is not responding but may still have their keys; {advice}",
+    let next = declared_dead::give_up_advice(v, copy, declared_dead::last_copy_warning(v.snapshot));
+    let problem = format!(
+        "Slots {} are unavailable: {} is not responding but may still have their keys",
         primary.slots, copy.pod.name
-    )))
+    );
+    Some(Decision::Blocked(Advice::new(problem, next)))
 }
 
 /// Handles a dead primary whose last writes may be only on this unresponsive replica.
@@ -352,11 +353,12 @@ fn wait_for_replica(
     if v.snapshot.history.unreachable_for_ms(&replica.pod.uid, v.snapshot.now) < REPORT_AFTER_MS {
         return Decision::Wait("a replica that may have newer writes is not responding");
     }
-    let advice = declared_dead::give_up_advice(v, replica, " and lose those writes");
-    Decision::Blocked(format!(
-        "Slots {} are unavailable: {} is not responding but may have newer writes than the other replicas; {advice}",
+    let next = declared_dead::give_up_advice(v, replica, " and lose those writes");
+    let problem = format!(
+        "Slots {} are unavailable: {} is not responding but may have newer writes than the other replicas",
         primary.slots, replica.pod.name
-    ))
+    );
+    Decision::Blocked(Advice::new(problem, next))
 }
 
 /// Whether Valkey has had enough time for its own election. A successful election finishes within two

@@ -36,7 +36,7 @@ pub(crate) fn upgrade_faults(v: &ClusterView<'_>) -> Option<Warning> {
     ids.sort_unstable();
     let image = &v.snapshot.desired.template.image;
     (!ids.is_empty()).then(|| Warning {
-        message: format!("{image}: {}", texts.join("; ")),
+        advice: format!("{image}: {}", texts.join("; ")).into(),
         id: format!("{image}/{}", ids.join("+")),
     })
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::model::acl::password_digests;
 use crate::model::addresses::external::ServiceTarget;
 use crate::model::generated_secret::{ConnectionDetails, GeneratedSecret};
-use crate::model::{Snapshot, TlsMode};
+use crate::model::{Advice, Snapshot, TlsMode};
 use crate::view::ClusterView;
 
 /// Returns how applications can connect now. While the slot owners do not tell, the `published` details stand, or
@@ -51,26 +51,28 @@ fn generated_secret_name<'a>(s: &'a Snapshot, user: &str) -> Option<&'a str> {
 }
 
 /// Returns a message for each generated Secret that needs the user's attention.
-pub(crate) fn problems(v: &ClusterView<'_>) -> Vec<String> {
+pub(crate) fn problems(v: &ClusterView<'_>) -> Vec<Advice> {
     let s = v.snapshot;
-    let (key, mut messages) = (&s.desired.key, Vec::new());
+    let (key, mut problems) = (&s.desired.key, Vec::new());
     for (user, state) in &s.secrets.generated {
         let name = generated_secret_name(s, user).unwrap_or_default();
         match state {
-            GeneratedSecret::Foreign => messages.push(format!(
-                "spec.users: the Secret {name} was not generated for {user}, so it is left unchanged and unused; \
-                 choose another passwordSecret.name, or remove generate and list its keys"
+            GeneratedSecret::Foreign => problems.push(Advice::new(
+                format!("spec.users: the Secret {name} was not generated for {user}, so it is left unchanged and unused"),
+                "choose another passwordSecret.name, or remove generate and list its keys",
             )),
-            GeneratedSecret::Missing if !may_create_secret(s, user) => messages.push(format!(
-                "spec.users: the generated Secret {name} was deleted, and {}; restore it, or replace the password \
-                 and restart the applications: kubectl valkey rotate-passwords {} -n {} --generated",
-                describe_logins(v, user),
-                key.name, key.namespace
+            GeneratedSecret::Missing if !may_create_secret(s, user) => problems.push(Advice::new(
+                format!("spec.users: the generated Secret {name} was deleted, and {}", describe_logins(v, user)),
+                format!(
+                    "restore it, or replace the password and restart the applications: kubectl valkey \
+                     rotate-passwords {} -n {} --generated",
+                    key.name, key.namespace
+                ),
             )),
             GeneratedSecret::Missing | GeneratedSecret::Present { .. } => {}
         }
     }
-    messages
+    problems
 }
 
 /// Says whether the slot owners still have a password for the user whose Secret was deleted.

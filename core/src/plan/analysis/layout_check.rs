@@ -1,6 +1,6 @@
 //! Runs the [`Headroom`] capacity check with the cluster's measured sizes, and builds its rejection messages.
 
-use crate::model::advice::Remedy;
+use crate::model::advice::{Advice, Remedy};
 use crate::model::balance::Layout;
 use crate::model::{BlockReason, Blocked, Memory, Shard, Slots};
 use crate::plan::algorithms::fitted_layout::fitted_layout;
@@ -121,7 +121,7 @@ pub(crate) fn layout_refusal(v: &ClusterView<'_>, shortage: Shortage) -> Blocked
     would_not_fit_problem(v, subject, shortage, remedy)
 }
 
-/// Builds the `WouldNotFit` problem for a shortage. Its message starts with `subject` and ends with `remedy`.
+/// Builds the `WouldNotFit` problem for a shortage. Its message starts with `subject`.
 fn would_not_fit_problem(
     v: &ClusterView<'_>,
     subject: &str,
@@ -134,9 +134,10 @@ fn would_not_fit_problem(
         None if v.responding().all(|(_, node)| sizes.latest.covers(node)) => "",
         None => " (worst case, because the slots have not been measured)",
     };
-    let message = format!(
+    let problem = format!(
         "{subject}: shard {shard} needs {needed} bytes of free memory for the keys that would move to \
-         it{estimate_note}, but has {free} bytes under maxmemory; {remedy}"
+         it{estimate_note}, but has {free} bytes under maxmemory"
     );
-    Blocked::new(BlockReason::WouldNotFit, None, message).with_remedies([Remedy::RaiseMemoryLimit])
+    Blocked::new(BlockReason::WouldNotFit, None, Advice::new(problem, remedy))
+        .with_remedies([Remedy::RaiseMemoryLimit])
 }

@@ -6,7 +6,7 @@ use super::in_sync::{is_unaccounted_for, missing_branch};
 use super::journal::journal_report;
 use super::liveness::{UnresponsiveNode, possibly_alive_replicas};
 use super::users::UserRules;
-use crate::model::advice::Remedy;
+use crate::model::advice::{Advice, Remedy};
 use crate::model::in_sync::{InSyncSet, MissingWrites, Recovery};
 use crate::model::transfer::journal::{Ancestry, ConfirmedBranch};
 use crate::model::{BlockReason, Blocked, Moment, NodeId, NodeReport, Shard, Snapshot};
@@ -222,7 +222,7 @@ fn describe_choice(s: &Snapshot, copy: &NodeId) -> String {
 
 /// Reports a stale copy that needs the user's decision.
 pub(crate) fn stale_copy_problem(s: &Snapshot, shard: Shard, copy: &NodeId, problem: &str) -> Blocked {
-    let message = format!("{problem}; {}", describe_choice(s, copy));
+    let advice = Advice::new(problem, describe_choice(s, copy));
     let remedy = Remedy::ResolveStaleCopy { node: copy.clone(), can_refill: s.desired.refills_lost_shards() };
-    Blocked::new(BlockReason::StaleCopy, Some(shard), message).with_remedies([remedy])
+    Blocked::new(BlockReason::StaleCopy, Some(shard), advice).with_remedies([remedy])
 }

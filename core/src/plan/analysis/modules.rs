@@ -3,7 +3,7 @@
 //! See docs/contribute/design/configuration.md.
 
 use crate::model::modules::{ON_WRITE_ERROR, PANIC_ON_REPLICAS};
-use crate::model::{BlockReason, Blocked, NodeReport, Shard};
+use crate::model::{Advice, BlockReason, Blocked, NodeReport, Shard};
 use crate::view::{ClusterView, Member};
 
 /// Whether the node must be configured to exit on a replicated write that it cannot apply, rather than skip
@@ -47,10 +47,11 @@ pub(crate) fn missing_module_problem(v: &ClusterView<'_>, failed: &Member<'_>) -
     let paths = primary.pod.module_paths.iter().filter(|path| !failed.pod.module_paths.contains(path));
     let removed = paths.map(String::as_str).collect::<Vec<_>>().join(", ");
     let names = node.modules.names().collect::<Vec<_>>().join(", ");
-    let message = format!(
+    let problem = format!(
         "Cannot add a replica to shard {shard}: {} exited without {removed}, which {} has loaded (modules: \
-         {names}). The data requires that module; add it back to spec.modules, or delete its data",
+         {names}). The data requires that module",
         failed.pod.name, primary.pod.name
     );
-    (!removed.is_empty()).then(|| Blocked::new(BlockReason::ModuleMissing, Some(shard), message))
+    let advice = Advice::new(problem, "add it back to spec.modules, or delete its data");
+    (!removed.is_empty()).then(|| Blocked::new(BlockReason::ModuleMissing, Some(shard), advice))
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use super::liveness::declared_dead;
 use super::liveness::{UnresponsiveNode, possibly_alive_replicas};
 use super::paths::serves_elsewhere;
+use crate::model::Advice;
 use crate::model::ids::short_id;
 use crate::view::ClusterView;
 
@@ -21,7 +22,7 @@ pub(crate) fn explain_unconfirmed_failures(
     v: &ClusterView<'_>,
     primary: &UnresponsiveNode<'_, '_>,
     cause: &str,
-) -> Option<String> {
+) -> Option<Advice> {
     let mut ids = Vec::new();
     if primary.proof_of_death(v).is_none() {
         ids.push(primary.id);
@@ -37,12 +38,12 @@ pub(crate) fn explain_unconfirmed_failures(
     }
     let names: Vec<&str> = unproven.iter().map(|a| short_id(a.id)).collect();
     let (nodes, are) = if names.len() == 1 { ("node", "is") } else { ("nodes", "are") };
-    Some(format!(
-        "Slots {} are unavailable: {nodes} {} {are} not responding but may still be running, and {cause}; {}",
+    let problem = format!(
+        "Slots {} are unavailable: {nodes} {} {are} not responding but may still be running, and {cause}",
         primary.slots,
         names.join(", "),
-        manual_remedy(v, &unproven, data_loss_clause(v, primary))
-    ))
+    );
+    Some(Advice::new(problem, manual_remedy(v, &unproven, data_loss_clause(v, primary))))
 }
 
 /// Returns the clause that explains what a user loses by declaring the nodes dead.

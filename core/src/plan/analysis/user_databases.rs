@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::model::valkey_config::CLUSTER_DATABASES;
-use crate::model::{BlockReason, Blocked, Desired, NodeReport, Version};
+use crate::model::{Advice, Desired, NodeReport, Version};
 use crate::resources::start_settings::desired_databases;
 use crate::view::ClusterView;
 
@@ -45,16 +45,20 @@ fn can_enforce(desired: &Desired, node: &NodeReport, allowed: &BTreeSet<u32>) ->
 
 /// Returns a problem for each user that is denied all commands on a node because its database
 /// restriction cannot be enforced.
-pub(super) fn unenforceable_limits(v: &ClusterView<'_>) -> Vec<Blocked> {
+pub(super) fn unenforceable_limits(v: &ClusterView<'_>) -> Vec<Advice> {
     let desired = &v.snapshot.desired;
     let problems = desired.users.iter().filter_map(|(name, user)| {
         let allowed = user.databases.as_ref()?;
         let (_, node) = v.responding().find(|(_, node)| !can_enforce(desired, node, allowed))?;
-        Some(format!(
+        let problem = format!(
             "spec.users: Valkey {} cannot restrict {name} to specific databases, so the user cannot run any \
-             commands there; set spec.image to {DATABASE_ACLS_SINCE} or newer, or remove databases",
+             commands there",
             node.version
+        );
+        Some(Advice::new(
+            problem,
+            format!("set spec.image to {DATABASE_ACLS_SINCE} or newer, or remove databases"),
         ))
     });
-    problems.map(|message| Blocked::new(BlockReason::UserRefused, None, message)).collect()
+    problems.collect()
 }

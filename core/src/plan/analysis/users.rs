@@ -11,7 +11,7 @@ use crate::model::acl::{
     stored_refusal,
 };
 use crate::model::addresses::external::OpenUserHold;
-use crate::model::{BlockReason, Blocked, NodeReport, Shard};
+use crate::model::{Advice, NodeReport, Shard};
 use crate::resources::addresses::external::requires_certificates;
 use crate::view::{ClusterView, Member};
 
@@ -45,7 +45,7 @@ pub struct UserRules<'v, 'a> {
 pub(crate) enum UserChange {
     InEffect,
     Set(Vec<String>),
-    Refused(String),
+    Refused(Advice),
 }
 
 impl<'v, 'a> UserRules<'v, 'a> {
@@ -130,9 +130,9 @@ impl<'v, 'a> UserRules<'v, 'a> {
             None => UserChange::Set(rules.words.clone()),
             Some(why) => match self.copy_from_existing_member(node, acl_line, user) {
                 UserChange::Set(rules) => UserChange::Set(rules),
-                UserChange::InEffect | UserChange::Refused(_) => UserChange::Refused(format!(
-                    "spec.users: Valkey {} rejects {user}: {why}; correct it (the user stays unchanged)",
-                    node.version
+                UserChange::InEffect | UserChange::Refused(_) => UserChange::Refused(Advice::new(
+                    format!("spec.users: Valkey {} rejects {user}: {why}", node.version),
+                    "correct it (the user stays unchanged)",
                 )),
             },
         }
@@ -241,18 +241,16 @@ pub fn user_acl_rules(spec: &User, digests: &[Digest]) -> Vec<String> {
 
 /// Returns a problem for each user whose passwords are missing or whose database restriction cannot be
 /// enforced.
-pub(crate) fn user_problems(v: &ClusterView<'_>) -> Vec<Blocked> {
+pub(crate) fn user_problems(v: &ClusterView<'_>) -> Vec<Advice> {
     let errors = v.snapshot.secrets.user_passwords.values().filter_map(|p| p.as_ref().err());
-    let errors = errors.cloned().chain(generated_secrets::problems(v));
-    let missing = errors.map(|message| Blocked::new(BlockReason::UserRefused, None, message));
-    missing.chain(unenforceable_limits(v)).collect()
+    errors.cloned().chain(generated_secrets::problems(v)).chain(unenforceable_limits(v)).collect()
 }
 
 /// The state of `spec.users`, as reported in the status.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct UsersState {
     /// The reasons why users cannot be applied.
-    pub refused: BTreeSet<String>,
+    pub refused: BTreeSet<Advice>,
     /// The number of nodes with a missing or outdated user.
     pub outdated_nodes: usize,
 }
@@ -260,8 +258,7 @@ pub struct UsersState {
 /// Checks whether `spec.users` has been applied to every responsive node.
 pub fn users_state(v: &ClusterView<'_>) -> UsersState {
     let user_rules = UserRules::new(v);
-    let mut state =
-        UsersState { refused: user_problems(v).into_iter().map(|b| b.message).collect(), outdated_nodes: 0 };
+    let mut state = UsersState { refused: user_problems(v).into_iter().collect(), outdated_nodes: 0 };
     for (_, node) in v.responding() {
         let Some(node_users) = &node.users else { continue };
         let mut needs_update = false;

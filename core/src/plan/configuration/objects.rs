@@ -1,7 +1,7 @@
 //! Applies the Secret, `ConfigMap`, Service and other non-Pod objects from the spec before any Pod needs
 //! them.
 
-use crate::model::{ApiStep, BlockReason, Object, Plan, Proposal, Reason};
+use crate::model::{Advice, ApiStep, BlockReason, Object, Plan, Proposal, Reason};
 use crate::resources::labels::secret_name;
 use crate::view::ClusterView;
 
@@ -16,15 +16,12 @@ pub(crate) fn apply_objects(v: &ClusterView<'_>) -> Plan {
     for object in &v.snapshot.kubernetes.outdated_objects {
         let note = match object {
             Object::Secret if are_credentials_lost(v) => {
-                plan.block(
-                    BlockReason::CredentialsLost,
-                    None,
-                    format!(
-                        "Secret {} is missing or has no usable _operator password, but running Pods use its passwords: \
-                         restore it, or set a new password on the nodes; they keep serving meanwhile",
-                        secret_name(&v.snapshot.desired.key.name)
-                    ),
+                let problem = format!(
+                    "Secret {} is missing or has no usable _operator password, but running Pods use its passwords",
+                    secret_name(&v.snapshot.desired.key.name)
                 );
+                let next = "restore it, or set a new password on the nodes; they keep serving meanwhile";
+                plan.block(BlockReason::CredentialsLost, None, Advice::new(problem, next).joined_by(": "));
                 continue;
             }
             Object::Secret => "the system users need passwords before a node starts",

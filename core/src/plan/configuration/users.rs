@@ -29,7 +29,10 @@ use crate::view::{ClusterView, Member};
 const ACL_PERMISSIONS: [&str; 2] = ["+acl|list", "+acl|deluser"];
 
 pub(crate) fn apply_users(v: &ClusterView<'_>) -> Plan {
-    let mut plan = Plan { blocked: user_problems(v), ..Plan::default() };
+    let mut plan = Plan::default();
+    for advice in user_problems(v) {
+        plan.block(BlockReason::UserRefused, None, advice);
+    }
     let (user_rules, rotated, mut cache) = (UserRules::new(v), fully_rotated_users(v), BTreeMap::new());
     for (member, node) in v.responding().filter(|(_, n)| !n.loading) {
         if let Some(node_users) = &node.users {
@@ -130,9 +133,7 @@ fn apply_spec_users(
         match user_rules.change_on(node, node_users, user) {
             UserChange::InEffect => {}
             UserChange::Set(rules) => set_user(member, user, rules, "as specified in spec.users", plan),
-            UserChange::Refused(message) => {
-                plan.block(BlockReason::UserRefused, None, message);
-            }
+            UserChange::Refused(advice) => plan.block(BlockReason::UserRefused, None, advice),
         }
     }
     // Names that start with '_' are reserved for the operator, and may belong to another operator

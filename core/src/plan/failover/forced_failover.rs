@@ -22,7 +22,7 @@
 
 use crate::model::ids::short_id;
 use crate::model::step::{DeathEvidence, FailoverBasis, StopEvidence};
-use crate::model::{BlockReason, Blocked, NodeId, NodeStep, Plan, Proposal, Reason, Stage, Target, Waiting};
+use crate::model::{BlockReason, NodeId, NodeStep, Plan, Proposal, Reason, Stage, Target, Waiting};
 use crate::plan::analysis::failover_decision::{Decision, decide_failover, votes_refused_repeatedly};
 use crate::plan::analysis::failure_domains::FailureDomains;
 use crate::plan::analysis::liveness::{UnresponsiveNode, missing_primaries};
@@ -49,10 +49,10 @@ pub(crate) fn force_failovers(v: &ClusterView<'_>) -> Plan {
         match decision {
             Decision::Promote { on, by, offset } => {
                 if votes_refused_repeatedly(v, &primary)
-                    && let Some(message) =
+                    && let Some(advice) =
                         explain_unconfirmed_failures(v, &primary, "its replica is not receiving votes")
                 {
-                    plan.blocked.push(Blocked::new(BlockReason::Unproven, primary.shard(), message));
+                    plan.block(BlockReason::Unproven, primary.shard(), advice);
                 }
                 // A lost worker's primaries are replaced concurrently, because these takeovers need no
                 // votes.
@@ -68,9 +68,7 @@ pub(crate) fn force_failovers(v: &ClusterView<'_>) -> Plan {
                 plan.steps.push(Proposal::new(step, Reason::Repair, failover_note(&primary, by)));
             }
             Decision::Wait(why) => plan.waiting.push(waiting_for_election(&primary, why)),
-            Decision::Blocked(message) => {
-                plan.blocked.push(Blocked::new(BlockReason::Unproven, primary.shard(), message));
-            }
+            Decision::Blocked(advice) => plan.block(BlockReason::Unproven, primary.shard(), advice),
             Decision::Nothing => {}
         }
     }

@@ -13,8 +13,8 @@ use std::collections::BTreeSet;
 
 use crate::model::ids::short_id;
 use crate::model::{
-    BlockReason, Blocked, NodeReport, NodeStep, Observed, Phase, Plan, Proposal, Reason, Shard, Slots, Stage,
-    Target,
+    Advice, BlockReason, Blocked, NodeReport, NodeStep, Observed, Phase, Plan, Proposal, Reason, Shard,
+    Slots, Stage, Target,
 };
 use crate::plan::analysis::formation;
 use crate::plan::analysis::liveness::declared_dead;
@@ -245,10 +245,8 @@ fn unproven_owner_problem(v: &ClusterView<'_>, m: &Member<'_>, slots: &Slots) ->
     if unreachable_ms <= formation::START_TIMEOUT_MS || v.is_alive(m) {
         return None;
     }
-    let advice = declared_dead::give_up_advice(v, m, declared_dead::last_copy_warning(v.snapshot));
-    let message = format!(
-        "Slots {slots} are unavailable: {} is not responding but may still be running; {advice}",
-        m.pod.name
-    );
-    Some(Blocked::new(BlockReason::Unproven, Some(m.pod.shard), message))
+    let problem =
+        format!("Slots {slots} are unavailable: {} is not responding but may still be running", m.pod.name);
+    let next = declared_dead::give_up_advice(v, m, declared_dead::last_copy_warning(v.snapshot));
+    Some(Blocked::new(BlockReason::Unproven, Some(m.pod.shard), Advice::new(problem, next)))
 }

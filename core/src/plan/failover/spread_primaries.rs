@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::model::{BlockReason, Blocked, Plan, Reason, Shard, SpreadMode, Stage};
+use crate::model::{Advice, BlockReason, Blocked, Plan, Reason, Shard, SpreadMode, Stage};
 use crate::plan::algorithms::even_spread::{Location, even_out};
 use crate::plan::analysis::addresses::reach;
 use crate::plan::analysis::failover_candidates::{failover_candidates, has_stalled_link};
@@ -127,13 +127,14 @@ fn imbalance_problem(domain_kind: &str, field: &str, loads: &BTreeMap<&str, usiz
     if max_count - min_count <= 1 {
         return None;
     }
-    let message = format!(
+    let problem = format!(
         "Primaries are not balanced: {domain_kind} {busiest} has {max_count} and {domain_kind} {emptiest} has {min_count}, \
-         spec.scheduling.{field}.spread.primaries is Required, and no replica is suitably placed to take \
-         over; raise spec.replicas, spread the copies with {field}.spread.shard, or set spread.primaries to \
-         Preferred"
+         spec.scheduling.{field}.spread.primaries is Required, and no replica is suitably placed to take over"
     );
-    Some(Blocked::new(BlockReason::PrimariesUneven, None, message))
+    let next = format!(
+        "raise spec.replicas, spread the copies with {field}.spread.shard, or set spread.primaries to Preferred"
+    );
+    Some(Blocked::new(BlockReason::PrimariesUneven, None, Advice::new(problem, next)))
 }
 
 /// Counts the primaries on each worker or in each zone that hosts a copy.

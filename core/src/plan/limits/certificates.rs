@@ -14,7 +14,7 @@ pub(super) fn require_certificate(v: &ClusterView<'_>, review: &mut Review<'_>) 
         return;
     }
     if let Err(problem) = &certificates.wanted {
-        review.block_if(BlockReason::CertificateRefused, problem, |proposal| {
+        review.block_if(BlockReason::CertificateRefused, &problem.into(), |proposal| {
             proposal.step.kind() == StepKind::CreatePod
         });
     }

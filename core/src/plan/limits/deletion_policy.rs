@@ -10,7 +10,7 @@ pub(super) fn require_policy(v: &ClusterView<'_>, review: &mut Review<'_>) {
     if v.snapshot.recorded.formation_started || !v.owned_slots().is_empty() {
         return;
     }
-    review.block_if(BlockReason::DeletionPolicyMissing, &problem.to_string(), |proposal| {
+    review.block_if(BlockReason::DeletionPolicyMissing, &problem.advice(), |proposal| {
         matches!(proposal.step.kind(), StepKind::CreatePod | StepKind::MarkFormed)
     });
 }

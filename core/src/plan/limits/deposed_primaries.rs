@@ -6,7 +6,7 @@
 use super::review::Review;
 use crate::model::ids::short_id;
 use crate::model::transfer::Work;
-use crate::model::{ApiStep, BlockReason, NodeId, NodeStep, Shard, Step};
+use crate::model::{Advice, ApiStep, BlockReason, NodeId, NodeStep, Shard, Step};
 use crate::plan::analysis::in_sync::{awaits_journal, unseen_successor};
 use crate::plan::analysis::liveness::declared_dead::{declare_dead_command, give_up_advice};
 use crate::plan::analysis::missing_writes::stale_copy_problem;
@@ -24,11 +24,9 @@ pub(super) fn wait_for_successor(v: &ClusterView<'_>, review: &mut Review<'_>) {
             Some(member) => give_up_advice(v, member, " and lose its writes"),
             None => format!("if it has stopped, confirm it: {}", declare_dead_command(v, &[successor])),
         };
-        let message = format!(
-            "Node {} has taken over shard {shard}, and is not responding; {remedy}",
-            short_id(successor)
-        );
-        review.plan.block(BlockReason::Unproven, Some(*shard), message);
+        let problem =
+            format!("Node {} has taken over shard {shard}, and is not responding", short_id(successor));
+        review.plan.block(BlockReason::Unproven, Some(*shard), Advice::new(problem, remedy));
     }
 }
 

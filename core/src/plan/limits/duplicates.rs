@@ -12,6 +12,6 @@ pub(super) fn remove_duplicates(_: &ClusterView<'_>, review: &mut Review<'_>) {
     plan.steps.retain(|proposal| seen.insert(proposal.step.clone()));
     // Sorting also keeps the status stable from pass to pass.
     plan.blocked.sort();
-    plan.blocked.dedup_by(|a, b| a.code == b.code && a.message == b.message);
+    plan.blocked.dedup_by(|a, b| a.code == b.code && a.advice == b.advice);
     plan.waiting.sort();
 }

@@ -13,7 +13,7 @@ pub(super) fn respect_other_owner(v: &ClusterView<'_>, review: &mut Review<'_>) 
         review.block_if(BlockReason::ForeignOperator, conflict, publishes_certificates);
     } else {
         // A new cluster is not created at all.
-        review.halt(v, Halt::ForeignOwner, conflict);
+        review.halt(v, Halt::ForeignOwner, conflict.clone());
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::model::FailureBackoff;
 use crate::model::step::{Halt, Importance, Purpose};
-use crate::model::{BlockReason, Blocked, Moment, Plan, Proposal, Reason, Step, Waiting};
+use crate::model::{Advice, BlockReason, Blocked, Moment, Plan, Proposal, Reason, Step, Waiting};
 use crate::view::ClusterView;
 
 /// A limit's decision about one step.
@@ -66,10 +66,15 @@ impl<'a> Review<'a> {
     }
 
     /// Gives the matching steps the verdict [`Verdict::Block`].
-    pub(super) fn block_if(&mut self, code: BlockReason, message: &str, matches: impl Fn(&Proposal) -> bool) {
+    pub(super) fn block_if(
+        &mut self,
+        code: BlockReason,
+        advice: &Advice,
+        matches: impl Fn(&Proposal) -> bool,
+    ) {
         self.judge_steps(|proposal| {
             if matches(proposal) {
-                Verdict::Block(Blocked::new(code, None, message.to_owned()))
+                Verdict::Block(Blocked::new(code, None, advice.clone()))
             } else {
                 Verdict::Allow
             }
@@ -78,7 +83,7 @@ impl<'a> Review<'a> {
 
     /// Stops work on the cluster by blocking every step that does not continue during this halt. Since nothing can
     /// make progress, it also clears the waits and any new slot layout.
-    pub(super) fn halt(&mut self, v: &ClusterView<'_>, halt: Halt, message: &str) {
+    pub(super) fn halt(&mut self, v: &ClusterView<'_>, halt: Halt, advice: impl Into<Advice>) {
         let code = match halt {
             Halt::Paused => BlockReason::Paused,
             Halt::Unreadable => BlockReason::Unreadable,
@@ -86,7 +91,7 @@ impl<'a> Review<'a> {
             Halt::Deleting => BlockReason::Deleting,
             Halt::ForeignOwner => BlockReason::ForeignOperator,
         };
-        self.block_if(code, message, |proposal| !continues_during(v, proposal, halt));
+        self.block_if(code, &advice.into(), |proposal| !continues_during(v, proposal, halt));
         self.plan.waiting.clear();
         self.plan.lost_slots.clear();
         self.plan.balance_record = None;

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use super::new_member::create_step;
 use crate::model::follower::{Connection, Standing};
-use crate::model::{BlockReason, NodeStep, Plan, Proposal, Reason};
+use crate::model::{Advice, BlockReason, NodeStep, Plan, Proposal, Reason};
 use crate::plan::analysis::lag::is_replacement_delayed;
 use crate::plan::analysis::members::{expected_members, is_leaving};
 use crate::plan::analysis::replacement_backoff::delays_next_pod;
@@ -89,31 +89,29 @@ fn stop_syncs_step(v: &ClusterView<'_>, stuck: &Member<'_>, primary: &Member<'_>
     Some(Proposal::new(step, Reason::Lagging, "its full syncs would delay those of its replacement"))
 }
 
-fn describe_problem(replica: &Member<'_>, primary: &Member<'_>, repair: Option<Repair>) -> String {
+fn describe_problem(replica: &Member<'_>, primary: &Member<'_>, repair: Option<Repair>) -> Advice {
     const CHECK_PATH: &str = "check the network between these workers";
     let is_receiving = replica.progress().is_some_and(|progress| progress.connection == Connection::Up);
     let trouble = if is_receiving { "cannot keep up with" } else { "receives no writes from" };
-    let outlook = match repair {
-        None => format!("{CHECK_PATH}, and the write rate"),
+    let (outlook, next) = match repair {
+        None => ("", format!("{CHECK_PATH}, and the write rate")),
         Some(Repair::Start | Repair::Running) => {
-            format!("it stays until a replacement has more data; {CHECK_PATH}, and the write rate")
+            ("; it stays until a replacement has more data", format!("{CHECK_PATH}, and the write rate"))
         }
-        Some(Repair::AllReplicasLag) => {
-            "it is kept because replicas on other workers lag too; lower the write rate, \
-            add shards, or check the network of the primary's worker"
-                .to_owned()
-        }
-        Some(Repair::BackingOff) => format!(
-            "it is kept for now because the last replacement did not help; {CHECK_PATH}, lower the write rate, or add \
-             shards"
+        Some(Repair::AllReplicasLag) => (
+            "; it is kept because replicas on other workers lag too",
+            "lower the write rate, add shards, or check the network of the primary's worker".to_owned(),
+        ),
+        Some(Repair::BackingOff) => (
+            "; it is kept for now because the last replacement did not help",
+            format!("{CHECK_PATH}, lower the write rate, or add shards"),
         ),
         Some(Repair::NoBetterWorker) => {
-            format!("it is kept because no other worker is better; add a worker, or {CHECK_PATH}")
+            ("; it is kept because no other worker is better", format!("add a worker, or {CHECK_PATH}"))
         }
     };
-    format!(
-        "{} {trouble} its primary {}, so a failover would lose recent writes; {outlook}",
-        replica.pod.name_and_worker(),
-        primary.pod.name_and_worker()
-    )
+    let (replica, primary) = (replica.pod.name_and_worker(), primary.pod.name_and_worker());
+    let problem =
+        format!("{replica} {trouble} its primary {primary}, so a failover would lose recent writes{outlook}");
+    Advice::new(problem, next)
 }

@@ -2,7 +2,7 @@
 //!
 //! Pod names are deterministic, so creating a member twice yields one Pod. Names still in use are skipped.
 
-use crate::model::{BlockReason, Blocked, Phase, Plan, Reason, Shard, SpecSource, Stage, Waiting};
+use crate::model::{Advice, BlockReason, Blocked, Phase, Plan, Reason, Shard, SpecSource, Stage, Waiting};
 use crate::plan::analysis::layout_check::target_shard_count;
 use crate::plan::analysis::members;
 use crate::plan::analysis::replacement_backoff;
@@ -50,11 +50,11 @@ pub(crate) fn create_missing_members(v: &ClusterView<'_>) -> Plan {
 fn outgrown_template(v: &ClusterView<'_>, shard: Shard) -> Option<Blocked> {
     let remaining = members::expected_members(v, shard).filter(|m| v.replacement_reason(m).is_none());
     (remaining.count() < v.snapshot.desired.copies() && is_template_too_small(v, shard)).then(|| {
-        let message = format!(
-            "Shard {shard} has outgrown its previous Pods, and Pods with the new template do not start; raise the \
-             quota or add a worker for them, or correct the spec but keep its memory limit"
+        let problem = format!(
+            "Shard {shard} has outgrown its previous Pods, and Pods with the new template do not start"
         );
-        Blocked::new(BlockReason::WouldNotFit, Some(shard), message)
+        let next = "raise the quota or add a worker for them, or correct the spec but keep its memory limit";
+        Blocked::new(BlockReason::WouldNotFit, Some(shard), Advice::new(problem, next))
     })
 }
 

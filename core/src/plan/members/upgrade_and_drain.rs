@@ -31,8 +31,8 @@ pub(crate) fn replace_outdated_members(v: &ClusterView<'_>) -> Plan {
         return plan;
     }
     // Report a rejected memory limit. It does not make any member outdated.
-    if let Some(message) = &v.snapshot.desired.memory_limit_refusal {
-        plan.blocked.push(Blocked::new(BlockReason::WouldNotFit, None, message.clone()));
+    if let Some(refusal) = &v.snapshot.desired.memory_limit_refusal {
+        plan.blocked.push(Blocked::new(BlockReason::WouldNotFit, None, refusal.clone()));
     }
     let queue = replacement_queue(v);
     // A change whose new Pods fail is tried in one shard only.

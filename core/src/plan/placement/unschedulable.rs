@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::choice::{best_worker_to_move_to, placement_constraints};
 use super::occupancy::Occupancy;
-use crate::model::advice::Remedy;
+use crate::model::advice::{Advice, Remedy};
 use crate::model::{
     BlockReason, Blocked, Phase, PlacementConstraints, Scheduling, Shard, SpreadMode, WorkerName, Zone,
 };
@@ -34,22 +34,18 @@ pub(crate) fn no_worker_problem(
     constraints: &PlacementConstraints,
 ) -> Blocked {
     let exclusions = excluding_fields(v).join("; ");
-    let message = match (v.snapshot.has_schedulable_worker(), exclusions.is_empty()) {
-        (true, _) => no_match_message(v, shard, constraints, &exclusions),
-        (false, true) => format!(
-            "Shard {shard} is waiting for a worker: all are cordoned, tainted or not Ready; uncordon or add \
-             a worker (a member is removed only after its replacement is in sync)"
-        ),
+    let (cause, remedy) = match (v.snapshot.has_schedulable_worker(), exclusions.is_empty()) {
+        (true, _) => explain_no_match(v, constraints, &exclusions),
+        (false, true) => ("all are cordoned, tainted or not Ready".to_owned(), "uncordon or add a worker"),
         (false, false) => {
             let others = v.snapshot.kubernetes.workers.values().any(|w| w.excluded_by.is_none());
             let others = if others { "; the others are cordoned, tainted or not Ready" } else { "" };
-            format!(
-                "Shard {shard} is waiting for a worker: {exclusions}{others}; correct the spec, or add or \
-                 label a matching worker (a member is removed only after its replacement is in sync)"
-            )
+            (format!("{exclusions}{others}"), "correct the spec, or add or label a matching worker")
         }
     };
-    let blocked = Blocked::new(BlockReason::NoWorker, Some(shard), message);
+    let problem = format!("Shard {shard} is waiting for a worker: {cause}");
+    let next = format!("{remedy} (a member is removed only after its replacement is in sync)");
+    let blocked = Blocked::new(BlockReason::NoWorker, Some(shard), Advice::new(problem, next));
     if !v.snapshot.has_schedulable_worker() && !exclusions.is_empty() {
         // Do not suggest adding a worker, because the spec may exclude that one too.
         return blocked;
@@ -57,30 +53,27 @@ pub(crate) fn no_worker_problem(
     blocked.with_remedies([Remedy::AddWorker, Remedy::UncordonWorker])
 }
 
-/// Returns the message for when workers are available but none matches the shard's constraints.
-fn no_match_message(
+/// Returns the cause and the remedy if workers are available but none matches the shard's constraints.
+fn explain_no_match(
     v: &ClusterView<'_>,
-    shard: Shard,
     constraints: &PlacementConstraints,
     exclusions: &str,
-) -> String {
-    let (rules, advice) = match &constraints.zone {
-        Some(zone) => {
-            (format!("it is pinned to zone {zone}"), "in that zone, or change spec.scheduling.zone.pinning")
-        }
+) -> (String, &'static str) {
+    let (rules, remedy) = match &constraints.zone {
+        Some(zone) => (
+            format!("it is pinned to zone {zone}"),
+            "add or uncordon a worker in that zone, or change spec.scheduling.zone.pinning",
+        ),
         None => (
             format!(
                 "spec.scheduling sets {} to Required",
                 required_spread_fields(&v.snapshot.desired.template.scheduling).join(" and ")
             ),
-            "that matches, or use Preferred",
+            "add or uncordon a worker that matches, or use Preferred",
         ),
     };
     let suffix = if exclusions.is_empty() { String::new() } else { format!("; {exclusions}") };
-    format!(
-        "Shard {shard} is waiting for a worker: no available worker matches ({rules}{suffix}); add or \
-         uncordon a worker {advice} (a member is removed only after its replacement is in sync)"
-    )
+    (format!("no available worker matches ({rules}{suffix})"), remedy)
 }
 
 /// Returns the names of the spread fields that are set to `Required`.
@@ -179,7 +172,7 @@ fn explain_violation(v: &ClusterView<'_>, violation: &Violation, shards: &BTreeS
     let noun = if shards.len() == 1 { "shard" } else { "shards" };
     let shard_list =
         format!("{noun} {}{}", numbers.join(", "), if shards.len() > 10 { " and others" } else { "" });
-    let message = match violation {
+    let advice = match violation {
         Violation::NoWorkerInZone => {
             let schedulable = schedulable_zones(v);
             let names = |zones: &[&Zone]| zones.iter().map(|z| z.as_str()).collect::<Vec<_>>().join(", ");
@@ -188,22 +181,29 @@ fn explain_violation(v: &ClusterView<'_>, violation: &Violation, shards: &BTreeS
             let available_zones: Vec<&Zone> = schedulable.into_iter().collect();
             let available_zones =
                 if available_zones.is_empty() { "no zone".to_owned() } else { names(&available_zones) };
-            format!(
-                "spec.scheduling.zone.pinning lists {}, but the available workers are in {available_zones}; correct \
-                 the zones, or add a worker there (members of {shard_list} keep serving where they are)",
+            let problem = format!(
+                "spec.scheduling.zone.pinning lists {}, but the available workers are in {available_zones}",
                 names(&missing)
-            )
+            );
+            let next = format!(
+                "correct the zones, or add a worker there (members of {shard_list} keep serving where they are)"
+            );
+            Advice::new(problem, next)
         }
-        Violation::ZoneFull(zone) => format!(
-            "spec.scheduling.zone.pinning requires a member of {shard_list} in {zone}, but no worker there has \
-             capacity for it; add a worker there, or correct the zones (the member keeps serving where it \
-             is)"
+        Violation::ZoneFull(zone) => Advice::new(
+            format!(
+                "spec.scheduling.zone.pinning requires a member of {shard_list} in {zone}, but no worker there \
+                 has capacity for it"
+            ),
+            "add a worker there, or correct the zones (the member keeps serving where it is)",
         ),
-        Violation::Colocated(field) => format!(
-            "spec.scheduling.{field} is Required, but copies of {shard_list} are co-located, and no available \
-             worker can take one of them; add a worker, or set {field} to Preferred (the members keep \
-             serving where they are)"
+        Violation::Colocated(field) => Advice::new(
+            format!(
+                "spec.scheduling.{field} is Required, but copies of {shard_list} are co-located, and no \
+                 available worker can take one of them"
+            ),
+            format!("add a worker, or set {field} to Preferred (the members keep serving where they are)"),
         ),
     };
-    Blocked::new(BlockReason::NoWorker, None, message).with_remedies([Remedy::AddWorker])
+    Blocked::new(BlockReason::NoWorker, None, advice).with_remedies([Remedy::AddWorker])
 }

@@ -4,7 +4,7 @@
 //! outdated member, and remains electable until then.
 
 use crate::api::annotations::ACCEPT_LOSS;
-use crate::model::advice::Remedy;
+use crate::model::advice::{Advice, Remedy};
 use crate::model::copy_comparison::{DifferingCopy, KeptCopy};
 use crate::model::{BlockReason, Blocked, NodeId, NodeStep, Plan, Proposal, Reason, Shard, Stage, Target};
 use crate::plan::analysis::closed_shards::closed_shards;
@@ -60,18 +60,19 @@ fn choice_problem(v: &ClusterView<'_>, copy: &DifferingCopy) -> Option<Blocked> 
     let command = |id: &NodeId| {
         format!("kubectl annotate vkc {} -n {} {ACCEPT_LOSS}={id} --overwrite", key.name, key.namespace)
     };
-    let message = format!(
-        "{} differs from its primary {} ({}), and either may be right, so backups and changes to shard {} are on \
-         hold; to keep the primary's data, run: {}; to keep the replica's instead, run: {}",
-        copy.pod,
-        primary.pod.name,
-        copy.difference,
-        copy.shard,
-        command(&node.id),
-        command(&copy.node)
+    let problem = format!(
+        "{} differs from its primary {} ({}), and either may be right, so backups and changes to shard {} are on hold",
+        copy.pod, primary.pod.name, copy.difference, copy.shard,
+    );
+    let (for_primary, for_replica) = (command(&node.id), command(&copy.node));
+    let next = format!(
+        "to keep the primary's data, run: {for_primary}; to keep the replica's instead, run: {for_replica}"
     );
     let remedy = Remedy::ResolveStaleCopy { node: node.id.clone(), can_refill: false };
-    Some(Blocked::new(BlockReason::StaleCopy, Some(copy.shard), message).with_remedies([remedy]))
+    Some(
+        Blocked::new(BlockReason::StaleCopy, Some(copy.shard), Advice::new(problem, next))
+            .with_remedies([remedy]),
+    )
 }
 
 fn promote_chosen_replica(v: &ClusterView<'_>, copy: &DifferingCopy, plan: &mut Plan) {

@@ -3,7 +3,7 @@
 //!
 //! With a memory limit, a full sync never starts without the operator (see docs/contribute/design/memory.md).
 
-use crate::model::advice::Remedy;
+use crate::model::advice::{Advice, Remedy};
 use crate::model::valkey_config::is_marked_by_guard;
 use crate::model::{BlockReason, Blocked, NodeReport, NodeStep, Plan, Proposal, Reason, Shard, Stage, Step};
 use crate::plan::analysis::forks;
@@ -90,24 +90,20 @@ fn repeated_failure_problem(
     if !lacks_copy || has_older_version {
         return None;
     }
-    let (cause, remedy) = match v
-        .snapshot
-        .monitors
-        .guards
-        .get(&source.pod.uid)
-        .and_then(|guard| guard.failure)
-    {
-        Some(failure) => (failure.to_string(), failure.remedy()),
-        None if node.syncs.overflows > attempts.overflows => (
-            "clients write faster than replicas read, and the replica buffer overflows; reduce the write \
-             rate, or raise spec.resources.limits.memory or the replica limit in client-output-buffer-limit"
-                .to_owned(),
-            Some(Remedy::RaiseMemoryLimit),
-        ),
+    let guard = v.snapshot.monitors.guards.get(&source.pod.uid);
+    let (cause, remedy) = match guard.and_then(|guard| guard.failure) {
+        Some(failure) => (failure.advice(), failure.remedy()),
+        None if node.syncs.overflows > attempts.overflows => {
+            let problem = "clients write faster than replicas read, and the replica buffer overflows";
+            let next = "reduce the write rate, or raise spec.resources.limits.memory or the replica limit in \
+                        client-output-buffer-limit";
+            (Advice::new(problem, next), Some(Remedy::RaiseMemoryLimit))
+        }
         None => {
-            ("the connection drops before the replica is in sync; see the logs of both Pods".to_owned(), None)
+            let problem = "the connection drops before the replica is in sync";
+            (Advice::new(problem, "see the logs of both Pods"), None)
         }
     };
-    let message = format!("Full syncs from {} keep failing: {cause}", source.pod.name);
-    Some(Blocked::new(BlockReason::SyncFails, Some(shard), message).with_remedies(remedy))
+    let advice = cause.causing(&format!("Full syncs from {} keep failing", source.pod.name));
+    Some(Blocked::new(BlockReason::SyncFails, Some(shard), advice).with_remedies(remedy))
 }

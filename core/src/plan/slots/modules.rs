@@ -1,7 +1,7 @@
 //! Keeps slots from migrating to a shard that is missing a module or a search index.
 
 use crate::model::modules::uses_coordinator;
-use crate::model::{BlockReason, Plan, Stage, Waiting};
+use crate::model::{Advice, BlockReason, Plan, Stage, Waiting};
 use crate::plan::analysis::shards::has_slots;
 use crate::view::{ClusterView, Member};
 
@@ -28,11 +28,10 @@ pub(super) fn check_target_modules(
     let why = match v.staying(shard).find_map(missing_module) {
         Some((why, true)) => why,
         Some((why, false)) => {
-            let message = format!(
-                "Shard {shard} cannot receive slots: {why}, although both have the same spec. Set \
-                 spec.image to an immutable tag"
-            );
-            plan.block(BlockReason::ModuleMissing, Some(shard), message);
+            let problem =
+                format!("Shard {shard} cannot receive slots: {why}, although both have the same spec");
+            let advice = Advice::new(problem, "set spec.image to an immutable tag").joined_by(". ");
+            plan.block(BlockReason::ModuleMissing, Some(shard), advice);
             return false;
         }
         None if target_indexes >= source_indexes || has_slots(v, shard) => return true,

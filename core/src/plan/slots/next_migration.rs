@@ -1,7 +1,7 @@
 //! Plans the next migrations between two nodes: their kind, their size and the backoff after a failure.
 
 use super::modules;
-use crate::model::advice::Remedy;
+use crate::model::advice::{Advice, Remedy};
 use crate::model::atomic_migration::{allows_evictions, allows_several_databases};
 use crate::model::backoff::doubled_delay;
 use crate::model::memory_budget::MIGRATIONS_IN_BUFFER;
@@ -182,11 +182,9 @@ fn must_migrate_by_key(v: &ClusterView<'_>, source: &NodeReport, target: &NodeRe
 }
 
 fn no_capacity_problem(to: &Target) -> Blocked {
-    let message = format!(
-        "Shard {} has no capacity for more slots under maxmemory; raise the memory limits, or delete keys",
-        to.shard
-    );
-    Blocked::new(BlockReason::WouldNotFit, Some(to.shard), message).with_remedies([Remedy::RaiseMemoryLimit])
+    let problem = format!("Shard {} has no capacity for more slots under maxmemory", to.shard);
+    let advice = Advice::new(problem, "raise the memory limits, or delete keys");
+    Blocked::new(BlockReason::WouldNotFit, Some(to.shard), advice).with_remedies([Remedy::RaiseMemoryLimit])
 }
 
 /// Explains that slots stay on the source `on` until the target `to` runs a version that can import its keys.
@@ -261,7 +259,7 @@ fn failed_migration_problem(
             on.pod, to.pod
         )
     };
-    Blocked::new(BlockReason::SlotsStuck, Some(on.shard), format!("{message}; {remedy}"))
+    Blocked::new(BlockReason::SlotsStuck, Some(on.shard), Advice::new(message, remedy))
         .with_remedies([Remedy::RaiseMemoryLimit])
 }
 
@@ -289,7 +287,7 @@ mod tests {
                 age_ms: 0,
             };
             let problem = failed_migration_problem(&failed, STUCK_AFTER_FAILURES, &[], &node, &node);
-            assert_eq!(problem.message.contains("NetworkPolicy"), suggests_network, "{}", problem.message);
+            assert_eq!(problem.advice.next.contains("NetworkPolicy"), suggests_network, "{}", problem.advice);
         }
     }
 }

@@ -6,8 +6,8 @@
 
 use crate::model::quantity::format_count;
 use crate::model::{
-    ApiStep, BlockReason, Blocked, NodeStep, Observed, Phase, Plan, Proposal, Reason, Slots, Stage, Target,
-    Waiting,
+    Advice, ApiStep, BlockReason, Blocked, NodeStep, Observed, Phase, Plan, Proposal, Reason, Slots, Stage,
+    Target, Waiting,
 };
 use crate::plan::analysis::formation::{
     START_TIMEOUT_MS, all_nodes_respond, forming_nodes, is_complete, unresponsive_stopping_member,
@@ -64,25 +64,20 @@ pub(crate) fn form_cluster(v: &ClusterView<'_>) -> Plan {
 fn unreachable_member_problem(v: &ClusterView<'_>, m: &Member<'_>) -> Option<Blocked> {
     let Observed::Unreachable(failure) = m.observed else { return None };
     let is_overdue = v.snapshot.now.since(m.pod.created) > START_TIMEOUT_MS;
-    (m.pod.phase == Phase::Running && is_overdue).then(|| Blocked::new(BlockReason::Unseen, Some(m.pod.shard), format!(
-            "{} is running but not responding ({failure}): check its log, or delete the Pod to replace it",
-            m.pod.name
-        )))
+    (m.pod.phase == Phase::Running && is_overdue).then(|| {
+        let problem = format!("{} is running but not responding ({failure})", m.pod.name);
+        let advice = Advice::new(problem, "check its log, or delete the Pod to replace it").joined_by(": ");
+        Blocked::new(BlockReason::Unseen, Some(m.pod.shard), advice)
+    })
 }
 
 /// Returns a problem if any member holds keys. Slots are assigned only while all members are empty.
 fn not_empty_problem(v: &ClusterView<'_>) -> Option<Blocked> {
     v.responding().find(|(_, n)| n.keys > 0).map(|(m, n)| {
-        Blocked::new(
-            BlockReason::NotEmpty,
-            Some(m.pod.shard),
-            format!(
-                "{} already has {}, so slots cannot be assigned. Delete the Pod if the data can be \
-                 discarded",
-                m.pod.name,
-                format_count(n.keys, "key")
-            ),
-        )
+        let keys = format_count(n.keys, "key");
+        let problem = format!("{} already has {keys}, so slots cannot be assigned", m.pod.name);
+        let advice = Advice::new(problem, "delete the Pod if the data can be discarded").joined_by(". ");
+        Blocked::new(BlockReason::NotEmpty, Some(m.pod.shard), advice)
     })
 }
 

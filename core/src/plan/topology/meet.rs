@@ -192,16 +192,12 @@ fn refuse_isolated_node_with_data(v: &ClusterView<'_>, m: &Member<'_>, n: &NodeR
     let must_not_join =
         v.snapshot.recorded.formation_complete && n.is_isolated() && !m.is_unused() && has_other_data();
     must_not_join.then(|| {
-        Blocked::new(
-            BlockReason::NotEmpty,
-            Some(m.pod.shard),
-            format!(
-                "{} is isolated but has {} and {}, so it cannot join the cluster; delete the Pod to \
-             replace it",
-                m.pod.name,
-                format_count(n.slots().len(), "slot"),
-                format_count(n.keys, "key")
-            ),
-        )
+let (slots, keys) = (format_count(n.slots().len(), "slot"), format_count(n.keys, "key"));
+// The general remedy is the next step, because it says to save the keys first.
+        let problem = format!(
+            "{} is isolated but has {slots} and {keys}, so it cannot join the cluster; delete the Pod to replace it",
+            m.pod.name
+        );
+Blocked::new(BlockReason::NotEmpty, Some(m.pod.shard), problem)
     })
 }

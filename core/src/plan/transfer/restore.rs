@@ -12,7 +12,7 @@ use crate::model::transfer::{
     Follow, RestoreReason, RestoreRecord, RestoreSettings, TransferKind, TransferPod, TransferState, Work,
 };
 use crate::model::valkey_config::{KEYSPACE_EVENTS, is_in_effect};
-use crate::model::{ApiStep, BlockReason, NodeReport, Plan, Proposal, Reason, Shard, Stage};
+use crate::model::{Advice, ApiStep, BlockReason, NodeReport, Plan, Proposal, Reason, Shard, Stage};
 use crate::plan::algorithms::slot_moves::moves_between;
 use crate::plan::analysis::closed_layout::{ClosedLayout, all_slots, shards_joining_refill};
 use crate::plan::analysis::closed_shards::{
@@ -52,8 +52,8 @@ fn stop_loading(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     plan.steps.extend(stop_step(v, TransferKind::Restore, None, Some("there is nothing to load")));
     if v.snapshot.is_loading_rewind() {
-        let message = "The rewind cannot finish without spec.backup; add it back".to_owned();
-        plan.block(BlockReason::RestoreFailed, None, message);
+        let advice = Advice::new("The rewind cannot finish without spec.backup", "add it back");
+        plan.block(BlockReason::RestoreFailed, None, advice);
     } else if v.snapshot.recorded.restore.is_some() {
         plan.wait(None, Stage::Restoring, "Opening the shards".to_owned());
     }

@@ -10,7 +10,7 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use crate::model::memory_budget::MemoryBudget;
 use crate::model::quantity::MEMORY;
 use crate::model::valkey_config::MAXMEMORY;
-use crate::model::{Desired, Memory, Phase, Pod, PodName, PodUid, SpecSource};
+use crate::model::{Advice, Desired, Memory, Phase, Pod, PodName, PodUid, SpecSource};
 use crate::resources::{pod_revision, valkey_conf};
 
 /// A node's memory overhead, in bytes (13 to 18 MB on Valkey 8.0.1 and 9.1.2 with 190 to 340 MB of
@@ -33,7 +33,7 @@ pub fn with_sufficient_limit(
     desired: Desired,
     pods: &BTreeMap<PodName, Pod>,
     memory_of: impl Fn(&PodUid) -> Option<Memory>,
-) -> (Desired, Option<String>) {
+) -> (Desired, Option<Advice>) {
     let is_exempt = desired.purge || desired.source == SpecSource::PreviousTemplate;
     let Some(limit) = valkey_conf::memory_limit(&desired).filter(|_| !is_exempt) else {
         return (desired, None);
@@ -52,25 +52,25 @@ pub fn with_sufficient_limit(
     }
     let alternative =
         if memory.evicts { "lower spec.config.maxmemory first to evict keys" } else { "delete keys" };
-    let message = format!(
-        "spec.resources.limits.memory is {} MiB, but shard {} holds {} MiB: all Pods keep their current \
-         limit; set at least {}Mi, or {alternative}",
+    let problem = format!(
+        "spec.resources.limits.memory is {} MiB, but shard {} holds {} MiB: all Pods keep their current limit",
         limit >> 20,
         pod.shard,
         memory.used >> 20,
-        minimum.div_ceil(1 << 20),
     );
+    let advice =
+        Advice::new(problem, format!("set at least {}Mi, or {alternative}", minimum.div_ceil(1 << 20)));
     if let Some(attempt) =
         pod.resources.attempt.as_ref().filter(|attempt| pod.resources.requested.satisfies(&attempt.to))
     {
         let mut resized = desired;
         resized.template.resources = (&attempt.to).into();
-        return (resized, Some(message));
+        return (resized, Some(advice));
     }
     // If the Pod's revision matches a spec without a limit, any limit on the Pod came from a LimitRange. Then leave the
     // limit unset, because copying it into the spec would change the revision and make the Pod outdated.
     let unlimited = Some(with_limit(&desired, None)).filter(|d| pod_revision(d) == pod.revision);
-    (unlimited.unwrap_or_else(|| with_pod_limit(&desired, pod)), Some(message))
+    (unlimited.unwrap_or_else(|| with_pod_limit(&desired, pod)), Some(advice))
 }
 
 /// Returns the largest node size in bytes: the highest memory limit in the spec or on any Pod. A Pod
@@ -148,7 +148,7 @@ mod tests {
         desired: &Desired,
         original: (Option<u64>, Option<u64>),
         used: u64,
-    ) -> (Revision, Option<String>) {
+    ) -> (Revision, Option<Advice>) {
         let (adjusted, refusal) = with_sufficient_limit(desired.clone(), &member(original), |_| {
             Some(Memory { used, ..Memory::default() })
         });
@@ -160,7 +160,7 @@ mod tests {
         for before in [None, Some(2048 * MIB)] {
             let (revision, refusal) = apply_limit(&target(Some(64 * MIB)), (before, before), 332 * MIB);
             assert_eq!(revision, pod_revision(&target(before)), "the Pod revision should not change");
-            let refusal = refusal.unwrap();
+            let refusal = refusal.unwrap().to_string();
             for expected in ["is 64 MiB", "shard 0 holds 332 MiB", "at least 511Mi"] {
                 assert!(refusal.contains(expected), "{expected}: {refusal}");
             }
@@ -212,7 +212,7 @@ mod tests {
             with_sufficient_limit(desired.clone(), &member((None, None)), usage).1
         };
         assert_eq!(refusal(332 * MIB), None);
-        assert!(refusal(380 * MIB).unwrap().contains("lower spec.config.maxmemory first"));
+        assert!(refusal(380 * MIB).unwrap().next.contains("lower spec.config.maxmemory first"));
     }
 
     #[test]

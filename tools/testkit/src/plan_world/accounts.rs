@@ -21,7 +21,7 @@ pub(super) fn add_user(s: &mut Snapshot, name: &str, words: &[&str]) {
         s.desired
             .users
             .insert(name.into(), User { enabled: true, passwords, rules: Vec::new(), databases: None });
-        s.secrets.user_passwords.insert(name.into(), Err(format!("{name} has no password")));
+        s.secrets.user_passwords.insert(name.into(), Err(format!("{name} has no password").into()));
         return;
     }
     if words == ["generated"] {

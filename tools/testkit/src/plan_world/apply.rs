@@ -100,7 +100,7 @@ pub(super) fn apply_line(s: &mut Snapshot, line: &str) -> ParseResult {
             Ok(())
         }
         ["foreign", rest @ ..] => {
-            s.kubernetes.conflicting_manager = Some(rest.join(" "));
+            s.kubernetes.conflicting_manager = Some(rest.join(" ").into());
             Ok(())
         }
         ["user", name, rest @ ..] => {

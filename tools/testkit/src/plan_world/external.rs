@@ -165,7 +165,7 @@ pub(super) fn apply_service(s: &mut Snapshot, member_name: &str, word: &str) -> 
     let base = existing_service(target, kind.unwrap_or(ServiceKind::ClusterIp));
     let state = match split_pair(word) {
         ("absent", "") => ServiceState::Absent,
-        ("foreign", "") => ServiceState::Foreign(format!("Service {member_name} is managed by Helm")),
+        ("foreign", "") => ServiceState::Foreign(format!("Service {member_name} is managed by Helm").into()),
         ("served", "") => ServiceState::Present(base),
         ("pending", "") => ServiceState::Present(ExistingService { port: None, ..base }),
         ("port", port) => ServiceState::Present(ExistingService { port: Some(parse(port)?), ..base }),

@@ -8,7 +8,7 @@ use crate::model::addresses::external::{
     CLIENT_PORTS_SINCE, External, ExternalMode, OpenUserHold, ServiceTarget,
 };
 use crate::model::tls_mode::CLIENT_PORT;
-use crate::model::{BlockReason, NodeReport, Object, TlsMode, Version, known_faults};
+use crate::model::{Advice, BlockReason, NodeReport, Object, TlsMode, Version, known_faults};
 use crate::plan::analysis::addresses;
 use crate::plan::analysis::users::user_problems;
 use crate::resources::addresses::external::{
@@ -20,7 +20,7 @@ use crate::view::{ClusterView, Member};
 /// Why the external access in the spec cannot be applied.
 pub(crate) enum Obstacle {
     /// The user must fix a problem.
-    Refused(BlockReason, String),
+    Refused(BlockReason, Advice),
     /// The user must fix a problem that another rule reports.
     Reported,
     /// A temporary condition that resolves automatically.
@@ -77,20 +77,20 @@ pub(crate) fn port_of(v: &ClusterView<'_>, external: &External, target: ServiceT
 pub(crate) fn refusal(v: &ClusterView<'_>, external: &External) -> Option<Obstacle> {
     let desired = &v.snapshot.desired;
     if desired.is_open() || desired.open_user_hold == Some(OpenUserHold::SpecIsOpen) {
-        return Some(Obstacle::Refused(BlockReason::ExternalRefused, format!("spec.{OPEN}")));
+        return Some(Obstacle::Refused(BlockReason::ExternalRefused, format!("spec.{OPEN}").into()));
     }
     if is_too_old(v, external) {
-        let message = format!(
-            "spec.networking.external: a port other than {CLIENT_PORT} requires Valkey 9.0 or newer on \
-             every node; set spec.image, or choose mode LoadBalancer, or SNI without port"
+        let problem = format!(
+            "spec.networking.external: a port other than {CLIENT_PORT} requires Valkey 9.0 or newer on every node"
         );
-        return Some(Obstacle::Refused(BlockReason::ExternalRefused, message));
+        let next = "set spec.image, or choose mode LoadBalancer, or SNI without port";
+        return Some(Obstacle::Refused(BlockReason::ExternalRefused, Advice::new(problem, next)));
     }
     let certificates = v.snapshot.secrets.certificates.as_ref()?;
     if let Some(problem) = &certificates.uncovered_external_names {
         let message =
             format!("{problem}; until then, clients are still redirected to the same names or addresses");
-        return Some(Obstacle::Refused(BlockReason::CertificateRefused, message));
+        return Some(Obstacle::Refused(BlockReason::CertificateRefused, message.into()));
     }
     (certificates.wanted.is_err() || certificates.uncovered_names.is_some()).then_some(Obstacle::Reported)
 }
@@ -112,11 +112,11 @@ pub(crate) fn unauthenticated_access_obstacle(v: &ClusterView<'_>) -> Option<Obs
             "External access is on hold until {name} requires a password or a certificate"
         ))
     } else {
-        let message = format!(
-            "spec.networking.external: {name} allows unauthenticated access because a user cannot be \
-             applied; fix the problem in the UsersReady condition"
+        let problem = format!(
+            "spec.networking.external: {name} allows unauthenticated access because a user cannot be applied"
         );
-        Obstacle::Refused(BlockReason::ExternalRefused, message)
+        let next = "fix the problem in the UsersReady condition";
+        Obstacle::Refused(BlockReason::ExternalRefused, Advice::new(problem, next))
     })
 }
 

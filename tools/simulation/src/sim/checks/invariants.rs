@@ -300,7 +300,7 @@ impl World {
         };
         let is_tolerated = |b: &Blocked| self.is_expected_block(b.code) || (allow_leaving && stays_ready(b));
         if let Some(b) = plan.blocked.iter().find(|b| !is_tolerated(b)) {
-            return Some(format!("still blocked: {}", b.message));
+            return Some(format!("still blocked: {}", b.advice));
         }
         let unready = self.resource.status.as_ref().filter(|s| plan.blocked.is_empty() && !reports_ready(s));
         unready.map(|s| format!("the status says {}: {}", s.reason, s.message))

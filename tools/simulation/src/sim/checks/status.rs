@@ -144,7 +144,7 @@ impl World {
         if let Some(b) =
             unmentioned.iter().find(|b| (ready && !self.is_retry_in_round(b)) || !is_transient(b.code))
         {
-            return Some(format!("{:?} is refused, and the status does not say so: {}", b.code, b.message));
+            return Some(format!("{:?} is refused, and the status does not say so: {}", b.code, b.advice));
         }
         let now = self.now;
         // A shard may wait for the disruption budget as long as other members are being replaced. The key
@@ -256,7 +256,7 @@ fn blocked_subject(blocked: &Blocked) -> String {
 
 /// Whether a condition shows the user why the step is blocked.
 fn is_in_conditions(status: &ValkeyClusterStatus, blocked: &Blocked) -> bool {
-    let cause = blocked.failure.as_ref().map_or_else(|| blocked.message.clone(), ToString::to_string);
+    let cause = blocked.failure.as_ref().map_or_else(|| blocked.advice.to_string(), ToString::to_string);
     status.conditions.iter().any(|condition| condition.message.contains(&cause))
 }
 

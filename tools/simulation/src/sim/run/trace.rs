@@ -59,7 +59,7 @@ impl World {
             let _ = writeln!(out, "          {operator_tag}the operator dies");
         }
         for b in &pass.plan.blocked {
-            let _ = writeln!(out, "          {operator_tag}blocked {:?} | {}", b.code, b.message);
+            let _ = writeln!(out, "          {operator_tag}blocked {:?} | {}", b.code, b.advice);
         }
         for w in &pass.plan.waiting {
             let _ = writeln!(out, "          {operator_tag}waiting {:?} | {}", w.stage, w.message);

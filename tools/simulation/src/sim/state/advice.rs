@@ -45,7 +45,7 @@ impl Suggestions {
         for problem in &self.problems {
             all.extend_from_slice(&problem.remedies);
             for (error, remedies) in &self.for_errors {
-                if problem.message.contains(error) {
+                if problem.advice.problem.contains(error) {
                     all.extend_from_slice(remedies);
                 }
             }
