@@ -11,7 +11,7 @@ use super::facts::ClusterFacts;
 use super::needs::prerequisite_finding;
 use super::{Finding, Level};
 use crate::check_result::CheckResult;
-use crate::problems::{problem_conditions, remedy_for};
+use crate::problems::{cluster_problems, remedy_for};
 use crate::render::backups::{describe_last_backup, describe_next_backup, describe_restore};
 use crate::render::journal::JournalView;
 use crate::render::status::cluster_arguments;
@@ -21,7 +21,7 @@ use crate::render::text::format_time;
 /// informational.
 const RECENT_RESTORE_S: i64 = 7 * 86_400;
 
-/// Returns the backup findings that the status conditions do not already cover.
+/// Returns the backup findings that the listed problems do not already cover.
 pub(super) fn check_backups(
     facts: &ClusterFacts,
     status: &ValkeyClusterStatus,
@@ -30,9 +30,9 @@ pub(super) fn check_backups(
     let name = facts.cluster.name_any();
     let mut findings = Vec::new();
     findings.extend(status.last_restore.as_ref().map(|restore| check_restore(&facts.cluster, restore, now)));
-    // A backup failure is already reported from the status conditions, and the findings below would repeat or
+    // A backup failure is already reported as a problem, and the findings below would repeat or
     // contradict it.
-    if problem_conditions(status).any(|c| StatusReason::from(c.reason.as_str()).is_backup_failure()) {
+    if cluster_problems(&facts.cluster).iter().any(|problem| problem.reason.is_backup_failure()) {
         return findings;
     }
     if let Some(backups) = &status.backup {

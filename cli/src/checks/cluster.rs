@@ -25,7 +25,7 @@ use super::services::check_services;
 use super::{Finding, Level};
 use crate::advice::{canary_advice, memory_request_advice, point_in_time_advice};
 use crate::check_result::{EvictionResult, WriteResult};
-use crate::problems::{Problem, cluster_problems, remedy_for};
+use crate::problems::{cluster_problems, remedy_for};
 use crate::render::status::{cluster_arguments, describe_loss, pause_condition, replicas_per_shard};
 use crate::render::text::format_count;
 
@@ -123,11 +123,11 @@ fn check_state(facts: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findin
                 .with_next_step("fix the operator first: see the operator section of kubectl valkey check"),
         ];
     }
-    let problems = cluster_problems(cluster).into_iter().map(|Problem { reason, is_failure, advice }| {
-        let network = if NETWORK_REASONS.contains(&reason) { "network: " } else { "" };
-        let level = if is_failure { Level::Failure } else { Level::Warning };
-        Finding::new(&name, level, format!("{network}{} ({reason})", advice.problem))
-            .with_next_step(advice.next)
+    let problems = cluster_problems(cluster).into_iter().map(|problem| {
+        let network = if NETWORK_REASONS.contains(&problem.reason) { "network: " } else { "" };
+        let level = if problem.is_failure() { Level::Failure } else { Level::Warning };
+        Finding::new(&name, level, format!("{network}{} ({})", problem.advice.problem, problem.reason))
+            .with_next_step(problem.advice.next)
     });
     let mut findings: Vec<Finding> = problems.collect();
     if pause_condition(status).is_some() {

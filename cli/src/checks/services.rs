@@ -11,7 +11,7 @@ use super::facts::ClusterFacts;
 use super::loading::are_all_shards_closed;
 use super::{Finding, Level};
 use crate::check_result::CheckResult;
-use crate::problems::{problem_conditions, remedy_for};
+use crate::problems::{cluster_problems, remedy_for};
 use crate::render::status::pause_condition;
 use crate::render::text::format_count;
 
@@ -31,7 +31,7 @@ pub(super) fn check_services(
         findings.push(check_endpoints(facts));
     }
     let lacks_address =
-        problem_conditions(status).any(|c| c.reason == StatusReason::AddressUnusable.as_str());
+        cluster_problems(&facts.cluster).iter().any(|p| p.reason == StatusReason::AddressUnusable);
     if status.formed && !lacks_address {
         findings.push(check_addresses(&facts.cluster, status));
     }
@@ -98,13 +98,14 @@ fn check_addresses(cluster: &ValkeyCluster, status: &ValkeyClusterStatus) -> Fin
     }
 }
 
-/// Reports a missing Service that the operator will not create, unless the status already mentions it.
+/// Reports a missing Service that the operator will not create, unless the status already reports a rejection.
 fn check_missing_service(facts: &ClusterFacts, status: &ValkeyClusterStatus) -> Option<Finding> {
     let (service, outcome) = facts.missing_service.as_ref()?;
+    let is_reported = cluster_problems(&facts.cluster)
+        .iter()
+        .any(|p| matches!(p.reason, StatusReason::ApplyFailed | StatusReason::AddressUnusable));
     let (cause, reason) = match outcome {
-        CheckResult::Refused(why) if problem_conditions(status).any(|c| c.message.contains(why)) => {
-            return None;
-        }
+        CheckResult::Refused(_) if is_reported => return None,
         CheckResult::Refused(why) => (format!("cannot be created: {why}"), StatusReason::ApplyFailed),
         _ if pause_condition(status).is_some() => {
             ("will not be created while the cluster is paused".to_owned(), StatusReason::Paused)

@@ -32,7 +32,7 @@ use super::{Style, Tone};
 use crate::advice::{canary_advice, point_in_time_advice, spec_advice};
 use crate::layouts::is_rebalancing;
 use crate::network_policies::spec_allowed_clients;
-use crate::problems::{cluster_problems, problem_conditions, remedy_for};
+use crate::problems::{Problem, cluster_problems, remedy_for};
 
 /// Maximum number of shards to list in full. Larger clusters only list shards with a missing or
 /// out-of-sync member.
@@ -129,8 +129,10 @@ pub fn render_summary(cluster: &ValkeyCluster, inactive_reason: Option<&str>, st
             )],
         );
     };
+    let reported = cluster_problems(cluster);
+    let refusals = other_refusals(status, &reported);
     let mut problems: Vec<_> =
-        cluster_problems(cluster).into_iter().map(|problem| (problem.is_failure, problem.advice)).collect();
+        reported.into_iter().map(|problem| (problem.is_failure(), problem.advice)).collect();
     let advice =
         desired(&in_effect(cluster)).map_or_default(|spec| spec_advice(&spec, spec_allowed_clients(&spec)));
     problems.extend(advice.into_iter().chain(point_in_time_advice(cluster)).map(|advice| (false, advice)));
@@ -148,18 +150,14 @@ pub fn render_summary(cluster: &ValkeyCluster, inactive_reason: Option<&str>, st
     let pending_message =
         || format!("the operator has not read the latest spec yet; if this persists, run: {check_command}");
     entries.extend(has_newer_spec.then(|| busy_entry("Waiting", pending_message())));
-    entries.extend(status.waiting.iter().map(|step| busy_entry("Waiting", message_with_shard(step))));
-    entries.extend(
-        other_refusals(status)
-            .into_iter()
-            .map(|step| busy_entry(refusal_label(step), message_with_shard(step))),
-    );
+    entries.extend(status.waiting.iter().map(|step| busy_entry("Waiting", step.message.clone())));
+    entries.extend(refusals.iter().map(|step| busy_entry(refusal_label(step), step.message.clone())));
     entries.extend(canary_advice(cluster).map(|advice| busy_entry("Canary", advice.to_string())));
     entries.extend(request_entries(status));
     entries.extend(describe_undo(cluster).map(|undo| Entry::new(Tone::Good, "Rewind", undo)));
     entries.extend(backup_entries(status, style.now));
     entries.extend(status.restore.iter().flat_map(import_entries));
-    let actions = remaining_actions(cluster, status);
+    let actions = remaining_actions(cluster, status, &refusals);
     if actions.is_empty() && problems.iter().all(|(_, advice)| advice.next.is_empty()) {
         let is_idle = status.state == Some(State::Ready)
             && status.operation.is_none()
@@ -195,11 +193,10 @@ fn problem_entries(is_failure: bool, advice: &Advice) -> Vec<Entry> {
 
 /// Returns the refused steps that are not already shown as a problem. Deduplicates by reason, because
 /// one cause usually blocks the same step for many objects.
-fn other_refusals(status: &ValkeyClusterStatus) -> Vec<&DelayedStep> {
+fn other_refusals<'s>(status: &'s ValkeyClusterStatus, problems: &[Problem]) -> Vec<&'s DelayedStep> {
     let mut refusals: Vec<&DelayedStep> = Vec::new();
     for step in &status.refused {
-        let is_problem =
-            problem_conditions(status).any(|c| c.reason == step.reason || c.message.contains(&step.message));
+        let is_problem = problems.iter().any(|problem| problem.reason.as_str() == step.reason);
         if !is_problem && refusals.iter().all(|earlier| earlier.reason != step.reason) {
             refusals.push(step);
         }
@@ -313,15 +310,6 @@ fn describe_operation(operation: &Operation, status: &ValkeyClusterStatus, style
     parts.join("  ")
 }
 
-/// Returns a step's message, prefixed with its shard unless the message already names it.
-fn message_with_shard(step: &DelayedStep) -> String {
-    let mentions_shard = |shard: &i32| step.message.to_lowercase().contains(&format!("shard {shard}"));
-    match step.shard.filter(|shard| !mentions_shard(shard)) {
-        Some(shard) => format!("shard {shard}: {}", step.message),
-        None => step.message.clone(),
-    }
-}
-
 /// Returns the results of the `failover` and `gone` requests.
 fn request_entries(status: &ValkeyClusterStatus) -> impl Iterator<Item = Entry> {
     let failover = status.hand_over.iter().map(|request| {
@@ -342,20 +330,14 @@ fn request_entries(status: &ValkeyClusterStatus) -> impl Iterator<Item = Entry> 
     failover.chain(gone)
 }
 
-/// Returns the "Action" entries that are not attached to a problem: those for a pause, for an import, and for refused
-/// steps that no problem's advice covers.
-fn remaining_actions(cluster: &ValkeyCluster, status: &ValkeyClusterStatus) -> Vec<Entry> {
-    let with_advice: Vec<_> =
-        cluster_problems(cluster).into_iter().filter(|problem| !problem.advice.next.is_empty()).collect();
-    let refusals = status.refused.iter().filter(|step| {
-        !with_advice.iter().any(|problem| {
-            problem.reason.as_str() == step.reason || step.message.ends_with(&problem.advice.next)
-        })
-    });
-    let reasons = pause_condition(status)
-        .map(|paused| &paused.reason)
-        .into_iter()
-        .chain(refusals.map(|step| &step.reason));
+/// Returns the "Action" entries that are not attached to a problem: those for a pause, an import and the `refusals`.
+fn remaining_actions(
+    cluster: &ValkeyCluster,
+    status: &ValkeyClusterStatus,
+    refusals: &[&DelayedStep],
+) -> Vec<Entry> {
+    let pause = pause_condition(status).map(|paused| &paused.reason);
+    let reasons = pause.into_iter().chain(refusals.iter().map(|step| &step.reason));
     let mut actions = Vec::new();
     for entry in
         reasons.filter_map(|reason| Some(Entry::new(Tone::Bad, "Action", remedy_for(cluster, reason)?)))

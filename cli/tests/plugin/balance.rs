@@ -26,7 +26,9 @@ const MOVED_LAYOUT: [&str; 3] = ["0-684 686-1199 1201-5460", "1200 5461-10921", 
 fn cluster_balanced_by(by: &str, mode: &str) -> ValkeyCluster {
     let mut cluster = healthy_cluster();
     cluster.spec.balance = serde_json::from_value(json!({ "by": by, "mode": mode })).unwrap();
-    cluster.status.as_mut().unwrap().conditions.retain(|c| c.type_ != "Degraded");
+    let status = cluster.status.as_mut().unwrap();
+    status.conditions.retain(|c| c.type_ != "Degraded");
+    (status.reason, status.problems) = ("ClusterHealthy".to_owned(), Vec::new());
     cluster
 }
 
@@ -183,9 +185,15 @@ fn queries_load_only_for_balanced_moves() {
 fn status_shows_imbalance_and_rebalancing() {
     let cluster = || cluster_balanced_by("CPU", "Automatic");
     let summary = |title, cluster| with_title(title, render_summary(&cluster, None, &style()));
+    let unbalanced = |problem: &str, next: &str| {
+        let (mut cluster, listed) =
+            (cluster(), json!([{ "reason": "Unbalanced", "problem": problem, "next": next }]));
+        cluster.status.as_mut().unwrap().problems = serde_json::from_value(listed).unwrap();
+        cluster
+    };
     let cases = [
-        summary("hot slot", with_unbalanced_condition(cluster(), "HotSlot", "Slot 7000 is too hot")),
-        summary("waiting", with_unbalanced_condition(cluster(), "Waiting", "A round starts later")),
+        summary("hot slot", unbalanced("Slot 7000 is too hot", "spread its keys")),
+        summary("waiting", unbalanced("A round starts later", "")),
         summary("round", with_target_layout(cluster(), false)),
         summary("after the round", with_target_layout(cluster(), true)),
     ];

@@ -181,8 +181,8 @@ fn reports_outdated_or_foreign_crd() {
     assert_eq!(foreign, "Failure: the ValkeyCluster CRD belongs to another operator");
 }
 
-/// Returns the facts about a healthy one-shard cluster, with these status conditions.
-pub(crate) fn facts(conditions: &Value) -> ClusterFacts {
+/// Returns the facts about a healthy one-shard cluster, except that its status lists these problems.
+pub(crate) fn facts(problems: &Value) -> ClusterFacts {
     let primary = json!({ "pod": "valkey-demo-0-0", "worker": "w1" });
     let replicas = json!([{ "pod": "valkey-demo-0-1", "worker": "w2", "inSync": true }]);
     let topology = json!([{ "shard": 0, "slots": "0-16383", "primary": primary, "replicas": replicas }]);
@@ -192,7 +192,7 @@ pub(crate) fn facts(conditions: &Value) -> ClusterFacts {
         "apiVersion": "valkey.io/v1alpha1", "kind": "ValkeyCluster",
         "metadata": { "name": "demo", "namespace": "shop", "uid": "u" }, "spec": spec,
         "status": { "state": "Ready", "formed": true, "defaults": { "replicas": 1, "borrowMemory": true },
-            "addresses": "Service", "conditions": conditions, "topology": topology },
+            "addresses": "Service", "problems": problems, "topology": topology },
     });
     let memory = Some(Memory { used: 10, limit: 100, ..Memory::default() });
     ClusterFacts {
@@ -237,35 +237,32 @@ pub(crate) fn problem_text(cluster_facts: &ClusterFacts) -> String {
 
 #[test]
 fn reports_cluster_faults() {
-    let no_conditions = json!([]);
-    assert_eq!(problem_text(&facts(&no_conditions)), "");
+    let no_problems = json!([]);
+    assert_eq!(problem_text(&facts(&no_problems)), "");
     for (reason, expected) in [
         ("ImagePullBackOff", "Failure: it says why (ImagePullBackOff)"),
         ("NodeSilent", "Failure: network: it says why (NodeSilent)"),
         ("MemoryFull", "Failure: it says why (MemoryFull)"),
     ] {
-        let condition = json!([{ "type": "Degraded", "status": "True", "reason": reason,
-            "message": "it says why", "lastTransitionTime": "2026-01-02T03:04:05Z" }]);
-        assert_eq!(problem_text(&facts(&condition)), expected);
+        assert_eq!(problem_text(&facts(&json!([{ "reason": reason, "problem": "it says why" }]))), expected);
     }
     for (seconds, expected) in [(-1, "Failure: the certificate has expired"), (7 * 86_400, "Warning: ")] {
         let expiry = Timestamp::from_second(NOW + seconds).unwrap();
         let text = problem_text(&ClusterFacts {
             certificate: Some(Ok(Certificate { expires: expiry, names: vec!["*.shop.svc".to_owned()] })),
-            ..facts(&no_conditions)
+            ..facts(&no_problems)
         });
         assert!(text.starts_with(expected), "{text}");
     }
     let cordoned = json!({ "metadata": { "name": "w2" }, "spec": { "unschedulable": true } });
     let workers = Ok(vec![serde_json::from_value(cordoned).unwrap()]);
-    let text = format_problems(check_cluster(&facts(&no_conditions), &workers, now()));
+    let text = format_problems(check_cluster(&facts(&no_problems), &workers, now()));
     assert_eq!(text, "Warning: Pods are on cordoned workers: w2");
 }
 
 #[test]
 fn reports_failed_backup_once() {
-    let failed = json!([{ "type": "BackupReady", "status": "False", "reason": "BackupFailed",
-        "message": "no Secret", "lastTransitionTime": now() }]);
+    let failed = json!([{ "reason": "BackupFailed", "problem": "no Secret" }]);
     let cluster_facts = ClusterFacts {
         backup_needs: vec![CheckResult::Refused(Advice::new("no Secret", ""))],
         ..facts(&failed)
@@ -397,8 +394,9 @@ fn finds_faults_despite_healthy_status() {
             |f| {
                 let slots = json!([{ "type": "SlotsAssigned", "status": "False", "reason": "SlotsUnassigned",
                     "message": "9 of 16384 slots are assigned", "lastTransitionTime": now() }]);
-                *f = facts(&slots);
-                f.cluster.status.as_mut().unwrap().reason = "Paused".to_owned();
+                let status = f.cluster.status.as_mut().unwrap();
+                (status.reason, status.conditions) =
+                    ("Paused".to_owned(), serde_json::from_value(slots).unwrap());
             },
             "only 9 of 16384 slots are assigned",
         ),

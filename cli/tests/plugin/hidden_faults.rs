@@ -16,9 +16,16 @@ fn check_output(cluster_facts: &ClusterFacts) -> String {
         .join("\n")
 }
 
-/// Returns a condition list with a single true condition.
-fn condition(type_: &str, reason: &str) -> Value {
-    json!([{ "type": type_, "status": "True", "reason": reason, "message": "why", "lastTransitionTime": now() }])
+/// Returns a list with a single problem.
+fn problem(reason: &str) -> Value {
+    json!([{ "reason": reason, "problem": "why", "next": "fix it" }])
+}
+
+fn paused(mut cluster_facts: ClusterFacts) -> ClusterFacts {
+    let condition = json!({ "type": "Paused", "status": "True", "reason": "Paused", "message": "why",
+        "lastTransitionTime": now() });
+    cluster_facts.cluster.status.as_mut().unwrap().conditions.push(from_value(condition).unwrap());
+    cluster_facts
 }
 
 fn add_service(cluster_facts: &mut ClusterFacts, service: Value) {
@@ -96,7 +103,7 @@ fn faults_suppress_contradicting_ok_findings() {
     let cases: [(FactsChange, &str); 3] = [
         (|f| f.primaries[0].memory.as_mut().unwrap().used = 100, "accept writes"),
         (|f| f.cluster.status.as_mut().unwrap().topology[0].replicas.clear(), "on different workers"),
-        (|f| *f = facts(&condition("Degraded", "AddressUnusable")), "given stable addresses"),
+        (|f| *f = facts(&problem("AddressUnusable")), "given stable addresses"),
     ];
     for (change, claim) in cases {
         let mut cluster_facts = facts(&json!([]));
@@ -108,26 +115,23 @@ fn faults_suppress_contradicting_ok_findings() {
 
 #[test]
 fn reports_missing_service_once_even_when_paused() {
-    let problems_with = |conditions: Value, outcome| {
-        problem_text(&ClusterFacts { missing_service: Some(("a".to_owned(), outcome)), ..facts(&conditions) })
+    let problems_with = |base: ClusterFacts, outcome| {
+        problem_text(&ClusterFacts { missing_service: Some(("a".to_owned(), outcome)), ..base })
     };
     let refused = CheckResult::Refused("why".to_owned());
-    assert_eq!(
-        problems_with(condition("Degraded", "AddressUnusable"), refused),
-        "Failure: why (AddressUnusable)"
-    );
+    assert_eq!(problems_with(facts(&problem("AddressUnusable")), refused), "Failure: why (AddressUnusable)");
     assert!(
-        problems_with(condition("Paused", "Paused"), CheckResult::Allowed)
+        problems_with(paused(facts(&json!([]))), CheckResult::Allowed)
             .contains("Failure: the Service a is missing")
     );
-    assert_eq!(problems_with(json!([]), CheckResult::Allowed), "");
+    assert_eq!(problems_with(facts(&json!([])), CheckResult::Allowed), "");
 }
 
 #[test]
 fn refill_suppresses_backup_advice() {
     let mut cluster_facts = restoring_facts("ShardLost", &Value::Null);
     let status = cluster_facts.cluster.status.as_mut().unwrap();
-    status.conditions = from_value(condition("BackupReady", "BackupFailed")).unwrap();
+    status.problems = from_value(json!([{ "reason": "BackupFailed", "problem": "why" }])).unwrap();
     let loss = json!({ "time": now(), "reason": "ShardLost", "slots": "0-99", "message": "" });
     status.last_loss = from_value(loss).unwrap();
     let text = check_output(&cluster_facts);
@@ -139,11 +143,10 @@ fn refill_suppresses_backup_advice() {
 
 #[test]
 fn notice_remedy_comes_last() {
-    let cluster_facts =
-        facts(&json!([condition("KnownFault", "KnownFault")[0], condition("Paused", "Paused")[0]]));
+    let cluster_facts = paused(facts(&problem("KnownFault")));
     let lines = render_summary(&cluster_facts.cluster, None, &Style::plain(now()));
     let first = lines.iter().find(|line| line.starts_with("Action")).unwrap();
-    assert!(first.contains("resume") && lines.last().unwrap().contains("spec.image"), "{lines:#?}");
+    assert!(first.contains("resume") && lines.last().unwrap().contains("fix it"), "{lines:#?}");
 }
 
 #[test]

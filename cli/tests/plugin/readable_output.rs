@@ -1,6 +1,7 @@
 //! Tests the order and wording of problems, and the warnings before a rewind or restore.
 
 use kubectl_valkey::check_result::CheckResult;
+use kubectl_valkey::checks::Level;
 use kubectl_valkey::checks::cluster::check_cluster;
 use kubectl_valkey::checks::facts::ClusterFacts;
 use kubectl_valkey::forecast::forecast_creation;
@@ -8,49 +9,99 @@ use kubectl_valkey::forecast::rewind::describe_discarded;
 use kubectl_valkey::render::Style;
 use kubectl_valkey::render::checks::render_findings;
 use kubectl_valkey::render::status::render_summary;
-use serde_json::{Value, from_value, json};
+use serde_json::{from_value, json};
+use testkit::plan_world::parse_world;
+use valkey_cluster_core::api::State;
 use valkey_cluster_core::model::advice::Advice;
+use valkey_cluster_core::model::plan::FailureBackoff;
+use valkey_cluster_core::plan::plan;
+use valkey_cluster_core::report::report;
 
 use super::checks::{facts, now, problem_text};
-
-fn condition(type_: &str, status: &str, reason: &str, message: &str) -> Value {
-    json!({ "type": type_, "status": status, "reason": reason, "message": message, "lastTransitionTime": now() })
-}
 
 fn check_output(cluster_facts: &ClusterFacts) -> Vec<String> {
     render_findings(&check_cluster(cluster_facts, &Ok(Vec::new()), now()), false, &Style::plain(now()))
 }
 
 #[test]
-fn each_problem_has_its_own_action() {
-    let message = "a is wrong (x; set y); correct a; also: b is missing; create b";
-    let cluster_facts = facts(&json!([condition("Degraded", "True", "SettingRefused", message)]));
+fn each_problem_has_its_own_reason_severity_and_action() {
+    let cluster_facts = facts(&json!([
+        { "reason": "RestoreFailed", "problem": "no storage; check it", "next": "fix a" },
+        { "reason": "NodeSilent", "problem": "b is silent", "next": "fix b" },
+        { "reason": "KnownFault", "problem": "c has a bug", "next": "fix c" },
+    ]));
     assert_eq!(
         render_summary(&cluster_facts.cluster, None, &Style::plain(now())),
         [
-            "Problem    a is wrong (x; set y)",
-            "Action     correct a",
-            "Problem    b is missing",
-            "Action     create b"
+            "Problem    the data cannot be loaded: no storage; check it",
+            "Action     fix a",
+            "Problem    b is silent",
+            "Action     fix b",
+            "Warning    c has a bug",
+            "Action     fix c",
+        ]
+    );
+    let findings = check_cluster(&cluster_facts, &Ok(Vec::new()), now());
+    let findings: Vec<_> = findings.iter().map(|f| (f.level, f.text.as_str(), f.next.as_str())).collect();
+    assert_eq!(
+        findings[..3],
+        [
+            (Level::Failure, "the data cannot be loaded: no storage; check it (RestoreFailed)", "fix a"),
+            (Level::Failure, "network: b is silent (NodeSilent)", "fix b"),
+            (Level::Warning, "c has a bug (KnownFault)", "fix c"),
         ]
     );
 }
 
 #[test]
-fn only_first_problem_gets_the_prefix_of_the_reason() {
-    let message = "no storage; check it; also: All shards are closed; stop waiting";
-    let cluster_facts = facts(&json!([condition("Degraded", "True", "RestoreFailed", message)]));
-    let lines = render_summary(&cluster_facts.cluster, None, &Style::plain(now()));
-    assert_eq!(lines[0], "Problem    the data cannot be loaded: no storage");
-    assert_eq!(lines[2], "Problem    All shards are closed");
+fn shows_each_problem_that_the_operator_reports() {
+    let world = ["cluster 3x1 healthy", "dead 0-0 Refused", "node 1-0 data=1000 used=1000 limit=1000"];
+    let mut snapshot = parse_world(&world).unwrap();
+    snapshot.desired.template.image = "valkey/valkey-bundle:9.1.5".to_owned();
+    let status = report(&snapshot, &plan(&snapshot, &FailureBackoff::default()), &[], None).status;
+    let mut cluster_facts = facts(&json!([]));
+    cluster_facts.cluster.status = Some(status);
+    let findings = check_cluster(&cluster_facts, &Ok(Vec::new()), now());
+    let summary = render_summary(&cluster_facts.cluster, None, &Style::plain(now())).join("\n");
+    let expected = [
+        (Level::Failure, "(PrimaryLost)", "wait a few seconds"),
+        (Level::Failure, "(MemoryFull)", "raise maxmemory"),
+        (Level::Warning, "(KnownFault)", "set spec.image"),
+        (Level::Warning, "(ModulesNotLoaded)", "list the ones you need"),
+    ];
+    for (position, (level, reason, next)) in expected.into_iter().enumerate() {
+        let finding = &findings[position];
+        assert!(finding.level == level && finding.text.ends_with(reason), "{findings:#?}");
+        assert!(finding.next.starts_with(next), "{findings:#?}");
+        let label = if level == Level::Failure { "Problem" } else { "Warning" };
+        let problem = finding.text.trim_end_matches(reason).trim_end();
+        assert!(summary.contains(&format!("{label}    {problem}\nAction     {next}")), "{summary}");
+    }
 }
 
 #[test]
-fn check_sorts_and_deduplicates_failures() {
+fn status_without_list_shows_its_own_reason() {
+    for (state, reason, expected) in [
+        (State::Degraded, "PrimaryLost", "Failure: a; also: b (PrimaryLost)"),
+        (State::Degraded, "FailedMount", "Failure: a; also: b (FailedMount)"),
+        (State::Ready, "SettingRefused", "Failure: a; also: b (SettingRefused)"),
+        (State::Ready, "BackupFailed", "Failure: backups are failing: a; also: b (BackupFailed)"),
+        (State::Ready, "ClusterHealthy", ""),
+    ] {
+        let mut cluster_facts = facts(&json!([]));
+        let status = cluster_facts.cluster.status.as_mut().unwrap();
+        (status.state, status.reason, status.message) = (Some(state), reason.into(), "a; also: b".into());
+        assert_eq!(problem_text(&cluster_facts), expected);
+        let summary = render_summary(&cluster_facts.cluster, None, &Style::plain(now()));
+        assert_eq!(summary == ["Action     none"], expected.is_empty(), "{summary:?}");
+    }
+}
+
+#[test]
+fn check_does_not_repeat_a_backup_failure() {
     let mut cluster_facts = facts(&json!([
-        condition("KnownFault", "True", "KnownFault", "a bug"),
-        condition("BackupReady", "False", "BackupFailed", "no backup Pod; set its CPU"),
-        condition("ContinuousBackupReady", "False", "JournalInterrupted", "no journal Pod; set its CPU"),
+        { "reason": "BackupFailed", "problem": "no backup Pod", "next": "set its CPU" },
+        { "reason": "KnownFault", "problem": "a bug", "next": "upgrade" },
     ]));
     cluster_facts.backup_needs = vec![CheckResult::Refused(Advice::new("no Pod", "set its CPU")); 2];
     let lines = check_output(&cluster_facts);
@@ -60,8 +111,7 @@ fn check_sorts_and_deduplicates_failures() {
 
 #[test]
 fn failed_verification_fails_check() {
-    let cluster_facts =
-        facts(&json!([condition("BackupReady", "False", "VerificationFailed", "unknown key")]));
+    let cluster_facts = facts(&json!([{ "reason": "VerificationFailed", "problem": "unknown key" }]));
     assert_eq!(problem_text(&cluster_facts), "Failure: unknown key (VerificationFailed)");
 }
 

@@ -12,7 +12,7 @@ use kubectl_valkey::render::backups::render_backups;
 use kubectl_valkey::render::overview::render_overview;
 use kubectl_valkey::render::status::render_summary;
 use serde_json::{Value, json};
-use valkey_cluster_core::api::ValkeyCluster;
+use valkey_cluster_core::api::{StatusReason, ValkeyCluster};
 use valkey_cluster_core::model::{Memory, Shard};
 
 use crate::program::{MockApiServer, demo_cluster, refusal};
@@ -59,6 +59,11 @@ fn condition(type_: &str, status: &str, reason: &str, message: &str) -> Value {
     json!({ "type": type_, "status": status, "reason": reason, "message": message, "lastTransitionTime": TIME })
 }
 
+/// Returns an entry of `status.problems` with the reason's general remedy.
+fn problem(reason: &str, text: &str) -> Value {
+    json!({ "reason": reason, "problem": text, "next": StatusReason::from(reason).remedy_for("demo", "shop") })
+}
+
 fn ready_status() -> Value {
     json!({ "state": "Ready", "conditions": [condition("Ready", "True", "ClusterHealthy", "")] })
 }
@@ -93,11 +98,13 @@ fn after_data_loss() -> Value {
         merged(recent_backups("20260102T020000Z-v")[0].clone(), &json!({ "cluster": "shop/staging" }));
     let backup = json!({ "recent": [recent_backups("20260102T030000Z-u")[0], foreign], "held": [held], "nextAt": "2026-01-02T06:00:00Z" });
     let loss = json!({ "time": TIME, "reason": "ShardLost", "slots": "0-99", "message": "Data was lost", "backup": HELD_BACKUP });
-    let conditions = [condition("BackupHeld", "True", "BackupHeld", &message)];
+    let (conditions, problems) =
+        ([condition("BackupHeld", "True", "BackupHeld", &message)], [problem("BackupHeld", &message)]);
     let spec = json!({ "backup": { "keep": { "pinned": ["20250101T000000Z-u"] } } });
     merged(
         cluster_with_backup(),
-        &json!({ "spec": spec, "status": { "backup": backup, "lastLoss": loss, "conditions": conditions } }),
+        &json!({ "spec": spec, "status": { "backup": backup, "lastLoss": loss, "conditions": conditions,
+            "problems": problems } }),
     )
 }
 
@@ -374,7 +381,9 @@ fn plan_describes_changes_to_running_import() {
 #[test]
 fn status_shows_backups_and_imports() {
     let failed = [condition("BackupReady", "False", "BackupFailed", "no such bucket")];
-    let failing = merged(cluster_with_backup(), &json!({ "status": { "conditions": failed } }));
+    let problems = [problem("BackupFailed", "no such bucket")];
+    let failing =
+        merged(cluster_with_backup(), &json!({ "status": { "conditions": failed, "problems": problems } }));
     let mut lines = Vec::new();
     let clusters = [
         cluster_with_backup(),

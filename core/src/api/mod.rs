@@ -23,6 +23,7 @@ mod memory_loan;
 pub mod modules;
 pub mod networking;
 pub mod pod_template;
+pub mod problem_status;
 pub mod reasons;
 pub mod reported_status;
 pub mod restore;

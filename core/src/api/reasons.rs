@@ -347,6 +347,11 @@ impl StatusReason {
         self.row().0
     }
 
+    /// Whether a problem with this reason appears in the `Degraded` condition.
+    pub fn is_degrading(&self) -> bool {
+        matches!(self.severity(), Severity::Failure | Severity::Mistake) && *self != Self::UsersACLError
+    }
+
     /// Whether this reason means that backups are unreliable.
     pub fn is_backup_failure(&self) -> bool {
         matches!(self, Self::BackupFailed | Self::JournalInterrupted | Self::VerificationFailed)

@@ -16,6 +16,7 @@ use super::copies_status::CopiesStatus;
 use super::embedded;
 use super::in_sync_status::InSyncShard;
 use super::networking::AddressesSpec;
+use super::problem_status::ListedProblem;
 use super::reported_status::Reported;
 use super::rewind_status::RewindStatus;
 pub use super::topology_status::{MemberRef, NodeRecord, ReplicaRef, ShardTopology};
@@ -99,6 +100,11 @@ pub struct ValkeyClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "conditions_schema")]
     pub conditions: Vec<Condition>,
+
+    /// Up to 20 current problems, worst first. At most three have the same reason.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
+    pub problems: Vec<ListedProblem>,
 
     /// The change in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -3,29 +3,28 @@
 
 use std::collections::BTreeSet;
 
-use super::health::Health;
-use super::types::short_list;
+use super::types::{Problem, short_list};
 use crate::api::StatusReason;
-use crate::model::Phase;
+use crate::model::{Advice, Phase, Snapshot};
 use crate::resources::disruption_budgets::min_available;
 use crate::view::{ClusterView, Member};
 
-/// Returns a message that names the draining workers, the Pods that block them, and the fix.
-pub(super) fn blocked_drain(health: &Health<'_, '_>) -> Option<String> {
-    let v = health.view;
+/// Names the draining workers, the Pods that block them, and the fix, which may be that of one of the `problems`.
+pub(super) fn blocked_drain(v: &ClusterView<'_>, problems: &[Problem]) -> Option<Advice> {
     let blocking: Vec<&Member<'_>> = v.all_members().filter(|m| blocks_drain(v, m)).collect();
     if blocking.is_empty() {
         return None;
     }
-    let remedy = remedy(health)?;
+    let remedy = remedy(v.snapshot, problems)?;
     let workers: BTreeSet<String> =
         blocking.iter().filter_map(|m| m.pod.worker.as_ref()).map(ToString::to_string).collect();
-    Some(format!(
-        "The drain of {} is waiting for {}, which cannot be evicted until a replacement is in sync; \
-         {remedy}. If data loss is acceptable, set spec.podDisruptionBudget.mode to Disabled",
+    let problem = format!(
+        "The drain of {} is waiting for {}, which cannot be evicted until a replacement is in sync",
         short_list(workers.into_iter().collect()),
         short_list(blocking.iter().map(|m| m.pod.name.to_string()).collect()),
-    ))
+    );
+    let next = format!("{remedy}. If data loss is acceptable, set spec.podDisruptionBudget.mode to Disabled");
+    Some(Advice::new(problem, next))
 }
 
 /// Whether the member is on a draining worker, and its shard's budget prevents its eviction.
@@ -44,15 +43,14 @@ fn is_running(member: &Member<'_>) -> bool {
 }
 
 /// Returns how to unblock the replacement Pod; `None` if nothing prevents it from starting.
-fn remedy(health: &Health<'_, '_>) -> Option<String> {
-    let s = health.view.snapshot;
+fn remedy(s: &Snapshot, problems: &[Problem]) -> Option<String> {
     if s.desired.paused {
         return Some("resume reconciliation".to_owned());
     }
     if !s.has_schedulable_worker() {
         return Some("add or uncordon a worker that the spec allows".to_owned());
     }
-    health.problems.iter().find_map(|problem| {
+    problems.iter().find_map(|problem| {
         let advice = advice_for(&problem.reason)?;
         Some(format!("{advice} (see {} in the Degraded condition)", problem.reason))
     })

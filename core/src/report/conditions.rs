@@ -3,24 +3,23 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use super::backup::backup_readiness;
-use super::backup_notices::backup_notices;
 use super::balance::Unbalanced;
 use super::busy_primary;
 use super::health::Health;
 use super::journal::journal_readiness;
 use super::names::{condition_reason, condition_type};
-use super::notices::current_notices;
 use super::rollout::canary_hold_message;
 use super::types::{Problem, api_time};
 use crate::api::journal_status::CONTINUOUS_BACKUP_READY;
-use crate::api::transfer_status::{BackupStatus, LastVerification};
-use crate::api::{State, StatusReason, ValkeyClusterStatus};
-use crate::model::advice::PROBLEM_SEPARATOR;
+use crate::api::transfer_status::BackupStatus;
+use crate::api::{Severity, State, StatusReason, ValkeyClusterStatus};
 use crate::model::quantity::format_count;
-use crate::model::transfer::{RestoreReason, RewindPhase};
+use crate::model::transfer::RestoreReason;
 use crate::model::{BlockReason, Moment, SLOTS, Stage};
-use crate::plan::analysis::users;
 use crate::report::problems::is_healthy;
+
+/// Separates multiple problems in a message.
+const PROBLEM_SEPARATOR: &str = "; also: ";
 
 /// A condition without its transition time and observed generation.
 struct ConditionDraft {
@@ -46,8 +45,8 @@ fn draft_condition(
 pub(super) fn all_conditions(
     health: &Health<'_, '_>,
     backup: Option<&BackupStatus>,
-    verification: Option<&LastVerification>,
-    unbalanced: Option<Unbalanced>,
+
+    unbalanced: Option<&Unbalanced>,
     previous: Option<&ValkeyClusterStatus>,
 ) -> Vec<Condition> {
     let s = health.view.snapshot;
@@ -58,26 +57,17 @@ pub(super) fn all_conditions(
         Some(formed_condition(health)),
     ];
     let all = all.into_iter().chain([Some(slots_condition(health)), users_condition(health)]).flatten();
-    let backup_warnings = backup.map_or_default(|status| backup_notices(health.view, status, verification));
     let journal = backup.and_then(|status| status.continuous.as_ref()).map(|status| {
         let (is_true, reason, message) = journal_readiness(health.view, status, previous);
         draft_condition(CONTINUOUS_BACKUP_READY, is_true, reason, message)
     });
-    let backup = backup.map(|status| match (backup_readiness(s, status), &status.failed_verification) {
-        ((true, ..), Some(message)) => (false, "VerificationFailed", message.clone()),
-        (readiness, _) => readiness,
-    });
-    let all = all.chain(backup.map(|(is_true, reason, message)| {
+    let backup = backup.map(|status| {
+        let (is_true, reason, message) = backup_readiness(s, status);
         draft_condition(condition_type::BACKUP_READY, is_true, reason, message)
-    }));
-    let all = all.chain(journal).chain(paused_conditions(health)).chain(upgrade_condition(health));
-    let notices = current_notices(health)
-        .chain(backup_warnings)
-        .map(|n| draft_condition(n.reason.as_str(), true, n.reason.as_str(), n.advice.to_string()));
-    let unbalanced = unbalanced.map(|Unbalanced { reason, message, .. }| {
-        draft_condition(StatusReason::Unbalanced.as_str(), true, reason, message)
     });
-    let mut all: Vec<ConditionDraft> = all.chain(notices).chain(unbalanced).collect();
+    let all =
+        all.chain(backup).chain(journal).chain(paused_conditions(health)).chain(upgrade_condition(health));
+    let mut all: Vec<ConditionDraft> = all.chain(notice_conditions(health, unbalanced)).collect();
     if let Some(error) = s.desired.source.error() {
         all.retain(|draft| !is_about_spec(&draft.type_));
         all.extend(stalled_conditions(error));
@@ -85,6 +75,21 @@ pub(super) fn all_conditions(
     all.into_iter()
         .map(|condition| finish_condition(condition, s.desired.generation, s.now, previous))
         .collect()
+}
+
+/// Returns a condition for each reason among the notices. Only `Unbalanced` has a reason other than its type.
+fn notice_conditions(health: &Health<'_, '_>, unbalanced: Option<&Unbalanced>) -> Vec<ConditionDraft> {
+    let mut drafts: Vec<ConditionDraft> = Vec::new();
+    for notice in health.problems.iter().filter(|problem| problem.reason.severity() == Severity::Notice) {
+        let type_ = notice.reason.as_str();
+        let unbalanced = unbalanced.filter(|_| notice.reason == StatusReason::Unbalanced);
+        let reason = unbalanced.map_or(type_, |unbalanced| &unbalanced.reason);
+        match drafts.iter_mut().find(|draft| draft.type_ == type_) {
+            Some(draft) => draft.message = format!("{}; {}", draft.message, notice.advice),
+            None => drafts.push(draft_condition(type_, true, reason, notice.advice.to_string())),
+        }
+    }
+    drafts
 }
 
 /// Returns the conditions for an invalid spec. Unrelated conditions are carried over.
@@ -138,14 +143,9 @@ pub(super) fn summarize_state(health: &Health<'_, '_>, conditions: &[Condition])
         (Some(_), None) => State::Degraded,
         (None, None) => in_progress_state,
     };
-    // A rewind that has not closed the cluster yet waits for the backup, so a failure matters more than its progress.
-    let is_checking_rewind =
-        health.view.snapshot.rewind().is_some_and(|record| record.phase == RewindPhase::Checking);
-    let failing_backup = [condition_type::BACKUP_READY, CONTINUOUS_BACKUP_READY]
-        .into_iter()
-        .filter_map(find)
-        .find(|c| StatusReason::from(c.reason.as_str()).is_backup_failure())
-        .filter(|_| ready.is_some() || is_checking_rewind);
+    let failing_backup = conditions
+        .iter()
+        .find(|c| ready.is_some() && StatusReason::from(c.reason.as_str()).is_backup_failure());
     let headline = degraded.or(failing_backup).or(ready).or_else(|| find(condition_type::PROGRESSING));
     let (reason, message) = headline.map_or_default(|c| (c.reason.as_str(), c.message.as_str()));
     let paused = health.view.snapshot.desired.pause_message();
@@ -170,7 +170,7 @@ fn ready_condition(health: &Health<'_, '_>) -> ConditionDraft {
             healthy_message(health),
         );
     }
-    if let Some(problem) = health.problems.first() {
+    if let Some(problem) = health.degrading_problems().next() {
         return not_ready(problem.reason.as_str(), problem.advice.to_string());
     }
     if health.view.snapshot.desired.deleting {
@@ -231,7 +231,7 @@ fn progressing_condition(health: &Health<'_, '_>) -> ConditionDraft {
     }
     // If there is nothing to do or wait for, a remaining problem is what prevents progress.
     if health.plan.quiet()
-        && let Some(problem) = health.problems.first()
+        && let Some(problem) = health.degrading_problems().next()
     {
         return draft(false, problem.reason.as_str(), problem.advice.to_string());
     }
@@ -265,7 +265,7 @@ const MAX_LISTED_PROBLEMS: usize = 3;
 /// Returns the problems that the `Degraded` condition lists, worst first.
 pub(super) fn listed_problems<'h>(health: &'h Health<'_, '_>) -> Vec<&'h Problem> {
     let mut listed: Vec<&Problem> = Vec::new();
-    for problem in &health.problems {
+    for problem in health.degrading_problems() {
         if listed.len() < MAX_LISTED_PROBLEMS && listed.iter().all(|other| other.advice != problem.advice) {
             listed.push(problem);
         }
@@ -274,7 +274,7 @@ pub(super) fn listed_problems<'h>(health: &'h Health<'_, '_>) -> Vec<&'h Problem
 }
 
 fn degraded_condition(health: &Health<'_, '_>) -> Option<ConditionDraft> {
-    let worst = health.problems.first()?;
+    let worst = health.degrading_problems().next()?;
     let messages: Vec<String> =
         listed_problems(health).iter().map(|problem| problem.advice.to_string()).collect();
     Some(draft_condition(
@@ -323,7 +323,7 @@ fn slots_condition(health: &Health<'_, '_>) -> ConditionDraft {
 /// Returns the `UsersReady` condition, if the spec has any users.
 fn users_condition(health: &Health<'_, '_>) -> Option<ConditionDraft> {
     let desired_count = health.view.snapshot.desired.users.len();
-    let state = (desired_count > 0).then(|| users::users_state(health.view))?;
+    let state = health.users.as_ref()?;
     let draft = |status, reason: &str, message: String| {
         let warnings = &health.view.snapshot.secrets.password_warnings;
         let all = [message].into_iter().chain(warnings.iter().map(|warning| warning.advice.to_string()));

@@ -10,7 +10,7 @@ use crate::model::balance::{BalanceRecord, LoadFacts};
 use crate::model::{Observed, Phase, Plan, SLOTS, Shard, Slots, Stage, StepResult, Waiting};
 use crate::plan::analysis::load::load_facts;
 use crate::plan::analysis::slot_ownership::awaits_layout;
-use crate::plan::analysis::users::UserRules;
+use crate::plan::analysis::users::{UserRules, UsersState, users_state};
 use crate::plan::analysis::{formation, layout_check, members, shards};
 use crate::view::{ClusterView, Member};
 
@@ -40,6 +40,8 @@ pub(super) struct Health<'v, 'a> {
     pub(super) outdated_pods: usize,
     /// The cluster's measured load; `None` while it is unknown.
     pub(super) load: Option<LoadFacts>,
+    /// The state of `spec.users`; `None` if there are none.
+    pub(super) users: Option<UsersState>,
     /// Problems that users should know about, most severe first.
     pub(super) problems: Vec<Problem>,
     /// Warnings about known Valkey bugs.
@@ -72,12 +74,18 @@ impl<'v, 'a> Health<'v, 'a> {
                 .filter(|m| view.snapshot.is_outdated(m.pod) || view.snapshot.is_resizing(m.pod))
                 .count(),
             load: load_facts(view),
+            users: (!view.snapshot.desired.users.is_empty()).then(|| users_state(view)),
             problems: Vec::new(),
             known_faults: Vec::new(),
             view,
             plan,
             step_results,
         }
+    }
+
+    /// Returns the problems that make the `Degraded` condition true, most severe first.
+    pub(super) fn degrading_problems(&self) -> impl Iterator<Item = &Problem> {
+        self.problems.iter().filter(|problem| problem.reason.is_degrading())
     }
 
     /// Whether formation has ever completed. If so, anything missing was lost rather than not yet

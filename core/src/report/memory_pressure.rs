@@ -4,12 +4,12 @@ use super::event_notes::{EventWithPod, warning_event};
 use super::types::short_list;
 use crate::api::StatusReason;
 use crate::model::memory_pressure::defrag::ACTIVE_DEFRAG;
-use crate::model::{NodeStep, Outcome, Reason, Step, StepResult};
+use crate::model::{Advice, NodeStep, Outcome, Reason, Step, StepResult};
 use crate::plan::analysis::settings::has_lowered_maxmemory;
 use crate::view::{ClusterView, Member};
 
-/// Returns a message if a node's resident memory is close to its limit. It has no figures, which change constantly.
-pub(super) fn memory_pressure_message(v: &ClusterView<'_>) -> Option<String> {
+/// Warns if a node's resident memory is close to its limit. It has no figures, which change constantly.
+pub(super) fn memory_pressure(v: &ClusterView<'_>) -> Option<Advice> {
     let pressure = &v.snapshot.history.memory.pressure;
     let affected: Vec<&Member<'_>> = v
         .all_members()
@@ -31,8 +31,7 @@ pub(super) fn memory_pressure_message(v: &ClusterView<'_>) -> Option<String> {
         let pods = pod_names(&lowered);
         parts.push(format!("maxmemory is temporarily lowered on {pods}, so keys are evicted or writes fail"));
     }
-    parts.push("if this persists, raise spec.resources.limits.memory".to_owned());
-    Some(parts.join("; "))
+    Some(Advice::new(parts.join("; "), "if this persists, raise spec.resources.limits.memory"))
 }
 
 fn defragments(member: &Member<'_>) -> bool {
@@ -57,17 +56,17 @@ pub(super) fn lowered_maxmemory_event(result: &StepResult) -> Option<EventWithPo
     (result.outcome == Outcome::Done).then(|| (event, Some(on.pod.clone())))
 }
 
-/// Returns a message if a node has recently disconnected clients to stay within `maxmemory-clients`.
-pub(super) fn evicted_clients_message(v: &ClusterView<'_>) -> Option<String> {
+/// Warns if a node has recently disconnected clients to stay within `maxmemory-clients`.
+pub(super) fn evicted_clients(v: &ClusterView<'_>) -> Option<Advice> {
     let evictions = &v.snapshot.history.memory.client_evictions;
     let is_recent = |m: &&Member<'_>| evictions.get(&m.pod.uid).is_some_and(|e| e.recent_at.is_some());
     let affected: Vec<&Member<'_>> = v.all_members().filter(is_recent).collect();
     (!affected.is_empty()).then(|| {
-        format!(
-            "Clients were evicted from {} because their buffers exceeded maxmemory-clients; open fewer \
-             connections at once, look for slow subscribers and large pipelines, or raise \
+        let pods = pod_names(&affected);
+        Advice::new(
+            format!("Clients were evicted from {pods} because their buffers exceeded maxmemory-clients"),
+            "open fewer connections at once, look for slow subscribers and large pipelines, or raise \
              spec.resources.limits.memory",
-            pod_names(&affected)
         )
     })
 }

@@ -1,38 +1,105 @@
-//! Problems that users should know about: lost primaries, persistently blocked steps, and Pods that do
-//! not start.
+//! Collects every problem that users should know about. The conditions and `status.problems` are derived from
+//! [`all_problems`], so a new problem is added there.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use super::backup_problems::{backup_failures, backup_notices};
+use super::balance::Unbalanced;
 use super::busy_primary::has_busy_primary;
-use super::copy_comparison::repair_problem;
 use super::failed_steps::{actionable_reason, failing_steps};
 use super::health::Health;
-use super::lockout::expired_certificate;
-use super::refused_writes::refused_writes;
-use super::restore::refilling_problem;
-use super::scheduler_messages::{advice_for_size, with_related_fields};
-use super::stalls::{failing_step, no_progress, undone_step};
-use crate::api::{Severity, StatusReason};
-use crate::model::pod::START_GRACE_MS;
-use crate::model::{
-    Advice, BlockReason, Blocked, FailureKind, Moment, Observed, Outcome, Phase, Pod, ProbeFailure, Proposal,
-    Scheduling, Shard, Stage, StepFailure, StepKind, StepResult,
+use super::scheduler_messages::with_related_fields;
+use super::types::{Problem, short_list};
+use super::{
+    blocked_drain, copy_comparison, fences, lockout, member_problems, memory_pressure, modules, notices,
+    refused_writes, restore, rewind, rollout, stalls,
 };
-use crate::plan::analysis::paths::{serves_elsewhere, workers_without_path};
-use crate::report::types::{Problem, short_list};
+use crate::api::transfer_status::{BackupStatus, LastVerification};
+use crate::api::{Severity, StatusReason};
+use crate::model::{
+    Advice, BlockReason, Blocked, FailureKind, Outcome, Proposal, Scheduling, Shard, Stage, StepFailure,
+    StepKind, StepResult,
+};
 use crate::resources::needs;
-use crate::view::{ClusterView, Member};
-
-/// How long a node may be unhealthy, or a Pod may be unscheduled with no reason from Kubernetes, before it is
-/// reported, in milliseconds.
-const REPORT_GRACE_MS: i64 = 10_000;
-
-/// How long a replica that runs an older version than its primary may take to sync before it is
-/// reported, in milliseconds.
-const SYNC_GRACE_PERIOD_MS: i64 = 20_000;
+use crate::view::ClusterView;
 
 /// How long a slot may appear unowned during a rebalancing round, in milliseconds.
 const UNOWNED_GRACE_MS: i64 = 1_000;
+
+/// Returns all problems, most severe first. Messages only change when the underlying state does.
+///
+/// A problem's reason decides which condition shows it: see [`Severity`].
+pub(super) fn all_problems(
+    health: &Health<'_, '_>,
+    backup: Option<&BackupStatus>,
+    verification: Option<&LastVerification>,
+    unbalanced: Option<&Unbalanced>,
+) -> Vec<Problem> {
+    use StatusReason as R;
+    let (v, s) = (health.view, health.view.snapshot);
+    let mut all: Vec<Problem> =
+        lockout::expired_certificate(v).into_iter().chain(primary_lost(health)).collect();
+    all.extend(blocked_and_failed_steps(health));
+    all.extend(member_problems::stuck_pods(v));
+    all.extend(member_problems::unresponsive_nodes(v));
+    all.extend(member_problems::replicas_blocked_by_downgrade(v));
+    all.extend(member_problems::cluster_down(health));
+    all.extend(refused_writes::refused_writes(v));
+    all.extend(restore::refilling_problem(v));
+    all.extend(copy_comparison::repair_problem(v));
+    all.extend(stalls::failing_step(health));
+    all.extend(stalls::undone_step(v));
+    // Only report a lack of progress if no other failure explains it.
+    if all.iter().all(|problem| problem.keeps_clients_served(v)) {
+        all.extend(stalls::no_progress(health));
+    }
+    all.extend(member_problems::slow_nodes(v));
+    all.extend(each(R::UsersACLError, health.users.iter().flat_map(|users| users.refused.clone())));
+    all.extend(backup.into_iter().flat_map(|status| backup_failures(v, status)));
+    all.extend(each(R::KnownFault, health.known_faults.iter().map(|fault| fault.advice.clone())));
+    all.extend(each(R::FunctionsDiffer, notices::conflicting_functions(v)));
+    all.extend(each(R::MemoryOvercommitted, notices::memory_overcommitted(v)));
+    all.extend(each(R::MemoryPressure, memory_pressure::memory_pressure(v)));
+    all.extend(each(R::ClientsEvicted, memory_pressure::evicted_clients(v)));
+    all.extend(each(R::GracePeriodTooShort, notices::grace_period_too_short(v)));
+    all.extend(each(R::ResizeFailed, rollout::failed_resize(v, &all)));
+    all.extend(each(R::SelfSignedCertificate, notices::self_signed_certificate(v)));
+    all.extend(each(R::DrainBlocked, blocked_drain::blocked_drain(v, &all)));
+    all.extend(each(R::FenceTripped, fences::tripped_fences(health)));
+    all.extend(each(R::WritesSlowed, notices::throttled_writes(v)));
+    all.extend(each(R::ModulesNotLoaded, modules::modules_not_loaded(&s.desired)));
+    all.extend(each(R::ModuleLimited, modules::module_limitations(v)));
+    all.extend(each(R::RestoreIgnored, rewind::ignored_rewind(s).or_else(|| restore::ignored_restore(s))));
+    all.extend(backup.into_iter().flat_map(|status| backup_notices(v, status, verification)));
+    all.extend(each(R::Unbalanced, unbalanced.map(|unbalanced| unbalanced.advice.clone())));
+    all.sort_by_key(|p| {
+        (p.reason.severity() == Severity::Notice, p.keeps_clients_served(v), !p.reason.is_degrading())
+    });
+    all
+}
+
+/// Makes each finding a problem with this reason.
+fn each<T: Into<Advice>>(
+    reason: StatusReason,
+    findings: impl IntoIterator<Item = T>,
+) -> impl Iterator<Item = Problem> {
+    findings.into_iter().map(move |advice| Problem::new(reason.clone(), advice))
+}
+
+/// Reports the blocked and failed steps that need user action.
+fn blocked_and_failed_steps(health: &Health<'_, '_>) -> Vec<Problem> {
+    let scheduling = &health.view.snapshot.desired.template.scheduling;
+    let (service_errors, failed): (BTreeSet<StepFailure>, BTreeSet<StepFailure>) =
+        failing_steps(health).partition(|failure| failure.is_for_address);
+    // List a Service failure before the missing addresses that it causes, and only once, since it
+    // repeats for every Service.
+    let mut all =
+        Vec::from_iter(service_errors.first().and_then(|failure| address_failure(health.view, failure)));
+    let refusals = health.plan.blocked.iter().filter(|blocked| blocked.failure.is_none());
+    all.extend(refusals.filter_map(|blocked| persistent_problem(scheduling, blocked)));
+    all.extend(failed.iter().filter_map(|failure| persistent_failure(scheduling, failure)));
+    all
+}
 
 impl Problem {
     /// Whether all clients are still served despite this problem. A rejected certificate is harmless
@@ -40,7 +107,7 @@ impl Problem {
     pub(crate) fn keeps_clients_served(&self, view: &ClusterView<'_>) -> bool {
         let has_certificate =
             || view.snapshot.secrets.certificates.as_ref().is_some_and(|c| c.published.is_some());
-        self.reason.severity() == Severity::Mistake
+        self.reason.severity() != Severity::Failure
             || (self.reason == StatusReason::CertificateRefused
                 && has_certificate()
                 && view.snapshot.certificate_expired_at().is_none())
@@ -98,172 +165,6 @@ fn is_only_rebalancing(health: &Health<'_, '_>) -> bool {
         && health.plan.steps.iter().all(is_rebalancing_step)
         && health.plan.waiting.iter().all(|wait| is_rebalancing_stage(wait.stage))
         && health.plan.blocked.iter().all(is_tolerated)
-}
-
-/// Returns all problems, most severe first. Messages only change when the underlying state does.
-pub(super) fn all_problems(health: &Health<'_, '_>) -> Vec<Problem> {
-    let mut all: Vec<Problem> =
-        expired_certificate(health.view).into_iter().chain(primary_lost(health)).collect();
-    let scheduling = &health.view.snapshot.desired.template.scheduling;
-    let (service_errors, failed): (BTreeSet<StepFailure>, BTreeSet<StepFailure>) =
-        failing_steps(health).partition(|failure| failure.is_for_address);
-    // List a Service failure before the missing addresses that it causes, and only once, since it
-    // repeats for every Service.
-    all.extend(service_errors.first().and_then(|failure| address_failure(health.view, failure)));
-    let refusals = health.plan.blocked.iter().filter(|blocked| blocked.failure.is_none());
-    all.extend(refusals.filter_map(|blocked| persistent_problem(scheduling, blocked)));
-    all.extend(failed.iter().filter_map(|failure| persistent_failure(scheduling, failure)));
-    all.extend(stuck_pods(health.view));
-    all.extend(unresponsive_nodes(health.view));
-    all.extend(replicas_blocked_by_downgrade(health.view));
-    all.extend(cluster_down(health));
-    all.extend(refused_writes(health.view));
-    all.extend(refilling_problem(health.view));
-    all.extend(repair_problem(health.view));
-    all.extend(failing_step(health));
-    all.extend(undone_step(health.view));
-    // Only report a lack of progress if no other failure explains it.
-    if all.iter().all(|problem| problem.keeps_clients_served(health.view)) {
-        all.extend(no_progress(health));
-    }
-    all.extend(slow_nodes(health.view));
-    all.sort_by_key(|problem| problem.keeps_clients_served(health.view));
-    all
-}
-
-/// Reports nodes that return `CLUSTERDOWN` even though no primary is missing.
-fn cluster_down(health: &Health<'_, '_>) -> Option<Problem> {
-    let s = health.view.snapshot;
-    let is_overdue =
-        |uid| s.history.cluster_down_since.elapsed_ms(uid, s.now).is_some_and(|ms| ms > REPORT_GRACE_MS);
-    let down =
-        health.view.responding().filter(|(m, _)| is_overdue(&m.pod.uid)).map(|(m, _)| m.pod.name.to_string());
-    let names: Vec<String> = down.collect();
-    (s.recorded.formation_complete && health.without_primary.is_empty() && !names.is_empty()).then(|| {
-        let message = format!(
-            "{}: returns CLUSTERDOWN because it cannot reach a majority of the primaries. Check the cluster \
-             bus port",
-            short_list(names)
-        );
-        Problem::new(StatusReason::NodeClusterDown, message)
-    })
-}
-
-/// Reports nodes that respond slowly.
-fn slow_nodes(view: &ClusterView<'_>) -> Option<Problem> {
-    let slow = view.responding().filter(|(m, _)| view.snapshot.monitors.slow.contains(&m.pod.uid));
-    let names: Vec<String> = slow.map(|(m, _)| m.pod.name.to_string()).collect();
-    (!names.is_empty()).then(|| {
-        let problem =
-            format!("{}: slow responses (250 ms or more), unlike the other nodes", short_list(names));
-        let next = "check the load on its worker, and look for long-running commands and scripts";
-        Problem::new(StatusReason::NodeSlow, Advice::new(problem, next).joined_by(". "))
-    })
-}
-
-/// Reports replicas that fail to sync from a primary with a newer version. They cannot receive data
-/// that only the newer version supports.
-///
-/// Measured with an 8.1.1 replica of a 9.1.2 primary: after one `HEXPIRE`, every full sync fails with
-/// "Can't store key in RDB version 11".
-fn replicas_blocked_by_downgrade(view: &ClusterView<'_>) -> Option<Problem> {
-    let is_overdue = |id| {
-        view.snapshot
-            .history
-            .version_behind_primary_since
-            .get(id)
-            .is_some_and(|since| view.snapshot.now.since(*since) > SYNC_GRACE_PERIOD_MS)
-    };
-    let replicas = view
-        .responding()
-        .filter(|(_, n)| is_overdue(&n.id))
-        .map(|(m, n)| format!("{} ({})", m.pod.name, n.version));
-    let names: Vec<String> = replicas.collect();
-    (!names.is_empty()).then(|| {
-        let problem = format!(
-            "{}: cannot replicate from a primary with a newer version because of data that only the newer \
-             version supports (such as HEXPIRE)",
-            short_list(names)
-        );
-        let next = "set spec.image to the newer version, or delete those keys";
-        Problem::new(StatusReason::NoWayBack, Advice::new(problem, next).joined_by(". "))
-    })
-}
-
-/// Reports running nodes that have been unresponsive or loading data for too long, with one problem per
-/// kind of failure.
-fn unresponsive_nodes(view: &ClusterView<'_>) -> Vec<Problem> {
-    let mut pods_by_failure: BTreeMap<ProbeFailure, Vec<String>> = BTreeMap::new();
-    let mut cut_off = Vec::new();
-    let history = &view.snapshot.history;
-    let is_overdue = |since: &Moment| view.snapshot.now.since(*since) > REPORT_GRACE_MS;
-    // A terminating node is expected to stop responding, but a busy one can neither hand over nor exit.
-    let is_expected_to_respond =
-        |m: &&Member<'_>| !m.pod.terminating || *m.observed == Observed::Unreachable(ProbeFailure::Busy);
-    for m in view.all_members().filter(|m| m.pod.phase == Phase::Running).filter(is_expected_to_respond) {
-        let kind = match m.observed {
-            _ if history.loading.get(&m.pod.uid).is_some_and(is_overdue) => ProbeFailure::Busy,
-            // This is never a transient startup state, so report it immediately.
-            Observed::Unreachable(ProbeFailure::TooManyClients) => ProbeFailure::TooManyClients,
-            Observed::Unreachable(kind)
-                if history.unreachable_since.get(&m.pod.uid).is_some_and(is_overdue) =>
-            {
-                *kind
-            }
-            _ => continue,
-        };
-        if kind == ProbeFailure::Timeout && serves_elsewhere(view, m) {
-            cut_off.push(m);
-        } else {
-            pods_by_failure.entry(kind).or_default().push(m.pod.name.to_string());
-        }
-    }
-    let problems = pods_by_failure.into_iter().map(|(kind, names)| {
-        let (reason, description, next) = match kind {
-            ProbeFailure::Refused => (StatusReason::NodeRefuses, "connection refused", ""),
-            ProbeFailure::Timeout => (
-                StatusReason::NodeSilent,
-                "request timed out. Check the process, its worker and the network",
-                "",
-            ),
-            ProbeFailure::Reset => (StatusReason::NodeResets, "connection reset", ""),
-            ProbeFailure::Auth => (
-                StatusReason::NodeRejectsOperator,
-                "the operator failed to authenticate. Check whether the ACL was changed manually",
-                "",
-            ),
-            ProbeFailure::Busy => {
-                (StatusReason::NodeBusy, "loading data, or busy with a script or command", "")
-            }
-            ProbeFailure::TooManyClients => (
-                StatusReason::TooManyClients,
-                "new connections fail with \"ERR max number of clients reached\"",
-                "raise maxclients in spec.config, and close some client connections so that the operator can \
-                 connect and apply it",
-            ),
-            ProbeFailure::Garbled => (StatusReason::NodeUnclear, "unexpected response", ""),
-        };
-        Problem::new(reason, Advice::new(description, next).joined_by(". ").causing(&short_list(names)))
-    });
-    problems.chain(bad_paths(view, &cut_off)).collect()
-}
-
-/// Reports members that only some workers cannot reach.
-fn bad_paths(view: &ClusterView<'_>, members: &[&Member<'_>]) -> Option<Problem> {
-    if members.is_empty() {
-        return None;
-    }
-    let workers: BTreeSet<_> = members.iter().flat_map(|m| workers_without_path(view, m)).collect();
-    let origins = workers.into_iter().map(|worker| format!("worker {worker}"));
-    let problem = format!(
-        "{}: running and reached by other nodes, but not from {}",
-        short_list(members.iter().map(|m| m.pod.name_and_worker()).collect()),
-        short_list(["the operator".to_owned()].into_iter().chain(origins).collect())
-    );
-    Some(Problem::new(
-        StatusReason::NodeSilent,
-        Advice::new(problem, "check the network between these workers"),
-    ))
 }
 
 /// Returns the shards whose primary is lost, as opposed to busy, not yet created or deleted on purpose.
@@ -355,79 +256,6 @@ impl From<BlockReason> for StatusReason {
             BlockReason::RestoreFailed => Self::RestoreFailed,
         }
     }
-}
-
-/// Returns one problem for each reason why Pods do not start.
-fn stuck_pods(view: &ClusterView<'_>) -> Vec<Problem> {
-    let mut problems: Vec<(Problem, usize)> = Vec::new();
-    // If the server is running, the problem is in another of the Pod's containers.
-    let has_sidecar_problem = |p: &Pod| p.phase == Phase::Running && p.problem.is_some();
-    let waiting = view
-        .all_members()
-        // Skip an unschedulable prestarted Pod. The operator deletes it, and the update continues without it.
-        .filter(|m| !(m.is_prestarted() && m.pod.is_unschedulable()))
-        .filter(|m| !is_for_optional_move(view, m.pod))
-        .map(|m| m.pod)
-        .filter(|p| (p.phase == Phase::Pending || has_sidecar_problem(p)) && !p.terminating)
-        .filter(|p| !p.is_starting(view.snapshot.now));
-    for problem in waiting.filter_map(|pod| stuck_pod_problem(view, pod)) {
-        match problems.iter_mut().find(|(known, _)| known.reason == problem.reason) {
-            Some((_, extra_pods)) => *extra_pods += 1,
-            None => problems.push((problem, 0)),
-        }
-    }
-    let extra_pods_suffix = |n: usize| match n {
-        0 => String::new(),
-        1 => " (and 1 more pod)".to_owned(),
-        n => format!(" (and {n} more pods)"),
-    };
-    problems
-        .into_iter()
-        .map(|(problem, extra_pods)| Problem {
-            advice: problem.advice.with_suffix(&extra_pods_suffix(extra_pods)),
-            ..problem
-        })
-        .collect()
-}
-
-/// Whether the Pod is a pending replacement that only relocates a member to a better worker, and its shard is
-/// fully replicated without it.
-fn is_for_optional_move(view: &ClusterView<'_>, pod: &Pod) -> bool {
-    let is_replaced = |member: &Member<'_>| pod.placement.replaces.as_ref() == Some(&member.pod.uid);
-    pod.phase == Phase::Pending
-        && view.staying(pod.shard).any(is_replaced)
-        && view.synced_replicas(pod.shard).len() >= usize::from(view.snapshot.desired.replicas)
-}
-
-fn stuck_pod_problem(view: &ClusterView<'_>, pod: &Pod) -> Option<Problem> {
-    let Some(problem) = &pod.problem else {
-        return (view.snapshot.now.since(pod.created) > REPORT_GRACE_MS).then(|| {
-            let (name, namespace) = (&pod.name, &view.snapshot.desired.key.namespace);
-            let seconds = if pod.worker.is_some() { START_GRACE_MS } else { REPORT_GRACE_MS } / 1000;
-            let problem = format!("Pod {name} did not start within {seconds} s");
-            let next = format!("to see why, run: kubectl describe pod {name} -n {namespace}");
-            Problem::new(StatusReason::PodNotStarted, Advice::new(problem, next))
-        });
-    };
-    let reason = match problem.reason.as_str() {
-        "" => StatusReason::PodNotStarted,
-        "Unschedulable" => StatusReason::PodUnschedulable,
-        // The kubelet alternates between these two reasons. Merge them to keep the status stable.
-        "ErrImagePull" => StatusReason::ImagePullBackOff,
-        other => StatusReason::from(other),
-    };
-    let description = match (pod.phase, &reason) {
-        (Phase::Running, _) => "is only partially running",
-        (_, StatusReason::PodUnschedulable) => "is unschedulable",
-        (_, StatusReason::SlowStart) => "has not started",
-        _ => "cannot start",
-    };
-    let detail = if problem.message.is_empty() { problem.reason.as_str() } else { problem.message.as_str() };
-    let template = &view.snapshot.desired.template;
-    let problem =
-        format!("Pod {} {description}: {}", pod.name, with_related_fields(detail, &template.scheduling));
-    let next = advice_for_size(detail, &template.resources).unwrap_or_default();
-    Some(Problem::new(reason, Advice::new(problem, next)))
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 use valkey_cluster_core::api::balance::PlannedFor;
 use valkey_cluster_core::api::status::OperationKind;
 use valkey_cluster_core::model::LeadershipState;
+use valkey_cluster_core::model::advice::Advice;
 use valkey_cluster_core::report::recorded_state;
 
 use super::clusters::{plan_for, report_for};
@@ -41,6 +42,9 @@ fn causes_update(c: &mut SimulatedCluster, lines: &[&str]) -> bool {
 fn assert_unbalanced(c: &SimulatedCluster, reason: &str, expected: &str) {
     let text = c.condition("Unbalanced");
     assert!(text.starts_with(&format!("True {reason}: ")) && text.contains(expected), "{text}");
+    let listed = c.status.problems.iter().find(|problem| problem.reason == "Unbalanced").unwrap();
+    assert!(text.ends_with(&Advice::new(&listed.problem, &listed.next).to_string()), "{listed:?}");
+    assert_eq!(listed.next.is_empty(), reason == "Waiting", "{listed:?}");
 }
 
 /// Returns the `Balancing…` events that a report on the current snapshot would emit, as `<reason>: <note>`.

@@ -32,6 +32,7 @@ mod notices;
 mod own_troubles;
 mod passes;
 mod prestarts;
+mod problem_list;
 mod refusals;
 mod remedies;
 mod restores;

@@ -421,7 +421,7 @@ fn counters_only_grow() {
 #[test]
 fn reports_invalid_spec() {
     let mut cr = ValkeyCluster::new("c", ValkeyClusterSpec::default());
-    cr.metadata.generation = Some(7);
+    (cr.metadata.namespace, cr.metadata.generation) = (Some("ns".to_owned()), Some(7));
     cr.status = Some(healthy_status());
     let message = "spec.shards is 0: set it to a number from 1 to 1000";
     let status = invalid_spec_status(&cr, message, Moment(START + 5000));

@@ -26,7 +26,7 @@ const KUBERNETES_TYPES: [(&str, &str); 11] = [
 
 /// The most commonly used fields, which are listed first. The rest are sorted alphabetically, required
 /// fields first.
-const LISTED_FIRST: [&str; 10] = [
+const LISTED_FIRST: [&str; 11] = [
     "spec.shards",
     "spec.replicas",
     "spec.image",
@@ -36,6 +36,7 @@ const LISTED_FIRST: [&str; 10] = [
     "status.state",
     "status.reason",
     "status.message",
+    "status.problems",
     "status.conditions",
 ];
 

@@ -4,7 +4,7 @@ use crate::model::balance::Measure;
 use crate::model::known_faults::statistics_crash_fixed_in;
 use crate::model::setting_values::is_same_value;
 use crate::model::valkey_config::SLOT_STATISTICS;
-use crate::model::{Desired, NodeReport, Version};
+use crate::model::{Advice, Desired, NodeReport, Version};
 use crate::view::ClusterView;
 
 /// The first version that reports main thread time without the busy-waiting caused by `io-threads`.
@@ -21,25 +21,23 @@ pub(crate) fn wants_statistics(desired: &Desired, node: &NodeReport) -> bool {
 }
 
 /// Returns why the load cannot be measured, and how to fix it.
-pub(crate) fn why_not_measurable(v: &ClusterView<'_>) -> Option<String> {
+pub(crate) fn why_not_measurable(v: &ClusterView<'_>) -> Option<Advice> {
     let desired = &v.snapshot.desired;
     let measure = desired.balance.map(|settings| settings.by).filter(|measure| measure.needs_statistics())?;
     let versions = || v.responding().map(|(_, node)| node.version);
     match desired.config.get(SLOT_STATISTICS) {
         Some(value) if !is_same_value(SLOT_STATISTICS, "yes", value) => {
-            return Some(format!(
-                "spec.config disables {SLOT_STATISTICS}; remove that setting, or set spec.balance.by to \
-                 Memory"
-            ));
+            let next = "remove that setting, or set spec.balance.by to Memory";
+            return Some(Advice::new(format!("spec.config disables {SLOT_STATISTICS}"), next));
         }
         Some(_) => {}
         None => {
             if let Some((version, fixed_in)) =
                 versions().filter_map(|running| Some((running, statistics_crash_fixed_in(running)?))).min()
             {
-                return Some(format!(
-                    "Slot statistics would crash Valkey {version} after a failover; set spec.image to \
-                     {fixed_in} or newer, or spec.balance.by to Memory"
+                return Some(Advice::new(
+                    format!("Slot statistics would crash Valkey {version} after a failover"),
+                    format!("set spec.image to {fixed_in} or newer, or spec.balance.by to Memory"),
                 ));
             }
         }
@@ -48,10 +46,10 @@ pub(crate) fn why_not_measurable(v: &ClusterView<'_>) -> Option<String> {
         && desired.has_io_threads()
         && versions().any(|running| running < ACTIVE_TIME_SINCE);
     counts_busy_waiting.then(|| {
-        format!(
-            "With io-threads, only Valkey {ACTIVE_TIME_SINCE} and newer report how busy the main thread is; \
-             set spec.balance.by to Traffic"
-        )
+        let problem = format!(
+            "With io-threads, only Valkey {ACTIVE_TIME_SINCE} and newer report how busy the main thread is"
+        );
+        Advice::new(problem, "set spec.balance.by to Traffic")
     })
 }
 

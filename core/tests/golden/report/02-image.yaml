@@ -41,6 +41,10 @@ operation:
   stageSince: "2026-01-02T03:04:05Z"
   total: 6
   unit: pods
+problems:
+- next: correct the image or the pull secret
+  problem: "Pod valkey-c-0-0 cannot start: docker.io/valkey/valkey:nope: not found (and 5 more pods)"
+  reason: ImagePullBackOff
 readyShards: 0
 reason: ImagePullBackOff
 replicas: 6

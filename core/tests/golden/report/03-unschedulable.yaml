@@ -41,6 +41,10 @@ operation:
   stageSince: "2026-01-02T03:04:05Z"
   total: 6
   unit: pods
+problems:
+- next: add a worker, lower spec.resources, or relax spec.scheduling
+  problem: "Pod valkey-c-2-1 is unschedulable: 0/3 nodes are available: 3 Insufficient memory. (see spec.resources)"
+  reason: PodUnschedulable
 readyShards: 0
 reason: PodUnschedulable
 replicas: 6

@@ -41,6 +41,10 @@ operation:
   stageSince: "2026-01-02T03:09:05Z"
   total: 3
   unit: pods
+problems:
+- next: "to see why, run: kubectl describe pod valkey-c-0-0 -n ns (and 2 more pods)"
+  problem: Pod valkey-c-0-0 did not start within 300 s
+  reason: PodNotStarted
 readyShards: 0
 reason: PodNotStarted
 replicas: 3

@@ -62,6 +62,12 @@ operation:
   stageSince: "2026-01-02T03:04:06Z"
   total: 3
   unit: shards
+problems:
+- next: >-
+    wait a few seconds for the failover; if the problem persists, check the shard's
+    workers and network, and run kubectl valkey check c -n ns
+  problem: "No primary available for shard 1: reads and writes fail there"
+  reason: PrimaryLost
 readyShards: 2
 reason: PrimaryLost
 replicas: 5

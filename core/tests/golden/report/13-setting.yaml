@@ -57,6 +57,10 @@ nodes:
   shard: 2
   worker: w0
 observedGeneration: 2
+problems:
+- next: correct spec.config
+  problem: "spec.config: Valkey 9.1.5 has no setting \"maxmemry\"; correct or remove it"
+  reason: SettingRefused
 readyShards: 3
 reason: SettingRefused
 refused:

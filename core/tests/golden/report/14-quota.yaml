@@ -41,6 +41,12 @@ operation:
   stageSince: "2026-01-02T03:04:05Z"
   total: 3
   unit: pods
+problems:
+- next: >-
+    adjust either the spec or the quota, LimitRange, policy or webhook that rejects
+    the Pod; create any missing ServiceAccount or PriorityClass
+  problem: "Creating Pod valkey-c-0-0 failed: pods \"valkey-c-0-0\" is forbidden: exceeded quota: pods, requested: pods=1"
+  reason: PodCreateFailed
 readyShards: 0
 reason: PodCreateFailed
 refused:

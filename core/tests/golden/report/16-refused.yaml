@@ -57,6 +57,10 @@ nodes:
   shard: 2
   worker: w0
 observedGeneration: 7
+problems:
+- next: "fix the invalid field: kubectl edit vkc c -n "
+  problem: "spec.shards is 0: set it to a number from 1 to 1000"
+  reason: InvalidSpec
 readyShards: 3
 reason: InvalidSpec
 replicas: 6

@@ -78,6 +78,13 @@ operation:
   stageSince: "2026-01-02T03:04:05Z"
   total: 4096
   unit: slots
+problems:
+- next: set spec.image to an image with Valkey 9.1.5 or newer
+  problem: >-
+    Valkey 9.1.2 has a heap overflow that any client with PUBLISH can trigger
+    (GHSA-f4q9-j22m-xqq9), and has a use-after-free in SCRIPT DEBUG (CVE-2026-125939), and
+    has an integer overflow in HSETEX (CVE-2026-125946)
+  reason: KnownFault
 readyShards: 3
 reason: RebalancingSlots
 replicas: 8

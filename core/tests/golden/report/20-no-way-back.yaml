@@ -72,6 +72,15 @@ operation:
   stageSince: "2026-01-02T03:04:25Z"
   total: 3
   unit: replicas
+problems:
+- next: set spec.image to the newer version, or delete those keys
+  problem: "valkey-c-2-1 (8.1.1): cannot replicate from a primary with a newer version because of data that only the newer version supports (such as HEXPIRE)"
+  reason: NoWayBack
+- next: set spec.image to an image with Valkey 8.1.13 or newer
+  problem: >-
+    Valkey 8.1.1 has a heap overflow that any client with PUBLISH can trigger
+    (GHSA-f4q9-j22m-xqq9), and has a use-after-free in SCRIPT DEBUG (CVE-2026-125939)
+  reason: KnownFault
 readyShards: 2
 reason: NoWayBack
 replicas: 6

@@ -66,6 +66,10 @@ operation:
   stageSince: "2026-01-02T03:04:15Z"
   total: 6
   unit: nodes
+problems:
+- next: open port 16379 between the Pods
+  problem: "valkey-c-1-1: returns CLUSTERDOWN because it cannot reach a majority of the primaries. Check the cluster bus port"
+  reason: NodeClusterDown
 readyShards: 3
 reason: NodeClusterDown
 replicas: 6

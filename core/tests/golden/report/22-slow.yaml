@@ -57,6 +57,10 @@ nodes:
   shard: 2
   worker: w0
 observedGeneration: 1
+problems:
+- next: check the load on its worker, and look for long-running commands and scripts
+  problem: "valkey-c-2-0: slow responses (250 ms or more), unlike the other nodes"
+  reason: NodeSlow
 readyShards: 3
 reason: NodeSlow
 replicas: 6

@@ -57,6 +57,12 @@ nodes:
   shard: 2
   worker: w0
 observedGeneration: 1
+problems:
+- next: >-
+    raise maxmemory in spec.config, add shards, delete keys, or set
+    maxmemory-policy in spec.config to one that evicts keys
+  problem: "Writes are failing because maxmemory has been reached: shard 1 (41.5 MiB)"
+  reason: MemoryFull
 readyShards: 3
 reason: MemoryFull
 replicas: 6

@@ -4,7 +4,8 @@
 //! limit. When the status says Ready, the cluster must match the spec. This is checked at observation time,
 //! because the operator cannot know about changes between observations.
 
-use valkey_cluster_operator::api::{StatusReason, ValkeyClusterStatus};
+use valkey_cluster_operator::api::rewind_status::RewindState;
+use valkey_cluster_operator::api::{State, StatusReason, ValkeyClusterStatus};
 use valkey_cluster_operator::model::spec_source::ProvenTemplate;
 use valkey_cluster_operator::model::{BlockReason, Blocked, Snapshot, SpecSource};
 use valkey_cluster_operator::report::types::Report;
@@ -89,6 +90,7 @@ impl World {
             .or(wrongly_ready)
             .or(wrongly_unready)
             .or(needless_status_write)
+            .or_else(|| problem_list_mismatch(&status))
             .or_else(|| self.falsely_lost_shard(&status, &gauges, has_current_snapshot))
             .or_else(|| Self::unreported_loss(pass, &events))
         {
@@ -176,8 +178,7 @@ impl World {
     /// may take, yet no problem is reported.
     fn unreported_stall(&mut self, status: &ValkeyClusterStatus, snapshot: &Snapshot) -> Option<String> {
         let last_progress = &mut self.checks.unreported.last_progress;
-        let names_problem =
-            degraded(status) || StatusReason::from(status.reason.as_str()).is_backup_failure();
+        let names_problem = degraded(status) || explains_waiting_rewind(status);
         if reports_ready(status) || names_problem || snapshot.desired.paused {
             *last_progress = None;
             return None;
@@ -243,6 +244,27 @@ pub(crate) fn reports_ready(status: &ValkeyClusterStatus) -> bool {
 /// Whether the `Degraded` condition is true.
 fn degraded(status: &ValkeyClusterStatus) -> bool {
     status.conditions.iter().any(|c| c.type_ == "Degraded" && c.status == "True")
+}
+
+/// Whether the status lists a backup failure while a rewind waits for the backup.
+fn explains_waiting_rewind(status: &ValkeyClusterStatus) -> bool {
+    status.rewind.as_ref().is_some_and(|rewind| rewind.phase == RewindState::Checking)
+        && status.problems.iter().any(|listed| StatusReason::from(listed.reason.as_str()).is_backup_failure())
+}
+
+/// Returns an error unless `status.problems` and the `Degraded` condition agree on the worst problem.
+fn problem_list_mismatch(status: &ValkeyClusterStatus) -> Option<String> {
+    // An invalid spec comes first in the list, and has a condition of its own.
+    let worst = status.problems.get(usize::from(status.state == Some(State::Failed)));
+    let worst = worst.filter(|listed| StatusReason::from(listed.reason.as_str()).is_degrading());
+    let condition = status.conditions.iter().find(|c| c.type_ == "Degraded");
+    let agree = match (worst, condition) {
+        (Some(worst), Some(c)) => {
+            c.reason == worst.reason && c.message.starts_with(worst.problem.trim_end_matches('…'))
+        }
+        (worst, condition) => worst.is_none() && condition.is_none(),
+    };
+    (!agree).then(|| format!("status.problems starts with {worst:?}, but Degraded is {condition:?}"))
 }
 
 /// Identifies what is blocked: the kind of step that has failed, or else the name of the Pod whose removal is
