@@ -2,7 +2,7 @@
 
 use super::names::{condition_reason, event_reason};
 use super::transfer_runs::{EndedRun, ended_run, recorded_run};
-use super::types::{BackupGauges, api_count, api_time, moment_of};
+use super::types::{BackupGauges, Problem, api_count, api_time, moment_of};
 use super::verification::record_failed_verification;
 use crate::api::transfer_status::{BackupStatus, HeldBackup, OTHER_CLUSTER, RecentBackup, RefillFrom};
 use crate::api::{StatusReason, ValkeyClusterStatus};
@@ -12,7 +12,7 @@ use crate::model::transfer::{
     self, BackedUp, BackupEntry, BackupRecord, HoldReason, RefillSource, TransferKind, TransferResult,
     TransferState, Work, fingerprint_of, next_scheduled,
 };
-use crate::model::{Fingerprint, Snapshot, StepResult};
+use crate::model::{Advice, Fingerprint, Snapshot, StepResult};
 use crate::plan::analysis::backups::{next_backup, next_planned_backup};
 use crate::plan::analysis::journal::{is_changing_storage, journal_report};
 use crate::resources::labels::transfer_pod_name;
@@ -154,39 +154,45 @@ pub(super) fn recorded_backup(status: &BackupStatus) -> Option<BackupRecord> {
 }
 
 /// Returns the `BackupReady` condition's status, reason and message.
-pub(super) fn backup_readiness(s: &Snapshot, status: &BackupStatus) -> (bool, &'static str, String) {
-    let settings = s.desired.backup.as_ref();
-    let is_current_storage =
-        status.storage == settings.map(|settings| fingerprint_of(&settings.storage).to_string());
-    let pending_problem = match s.kubernetes.transfers.backup.as_ref().map(|pod| &pod.state) {
-        Some(TransferState::Pending(problem)) => problem.clone(),
-        _ => None,
-    };
-    let last_error = status.last_error.clone().filter(|_| is_current_storage);
-    let error = missing_secret(s).or(pending_problem).or(last_error).or_else(|| schedule_error(s));
-    match (error, status.recent.first().filter(|_| is_current_storage)) {
-        (Some(error), _) => (false, "BackupFailed", error),
-        (None, Some(newest)) => (true, condition_reason::BACKUP_COMPLETED, describe_backup(newest)),
-        (None, None) => (
-            false,
-            condition_reason::NO_BACKUP_YET,
-            "The first backup to this storage has not completed yet".to_owned(),
-        ),
+pub(super) fn backup_readiness(s: &Snapshot, status: &BackupStatus) -> (bool, String, String) {
+    if let Some(problem) = backup_problem(s, status) {
+        return (false, problem.reason.to_string(), problem.advice.to_string());
     }
+    if let Some(newest) = newest_backup(s, status).and(status.recent.first()) {
+        return (true, condition_reason::BACKUP_COMPLETED.to_owned(), describe_backup(newest));
+    }
+    let message = "The first backup to this storage has not completed yet";
+    (false, condition_reason::NO_BACKUP_YET.to_owned(), message.to_owned())
 }
 
-fn missing_secret(s: &Snapshot) -> Option<String> {
+/// Reports backups that fail, or else a newest backup that has failed its verification.
+pub(super) fn backup_problem(s: &Snapshot, status: &BackupStatus) -> Option<Problem> {
+    if let Some(error) = backup_error(s, status) {
+        return Some(Problem::new(StatusReason::BackupFailed, error));
+    }
+    let error = newest_backup(s, status).and(status.failed_verification.as_ref())?;
+    Some(Problem::new(StatusReason::VerificationFailed, error))
+}
+
+/// Returns why the last backup failed, or why the next one will.
+fn backup_error(s: &Snapshot, status: &BackupStatus) -> Option<Advice> {
+    let settings = s.desired.backup.as_ref()?;
+    let is_current_storage = status.storage == Some(fingerprint_of(&settings.storage).to_string());
+    let pending_problem = match s.kubernetes.transfers.backup.as_ref().map(|pod| &pod.state) {
+        Some(TransferState::Pending(problem)) => problem.as_ref(),
+        _ => None,
+    };
+    let last_error = status.last_error.as_ref().filter(|_| is_current_storage);
+    let error = missing_secret(s).or_else(|| pending_problem.or(last_error).map(Advice::from));
+    error.or_else(|| next_scheduled(settings.schedule.as_ref()?, s.now).err())
+}
+
+fn missing_secret(s: &Snapshot) -> Option<Advice> {
     let required_secrets = s.desired.backup.as_ref()?.storage.secrets();
     let missing = required_secrets.iter().filter(|secret| s.secrets.missing_for_backup.contains(secret.name));
     missing
-        .map(|secret| missing_storage_secret(secret).to_string())
-        .reduce(|all, next| format!("{all}; {next}"))
-}
-
-fn schedule_error(s: &Snapshot) -> Option<String> {
-    next_scheduled(s.desired.backup.as_ref()?.schedule.as_ref()?, s.now)
-        .err()
-        .map(|advice| advice.to_string())
+        .map(missing_storage_secret)
+        .reduce(|all, last| Advice::new(format!("{all}; {}", last.problem), last.next))
 }
 
 fn describe_backup(backup: &RecentBackup) -> String {
@@ -226,7 +232,7 @@ pub(super) fn backup_events(
 /// Returns the backup gauges; `None` if backups are not configured.
 pub(super) fn backup_gauges(s: &Snapshot, status: Option<&BackupStatus>) -> Option<BackupGauges> {
     let status = status?;
-    let (is_ready, ..) = backup_readiness(s, status);
+    let is_ready = backup_error(s, status).is_none() && newest_backup(s, status).is_some();
     // No backup is due while shards are closed for loading, even if that takes days, as when an import follows its
     // source. The source still has the data then.
     let has_no_closed_shards = s.recorded.restore.is_none();

@@ -8,11 +8,11 @@ use super::names::{condition_reason, event_reason};
 use super::types::{api_time, moment_of, short_list};
 use crate::api::balance::{BalanceStatus, PlannedFor};
 use crate::api::{StatusReason, ValkeyClusterStatus};
-use crate::model::Shard;
 use crate::model::balance::{
-    BalanceRecord, Layout, LayoutPurpose, LoadFacts, Measure, covers_all_slots_once, mul_div,
+    BalanceRecord, Layout, LayoutPurpose, LoadFacts, covers_all_slots_once, mul_div,
 };
 use crate::model::event::EventNote;
+use crate::model::{Advice, Shard};
 use crate::plan::algorithms::balance::{
     BalanceRemedy, Imbalance, imbalance, imbalance_persists, remedy_with_clear_gain, round_layout,
 };
@@ -65,7 +65,7 @@ pub(super) fn recorded_balance(status: &BalanceStatus) -> Option<BalanceRecord> 
 /// The `Unbalanced` condition, with the shard and slot that its message names.
 pub(super) struct Unbalanced {
     pub(super) reason: String,
-    pub(super) message: String,
+    pub(super) advice: Advice,
     pub(super) shard: Option<i32>,
     pub(super) slot: Option<i32>,
 }
@@ -75,10 +75,10 @@ pub(super) fn unbalanced(
     health: &Health<'_, '_>,
     previous: Option<&ValkeyClusterStatus>,
 ) -> Option<Unbalanced> {
-    if let Some(message) = why_not_measurable(health.view) {
+    if let Some(advice) = why_not_measurable(health.view) {
         return Some(Unbalanced {
             reason: condition_reason::NO_STATISTICS.to_owned(),
-            message,
+            advice,
             shard: None,
             slot: None,
         });
@@ -96,7 +96,7 @@ pub(super) fn unbalanced(
             .filter(|c| c.reason != condition_reason::NO_STATISTICS && imbalance_persists(facts));
         return persisting_condition.map(|c| Unbalanced {
             reason: c.reason.clone(),
-            message: c.message.clone(),
+            advice: listed_advice(previous).unwrap_or_else(|| c.message.as_str().into()),
             shard: last_shard,
             slot: last_slot,
         });
@@ -107,29 +107,32 @@ pub(super) fn unbalanced(
     let remedy = sticky_remedy(facts, remedy, last_condition);
     let summary = format!("Shard {shard} has more {} than spec.balance allows", facts.settings.by);
     let mut slot = None;
-    let (reason, advice) = match remedy {
+    let (reason, detail, next) = match remedy {
         BalanceRemedy::HotSlot => {
             let slots = hottest_slots(facts, shard);
             let last_reported = slots.iter().find(|slot| last_slot == Some(i32::from(**slot)));
             let hottest = *last_reported.or(slots.first())?;
             slot = Some(hottest.into());
-            (condition_reason::HOT_SLOT, hot_slot_text(facts.settings.by, hottest))
+            let overload = facts.settings.by.overload_phrase();
+            let detail = format!(", and moving slots would not help because slot {hottest} is {overload}");
+            (condition_reason::HOT_SLOT, detail, hot_slot_remedy(hottest))
         }
         BalanceRemedy::NoRoom => (
             condition_reason::NO_ROOM,
-            ", and the other shards have no capacity for its slots; raise the memory limits, or add shards"
-                .to_owned(),
+            ", and the other shards have no capacity for its slots".to_owned(),
+            "raise the memory limits, or add shards".to_owned(),
         ),
         BalanceRemedy::Round(_) if facts.settings.is_automatic => {
-            (condition_reason::WAITING, next_round_text(health, facts))
+            (condition_reason::WAITING, next_round_text(health, facts), String::new())
         }
         BalanceRemedy::Round(_) => {
-            (condition_reason::REPORT_ONLY, "; set spec.balance.mode to Automatic to move slots".to_owned())
+            let next = "set spec.balance.mode to Automatic to move slots";
+            (condition_reason::REPORT_ONLY, String::new(), next.to_owned())
         }
     };
     Some(Unbalanced {
         reason: reason.to_owned(),
-        message: summary + &advice,
+        advice: Advice::new(summary + &detail, next),
         shard: Some(shard.0.into()),
         slot,
     })
@@ -165,13 +168,17 @@ fn busiest_shards(facts: &LoadFacts) -> Vec<Shard> {
         .collect()
 }
 
-fn hot_slot_text(by: Measure, slot: u16) -> String {
-    let overload = by.overload_phrase();
+fn hot_slot_remedy(slot: u16) -> String {
     format!(
-        ", and moving slots would not help because slot {slot} is {overload}; list its keys with CLUSTER \
-         GETKEYSINSLOT {slot} 10, and spread them across more key names or hash tags, or give the nodes \
-         more resources"
+        "list its keys with CLUSTER GETKEYSINSLOT {slot} 10, and spread them across more key names or hash \
+         tags, or give the nodes more resources"
     )
+}
+
+/// Returns the imbalance that `status.problems` lists.
+fn listed_advice(status: Option<&ValkeyClusterStatus>) -> Option<Advice> {
+    let listed = status?.problems.iter().find(|listed| listed.reason == StatusReason::Unbalanced.as_str())?;
+    Some(Advice::new(&listed.problem, &listed.next))
 }
 
 fn next_round_text(health: &Health<'_, '_>, facts: &LoadFacts) -> String {

@@ -4,7 +4,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
 use super::names::{condition_reason, event_reason};
 use super::transfer_runs::{EndedRun, ended_run, recorded_run};
-use super::types::{api_time, moment_of};
+use super::types::{Problem, api_time, moment_of};
 use crate::api::journal_status::{CONTINUOUS_BACKUP_READY, ContinuousStatus, Flush, Period, RewindDowntime};
 use crate::api::{StatusReason, ValkeyClusterStatus};
 use crate::model::event::EventNote;
@@ -13,7 +13,7 @@ use crate::model::transfer::journal::{Downtime, JournalReport, SegmentId, Span};
 use crate::model::transfer::{
     JOURNAL_TIMEOUT_MS, JournalRecord, RestoreReason, TransferKind, TransferResult, TransferState, Work,
 };
-use crate::model::{Moment, Snapshot, StepResult};
+use crate::model::{Advice, Moment, Snapshot, StepResult};
 use crate::plan::analysis::journal::{
     is_changing_storage, journal_report, journal_settings, too_old_version,
 };
@@ -167,12 +167,8 @@ pub(super) fn journal_readiness(
         let message = "Writes will be confirmed again once the rewound data has a backup";
         return (false, condition_reason::JOURNAL_STARTING.to_owned(), message.to_owned());
     }
-    if let Some(why) = interruption_reason(v, status) {
-        return (
-            false,
-            StatusReason::JournalInterrupted.to_string(),
-            format!("Writes are not being stored: {why}"),
-        );
+    if let Some(problem) = interruption_reason(v, status).map(interruption_problem) {
+        return (false, problem.reason.to_string(), problem.advice.to_string());
     }
     if is_changing_storage(s) {
         let message = "Writes will be confirmed again once the new storage has a backup";
@@ -196,20 +192,31 @@ pub(super) fn journal_readiness(
     }
 }
 
+/// Reports a journal that is interrupted for this cause.
+pub(super) fn interruption_problem(cause: Advice) -> Problem {
+    Problem::new(StatusReason::JournalInterrupted, cause.causing("Writes are not being stored"))
+}
+
 /// Returns why writes are not being stored; `None` if the journal is healthy or still starting.
-fn interruption_reason(v: &ClusterView<'_>, status: &ContinuousStatus) -> Option<String> {
+pub(super) fn interruption_reason(v: &ClusterView<'_>, status: &ContinuousStatus) -> Option<Advice> {
     let (s, pods) = (v.snapshot, &v.snapshot.kubernetes.transfers);
+    if s.rewind_without_backup().is_some() {
+        return None;
+    }
     if let Some(old) = too_old_version(v) {
-        return Some(format!("Valkey {old} cannot replay a journal; set spec.image to 8.1 or newer"));
+        return Some(Advice::new(
+            format!("Valkey {old} cannot replay a journal"),
+            "set spec.image to 8.1 or newer",
+        ));
     }
     if let Some(TransferState::Pending(Some(problem))) = pods.active_journal().map(|(_, pod)| &pod.state) {
-        return Some(problem.clone());
+        return Some(problem.into());
     }
     if pods.contact.as_ref().is_some_and(|contact| contact.silent_ms >= JOURNAL_TIMEOUT_MS) {
-        return Some("the journal Pod is not responding to the operator on port 8080".to_owned());
+        return Some("the journal Pod is not responding to the operator on port 8080".into());
     }
     let Some(report) = journal_report(s).filter(|report| report.has_begun || report.problem.is_some()) else {
-        return status.last_error.clone();
+        return status.last_error.as_ref().map(Advice::from);
     };
     if let Some(why) = bad_path(v) {
         return Some(why);
@@ -218,32 +225,30 @@ fn interruption_reason(v: &ClusterView<'_>, status: &ContinuousStatus) -> Option
     let is_late = report.lag_ms > u64::from(interval_ms) + TOLERATED_LAG_MS;
     let has_recorded_before = status.last_restorable_time.is_some();
     match &report.wants_backup {
-        _ if report.problem.is_some() => report.problem.clone(),
+        _ if report.problem.is_some() => report.problem.as_ref().map(Advice::from),
         _ if s.recorded.in_sync.values().any(InSyncSet::may_be_reloaded) => {
-            Some("a primary is missing confirmed writes".to_owned())
+            Some("a primary is missing confirmed writes".into())
         }
-        _ if report.is_whole => is_late.then(|| "the storage cannot keep up".to_owned()),
-        Some(why) if has_recorded_before => Some(format!("{why}; waiting for the next backup")),
+        _ if report.is_whole => is_late.then(|| "the storage cannot keep up".into()),
+        Some(why) if has_recorded_before => Some(format!("{why}; waiting for the next backup").into()),
         None if is_late && !is_following_all(v, report) => {
-            Some("the journal cannot read from every primary".to_owned())
+            Some("the journal cannot read from every primary".into())
         }
         Some(_) | None => None,
     }
 }
 
 /// Names a primary that the journal Pod cannot keep up with, and the workers of both.
-fn bad_path(v: &ClusterView<'_>) -> Option<String> {
+fn bad_path(v: &ClusterView<'_>) -> Option<Advice> {
     let (primary, node) = v.lag.shards_with_stuck_journal().find_map(|shard| v.primary(shard))?;
     let (_, worker) = v.lag.journal_pod.as_ref()?;
     let is_followed = journal_report(v.snapshot)?.followed.contains(&node.id);
     let trouble = if is_followed { "cannot keep up with" } else { "cannot read from" };
     let is_delayed = v.lag.stuck_journals.is_recurring(v.snapshot.now);
     let outlook = if is_delayed { ", and moving it did not help" } else { "" };
-    Some(format!(
-        "the journal Pod on worker {worker} {trouble} {}{outlook}; check the network between these workers, and the \
-         write rate",
-        primary.pod.name_and_worker()
-    ))
+    let problem =
+        format!("the journal Pod on worker {worker} {trouble} {}{outlook}", primary.pod.name_and_worker());
+    Some(Advice::new(problem, "check the network between these workers, and the write rate"))
 }
 
 /// Whether every slot has a responsive primary, and the journal Pod is reading from all of them.

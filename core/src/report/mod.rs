@@ -5,7 +5,7 @@
 //! change when the state does, so a stable cluster causes no status updates.
 
 mod backup;
-mod backup_notices;
+mod backup_problems;
 mod balance;
 mod blocked_drain;
 mod busy_primary;
@@ -24,6 +24,7 @@ mod journal;
 mod lag;
 mod lockout;
 mod losses;
+mod member_problems;
 mod memory_pressure;
 mod modules;
 pub mod names;
@@ -31,6 +32,7 @@ mod nodes;
 mod notices;
 mod operation;
 mod origin;
+mod problem_list;
 mod problems;
 mod recorded;
 mod refused_writes;
@@ -79,7 +81,6 @@ pub fn report(
 ) -> Report {
     let view = crate::plan::cluster_view(snapshot);
     let mut health = Health::new(&view, plan, step_results);
-    health.problems = problems::all_problems(&health);
     health.known_faults = notices::known_faults(&health);
     let backup = backup_and_journal_status(snapshot, step_results, previous);
     let (restore, ended_load) = restore::restore_status(&health, previous);
@@ -93,13 +94,9 @@ pub fn report(
     let last_verification = verification::last_verification(snapshot, step_results, previous);
     let unbalanced = balance::unbalanced(&health, previous);
     let reported = reported_subjects(&health, unbalanced.as_ref());
-    let conditions = conditions::all_conditions(
-        &health,
-        backup.as_ref(),
-        last_verification.as_ref(),
-        unbalanced,
-        previous,
-    );
+    health.problems =
+        problems::all_problems(&health, backup.as_ref(), last_verification.as_ref(), unbalanced.as_ref());
+    let conditions = conditions::all_conditions(&health, backup.as_ref(), unbalanced.as_ref(), previous);
     let (state, reason, message) = conditions::summarize_state(&health, &conditions);
     let last_loss = previous.and_then(|p| p.last_loss.as_ref());
     let mut losses = losses::new_losses(&view, step_results, last_loss);
@@ -114,6 +111,7 @@ pub fn report(
         state: Some(state),
         reason,
         message,
+        problems: problem_list::problem_list(&health),
         shards: count(health.serving_shards),
         ready_shards: count(health.ready.len()),
         replicas: count(snapshot.kubernetes.pods.len()),
@@ -263,6 +261,7 @@ pub fn invalid_spec_status(cr: &ValkeyCluster, error: &str, now: Moment) -> Valk
         state: Some(State::Failed),
         reason: StatusReason::InvalidSpec.to_string(),
         message: error.to_owned(),
+        problems: problem_list::invalid_spec_list(cr, error),
         conditions: conditions::invalid_spec_conditions(error, generation, now, previous),
         operation: None,
         waiting: Vec::new(),

@@ -16,7 +16,7 @@ use crate::model::event::EventNote;
 use crate::model::transfer::{
     Follow, Loaded, RestoreReason, RestoreRecord, TransferKind, TransferPhase, TransferResult, Work,
 };
-use crate::model::{Moment, Shard, Slots, Snapshot};
+use crate::model::{Advice, Moment, Shard, Slots, Snapshot};
 use crate::plan::analysis::closed_layout::ClosedLayout;
 use crate::plan::analysis::closed_shards::{closed_owners, closed_shards, desired_load, has_lost_its_status};
 use crate::plan::analysis::rewind::is_detached_replica;
@@ -213,13 +213,14 @@ pub(super) fn refilling_problem(v: &ClusterView<'_>) -> Option<Problem> {
 }
 
 /// Returns a message if the spec asks for a restore that will not happen.
-pub(super) fn ignored_restore(s: &Snapshot) -> Option<String> {
+pub(super) fn ignored_restore(s: &Snapshot) -> Option<Advice> {
     let recorded = &s.recorded;
     let is_ignored = recorded.formation_started && recorded.restore.is_none() && !recorded.was_restored;
     (s.desired.restore.is_some() && !s.desired.restores_itself() && is_ignored).then(|| {
-        "spec.restore applies only when a cluster is created and never overwrites existing data; create a \
-         new cluster with it, or remove it and use kubectl valkey rewind"
-            .to_owned()
+        Advice::new(
+            "spec.restore applies only when a cluster is created and never overwrites existing data",
+            "create a new cluster with it, or remove it and use kubectl valkey rewind",
+        )
     })
 }
 

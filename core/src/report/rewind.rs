@@ -11,7 +11,7 @@ use super::types::{api_count, api_time, moment_of};
 use crate::api::annotations::REWIND;
 use crate::api::rewind_status::{RewindState, RewindStatus};
 use crate::model::transfer::{RewindPhase, RewindRecord, RewindRequest, TransferResult, TransferState, Work};
-use crate::model::{Moment, Snapshot, StepKind};
+use crate::model::{Advice, Moment, Snapshot, StepKind};
 use crate::plan::analysis::rewind::{
     feasibility_check, new_request, obstacle, offsets_after_lockout, restore_time_covering,
 };
@@ -257,16 +257,16 @@ pub(super) fn recorded_rewind(status: &RewindStatus) -> Option<RewindRecord> {
 }
 
 /// Returns a message while the rewind annotation is ignored or its request has been rejected.
-pub(super) fn ignored_rewind(s: &Snapshot) -> Option<String> {
+pub(super) fn ignored_rewind(s: &Snapshot) -> Option<Advice> {
     let key = &s.desired.key;
     let remove =
         format!("remove the annotation: kubectl annotate vkc {} -n {} {REWIND}-", key.name, key.namespace);
     match new_request(s.requests.rewind.as_ref()?, &key.uid, s.rewind()) {
-        Err(why) => Some(format!("The {REWIND} annotation is ignored because {why}; {remove}")),
+        Err(why) => Some(Advice::new(format!("The {REWIND} annotation is ignored because {why}"), remove)),
         Ok(Some(_)) => None,
         Ok(None) => match &s.rewind()?.phase {
             RewindPhase::Refused(why) => {
-                Some(format!("The rewind was refused and changed no data: {why}; {remove}"))
+                Some(Advice::new(format!("The rewind was refused and changed no data: {why}"), remove))
             }
             _ => None,
         },
