@@ -66,13 +66,10 @@ pub(super) fn backup_notices(
     let failed_verification = verification.filter(|last| {
         last.result == VerificationResult::Damaged && is_restore_candidate(status, &last.backup)
     });
-    let warnings =
-        failed_verification.map(|last| last.message.clone()).into_iter().chain(unknown_version_warning(v));
-    all.extend(
-        warnings
-            .chain(status.warnings.iter().cloned())
-            .map(|text| Problem::new(StatusReason::BackupWarning, text)),
-    );
+    let damage = failed_verification.map(|last| Advice::from(&last.message));
+    let findings = status.warnings.iter().map(Advice::from);
+    let warnings = damage.into_iter().chain(unknown_version_warning(v)).chain(findings);
+    all.extend(warnings.map(|warning| Problem::new(StatusReason::BackupWarning, warning)));
     all
 }
 
@@ -83,7 +80,7 @@ fn is_restore_candidate(status: &BackupStatus, name: &str) -> bool {
 }
 
 /// Warns if the running or desired Valkey version may write snapshots that the operator cannot read.
-fn unknown_version_warning(v: &ClusterView<'_>) -> Option<String> {
+fn unknown_version_warning(v: &ClusterView<'_>) -> Option<Advice> {
     let desired_version = known_faults::oldest_image_version(&v.snapshot.desired.template.image);
     let all: BTreeSet<Version> =
         v.responding().map(|(_, node)| node.version).chain(desired_version).collect();

@@ -271,7 +271,7 @@ async fn check_backup_prerequisites(
     let results = needs::try_backup(cache, &after.desired, &after.needs).await;
     add_results(forecast, results, (!is_changed).then_some("the next backup will fail"));
     let version = known_faults::oldest_image_version(&after.desired.template.image);
-    forecast.notes.extend(version.and_then(unknown_release_warning));
+    forecast.notes.extend(version.and_then(unknown_release_warning).map(|warning| warning.to_string()));
     if is_changed {
         forecast.unchecked.push(format!("whether {} accepts a backup", backup.storage));
     }

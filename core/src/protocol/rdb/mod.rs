@@ -25,7 +25,7 @@ pub use payload::{
 };
 use types::{MODULE, NEWEST_VERSION, VALKEY_VERSION, ValueType};
 
-use crate::model::Version;
+use crate::model::{Advice, Version};
 
 /// The first RDB version with a trailing checksum.
 const CHECKSUM_VERSION: u16 = 5;
@@ -110,13 +110,14 @@ pub fn check_version(version: u16) -> Result<()> {
 
 /// Returns a warning if the Valkey release is newer than [`KNOWN_RELEASE`]. Such a server falls back to
 /// the older format, but aborts at the first key that the format cannot represent.
-pub fn unknown_release_warning(version: Version) -> Option<String> {
+pub fn unknown_release_warning(version: Version) -> Option<Advice> {
     let ((major, minor), (known_major, known_minor)) = (version.line(), KNOWN_RELEASE.line());
     (version.line() > KNOWN_RELEASE.line()).then(|| {
-        format!(
+        let problem = format!(
             "this operator reads snapshots up to Valkey {known_major}.{known_minor}, so a single key of a \
-             type introduced in Valkey {major}.{minor} makes every snapshot fail; upgrade the operator"
-        )
+             type introduced in Valkey {major}.{minor} makes every snapshot fail"
+        );
+        Advice::new(problem, "upgrade the operator")
     })
 }
 
