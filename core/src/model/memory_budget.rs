@@ -142,22 +142,18 @@ impl MemoryBudget {
         (self.limit / 16 / TRACKED_KEY_BYTES).clamp(1, DEFAULT_TRACKED_KEYS)
     }
 
-    /// Returns the settings that keep the buffers of a node within this budget, except those that
-    /// `config` sets itself. Older versions lack some of them.
+    /// Returns the settings that keep the buffers of a node within this budget. Older versions lack some of
+    /// them. The output buffer limits list only the client classes that `config` omits, because Valkey merges them.
     pub fn buffer_settings(&self, config: &BTreeMap<String, String>) -> BTreeMap<String, String> {
-        let mut settings = BTreeMap::new();
-        let mut sizes = vec![
+        let sizes = [
             (BACKLOG, self.backlog),
             (CLIENT_MEMORY, self.client_buffers),
             (BUS_BUFFER, self.bus_buffer()),
             (TRACKED_KEYS, self.tracked_keys()),
         ];
-        sizes.extend(UNCOUNTED_REPLIES.map(|key| (key, 0)));
-        for (key, size) in sizes {
-            if !config.contains_key(key) {
-                settings.insert(key.to_owned(), size.to_string());
-            }
-        }
+        let sizes = sizes.into_iter().chain(UNCOUNTED_REPLIES.map(|key| (key, 0)));
+        let mut settings: BTreeMap<_, _> =
+            sizes.map(|(key, size)| (key.to_owned(), size.to_string())).collect();
 
         let configured_classes = setting(config, BUFFER_LIMITS).map_or_default(buffer_limits);
         let replica = format!("{} 0 0", self.replica_buffer);
@@ -266,16 +262,15 @@ mod tests {
     }
 
     #[test]
-    fn skips_settings_given_in_spec() {
-        let spec_config = config(&[
-            ("client-output-buffer-limit", "pubsub 1mb 0 0"),
-            ("maxmemory-clients", "5mb"),
-            ("min-io-threads-avoid-copy-reply", "7"),
-        ]);
+    fn skips_client_classes_given_in_spec() {
+        let spec_config =
+            config(&[("client-output-buffer-limit", "pubsub 1mb 0 0"), ("maxmemory-clients", "5mb")]);
         let expected = config(&[
             ("client-output-buffer-limit", "normal 0 0 0 replica 15401484 0 0"),
             ("cluster-link-sendbuf-limit", "15401484"),
             ("tracking-table-max-keys", "65536"),
+            ("maxmemory-clients", "5242880"),
+            ("min-io-threads-avoid-copy-reply", "0"),
             ("min-string-size-avoid-copy-reply", "0"),
             ("min-string-size-avoid-copy-reply-threaded", "0"),
             ("repl-backlog-size", "4194304"),

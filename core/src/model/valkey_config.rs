@@ -288,19 +288,17 @@ pub fn ping_interval_ms(desired: &Desired, node_timeout_ms: u32) -> usize {
     scaled_ms.min(node_timeout_ms as usize / 2)
 }
 
-/// Returns the settings that the operator itself requires on a node of this version.
+/// Returns the operator's values for timeouts and failovers on a node of this version.
 pub fn managed_settings(
     desired: &Desired,
     version: Version,
     node_timeout_ms: u32,
 ) -> BTreeMap<String, String> {
-    let mut settings = BTreeMap::from([(NODE_TIMEOUT.to_owned(), node_timeout_ms.to_string())]);
-    if !desired.config.contains_key(PING_INTERVAL) {
-        settings.insert(PING_INTERVAL.to_owned(), ping_interval_ms(desired, node_timeout_ms).to_string());
-    }
-    if !desired.config.contains_key(LOADING_INTERVAL) {
-        settings.insert(LOADING_INTERVAL.to_owned(), LOADING_INTERVAL_BYTES.to_string());
-    }
+    let mut settings = BTreeMap::from([
+        (NODE_TIMEOUT.to_owned(), node_timeout_ms.to_string()),
+        (PING_INTERVAL.to_owned(), ping_interval_ms(desired, node_timeout_ms).to_string()),
+        (LOADING_INTERVAL.to_owned(), LOADING_INTERVAL_BYTES.to_string()),
+    ]);
     if version >= Version::new(8, 1, 0) {
         settings.insert("cluster-manual-failover-timeout".to_owned(), MANUAL_FAILOVER_TIMEOUT_MS.to_string());
     }

@@ -55,6 +55,17 @@ pub fn closed_shards(v: &ClusterView<'_>) -> BTreeSet<Shard> {
     }
 }
 
+/// Returns the node's `import-mode`, or `None` if the cluster was never loaded or a restore Pod decides. That Pod
+/// enables the mode if it finds a journal to replay.
+pub(super) fn import_mode(v: &ClusterView<'_>, node: &NodeReport, is_closed: bool) -> Option<&'static str> {
+    let recorded = &v.snapshot.recorded;
+    if is_closed {
+        return matches!(initial_load(v.snapshot)?.work, Work::Import(_)).then_some("yes");
+    }
+    (recorded.restore.is_some() || recorded.was_restored || restore_user_enabled(node).is_some())
+        .then_some("no")
+}
+
 /// Whether `status.inSync` marks the shard for closing because it lacks confirmed writes. It may still have keys.
 pub(crate) fn is_closing(v: &ClusterView<'_>, shard: Shard) -> bool {
     v.snapshot.recorded.in_sync.get(&shard).is_some_and(|set| set.recovery() == Some(Recovery::Closing))

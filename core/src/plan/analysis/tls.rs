@@ -1,7 +1,5 @@
 //! TLS: which nodes use which mode and which certificates.
 
-use std::collections::BTreeMap;
-
 use crate::model::quantity::format_count;
 use crate::model::{CertificateSet, NodeReport, Observed, Phase, SpecSource, TlsMode, valkey_config};
 use crate::resources::tls::secret;
@@ -15,8 +13,7 @@ pub fn nodes_with_old_certificates(v: &ClusterView<'_>) -> usize {
     };
     let members =
         v.all_members().filter(|m| m.pod.has_certificates && !uses_certificates(v, m, &published.current));
-    let podless =
-        podless_slot_owners(v).filter(|n| !certificate_settings_to_set(v, n, &published.current).is_empty());
+    let podless = podless_slot_owners(v).filter(|n| !has_loaded(v, n, &published.current));
     members.count() + podless.count()
 }
 
@@ -35,24 +32,14 @@ pub(crate) fn uses_certificates(
     match member.pod.phase {
         Phase::Finished { .. } => true,
         Phase::Pending => member.pod.worker.is_none(),
-        Phase::Running => {
-            member.node().is_some_and(|node| certificate_settings_to_set(v, node, certificates).is_empty())
-        }
+        Phase::Running => member.node().is_some_and(|node| has_loaded(v, node, certificates)),
     }
 }
 
-/// Returns all certificate settings if any of them differs, and none otherwise. The files must be set
-/// in one command, or the certificate would not match its key.
-pub(crate) fn certificate_settings_to_set(
-    v: &ClusterView<'_>,
-    node: &NodeReport,
-    certificates: &CertificateSet,
-) -> BTreeMap<String, String> {
-    let desired = secret::certificate_settings(certificates);
-    let is_current = desired
-        .iter()
-        .all(|(k, value)| valkey_config::is_in_effect(node, k, value, &v.snapshot.valkey.applied));
-    if is_current { BTreeMap::new() } else { desired }
+/// Whether the node's settings name the files of these certificates.
+pub(crate) fn has_loaded(v: &ClusterView<'_>, node: &NodeReport, certificates: &CertificateSet) -> bool {
+    let files = secret::certificate_settings(certificates);
+    files.iter().all(|(key, file)| valkey_config::is_in_effect(node, key, file, &v.snapshot.valkey.applied))
 }
 
 /// Returns the mode to switch to: TLS if the spec asks for it and every responsive member has certificates,

@@ -11,19 +11,20 @@ use crate::model::balance::Layout;
 use crate::model::transfer::{
     Follow, RestoreReason, RestoreRecord, RestoreSettings, TransferKind, TransferPod, TransferState, Work,
 };
-use crate::model::valkey_config::{KEYSPACE_EVENTS, is_in_effect};
-use crate::model::{Advice, ApiStep, BlockReason, NodeReport, Plan, Proposal, Reason, Shard, Stage};
+use crate::model::valkey_config::KEYSPACE_EVENTS;
+use crate::model::{Advice, ApiStep, BlockReason, Plan, Proposal, Reason, Shard, Stage};
 use crate::plan::algorithms::slot_moves::moves_between;
 use crate::plan::analysis::closed_layout::{ClosedLayout, all_slots, shards_joining_refill};
 use crate::plan::analysis::closed_shards::{
     DesiredLoad, closed_owners, closed_shards, desired_load, initial_load, is_closing, restore_user_enabled,
 };
+use crate::plan::analysis::settings::{NodeSettings, Resolver, Source};
 use crate::plan::analysis::transfers::has_different_settings;
 use crate::plan::analysis::users::UserRules;
-use crate::plan::analysis::{purge, rewind, settings, slot_ownership};
+use crate::plan::analysis::{purge, rewind, slot_ownership};
 use crate::plan::slots::migrate;
 use crate::plan::steps::transfers::{start_step, stop_step};
-use crate::view::{ClusterView, Member};
+use crate::view::ClusterView;
 
 pub(crate) fn load_closed_shards(v: &ClusterView<'_>) -> Plan {
     let Some(record) = &v.snapshot.recorded.restore else { return stop_loading(v) };
@@ -189,10 +190,10 @@ fn may_start(v: &ClusterView<'_>, record: &RestoreRecord, layout: &ClosedLayout)
     {
         return false;
     }
-    let users = UserRules::new(v);
+    let (users, resolver) = (UserRules::new(v), Resolver::new(v));
     let members: Vec<_> =
         v.responding().filter(|(member, _)| users.closed.contains(&member.pod.shard)).collect();
-    if !members.iter().all(|(member, node)| is_prepared(v, &users, member, node)) {
+    if !members.iter().all(|(member, node)| is_prepared(&users, &resolver.resolve(member, node))) {
         return false;
     }
     let is_moving = members.iter().any(|(_, node)| node.is_moving_slots());
@@ -210,20 +211,13 @@ fn may_start(v: &ClusterView<'_>, record: &RestoreRecord, layout: &ClosedLayout)
 }
 
 /// Whether the node has the users and settings needed to load data.
-fn is_prepared(
-    v: &ClusterView<'_>,
-    users: &UserRules<'_, '_>,
-    member: &Member<'_>,
-    node: &NodeReport,
-) -> bool {
+fn is_prepared(users: &UserRules<'_, '_>, settings: &NodeSettings<'_>) -> bool {
+    let node = settings.node;
     let publishes_events = node.config.get(KEYSPACE_EVENTS).is_some_and(|events| !events.is_empty());
-    if restore_user_enabled(node) != Some(true) || !users.has_all_users(node) || publishes_events {
-        return false;
-    }
-    settings::restore_settings(v, member, node, true)
-        .into_iter()
-        .filter(|(key, _)| node.config.contains_key(key))
-        .all(|(key, value)| is_in_effect(node, &key, &value, &v.snapshot.valkey.applied))
+    restore_user_enabled(node) == Some(true)
+        && users.has_all_users(node)
+        && !publishes_events
+        && settings.values_to_set(&[Source::Restore]).is_empty()
 }
 
 fn is_backing_off(v: &ClusterView<'_>, record: &RestoreRecord, layout: &ClosedLayout) -> bool {
