@@ -23,7 +23,7 @@
 //!    the Kubernetes client.
 //! 5. [`report`]: status, conditions and events. [`state`]: in-memory state kept between passes.
 //!    [`cli`]: flags.
-//! 6. [`observe`]: reads Kubernetes and Valkey into a snapshot.
+//! 6. [`observe`]: reads Kubernetes and Valkey into a snapshot. `status`: writes the status.
 //! 7. [`execute`]: runs steps after checking their preconditions. [`node_metrics`]: Valkey node
 //!    metrics. [`transfer`]: the entry point for backup and restore Pods.
 //! 8. [`controller`]: schedules passes and cleans up after deleted clusters.
@@ -43,6 +43,7 @@ pub mod node_metrics;
 pub mod observe;
 pub mod process;
 pub mod state;
+mod status;
 pub mod telemetry;
 pub mod transfer;
 pub mod util;

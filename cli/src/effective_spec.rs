@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::Service;
 use kube::ResourceExt as _;
 use valkey_cluster_core::api::{ValkeyCluster, desired};
 use valkey_cluster_core::model::{Desired, EffectiveSpec, ValkeyState};
-use valkey_cluster_core::report::recorded_state;
+use valkey_cluster_core::plan::record::recorded_state;
 use valkey_cluster_core::resources::addresses::ServiceSummary;
 use valkey_cluster_core::resources::effective_spec::{LiveCluster, effective_spec};
 

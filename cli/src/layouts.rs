@@ -3,7 +3,7 @@
 use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::model::Shard;
 use valkey_cluster_core::model::balance::{BalanceRecord, Layout};
-use valkey_cluster_core::report::recorded_state;
+use valkey_cluster_core::plan::record::recorded_state;
 
 /// Returns the slots that each shard owns.
 pub fn slots_by_shard(cluster: &ValkeyCluster) -> Layout {

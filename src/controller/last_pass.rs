@@ -30,8 +30,9 @@ const TIMEOUT: Duration = Duration::from_secs(4);
 /// the planner allows an operator without the Lease to do so. Never resets a fence in `Safe` failover mode.
 pub async fn reset_fences(ctx: &Ctx) {
     let clusters = stream::iter(ctx.stores.clusters.state());
-    let resets =
-        clusters.for_each_concurrent(CONCURRENCY, async |cluster| reset_cluster_fences(ctx, &cluster).await);
+    let resets = clusters.for_each_concurrent(CONCURRENCY, async |cluster| {
+        Box::pin(reset_cluster_fences(ctx, &cluster)).await;
+    });
     if tokio::time::timeout(TIMEOUT, resets).await.is_err() {
         tracing::warn!(timeout = ?TIMEOUT, "not all fences were checked before exiting");
     }
@@ -42,11 +43,12 @@ async fn reset_cluster_fences(ctx: &Ctx, cluster: &ValkeyCluster) {
     // Disarm first, so that no fence trips after the observation.
     memory.connections.fences = Fences::default();
     memory.is_last_pass = true;
-    let Ok(spec) = choose_spec(ctx, cluster, memory) else { return };
+    let last = memory.published.last_status(cluster);
+    let Ok(spec) = choose_spec(ctx, cluster, &last.status, memory) else { return };
     if spec.failover.mode == FailoverMode::Safe || memory.access().is_none() {
         return;
     }
-    let Ok(mut snapshot) = Box::pin(observe(ctx, cluster, spec, memory)).await else { return };
+    let Ok(mut snapshot) = Box::pin(observe(ctx, cluster, &last, spec, memory)).await else { return };
     let resets = plan_resets(&mut snapshot);
     for result in Box::pin(execute(ctx, &snapshot, &resets, memory)).await {
         log::log_result(&result);

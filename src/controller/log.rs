@@ -4,7 +4,7 @@
 //! a planned step or `code` for a blocked one.
 
 use crate::model::{BlockReason, Failure, Outcome, Plan, StepResult};
-use crate::state::LastPublished;
+use crate::state::published::LastPublished;
 
 /// Logs a planned step with its Pod, shard and reason as fields. This is a macro because the log level must
 /// be a constant.

@@ -14,7 +14,6 @@ pub mod publish;
 pub mod reconcile;
 pub mod requeue;
 mod standby;
-mod status;
 
 use std::any::Any;
 use std::num::NonZeroU16;

@@ -7,16 +7,18 @@ use std::sync::Arc;
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::{Resource, ResourceExt};
 
-use super::{log, status};
-use crate::api::ValkeyCluster;
+use super::log;
+use crate::api::{ValkeyCluster, ValkeyClusterStatus};
 use crate::error::Result;
 use crate::model::event::EventNote;
 use crate::model::step::FailoverBasis;
 use crate::model::{ApiStep, LeadershipState, NodeStep, Outcome, Plan, Proposal, Snapshot, Step, StepResult};
+use crate::plan::record::can_write_status;
+use crate::report::invalid_spec_status;
 use crate::report::types::Report;
-use crate::report::{can_write_status, invalid_spec_status};
 use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
+use crate::status::write_changed_status;
 use crate::telemetry::ClusterGauges;
 use crate::telemetry::load::LoadRatios;
 
@@ -24,12 +26,13 @@ use crate::telemetry::load::LoadRatios;
 pub(super) async fn publish(
     ctx: &Arc<Ctx>,
     cr: &Arc<ValkeyCluster>,
+    previous: &ValkeyClusterStatus,
     plan: &Plan,
     results: &[StepResult],
-    mut report: Report,
+    report: Report,
     memory: &mut ClusterMemory,
 ) -> Result<()> {
-    memory.published.keep_last_loss(cr, &mut report.status);
+    memory.published.loss.clone_from(&report.status.last_loss);
     for result in results {
         publish_result(ctx, cr, result);
     }
@@ -55,7 +58,7 @@ pub(super) async fn publish(
         queue_event(ctx, cr, note);
     }
     if can_write_status(results) {
-        Box::pin(status::write_changed_status(ctx, cr, report.status, memory)).await?;
+        Box::pin(write_changed_status(ctx, cr, previous, report.status, &mut memory.published)).await?;
     }
     Ok(())
 }
@@ -120,17 +123,18 @@ fn cluster_gauges(plan: &Plan, report: &Report) -> ClusterGauges {
 
 /// Publishes the status for a spec that passed admission but is still invalid.
 pub async fn publish_invalid_spec(
-    ctx: &Ctx,
-    cr: &ValkeyCluster,
+    ctx: &Arc<Ctx>,
+    cr: &Arc<ValkeyCluster>,
+    previous: &ValkeyClusterStatus,
     message: &str,
     memory: &mut ClusterMemory,
 ) -> Result<()> {
-    let desired = invalid_spec_status(cr, message, ctx.clock.now());
+    let desired = invalid_spec_status(cr, previous, message, ctx.clock.now());
     if publishes_metrics(ctx) {
         ctx.metrics.set_conditions(&cr.namespace().unwrap_or_default(), &cr.name_any(), &desired.conditions);
     }
-    if cr.status.as_ref() != Some(&desired) && ctx.leadership.holds_lease() {
-        status::write_status_now(ctx, cr, &desired, memory).await?;
+    if ctx.leadership.holds_lease() {
+        Box::pin(write_changed_status(ctx, cr, previous, desired, &mut memory.published)).await?;
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! One pass over one cluster: observe, plan, execute, report, requeue.
+//! One pass over one cluster: observe, plan, execute, record, report, requeue.
 //!
 //! A step is one effect, such as creating a Pod or sending `CLUSTER MEET`. A pass starts steps and
 //! does not wait for their effects. The next pass observes them and plans again, so that an upgrade
@@ -13,13 +13,14 @@ use super::namespace_deletion::delete_pods_of_terminating_namespace;
 use super::publish::{count_slot_moves, publish, publish_invalid_spec};
 use super::requeue::{DELAY_AFTER_INVALID_SPEC, PassEnd, requeue_delay};
 use super::{log, standby};
-use crate::api::ValkeyCluster;
+use crate::api::{ValkeyCluster, ValkeyClusterStatus};
 use crate::error::{Error, Result};
 use crate::execute::execute;
 use crate::model::Desired;
 use crate::observe::operator_location::operator_location;
 use crate::observe::{cluster_defaults, observe};
 use crate::plan::plan;
+use crate::plan::record::{FinishedPass, next_record};
 use crate::report::report;
 use crate::resources::working_spec;
 use crate::state::ClusterMemory;
@@ -38,26 +39,27 @@ pub async fn reconcile(cluster: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Act
     // In-memory state from earlier passes, locked until this pass ends.
     let memory = &mut *ctx.memory.lock_cluster(&uid).await;
     ctx.metrics.init_cluster(&cluster.namespace().unwrap_or_default(), &cluster.name_any());
+    let last = memory.published.last_status(cluster);
 
     // A standby runs fewer passes than the leader. It only fails over dead primaries and keeps the
     // other nodes serving, in case the leader died along with a primary.
-    if let Some(delay) = standby::skip_pass(ctx, cluster, memory) {
+    if let Some(delay) = standby::skip_pass(ctx, cluster, &last.recorded, memory) {
         return Ok(Action::requeue(delay));
     }
     // If the namespace is terminating, delete the Pods now, seconds before Kubernetes would. This also sets
     // `memory.is_namespace_deleted`.
     delete_pods_of_terminating_namespace(ctx, cluster, memory).await?;
-    let spec = match choose_spec(ctx, cluster, memory) {
+    let spec = match choose_spec(ctx, cluster, &last.status, memory) {
         Ok(spec) => spec,
         Err(message) => {
-            publish_invalid_spec(ctx, cluster, &message, memory).await?;
+            publish_invalid_spec(ctx, cluster, &last.status, &message, memory).await?;
             return Ok(Action::requeue(DELAY_AFTER_INVALID_SPEC));
         }
     };
 
     // Observe: read Kubernetes and all Valkey nodes into one snapshot. Large futures are boxed.
     let mut timer = ctx.metrics.phase_timer();
-    let snapshot = Box::pin(observe(ctx, cluster, spec, memory)).await?;
+    let snapshot = Box::pin(observe(ctx, cluster, &last, spec, memory)).await?;
     if memory.history.observations.primary_missing_since.is_some() {
         ctx.urgency.raise(&uid);
     }
@@ -74,13 +76,19 @@ pub async fn reconcile(cluster: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Act
     let results = Box::pin(execute(ctx, &snapshot, &plan, memory)).await;
     timer.finish(PassPhase::Execute);
 
-    // Report: compute the status, events and metrics, then publish the changes. The pass only waits for
-    // a status write if later steps depend on it.
-    let mut report = report(&snapshot, &plan, &results, memory.published.last_status(cluster));
-    // Keep `status.lastWorkingSpec` current. Repairs use it while the spec is invalid or its Pods cannot start.
-    working_spec::record(cluster, &snapshot, &mut report.status);
+    let report = {
+        // Record: decide what later passes must remember, such as which shards are closed.
+        let pass = FinishedPass::new(&snapshot, &plan, &results, &last.status);
+        let record = next_record(&pass, Some(cluster), last.loss.as_ref());
+        // Report: render the status, events and metrics, then publish the changes. The pass only waits for
+        // a status write if the recorded state has changed.
+        report(&pass, record)
+    };
     let api_wait = ApiWait::new(ctx, &snapshot.desired.key, snapshot.desired.node_timeout_ms(), memory);
-    api_wait.run(Box::pin(publish(ctx, cluster, &plan, &results, report, memory))).await.transpose()?;
+    api_wait
+        .run(Box::pin(publish(ctx, cluster, &last.status, &plan, &results, report, memory)))
+        .await
+        .transpose()?;
 
     // Requeue: soon while a change is in progress, rarely once the cluster has settled.
     let end = PassEnd::of(memory, ctx.stores.clusters.len());
@@ -95,12 +103,13 @@ pub async fn reconcile(cluster: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Act
 pub(super) fn choose_spec(
     ctx: &Ctx,
     cluster: &ValkeyCluster,
+    status: &ValkeyClusterStatus,
     memory: &ClusterMemory,
 ) -> Result<Desired, String> {
     let generation = cluster.metadata.generation.unwrap_or_default();
     let depth = memory.history.observations.template_fallback.depth(generation);
-    let status = memory.published.last_status(cluster);
-    let mut spec = working_spec::choose(cluster, status, cluster_defaults(ctx, cluster, status), depth)?;
+    let mut spec =
+        working_spec::choose(cluster, Some(status), cluster_defaults(ctx, cluster, status), depth)?;
     spec.deleting |= memory.is_namespace_deleted;
     spec.default_clients.clone_from(&ctx.default_clients);
     spec.operator = operator_location(ctx, &spec);

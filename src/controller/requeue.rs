@@ -6,7 +6,6 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::standby::STANDBY_INTERVAL;
-use super::status::PROGRESS_INTERVAL;
 use crate::api::{State, ValkeyClusterStatus};
 use crate::model::backoff::doubled_delay;
 use crate::model::failover_settings::FailoverMode;
@@ -21,6 +20,7 @@ use crate::plan::analysis::backups::next_backup;
 use crate::plan::analysis::fences::fast::{has_tripped_fence, may_renew_fences};
 use crate::plan::analysis::journal::{journal_report, journal_settings};
 use crate::state::ClusterMemory;
+use crate::status::PROGRESS_INTERVAL;
 
 /// Delay after an invalid spec. Editing the spec triggers a pass anyway.
 pub(super) const DELAY_AFTER_INVALID_SPEC: Duration = Duration::from_mins(1);

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use crate::api::ValkeyCluster;
 use crate::kubernetes::watch::triggers::key_of;
-use crate::model::LeadershipState;
+use crate::model::{LeadershipState, RecordedState};
 use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
 
@@ -18,14 +18,19 @@ pub(super) const STANDBY_INTERVAL: Duration = Duration::from_secs(1);
 const NEW_CLUSTER_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Returns the requeue delay if this pass should be skipped. Otherwise records the pass's start time.
-pub(super) fn skip_pass(ctx: &Ctx, cluster: &ValkeyCluster, memory: &mut ClusterMemory) -> Option<Duration> {
+pub(super) fn skip_pass(
+    ctx: &Ctx,
+    cluster: &ValkeyCluster,
+    recorded: &RecordedState,
+    memory: &mut ClusterMemory,
+) -> Option<Duration> {
     let (now, lost_connections) =
         (Instant::now(), key_of(cluster).map_or(0, |key| ctx.monitors.losses(&key)));
     let has_failure = memory.history.observations.primary_missing_since.is_some()
         || memory.last_pass.is_some_and(|(_, previous_count)| previous_count != lost_connections);
-    let is_new = cluster.status.as_ref().is_none_or(|status| status.topology.is_empty());
     let since_last_pass = memory.last_pass.map(|(began, _)| now - began);
-    let delay = time_to_skip(ctx.leadership.state(), since_last_pass, has_failure, is_new);
+    let delay =
+        time_to_skip(ctx.leadership.state(), since_last_pass, has_failure, !recorded.formation_complete);
     if delay.is_none() {
         memory.last_pass = Some((now, lost_connections));
     }

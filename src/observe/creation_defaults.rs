@@ -15,7 +15,7 @@ use crate::state::context::Ctx;
 pub(crate) fn cluster_defaults(
     ctx: &Ctx,
     cluster: &ValkeyCluster,
-    status: Option<&ValkeyClusterStatus>,
+    status: &ValkeyClusterStatus,
 ) -> Option<CreationDefaults> {
     let (namespace, uid) = (cluster.namespace().unwrap_or_default(), cluster.uid().unwrap_or_default());
     let secret = ctx.secret_meta(&namespace, &secret_name(&cluster.name_any()));
@@ -24,7 +24,11 @@ pub(crate) fn cluster_defaults(
         let owned = pods.iter().filter(|pod| owning_cluster(&***pod).is_some_and(|owner| owner.uid == uid));
         owned.filter_map(|pod| observed_pod(pod)).collect()
     };
-    find_defaults(cluster, status, secret.as_ref().map(|secret| &secret.metadata), members, |template| {
-        schedulable_memory(ctx.converted_workers.for_template(&ctx.workers(), template).values())
-    })
+    find_defaults(
+        cluster,
+        Some(status),
+        secret.as_ref().map(|secret| &secret.metadata),
+        members,
+        |template| schedulable_memory(ctx.converted_workers.for_template(&ctx.workers(), template).values()),
+    )
 }

@@ -30,15 +30,13 @@ pub mod secrets;
 mod transfers;
 pub mod valkey;
 
-use std::collections::BTreeMap;
-
 pub(crate) use self::creation_defaults::cluster_defaults;
 pub(crate) use self::objects::{endpoint_slice_changes, surplus_budgets};
 use crate::api::ValkeyCluster;
 use crate::error::Result;
 use crate::model::monitors::MonitorState;
 use crate::model::node_timeout::min_node_timeout_ms;
-use crate::model::{Desired, NodeReport, Observed, PodUid, SecretState, Snapshot, ValkeyState};
+use crate::model::{Desired, Functions, SecretState, Snapshot, ValkeyState};
 use crate::resources;
 use crate::resources::addresses::ServiceSummary;
 use crate::resources::effective_spec::{LiveCluster, effective_spec};
@@ -47,6 +45,7 @@ use crate::resources::valkey_conf::CONFIG_FILE;
 use crate::state::ClusterMemory;
 use crate::state::api_wait::ApiWait;
 use crate::state::context::Ctx;
+use crate::state::published::LastStatus;
 use crate::util::mutex::lock;
 
 /// Returns a snapshot of the cluster, and updates the history for the next pass.
@@ -57,13 +56,14 @@ use crate::util::mutex::lock;
 pub async fn observe(
     ctx: &Ctx,
     cluster: &ValkeyCluster,
+    last: &LastStatus,
     spec: Desired,
     memory: &mut ClusterMemory,
 ) -> Result<Snapshot> {
     Box::pin(repeats::check_cache(ctx, &spec.key, &mut memory.history.observations.repeats)).await;
     let api_wait = ApiWait::new(ctx, &spec.key, min_node_timeout_ms(&spec), memory);
     let ObservedMembers { mut snapshot, is_urgent } =
-        Box::pin(observe_members(ctx, cluster, spec, &api_wait, memory)).await?;
+        Box::pin(observe_members(ctx, cluster, last, spec, &api_wait, memory)).await?;
     // The remaining reads depend on the members' reports.
     podless::add_podless_nodes(ctx, &mut snapshot, memory, is_urgent).await;
     if !is_urgent {
@@ -109,6 +109,7 @@ struct ObservedMembers {
 async fn observe_members(
     ctx: &Ctx,
     cluster: &ValkeyCluster,
+    last: &LastStatus,
     spec: Desired,
     api_wait: &ApiWait<'_>,
     memory: &mut ClusterMemory,
@@ -121,9 +122,9 @@ async fn observe_members(
     certificates::ensure_transport(ctx, &spec, &cached.pods, now, memory).await;
 
     // Probe the nodes.
-    memory.seed_pod_names(cluster.status.as_ref(), now);
+    memory.seed_pod_names(&last.status, now);
     let (history, monitors) = (memory.history.observations.clone(), monitor_state(ctx, &spec, memory));
-    let mut recorded = records::last_recorded_state(cluster, &mut memory.published);
+    let mut recorded = last.recorded.clone();
     let nodes = nodes::probe_members(ctx, &spec, &cached.pods, &recorded, now, memory).await;
     // Read the system user Secret's "formed" annotation after the nodes. The operator writes it before assigning
     // slots to any node, so reading in this order never shows slots without the annotation.
@@ -139,7 +140,9 @@ async fn observe_members(
     }
 
     let certificates = certificates::known_certificates(&spec, &cached.pods, memory);
-    let valkey = valkey_state(cluster, nodes, memory);
+    let functions = Functions { last_common: last.status.functions.clone(), ..Functions::default() };
+    let valkey =
+        ValkeyState { nodes, applied: lock(&memory.applied).clone(), functions, ..ValkeyState::default() };
 
     // Adjust the spec for the running cluster.
     let services = ctx.stores.cluster_services.of(&spec.key);
@@ -177,7 +180,7 @@ async fn observe_members(
         kubernetes,
         secrets: SecretState { certificates, ..passwords },
         valkey,
-        requests: records::user_requests(cluster, &memory.published),
+        requests: records::user_requests(cluster, &last.status),
         low_timeout_budget: low_timeout_budget(ctx, &desired, recorded.formation_complete),
         recorded,
         monitors,
@@ -187,17 +190,6 @@ async fn observe_members(
     };
     resources::rollout::add_rollout(&mut snapshot);
     Ok(ObservedMembers { snapshot, is_urgent })
-}
-
-/// Combines the nodes' reports with what the operator has applied to them.
-fn valkey_state(
-    cluster: &ValkeyCluster,
-    nodes: BTreeMap<PodUid, Observed<NodeReport>>,
-    memory: &ClusterMemory,
-) -> ValkeyState {
-    let applied = lock(&memory.applied).clone();
-    let functions = records::agreed_functions(cluster, &memory.published);
-    ValkeyState { nodes, applied, functions, ..ValkeyState::default() }
 }
 
 fn monitor_state(ctx: &Ctx, spec: &Desired, memory: &ClusterMemory) -> MonitorState {

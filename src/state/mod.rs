@@ -10,6 +10,7 @@ pub mod history;
 pub mod load_sampler;
 pub mod node_access;
 pub mod progress_poll;
+pub mod published;
 pub mod sampling;
 pub mod size_sampler;
 pub mod status_queue;
@@ -23,12 +24,10 @@ use std::time::Instant;
 use k8s_openapi::api::core::v1::Secret;
 use tokio::sync::OwnedMutexGuard;
 
-use crate::api::status::DataLoss;
-use crate::api::{ValkeyCluster, ValkeyClusterStatus};
+use crate::api::ValkeyClusterStatus;
 use crate::model::balance::LoadFacts;
 use crate::model::deletion_policy::PolicyProblem;
 use crate::model::functions::NodeLibraries;
-use crate::model::in_sync::InSyncSets;
 use crate::model::reach::Reach;
 use crate::model::transfer::journal::JournalReport;
 use crate::model::transfer::{TransferKind, TransferProgress};
@@ -43,8 +42,8 @@ use history::PassHistory;
 use load_sampler::LoadSampler;
 use node_access::{CertificateState, NodeTransport, operator_access};
 use progress_poll::ProgressPoll;
+use published::LastPublished;
 use size_sampler::SizeSampler;
-use status_queue::StatusQueue;
 use user_secrets::UserSecret;
 
 /// Maximum number of nodes, across all clusters, that may use the minimum `cluster-node-timeout` at once to
@@ -131,67 +130,6 @@ pub struct KnownCredentials {
     pub generated_secrets: BTreeMap<String, Secret>,
 }
 
-/// The status and plan that this process last published.
-#[derive(Debug, Default)]
-pub struct LastPublished {
-    /// Whether this process has written `status.formed`. The watch may not show it yet.
-    pub formed: bool,
-    /// Last status. It may still be queued, and the watch may not show it yet.
-    pub status: Option<ValkeyClusterStatus>,
-    /// The in-sync sets as this process last read or wrote them, kept until the watch cache catches up.
-    pub in_sync: Option<InSyncSets>,
-    /// Whether `status` has been neither written nor queued, so that a later pass must write it.
-    pub is_deferred: bool,
-    /// When the status was last written.
-    pub written_at: Option<tokio::time::Instant>,
-    /// Last logged plan, so that only a changed plan is logged.
-    pub plan: String,
-    /// Number of consecutive passes that have repeated this plan.
-    pub repeats: u32,
-    /// The queue for background status writes.
-    pub queue: Arc<StatusQueue>,
-    /// The most recent data loss, kept here in case the status write that recorded it failed.
-    loss: Option<DataLoss>,
-}
-
-impl LastPublished {
-    /// Returns the status that this process last wrote, falling back to the cached object's status. The cached status
-    /// is also preferred if it shows a later phase of a rewind, because repeating an earlier phase could discard new
-    /// writes.
-    pub fn last_status<'a>(&'a self, cluster: &'a ValkeyCluster) -> Option<&'a ValkeyClusterStatus> {
-        let cached = cluster.status.as_ref();
-        let Some(own) = &self.status else { return cached };
-        match cached.and_then(|status| status.rewind.as_ref()) {
-            Some(rewind) if rewind.supersedes(own.rewind.as_ref()) => cached,
-            Some(_) | None => Some(own),
-        }
-    }
-
-    /// Returns the most recent data loss, even if it has not been written to the status.
-    pub fn last_loss<'a>(&'a self, cluster: &'a ValkeyCluster) -> Option<&'a DataLoss> {
-        let written = self.last_status(cluster).and_then(|status| status.last_loss.as_ref());
-        self.loss.iter().chain(written).max_by_key(|loss| loss.time.0)
-    }
-
-    /// Carries the most recent data loss over into `status`. If `status` already has a loss that this pass
-    /// detected, that loss is kept, even if clock skew gave an earlier loss a later timestamp.
-    pub fn keep_last_loss(&mut self, cluster: &ValkeyCluster, status: &mut ValkeyClusterStatus) {
-        let previous = self.last_status(cluster).and_then(|previous| previous.last_loss.as_ref());
-        if status.last_loss.as_ref() == previous || status.last_loss.is_none() {
-            status.last_loss = self.last_loss(cluster).cloned();
-        }
-        self.loss.clone_from(&status.last_loss);
-    }
-
-    /// Discards the queued status and marks it as deferred, so that a pass writes it later. Returns the
-    /// queue, which may still have a write in progress.
-    pub fn withdraw_queued_status(&mut self) -> Arc<StatusQueue> {
-        self.is_deferred = true;
-        self.queue.clear();
-        Arc::clone(&self.queue)
-    }
-}
-
 impl ClusterMemory {
     /// Returns the operator's connection options, or `None` until the passwords and certificates are
     /// known.
@@ -214,12 +152,11 @@ impl ClusterMemory {
     }
 
     /// Seeds the history of recently used Pod names from the status that a previous process wrote.
-    pub fn seed_pod_names(&mut self, status: Option<&ValkeyClusterStatus>, now: Moment) {
+    pub fn seed_pod_names(&mut self, status: &ValkeyClusterStatus, now: Moment) {
         if self.published.status.is_some() || !self.history.observations.pod_names.is_empty() {
             return;
         }
-        let shards = status.iter().flat_map(|status| &status.topology);
-        let pods = shards.flat_map(|shard| {
+        let pods = status.topology.iter().flat_map(|shard| {
             shard.primary.iter().map(|m| &m.pod).chain(shard.replicas.iter().map(|r| &r.pod))
         });
         self.history.observations.pod_names = pods.map(|pod| (PodName::new(pod), now)).collect();

@@ -397,7 +397,8 @@ async fn reports_latest_warning_for_stuck_pod() {
     let uid = a.metadata.uid.as_deref().unwrap();
     let problems = async || {
         let mut memory = ctx.memory.lock_cluster(uid).await;
-        let observation = observe::observe(&ctx, &a, api::desired(&a).unwrap(), &mut memory);
+        let last = memory.published.last_status(&a);
+        let observation = observe::observe(&ctx, &a, &last, api::desired(&a).unwrap(), &mut memory);
         let snapshot = Box::pin(observation).await.unwrap();
         (0..3)
             .map(|shard| {

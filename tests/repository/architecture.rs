@@ -8,7 +8,7 @@ use crate::imports::{Module, cycles, imports};
 
 /// The layers of `core/src/` and `src/`. A directory may only import from itself and from
 /// lower-numbered layers.
-const LAYERS: [(&str, u8); 23] = [
+const LAYERS: [(&str, u8); 24] = [
     ("model", 1),
     ("error", 1),
     ("api", 2),
@@ -26,6 +26,7 @@ const LAYERS: [(&str, u8); 23] = [
     ("state", 5),
     ("cli", 5),
     ("observe", 6),
+    ("status", 6),
     ("execute", 7),
     ("node_metrics", 7),
     ("transfer", 7),

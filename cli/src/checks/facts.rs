@@ -2,6 +2,7 @@
 //! permission.
 
 use std::collections::BTreeMap;
+use valkey_cluster_core::model::transfer::RestoreReason;
 
 use futures::future::join_all;
 use k8s_openapi::api::admissionregistration::v1::ValidatingAdmissionPolicyBinding;
@@ -11,7 +12,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{ListParams, PostParams};
 use kube::{Api, CustomResourceExt as _, ResourceExt as _};
-use valkey_cluster_core::api::transfer_status::RestoreCause;
+
 use valkey_cluster_core::api::{ShardTopology, State, ValkeyCluster, ValkeyClusterStatus};
 use valkey_cluster_core::installation::rbac;
 use valkey_cluster_core::model::advice::Advice;
@@ -249,7 +250,8 @@ async fn add_prerequisites(
     facts.member_needs = needs::try_member_references(cache, &prerequisites).await;
     facts.backup_needs = needs::try_backup(cache, desired, &prerequisites).await;
     facts.backup_secrets = needs::read_backup_secrets(cache, &prerequisites).await;
-    if !status.formed || status.restore.as_ref().is_some_and(|restore| restore.reason == RestoreCause::Create)
+    if !status.formed
+        || status.restore.as_ref().is_some_and(|restore| restore.reason == RestoreReason::Create)
     {
         facts.restore_needs = needs::try_restore(cache, &prerequisites).await;
     }

@@ -2,8 +2,9 @@
 
 use kube::ResourceExt as _;
 use valkey_cluster_core::api::import_status::ImportStatus;
-use valkey_cluster_core::api::transfer_status::{RestoreCause, RestoreStatus};
+use valkey_cluster_core::api::transfer_status::RestoreStatus;
 use valkey_cluster_core::api::{ValkeyCluster, ValkeyClusterStatus};
+use valkey_cluster_core::model::transfer::RestoreReason;
 
 use super::{Finding, Level};
 use crate::render::import::{INCOMPATIBLE_WRITES_REMEDY, describe_incompatible_writes};
@@ -13,7 +14,7 @@ pub(super) fn is_shard_closed(status: &ValkeyClusterStatus, shard: i32) -> bool 
     status
         .restore
         .as_ref()
-        .is_some_and(|restore| restore.reason == RestoreCause::Create || restore.shards.contains(&shard))
+        .is_some_and(|restore| restore.reason == RestoreReason::Create || restore.shards.contains(&shard))
 }
 
 /// Whether all shards are closed, which leaves the Service without endpoints.
@@ -26,18 +27,18 @@ pub(super) fn check_loading(cluster: &ValkeyCluster, restore: &RestoreStatus) ->
     let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
     let server = cluster.spec.restore.as_ref().and_then(|restore| restore.server.as_ref());
     let text = match restore.reason {
-        RestoreCause::ShardLost => {
+        RestoreReason::ShardLost => {
             let shards: Vec<String> = restore.shards.iter().map(ToString::to_string).collect();
             format!("shard {} is closed to clients until it is refilled from a backup", shards.join(", "))
         }
-        RestoreCause::Create if server.is_some_and(|server| server.follow) => format!(
+        RestoreReason::Create if server.is_some_and(|server| server.follow) => format!(
             "the shards are closed to clients while the import follows the source; to cut over: kubectl \
              valkey import cut {name} -n {namespace}"
         ),
-        RestoreCause::Create if cluster.spec.restore.is_none() => {
+        RestoreReason::Create if cluster.spec.restore.is_none() => {
             "the shards are closed to clients until any earlier data in the backup path is loaded".to_owned()
         }
-        RestoreCause::Create => {
+        RestoreReason::Create => {
             "the shards are closed to clients until the data from spec.restore is loaded".to_owned()
         }
     };

@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::api::import_status::{ImportStatus, ReadinessReport};
-use valkey_cluster_core::api::transfer_status::{LastRestore, RestoreCause};
+use valkey_cluster_core::api::transfer_status::LastRestore;
+use valkey_cluster_core::model::transfer::RestoreReason;
 
 use super::follow::{follow_until, has_condition, is_status_current};
 use super::request::{patch_cluster, refuse_if_paused};
@@ -173,7 +174,7 @@ fn no_import_reason(cluster: &ValkeyCluster, force: bool) -> Option<String> {
         return Some("it has no spec.restore.server".to_owned());
     };
     let status = cluster.status.clone().unwrap_or_default();
-    let is_loading = status.restore.is_some_and(|restore| restore.reason == RestoreCause::Create);
+    let is_loading = status.restore.is_some_and(|restore| restore.reason == RestoreReason::Create);
     let is_ignored = status.conditions.iter().any(|c| c.type_ == "RestoreIgnored" && c.status == "True");
     if is_ignored || (status.last_restore.is_some() && !is_loading) {
         return Some(

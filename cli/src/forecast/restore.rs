@@ -2,7 +2,8 @@
 //! knows whether the data fits. Does no I/O.
 
 use valkey_cluster_core::api::ValkeyCluster;
-use valkey_cluster_core::api::transfer_status::RestoreCause;
+use valkey_cluster_core::model::transfer::RestoreReason;
+
 use valkey_cluster_core::model::Desired;
 use valkey_cluster_core::model::transfer::{BackupChoice, Follow, LOGIN_ADVICE, RestoreSettings, Work};
 
@@ -85,7 +86,7 @@ pub(super) fn for_change(old: &ValkeyCluster, (before, after): (&Desired, &Desir
         let (note, unchecked) = (Some(NEW_LAYOUT_NOTE.to_owned()), Some(UNCHECKED_FIT_NOTE.to_owned()));
         return RestoreForecast { note, unchecked, has_empty_shards: true };
     }
-    if status.restore.as_ref().is_some_and(|restore| restore.reason == RestoreCause::Create) {
+    if status.restore.as_ref().is_some_and(|restore| restore.reason == RestoreReason::Create) {
         return RestoreForecast {
             note: restore_change_note(before, after).map(str::to_owned),
             ..RestoreForecast::default()

@@ -5,7 +5,7 @@ use kube::ResourceExt as _;
 use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::api::annotations::REWIND;
 use valkey_cluster_core::plan::analysis::rewind::new_request;
-use valkey_cluster_core::report::recorded_state;
+use valkey_cluster_core::plan::record::recorded_state;
 
 use crate::render::journal::JournalView;
 use crate::render::status::cluster_arguments;

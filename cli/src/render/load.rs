@@ -2,7 +2,8 @@
 
 use kube::ResourceExt as _;
 use valkey_cluster_core::api::ValkeyCluster;
-use valkey_cluster_core::api::balance::PlannedFor;
+use valkey_cluster_core::model::balance::LayoutPurpose;
+
 use valkey_cluster_core::model::balance::{Layout, LoadFacts, Measure, SAMPLES_PER_WINDOW, mul_div};
 use valkey_cluster_core::model::{Moment, Shard, Slots};
 use valkey_cluster_core::plan::algorithms::balance::{BalanceRemedy, Imbalance, imbalance, round_layout};
@@ -43,8 +44,8 @@ pub fn render_moving_slots(cluster: &ValkeyCluster, style: &Style) -> Option<Vec
     let record = cluster.status.as_ref()?.balance.as_ref().filter(|record| record.reached_at.is_none())?;
     let moves = moves_between(&slots_by_shard(cluster), &recorded_layout(cluster)?);
     let activity = match record.planned_for {
-        PlannedFor::Load => "rebalancing",
-        PlannedFor::Scaling => "scaling",
+        LayoutPurpose::Load => "rebalancing",
+        LayoutPurpose::Scaling => "scaling",
     };
     let message = format!(
         "{activity} has been under way for {}, with {} left to move",

@@ -11,11 +11,11 @@ use kubectl_valkey::render::checks::render_findings;
 use kubectl_valkey::render::status::render_summary;
 use serde_json::{from_value, json};
 use testkit::plan_world::parse_world;
+use testkit::report::report;
 use valkey_cluster_core::api::State;
+use valkey_cluster_core::model::FailureBackoff;
 use valkey_cluster_core::model::advice::Advice;
-use valkey_cluster_core::model::plan::FailureBackoff;
 use valkey_cluster_core::plan::plan;
-use valkey_cluster_core::report::report;
 
 use super::checks::{facts, now, problem_text};
 

@@ -4,9 +4,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::model::balance::{BalanceSettings, Measure};
-
 use super::embedded;
+use crate::model::balance::{BalanceSettings, LayoutPurpose, Measure};
 
 /// Load-based shard balancing.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,7 +72,7 @@ pub struct BalanceStatus {
     pub layout: Vec<String>,
 
     /// Why the layout was planned.
-    pub planned_for: PlannedFor,
+    pub planned_for: LayoutPurpose,
 
     /// When it was planned.
     #[schemars(with = "embedded::Time")]
@@ -83,15 +82,6 @@ pub struct BalanceStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<embedded::Time>")]
     pub reached_at: Option<Time>,
-}
-
-/// Why a layout was planned.
-#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PlannedFor {
-    /// Uneven load.
-    Load,
-    /// The shard count changed.
-    Scaling,
 }
 
 /// Converts `spec.balance`, clamping numbers to the ranges that the schema allows.

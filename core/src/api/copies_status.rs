@@ -5,6 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::embedded;
+use crate::model::copy_comparison::KeptCopy;
 
 /// Replicas that differ from their primaries.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
@@ -51,15 +52,5 @@ pub struct DifferingReplica {
 
     /// `Primary` or `Replica`; unset if you must choose.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub keep: Option<Keep>,
-}
-
-/// Whose data is kept.
-#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
-#[schemars(inline)]
-pub enum Keep {
-    /// The replica is replaced.
-    Primary,
-    /// The replica takes over.
-    Replica,
+    pub keep: Option<KeptCopy>,
 }

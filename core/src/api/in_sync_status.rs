@@ -5,6 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::embedded;
+use crate::model::in_sync::Recovery;
 
 /// Members of a shard that may be promoted.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
@@ -74,19 +75,5 @@ pub struct MissingWritesStatus {
     pub branch: Option<String>,
 
     /// `Undecided` (you must choose), `Closing` and then `Refill`, or `Accepted`.
-    pub recovery: RecoveryState,
-}
-
-/// What is done about missing writes.
-#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
-#[schemars(inline)]
-pub enum RecoveryState {
-    /// The user has to choose.
-    Undecided,
-    /// The shard is being closed for a refill.
-    Closing,
-    /// The shard was closed for a refill.
-    Refill,
-    /// The shard continues without them.
-    Accepted,
+    pub recovery: Recovery,
 }

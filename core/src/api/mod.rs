@@ -7,6 +7,7 @@ pub mod annotations;
 pub mod backup;
 pub mod balance;
 pub mod config_keys;
+pub(crate) mod convert;
 pub mod copies_status;
 pub mod crd;
 pub mod creation_defaults;

@@ -8,8 +8,10 @@ use serde::{Deserialize, Serialize};
 use super::embedded;
 use super::import_status::{ImportStatus, ReadinessReport};
 use super::journal_status::ContinuousStatus;
-pub use super::transfer_run::TransferRun;
 use crate::model::quantity::format_count;
+use crate::model::transfer::RestoreReason;
+
+pub use super::transfer_run::TransferRun;
 
 /// State of the backups.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
@@ -182,7 +184,7 @@ pub enum VerificationResult {
 #[schemars(inline)]
 pub struct RestoreStatus {
     /// `Create` for a new cluster, or `ShardLost` for a refill or rewind.
-    pub reason: RestoreCause,
+    pub reason: RestoreReason,
 
     /// Indexes of the closed shards.
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
@@ -227,16 +229,6 @@ pub struct ShardSlots {
 
     /// Slots as inclusive ranges, such as `0-100 200`.
     pub slots: String,
-}
-
-/// Why shards are closed.
-#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
-#[schemars(inline)]
-pub enum RestoreCause {
-    /// The cluster is new.
-    Create,
-    /// The shards lost all copies.
-    ShardLost,
 }
 
 /// Result of a restore.

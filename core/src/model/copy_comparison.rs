@@ -5,6 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
 use super::backoff::doubled_delay;
 use super::copy_sample::{CopySample, KeyDifference};
 use super::ids::{Moment, NodeId, PodName, Shard};
@@ -198,12 +201,13 @@ pub struct DifferingCopy {
     pub keep: Option<KeptCopy>,
 }
 
-/// The copy whose data a shard keeps.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+/// Whose data is kept.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+#[schemars(inline)]
 pub enum KeptCopy {
-    /// The differing replica is replaced.
+    /// The replica is replaced.
     Primary,
-    /// The differing replica takes over, and the other members are replaced.
+    /// The replica takes over.
     Replica,
 }
 

@@ -7,6 +7,9 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
 use super::ids::{Moment, NodeId, PodName, Shard};
 use super::pod::Pod;
 
@@ -56,16 +59,17 @@ pub struct MissingWrites {
     pub recovery: Recovery,
 }
 
-/// How missing writes are being handled.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+/// What is done about missing writes.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[schemars(inline)]
 pub enum Recovery {
-    /// The user has to choose between the primary's data and the journal's.
+    /// The user has to choose.
     Undecided,
-    /// The shard still has keys, but is being closed to clients so that it can be reloaded from the backup.
+    /// The shard is being closed for a refill.
     Closing,
-    /// The shard is closed to clients until it has been reloaded from the backup.
+    /// The shard was closed for a refill.
     Refill,
-    /// The shard continues without the missing writes.
+    /// The shard continues without them.
     Accepted,
 }
 

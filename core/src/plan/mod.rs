@@ -2,7 +2,8 @@
 //!
 //! The rules propose steps (`rules.rs` lists them), `limits/` rejects the steps that may not be taken
 //! now, and `placement/` chooses a worker for each new Pod. Shared code is in `analysis/` (queries
-//! about the cluster), `steps/` (step builders) and `algorithms/` (arithmetic).
+//! about the cluster), `steps/` (step builders) and `algorithms/` (arithmetic). After the steps have run,
+//! `record/` computes what later passes must remember.
 //!
 //! A new decision based on existing facts and steps needs a rule file, a line in `rules.rs` and cases
 //! in `core/tests/planner/cases/`.
@@ -15,6 +16,7 @@ pub mod failover;
 mod limits;
 pub mod members;
 pub mod placement;
+pub mod record;
 pub mod replication;
 mod rules;
 pub mod slots;
@@ -24,18 +26,12 @@ pub mod transfer;
 
 use crate::model::FailureBackoff;
 use crate::model::{Plan, Snapshot};
-use crate::view::ClusterView;
+
+pub use placement::relocate::cluster_view;
 
 /// Returns the names of the rules, in order.
 pub fn rule_names() -> impl Iterator<Item = &'static str> {
     rules::all_rules().map(|(name, _)| *name)
-}
-
-/// Returns the view of the snapshot that the rules use.
-pub fn cluster_view(snapshot: &Snapshot) -> ClusterView<'_> {
-    let mut view = ClusterView::new(snapshot);
-    view.misplaced = placement::relocate::misplaced_member(&view);
-    view
 }
 
 /// Plans the whole cluster from the current snapshot. The same snapshot always gives the same plan.

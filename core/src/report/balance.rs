@@ -1,16 +1,13 @@
-//! Status and events for load-based rebalancing. Condition messages never contain measurements, so a
+//! The condition and events for load-based rebalancing. Condition messages never contain measurements, so a
 //! stable cluster causes no status updates.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use super::health::Health;
 use super::names::{condition_reason, event_reason};
-use super::types::{api_time, moment_of, short_list};
-use crate::api::balance::{BalanceStatus, PlannedFor};
+use super::types::short_list;
 use crate::api::{StatusReason, ValkeyClusterStatus};
-use crate::model::balance::{
-    BalanceRecord, Layout, LayoutPurpose, LoadFacts, covers_all_slots_once, mul_div,
-};
+use crate::model::balance::{Layout, LayoutPurpose, LoadFacts, mul_div};
 use crate::model::event::EventNote;
 use crate::model::{Advice, Shard};
 use crate::plan::algorithms::balance::{
@@ -18,49 +15,12 @@ use crate::plan::algorithms::balance::{
 };
 use crate::plan::algorithms::slot_moves::{SlotMove, moves_between};
 use crate::plan::analysis::shards::balance_record;
-use crate::plan::analysis::slot_ownership::has_even_slot_counts;
 use crate::plan::analysis::statistics::why_not_measurable;
+use crate::plan::record::balance::newest_balance_record;
 
 /// The `Unbalanced` message keeps naming the same shard while that shard has at least this percentage of the
 /// busiest shard's load.
 const SIMILAR_PERCENT: u64 = 80;
-
-/// Returns `status.balance` after this pass. If `spec.balance` is removed, the record is kept until
-/// slots are evenly spread again, so that a restarted operator knows why they need to move.
-pub(super) fn balance_status(health: &Health<'_, '_>) -> Option<BalanceStatus> {
-    let former_record =
-        || health.view.snapshot.recorded.balance.as_ref().filter(|_| !has_even_slot_counts(health.view));
-    let record = newest_record(health).or_else(former_record)?;
-    Some(BalanceStatus {
-        layout: record.layout.values().map(ToString::to_string).collect(),
-        planned_for: match record.purpose {
-            LayoutPurpose::Load => PlannedFor::Load,
-            LayoutPurpose::Scaling => PlannedFor::Scaling,
-        },
-        planned_at: api_time(record.planned_at),
-        reached_at: record.reached_at.map(api_time),
-    })
-}
-
-/// Returns the slot layout record that this pass has planned, or else the one in the status.
-fn newest_record<'h>(health: &'h Health<'_, '_>) -> Option<&'h BalanceRecord> {
-    health.plan.balance_record.as_ref().or(balance_record(health.view))
-}
-
-/// Parses `status.balance`; `None` unless its layout gives each slot exactly one owner.
-pub(super) fn recorded_balance(status: &BalanceStatus) -> Option<BalanceRecord> {
-    let shards = (0..=u16::MAX).map(Shard).zip(&status.layout);
-    let layout: Option<Layout> = shards.map(|(shard, text)| Some((shard, text.parse().ok()?))).collect();
-    Some(BalanceRecord {
-        layout: layout.filter(covers_all_slots_once)?,
-        purpose: match status.planned_for {
-            PlannedFor::Load => LayoutPurpose::Load,
-            PlannedFor::Scaling => LayoutPurpose::Scaling,
-        },
-        planned_at: moment_of(&status.planned_at),
-        reached_at: status.reached_at.as_ref().map(moment_of),
-    })
-}
 
 /// The `Unbalanced` condition, with the shard and slot that its message names.
 pub(super) struct Unbalanced {
@@ -71,10 +31,7 @@ pub(super) struct Unbalanced {
 }
 
 /// Returns the `Unbalanced` condition while it is true.
-pub(super) fn unbalanced(
-    health: &Health<'_, '_>,
-    previous: Option<&ValkeyClusterStatus>,
-) -> Option<Unbalanced> {
+pub(super) fn unbalanced(health: &Health<'_, '_>) -> Option<Unbalanced> {
     if let Some(advice) = why_not_measurable(health.view) {
         return Some(Unbalanced {
             reason: condition_reason::NO_STATISTICS.to_owned(),
@@ -83,12 +40,13 @@ pub(super) fn unbalanced(
             slot: None,
         });
     }
-    let is_moving = newest_record(health).is_some_and(|record| record.reached_at.is_none());
+    let is_moving =
+        newest_balance_record(health.view, health.plan).is_some_and(|record| record.reached_at.is_none());
     let facts = health.load.as_ref().filter(|_| !is_moving)?;
     let generation = Some(health.view.snapshot.desired.generation);
     let last_condition =
-        previous.and_then(unbalanced_condition).filter(|c| c.observed_generation == generation);
-    let reported = last_condition.and(previous).map(|status| &status.reported);
+        unbalanced_condition(health.previous).filter(|c| c.observed_generation == generation);
+    let reported = last_condition.map(|_| &health.previous.reported);
     let (last_shard, last_slot) = reported.map_or((None, None), |last| (last.busiest_shard, last.hot_slot));
     // If no imbalance is detected now, keep the previous condition until the load is clearly even or low.
     let Some(Imbalance { shard, remedy }) = imbalance(facts) else {
@@ -96,7 +54,7 @@ pub(super) fn unbalanced(
             .filter(|c| c.reason != condition_reason::NO_STATISTICS && imbalance_persists(facts));
         return persisting_condition.map(|c| Unbalanced {
             reason: c.reason.clone(),
-            advice: listed_advice(previous).unwrap_or_else(|| c.message.as_str().into()),
+            advice: listed_advice(health.previous).unwrap_or_else(|| c.message.as_str().into()),
             shard: last_shard,
             slot: last_slot,
         });
@@ -176,14 +134,14 @@ fn hot_slot_remedy(slot: u16) -> String {
 }
 
 /// Returns the imbalance that `status.problems` lists.
-fn listed_advice(status: Option<&ValkeyClusterStatus>) -> Option<Advice> {
-    let listed = status?.problems.iter().find(|listed| listed.reason == StatusReason::Unbalanced.as_str())?;
+fn listed_advice(status: &ValkeyClusterStatus) -> Option<Advice> {
+    let listed = status.problems.iter().find(|listed| listed.reason == StatusReason::Unbalanced.as_str())?;
     Some(Advice::new(&listed.problem, &listed.next))
 }
 
 fn next_round_text(health: &Health<'_, '_>, facts: &LoadFacts) -> String {
     let text = "; rebalancing will start when no other operation is in progress";
-    match newest_record(health).and_then(|record| record.reached_at) {
+    match newest_balance_record(health.view, health.plan).and_then(|record| record.reached_at) {
         Some(at) => format!("{text}, but not before {}", at.plus_ms(facts.settings.pause_ms()).time_of_day()),
         None => text.to_owned(),
     }
@@ -201,11 +159,7 @@ fn unbalanced_condition(status: &ValkeyClusterStatus) -> Option<&Condition> {
 }
 
 /// Returns the event for a rebalancing round that has started, completed or been proposed.
-pub(super) fn rebalancing_event(
-    health: &Health<'_, '_>,
-    status: &ValkeyClusterStatus,
-    previous: Option<&ValkeyClusterStatus>,
-) -> Option<EventNote> {
+pub(super) fn rebalancing_event(health: &Health<'_, '_>, status: &ValkeyClusterStatus) -> Option<EventNote> {
     let is_proposed =
         |status| unbalanced_condition(status).is_some_and(|c| c.reason == condition_reason::REPORT_ONLY);
     let round = health.plan.balance_record.as_ref().filter(|record| record.purpose == LayoutPurpose::Load);
@@ -226,7 +180,7 @@ pub(super) fn rebalancing_event(
             event_reason::BALANCING_COMPLETED,
             "Rebalancing finished; all planned slots have moved".to_owned(),
         ),
-        None if is_proposed(status) && !previous.is_some_and(is_proposed) => {
+        None if is_proposed(status) && !is_proposed(health.previous) => {
             let facts = health.load.as_ref()?;
             (
                 event_reason::BALANCING_PROPOSED,

@@ -12,13 +12,13 @@ pub(super) fn undone_changes(
     v: &ClusterView<'_>,
     status: &ValkeyClusterStatus,
     step_results: &[StepResult],
-    previous: Option<&ValkeyClusterStatus>,
+    previous: &ValkeyClusterStatus,
 ) -> Vec<Problem> {
     let steps =
         || step_results.iter().filter(|result| result.outcome == Outcome::Done).map(|d| &d.proposal.step);
     let mut warnings = removed_password_warnings(v.snapshot, steps());
     warnings.extend(steps().filter_map(restored_slots_warning));
-    warnings.extend(previous.and_then(|previous| moved_slots_warning(v, status, previous)));
+    warnings.extend(moved_slots_warning(v, status, previous));
     warnings
 }
 

@@ -9,13 +9,15 @@ use super::health::Health;
 use super::journal::journal_readiness;
 use super::names::{condition_reason, condition_type};
 use super::rollout::canary_hold_message;
-use super::types::{Problem, api_time};
+use super::types::Problem;
+use crate::api::convert::api_time;
 use crate::api::journal_status::CONTINUOUS_BACKUP_READY;
 use crate::api::transfer_status::BackupStatus;
 use crate::api::{Severity, State, StatusReason, ValkeyClusterStatus};
 use crate::model::quantity::format_count;
 use crate::model::transfer::RestoreReason;
 use crate::model::{BlockReason, Moment, SLOTS, Stage};
+use crate::plan::analysis::formation::was_formed;
 use crate::report::problems::is_healthy;
 
 /// Separates multiple problems in a message.
@@ -47,7 +49,6 @@ pub(super) fn all_conditions(
     backup: Option<&BackupStatus>,
 
     unbalanced: Option<&Unbalanced>,
-    previous: Option<&ValkeyClusterStatus>,
 ) -> Vec<Condition> {
     let s = health.view.snapshot;
     let all = [
@@ -58,7 +59,7 @@ pub(super) fn all_conditions(
     ];
     let all = all.into_iter().chain([Some(slots_condition(health)), users_condition(health)]).flatten();
     let journal = backup.and_then(|status| status.continuous.as_ref()).map(|status| {
-        let (is_true, reason, message) = journal_readiness(health.view, status, previous);
+        let (is_true, reason, message) = journal_readiness(health.view, status, health.previous);
         draft_condition(CONTINUOUS_BACKUP_READY, is_true, reason, message)
     });
     let backup = backup.map(|status| {
@@ -73,7 +74,7 @@ pub(super) fn all_conditions(
         all.extend(stalled_conditions(error));
     }
     all.into_iter()
-        .map(|condition| finish_condition(condition, s.desired.generation, s.now, previous))
+        .map(|condition| finish_condition(condition, s.desired.generation, s.now, health.previous))
         .collect()
 }
 
@@ -97,9 +98,9 @@ pub(super) fn invalid_spec_conditions(
     error: &str,
     generation: i64,
     now: Moment,
-    previous: Option<&ValkeyClusterStatus>,
+    previous: &ValkeyClusterStatus,
 ) -> Vec<Condition> {
-    let unrelated = previous.iter().flat_map(|p| &p.conditions).filter(|c| !is_about_spec(&c.type_));
+    let unrelated = previous.conditions.iter().filter(|c| !is_about_spec(&c.type_));
     let mut all: Vec<Condition> = unrelated.cloned().collect();
     all.extend(stalled_conditions(error).map(|draft| finish_condition(draft, generation, now, previous)));
     all
@@ -127,7 +128,7 @@ pub(super) fn summarize_state(health: &Health<'_, '_>, conditions: &[Condition])
     let recorded = &health.view.snapshot.recorded;
     let is_initial_restore =
         recorded.restore.as_ref().is_some_and(|record| record.reason == RestoreReason::Create);
-    let in_progress_state = if recorded.formation_started && health.was_formed() && !is_initial_restore {
+    let in_progress_state = if recorded.formation_started && was_formed(health.view) && !is_initial_restore {
         State::Reconciling
     } else {
         State::Initializing
@@ -236,7 +237,7 @@ fn progressing_condition(health: &Health<'_, '_>) -> ConditionDraft {
         return draft(false, problem.reason.as_str(), problem.advice.to_string());
     }
     let reason = match health.first_wait().map(|w| w.stage) {
-        _ if !health.was_formed() => condition_reason::INITIALIZING,
+        _ if !was_formed(health.view) => condition_reason::INITIALIZING,
         Some(Stage::AddingPods | Stage::JoiningNodes | Stage::Syncing) => condition_reason::ADDING_NODES,
         Some(Stage::MovingSlots) => condition_reason::REBALANCING_SLOTS,
         Some(Stage::Restoring) => condition_reason::RESTORING,
@@ -384,9 +385,9 @@ fn finish_condition(
     draft: ConditionDraft,
     generation: i64,
     now: Moment,
-    previous: Option<&ValkeyClusterStatus>,
+    previous: &ValkeyClusterStatus,
 ) -> Condition {
-    let before = previous.and_then(|p| p.conditions.iter().find(|c| c.type_ == draft.type_));
+    let before = previous.conditions.iter().find(|c| c.type_ == draft.type_);
     let since = before.filter(|c| c.status == draft.status).map(|c| c.last_transition_time.clone());
     Condition {
         type_: draft.type_,

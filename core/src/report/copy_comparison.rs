@@ -1,62 +1,14 @@
-//! Reports the replicas that differ from their primaries, and converts them to and from `status.copies`.
+//! Reports the replicas that differ from their primaries.
 
 use super::event_notes::{EventWithPod, warning_event};
-use super::types::{Problem, api_time};
-use crate::api::copies_status::{CopiesStatus, DifferingReplica, Keep};
+use super::types::Problem;
+use crate::api::copies_status::DifferingReplica;
 use crate::api::{StatusReason, ValkeyClusterStatus};
-use crate::model::copy_comparison::{CopiesRecord, DifferingCopy, KeptCopy};
-use crate::model::{NodeId, PodName, Shard};
+use crate::model::PodName;
+use crate::model::copy_comparison::KeptCopy;
 use crate::plan::analysis::copy_comparison::differing_copies;
+use crate::plan::record::copies::differing_replica;
 use crate::view::ClusterView;
-
-/// Returns the value of `status.copies`. A repair ends when no differing replica is left.
-pub(super) fn copies_status(
-    v: &ClusterView<'_>,
-    newest_backup: Option<&str>,
-    previous: Option<&ValkeyClusterStatus>,
-) -> CopiesStatus {
-    let mut status = previous.map_or_default(|previous| previous.copies.clone());
-    status.differing = differing_copies(v).iter().map(differing_replica).collect();
-    if status.differing.is_empty() && !v.snapshot.recorded.copies.differing.is_empty() {
-        status.repaired_at = Some(api_time(v.snapshot.now));
-        status.backup = newest_backup.map(str::to_owned);
-    }
-    status
-}
-
-fn differing_replica(copy: &DifferingCopy) -> DifferingReplica {
-    DifferingReplica {
-        shard: copy.shard.0.into(),
-        node: copy.node.to_string(),
-        pod: copy.pod.to_string(),
-        difference: copy.difference.clone(),
-        keep: copy.keep.map(|keep| match keep {
-            KeptCopy::Primary => Keep::Primary,
-            KeptCopy::Replica => Keep::Replica,
-        }),
-    }
-}
-
-/// Parses `status.copies`, skipping invalid entries left by manual edits.
-pub(super) fn recorded_copies(status: &ValkeyClusterStatus) -> CopiesRecord {
-    let recorded_copy = |replica: &DifferingReplica| {
-        Some(DifferingCopy {
-            shard: Shard(replica.shard.try_into().ok()?),
-            node: NodeId::new(&replica.node),
-            pod: PodName::new(&replica.pod),
-            difference: replica.difference.clone(),
-            keep: replica.keep.map(|keep| match keep {
-                Keep::Primary => KeptCopy::Primary,
-                Keep::Replica => KeptCopy::Replica,
-            }),
-        })
-    };
-    let newest_backup = status.backup.as_ref().and_then(|backups| backups.recent.first());
-    CopiesRecord {
-        differing: status.copies.differing.iter().filter_map(recorded_copy).collect(),
-        needs_backup: newest_backup.is_some_and(|newest| status.copies.backup.as_ref() == Some(&newest.name)),
-    }
-}
 
 /// Reports the next differing replica that needs no choice. The planner reports those that do.
 pub(super) fn repair_problem(v: &ClusterView<'_>) -> Option<Problem> {
@@ -73,9 +25,9 @@ pub(super) fn repair_problem(v: &ClusterView<'_>) -> Option<Problem> {
 /// Returns a warning for each replica that is newly listed as differing.
 pub(super) fn difference_events(
     status: &ValkeyClusterStatus,
-    previous: Option<&ValkeyClusterStatus>,
+    previous: &ValkeyClusterStatus,
 ) -> Vec<EventWithPod> {
-    let known = previous.map_or_default(|previous| previous.copies.differing.as_slice());
+    let known = previous.copies.differing.as_slice();
     let new =
         status.copies.differing.iter().filter(|replica| known.iter().all(|old| old.node != replica.node));
     new.map(|replica| {
@@ -86,8 +38,8 @@ pub(super) fn difference_events(
 
 fn describe(replica: &DifferingReplica) -> String {
     let consequence = match replica.keep {
-        Some(Keep::Primary) => "is being replaced",
-        Some(Keep::Replica) => "is taking over, because its data was chosen",
+        Some(KeptCopy::Primary) => "is being replaced",
+        Some(KeptCopy::Replica) => "is taking over, because its data was chosen",
         None => "is kept until you choose one of the two copies",
     };
     format!(

@@ -8,25 +8,25 @@ use super::conditions::listed_problems;
 use super::copy_comparison::difference_events;
 use super::event_notes::{EventWithPod, event_note, normal_event, warning_event};
 use super::health::Health;
-use super::losses::Loss;
 use super::memory_pressure::lowered_maxmemory_event;
 use super::names::{condition_reason, condition_type, event_reason};
 use super::step_events::{failure_event, formation_events, step_events};
-use super::{backup, by_hand, restore};
+use super::{backup, balance, by_hand, journal, restore};
 use crate::api::status::{GoneState, HandOverState};
 use crate::api::{Severity, StatusReason, ValkeyClusterStatus};
 use crate::model::event::EventNote;
-use crate::model::{PodName, Snapshot, StepResult};
+use crate::model::{PodName, Snapshot};
+use crate::plan::record::FinishedPass;
+use crate::plan::record::losses::Loss;
 
 /// Returns this pass's events in chronological order.
 pub(super) fn pass_events(
+    pass: &FinishedPass<'_>,
     health: &Health<'_, '_>,
     status: &ValkeyClusterStatus,
-    step_results: &[StepResult],
     losses: &[Loss],
-    previous: Option<&ValkeyClusterStatus>,
 ) -> Vec<EventNote> {
-    let s = health.view.snapshot;
+    let (s, step_results, previous) = (pass.snapshot, pass.results, pass.last);
     let mut all = step_events(step_results, previous);
     all.extend(formation_events(step_results, previous));
     all.extend(
@@ -41,11 +41,11 @@ pub(super) fn pass_events(
     );
     all.extend(difference_events(status, previous));
     all.extend(failover_events(status, previous));
-    all.extend(transition_events(health, status, previous));
+    all.extend(transition_events(health, status));
     all.extend(hand_over_request_event(status, previous));
     all.extend(declared_dead_events(status, previous));
     all.extend(password_events(s, status, previous));
-    let transfers = backup::backup_events(s, step_results, status)
+    let transfers = backup::backup_events(pass, status)
         .into_iter()
         .chain(restore::restore_finished_event(status, previous));
     all.extend(transfers.map(|event| (event, None)));
@@ -53,15 +53,17 @@ pub(super) fn pass_events(
     let mut seen = BTreeSet::new();
     all.retain(|(event, _)| seen.insert((event.reason.clone(), event.note.clone())));
     let with_uid = |name: PodName| s.kubernetes.pods.get(&name).map(|pod| (name, pod.uid.clone()));
-    all.into_iter().map(|(note, pod)| EventNote { pod: pod.and_then(with_uid), ..note }).collect()
+    let events = all.into_iter().map(|(note, pod)| EventNote { pod: pod.and_then(with_uid), ..note });
+    events
+        .chain(balance::rebalancing_event(health, status))
+        .chain(backup::verification_event(status, previous))
+        .chain(journal::journal_event(status, previous))
+        .collect()
 }
 
 /// Returns an event for each shard whose primary has changed.
-fn failover_events(
-    status: &ValkeyClusterStatus,
-    previous: Option<&ValkeyClusterStatus>,
-) -> Vec<EventWithPod> {
-    let previous_topology = previous.map_or_default(|p| p.topology.as_slice());
+fn failover_events(status: &ValkeyClusterStatus, previous: &ValkeyClusterStatus) -> Vec<EventWithPod> {
+    let previous_topology = previous.topology.as_slice();
     let changed = status.topology.iter().filter_map(|current| {
         let last = previous_topology.iter().find(|t| t.shard == current.shard)?;
         let (new, old) = (current.primary.as_ref()?, last.primary.as_ref());
@@ -76,10 +78,10 @@ fn failover_events(
 /// Returns an event when a user-requested failover completes or is rejected.
 fn hand_over_request_event(
     status: &ValkeyClusterStatus,
-    previous: Option<&ValkeyClusterStatus>,
+    previous: &ValkeyClusterStatus,
 ) -> Option<EventWithPod> {
     let current = status.hand_over.as_ref()?;
-    let before = previous.and_then(|p| p.hand_over.as_ref()).filter(|b| b.request == current.request);
+    let before = previous.hand_over.as_ref().filter(|b| b.request == current.request);
     if before.is_some_and(|b| b.state == current.state) {
         return None;
     }
@@ -96,9 +98,9 @@ fn hand_over_request_event(
 /// none: an accepted ID becomes unknown once the node is forgotten, and that step has its own event.
 fn declared_dead_events(
     status: &ValkeyClusterStatus,
-    previous: Option<&ValkeyClusterStatus>,
+    previous: &ValkeyClusterStatus,
 ) -> impl Iterator<Item = EventWithPod> {
-    let previously_declared = previous.map_or_default(|p| p.gone.as_slice());
+    let previously_declared = previous.gone.as_slice();
     status.gone.iter().filter(move |current| !previously_declared.contains(current)).filter_map(|current| {
         match current.state {
             GoneState::Believed => Some(normal_event(
@@ -120,17 +122,13 @@ fn is_promoted_replica(last: &crate::api::ShardTopology, pod: &str) -> bool {
 }
 
 /// Returns events for changes in `Degraded`, `UsersReady`, `Ready` and the notice conditions.
-fn transition_events(
-    health: &Health<'_, '_>,
-    status: &ValkeyClusterStatus,
-    previous: Option<&ValkeyClusterStatus>,
-) -> Vec<EventWithPod> {
-    let previous_conditions = previous.map_or_default(|p| p.conditions.as_slice());
+fn transition_events(health: &Health<'_, '_>, status: &ValkeyClusterStatus) -> Vec<EventWithPod> {
+    let previous_conditions = health.previous.conditions.as_slice();
 
     let mut all = Vec::new();
-    if let Some(degraded) = find_condition(&status.conditions, condition_type::DEGRADED)
-        .filter(|c| has_changed(c, previous_conditions) || have_lost_primaries_changed(c, status, previous))
-    {
+    if let Some(degraded) = find_condition(&status.conditions, condition_type::DEGRADED).filter(|c| {
+        has_changed(c, previous_conditions) || have_lost_primaries_changed(c, status, health.previous)
+    }) {
         all.push(warning_event(&degraded.reason.as_str().into(), degraded.message.clone()));
     }
     if let Some(note) = refused_users_message(status, previous_conditions) {
@@ -139,7 +137,7 @@ fn transition_events(
             && listed_problems(health).iter().any(|problem| problem.advice.to_string() == note);
         all.extend((!is_repeated).then(|| warning_event(&StatusReason::UserRefused, note)));
     }
-    all.extend(notice_events(status, previous));
+    all.extend(notice_events(status, health.previous));
     if let Some(ready) = find_condition(&status.conditions, condition_type::READY)
         .filter(|c| has_changed(c, previous_conditions))
     {
@@ -174,9 +172,8 @@ fn is_condition_unchanged(type_: &str, status: &ValkeyClusterStatus, previous: &
 fn have_lost_primaries_changed(
     degraded: &Condition,
     status: &ValkeyClusterStatus,
-    previous: Option<&ValkeyClusterStatus>,
+    previous: &ValkeyClusterStatus,
 ) -> bool {
-    let Some(previous) = previous else { return false };
     degraded.reason == StatusReason::PrimaryLost.as_str()
         && status.reported.lost_primaries != previous.reported.lost_primaries
         && !is_condition_unchanged(condition_type::DEGRADED, status, previous)
@@ -184,14 +181,12 @@ fn have_lost_primaries_changed(
 
 /// Returns a warning for each new notice (an informational condition). `KnownFault` warns again whenever it
 /// lists another Valkey bug.
-fn notice_events(status: &ValkeyClusterStatus, previous: Option<&ValkeyClusterStatus>) -> Vec<EventWithPod> {
+fn notice_events(status: &ValkeyClusterStatus, previous: &ValkeyClusterStatus) -> Vec<EventWithPod> {
     let mut events = Vec::new();
     for reason in StatusReason::ALL.iter().filter(|reason| reason.severity() == Severity::Notice) {
         let Some(current) = find_condition(&status.conditions, reason.as_str()) else { continue };
-        let is_new = previous.is_none_or(|previous| {
-            find_condition(&previous.conditions, reason.as_str()).is_none()
-                || (*reason == StatusReason::KnownFault && has_new_fault(status, previous))
-        });
+        let is_new = find_condition(&previous.conditions, reason.as_str()).is_none()
+            || (*reason == StatusReason::KnownFault && has_new_fault(status, previous));
         if is_new {
             events.push(warning_event(reason, current.message.clone()));
         }
@@ -221,13 +216,12 @@ fn refused_users_message(status: &ValkeyClusterStatus, previous_conditions: &[Co
 fn password_events(
     s: &Snapshot,
     status: &ValkeyClusterStatus,
-    previous: Option<&ValkeyClusterStatus>,
+    previous: &ValkeyClusterStatus,
 ) -> Vec<EventWithPod> {
-    if previous.is_some_and(|previous| is_condition_unchanged(condition_type::USERS_READY, status, previous))
-    {
+    if is_condition_unchanged(condition_type::USERS_READY, status, previous) {
         return Vec::new();
     }
-    let reported = previous.map_or_default(|p| p.reported.user_warnings.as_slice());
+    let reported = previous.reported.user_warnings.as_slice();
     let new = s.secrets.password_warnings.iter().filter(|warning| !reported.contains(&warning.id));
     new.map(|warning| warning_event(&StatusReason::PasswordEndsWithNewline, warning.advice.to_string()))
         .collect()

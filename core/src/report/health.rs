@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use super::busy_primary::is_presumed_serving;
 use super::lag;
 use super::types::{Gauges, Problem};
-use crate::model::advice::Warning;
+use crate::api::ValkeyClusterStatus;
 use crate::model::balance::{BalanceRecord, LoadFacts};
 use crate::model::{Observed, Phase, Plan, SLOTS, Shard, Slots, Stage, StepResult, Waiting};
 use crate::plan::analysis::load::load_facts;
 use crate::plan::analysis::slot_ownership::awaits_layout;
 use crate::plan::analysis::users::{UserRules, UsersState, users_state};
 use crate::plan::analysis::{formation, layout_check, members, shards};
+use crate::plan::record::FinishedPass;
 use crate::view::{ClusterView, Member};
 
 /// Health of the cluster.
@@ -20,6 +21,8 @@ pub(super) struct Health<'v, 'a> {
     pub(super) plan: &'v Plan,
     /// The outcome of each step in this pass, including failed steps.
     pub(super) step_results: &'v [StepResult],
+    /// The status from which the pass started.
+    pub(super) previous: &'v ValkeyClusterStatus,
     /// Desired shards with a primary and all desired replicas in sync.
     pub(super) ready: Vec<Shard>,
     /// Desired shards with a responsive primary but too few in-sync replicas.
@@ -44,12 +47,11 @@ pub(super) struct Health<'v, 'a> {
     pub(super) users: Option<UsersState>,
     /// Problems that users should know about, most severe first.
     pub(super) problems: Vec<Problem>,
-    /// Warnings about known Valkey bugs.
-    pub(super) known_faults: Vec<Warning>,
 }
 
 impl<'v, 'a> Health<'v, 'a> {
-    pub(super) fn new(view: &'v ClusterView<'a>, plan: &'v Plan, step_results: &'v [StepResult]) -> Self {
+    pub(super) fn new(pass: &'v FinishedPass<'a>) -> Self {
+        let view = &pass.view;
         let desired_replicas = usize::from(view.snapshot.desired.replicas);
         let (with_primary, without_primary): (Vec<_>, Vec<_>) =
             view.snapshot.desired.shards().partition(|shard| view.primary(*shard).is_some());
@@ -76,22 +78,16 @@ impl<'v, 'a> Health<'v, 'a> {
             load: load_facts(view),
             users: (!view.snapshot.desired.users.is_empty()).then(|| users_state(view)),
             problems: Vec::new(),
-            known_faults: Vec::new(),
             view,
-            plan,
-            step_results,
+            plan: pass.plan,
+            step_results: pass.results,
+            previous: pass.last,
         }
     }
 
     /// Returns the problems that make the `Degraded` condition true, most severe first.
     pub(super) fn degrading_problems(&self) -> impl Iterator<Item = &Problem> {
         self.problems.iter().filter(|problem| problem.reason.is_degrading())
-    }
-
-    /// Whether formation has ever completed. If so, anything missing was lost rather than not yet
-    /// created.
-    pub(super) fn was_formed(&self) -> bool {
-        self.view.snapshot.recorded.formation_complete || self.is_topology_agreed
     }
 
     /// Whether a rebalancing round starts, continues or ends in this pass. False while a scale-in is refused because

@@ -1,166 +1,30 @@
-//! Builds the continuous backup status, condition, events and gauge.
+//! Builds the continuous backup condition, events and gauge.
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use super::names::{condition_reason, event_reason};
-use super::transfer_runs::{EndedRun, ended_run, recorded_run};
-use super::types::{Problem, api_time, moment_of};
-use crate::api::journal_status::{CONTINUOUS_BACKUP_READY, ContinuousStatus, Flush, Period, RewindDowntime};
+use super::types::Problem;
+use crate::api::convert::moment_of;
+use crate::api::journal_status::{CONTINUOUS_BACKUP_READY, ContinuousStatus};
 use crate::api::{StatusReason, ValkeyClusterStatus};
 use crate::model::event::EventNote;
 use crate::model::in_sync::InSyncSet;
-use crate::model::transfer::journal::{Downtime, JournalReport, SegmentId, Span};
-use crate::model::transfer::{
-    JOURNAL_TIMEOUT_MS, JournalRecord, RestoreReason, TransferKind, TransferResult, TransferState, Work,
-};
-use crate::model::{Advice, Moment, Snapshot, StepResult};
+use crate::model::transfer::journal::JournalReport;
+use crate::model::transfer::{JOURNAL_TIMEOUT_MS, RestoreReason, TransferState};
+use crate::model::{Advice, Moment, Snapshot};
 use crate::plan::analysis::journal::{
     is_changing_storage, journal_report, journal_settings, too_old_version,
 };
-use crate::resources::labels::transfer_pod_name;
 use crate::view::ClusterView;
 
-/// How far the last restorable time must advance to trigger a status update, in milliseconds.
-const MIN_STATUS_ADVANCE_MS: i64 = 30_000;
 /// Tolerated lag beyond the journal interval, for example during a failover, in milliseconds.
 const TOLERATED_LAG_MS: u64 = 15_000;
-
-/// Returns `status.backup.continuous` after this pass. `oldest_backup` is when the oldest stored backup finished.
-pub(super) fn continuous_status(
-    s: &Snapshot,
-    step_results: &[StepResult],
-    oldest_backup: Option<&Time>,
-    previous: Option<&ValkeyClusterStatus>,
-) -> Option<ContinuousStatus> {
-    journal_settings(s)?;
-    let mut status =
-        previous.and_then(|previous| previous.backup.as_ref()?.continuous.clone()).unwrap_or_default();
-    let active = s.kubernetes.transfers.active_journal();
-    status.pod = active.map(|(turn, _)| transfer_pod_name(&s.desired.key.name, TransferKind::Journal(turn)));
-    let is_journal = |work: &Work| matches!(work, Work::Journal { .. });
-    if let Some(EndedRun { result: TransferResult::Failed(why), run, .. }) =
-        ended_run(s, step_results, is_journal, s.recorded.journal.run.as_ref())
-    {
-        (status.last_error, status.last_run) = (Some(why), Some(run));
-    } else if let Some(report) = journal_report(s).filter(|report| report.has_begun) {
-        // Clear the last failure only once no finished journal Pod exists. Otherwise the next pass would count that
-        // Pod's failure again.
-        if s.kubernetes.transfers.journals.iter().flatten().all(|pod| pod.result().is_none()) {
-            (status.last_error, status.last_run) = (None, None);
-        }
-        // During a storage change, keep describing the old storage, which refills still read from.
-        if !is_changing_storage(s) {
-            update_windows(&mut status, report, oldest_backup);
-            record_last_segment(&mut status, report, &s.recorded.journal);
-        }
-    }
-    Some(status)
-}
-
-/// Updates `status.last_segment`, the newest journal segment known to be stored. A run is a series of segments
-/// written by one journal Pod.
-///
-/// While all slots are being recorded and can be replayed (`is_whole`), the field is only updated when the last
-/// restorable time or the run changes. Otherwise, as when a shard may be lost, it is updated for every new segment,
-/// but only within the run that it already names. Switching to a new run then would erase the evidence if the
-/// previous run's last segments are missing.
-fn record_last_segment(status: &mut ContinuousStatus, report: &JournalReport, before: &JournalRecord) {
-    let Some(last) = &report.last_segment else { return };
-    let is_same_run = before.last_segment.as_ref().is_some_and(|known| known.run == last.run);
-    let has_advanced = status.last_restorable_time.as_ref().map(moment_of) != before.stored_until;
-    let should_record = if report.is_whole { has_advanced || !is_same_run } else { is_same_run };
-    if should_record {
-        status.last_segment = Some(format!("{}/{}", last.run, last.sequence));
-    }
-}
-
-fn parse_segment(text: &str) -> Option<SegmentId> {
-    let (run, sequence) = text.split_once('/')?;
-    Some(SegmentId { run: run.to_owned(), sequence: sequence.parse().ok()? })
-}
-
-/// Rounds a restorable time span's start up and its end down, because status timestamps have one-second
-/// resolution.
-fn round_inwards(window: &Span) -> Option<(Time, Time)> {
-    let (from, until) = (api_time(window.from.plus_ms(999)), api_time(window.until));
-    (from <= until).then_some((from, until))
-}
-
-/// Returns the cluster's own recovery windows (restorable time spans), preceded by those of earlier clusters
-/// with the same name. None starts before the oldest backup: the journal Pod takes a minute to notice a deletion.
-fn rounded_windows(report: &JournalReport, oldest_backup: Option<&Time>) -> Vec<(Time, Time)> {
-    let Some((first, _)) = report.windows.iter().find_map(round_inwards) else { return Vec::new() };
-    let earlier = report.earlier_windows.iter().filter(|window| window.until < moment_of(&first));
-    let start = oldest_backup.map_or_default(moment_of);
-    let kept = earlier.chain(&report.windows).map(|window| Span { from: window.from.max(start), ..*window });
-    kept.filter_map(|window| round_inwards(&window)).collect()
-}
-
-/// Copies the restorable times, gaps, flushes and downtimes into the status. If the journal is healthy and only the
-/// last restorable time has advanced, that is deferred until it has advanced by `MIN_STATUS_ADVANCE_MS`.
-fn update_windows(status: &mut ContinuousStatus, report: &JournalReport, oldest_backup: Option<&Time>) {
-    let windows = rounded_windows(report, oldest_backup);
-    // If rounding to whole seconds leaves no window, report one exact time instead.
-    status.only_restorable_time =
-        report.windows.last().filter(|_| windows.is_empty()).map(|window| window.until.rfc_3339());
-    if windows.is_empty() && (report.wants_backup.is_some() || !report.windows.is_empty()) {
-        (status.first_restorable_time, status.gaps, status.flushes) = (None, Vec::new(), Vec::new());
-        status.untimed.clear();
-    }
-    // A new journal Pod reports no windows until it has read the backups.
-    let (Some((first, _)), Some((_, last))) = (windows.first(), windows.last()) else { return };
-    let pairs = windows.iter().zip(windows.iter().skip(1));
-    let gaps =
-        pairs.map(|((_, from), (until, _))| Period { from: from.clone(), until: until.clone() }).collect();
-    let flushes = report
-        .flushes
-        .iter()
-        .filter(|flush| flush.before >= moment_of(first).plus_ms(-999))
-        .map(|flush| Flush { command: flush.command.clone(), before: flush.before.rfc_3339() });
-    let new = ContinuousStatus {
-        first_restorable_time: Some(first.clone()),
-        gaps,
-        untimed: report
-            .untimed
-            .iter()
-            .map(|span| format!("{}/{}", span.from.rfc_3339(), span.until.rfc_3339()))
-            .collect(),
-        flushes: flushes.collect(),
-        ..status.clone()
-    };
-    let rewind_downtimes: Vec<_> = report.downtimes.iter().map(rewind_downtime).collect();
-    let newest_backup = |downtimes: &[RewindDowntime]| downtimes.last().map(|newest| newest.from.clone());
-    let has_new_backup = newest_backup(&rewind_downtimes) != newest_backup(&status.rewind_downtimes);
-    let recorded = status.last_restorable_time.as_ref().map(moment_of);
-    let is_recent = recorded
-        .is_some_and(|recorded| (0..MIN_STATUS_ADVANCE_MS).contains(&moment_of(last).since(recorded)));
-    if new != *status || has_new_backup || !is_recent || !report.is_whole || report.problem.is_some() {
-        *status = ContinuousStatus { last_restorable_time: Some(last.clone()), rewind_downtimes, ..new };
-    }
-}
-
-fn rewind_downtime(downtime: &Downtime) -> RewindDowntime {
-    let (min_seconds, max_seconds) = (downtime.min_ms / 1000, downtime.max_ms / 1000);
-    RewindDowntime { from: api_time(downtime.from), min_seconds, max_seconds }
-}
-
-/// Reads the journal state back from the status.
-pub(super) fn recorded_journal(status: &ValkeyClusterStatus) -> JournalRecord {
-    let Some(status) = status.backup.as_ref().and_then(|backup| backup.continuous.as_ref()) else {
-        return JournalRecord::default();
-    };
-    JournalRecord {
-        run: status.last_run.as_ref().map(recorded_run),
-        last_segment: status.last_segment.as_deref().and_then(parse_segment),
-        stored_until: status.last_restorable_time.as_ref().map(moment_of),
-    }
-}
 
 /// Returns the `ContinuousBackupReady` condition's status, reason and message.
 pub(super) fn journal_readiness(
     v: &ClusterView<'_>,
     status: &ContinuousStatus,
-    previous: Option<&ValkeyClusterStatus>,
+    previous: &ValkeyClusterStatus,
 ) -> (bool, String, String) {
     let s = v.snapshot;
     if s.rewind_without_backup().is_some() {
@@ -179,7 +43,7 @@ pub(super) fn journal_readiness(
     }
     let is_running = |state: &TransferState| matches!(state, TransferState::Running(_));
     let has_pod = s.kubernetes.transfers.journals.iter().flatten().any(|pod| is_running(&pod.state));
-    match previous.and_then(journal_condition) {
+    match journal_condition(previous) {
         // Stay ready during a failover, or while one journal Pod takes over from another.
         Some(before) if has_pod && before.reason == condition_reason::RECORDING => {
             (true, before.reason.clone(), before.message.clone())
@@ -263,9 +127,9 @@ fn journal_condition(status: &ValkeyClusterStatus) -> Option<&Condition> {
 /// Returns an event when the journal is interrupted or starts recording.
 pub(super) fn journal_event(
     status: &ValkeyClusterStatus,
-    previous: Option<&ValkeyClusterStatus>,
+    previous: &ValkeyClusterStatus,
 ) -> Option<EventNote> {
-    let (current, before) = (journal_condition(status)?, previous.and_then(journal_condition));
+    let (current, before) = (journal_condition(status)?, journal_condition(previous));
     if current.reason == condition_reason::JOURNAL_STARTING
         || before.is_some_and(|before| before.reason == current.reason)
     {

@@ -1,8 +1,9 @@
 //! Problems that lock the operator or clients out of running nodes. They are reported first, because
 //! they explain the other problems.
 
-use super::types::{Problem, api_time};
+use super::types::Problem;
 use crate::api::StatusReason;
+use crate::api::convert::api_time;
 use crate::model::{Advice, Observed, ProbeFailure};
 use crate::resources::valkey_conf::SOCKET;
 use crate::view::{ClusterView, Member};

@@ -2,25 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use super::health::Health;
 use super::types::short_list;
-use crate::model::advice::{Advice, Warning};
+use crate::model::advice::Advice;
 use crate::model::functions::NewestLibrary;
 use crate::model::valkey_config::MAXMEMORY;
-use crate::plan::analysis::faults::{running_faults, upgrade_faults};
 use crate::plan::analysis::forks;
 use crate::plan::analysis::shard_memory::{overfull_member, smallest_limit};
 use crate::resources::tls::certificates::self_signed_advice;
 use crate::view::ClusterView;
-
-/// Returns the warnings about known bugs in a pending upgrade and in the running versions.
-pub(super) fn known_faults(health: &Health<'_, '_>) -> Vec<Warning> {
-    let mut faults = Vec::from_iter(upgrade_faults(health.view));
-    if health.was_formed() {
-        faults.extend(running_faults(health.view));
-    }
-    faults
-}
 
 pub(super) fn self_signed_certificate(v: &ClusterView<'_>) -> Option<Advice> {
     v.snapshot.secrets.certificates.as_ref()?.is_self_signed.then(self_signed_advice)

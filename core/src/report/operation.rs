@@ -3,40 +3,36 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::health::Health;
-use super::transfer_runs::{progress_of, transfer_operation};
-use super::types::api_time;
+use crate::api::convert::{api_count, api_time};
 use crate::api::{Operation, OperationBytes, OperationKind, ValkeyClusterStatus};
-use crate::model::transfer::TransferKind;
-use crate::model::{BlockReason, Reason, SLOTS, SpecSource, Stage};
+use crate::model::transfer::{TransferKind, TransferPhase, TransferProgress};
+use crate::model::{BlockReason, Moment, Reason, SLOTS, SpecSource, Stage};
 use crate::plan::analysis::addresses::endpoints::DesiredEndpoints;
-use crate::plan::analysis::addresses::external;
-use crate::plan::analysis::addresses::host_names;
+use crate::plan::analysis::addresses::{external, host_names};
 use crate::plan::analysis::{purge, slot_ownership, tls};
+use crate::plan::record::transfer_runs::{progress_of, progress_text};
 use crate::view::{ClusterView, Member};
 
 /// Returns the current operation, if there is one. Its kind stays the same while the work
 /// continues.
-pub(super) fn current_operation(
-    health: &Health<'_, '_>,
-    previous: Option<&ValkeyClusterStatus>,
-) -> Option<Operation> {
+pub(super) fn current_operation(health: &Health<'_, '_>) -> Option<Operation> {
     if health.view.snapshot.desired.paused {
-        return paused_operation(health, previous);
+        return paused_operation(health);
     }
     let s = health.view.snapshot;
     let stage = match health.first_wait().map(|wait| wait.stage) {
         None => {
             let progress = progress_of(s, TransferKind::Backup)?;
-            return Some(transfer_operation(OperationKind::BackingUp, &progress, previous, s.now));
+            return Some(transfer_operation(OperationKind::BackingUp, &progress, health.previous, s.now));
         }
         Some(Stage::Restoring) => {
             let progress = progress_of(s, TransferKind::Restore).unwrap_or_default();
-            return Some(transfer_operation(OperationKind::Restoring, &progress, previous, s.now));
+            return Some(transfer_operation(OperationKind::Restoring, &progress, health.previous, s.now));
         }
         Some(stage) => stage,
     };
-    let before = previous.and_then(|p| p.operation.as_ref());
-    let kind = operation_kind(health, stage, previous);
+    let before = health.previous.operation.as_ref();
+    let kind = operation_kind(health, stage);
     let stage_name = format!("{stage:?}");
     // `misplaced` is a member that should move to a better worker, which means replacing it.
     let is_relocating = kind == OperationKind::Rebalancing && health.view.misplaced.is_some();
@@ -48,7 +44,7 @@ pub(super) fn current_operation(
     // other work per stage.
     let same_counter = same_kind.filter(|b| (replacing || b.stage == stage_name) && b.unit == unit);
     let total = same_counter.map_or(current_total, |b| b.total.max(current_total));
-    let has_same_spec = previous.is_some_and(|p| p.observed_generation == Some(s.desired.generation));
+    let has_same_spec = health.previous.observed_generation == Some(s.desired.generation);
     let has_all_members = health.view.responding().count() >= s.desired.members();
     let kept_progress = same_counter.filter(|_| !replacing || (has_same_spec && has_all_members));
     let done = (total - remaining).max(kept_progress.map_or(0, |b| b.done)).clamp(0, total);
@@ -64,11 +60,11 @@ pub(super) fn current_operation(
 }
 
 /// Returns the operation that would continue if the cluster were not paused.
-fn paused_operation(health: &Health<'_, '_>, previous: Option<&ValkeyClusterStatus>) -> Option<Operation> {
+fn paused_operation(health: &Health<'_, '_>) -> Option<Operation> {
     const STAGE: &str = "Paused";
     health.plan.blocked.iter().find(|b| b.code == BlockReason::Paused)?;
-    let kind = operation_kind(health, Stage::AddingPods, previous);
-    let before = previous.and_then(|p| p.operation.as_ref()).filter(|b| b.kind == kind && b.stage == STAGE);
+    let kind = operation_kind(health, Stage::AddingPods);
+    let before = health.previous.operation.as_ref().filter(|b| b.kind == kind && b.stage == STAGE);
     let since = before.and_then(|b| b.since.clone()).unwrap_or_else(|| api_time(health.view.snapshot.now));
     let operation = Operation::new(kind, STAGE, (0, 0), "", Some(since));
     Some(Operation { progress: STAGE.to_owned(), ..operation })
@@ -94,17 +90,13 @@ fn byte_progress(
     OperationBytes { done: completed, total, per_second: completed.saturating_mul(1000) / ms.max(1000) }
 }
 
-fn operation_kind(
-    health: &Health<'_, '_>,
-    stage: Stage,
-    previous: Option<&ValkeyClusterStatus>,
-) -> OperationKind {
+fn operation_kind(health: &Health<'_, '_>, stage: Stage) -> OperationKind {
     let s = health.view.snapshot;
     if !s.recorded.formation_complete {
         return OperationKind::Forming;
     }
     let v = health.view;
-    let previous_kind = previous.and_then(|p| p.operation.as_ref()).map(|o| o.kind);
+    let previous_kind = health.previous.operation.as_ref().map(|o| o.kind);
     // An operation that began with a purge (deleting all keys) stays `Purging` until it completes, unless a shard
     // has no primary.
     if purge::is_purge_pending(v)
@@ -115,7 +107,7 @@ fn operation_kind(
     if stage == Stage::SwitchingTls {
         return OperationKind::SwitchingTls;
     }
-    match replacement_kind(health, previous) {
+    match replacement_kind(health) {
         Some(OperationKind::Evacuating) => return OperationKind::Evacuating,
         _ if s.desired.source == SpecSource::PreviousTemplate => return OperationKind::Repairing,
         Some(kind) => return kind,
@@ -141,7 +133,7 @@ fn operation_kind(
     {
         return OperationKind::Rebalancing;
     }
-    let spec_changed = previous.is_some_and(|p| p.observed_generation != Some(s.desired.generation));
+    let spec_changed = health.previous.observed_generation.is_some_and(|last| last != s.desired.generation);
     // Members that are missing right after a spec change indicate a scale-out. At any other time they
     // were lost, so this is a repair.
     match previous_kind {
@@ -168,10 +160,7 @@ fn operation_kind(
 
 /// Returns the operation kind while members are being replaced, or while the last old members shut
 /// down.
-fn replacement_kind(
-    health: &Health<'_, '_>,
-    previous: Option<&ValkeyClusterStatus>,
-) -> Option<OperationKind> {
+fn replacement_kind(health: &Health<'_, '_>) -> Option<OperationKind> {
     let v = health.view;
     let mut reasons = v.all_members().filter(|m| m.is_staying()).filter_map(|m| v.replacement_reason(m));
     if let Some(first) = reasons.next() {
@@ -188,7 +177,7 @@ fn replacement_kind(
             });
         return Some(most_urgent);
     }
-    let previous_kind = previous.and_then(|p| p.operation.as_ref()).map(|o| o.kind);
+    let previous_kind = health.previous.operation.as_ref().map(|o| o.kind);
     // A stopping member normally indicates an eviction, but not if the operator itself is removing it: its shard is
     // being scaled in, or it is retired.
     let is_scaled_in_or_retired = |m: &Member<'_>| {
@@ -298,4 +287,25 @@ fn count_surplus_members(v: &ClusterView<'_>, shard: crate::model::Shard) -> usi
 fn count_joined_nodes(v: &ClusterView<'_>) -> usize {
     let all: Vec<_> = v.responding().filter(|(m, _)| m.is_staying()).map(|(_, n)| n).collect();
     all.iter().filter(|a| all.iter().all(|b| a.id == b.id || ClusterView::know_each_other(a, b))).count()
+}
+
+/// Builds `status.operation` from a transfer's progress.
+fn transfer_operation(
+    kind: OperationKind,
+    progress: &TransferProgress,
+    previous: &ValkeyClusterStatus,
+    now: Moment,
+) -> Operation {
+    let stage = format!("{:?}", progress.phase);
+    let before = previous.operation.as_ref().filter(|before| before.kind == kind);
+    let since = before.and_then(|before| before.since.clone());
+    let stage_since =
+        before.filter(|before| before.stage == stage).and_then(|before| before.stage_since.clone());
+    let counts = (api_count(progress.done.min(progress.total)), api_count(progress.total));
+    let unit = if progress.phase == TransferPhase::Replaying { "segments" } else { "keys" };
+    Operation {
+        progress: progress_text(progress),
+        stage_since: stage_since.or(Some(api_time(now))),
+        ..Operation::new(kind, &stage, counts, unit, since.or(Some(api_time(now))))
+    }
 }

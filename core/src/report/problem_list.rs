@@ -5,7 +5,7 @@ use kube::ResourceExt as _;
 use super::health::Health;
 use super::types::Problem;
 use crate::api::problem_status::ListedProblem;
-use crate::api::{StatusReason, ValkeyCluster};
+use crate::api::{StatusReason, ValkeyCluster, ValkeyClusterStatus};
 
 /// Maximum number of entries.
 const MAX_ENTRIES: usize = 20;
@@ -41,11 +41,14 @@ pub(super) fn problem_list(health: &Health<'_, '_>) -> Vec<ListedProblem> {
 }
 
 /// Returns the list for a spec that is too invalid for a pass. Other problems are carried over, like their conditions.
-pub(super) fn invalid_spec_list(cr: &ValkeyCluster, error: &str) -> Vec<ListedProblem> {
+pub(super) fn invalid_spec_list(
+    cr: &ValkeyCluster,
+    previous: &ValkeyClusterStatus,
+    error: &str,
+) -> Vec<ListedProblem> {
     let problem = Problem::new(StatusReason::InvalidSpec, error);
     let remedy = problem.reason.remedy_for(&cr.name_any(), &cr.namespace().unwrap_or_default());
-    let previous = cr.status.iter().flat_map(|status| &status.problems);
-    let others = previous.filter(|other| other.reason != problem.reason.as_str()).cloned();
+    let others = previous.problems.iter().filter(|other| other.reason != problem.reason.as_str()).cloned();
     [entry(&problem, remedy)].into_iter().chain(others).take(MAX_ENTRIES).collect()
 }
 

@@ -12,7 +12,7 @@ use super::scheduler_messages::with_related_fields;
 use super::types::{Problem, short_list};
 use super::{
     blocked_drain, copy_comparison, fences, lockout, member_problems, memory_pressure, modules, notices,
-    refused_writes, restore, rewind, rollout, stalls,
+    refused_writes, restore, rollout, stalls,
 };
 use crate::api::transfer_status::{BackupStatus, LastVerification};
 use crate::api::{Severity, StatusReason};
@@ -20,6 +20,7 @@ use crate::model::{
     Advice, BlockReason, Blocked, FailureKind, Outcome, Proposal, Scheduling, Shard, Stage, StepFailure,
     StepKind, StepResult,
 };
+use crate::plan::analysis::faults::fault_warnings;
 use crate::resources::needs;
 use crate::view::ClusterView;
 
@@ -56,7 +57,7 @@ pub(super) fn all_problems(
     all.extend(member_problems::slow_nodes(v));
     all.extend(each(R::UsersACLError, health.users.iter().flat_map(|users| users.refused.clone())));
     all.extend(backup.into_iter().flat_map(|status| backup_failures(v, status)));
-    all.extend(each(R::KnownFault, health.known_faults.iter().map(|fault| fault.advice.clone())));
+    all.extend(each(R::KnownFault, fault_warnings(v).into_iter().map(|fault| fault.advice)));
     all.extend(each(R::FunctionsDiffer, notices::conflicting_functions(v)));
     all.extend(each(R::MemoryOvercommitted, notices::memory_overcommitted(v)));
     all.extend(each(R::MemoryPressure, memory_pressure::memory_pressure(v)));
@@ -69,7 +70,7 @@ pub(super) fn all_problems(
     all.extend(each(R::WritesSlowed, notices::throttled_writes(v)));
     all.extend(each(R::ModulesNotLoaded, modules::modules_not_loaded(&s.desired)));
     all.extend(each(R::ModuleLimited, modules::module_limitations(v)));
-    all.extend(each(R::RestoreIgnored, rewind::ignored_rewind(s).or_else(|| restore::ignored_restore(s))));
+    all.extend(each(R::RestoreIgnored, restore::ignored_rewind(s).or_else(|| restore::ignored_restore(s))));
     all.extend(backup.into_iter().flat_map(|status| backup_notices(v, status, verification)));
     all.extend(each(R::Unbalanced, unbalanced.map(|unbalanced| unbalanced.advice.clone())));
     all.sort_by_key(|p| {

@@ -23,11 +23,8 @@ type StepsOfKind = (&'static str, Vec<String>, Option<PodName>);
 
 /// Returns one event per kind of step, listing all affected objects. Batching matters because a large
 /// cluster changes many objects at once.
-pub(super) fn step_events(
-    step_results: &[StepResult],
-    previous: Option<&ValkeyClusterStatus>,
-) -> Vec<EventWithPod> {
-    let is_new_cluster = previous.is_none_or(|p| !p.formed);
+pub(super) fn step_events(step_results: &[StepResult], previous: &ValkeyClusterStatus) -> Vec<EventWithPod> {
+    let is_new_cluster = !previous.formed;
     let mut kinds: BTreeMap<(usize, &str), StepsOfKind> = BTreeMap::new();
     for result in step_results.iter().filter(|result| result.outcome == Outcome::Done) {
         if let Some((rank, reason, prefix, subject)) = event_for_step(&result.proposal, is_new_cluster) {
@@ -48,7 +45,7 @@ pub(super) fn step_events(
 /// project's operator.
 pub(super) fn formation_events(
     step_results: &[StepResult],
-    previous: Option<&ValkeyClusterStatus>,
+    previous: &ValkeyClusterStatus,
 ) -> impl Iterator<Item = EventWithPod> {
     let steps = || {
         step_results
@@ -62,7 +59,7 @@ pub(super) fn formation_events(
     let introduced = count(|s| matches!(s, Step::Node(NodeStep::Meet { .. })));
     let primaries = count(|s| matches!(s, Step::Node(NodeStep::AssignSlots { .. })));
     let replicas = count(|s| matches!(s, Step::Node(NodeStep::Replicate { .. })));
-    let is_new = previous.is_none_or(|p| !p.formed);
+    let is_new = !previous.formed;
     let secrets = usize::from(is_new && steps().any(|s| *s == Step::Api(ApiStep::Apply(Object::Secret))));
     let all = [
         (secrets, event_reason::INTERNAL_SECRETS_CREATED, "Created the system user passwords".to_owned()),

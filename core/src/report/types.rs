@@ -2,15 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use k8s_openapi::jiff::Timestamp;
-
 use crate::api::{StatusReason, ValkeyClusterStatus};
 use crate::model::advice::{Advice, Remedy};
 use crate::model::balance::LoadFacts;
 use crate::model::event::EventNote;
 use crate::model::offset_log::Lag;
-use crate::model::{Moment, PodName, Shard, WorkerName};
+use crate::model::{PodName, Shard, WorkerName};
 
 /// The status, events and metrics from one reconciliation pass.
 #[derive(Clone, Debug, PartialEq)]
@@ -76,21 +73,6 @@ pub struct BackupGauges {
     pub last_success: Option<i64>,
     /// Whether a backup is outstanding: due, in progress or failed.
     pub is_due: bool,
-}
-
-/// Converts a Kubernetes `Time` to a `Moment`.
-pub(crate) fn moment_of(time: &Time) -> Moment {
-    Moment(time.0.as_millisecond())
-}
-
-/// Converts a count to the API's `i64`, saturating on overflow.
-pub(crate) fn api_count(count: u64) -> i64 {
-    i64::try_from(count).unwrap_or(i64::MAX)
-}
-
-/// Converts a `Moment` to a Kubernetes `Time`, rounding down to whole seconds.
-pub(crate) fn api_time(moment: Moment) -> Time {
-    Time(Timestamp::from_second(moment.0.div_euclid(1000)).unwrap_or_default())
 }
 
 /// A problem to report in the status.

@@ -18,7 +18,7 @@ pub mod revision;
 pub mod rollout;
 pub mod start_settings;
 pub mod system_users;
-mod template_fields;
+pub(crate) mod template_fields;
 pub mod tls;
 pub mod valkey_conf;
 pub mod worker;

@@ -15,14 +15,14 @@ use crate::model::{Desired, Revision, Template};
 
 /// Which fields of a Pod template to take.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Fields {
+pub(crate) enum Fields {
     All,
     /// Those that change without replacing Pods, such as labels.
     OutsideRevision,
 }
 
 /// Returns `spec` with the Pod template of `other`. A field that would make the spec invalid is not taken.
-pub(super) fn with_template_of(
+pub(crate) fn with_template_of(
     metadata: &ObjectMeta,
     spec: &ValkeyClusterSpec,
     other: &ValkeyClusterSpec,

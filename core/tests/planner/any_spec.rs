@@ -13,6 +13,7 @@ use valkey_cluster_core::api::{self, Salvage, ValkeyCluster, ValkeyClusterStatus
 use valkey_cluster_core::model::spec_source::ProvenTemplate;
 use valkey_cluster_core::model::{Desired, FailureBackoff, NodeStep, Snapshot, SpecSource, Step, StepKind};
 use valkey_cluster_core::plan::plan;
+use valkey_cluster_core::plan::record::working_spec::to_store;
 use valkey_cluster_core::resources::metadata::encode_added;
 use valkey_cluster_core::resources::pod::template_hash;
 use valkey_cluster_core::resources::{pod_revision, working_spec};
@@ -29,7 +30,7 @@ fn cluster(spec: &Value) -> ValkeyCluster {
 /// Returns the serialized spec that the operator would store as the last working one. It falls back to that spec when
 /// the current one is invalid.
 fn stored_working_spec(spec: &Value) -> Option<String> {
-    working_spec::to_store(&cluster(spec), None, &SpecSource::Current, ProvenTemplate::All)
+    to_store(&cluster(spec), None, &SpecSource::Current, ProvenTemplate::All)
 }
 
 /// Returns what the operator makes of `spec` when `working` is the last spec that worked.
@@ -124,7 +125,7 @@ fn stores_only_proven_pod_templates() {
     for (proven, image) in
         [(ProvenTemplate::Nothing, "old"), (ProvenTemplate::AllButImage, "old"), (ProvenTemplate::All, "new")]
     {
-        let next = working_spec::to_store(&changed, stored.as_deref(), &source, proven);
+        let next = to_store(&changed, stored.as_deref(), &source, proven);
         assert_eq!(next, stored_working_spec(&json!({"shards": 2, "image": image})));
     }
 }
@@ -132,7 +133,7 @@ fn stores_only_proven_pod_templates() {
 /// Returns the spec that is stored after a change from `before` to `after`.
 fn stored_after(before: &Value, after: &Value, proven: ProvenTemplate) -> Option<String> {
     let source = choose(after, before).source;
-    working_spec::to_store(&cluster(after), stored_working_spec(before).as_deref(), &source, proven)
+    to_store(&cluster(after), stored_working_spec(before).as_deref(), &source, proven)
 }
 
 #[test]

@@ -4,6 +4,7 @@
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng};
 use testkit::plan_world::{change_world, parse_world};
+use testkit::report::report;
 use valkey_cluster_core::api::{State, ValkeyClusterStatus};
 use valkey_cluster_core::model::balance::{CommandTime, Layout, LoadWindow, Measure, Reading, SlotStats};
 use valkey_cluster_core::model::{
@@ -11,7 +12,7 @@ use valkey_cluster_core::model::{
 };
 use valkey_cluster_core::plan::algorithms::slot_moves::{SlotMove, layout_after};
 use valkey_cluster_core::plan::plan;
-use valkey_cluster_core::report::{recorded_state, report};
+use valkey_cluster_core::plan::record::recorded_state;
 
 const MINUTE_MS: i64 = 60_000;
 /// The minimum time between rounds with the default window.

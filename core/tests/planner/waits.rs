@@ -1,10 +1,10 @@
 //! Tests that a rolling update is not delayed while a former primary stays up to redirect its clients.
 
 use testkit::plan_world::{change_world, parse_world};
+use testkit::report::report;
 use valkey_cluster_core::api::State;
 use valkey_cluster_core::model::{FailureBackoff, Snapshot, StepKind};
 use valkey_cluster_core::plan::plan;
-use valkey_cluster_core::report::report;
 
 fn plans_failover(snapshot: &Snapshot) -> bool {
     plan(snapshot, &FailureBackoff::default())

@@ -1,8 +1,8 @@
 //! Tests what the status says about stable addresses.
 
 use testkit::plan_world::parse_world;
+use testkit::report::report;
 use valkey_cluster_core::model::{Failure, Outcome, StepKind, StepResult};
-use valkey_cluster_core::report::report;
 
 use super::clusters::plan_for;
 

@@ -9,7 +9,7 @@ use valkey_cluster_core::model::transfer::{
     BackedUp, BackupEntry, HeldBackup, HoldReason, LineageCause, Task, TransferResult, TransferState,
     Verified, Work,
 };
-use valkey_cluster_core::report::in_sync_status;
+use valkey_cluster_core::plan::record::in_sync_status;
 
 use super::passes::SimulatedCluster;
 use super::restores::lose_shard;

@@ -1,11 +1,11 @@
 //! Tests what the status and the events say about `spec.balance`. Clusters and loads are written in the
 //! `testkit::plan_world` notation.
 
-use valkey_cluster_core::api::balance::PlannedFor;
 use valkey_cluster_core::api::status::OperationKind;
 use valkey_cluster_core::model::LeadershipState;
 use valkey_cluster_core::model::advice::Advice;
-use valkey_cluster_core::report::recorded_state;
+use valkey_cluster_core::model::balance::LayoutPurpose;
+use valkey_cluster_core::plan::record::recorded_state;
 
 use super::clusters::{plan_for, report_for};
 use super::passes::SimulatedCluster;
@@ -139,7 +139,7 @@ fn stays_ready_throughout_rebalancing() {
     let mut c = cluster(&[HOT_SLOTS]);
     let initial_record = c.status.balance.clone().unwrap();
     assert_eq!(initial_record.layout, BALANCED_LAYOUT);
-    assert_eq!((initial_record.planned_for, &initial_record.reached_at), (PlannedFor::Load, &None));
+    assert_eq!((initial_record.planned_for, &initial_record.reached_at), (LayoutPurpose::Load, &None));
     assert!(c.is_ready() && c.condition("Unbalanced").is_empty());
     assert!(
         c.condition("Progressing").starts_with("True RebalancingSlots"),
@@ -215,7 +215,7 @@ fn rebalancing_does_not_mask_failures_or_scaling() {
 fn scaling_records_layout_without_balancing_events() {
     let c = cluster(&[HOT_SLOTS, "spec shards=2"]);
     let recorded = c.status.balance.as_ref().unwrap();
-    assert_eq!((recorded.layout.len(), recorded.planned_for), (2, PlannedFor::Scaling));
+    assert_eq!((recorded.layout.len(), recorded.planned_for), (2, LayoutPurpose::Scaling));
     assert!(!c.is_ready() && c.events.iter().all(|reason| !reason.starts_with("Balancing")));
 }
 

@@ -6,6 +6,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use testkit::defaults::{self, START};
+use testkit::report::report;
 use valkey_cluster_core::api::ValkeyClusterStatus;
 use valkey_cluster_core::model::FailureBackoff;
 use valkey_cluster_core::model::pod::RoleLabel;
@@ -15,7 +16,6 @@ use valkey_cluster_core::model::{
     Slots, Snapshot, StepResult, Version, WorkerName,
 };
 use valkey_cluster_core::plan::plan;
-use valkey_cluster_core::report::report;
 use valkey_cluster_core::report::types::Report;
 
 /// Compares the status, the events and some metrics with `core/tests/golden/report/<name>.yaml`.

@@ -1,7 +1,7 @@
 //! Tests what the status says about replicas that differ from their primaries, and what happens to the backups.
 
-use valkey_cluster_core::api::copies_status::Keep;
 use valkey_cluster_core::model::NodeId;
+use valkey_cluster_core::model::copy_comparison::KeptCopy;
 use valkey_cluster_core::model::copy_sample::KeyDifference;
 use valkey_cluster_core::model::transfer::LineageCause;
 
@@ -31,7 +31,7 @@ fn with_differing_replica(is_primary_original: bool) -> SimulatedCluster {
     c
 }
 
-fn recorded(c: &SimulatedCluster) -> Vec<(&str, Option<Keep>)> {
+fn recorded(c: &SimulatedCluster) -> Vec<(&str, Option<KeptCopy>)> {
     c.status.copies.differing.iter().map(|replica| (replica.node.as_str(), replica.keep)).collect()
 }
 
@@ -65,7 +65,7 @@ fn repair_holds_the_last_backup_and_takes_a_new_one() {
     c.restart_operator();
     c.differences.clear();
     assert_eq!(c.after(&[]), [""; 0]);
-    assert_eq!(recorded(&c), [("n0-1", Some(Keep::Primary))], "the record should outlive the operator");
+    assert_eq!(recorded(&c), [("n0-1", Some(KeptCopy::Primary))], "the record should outlive the operator");
 
     assert_eq!(c.after(&REPLACED), ["start backup of 0-16383"]);
     let origin = &c.snapshot.recorded.origin;
@@ -95,7 +95,7 @@ fn user_keeps_the_primary() {
     c.after(&["in-sync accept-loss 0-0"]);
     assert_eq!(
         (c.status.reason.as_str(), recorded(&c)),
-        ("CopiesDiffer", vec![("n0-1", Some(Keep::Primary))])
+        ("CopiesDiffer", vec![("n0-1", Some(KeptCopy::Primary))])
     );
 }
 
@@ -103,9 +103,9 @@ fn user_keeps_the_primary() {
 fn user_keeps_the_replica() {
     let mut c = with_differing_replica(false);
     c.after(&["in-sync accept-loss 0-1"]);
-    assert_eq!(recorded(&c), [("n0-1", Some(Keep::Replica))]);
+    assert_eq!(recorded(&c), [("n0-1", Some(KeptCopy::Replica))]);
     assert_eq!(c.after(&ROLES_SWAPPED), [""; 0], "no backup should be read from the former primary");
-    assert_eq!(recorded(&c), [("n0-0", Some(Keep::Primary))]);
+    assert_eq!(recorded(&c), [("n0-0", Some(KeptCopy::Primary))]);
 }
 
 #[test]

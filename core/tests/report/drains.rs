@@ -1,8 +1,8 @@
 //! Tests what the disruption budgets protect, and how the status reports a blocked drain.
 
 use testkit::plan_world::parse_world;
+use testkit::report::report;
 use valkey_cluster_core::model::{Failure, Object, Outcome, Snapshot, StepKind, StepResult};
-use valkey_cluster_core::report::report;
 use valkey_cluster_core::resources::disruption_budgets::{min_available, protected_shards};
 
 use super::clusters::{plan_for, successful_results};

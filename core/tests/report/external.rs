@@ -1,10 +1,11 @@
 //! Tests what the status says about external access.
 
 use testkit::plan_world;
+use testkit::report::report;
 use valkey_cluster_core::api::{OperationKind, State, ValkeyClusterStatus};
 use valkey_cluster_core::model::{FailureBackoff, Snapshot};
 use valkey_cluster_core::plan::plan;
-use valkey_cluster_core::report::{recorded_state, report};
+use valkey_cluster_core::plan::record::recorded_state;
 use valkey_cluster_core::resources::addresses::ServiceSummary;
 use valkey_cluster_core::resources::effective_spec::{LiveCluster, effective_spec};
 use valkey_cluster_core::resources::objects::is_default_user_open;

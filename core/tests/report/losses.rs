@@ -1,8 +1,8 @@
 //! Tests that the status retains the most recent data loss.
 
+use testkit::report::report;
 use valkey_cluster_core::api::ValkeyClusterStatus;
 use valkey_cluster_core::model::{NodeStep, Plan, Proposal, Reason};
-use valkey_cluster_core::report::report;
 use valkey_cluster_core::view::ClusterView;
 
 use super::clusters::{formed, healthy_status, id, report_for, successful_results};

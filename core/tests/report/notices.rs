@@ -9,7 +9,7 @@ use valkey_cluster_core::model::functions::NodeLibraries;
 use valkey_cluster_core::model::{
     Moment, Observed, ProbeFailure, ReplicationLink, Revision, Role, Snapshot, Version,
 };
-use valkey_cluster_core::report::recorded_state;
+use valkey_cluster_core::plan::record::recorded_state;
 use valkey_cluster_core::report::types::Report;
 use valkey_cluster_core::view::history::record_snapshot;
 

@@ -1,13 +1,14 @@
 //! Runs several reconciliation passes on a cluster described in the syntax of the planner's test cases.
 
 use testkit::plan_world::{change_world, execute, parse_world};
+use testkit::report::report;
 use valkey_cluster_core::api::{State, ValkeyClusterStatus};
 use valkey_cluster_core::model::copy_sample::KeyDifference;
 use valkey_cluster_core::model::{
     ApiStep, Failure, NodeStep, ObservationHistory, Observed, Outcome, Proposal, Snapshot, Step, StepKind,
     StepResult,
 };
-use valkey_cluster_core::report::{recorded_state, report};
+use valkey_cluster_core::plan::record::recorded_state;
 use valkey_cluster_core::view::history::record_snapshot;
 
 use super::clusters::plan_for;

@@ -2,9 +2,9 @@
 //! such a Pod, prestarting is suspended and the cluster does not become Degraded.
 
 use testkit::plan_world::{change_world, parse_world};
+use testkit::report::report;
 use valkey_cluster_core::model::{Failure, FailureBackoff, Outcome, Snapshot, StepKind, StepResult};
 use valkey_cluster_core::plan::plan;
-use valkey_cluster_core::report::report;
 use valkey_cluster_core::view::history::record_snapshot;
 
 use super::clusters::{plan_for, report_for};

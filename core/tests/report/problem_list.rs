@@ -1,9 +1,11 @@
 //! Tests `status.problems`.
 
 use testkit::plan_world::parse_world;
+use testkit::report::report;
 use valkey_cluster_core::api::{ValkeyCluster, ValkeyClusterSpec, ValkeyClusterStatus};
 use valkey_cluster_core::model::{Advice, BlockReason, Moment, Plan, Shard, SpecSource};
-use valkey_cluster_core::report::{in_sync_status, invalid_spec_status, report};
+use valkey_cluster_core::plan::record::in_sync_status;
+use valkey_cluster_core::report::invalid_spec_status;
 
 use super::clusters::{formed, report_for};
 use super::passes::SimulatedCluster;
@@ -107,7 +109,7 @@ fn unusable_spec_replaces_earlier_error_and_keeps_other_problems() {
     let world = parse_world(&["cluster 3x1 healthy", "dead 1-0 Refused"]).unwrap();
     cr.status = Some(report_for(&world, None).status);
     for error in ["a typo", "another typo"] {
-        let status = invalid_spec_status(&cr, error, Moment(0));
+        let status = invalid_spec_status(&cr, cr.status.as_ref().unwrap(), error, Moment(0));
         assert_eq!(reasons(&status), ["InvalidSpec", "PrimaryLost", "KnownFault"]);
         assert_eq!(status.problems[0].problem, error);
         cr.status = Some(status);

@@ -1,8 +1,8 @@
 //! Tests that a repeatedly failing step or a stalled wait makes the cluster `Degraded`.
 
+use testkit::report::report;
 use valkey_cluster_core::api::ValkeyClusterStatus;
 use valkey_cluster_core::model::{Outcome, Snapshot, StepResult};
-use valkey_cluster_core::report::report;
 
 use super::clusters::{change_node, formed, healthy_status, id, plan_for};
 

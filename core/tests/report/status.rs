@@ -2,6 +2,7 @@
 
 use testkit::defaults::START;
 use testkit::plan_world;
+use testkit::report::report;
 use valkey_cluster_core::api::{ValkeyCluster, ValkeyClusterSpec, ValkeyClusterStatus};
 use valkey_cluster_core::model::FailureBackoff;
 use valkey_cluster_core::model::fence::LastContact;
@@ -10,8 +11,8 @@ use valkey_cluster_core::model::{
     Reason, Revision, Role, Slots, Snapshot, Step, StepResult, acl,
 };
 use valkey_cluster_core::plan::plan;
+use valkey_cluster_core::report::invalid_spec_status;
 use valkey_cluster_core::report::types::Report;
-use valkey_cluster_core::report::{invalid_spec_status, report};
 use valkey_cluster_core::view::history::record_snapshot;
 
 use super::clusters::{
@@ -424,11 +425,11 @@ fn reports_invalid_spec() {
     (cr.metadata.namespace, cr.metadata.generation) = (Some("ns".to_owned()), Some(7));
     cr.status = Some(healthy_status());
     let message = "spec.shards is 0: set it to a number from 1 to 1000";
-    let status = invalid_spec_status(&cr, message, Moment(START + 5000));
+    let status = invalid_spec_status(&cr, cr.status.as_ref().unwrap(), message, Moment(START + 5000));
     assert_eq!(status.formed, cr.status.as_ref().unwrap().formed);
     cr.status = Some(status.clone());
     assert_eq!(
-        invalid_spec_status(&cr, message, Moment(START + 9000)),
+        invalid_spec_status(&cr, cr.status.as_ref().unwrap(), message, Moment(START + 9000)),
         status,
         "repeating the report should not change the status"
     );

@@ -2,10 +2,8 @@
 
 use futures::FutureExt as _;
 use kube::ResourceExt as _;
-use kube::api::Patch;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::patch_params;
 use crate::api::ValkeyCluster;
 use crate::execute::Executor;
 use crate::execute::in_sync::{InSyncEffects, StoredSets, change_sets};
@@ -13,7 +11,8 @@ use crate::execute::valkey::{PARALLEL, ValkeyExecutor};
 use crate::model::Outcome;
 use crate::model::in_sync::InSyncSets;
 use crate::model::step::{SetChange, SetChanges};
-use crate::report::{in_sync_status, recorded_in_sync};
+use crate::plan::record::{in_sync_status, recorded_in_sync};
+use crate::status::write_for_step;
 use crate::util::mutex::lock;
 use crate::util::parallel::join_limited;
 
@@ -56,16 +55,15 @@ impl InSyncEffects for LiveEffects<'_, '_> {
 
     async fn write(&mut self, sets: &InSyncSets, version: Option<&str>) -> kube::Result<bool> {
         let (api, name) = (self.executor.api::<ValkeyCluster>(), &self.executor.snapshot.desired.key.name);
-        let body = json!({ "metadata": { "resourceVersion": version }, "status": status_with(sets) });
-        let written = match api.patch_status(name, &patch_params(), &Patch::Merge(&body)).await {
-            Err(kube::Error::Api(status)) if status.is_conflict() => return Ok(false),
-            written => written?,
+        let fields = json!({ "inSync": Some(in_sync_status(sets)).filter(|entries| !entries.is_empty()) });
+        let queue = self.executor.status_queue();
+        let Some(written) = write_for_step(&api, name, version.map(str::to_owned), fields, &queue).await?
+        else {
+            return Ok(false);
         };
         let stored = in_sync_sets(&written);
         let is_stored = stored == *sets;
-        let published = &mut lock(&self.executor.memory).published;
-        published.queue.record_write(&written.metadata);
-        published.in_sync = Some(stored);
+        lock(&self.executor.memory).published.in_sync = Some(stored);
         Ok(is_stored)
     }
 
@@ -76,10 +74,6 @@ impl InSyncEffects for LiveEffects<'_, '_> {
         }
         join_limited(futures, PARALLEL).await
     }
-}
-
-fn status_with(sets: &InSyncSets) -> Value {
-    json!({ "inSync": Some(in_sync_status(sets)).filter(|entries| !entries.is_empty()) })
 }
 
 fn in_sync_sets(cluster: &ValkeyCluster) -> InSyncSets {

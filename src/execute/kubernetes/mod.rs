@@ -12,6 +12,8 @@ mod resize;
 pub(crate) mod system_secret;
 mod transfers;
 
+use std::sync::Arc;
+
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::{ListParams, Patch, PatchParams};
@@ -27,6 +29,8 @@ use crate::kubernetes::watch::triggers::owning_cluster;
 use crate::model::pod::RoleLabel;
 use crate::model::{ApiStep, Failure, Object, Outcome, PodName, PodRef, PodUid, PublishedCertificates};
 use crate::resources::{self, PodPlan, labels};
+use crate::state::status_queue::StatusQueue;
+use crate::status::write_for_step;
 use crate::util::mutex::lock;
 
 impl Executor<'_> {
@@ -206,21 +210,20 @@ impl Executor<'_> {
             .await?;
         // Conditional on the version just read, so that a recreated `ValkeyCluster` is not marked as
         // formed.
-        let status = json!({ "formed": true, "defaults": defaults });
-        let body = json!({ "metadata": { "resourceVersion": live.resource_version() }, "status": status });
-        match cluster_api.patch_status(&key.name, &patch_params(), &Patch::Merge(&body)).await {
-            Ok(written) => {
-                let published = &mut lock(&self.memory).published;
-                published.formed = true;
-                published.written_at = Some(tokio::time::Instant::now());
-                published.queue.record_write(&written.metadata);
-                Ok(Outcome::Done)
-            }
-            Err(kube::Error::Api(s)) if s.is_conflict() => {
-                Ok(Outcome::Stale("the ValkeyCluster has just changed".to_owned()))
-            }
-            Err(error) => Err(error),
+        let fields = json!({ "formed": true, "defaults": defaults });
+        if write_for_step(&cluster_api, &key.name, live.resource_version(), fields, &self.status_queue())
+            .await?
+            .is_none()
+        {
+            return Ok(Outcome::Stale("the ValkeyCluster has just changed".to_owned()));
         }
+        let published = &mut lock(&self.memory).published;
+        (published.formed, published.written_at) = (true, Some(tokio::time::Instant::now()));
+        Ok(Outcome::Done)
+    }
+
+    fn status_queue(&self) -> Arc<StatusQueue> {
+        Arc::clone(&lock(&self.memory).published.queue)
     }
 }
 

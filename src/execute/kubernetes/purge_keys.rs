@@ -6,7 +6,6 @@
 //! purge in the status. If the operator stops between the two, the purge runs again and also deletes keys written in
 //! the meantime.
 
-use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt};
 use serde_json::json;
 
@@ -14,7 +13,8 @@ use crate::api::{self, ValkeyCluster};
 use crate::execute::Executor;
 use crate::execute::valkey::guard::Checked;
 use crate::model::{DataLayout, Desired, Outcome, Target};
-use crate::resources::{self, labels};
+use crate::resources;
+use crate::status::write_for_step;
 
 /// Maximum number of attempts to record the purge. Another client may edit the object concurrently, so
 /// each attempt uses the latest version.
@@ -79,20 +79,15 @@ impl Executor<'_> {
         layout: &DataLayout,
     ) -> kube::Result<Outcome> {
         let key = &self.snapshot.desired.key;
-        let params =
-            PatchParams { field_manager: Some(labels::OPERATOR.to_owned()), ..PatchParams::default() };
         for _ in 0..MAX_ATTEMPTS {
-            let body = json!({ "metadata": { "resourceVersion": version }, "status": { "shape": layout.to_string() } });
-            match api.patch_status(&key.name, &params, &Patch::Merge(&body)).await {
-                Ok(_) => return Ok(Outcome::Done),
-                Err(kube::Error::Api(s)) if s.is_conflict() => {
-                    let live = api.get_metadata_opt(&key.name).await?;
-                    match live.filter(|l| l.uid().as_deref() == Some(key.uid.as_str())) {
-                        Some(l) => version = l.resource_version(),
-                        None => return Ok(Outcome::Done),
-                    }
-                }
-                Err(error) => return Err(error),
+            let fields = json!({ "shape": layout.to_string() });
+            if write_for_step(api, &key.name, version, fields, &self.status_queue()).await?.is_some() {
+                return Ok(Outcome::Done);
+            }
+            let live = api.get_metadata_opt(&key.name).await?;
+            match live.filter(|live| live.uid().as_deref() == Some(key.uid.as_str())) {
+                Some(live) => version = live.resource_version(),
+                None => return Ok(Outcome::Done),
             }
         }
         Ok(Outcome::Failed("the keys were deleted, but the status could not be written".into()))

@@ -8,7 +8,7 @@ use crate::api::ValkeyCluster;
 use crate::execute::Executor;
 use crate::model::transfer::{Follow, RestoreReason, Task, TransferKind, Work};
 use crate::model::{Outcome, PodName, PodUid, RecordedState};
-use crate::report::recorded_state;
+use crate::plan::record::recorded_state;
 use crate::resources::labels::{self, transfer_pod_name};
 use crate::resources::pod::transfer::build_transfer_pod;
 

@@ -26,6 +26,7 @@ pub mod large_cluster;
 pub mod moving_slots;
 pub mod objects;
 pub mod plan_world;
+pub mod report;
 pub mod suite;
 pub mod targets;
 pub mod valkey;

@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
 use crate::model::ids::{Moment, Shard};
 use crate::model::slots::{SLOTS, Slots};
 
@@ -16,12 +19,12 @@ pub fn covers_all_slots_once(layout: &Layout) -> bool {
     slot_count == u32::from(SLOTS) && all.is_all() && !layout.values().any(Slots::is_empty)
 }
 
-/// Why a layout was computed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+/// Why a layout was planned.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LayoutPurpose {
-    /// A rebalancing round, to even out the load.
+    /// Uneven load.
     Load,
-    /// A change in the number of shards.
+    /// The shard count changed.
     Scaling,
 }
 

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
 use super::import::Findings;
 use super::journal::SegmentId;
 use super::storage::Storage;
@@ -108,12 +111,13 @@ pub struct RestoreRecord {
     pub findings: Option<Findings>,
 }
 
-/// Why shards are being loaded.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+/// Why shards are closed.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+#[schemars(inline)]
 pub enum RestoreReason {
-    /// The cluster is new, and has `spec.restore` or a continuous backup.
+    /// The cluster is new.
     Create,
-    /// The shards lost all their copies, or the cluster is being rewound.
+    /// The shards lost all copies.
     ShardLost,
 }
 

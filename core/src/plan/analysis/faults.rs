@@ -2,13 +2,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::formation::was_formed;
 use crate::model::advice::Warning;
 use crate::model::{Version, known_faults};
 use crate::view::{ClusterView, Member};
 
+/// Returns the warnings about known bugs in a pending upgrade and in the running versions.
+pub(crate) fn fault_warnings(v: &ClusterView<'_>) -> Vec<Warning> {
+    upgrade_faults(v)
+        .into_iter()
+        .chain(was_formed(v).then(|| running_faults(v)).into_iter().flatten())
+        .collect()
+}
+
 /// Returns the known bugs in each running version. A bug that depends on a setting is reported if any node
 /// has that setting, so that the message stays stable while new nodes are being configured.
-pub(crate) fn running_faults(v: &ClusterView<'_>) -> Vec<Warning> {
+fn running_faults(v: &ClusterView<'_>) -> Vec<Warning> {
     let versions: BTreeSet<Version> = v.responding().map(|(_, node)| node.version).collect();
     let setting =
         |key: &str| v.responding().filter_map(|(_, node)| node.config.get(key)).max().map(String::as_str);

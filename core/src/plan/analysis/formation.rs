@@ -110,3 +110,8 @@ pub(crate) fn has_final_timeout(v: &ClusterView<'_>, node: &NodeReport) -> bool 
     let final_timeout = v.snapshot.desired.node_timeout_ms().to_string();
     valkey_config::is_in_effect(node, "cluster-node-timeout", &final_timeout, &v.snapshot.valkey.applied)
 }
+
+/// Whether formation has ever completed. If so, anything missing was lost rather than not yet created.
+pub(crate) fn was_formed(v: &ClusterView<'_>) -> bool {
+    v.snapshot.recorded.formation_complete || is_complete(v)
+}

@@ -11,7 +11,7 @@
 
 use super::choice::{best_worker_to_move_to, colocation_counts, pinned_zone, placement_constraints};
 use super::occupancy::{Occupancy, actual_or_requested_worker};
-use crate::model::{Phase, Shard, SpreadMode, Worker, WorkerName};
+use crate::model::{Phase, Shard, Snapshot, SpreadMode, Worker, WorkerName};
 use crate::plan::analysis::{shards, slot_ownership};
 use crate::view::member::MisplacedMember;
 use crate::view::{ClusterView, Member};
@@ -19,6 +19,13 @@ use crate::view::{ClusterView, Member};
 /// How long the cluster must be stable before a member is relocated, in milliseconds. This allows at
 /// most one relocation per minute.
 pub const STABLE_BEFORE_RELOCATION_MS: i64 = 60_000;
+
+/// Returns the view of the snapshot that the rules use.
+pub fn cluster_view(snapshot: &Snapshot) -> ClusterView<'_> {
+    let mut view = ClusterView::new(snapshot);
+    view.misplaced = misplaced_member(&view);
+    view
+}
 
 /// Returns the member to relocate now, if any.
 pub(crate) fn misplaced_member(v: &ClusterView<'_>) -> Option<MisplacedMember> {

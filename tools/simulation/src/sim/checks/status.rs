@@ -8,9 +8,9 @@ use valkey_cluster_operator::api::rewind_status::RewindState;
 use valkey_cluster_operator::api::{State, StatusReason, ValkeyClusterStatus};
 use valkey_cluster_operator::model::spec_source::ProvenTemplate;
 use valkey_cluster_operator::model::{BlockReason, Blocked, Snapshot, SpecSource};
+use valkey_cluster_operator::plan::record::{FinishedPass, can_write_status, next_record, recorded_state};
+use valkey_cluster_operator::report::report;
 use valkey_cluster_operator::report::types::Report;
-use valkey_cluster_operator::report::{can_write_status, recorded_state, report};
-use valkey_cluster_operator::resources::working_spec;
 
 use crate::sim::operator::{EXPENSIVE_CHECK_INTERVAL, Pass};
 use crate::sim::run::tally;
@@ -47,11 +47,12 @@ impl World {
         has_current_snapshot: bool,
     ) {
         let step_results = &pass.results;
-        let Report { mut status, events, gauges, problems, refusal_remedies, .. } =
-            report(snapshot, &pass.plan, step_results, self.resource.status.as_ref());
-        if let Some(manifest) = &self.resource.manifest {
-            working_spec::record(manifest, snapshot, &mut status);
-        }
+        let Report { status, events, gauges, problems, refusal_remedies, .. } = {
+            let empty = ValkeyClusterStatus::default();
+            let last = self.resource.status.as_ref().unwrap_or(&empty);
+            let pass = FinishedPass::new(snapshot, &pass.plan, step_results, last);
+            report(&pass, next_record(&pass, self.resource.manifest.as_ref(), None))
+        };
         self.summarise_events(&events);
         let is_problem_list_full = problems.len() >= MAX_LISTED_PROBLEMS;
         let was_ready = self.resource.status.as_ref().is_some_and(reports_ready);

@@ -3,11 +3,12 @@
 use std::fmt;
 use std::sync::Arc;
 
+use testkit::report::report;
 use valkey_cluster_operator::model::balance::PerSlot;
 use valkey_cluster_operator::model::stalls::Stalls;
 use valkey_cluster_operator::model::{FailureBackoff, ObservationHistory, Plan, Snapshot};
 use valkey_cluster_operator::plan;
-use valkey_cluster_operator::report::{recorded_state, report};
+use valkey_cluster_operator::plan::record::recorded_state;
 
 /// The part of the operator that is disabled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

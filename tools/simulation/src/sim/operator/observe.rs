@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use testkit::defaults;
+use valkey_cluster_operator::api::ValkeyClusterStatus;
 use valkey_cluster_operator::model::addresses::PodAddresses;
 use valkey_cluster_operator::model::addresses::announcement::announced_address_in;
 use valkey_cluster_operator::model::full_sync::FullSyncs;
@@ -19,7 +20,7 @@ use valkey_cluster_operator::model::{
     PodUid, ProbeFailure, ReplicationLink, Role, SecretState, Snapshot, UserRequests, ValkeyState,
     WriteState, valkey_config,
 };
-use valkey_cluster_operator::report::hand_over_request;
+use valkey_cluster_operator::plan::record::hand_over_request;
 use valkey_cluster_operator::resources::rollout::add_rollout;
 use valkey_cluster_operator::state::history::PassHistory;
 use valkey_cluster_operator::state::sampling::{ReportSampler, Sampling, ShardMembership};
@@ -87,11 +88,12 @@ impl World {
                 accept_loss: self.resource.accept_loss.clone(),
                 refill: self.resource.refill.clone(),
                 declared_dead: self.resource.declared_dead.clone(),
-                hand_over: self
-                    .resource
-                    .hand_over
-                    .as_ref()
-                    .map(|target| hand_over_request(target, self.resource.status.as_ref())),
+                hand_over: self.resource.hand_over.as_ref().map(|target| {
+                    hand_over_request(
+                        target,
+                        self.resource.status.as_ref().unwrap_or(&ValkeyClusterStatus::default()),
+                    )
+                }),
             },
         };
         add_rollout(&mut snapshot);

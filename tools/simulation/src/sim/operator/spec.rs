@@ -7,7 +7,7 @@ use valkey_cluster_operator::model::addresses::external::ServiceTarget;
 use valkey_cluster_operator::model::{
     Desired, EffectiveSpec, ObservationHistory, Pod, PodName, RecordedState, SpecSource, ValkeyState,
 };
-use valkey_cluster_operator::report::recorded_state;
+use valkey_cluster_operator::plan::record::recorded_state;
 use valkey_cluster_operator::resources::addresses::ServiceSummary;
 use valkey_cluster_operator::resources::creation_defaults::find_defaults;
 use valkey_cluster_operator::resources::effective_spec::{LiveCluster, effective_spec};

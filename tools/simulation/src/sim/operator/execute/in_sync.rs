@@ -6,7 +6,7 @@ use valkey_cluster_operator::execute::valkey::outcome::StepError::{Failed, Stale
 use valkey_cluster_operator::model::in_sync::InSyncSets;
 use valkey_cluster_operator::model::step::{NodeSettings, SetChange, SetChanges};
 use valkey_cluster_operator::model::{NodeId, Outcome, Target};
-use valkey_cluster_operator::report::{in_sync_status, recorded_in_sync};
+use valkey_cluster_operator::plan::record::{in_sync_status, recorded_in_sync};
 
 use super::StepError;
 use crate::sim::world::World;

@@ -1,8 +1,8 @@
 //! Converts the [in-sync sets](crate::model::in_sync) to and from `status.inSync`.
 
-use super::types::{api_count, api_time, moment_of};
-use crate::api::in_sync_status::{InSyncNode, InSyncShard, MissingWritesStatus, RecoveryState};
-use crate::model::in_sync::{InSyncMember, InSyncSet, InSyncSets, MissingWrites, Recovery};
+use crate::api::convert::{api_count, api_time, moment_of};
+use crate::api::in_sync_status::{InSyncNode, InSyncShard, MissingWritesStatus};
+use crate::model::in_sync::{InSyncMember, InSyncSet, InSyncSets, MissingWrites};
 use crate::model::{NodeId, PodName, Shard};
 
 /// Returns the value of `status.inSync`.
@@ -16,12 +16,7 @@ pub fn in_sync_status(sets: &InSyncSets) -> Vec<InSyncShard> {
     let missing = |loss: &MissingWrites| MissingWritesStatus {
         since: api_time(loss.since),
         branch: loss.branch.clone(),
-        recovery: match loss.recovery {
-            Recovery::Undecided => RecoveryState::Undecided,
-            Recovery::Closing => RecoveryState::Closing,
-            Recovery::Refill => RecoveryState::Refill,
-            Recovery::Accepted => RecoveryState::Accepted,
-        },
+        recovery: loss.recovery,
     };
     let entry = |(shard, set): (&Shard, &InSyncSet)| InSyncShard {
         shard: shard.0.into(),
@@ -55,12 +50,7 @@ fn recorded_set(entry: &InSyncShard) -> InSyncSet {
     let loss = |missing: &MissingWritesStatus| MissingWrites {
         since: moment_of(&missing.since),
         branch: missing.branch.clone(),
-        recovery: match missing.recovery {
-            RecoveryState::Undecided => Recovery::Undecided,
-            RecoveryState::Closing => Recovery::Closing,
-            RecoveryState::Refill => Recovery::Refill,
-            RecoveryState::Accepted => Recovery::Accepted,
-        },
+        recovery: missing.recovery,
     };
     InSyncSet {
         primary: NodeId::new(&entry.primary),

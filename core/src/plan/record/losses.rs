@@ -1,10 +1,13 @@
 //! Detects data loss, from steps that accept it, from former primaries that return with unreplicated
 //! writes and from loads that do not add up, and records it in `status.lastLoss`.
 
-use super::types::{api_time, moment_of};
+use std::time::Duration;
+
+use super::pass::FinishedPass;
+use crate::api::StatusReason;
+use crate::api::convert::{api_time, moment_of};
 use crate::api::status::{DataLoss, RefillState};
 use crate::api::transfer_status::LastRestore;
-use crate::api::{StatusReason, ValkeyClusterStatus};
 use crate::model::copy_comparison::DifferingCopy;
 use crate::model::in_sync::{InSyncSet, Recovery};
 use crate::model::lost_writes::{LossExtent, LostWrites};
@@ -15,34 +18,31 @@ use crate::plan::analysis::closed_shards::closed_shards;
 use crate::plan::analysis::copy_comparison::has_taken_over;
 use crate::view::{ClusterView, Member};
 
-/// Losses of the same kind within this many seconds are merged, because shards that die together are
+/// Losses of the same kind within this time are merged, because shards that die together are
 /// recovered over several passes.
-const MERGE_WINDOW_S: i64 = 60;
+const MERGE_WINDOW: Duration = Duration::from_mins(1);
 
-/// If lost writes are detected at most this many seconds after `status.lastLoss` reported lost writes in the same
+/// If lost writes are detected at most this long after `status.lastLoss` reported lost writes in the same
 /// slots, they count as the same loss. Another operator Pod saw it first.
-const DUPLICATE_WINDOW_S: i64 = 5;
+const DUPLICATE_WINDOW: Duration = Duration::from_secs(5);
 
 /// A loss that this pass reports.
-pub(super) struct Loss {
-    pub(super) reason: StatusReason,
+pub(crate) struct Loss {
+    pub(crate) reason: StatusReason,
     slots: Slots,
-    pub(super) message: String,
+    pub(crate) message: String,
     /// The Pod that now serves the slots, if there is exactly one.
-    pub(super) pod: Option<PodName>,
+    pub(crate) pod: Option<PodName>,
     /// Whether the slots are closed for a refill.
     is_refilled: bool,
 }
 
-/// Returns the losses to report in this pass. `last` is the current `status.lastLoss`.
-pub(super) fn new_losses(
-    v: &ClusterView<'_>,
-    step_results: &[StepResult],
-    last: Option<&DataLoss>,
-) -> Vec<Loss> {
+/// Returns the losses to report in this pass.
+pub(super) fn new_losses(pass: &FinishedPass<'_>) -> Vec<Loss> {
+    let (v, last) = (&pass.view, pass.last.last_loss.as_ref());
     let recent = &v.snapshot.history.losses.recent_losses;
     let detected = recent.iter().filter(|lost| !is_already_reported(lost, recent, last));
-    let succeeded = step_results.iter().filter(|result| result.outcome == Outcome::Done);
+    let succeeded = pass.results.iter().filter(|result| result.outcome == Outcome::Done);
     let recorded =
         v.snapshot.recorded.in_sync.iter().filter_map(|(shard, set)| recorded_loss(v, *shard, set, last));
     detected
@@ -57,14 +57,14 @@ pub(super) fn new_losses(
 /// that this process has detected.
 fn is_already_reported(writes: &LostWrites, recent: &[LostWrites], last: Option<&DataLoss>) -> bool {
     let Some(last) = last else { return false };
-    let recorded_later_by_s = last.time.0.as_second() - api_time(writes.at).0.as_second();
+    let (recorded_at, detected_at) = (moment_of(&last.time), moment_of(&api_time(writes.at)));
     let is_same = last.reason == StatusReason::WritesLost.as_str()
         && last.slots.parse().is_ok_and(|slots: Slots| writes.slots.minus(&slots).is_empty());
     // The status may show this shard's previous loss instead, such as that of the failover which deposed the primary.
     let follows_other_loss =
         recent.iter().any(|earlier| earlier.shard == writes.shard && earlier.at < writes.at);
-    let window_s = if follows_other_loss { 0 } else { DUPLICATE_WINDOW_S };
-    recorded_later_by_s > 0 || (is_same && recorded_later_by_s >= -window_s)
+    let window = if follows_other_loss { Duration::ZERO } else { DUPLICATE_WINDOW };
+    recorded_at > detected_at || (is_same && detected_at <= recorded_at + window)
 }
 
 /// Returns the loss recorded in a shard's in-sync set, unless `status.lastLoss` (`last`) already shows it or
@@ -81,10 +81,9 @@ fn recorded_loss(
         return None;
     }
     if let Some(last) = last {
-        let recorded_later_by_ms = moment_of(&last.time).since(missing.since);
         let covers_shard = last.reason != StatusReason::WritesLost.as_str()
             || last.slots.parse().is_ok_and(|lost: Slots| lost.overlaps(slots));
-        if recorded_later_by_ms > 0 || (recorded_later_by_ms == 0 && covers_shard) {
+        if moment_of(&last.time) > missing.since || covers_shard {
             return None;
         }
     }
@@ -210,7 +209,7 @@ pub(super) fn last_loss(
         let time = api_time(now);
         let should_merge = |earlier: &DataLoss| {
             earlier.reason == loss.reason.as_str()
-                && time.0.as_second() - earlier.time.0.as_second() <= MERGE_WINDOW_S
+                && moment_of(&time) <= moment_of(&earlier.time) + MERGE_WINDOW
         };
         let backup = newest_backup.map(str::to_owned);
         // The next backup only records the last loss, so an earlier one without a refill must show in it.
@@ -233,19 +232,12 @@ pub(super) fn last_loss(
 }
 
 /// Adds the result of a load that has just ended to the loss that was waiting for it.
-pub(super) fn with_refill_result(
-    loss: Option<DataLoss>,
-    last_load: Option<&LastRestore>,
-    previous: Option<&ValkeyClusterStatus>,
-) -> Option<DataLoss> {
-    let mut loss = loss?;
-    let ended_load =
-        last_load.filter(|_| previous.is_some_and(|status| status.last_restore.as_ref() != last_load));
+pub(super) fn with_refill_result(mut loss: DataLoss, ended_load: Option<&LastRestore>) -> DataLoss {
     if let Some(load) = ended_load.filter(|_| loss.refill == Some(RefillState::Pending)) {
         let has_whole_journal = load.is_complete() && load.point_in_time.is_some();
         loss.refill = has_whole_journal.then_some(RefillState::Complete);
     }
-    Some(loss)
+    loss
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use super::backup::{recorded_backup, recorded_refill_source};
 use super::balance::recorded_balance;
-use super::copy_comparison::recorded_copies;
+use super::copies::recorded_copies;
 use super::in_sync::recorded_in_sync;
 use super::journal::recorded_journal;
 use super::nodes::recorded_nodes;
@@ -10,9 +10,8 @@ use super::origin::origin_of;
 use super::restore::recorded_restore;
 use super::rewind::recorded_rewind;
 use super::verification::recorded_verification;
-use crate::api::status::HandOverState;
 use crate::api::{ShardTopology, ValkeyClusterStatus};
-use crate::model::{HandOverRequest, PodName, RecordedState, Shard};
+use crate::model::{RecordedState, Shard};
 
 /// Extracts the persisted state from a status.
 pub fn recorded_state(status: &ValkeyClusterStatus) -> RecordedState {
@@ -51,11 +50,8 @@ pub fn recorded_state(status: &ValkeyClusterStatus) -> RecordedState {
     }
 }
 
-/// Parses a planned failover annotation, and adds the request's progress from the status.
-pub fn hand_over_request(annotation: &str, status: Option<&ValkeyClusterStatus>) -> HandOverRequest {
-    let wanted = annotation.trim().to_owned();
-    let known = status.and_then(|status| status.hand_over.as_ref()).filter(|h| h.request == wanted);
-    let done = known.is_some_and(|h| h.state == HandOverState::Done);
-    let from = known.and_then(|h| h.from.clone()).map(PodName::new);
-    HandOverRequest { wanted, from, done }
+/// Whether two statuses agree on the last data loss and on every field that later passes read back.
+pub fn has_same_recorded_state(a: &ValkeyClusterStatus, b: &ValkeyClusterStatus) -> bool {
+    recorded_state(a) == recorded_state(b)
+        && (&a.hand_over, &a.functions, &a.last_loss) == (&b.hand_over, &b.functions, &b.last_loss)
 }

@@ -1,6 +1,6 @@
 //! `status.restore.import`: the state of an import that keeps replicating from its source server.
 
-use super::types::api_count;
+use crate::api::convert::api_count;
 use crate::api::import_status::{ImportStatus, ReadinessReport};
 use crate::model::transfer::{Findings, ImportReport, Readiness};
 

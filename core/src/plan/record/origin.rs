@@ -1,8 +1,8 @@
 //! Derives the origin of a cluster's data (its last data loss or restore) from its status. A new origin starts a new
 //! [lineage](crate::model::transfer::catalog).
 
-use super::types::moment_of;
 use crate::api::StatusReason;
+use crate::api::convert::moment_of;
 use crate::api::copies_status::CopiesStatus;
 use crate::api::status::{DataLoss, RefillState};
 use crate::api::transfer_status::LastRestore;

@@ -1,15 +1,17 @@
-//! Writes the status of a `ValkeyCluster`.
+//! Writes the status of a `ValkeyCluster`. Nothing else does.
 //!
 //! A pass waits for the write if the status records new state that later passes act on. Purely
 //! informational updates are written in the background.
 
+use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kube::api::{ApiResource, DynamicObject, Patch, PatchParams};
 use kube::core::PartialObjectMeta;
 use kube::{Api, Resource, ResourceExt};
-use serde_json::json;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 use tokio::time::Instant;
 use tracing::Instrument;
 
@@ -18,10 +20,10 @@ use crate::api::{ValkeyCluster, ValkeyClusterStatus};
 use crate::error::Result;
 use crate::kubernetes::watch::triggers::key_of;
 use crate::model::backoff::doubled_delay;
-use crate::report::recorded_state;
+use crate::plan::record::has_same_recorded_state;
 use crate::resources::labels;
-use crate::state::ClusterMemory;
 use crate::state::context::{Backoff, Ctx};
+use crate::state::published::LastPublished;
 use crate::state::status_queue::StatusQueue;
 
 /// Maximum attempts to write the status. After a conflict, the retry uses the object's latest
@@ -30,46 +32,58 @@ const MAX_WRITE_ATTEMPTS: usize = 3;
 
 /// Minimum interval between progress-only updates during cluster creation. Creation goes through a
 /// dozen stages within seconds, and status writes are the most expensive requests for the API server.
-pub(super) const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+pub(crate) const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Maximum backoff between attempts to write a queued status.
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
 
-/// Writes or queues the status if it has changed, unless it can wait for a later pass.
-pub(super) async fn write_changed_status(
+/// Writes or queues a pass's status if it differs from the `previous` one, unless it can wait for a later pass.
+pub(crate) async fn write_changed_status(
     ctx: &Arc<Ctx>,
     cr: &Arc<ValkeyCluster>,
+    previous: &ValkeyClusterStatus,
     status: ValkeyClusterStatus,
-    memory: &mut ClusterMemory,
+    published: &mut LastPublished,
 ) -> Result<()> {
-    let previous = memory.published.last_status(cr);
-    if previous == Some(&status) && !memory.published.is_deferred {
-        memory.published.status = Some(status);
+    if *previous == status && !published.is_deferred {
+        published.status = Some(status);
         return Ok(());
     }
-    let is_recent = memory.published.written_at.is_some_and(|at| at.elapsed() < PROGRESS_INTERVAL);
-    let should_defer = is_recent && previous.is_some_and(|previous| is_creation_progress(previous, &status));
+    let is_recent = published.written_at.is_some_and(|at| at.elapsed() < PROGRESS_INTERVAL);
+    let should_defer = is_recent && is_creation_progress(previous, &status);
     if !should_defer {
-        if previous.is_some_and(|previous| has_same_recorded_state(previous, &status)) {
-            let queue = &memory.published.queue;
-            // `true` means that the queue was empty, so a writer must be started.
-            if queue.replace((Arc::clone(cr), status.clone())) {
-                ctx.status_writers.spawn(write_queued(Arc::clone(ctx), Arc::clone(queue)).in_current_span());
+        if !has_same_recorded_state(previous, &status) {
+            let queue = published.withdraw_queued_status();
+            let _guard = queue.lock_and_take().await;
+            if !write_status(ctx, cr, &status, &queue).await? {
+                return Ok(());
             }
-            memory.published.written_at = Some(Instant::now());
-        } else if !write_status_now(ctx, cr, &status, memory).await? {
-            return Ok(());
+        } else if published.queue.replace((Arc::clone(cr), status.clone())) {
+            // The queue was empty, so it has no writer.
+            let writer = write_queued(Arc::clone(ctx), Arc::clone(&published.queue));
+            ctx.status_writers.spawn(writer.in_current_span());
         }
+        published.written_at = Some(Instant::now());
     }
-    let last = &mut memory.published;
-    (last.status, last.is_deferred) = (Some(status), should_defer);
+    (published.status, published.is_deferred) = (Some(status), should_defer);
     Ok(())
 }
 
-/// Whether two statuses agree on the last data loss and on every field that later passes read back.
-fn has_same_recorded_state(a: &ValkeyClusterStatus, b: &ValkeyClusterStatus) -> bool {
-    recorded_state(a) == recorded_state(b)
-        && (&a.hand_over, &a.functions, &a.last_loss) == (&b.hand_over, &b.functions, &b.last_loss)
+/// Writes `fields` in the middle of a step whose effects depend on them, without waiting for the end of the pass.
+/// Returns the updated object, or `None` if its `resourceVersion` is not `version`.
+pub(crate) async fn write_for_step<K: Resource + Clone + DeserializeOwned + Debug>(
+    api: &Api<K>,
+    name: &str,
+    version: Option<String>,
+    fields: Value,
+    queue: &StatusQueue,
+) -> kube::Result<Option<K>> {
+    let params = PatchParams { field_manager: Some(labels::OPERATOR.to_owned()), ..PatchParams::default() };
+    let body = json!({ "metadata": { "resourceVersion": version }, "status": fields });
+    match api.patch_status(name, &params, &Patch::Merge(&body)).await {
+        Err(kube::Error::Api(status)) if status.is_conflict() => Ok(None),
+        written => written.inspect(|written| queue.record_write(written.meta())).map(Some),
+    }
 }
 
 /// Writes the queued status, retrying failures until a newer status is queued or the cluster is deleted.
@@ -89,22 +103,6 @@ async fn write_queued(ctx: Arc<Ctx>, queue: Arc<StatusQueue>) {
         drop(guard);
         tokio::time::sleep(doubled_delay(Backoff::INITIAL_DELAY, failures, MAX_BACKOFF)).await;
     }
-}
-
-/// Writes the status immediately, discarding any queued status. Returns whether it was written.
-pub(super) async fn write_status_now(
-    ctx: &Ctx,
-    cr: &ValkeyCluster,
-    desired: &ValkeyClusterStatus,
-    memory: &mut ClusterMemory,
-) -> Result<bool> {
-    let queue = memory.published.withdraw_queued_status();
-    let _guard = queue.lock_and_take().await;
-    let is_written = write_status(ctx, cr, desired, &queue).await?;
-    if is_written {
-        memory.published.written_at = Some(Instant::now());
-    }
-    Ok(is_written)
 }
 
 /// Whether the update only reports creation progress: the cluster is still forming, and there is no new

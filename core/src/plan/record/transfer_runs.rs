@@ -1,20 +1,19 @@
-//! Helpers shared by backup and restore reporting: finished runs and progress. A run is one attempt at a transfer, in
-//! its own Pod.
+//! Finished runs and progress of transfers. A run is one attempt at a transfer, in its own Pod.
 
-use super::types::{api_count, api_time, moment_of};
+use super::pass::FinishedPass;
+use crate::api::convert::{api_time, moment_of};
 use crate::api::transfer_status::TransferRun;
-use crate::api::{Operation, OperationKind, ValkeyClusterStatus};
 use crate::model::quantity::format_count;
 use crate::model::transfer::{
     LastRun, Task, TransferKind, TransferPhase, TransferProgress, TransferResult, TransferState, Work,
 };
-use crate::model::{ApiStep, FailureKind, Moment, Outcome, Snapshot, Step, StepResult};
+use crate::model::{ApiStep, FailureKind, Outcome, Snapshot, Step};
 use crate::plan::analysis::transfers::is_result_recorded;
 
 /// A finished run that is not recorded in the status yet.
-pub(super) struct EndedRun<'a> {
+pub(crate) struct EndedRun<'a> {
     pub(super) task: &'a Task,
-    pub(super) result: TransferResult,
+    pub(crate) result: TransferResult,
     /// The entry to write to the status.
     pub(super) run: TransferRun,
 }
@@ -23,13 +22,13 @@ pub(super) struct EndedRun<'a> {
 /// which is recorded with an empty Pod UID. A Pod that fails while it is being deleted does not count, and is
 /// simply recreated.
 pub(super) fn ended_run<'a>(
-    s: &'a Snapshot,
-    step_results: &'a [StepResult],
+    pass: &'a FinishedPass<'_>,
     is_relevant: fn(&Work) -> bool,
     last: Option<&LastRun>,
 ) -> Option<EndedRun<'a>> {
+    let s = pass.snapshot;
     let creation_failure =
-        step_results.iter().find_map(|result| match (&result.proposal.step, &result.outcome) {
+        pass.results.iter().find_map(|result| match (&result.proposal.step, &result.outcome) {
             (Step::Api(ApiStep::StartTransfer(task)), Outcome::Failed(error)) if is_relevant(&task.work) => {
                 let why = format!(
                     "its Pod cannot be created: {error}{}",
@@ -87,7 +86,7 @@ pub(super) fn recorded_run(run: &TransferRun) -> LastRun {
 }
 
 /// Returns a transfer Pod's progress; `None` if the Pod does not exist or has finished.
-pub(super) fn progress_of(s: &Snapshot, kind: TransferKind) -> Option<TransferProgress> {
+pub(crate) fn progress_of(s: &Snapshot, kind: TransferKind) -> Option<TransferProgress> {
     match &s.kubernetes.transfers.of(kind)?.state {
         TransferState::Pending(_) => Some(TransferProgress::default()),
         TransferState::Running(progress) => Some(progress.clone()),
@@ -96,7 +95,7 @@ pub(super) fn progress_of(s: &Snapshot, kind: TransferKind) -> Option<TransferPr
 }
 
 /// Returns the progress as text, such as `Copying 12000/50000 keys`.
-pub(super) fn progress_text(progress: &TransferProgress) -> String {
+pub(crate) fn progress_text(progress: &TransferProgress) -> String {
     let TransferProgress { phase, done, total, lag_bytes, .. } = progress;
     match phase {
         TransferPhase::Preparing => format!("{phase:?}"),
@@ -110,26 +109,5 @@ pub(super) fn progress_text(progress: &TransferProgress) -> String {
             Some(bytes) => format!("{phase:?}, {bytes} bytes behind"),
             None => format!("{phase:?}, lag unknown"),
         },
-    }
-}
-
-/// Builds `status.operation` from a transfer's progress.
-pub(super) fn transfer_operation(
-    kind: OperationKind,
-    progress: &TransferProgress,
-    previous: Option<&ValkeyClusterStatus>,
-    now: Moment,
-) -> Operation {
-    let stage = format!("{:?}", progress.phase);
-    let before = previous.and_then(|status| status.operation.as_ref()).filter(|before| before.kind == kind);
-    let since = before.and_then(|before| before.since.clone());
-    let stage_since =
-        before.filter(|before| before.stage == stage).and_then(|before| before.stage_since.clone());
-    let counts = (api_count(progress.done.min(progress.total)), api_count(progress.total));
-    let unit = if progress.phase == TransferPhase::Replaying { "segments" } else { "keys" };
-    Operation {
-        progress: progress_text(progress),
-        stage_since: stage_since.or(Some(api_time(now))),
-        ..Operation::new(kind, &stage, counts, unit, since.or(Some(api_time(now))))
     }
 }

@@ -3,10 +3,11 @@
 
 use std::collections::BTreeSet;
 
-use super::health::Health;
-use crate::api::{MemberRef, ReplicaRef, ShardTopology, ValkeyClusterStatus};
+use super::pass::FinishedPass;
+use crate::api::{MemberRef, ReplicaRef, ShardTopology};
 use crate::model::transfer::journal::JournalReport;
 use crate::model::{Role, Shard};
+use crate::plan::analysis::formation::was_formed;
 use crate::plan::analysis::journal::journal_report;
 use crate::resources::rollout::canary::{is_newer_release, stable_image};
 use crate::view::{ClusterView, Member};
@@ -17,29 +18,22 @@ const MAX_WORKER_NAME_BYTES: usize = 384 << 10;
 
 /// Returns the shards, sorted by index. The list is empty until formation completes, so any entry means
 /// that data may exist.
-pub(super) fn cluster_topology(
-    health: &Health<'_, '_>,
-    previous: Option<&ValkeyClusterStatus>,
-) -> Vec<ShardTopology> {
-    let previous_topology = previous.map_or_default(|p| p.topology.as_slice());
-    if !health.was_formed() {
-        return previous_topology.to_vec();
+pub(super) fn cluster_topology(pass: &FinishedPass<'_>) -> Vec<ShardTopology> {
+    if !was_formed(&pass.view) {
+        return pass.last.topology.clone();
     }
-    let recorded = previous_topology.iter().filter_map(|t| u16::try_from(t.shard).ok()).map(Shard);
-    let shards: BTreeSet<Shard> = health
+    let recorded = pass.last.topology.iter().filter_map(|t| u16::try_from(t.shard).ok()).map(Shard);
+    let shards: BTreeSet<Shard> = pass
         .view
         .shards()
         .map(|(shard, _)| shard)
         .chain(recorded)
-        .chain(health.plan.lost_slots.keys().copied())
+        .chain(pass.plan.lost_slots.keys().copied())
         .collect();
-    let stable = stable_image(health.view.snapshot);
-    let listed_shards = shards
-        .into_iter()
-        .filter(|s| health.view.snapshot.desired.wants(*s) || is_still_listed(health, *s, previous_topology));
-    within_size_limit(
-        listed_shards.map(|shard| shard_topology(health, shard, previous_topology, stable)).collect(),
-    )
+    let stable = stable_image(pass.snapshot);
+    let listed_shards =
+        shards.into_iter().filter(|s| pass.snapshot.desired.wants(*s) || is_still_listed(pass, *s));
+    within_size_limit(listed_shards.map(|shard| shard_topology(pass, shard, stable)).collect())
 }
 
 /// Omits all worker names if together they exceed the size budget.
@@ -57,40 +51,32 @@ fn within_size_limit(mut topology: Vec<ShardTopology>) -> Vec<ShardTopology> {
 
 /// Whether a shard that is being removed should still be listed. It stays until responsive nodes own
 /// all slots, because its primary may just be unreachable.
-fn is_still_listed(health: &Health<'_, '_>, shard: Shard, previous_topology: &[ShardTopology]) -> bool {
-    let had_slots = || previous_topology.iter().any(|t| t.shard == i32::from(shard.0) && !t.slots.is_empty());
-    health.view.primary(shard).is_some()
-        || health.plan.lost_slots.contains_key(&shard)
-        || (!are_all_slots_owned(health) && had_slots())
+fn is_still_listed(pass: &FinishedPass<'_>, shard: Shard) -> bool {
+    let had_slots =
+        || pass.last.topology.iter().any(|t| t.shard == i32::from(shard.0) && !t.slots.is_empty());
+    pass.view.primary(shard).is_some()
+        || pass.plan.lost_slots.contains_key(&shard)
+        || (!pass.view.owned_slots().is_all() && had_slots())
 }
 
-fn are_all_slots_owned(health: &Health<'_, '_>) -> bool {
-    health.view.owned_slots().is_all()
-}
-
-fn shard_topology(
-    health: &Health<'_, '_>,
-    shard: Shard,
-    previous_topology: &[ShardTopology],
-    stable_image: Option<&str>,
-) -> ShardTopology {
+fn shard_topology(pass: &FinishedPass<'_>, shard: Shard, stable_image: Option<&str>) -> ShardTopology {
     let ordinal = i32::from(shard.0);
-    let last = previous_topology.iter().find(|t| t.shard == ordinal);
-    let primary = health.view.primary(shard);
+    let last = pass.last.topology.iter().find(|t| t.shard == ordinal);
+    let primary = pass.view.primary(shard);
     ShardTopology {
         shard: ordinal,
         // A shard without a responsive primary keeps its last known slots, until other shards own them all.
         slots: match primary {
             Some((_, node)) => node.slots().to_string(),
-            None if are_all_slots_owned(health) => String::new(),
-            None => match health.plan.lost_slots.get(&shard) {
+            None if pass.view.owned_slots().is_all() => String::new(),
+            None => match pass.plan.lost_slots.get(&shard) {
                 Some(slots) => slots.to_string(),
                 None => last.map_or_default(|t| t.slots.clone()),
             },
         },
-        image: data_image(health.view, shard).filter(|image| Some(*image) != stable_image).map(str::to_owned),
+        image: data_image(&pass.view, shard).filter(|image| Some(*image) != stable_image).map(str::to_owned),
         primary: primary.map(|(m, _)| MemberRef { pod: m.pod.name.to_string(), worker: worker_name(m) }),
-        replicas: replica_refs(health, shard, last),
+        replicas: replica_refs(pass, shard, last),
     }
 }
 
@@ -111,15 +97,15 @@ fn data_image<'a>(v: &ClusterView<'a>, shard: Shard) -> Option<&'a str> {
 
 /// Returns a shard's replicas. A previously listed replica that is unreachable is kept and marked as
 /// out of sync.
-fn replica_refs(health: &Health<'_, '_>, shard: Shard, last: Option<&ShardTopology>) -> Vec<ReplicaRef> {
-    let in_sync = health.view.synced_replicas(shard);
+fn replica_refs(pass: &FinishedPass<'_>, shard: Shard, last: Option<&ShardTopology>) -> Vec<ReplicaRef> {
+    let in_sync = pass.view.synced_replicas(shard);
     let was_listed =
         |m: &Member<'_>| last.is_some_and(|t| t.replicas.iter().any(|r| r.pod == m.pod.name.as_str()));
     let is_replica = |m: &Member<'_>| match m.node() {
         Some(node) => matches!(node.role, Role::Replica { .. }),
         None => was_listed(m),
     };
-    let mut replicas: Vec<ReplicaRef> = health
+    let mut replicas: Vec<ReplicaRef> = pass
         .view
         .members(shard)
         .iter()

@@ -1,31 +1,20 @@
-//! Reports backup verification results.
+//! Records the results of backup verifications.
 
-use super::names::event_reason;
+use super::pass::FinishedPass;
 use super::transfer_runs::{EndedRun, ended_run, recorded_run};
 use crate::api::transfer_status::{BackupStatus, LastVerification, VerificationResult};
-use crate::api::{StatusReason, ValkeyClusterStatus};
-use crate::model::event::EventNote;
 use crate::model::quantity::format_count;
 use crate::model::transfer::{LATEST, TransferResult, VerificationRecord, Verified, Work};
-use crate::model::{Snapshot, StepResult};
 
 /// Returns the new `status.lastVerification`: the verification that has just ended, or else the previous value.
-pub(super) fn last_verification(
-    s: &Snapshot,
-    step_results: &[StepResult],
-    previous: Option<&ValkeyClusterStatus>,
-) -> Option<LastVerification> {
-    ended_verification(s, step_results).or_else(|| previous?.last_verification.clone())
+pub(super) fn last_verification(pass: &FinishedPass<'_>) -> Option<LastVerification> {
+    ended_verification(pass).or_else(|| pass.last.last_verification.clone())
 }
 
 /// Updates `status.backup.failedVerification`. Only a verification of the newest backup sets or clears it.
 /// The result for an older backup or a mistyped name is ignored.
-pub(super) fn record_failed_verification(
-    s: &Snapshot,
-    step_results: &[StepResult],
-    status: &mut BackupStatus,
-) {
-    let Some((ended, newest)) = ended_verification(s, step_results).zip(status.recent.first()) else {
+pub(super) fn record_failed_verification(pass: &FinishedPass<'_>, status: &mut BackupStatus) {
+    let Some((ended, newest)) = ended_verification(pass).zip(status.recent.first()) else {
         return;
     };
     if ended.backup == newest.name
@@ -36,10 +25,10 @@ pub(super) fn record_failed_verification(
 }
 
 /// Returns the result of a verification whose Pod has ended or could not be created.
-fn ended_verification(s: &Snapshot, step_results: &[StepResult]) -> Option<LastVerification> {
+fn ended_verification(pass: &FinishedPass<'_>) -> Option<LastVerification> {
     let is_verification = |work: &Work| matches!(work, Work::Verify { .. });
     let ended =
-        ended_run(s, step_results, is_verification, s.recorded.verification.as_ref().map(|last| &last.run));
+        ended_run(pass, is_verification, pass.snapshot.recorded.verification.as_ref().map(|last| &last.run));
     ended.and_then(to_verification_status)
 }
 
@@ -83,19 +72,4 @@ fn to_verification_status(EndedRun { task, result, run }: EndedRun<'_>) -> Optio
 /// Parses `status.lastVerification`.
 pub(super) fn recorded_verification(last: &LastVerification) -> VerificationRecord {
     VerificationRecord { request: last.request.clone(), run: recorded_run(&last.run) }
-}
-
-/// Returns the event for a verification that finished in this pass.
-pub(super) fn verification_event(
-    status: &ValkeyClusterStatus,
-    previous: Option<&ValkeyClusterStatus>,
-) -> Option<EventNote> {
-    let before = previous.and_then(|previous| previous.last_verification.as_ref());
-    let last = status.last_verification.as_ref().filter(|current| before != Some(current))?;
-    let (warning, reason) = match last.result {
-        VerificationResult::Intact => (false, event_reason::BACKUP_VERIFIED.to_owned()),
-        VerificationResult::Damaged => (true, StatusReason::BackupDamaged.to_string()),
-        VerificationResult::Failed => (true, StatusReason::VerificationFailed.to_string()),
-    };
-    Some(EventNote { warning, reason, note: last.message.clone(), pod: None })
 }

@@ -3,38 +3,32 @@
 //! `Loading`, it can be `Refused`. The operator only acts on a phase after it has been persisted.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::backup::has_backed_up_current_data;
-use super::health::Health;
+use super::pass::FinishedPass;
 use super::transfer_runs::ended_run;
-use super::types::{api_count, api_time, moment_of};
-use crate::api::annotations::REWIND;
+use crate::api::convert::{api_count, api_time, moment_of};
 use crate::api::rewind_status::{RewindState, RewindStatus};
 use crate::model::transfer::{RewindPhase, RewindRecord, RewindRequest, TransferResult, TransferState, Work};
-use crate::model::{Advice, Moment, Snapshot, StepKind};
+use crate::model::{Moment, Snapshot, StepKind};
 use crate::plan::analysis::rewind::{
     feasibility_check, new_request, obstacle, offsets_after_lockout, restore_time_covering,
 };
 
-/// How long a blocked request waits before it is rejected, in milliseconds. A rewind must not take
-/// effect hours later.
-const CHECK_TIMEOUT_MS: i64 = 300_000;
-/// How often a long-running check or backup resets the [`CHECK_TIMEOUT_MS`] timeout, in milliseconds.
-const TIMEOUT_RESET_INTERVAL_MS: i64 = 60_000;
-/// How long the `Closing` phase may lock clients out without progress before the rewind is refused, in
-/// milliseconds.
-const CLOSE_TIMEOUT_MS: i64 = 120_000;
-/// How far the requested time may be ahead of the operator's clock, in milliseconds.
-const CLOCK_SKEW_MS: i64 = 5_000;
+/// How long a blocked request waits before it is rejected. A rewind must not take effect hours later.
+const CHECK_TIMEOUT: Duration = Duration::from_mins(5);
+/// How often a long-running check or backup resets [`CHECK_TIMEOUT`].
+const TIMEOUT_RESET_INTERVAL: Duration = Duration::from_mins(1);
+/// How long the `Closing` phase may lock clients out without progress before the rewind is refused.
+const CLOSE_TIMEOUT: Duration = Duration::from_mins(2);
+/// How far the requested time may be ahead of the operator's clock.
+const CLOCK_SKEW: Duration = Duration::from_secs(5);
 
 /// Returns `status.rewind` after this pass. `is_open` means that no shard is closed to clients for loading.
-pub(super) fn rewind_status(
-    health: &Health<'_, '_>,
-    is_open: bool,
-    previous: Option<&RewindStatus>,
-) -> Option<RewindStatus> {
-    let s = health.view.snapshot;
-    match next_record(health, is_open) {
+pub(super) fn rewind_status(pass: &FinishedPass<'_>, is_open: bool) -> Option<RewindStatus> {
+    let (s, previous) = (pass.snapshot, pass.last.rewind.as_ref());
+    match next_rewind(pass, is_open) {
         Some(next) if Some(&next) != s.rewind() => {
             Some(to_status(next, s.now, previous.map_or(1, |previous| previous.revision + 1)))
         }
@@ -42,27 +36,27 @@ pub(super) fn rewind_status(
     }
 }
 
-fn next_record(health: &Health<'_, '_>, is_open: bool) -> Option<RewindRecord> {
-    let s = health.view.snapshot;
+fn next_rewind(pass: &FinishedPass<'_>, is_open: bool) -> Option<RewindRecord> {
+    let s = pass.snapshot;
     let mut record = s.rewind().cloned();
     if let Some(record) = &mut record {
         match record.phase.clone() {
             RewindPhase::Checking => {
-                record.phase = phase_after_checking(health, record);
+                record.phase = phase_after_checking(pass, record);
                 if should_reset_timeout(s, record) {
                     record.since = s.now;
                 }
             }
             // Stay in this phase while paused, because the operator could not reopen the cluster.
             RewindPhase::Closing(_) if s.desired.paused => {}
-            RewindPhase::Closing(offsets) => advance_closing(health, record, &offsets),
+            RewindPhase::Closing(offsets) => advance_closing(pass, record, &offsets),
             RewindPhase::Loading if is_open => record.phase = RewindPhase::Done,
             RewindPhase::Loading | RewindPhase::Done | RewindPhase::Refused(_) => {}
         }
         let is_loading = record.phase == RewindPhase::Loading || s.recorded.restore.is_some();
         // `refill_to` makes a lost shard reload only up to the rewind's time. It is no longer needed once the
         // rewound data has its own backup.
-        if !is_loading && has_backed_up_current_data(s, health.step_results) {
+        if !is_loading && has_backed_up_current_data(pass) {
             record.refill_to = None;
         }
     }
@@ -74,15 +68,14 @@ fn next_record(health: &Health<'_, '_>, is_open: bool) -> Option<RewindRecord> {
     }
 }
 
-/// Whether the timeout should be reset: the backup or check Pod is running, and `TIMEOUT_RESET_INTERVAL_MS` has
+/// Whether the timeout should be reset: the backup or check Pod is running, and `TIMEOUT_RESET_INTERVAL` has
 /// passed since both its creation and the record's last change. A large backup can take hours to read or write.
 fn should_reset_timeout(s: &Snapshot, record: &RewindRecord) -> bool {
     let Some(pod) = &s.kubernetes.transfers.backup else { return false };
     matches!(pod.state, TransferState::Running(_))
-        && pod
-            .task
-            .as_ref()
-            .is_some_and(|task| s.now.since(task.order.at.max(record.since)) > TIMEOUT_RESET_INTERVAL_MS)
+        && pod.task.as_ref().is_some_and(|task| {
+            s.now.duration_since(task.order.at.max(record.since)) > TIMEOUT_RESET_INTERVAL
+        })
 }
 
 /// Whether a new request can replace the last one. While the last one is loading, the new one must wait,
@@ -103,7 +96,7 @@ fn record_request(s: &Snapshot, request: RewindRequest, last: Option<&RewindReco
         // from a load that keeps failing.
         refill_to = Some(request.to);
         RewindPhase::Loading
-    } else if request.to.since(s.now) > CLOCK_SKEW_MS {
+    } else if request.to.duration_since(s.now) > CLOCK_SKEW {
         RewindPhase::Refused("that time is in the future; check its time zone".to_owned())
     } else {
         refused_phase(s).unwrap_or(RewindPhase::Checking)
@@ -132,15 +125,15 @@ fn refused_phase(s: &Snapshot) -> Option<RewindPhase> {
 }
 
 /// Returns the next phase for a rewind that is in `Checking`.
-fn phase_after_checking(health: &Health<'_, '_>, record: &RewindRecord) -> RewindPhase {
-    let s = health.view.snapshot;
+fn phase_after_checking(pass: &FinishedPass<'_>, record: &RewindRecord) -> RewindPhase {
+    let s = pass.snapshot;
     if let Some(refused) = refused_phase(s) {
         return refused;
     }
-    let mut delay_reason = current_obstacle(health, record).map(str::to_owned);
-    let is_overdue = s.now.since(record.since) > CHECK_TIMEOUT_MS;
+    let mut delay_reason = current_obstacle(pass, record).map(str::to_owned);
+    let is_overdue = s.now.duration_since(record.since) > CHECK_TIMEOUT;
     let inputs = feasibility_check(s).map(|(_, inputs)| inputs);
-    let ended = ended_run(s, health.step_results, |work| matches!(work, Work::CheckRewind { .. }), None);
+    let ended = ended_run(pass, |work| matches!(work, Work::CheckRewind { .. }), None);
     if let Some(ended) = ended.filter(|ended| Some(&ended.task.order.settings) == inputs.as_ref()) {
         match ended.result {
             TransferResult::RewindChecked(Ok(())) if delay_reason.is_none() && !is_overdue => {
@@ -171,16 +164,16 @@ fn phase_after_checking(health: &Health<'_, '_>, record: &RewindRecord) -> Rewin
 
 /// Moves a rewind from `Closing` to `Loading` once the journal has reached the `recorded` replication offsets,
 /// or to `Refused` if it has become impossible or timed out.
-fn advance_closing(health: &Health<'_, '_>, record: &mut RewindRecord, recorded: &BTreeMap<String, u64>) {
-    let s = health.view.snapshot;
+fn advance_closing(pass: &FinishedPass<'_>, record: &mut RewindRecord, recorded: &BTreeMap<String, u64>) {
+    let s = pass.snapshot;
     if let Some(refused) = refused_phase(s) {
         record.phase = refused;
         return;
     }
-    let obstacle = current_obstacle(health, record);
+    let obstacle = current_obstacle(pass, record);
     let current_offsets =
-        offsets_after_lockout(health.view).filter(|_| obstacle.is_none()).unwrap_or_default();
-    if s.now.since(record.since) > CLOSE_TIMEOUT_MS {
+        offsets_after_lockout(&pass.view).filter(|_| obstacle.is_none()).unwrap_or_default();
+    if s.now.duration_since(record.since) > CLOSE_TIMEOUT {
         record.phase =
             RewindPhase::Refused(obstacle.unwrap_or("the last writes were not stored in time").to_owned());
     } else if !current_offsets.keys().eq(recorded.keys()) {
@@ -197,12 +190,12 @@ fn advance_closing(health: &Health<'_, '_>, record: &mut RewindRecord, recorded:
 
 /// Returns what blocks the rewind, including a slot migration that started in this pass and is not in
 /// the snapshot yet.
-fn current_obstacle(health: &Health<'_, '_>, record: &RewindRecord) -> Option<&'static str> {
-    let mut kinds = health.plan.steps.iter().map(|proposal| proposal.step.kind());
+fn current_obstacle(pass: &FinishedPass<'_>, record: &RewindRecord) -> Option<&'static str> {
+    let mut kinds = pass.plan.steps.iter().map(|proposal| proposal.step.kind());
     if kinds.any(|kind| matches!(kind, StepKind::MigrateSlots | StepKind::MigrateSlotsByKey)) {
         return Some("slots are moving");
     }
-    obstacle(health.view, record.request.to)
+    obstacle(&pass.view, record.request.to)
 }
 
 fn to_status(record: RewindRecord, now: Moment, revision: i64) -> RewindStatus {
@@ -254,21 +247,4 @@ pub(super) fn recorded_rewind(status: &RewindStatus) -> Option<RewindRecord> {
         undo_to: status.undo_to.as_deref().and_then(Moment::from_rfc_3339),
         refill_to: status.refill_to.as_deref().and_then(Moment::from_rfc_3339),
     })
-}
-
-/// Returns a message while the rewind annotation is ignored or its request has been rejected.
-pub(super) fn ignored_rewind(s: &Snapshot) -> Option<Advice> {
-    let key = &s.desired.key;
-    let remove =
-        format!("remove the annotation: kubectl annotate vkc {} -n {} {REWIND}-", key.name, key.namespace);
-    match new_request(s.requests.rewind.as_ref()?, &key.uid, s.rewind()) {
-        Err(why) => Some(Advice::new(format!("The {REWIND} annotation is ignored because {why}"), remove)),
-        Ok(Some(_)) => None,
-        Ok(None) => match &s.rewind()?.phase {
-            RewindPhase::Refused(why) => {
-                Some(Advice::new(format!("The rewind was refused and changed no data: {why}"), remove))
-            }
-            _ => None,
-        },
-    }
 }
