@@ -41,9 +41,9 @@ pub(super) fn budget_settings(
     values
 }
 
-/// Returns a closed member's `maxmemory` in bytes, which includes room for the buffers of the load. Otherwise the backup
-/// of a node that was full would not fit. A value from the spec is only raised if a journal may be replayed, because
-/// nodes do not evict during a replay.
+/// Returns a closed member's `maxmemory` in bytes, which includes room for the buffers of the load. Otherwise the
+/// backup of a node that was full would not fit. A value from the spec is only raised if a journal may be replayed,
+/// because nodes do not evict during a replay.
 pub(super) fn maxmemory_while_closed(v: &ClusterView<'_>, member: &Member<'_>) -> Option<u64> {
     let desired = &v.snapshot.desired;
     if !desired.config.contains_key(MAXMEMORY) {
