@@ -7,33 +7,43 @@ use crate::model::{Desired, Moment, Snapshot};
 /// The tolerated clock skew between two operator processes, in milliseconds.
 const MAX_CLOCK_SKEW_MS: i64 = 60_000;
 
-/// The reason given for a backup that the journal requests.
-pub(crate) const JOURNAL_REQUEST_REASON: &str = "the journal needs it";
 /// How long the journal may take to notice the latest backup, in milliseconds.
 const JOURNAL_NOTICE_MS: i64 = 120_000;
 
+/// Why a backup is taken.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum BackupCause {
+    /// Any cause but the journal, with its description.
+    Other(&'static str),
+    /// The journal has requested it.
+    Journal,
+}
+
 /// Returns when the next backup is due, which may be in the past, and why. `None` if no backup is scheduled
 /// or pending.
-pub fn next_backup(s: &Snapshot) -> Option<(Moment, &'static str)> {
+pub fn next_backup(s: &Snapshot) -> Option<(Moment, BackupCause)> {
     let settings = s.desired.backup.as_ref()?;
     let storage = fingerprint_of(&settings.storage);
     let Some(last) = s.recorded.backup.as_ref().filter(|last| last.storage == storage) else {
-        return Some((s.now, "the storage is new"));
+        return Some((s.now, BackupCause::Other("the storage is new")));
     };
     if s.requests.backup.is_some() && s.requests.backup != last.request {
-        return Some((s.now, "requested by the valkey.io/backup annotation"));
+        return Some((s.now, BackupCause::Other("requested by the valkey.io/backup annotation")));
     }
     // The cluster was rewound to an earlier time, and no backup has the rewound data yet.
     if last.run.failures == 0 && s.rewind_without_backup().is_some() {
-        return Some((s.now, JOURNAL_REQUEST_REASON));
+        return Some((s.now, BackupCause::Journal));
     }
     if last.run.failures == 0 && s.recorded.copies.needs_backup {
-        return Some((s.now, "the last one may have been read from a replica that differed"));
+        return Some((
+            s.now,
+            BackupCause::Other("the last one may have been read from a replica that differed"),
+        ));
     }
     // The spec has released a held backup. Take a new backup, because a later restore can only learn of the release
     // from a backup's manifest.
     if last.run.failures == 0 && !last.held.is_disjoint(&settings.keep.released) {
-        return Some((s.now, "a held backup was released"));
+        return Some((s.now, BackupCause::Other("a held backup was released")));
     }
     let planned = next_planned_backup(&s.desired, last);
     // A backup that is already due also satisfies the journal's request.
@@ -42,7 +52,7 @@ pub fn next_backup(s: &Snapshot) -> Option<(Moment, &'static str)> {
     // If the last backup seems to have started in the future, a clock was wrong. Back up now instead of
     // suspending the schedule until that time.
     Some(if last.started.since(s.now) > MAX_CLOCK_SKEW_MS {
-        (s.now, "the last backup has a timestamp in the future")
+        (s.now, BackupCause::Other("the last backup has a timestamp in the future"))
     } else {
         planned
     })
@@ -51,20 +61,21 @@ pub fn next_backup(s: &Snapshot) -> Option<(Moment, &'static str)> {
 /// Returns when a backup requested by the journal is due. It is delayed by the duration of the previous backup, so
 /// that storage that cannot keep up with the writes does not cause back-to-back forks. If the journal has not
 /// noticed that backup yet, its request may be outdated, and the delay is `JOURNAL_NOTICE_MS` instead.
-fn next_for_journal(s: &Snapshot, last: &BackupRecord) -> Option<(Moment, &'static str)> {
+fn next_for_journal(s: &Snapshot, last: &BackupRecord) -> Option<(Moment, BackupCause)> {
     let report =
         journal_report(s).filter(|report| report.wants_backup.is_some() && last.run.failures == 0)?;
     let cooldown_ms =
         if report.newest_backup >= last.newest { report.backup_took_ms } else { JOURNAL_NOTICE_MS };
-    Some((last.run.ended.plus_ms(cooldown_ms.clamp(0, 10 * JOURNAL_NOTICE_MS)), JOURNAL_REQUEST_REASON))
+    Some((last.run.ended.plus_ms(cooldown_ms.clamp(0, 10 * JOURNAL_NOTICE_MS)), BackupCause::Journal))
 }
 
 /// Returns when the next scheduled backup or retry is due, and why.
-pub(crate) fn next_planned_backup(desired: &Desired, last: &BackupRecord) -> Option<(Moment, &'static str)> {
+pub(crate) fn next_planned_backup(desired: &Desired, last: &BackupRecord) -> Option<(Moment, BackupCause)> {
     let schedule = desired.backup.as_ref()?.schedule.as_ref();
-    let retry = last.run.retry_at(desired.generation).map(|at| (at, "the last backup failed"));
+    let retry =
+        last.run.retry_at(desired.generation).map(|at| (at, BackupCause::Other("the last backup failed")));
     let scheduled = schedule.and_then(|text| next_scheduled(text, last.started).ok());
-    retry.into_iter().chain(scheduled.map(|at| (at, "it is scheduled"))).min()
+    retry.into_iter().chain(scheduled.map(|at| (at, BackupCause::Other("it is scheduled")))).min()
 }
 
 /// Returns the storage and Pod settings for backup verification, taken from `spec.backup` or else

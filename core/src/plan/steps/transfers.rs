@@ -10,7 +10,7 @@ use crate::model::transfer::{
 use crate::model::{
     ApiStep, Fingerprint, NodeId, Proposal, Reason, Shard, Slots, Snapshot, Worker, WorkerName,
 };
-use crate::plan::analysis::backups::JOURNAL_REQUEST_REASON;
+use crate::plan::analysis::backups::{BackupCause, next_backup};
 use crate::plan::analysis::closed_layout::ClosedLayout;
 use crate::plan::analysis::closed_shards::initial_load;
 use crate::plan::analysis::journal::{journal_settings, storage_and_keys_fingerprint};
@@ -44,7 +44,9 @@ pub(crate) fn start_step(
         TransferKind::Backup | TransferKind::Journal(_) => None,
     };
     let journal = journal_settings(s).map(|backup| JournalLink {
-        is_extra: note == JOURNAL_REQUEST_REASON && backup.schedule.is_some(),
+        is_extra: matches!(work, Work::Backup { .. })
+            && matches!(next_backup(s), Some((_, BackupCause::Journal)))
+            && backup.schedule.is_some(),
         stored_until: s.recorded.journal.stored_until,
         last_segment: s.recorded.journal.last_segment.clone(),
         storage: storage_and_keys_fingerprint(s, backup),

@@ -7,7 +7,7 @@
 
 use crate::model::transfer::{BackupSettings, LATEST, TransferKind, TransferPod, Work, fingerprint_of};
 use crate::model::{Fingerprint, Plan, Proposal, Reason, Slots};
-use crate::plan::analysis::backups::{next_backup, verified_storage};
+use crate::plan::analysis::backups::{BackupCause, next_backup, verified_storage};
 use crate::plan::analysis::copy_comparison::suspected_shards;
 use crate::plan::analysis::in_sync::is_missing_writes;
 use crate::plan::analysis::journal::is_journal_starting;
@@ -51,7 +51,7 @@ fn borrow_steps(v: &ClusterView<'_>) -> Vec<Proposal> {
 
 fn start_backup(v: &ClusterView<'_>) -> Option<Proposal> {
     let s = v.snapshot;
-    let (settings, (due, note)) = (s.desired.backup.as_ref()?, next_backup(s)?);
+    let (settings, (due, cause)) = (s.desired.backup.as_ref()?, next_backup(s)?);
     let serves_all_slots = s.recorded.formation_complete && v.owned_slots().is_all();
     // The journal cannot continue from a backup taken before its first segment.
     if due > s.now || !serves_all_slots || is_journal_starting(v) || backup_blocker(v).is_some() {
@@ -67,13 +67,12 @@ fn start_backup(v: &ClusterView<'_>) -> Option<Proposal> {
     if v.all_members().any(|member| members::is_deposed(v, member)) {
         keep.pinned.extend(s.recorded.backup.as_ref().and_then(|last| last.newest.clone()));
     }
-    start_step(
-        v,
-        Work::Backup { storage, keep, consistency },
-        Slots::all(),
-        settings_fingerprint(settings),
-        note,
-    )
+    let note = match cause {
+        BackupCause::Journal => "the journal needs it",
+        BackupCause::Other(note) => note,
+    };
+    let work = Work::Backup { storage, keep, consistency };
+    start_step(v, work, Slots::all(), settings_fingerprint(settings), note)
 }
 
 fn stop_backup(v: &ClusterView<'_>, pod: &TransferPod) -> Option<Proposal> {
