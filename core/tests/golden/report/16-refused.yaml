@@ -58,7 +58,7 @@ nodes:
   worker: w0
 observedGeneration: 7
 problems:
-- next: "fix the invalid field: kubectl edit vkc c -n "
+- next: "fix the invalid field: kubectl edit vkc c -n ns"
   problem: "spec.shards is 0: set it to a number from 1 to 1000"
   reason: InvalidSpec
 readyShards: 3
