@@ -3475,6 +3475,30 @@ spec:
                 - total
                 - unit
                 type: object
+              problems:
+                description: Up to 20 current problems, worst first.
+                items:
+                  properties:
+                    next:
+                      description: What to do.
+                      type: string
+                    problem:
+                      description: What is wrong.
+                      type: string
+                    reason:
+                      description: Machine-readable reason, which also determines the severity.
+                      type: string
+                    shard:
+                      description: Index of the affected shard, if it is reported per shard.
+                      format: int32
+                      nullable: true
+                      type: integer
+                  required:
+                  - problem
+                  - reason
+                  type: object
+                type: array
+                x-kubernetes-list-type: atomic
               readyShards:
                 default: 0
                 description: Number of shards with a serving primary and all replicas in sync.
