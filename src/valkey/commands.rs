@@ -30,15 +30,6 @@ pub enum Failover {
     Takeover,
 }
 
-/// The `CLUSTER RESET` mode. Both modes clear the slots and the peer list.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Reset {
-    /// The node ID stays the same.
-    Soft,
-    /// The node gets a new ID, and all epochs become 0.
-    Hard,
-}
-
 /// Returns the setting that allows a terminating Pod to stop. The Pod's `preStop` hook waits for it to appear in
 /// `nodes.conf`.
 pub fn release_setting(uid: &PodUid) -> BTreeMap<String, String> {
@@ -162,17 +153,6 @@ pub async fn set_config_epoch(node: &dyn Connection, epoch: u64) -> Result<(), V
 /// `CLUSTER BUMPEPOCH`. Replies `BUMPED n` or `STILL n`.
 pub async fn bump_epoch(node: &dyn Connection) -> Result<(), ValkeyError> {
     node.call(&["CLUSTER", "BUMPEPOCH"]).await.map(|_| ())
-}
-
-/// `CLUSTER MEET`. Starts a handshake; `CLUSTER NODES` shows whether it succeeds.
-pub async fn cluster_meet(
-    node: &dyn Connection,
-    ip: IpAddr,
-    port: u16,
-    bus_port: u16,
-) -> Result<(), ValkeyError> {
-    let argv = ["CLUSTER", "MEET", &ip.to_string(), &port.to_string(), &bus_port.to_string()];
-    node.call(&argv).await?.ok()
 }
 
 /// `CLUSTER REPLICATE`. The node must know the primary and, unless it is already a replica, have no
@@ -477,15 +457,6 @@ pub async fn shut_down(node: &dyn Connection) -> Result<(), ValkeyError> {
         Ok(_) | Err(ValkeyError::Reset) => Ok(()),
         Err(error) => Err(error),
     }
-}
-
-/// `CLUSTER RESET`. A primary that holds keys rejects it, while a replica flushes its data.
-pub async fn cluster_reset(node: &dyn Connection, kind: Reset) -> Result<(), ValkeyError> {
-    let mode = match kind {
-        Reset::Soft => "SOFT",
-        Reset::Hard => "HARD",
-    };
-    node.call(&["CLUSTER", "RESET", mode]).await?.ok()
 }
 
 /// `DBSIZE`: the number of keys in database 0.

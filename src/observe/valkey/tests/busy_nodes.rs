@@ -119,9 +119,8 @@ async fn replicates_over_ipv6_on_real_servers() {
         let (primary_client, replica_client) = (client(&primary).await, client(&replica).await);
         primary_client.call(&["ACL", "SETUSER", REPLICATION_USER, "on"]).await.unwrap();
         primary_client.call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]).await.unwrap().ok().unwrap();
-        commands::cluster_meet(replica_client.as_ref(), primary.ip, primary.addr().port(), bus)
-            .await
-            .unwrap();
+        let (ip, port, bus) = (primary.ip.to_string(), primary.addr().port().to_string(), bus.to_string());
+        replica_client.call(&["CLUSTER", "MEET", &ip, &port, &bus]).await.unwrap().ok().unwrap();
         let replica_report =
             wait_until(&replica, "the replica knows the primary", |n| n.peers.contains_key(&id)).await;
         assert_eq!(replica_report.peers.get(&id).unwrap().ip, Some(primary.ip));
