@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 use super::storage::desired_storage;
 pub use super::storage::{ClaimSpec, EncryptionSpec, S3Spec, StorageSpec};
 use crate::model::ClusterKey;
-use crate::model::transfer::{BackupSettings, Consistency, PodSettings, Retention};
+pub use crate::model::transfer::Consistency as ConsistencySpec;
+use crate::model::transfer::{BackupSettings, PodSettings, Retention};
 
 /// Backups of the cluster.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
@@ -106,16 +107,6 @@ fn default_keep_last() -> i32 {
     7
 }
 
-/// Snapshot consistency across shards.
-#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum ConsistencySpec {
-    /// Shards are snapshotted independently.
-    #[default]
-    Shard,
-    /// All shards at the same instant.
-    Cluster,
-}
-
 /// What happens to a shard that has lost all its copies.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ShardLossSpec {
@@ -147,10 +138,7 @@ pub(super) fn desired_backup(spec: &BackupSpec, key: &ClusterKey) -> Result<Back
             pinned: spec.keep.pinned.iter().cloned().collect(),
             released: spec.keep.released.iter().cloned().collect(),
         },
-        consistency: match spec.consistency {
-            ConsistencySpec::Shard => Consistency::Shard,
-            ConsistencySpec::Cluster => Consistency::Cluster,
-        },
+        consistency: spec.consistency,
         refills: match spec.on_shard_loss {
             ShardLossSpec::StartEmpty => false,
             ShardLossSpec::Refill => true,

@@ -191,7 +191,7 @@ fn desired_config(spec: &ValkeyClusterSpec, databases: u16) -> BTreeMap<String, 
 fn tls_settings(input: &TlsSpec) -> TlsSettings {
     TlsSettings {
         secret: Some(input.certificates.server.secret_name.clone()),
-        client_auth: valkey_io::client_auth(input.client_auth),
+        client_auth: input.client_auth,
     }
 }
 

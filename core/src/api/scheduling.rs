@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::pod_template::parse_pod_fragment;
 use super::schema;
+pub use crate::model::SpreadMode;
 use crate::model::{self, Scheduling, Zone};
 
 /// Pod scheduling constraints and spread rules.
@@ -120,17 +121,6 @@ pub struct SpreadRule {
     pub mode: Option<SpreadMode>,
 }
 
-/// How strictly the rule is enforced. Defaults to `Preferred` (best effort).
-#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SpreadMode {
-    /// No spread.
-    Disabled,
-    /// As evenly as possible.
-    Preferred,
-    /// A Pod stays Pending rather than run in the wrong place.
-    Required,
-}
-
 /// Returns the scheduling constraints for the planner and the Pods.
 ///
 /// # Errors
@@ -160,11 +150,7 @@ pub(super) fn desired_scheduling(input: SchedulingSpec) -> Result<Scheduling, St
 
 fn desired_spread(input: Option<SpreadSpec>) -> model::Spread {
     let input = input.unwrap_or_default();
-    let mode = |rule: Option<SpreadRule>| match rule.and_then(|r| r.mode) {
-        Some(SpreadMode::Disabled) => model::SpreadMode::Disabled,
-        Some(SpreadMode::Preferred) | None => model::SpreadMode::Preferred,
-        Some(SpreadMode::Required) => model::SpreadMode::Required,
-    };
+    let mode = |rule: Option<SpreadRule>| rule.and_then(|r| r.mode).unwrap_or_default();
     model::Spread { shard: mode(input.shard), primaries: mode(input.primaries), pods: mode(input.pods) }
 }
 

@@ -17,7 +17,7 @@ use super::disruption_budget::{DisruptionBudgetMode, DisruptionBudgetSpec};
 use super::lenient::{self, Lenient};
 use super::users::{self, ChannelsSpec, CommandsSpec, DatabasesSpec, KeysSpec, PasswordSecretSpec, UserSpec};
 use super::{annotations, schema};
-use crate::model::ClientAuth;
+pub use crate::model::ClientAuth as ClientAuthSpec;
 use crate::model::certificates::{AuthoritySource, CertificateLogin, ClientCertificates};
 
 /// Users in the valkey-io operator's format.
@@ -89,18 +89,6 @@ pub enum PasswordKind {
     /// Any password.
     Any,
     /// No password. The user can still authenticate with a certificate.
-    Disabled,
-}
-
-/// Whether clients present a certificate.
-#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum ClientAuthSpec {
-    /// A certificate is optional; one that is presented must be valid.
-    #[default]
-    Optional,
-    /// A valid certificate is required (mutual TLS).
-    Required,
-    /// No certificate is requested.
     Disabled,
 }
 
@@ -231,15 +219,6 @@ fn convert_user(input: &AclUserSpec) -> Result<UserSpec, String> {
         password_secret: input.password.secret.clone().unwrap_or_default(),
         ..UserSpec::named(&input.name)
     })
-}
-
-/// Returns whether clients have to present a certificate.
-pub(super) fn client_auth(input: ClientAuthSpec) -> ClientAuth {
-    match input {
-        ClientAuthSpec::Optional => ClientAuth::Optional,
-        ClientAuthSpec::Required => ClientAuth::Required,
-        ClientAuthSpec::Disabled => ClientAuth::Disabled,
-    }
 }
 
 /// Returns how client certificates are verified and mapped to users.

@@ -9,6 +9,8 @@ use k8s_openapi::api::core::v1::{
     Toleration, TopologySpreadConstraint,
 };
 use k8s_openapi::api::networking::v1::{NetworkPolicyEgressRule, NetworkPolicyPeer};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 use super::acl::User;
 use super::addresses::external::Access;
@@ -195,15 +197,15 @@ pub struct TlsSettings {
     pub client_auth: ClientAuth,
 }
 
-/// Whether clients have to present a certificate.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+/// Whether clients present a certificate.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ClientAuth {
-    /// A client may present a certificate, which then has to be valid.
+    /// A certificate is optional; one that is presented must be valid.
     #[default]
     Optional,
-    /// A client has to present a valid certificate.
+    /// A valid certificate is required (mutual TLS).
     Required,
-    /// Client certificates are not requested.
+    /// No certificate is requested.
     Disabled,
 }
 
@@ -280,15 +282,15 @@ pub struct Spread {
     pub pods: SpreadMode,
 }
 
-/// How strictly members are spread.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+/// How strictly the rule is enforced. Defaults to `Preferred` (best effort).
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SpreadMode {
-    /// Members are not spread.
+    /// No spread.
     Disabled,
-    /// Members are spread as evenly as possible.
+    /// As evenly as possible.
     #[default]
     Preferred,
-    /// A member is only created if it can be placed without violating the spread.
+    /// A Pod stays Pending rather than run in the wrong place.
     Required,
 }
 

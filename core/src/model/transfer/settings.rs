@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use k8s_openapi::api::core::v1::ResourceRequirements;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::guards::{LOGIN_ADVICE, RestoreGuards};
@@ -232,12 +233,13 @@ impl Retention {
     }
 }
 
-/// A backup's point-in-time consistency.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+/// Snapshot consistency across shards.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Consistency {
-    /// Each shard is captured at its own point in time.
+    /// Shards are snapshotted independently.
+    #[default]
     Shard,
-    /// All shards are captured at the same point in time.
+    /// All shards at the same instant.
     Cluster,
 }
 
