@@ -15,7 +15,7 @@ use kube::core::Status;
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::{Value, json};
 use valkey_cluster_core::api::{Salvage as _, ValkeyCluster, ValkeyClusterStatus, lenient};
-use valkey_cluster_core::resources::labels;
+use valkey_cluster_core::resources::{NamespacedObject, labels};
 
 use crate::access::layers::{with_retries, with_timeout};
 use crate::access::open_client;
@@ -59,9 +59,14 @@ impl Connection {
         Api::namespaced_with(self.client.clone(), &self.namespace, &ApiResource::erase::<ValkeyCluster>(&()))
     }
 
+    /// Returns the API for a kind of object in the selected namespace.
+    pub fn namespaced<K: NamespacedObject>(&self) -> Api<K> {
+        Api::namespaced(self.client.clone(), &self.namespace)
+    }
+
     /// Returns the Pod API for the selected namespace.
     pub fn pods(&self) -> Api<Pod> {
-        Api::namespaced(self.client.clone(), &self.namespace)
+        self.namespaced()
     }
 
     /// Returns a cluster's Pods, sorted by shard and index.
@@ -82,7 +87,7 @@ impl Connection {
     /// If they cannot be listed.
     pub async fn services(&self, cluster: &str) -> Result<Vec<Service>> {
         let by_cluster = ListParams::default().labels(&format!("{}={cluster}", labels::CLUSTER));
-        let api: Api<Service> = Api::namespaced(self.client.clone(), &self.namespace);
+        let api = self.namespaced::<Service>();
         Ok(api.list(&by_cluster).await.map_err(|e| self.explain_error(&e, "list services"))?.items)
     }
 

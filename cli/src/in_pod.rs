@@ -170,7 +170,7 @@ impl Nodes {
             desired(&in_effect(cluster)).is_ok_and(|desired| desired.users.contains_key("default"));
         let mut login = Login::default();
         if is_default_user_restricted {
-            let secrets: Api<Secret> = Api::namespaced(connection.client.clone(), &connection.namespace);
+            let secrets = connection.namespaced::<Secret>();
             if let Ok(secret) = secrets.get(&secret_name(&cluster.name_any())).await {
                 login = Credentials::from_secret(&secret).map_or_default(select_login);
             }

@@ -1,18 +1,15 @@
 //! Caches objects that several checks need, so that each is read only once per command.
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 use std::sync::Arc;
 
-use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{Namespace, Secret, Service};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::ListParams;
-use kube::{Api, Resource, ResourceExt as _};
-use serde::de::DeserializeOwned;
+use kube::{Api, ResourceExt as _};
 use tokio::sync::{Mutex, OnceCell};
-use valkey_cluster_core::resources::PodIds;
+use valkey_cluster_core::resources::{NamespacedObject, PodIds};
 
 use crate::connection::{Connection, Known, value_or_reason};
 use crate::forecast::manifest::PlannedObjects;
@@ -66,8 +63,7 @@ impl NamespaceCache {
         if let Some(result) = secrets.get(name) {
             return result.clone();
         }
-        let api: Api<Secret> = Api::namespaced(self.connection.client.clone(), &self.connection.namespace);
-        let result = api.get(name).await.map_err(Arc::new);
+        let result = self.connection.namespaced::<Secret>().get(name).await.map_err(Arc::new);
         secrets.insert(name.to_owned(), result.clone());
         result
     }
@@ -79,10 +75,7 @@ async fn read_pod_ids(connection: &Connection) -> PodIds {
     namespace.map_or_default(|namespace| PodIds::in_namespace(namespace.annotations()))
 }
 
-async fn list_all<K>(connection: &Connection) -> Known<Vec<K>>
-where
-    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + DeserializeOwned,
-{
-    let api: Api<K> = Api::namespaced(connection.client.clone(), &connection.namespace);
+async fn list_all<K: NamespacedObject>(connection: &Connection) -> Known<Vec<K>> {
+    let api = connection.namespaced::<K>();
     Ok(value_or_reason(api.list(&ListParams::default()).await, &format!("list {}", K::plural(&())))?.items)
 }

@@ -1,34 +1,16 @@
 //! Compares a cluster's live Kubernetes objects with the desired state.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
 use std::sync::Arc;
 
-use ::kube::{Api, Resource, ResourceExt};
-use k8s_openapi::NamespaceResourceScope;
+use ::kube::{Api, Resource as _, ResourceExt};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 
 use super::failed_reads::failed_read;
 use crate::model::{Advice, Desired, FailedRead, Object, Shard, Snapshot};
 use crate::resources::addresses::name_slices;
-use crate::resources::{self, disruption_budgets, labels, ownership};
+use crate::resources::{self, NamespacedObject, disruption_budgets, labels, ownership};
 use crate::state::context::Ctx;
-
-/// An object kind that the operator manages for a cluster.
-trait ManagedObject:
-    Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + Serialize + DeserializeOwned
-{
-}
-impl<K> ManagedObject for K where
-    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
-        + Clone
-        + Debug
-        + Serialize
-        + DeserializeOwned
-{
-}
 
 /// How a live object compares with the desired one. Ordered from best to worst, so `max` combines results.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -81,7 +63,7 @@ pub(super) async fn add_outdated_objects(ctx: &Ctx, snapshot: &mut Snapshot) {
 
 /// Compares one object. A cache miss falls back to the API server, because the caches only hold objects
 /// with the operator's label.
-async fn compare_object<K: ManagedObject>(
+async fn compare_object<K: NamespacedObject>(
     ctx: &Ctx,
     desired: &Desired,
     expected: &K,
@@ -111,7 +93,7 @@ async fn compare_object<K: ManagedObject>(
 }
 
 /// Compares an optional object, which should not exist if `expected` is `None`.
-async fn compare_optional<K: ManagedObject>(
+async fn compare_optional<K: NamespacedObject>(
     ctx: &Ctx,
     desired: &Desired,
     expected: Option<K>,

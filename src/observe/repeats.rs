@@ -4,18 +4,16 @@
 //! the API server tells the two apart.
 
 use std::collections::BTreeSet;
-use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
-use k8s_openapi::NamespaceResourceScope;
 use kube::api::ListParams;
 use kube::runtime::reflector::Store;
 use kube::{Api, Resource, ResourceExt};
-use serde::de::DeserializeOwned;
 
 use crate::model::repeats::Repeats;
 use crate::model::{ApiStep, ClusterKey, Object};
+use crate::resources::NamespacedObject;
 use crate::resources::addresses::name_slices;
 use crate::resources::labels::{self, CLUSTER_UID};
 use crate::state::context::Ctx;
@@ -54,10 +52,7 @@ async fn is_cache_current(ctx: &Ctx, key: &ClusterKey, step: &ApiStep) -> bool {
     }
 }
 
-async fn is_store_current<K>(ctx: &Ctx, key: &ClusterKey, store: &Store<K>) -> bool
-where
-    K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned,
-{
+async fn is_store_current<K: NamespacedObject>(ctx: &Ctx, key: &ClusterKey, store: &Store<K>) -> bool {
     let cached = store.state_filter(|object| {
         object.meta().namespace.as_ref() == Some(&key.namespace)
             && labels::is_managed(object)
@@ -67,10 +62,12 @@ where
 }
 
 /// Whether the cluster's objects that match `selector` are exactly the cached ones. False if the request fails.
-async fn matches_api_server<K>(ctx: &Ctx, key: &ClusterKey, selector: &str, cached: &[Arc<K>]) -> bool
-where
-    K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned,
-{
+async fn matches_api_server<K: NamespacedObject>(
+    ctx: &Ctx,
+    key: &ClusterKey,
+    selector: &str,
+    cached: &[Arc<K>],
+) -> bool {
     let api = Api::<K>::namespaced(ctx.clients.api.clone(), &key.namespace);
     let of_cluster = ListParams::default().labels(&format!("{selector},{CLUSTER_UID}={}", key.uid));
     let Ok(live) = api.list_metadata(&of_cluster).await else { return false };

@@ -55,8 +55,7 @@ pub async fn run(connection: &Connection, name: &str, output: Option<PathBuf>) -
     let findings = check::check_namespace(connection, Some(name)).await?;
     archive.add("check.txt", Ok(render_findings(&findings, true, &style).join("\n")))?;
     archive.add("cluster.yaml", redacted_yaml(connection.object(name).await?))?;
-    let events: Api<Event> = Api::namespaced(connection.client.clone(), &connection.namespace);
-    let events = events.list(&ListParams::default()).await;
+    let events = connection.namespaced::<Event>().list(&ListParams::default()).await;
     let is_relevant =
         |event: &Event| event.involved_object.name.as_deref().is_some_and(|other| other.contains(name));
     let events = events.map(|list| list.items.into_iter().filter(is_relevant).collect::<Vec<_>>());

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use anyhow::Result;
 use k8s_openapi::api::core::v1::Event;
 use k8s_openapi::jiff::Timestamp;
-use kube::Api;
 use kube::ResourceExt as _;
 use kube::api::ListParams;
 use serde_json::{Value, json};
@@ -156,7 +155,7 @@ pub async fn rotate_passwords(connection: &Connection, args: &RequestArguments) 
 
 /// Returns the resource versions of the events that report a completed rotation. Each rotation adds a new one.
 async fn rotation_event_versions(connection: &Connection, name: &str) -> Result<BTreeSet<Option<String>>> {
-    let events: Api<Event> = Api::namespaced(connection.client.clone(), &connection.namespace);
+    let events = connection.namespaced::<Event>();
     let params =
         ListParams::default().fields(&format!("involvedObject.name={name},reason={ROTATION_DONE_REASON}"));
     let list = events.list(&params).await.map_err(|error| connection.explain_error(&error, "list events"))?;

@@ -7,21 +7,17 @@ mod references;
 mod source_service;
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 
-use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{ResourceQuota, Service};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
-use kube::{Api, Resource, ResourceExt as _};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
+use kube::{Resource, ResourceExt as _};
 use valkey_cluster_core::model::FailureKind;
 use valkey_cluster_core::model::advice::Advice;
 use valkey_cluster_core::model::transfer::next_scheduled;
 use valkey_cluster_core::model::{Desired, Moment};
-use valkey_cluster_core::resources::labels;
 use valkey_cluster_core::resources::needs::{NeededPod, Needs, Purpose, ReferenceKind};
+use valkey_cluster_core::resources::{NamespacedObject, labels};
 
 use self::references::{secret_written_at, try_reference};
 use self::source_service::try_source_service;
@@ -43,7 +39,7 @@ pub async fn read_needs(cache: &NamespaceCache, operator: &OperatorState, desire
 /// # Errors
 /// If they cannot be listed.
 pub async fn read_quotas(connection: &Connection) -> Known<Vec<ResourceQuota>> {
-    let quotas: Api<ResourceQuota> = Api::namespaced(connection.client.clone(), &connection.namespace);
+    let quotas = connection.namespaced::<ResourceQuota>();
     Ok(value_or_reason(quotas.list(&ListParams::default()).await, "list resourcequotas")?.items)
 }
 
@@ -217,8 +213,7 @@ pub async fn try_missing_service(
         .iter()
         .find(|required| live.iter().all(|other| other.name_any() != required.name_any()))?;
     // If someone else's Service has taken the name, return nothing: the status already reports that conflict.
-    let api: Api<Service> = Api::namespaced(connection.client.clone(), &connection.namespace);
-    if matches!(api.get_metadata_opt(&missing.name_any()).await, Ok(Some(_))) {
+    if matches!(connection.namespaced::<Service>().get_metadata_opt(&missing.name_any()).await, Ok(Some(_))) {
         return None;
     }
     Some((missing.name_any(), dry_run_create(connection, missing.clone()).await))
@@ -237,16 +232,9 @@ fn with_generated_name<K: Resource>(mut object: K) -> K {
     object
 }
 
-async fn dry_run_create<K>(connection: &Connection, mut object: K) -> CheckResult
-where
-    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
-        + Clone
-        + Debug
-        + Serialize
-        + DeserializeOwned,
-{
+async fn dry_run_create<K: NamespacedObject>(connection: &Connection, mut object: K) -> CheckResult {
     // An owner reference would require an extra permission, and a new cluster has no UID yet.
     object.meta_mut().owner_references = None;
-    let api: Api<K> = Api::namespaced(connection.client.clone(), &connection.namespace);
+    let api = connection.namespaced::<K>();
     CheckResult::of(api.create(&dry_run(), &object).await, &format!("create {}", K::plural(&())))
 }

@@ -1,14 +1,12 @@
 //! Checks that an object referenced by a cluster exists and is usable.
 
 use std::collections::BTreeSet;
-use std::fmt::Debug;
 
-use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Secret, ServiceAccount};
 use k8s_openapi::jiff::Timestamp;
-use kube::{Api, Resource, ResourceExt as _};
-use serde::de::DeserializeOwned;
+use kube::ResourceExt as _;
 use valkey_cluster_core::model::advice::Advice;
+use valkey_cluster_core::resources::NamespacedObject;
 use valkey_cluster_core::resources::needs::{Reference, ReferenceKind};
 
 use crate::check_result::CheckResult;
@@ -48,16 +46,12 @@ pub(super) async fn try_reference(cache: &NamespaceCache, reference: &Reference)
     }
 }
 
-async fn read_and_check<K>(
+async fn read_and_check<K: NamespacedObject>(
     connection: &Connection,
     reference: &Reference,
     check: impl FnOnce(K) -> CheckResult<Advice>,
-) -> CheckResult<Advice>
-where
-    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + DeserializeOwned,
-{
-    let api: Api<K> = Api::namespaced(connection.client.clone(), &connection.namespace);
-    match api.get(&reference.name).await {
+) -> CheckResult<Advice> {
+    match connection.namespaced::<K>().get(&reference.name).await {
         Ok(object) => check(object),
         Err(error) => classify_read_error(reference, &error, &format!("get {}", K::plural(&()))),
     }

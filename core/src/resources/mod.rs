@@ -26,7 +26,9 @@ pub mod working_spec;
 
 pub use diff::has_drifted;
 pub use network_policy::{build_network_policy, build_transfer_policy};
-pub use objects::{build_client_service, build_config_map, build_password_secret, build_services};
+pub use objects::{
+    NamespacedObject, build_client_service, build_config_map, build_password_secret, build_services,
+};
 pub use pod::build_pod;
 pub use pod::ids::PodIds;
 pub use pod::plan::PodPlan;

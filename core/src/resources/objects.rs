@@ -1,10 +1,15 @@
 //! Builds a cluster's headless Services, `ConfigMap` and system Secret.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 
+use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret, Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kube::Resource;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use super::labels::{
     self, ADDED_METADATA, CLUSTER, CLUSTER_UID, all_nodes_name, common_name, owned_by, secret_name,
@@ -14,6 +19,20 @@ use super::system_users::Credentials;
 use super::valkey_conf::{self, BUS_PORT, CLIENT_PORT, CONFIG_FILE};
 use crate::api::annotations::DEFAULTS;
 use crate::model::{Desired, EffectiveSpec};
+
+/// A kind of namespaced object that can be read from and written to the API server.
+pub trait NamespacedObject:
+    Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + Serialize + DeserializeOwned
+{
+}
+impl<K> NamespacedObject for K where
+    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
+        + Clone
+        + Debug
+        + Serialize
+        + DeserializeOwned
+{
+}
 
 /// Builds the client Service and the Service that lists all nodes, ready or not.
 ///

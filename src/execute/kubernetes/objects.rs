@@ -1,21 +1,17 @@
 //! Writes the headless Services, the `ConfigMap`, the `NetworkPolicies` and the `PodDisruptionBudgets`. The
 //! observation phase has already checked that existing objects with these names belong to this cluster.
 
-use std::fmt::Debug;
-
-use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use kube::ResourceExt;
 use kube::api::{DeleteParams, Patch, PatchParams};
-use kube::{Resource, ResourceExt};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use super::patch_params;
 use crate::execute::Executor;
 use crate::model::Outcome;
 use crate::observe::surplus_budgets;
-use crate::resources::{self, disruption_budgets, labels};
+use crate::resources::{self, NamespacedObject, disruption_budgets, labels};
 
 impl Executor<'_> {
     /// Writes an object with server-side apply.
@@ -23,14 +19,11 @@ impl Executor<'_> {
     /// Server-side apply keeps other managers' fields, which can make the result invalid, for example
     /// through a duplicate port name. In that case a merge patch overwrites them, and removes any spec
     /// field in `exclusive_fields` that the operator does not set.
-    pub(super) async fn apply<K>(&self, object: &K, exclusive_fields: &[&str]) -> kube::Result<Outcome>
-    where
-        K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
-            + Clone
-            + Debug
-            + Serialize
-            + DeserializeOwned,
-    {
+    pub(super) async fn apply<K: NamespacedObject>(
+        &self,
+        object: &K,
+        exclusive_fields: &[&str],
+    ) -> kube::Result<Outcome> {
         let (api, name) = (self.api::<K>(), object.name_any());
         let params = PatchParams::apply(labels::OPERATOR).force();
         match api.patch_metadata(&name, &params, &Patch::Apply(object)).await {
@@ -41,12 +34,8 @@ impl Executor<'_> {
                         fields.entry(*field).or_insert(Value::Null);
                     }
                 }
-                let merge_params = PatchParams {
-                    field_manager: Some(labels::OPERATOR.to_owned()),
-                    ..PatchParams::default()
-                };
                 if api
-                    .patch_metadata(&name, &merge_params, &Patch::Merge(json!({ "spec": spec })))
+                    .patch_metadata(&name, &patch_params(), &Patch::Merge(json!({ "spec": spec })))
                     .await
                     .is_err()
                 {
@@ -103,10 +92,7 @@ impl Executor<'_> {
         Ok(Outcome::Done)
     }
 
-    pub(super) async fn delete<K>(&self, name: &str) -> kube::Result<Outcome>
-    where
-        K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + DeserializeOwned,
-    {
+    pub(super) async fn delete<K: NamespacedObject>(&self, name: &str) -> kube::Result<Outcome> {
         match self.api::<K>().delete(name, &DeleteParams::default()).await {
             Ok(_) => Ok(Outcome::Done),
             Err(kube::Error::Api(s)) if s.is_not_found() => Ok(Outcome::Done),

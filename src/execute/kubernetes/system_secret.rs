@@ -5,8 +5,8 @@
 //! different passwords.
 
 use k8s_openapi::api::core::v1::Secret;
+use kube::ResourceExt;
 use kube::api::{Patch, PatchParams, PostParams};
-use kube::{Api, ResourceExt};
 
 use crate::execute::Executor;
 use crate::model::Outcome;
@@ -20,7 +20,7 @@ impl Executor<'_> {
         let mut credentials = current_credentials
             .unwrap_or_else(|| Credentials::new(random_password(), random_password(), random_password()));
         let mut secret = self.build_secret(&credentials);
-        let api = self.secrets();
+        let api = self.api::<Secret>();
         let written = match api.create(&PostParams::default(), &secret).await {
             Ok(written) => written,
             Err(kube::Error::Api(s)) if s.is_already_exists() => {
@@ -93,15 +93,11 @@ impl Executor<'_> {
         }
     }
 
-    fn secrets(&self) -> Api<Secret> {
-        Api::namespaced(self.ctx.clients.api.clone(), &self.snapshot.desired.key.namespace)
-    }
-
     /// Returns the current Secret if it belongs to this cluster, and otherwise the reason why it cannot
     /// be used.
     async fn read_system_secret(&self) -> kube::Result<Result<(Secret, Credentials), String>> {
         let key = &self.snapshot.desired.key;
-        let live = self.secrets().get_opt(&labels::secret_name(&key.name)).await?;
+        let live = self.api::<Secret>().get_opt(&labels::secret_name(&key.name)).await?;
         let Some(live) = live.filter(|l| l.annotations().get(labels::CLUSTER_UID) == Some(&key.uid)) else {
             return Ok(Err("the system user Secret no longer exists".to_owned()));
         };
@@ -128,7 +124,7 @@ impl Executor<'_> {
     ) -> kube::Result<Outcome> {
         secret.data = self.build_secret(&credentials).data;
         let params = PatchParams::apply(labels::OPERATOR).force();
-        match self.secrets().patch(&secret.name_any(), &params, &Patch::Apply(&secret)).await {
+        match self.api::<Secret>().patch(&secret.name_any(), &params, &Patch::Apply(&secret)).await {
             Ok(written) => {
                 lock(&self.memory).store_system_secret(written, credentials);
                 Ok(Outcome::Done)
