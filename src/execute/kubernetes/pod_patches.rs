@@ -35,13 +35,7 @@ impl Executor<'_> {
                 "lastTransitionTime": k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(now),
             }] }
         });
-        match self.api::<Pod>().patch_status(name.as_str(), &patch_params(), &Patch::Strategic(&body)).await {
-            Ok(_) => Ok(Outcome::Done),
-            Err(kube::Error::Api(s)) if s.is_not_found() || s.is_conflict() || s.is_invalid() => {
-                Ok(Outcome::Stale(format!("{name} has since been replaced")))
-            }
-            Err(error) => Err(error),
-        }
+        self.patch_unless_replaced(name, &Patch::Strategic(body)).await
     }
 
     /// Sets or removes a label. Conditional on the UID, so that a new Pod with the same name is
@@ -68,8 +62,11 @@ impl Executor<'_> {
     }
 
     pub(super) async fn merge_pod_metadata(&self, name: &PodName, metadata: Value) -> kube::Result<Outcome> {
-        let body = json!({ "metadata": metadata });
-        match self.api::<Pod>().patch_status(name.as_str(), &patch_params(), &Patch::Merge(&body)).await {
+        self.patch_unless_replaced(name, &Patch::Merge(json!({ "metadata": metadata }))).await
+    }
+
+    async fn patch_unless_replaced(&self, name: &PodName, patch: &Patch<Value>) -> kube::Result<Outcome> {
+        match self.api::<Pod>().patch_status(name.as_str(), &patch_params(), patch).await {
             Ok(_) => Ok(Outcome::Done),
             Err(kube::Error::Api(s)) if s.is_not_found() || s.is_conflict() || s.is_invalid() => {
                 Ok(Outcome::Stale(format!("{name} has since been replaced")))
@@ -106,13 +103,7 @@ impl Executor<'_> {
             api.patch_metadata(name.as_str(), &patch_params().dry_run(), &patch).await?;
             api.patch_status(name.as_str(), &patch_params(), &patch).await
         };
-        match write.await {
-            Ok(_) => Ok(Outcome::Done),
-            Err(kube::Error::Api(s)) if s.is_not_found() || s.is_conflict() => {
-                Ok(Outcome::Stale(format!("{name} has just changed")))
-            }
-            Err(error) => Err(error),
-        }
+        stale_if_changed(name, write.await)
     }
 
     /// Saves the values that Valkey settings had before the operator changed them, as Pod annotations. `None`
@@ -146,12 +137,16 @@ impl Executor<'_> {
         }
         let body = json!({ "metadata": { "uid": uid, "resourceVersion": live.resource_version(),
             "annotations": changes } });
-        match api.patch_status(name.as_str(), &patch_params(), &Patch::Merge(&body)).await {
-            Ok(_) => Ok(Outcome::Done),
-            Err(kube::Error::Api(s)) if s.is_not_found() || s.is_conflict() => {
-                Ok(Outcome::Stale(format!("{name} has just changed")))
-            }
-            Err(error) => Err(error),
+        stale_if_changed(name, api.patch_status(name.as_str(), &patch_params(), &Patch::Merge(&body)).await)
+    }
+}
+
+/// Returns the outcome of a patch that is conditional on the Pod's `resourceVersion`.
+fn stale_if_changed(name: &PodName, written: kube::Result<Pod>) -> kube::Result<Outcome> {
+    match written {
+        Err(kube::Error::Api(s)) if s.is_not_found() || s.is_conflict() => {
+            Ok(Outcome::Stale(format!("{name} has just changed")))
         }
+        other => other.map(|_| Outcome::Done),
     }
 }
