@@ -41,6 +41,8 @@ use crate::resources::pod::plan::{PodPlan, SERVER};
 
 /// Name of the certificate volume. A Pod without it does not use TLS.
 pub const CERTIFICATES: &str = "certificates";
+/// The mode of mounted files.
+const GROUP_READABLE: i32 = 0o440;
 
 /// Builds a member's Pod.
 pub fn build_pod(desired: &Desired, revision: &Revision, plan: &PodPlan) -> Pod {
@@ -92,7 +94,6 @@ fn pod_without_template_hash(desired: &Desired, revision: &Revision, plan: &PodP
 
 fn pod_spec(desired: &Desired, plan: &PodPlan) -> PodSpec {
     let template = &desired.template;
-    let secrets = &template.image_pull_secrets;
     let scheduling = &template.scheduling;
     let overrides = template.containers.iter().find(|c| c.name == SERVER);
     let has_stable_names = desired.access.has_stable_addresses() && desired.host_names.is_some();
@@ -104,20 +105,17 @@ fn pod_spec(desired: &Desired, plan: &PodPlan) -> PodSpec {
         hostname: Some(hostname),
         subdomain: Some(all_nodes_name(&desired.key.name)),
         containers: vec![sidecars::with_user_changes(server_container(desired), overrides)],
-        init_containers: unless_empty(&sidecars::sidecar_containers(desired), Vec::is_empty),
+        init_containers: unless_empty(&sidecars::sidecar_containers(desired)),
         volumes: Some(pod_volumes(desired)),
         restart_policy: Some("Never".to_owned()),
         readiness_gates: Some(vec![PodReadinessGate { condition_type: READINESS_GATE.to_owned() }]),
         affinity: Some(scheduling::pod_affinity(desired, plan)),
         node_selector: Some(scheduling::node_selector(desired, plan)),
-        tolerations: unless_empty(&scheduling.tolerations, Vec::is_empty),
-        topology_spread_constraints: unless_empty(
-            &scheduling::spread_constraints(desired, plan),
-            Vec::is_empty,
-        ),
+        tolerations: unless_empty(&scheduling.tolerations),
+        topology_spread_constraints: unless_empty(&scheduling::spread_constraints(desired, plan)),
         priority_class_name: scheduling.priority_class_name.clone(),
         security_context: Some(pod_security(&template.pod_security_context, plan.ids)),
-        image_pull_secrets: (!secrets.is_empty()).then(|| secrets.clone()),
+        image_pull_secrets: unless_empty(&template.image_pull_secrets),
         termination_grace_period_seconds: Some(pre_stop::grace_seconds(template.grace_seconds())),
         enable_service_links: Some(false),
         service_account_name: template.service_account.clone(),
@@ -127,8 +125,8 @@ fn pod_spec(desired: &Desired, plan: &PodPlan) -> PodSpec {
     }
 }
 
-fn unless_empty<T: Clone>(value: &T, is_empty: fn(&T) -> bool) -> Option<T> {
-    (!is_empty(value)).then(|| value.clone())
+fn unless_empty<T: Clone>(items: &[T]) -> Option<Vec<T>> {
+    (!items.is_empty()).then(|| items.to_vec())
 }
 
 /// Returns the server's command line. Modules are passed here rather than in `valkey.conf`, because the kubelet
@@ -148,12 +146,6 @@ fn server_command(desired: &Desired) -> Vec<String> {
 }
 
 fn server_container(desired: &Desired) -> Container {
-    let port = |name: &str, number: i32| ContainerPort {
-        name: Some(name.to_owned()),
-        container_port: number,
-        protocol: Some("TCP".to_owned()),
-        ..Default::default()
-    };
     let mount = |name: &str, path: &str| VolumeMount {
         name: name.to_owned(),
         mount_path: path.to_owned(),
@@ -175,13 +167,26 @@ fn server_container(desired: &Desired) -> Container {
         lifecycle: Some(pre_stop::pre_stop_lifecycle(pre_stop::grace_seconds(
             desired.template.grace_seconds(),
         ))),
-        ports: Some(vec![port("client", CLIENT_PORT), port("cluster-bus", BUS_PORT)]),
+        ports: Some(vec![tcp_port("client", CLIENT_PORT), tcp_port("cluster-bus", BUS_PORT)]),
         resources: Some(desired.template.resources.clone()),
         security_context: Some(container_security()),
         termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
         volume_mounts: Some(mounts.collect()),
         ..Default::default()
     }
+}
+
+fn tcp_port(name: &str, number: i32) -> ContainerPort {
+    ContainerPort {
+        name: Some(name.to_owned()),
+        container_port: number,
+        protocol: Some("TCP".to_owned()),
+        ..Default::default()
+    }
+}
+
+fn env_var(name: &str, value: &str) -> EnvVar {
+    EnvVar { name: name.to_owned(), value: Some(value.to_owned()), value_from: None }
 }
 
 fn env_from_field(name: &str, path: &str) -> EnvVar {
@@ -197,47 +202,38 @@ fn env_from_field(name: &str, path: &str) -> EnvVar {
 /// mounted.
 fn pod_volumes(desired: &Desired) -> Vec<Volume> {
     let cluster = &desired.key.name;
-    let items = |keys: &[&str]| {
-        Some(
-            keys.iter()
-                .map(|k| KeyToPath { key: (*k).to_owned(), path: (*k).to_owned(), mode: None })
-                .collect(),
-        )
-    };
-    let group_readable = Some(0o440);
     // Mount the whole Secret, because rotated certificates are added under new file names.
-    let certificates = desired.template.tls.as_ref().map(|_| Volume {
-        name: CERTIFICATES.to_owned(),
-        secret: Some(SecretVolumeSource {
-            secret_name: Some(certificates_name(cluster)),
-            default_mode: group_readable,
-            ..Default::default()
-        }),
+    let tls = desired.template.tls.as_ref();
+    let certificates = tls.map(|_| secret_volume(CERTIFICATES, secret_source(&certificates_name(cluster))));
+    let config_map = ConfigMapVolumeSource {
+        name: common_name(cluster),
+        items: Some(key_files(&[CONFIG_FILE])),
+        default_mode: Some(GROUP_READABLE),
+        optional: None,
+    };
+    let config = Volume { name: "config".to_owned(), config_map: Some(config_map), ..Default::default() };
+    let access = SecretVolumeSource {
+        items: Some(key_files(&[USERS_FILE, PRIMARY_FILE])),
+        ..secret_source(&secret_name(cluster))
+    };
+    [config, secret_volume("access", access)].into_iter().chain(certificates).collect()
+}
+
+fn secret_volume(name: &str, source: SecretVolumeSource) -> Volume {
+    Volume { name: name.to_owned(), secret: Some(source), ..Default::default() }
+}
+
+fn secret_source(secret: &str) -> SecretVolumeSource {
+    SecretVolumeSource {
+        secret_name: Some(secret.to_owned()),
+        default_mode: Some(GROUP_READABLE),
         ..Default::default()
-    });
-    let base = [
-        Volume {
-            name: "config".to_owned(),
-            config_map: Some(ConfigMapVolumeSource {
-                name: common_name(cluster),
-                items: items(&[CONFIG_FILE]),
-                default_mode: group_readable,
-                optional: None,
-            }),
-            ..Default::default()
-        },
-        Volume {
-            name: "access".to_owned(),
-            secret: Some(SecretVolumeSource {
-                secret_name: Some(secret_name(cluster)),
-                items: items(&[USERS_FILE, PRIMARY_FILE]),
-                default_mode: group_readable,
-                optional: None,
-            }),
-            ..Default::default()
-        },
-    ];
-    base.into_iter().chain(certificates).collect()
+    }
+}
+
+/// Selects these keys, each as a file of the same name.
+fn key_files(keys: &[&str]) -> Vec<KeyToPath> {
+    keys.iter().map(|&key| KeyToPath { key: key.to_owned(), path: key.to_owned(), mode: None }).collect()
 }
 
 /// Returns the Pod's security context. Fields that the spec omits default to the restricted Pod

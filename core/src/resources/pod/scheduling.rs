@@ -77,8 +77,17 @@ pub(crate) fn pod_affinity(desired: &Desired, plan: &PodPlan) -> Affinity {
     affinity
 }
 
-fn node_requirement(key: &str, operator: &str, values: Vec<String>) -> NodeSelectorRequirement {
+pub(super) fn node_requirement(key: &str, operator: &str, values: Vec<String>) -> NodeSelectorRequirement {
     NodeSelectorRequirement { key: key.to_owned(), operator: operator.to_owned(), values: Some(values) }
+}
+
+/// Returns a term that selects the Pods with these labels, within the topology that `key` names.
+pub(super) fn affinity_term(key: &str, labels: BTreeMap<String, String>) -> PodAffinityTerm {
+    PodAffinityTerm {
+        topology_key: key.to_owned(),
+        label_selector: Some(LabelSelector { match_labels: Some(labels), match_expressions: None }),
+        ..PodAffinityTerm::default()
+    }
 }
 
 /// Adds the requirement to every term: terms are alternatives, and all expressions within a term
@@ -98,17 +107,12 @@ fn add_required_term(node_affinity: &mut NodeAffinity, requirement: &NodeSelecto
 /// Adds the terms that keep the copies of a shard apart.
 fn add_anti_affinity(desired: &Desired, plan: &PodPlan, anti_affinity: &mut PodAntiAffinity) {
     let scheduling = &desired.template.scheduling;
-    let term = |key: &str, labels: BTreeMap<String, String>| PodAffinityTerm {
-        topology_key: key.to_owned(),
-        label_selector: Some(LabelSelector { match_labels: Some(labels), match_expressions: None }),
-        ..PodAffinityTerm::default()
-    };
     let mut prefer = |weight: i32, key: &str| {
         let terms =
             anti_affinity.preferred_during_scheduling_ignored_during_execution.get_or_insert_default();
         terms.push(WeightedPodAffinityTerm {
             weight,
-            pod_affinity_term: term(key, shard_labels(desired, plan)),
+            pod_affinity_term: affinity_term(key, shard_labels(desired, plan)),
         });
     };
     if scheduling.node.shard == SpreadMode::Preferred {
@@ -119,7 +123,7 @@ fn add_anti_affinity(desired: &Desired, plan: &PodPlan, anti_affinity: &mut PodA
     }
     if scheduling.node.shard == SpreadMode::Required {
         let terms = anti_affinity.required_during_scheduling_ignored_during_execution.get_or_insert_default();
-        terms.push(term(HOSTNAME, counted_copy_labels(desired, plan)));
+        terms.push(affinity_term(HOSTNAME, counted_copy_labels(desired, plan)));
     }
 }
 

@@ -4,22 +4,20 @@
 //! All sidecars are native sidecars: unlike `server`, they are restarted if they exit, and they are
 //! stopped last. They therefore stay available while a terminating Pod is still serving.
 
-use k8s_openapi::api::core::v1::{
-    Capabilities, Container, ContainerPort, EnvVar, EnvVarSource, SecretKeySelector, SecurityContext,
-};
+use k8s_openapi::api::core::v1::{Container, EnvVar, EnvVarSource, SecretKeySelector, SecurityContext};
 use serde_json::Value;
 
 use super::plan::SERVER;
+use super::{container_security, env_var, tcp_port, unless_empty};
 use crate::model::{Desired, Exporter};
 use crate::resources::labels::secret_name;
+use crate::resources::system_users::EXPORTER_USER;
 use crate::resources::valkey_conf::CLIENT_PORT;
 
 /// Name of the exporter's container.
 pub const EXPORTER: &str = "metrics-exporter";
 /// Port on which the exporter provides metrics.
 pub const METRICS_PORT: i32 = 9121;
-/// The exporter's ACL user, which is also the Secret key for its password.
-pub const EXPORTER_USER: &str = "_exporter";
 
 /// Whether to use the exporter built into the operator's image. If the spec sets custom arguments or
 /// environment variables, `redis_exporter` is used instead, because they are assumed to be its options.
@@ -53,23 +51,12 @@ pub(crate) fn sidecar_containers(desired: &Desired) -> Vec<Container> {
 }
 
 fn exporter_container(desired: &Desired, config: &Exporter) -> Container {
-    let env_var = |name: &str, value: &str| EnvVar {
-        name: name.to_owned(),
-        value: Some(value.to_owned()),
-        value_from: None,
-    };
     let password = SecretKeySelector {
         name: secret_name(&desired.key.name),
         key: EXPORTER_USER.to_owned(),
         // A missing password should only make the exporter report an error, not stop the Pod from
         // starting.
         optional: Some(true),
-    };
-    let default_security = SecurityContext {
-        allow_privilege_escalation: Some(false),
-        read_only_root_filesystem: Some(true),
-        capabilities: Some(Capabilities { drop: Some(vec!["ALL".to_owned()]), add: None }),
-        ..SecurityContext::default()
     };
     let tls = desired.template.tls.is_some();
     let scheme = if tls { "rediss" } else { "redis" };
@@ -88,16 +75,14 @@ fn exporter_container(desired: &Desired, config: &Exporter) -> Container {
         name: EXPORTER.to_owned(),
         image: Some(config.image.clone()),
         image_pull_policy: Some("IfNotPresent".to_owned()),
-        args: (!config.args.is_empty()).then(|| config.args.clone()),
+        args: unless_empty(&config.args),
         env: Some(env.into_iter().chain(skip_verification).collect()),
-        ports: Some(vec![ContainerPort {
-            name: Some("metrics".to_owned()),
-            container_port: METRICS_PORT,
-            protocol: Some("TCP".to_owned()),
-            ..ContainerPort::default()
-        }]),
+        ports: Some(vec![tcp_port("metrics", METRICS_PORT)]),
         resources: Some(config.resources.clone()),
-        security_context: Some(merged_security_context(default_security, config.security_context.as_ref())),
+        security_context: Some(merged_security_context(
+            container_security(),
+            config.security_context.as_ref(),
+        )),
         ..Container::default()
     }
 }

@@ -6,18 +6,19 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{
-    Affinity, Container, DownwardAPIVolumeFile, DownwardAPIVolumeSource, EnvVar, KeyToPath,
-    NodeSelectorRequirement, NodeSelectorTerm, ObjectFieldSelector, PersistentVolumeClaimVolumeSource, Pod,
-    PodAffinity, PodAffinityTerm, PodSecurityContext, PodSpec, PreferredSchedulingTerm,
-    ResourceFieldSelector, ResourceRequirements, SecretVolumeSource, Volume, VolumeMount,
-    WeightedPodAffinityTerm,
+    Affinity, Container, DownwardAPIVolumeFile, DownwardAPIVolumeSource, EnvVar, NodeSelectorTerm,
+    ObjectFieldSelector, PersistentVolumeClaimVolumeSource, Pod, PodAffinity, PodSecurityContext, PodSpec,
+    PreferredSchedulingTerm, ResourceFieldSelector, ResourceRequirements, SecretVolumeSource, Volume,
+    VolumeMount, WeightedPodAffinityTerm,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::ids::PodIds;
-use super::scheduling::{LINUX, OS};
-use super::{container_security, pod_security, unless_empty};
+use super::scheduling::{HOSTNAME, LINUX, OS, affinity_term, node_requirement};
+use super::{
+    container_security, env_var, key_files, pod_security, secret_source, secret_volume, unless_empty,
+};
 use crate::model::quantity::{MEMORY, parse_whole_units};
 use crate::model::transfer::{Follow, Place, PodSettings, SecretUse, Task, TransferKind, Work};
 use crate::model::{Desired, WorkerName};
@@ -146,9 +147,9 @@ pub fn build_transfer_pod(
         restart_policy: Some("Never".to_owned()),
         affinity: Some(affinity).filter(|affinity| *affinity != Affinity::default()),
         node_selector: Some([linux].into_iter().chain(scheduling.node_selector.clone()).collect()),
-        tolerations: unless_empty(&scheduling.tolerations, Vec::is_empty),
+        tolerations: unless_empty(&scheduling.tolerations),
         security_context: Some(PodSecurityContext { fs_group_change_policy: policy, ..security }),
-        image_pull_secrets: unless_empty(&template.image_pull_secrets, Vec::is_empty),
+        image_pull_secrets: unless_empty(&template.image_pull_secrets),
         termination_grace_period_seconds: Some(if is_journal {
             JOURNAL_GRACE_SECONDS
         } else {
@@ -168,11 +169,9 @@ pub fn build_transfer_pod(
 }
 
 fn variables(settings: &PodSettings) -> Vec<EnvVar> {
-    let variable =
-        |name: &str, value: String| EnvVar { name: name.to_owned(), value: Some(value), value_from: None };
-    let mut variables = vec![variable(MMAP_THRESHOLD_ENV.0, MMAP_THRESHOLD_ENV.1.to_owned())];
+    let mut variables = vec![env_var(MMAP_THRESHOLD_ENV.0, MMAP_THRESHOLD_ENV.1)];
     let streams = settings.resources.as_ref().and_then(max_streams);
-    variables.extend(streams.map(|streams| variable(MAX_STREAMS_ENV, streams.to_string())));
+    variables.extend(streams.map(|streams| env_var(MAX_STREAMS_ENV, &streams.to_string())));
     variables
 }
 
@@ -196,11 +195,7 @@ fn max_streams(resources: &ResourceRequirements) -> Option<u64> {
 /// the worker may be healthy and the only one that fits.
 fn avoid_unresponsive_workers(task: &Task) -> Option<PreferredSchedulingTerm> {
     // A field selector takes only one value.
-    let exclude = |worker: &WorkerName| NodeSelectorRequirement {
-        key: "metadata.name".to_owned(),
-        operator: "NotIn".to_owned(),
-        values: Some(vec![worker.to_string()]),
-    };
+    let exclude = |worker: &WorkerName| node_requirement("metadata.name", "NotIn", vec![worker.to_string()]);
     let fields: Vec<_> = task.order.avoided_workers.iter().map(exclude).collect();
     if fields.is_empty() {
         return None;
@@ -220,11 +215,7 @@ fn colocation_affinity(task: &Task) -> Option<PodAffinity> {
         .and(task.work.storage())
         .filter(|storage| matches!(storage.place, Place::Volume(_)))?;
     let labels = BTreeMap::from([(TRANSFER_OF.to_owned(), task.cluster.uid.clone())]);
-    let pod_affinity_term = PodAffinityTerm {
-        label_selector: Some(LabelSelector { match_labels: Some(labels), match_expressions: None }),
-        topology_key: "kubernetes.io/hostname".to_owned(),
-        ..PodAffinityTerm::default()
-    };
+    let pod_affinity_term = affinity_term(HOSTNAME, labels);
     Some(PodAffinity {
         preferred_during_scheduling_ignored_during_execution: Some(vec![WeightedPodAffinityTerm {
             pod_affinity_term,
@@ -278,17 +269,20 @@ fn default_resources() -> ResourceRequirements {
 
 fn transfer_volumes(task: &Task) -> Vec<Volume> {
     let cluster = &task.cluster.name;
-    let mut access = secret_volume(folders::ACCESS, &labels::secret_name(cluster));
-    let entry = |user: &str| KeyToPath { key: user.to_owned(), path: user.to_owned(), mode: None };
-    access.secret.get_or_insert_default().items = Some([REPLICATION_USER, EXPORTER_USER].map(entry).to_vec());
+    let mut access = optional_secret_volume(folders::ACCESS, &labels::secret_name(cluster));
+    access.secret.get_or_insert_default().items = Some(key_files(&[REPLICATION_USER, EXPORTER_USER]));
     let mut volumes = vec![task_volume(), access];
-    volumes
-        .extend(task.tls.then(|| secret_volume(folders::CERTIFICATES, &labels::certificates_name(cluster))));
+    volumes.extend(
+        task.tls.then(|| optional_secret_volume(folders::CERTIFICATES, &labels::certificates_name(cluster))),
+    );
     if let Some(Place::Volume(claim)) = task.work.storage().map(|storage| &storage.place) {
         volumes.push(claim_volume(claim));
     }
     volumes.extend(
-        task.work.secrets().iter().map(|secret| secret_volume(secret_directory(secret.purpose), secret.name)),
+        task.work
+            .secrets()
+            .iter()
+            .map(|secret| optional_secret_volume(secret_directory(secret.purpose), secret.name)),
     );
     volumes
 }
@@ -334,14 +328,8 @@ fn task_volume() -> Volume {
 
 /// Returns a Secret volume. It is optional, so that the Pod starts and reports a missing Secret instead
 /// of staying Pending.
-fn secret_volume(folder: &str, secret: &str) -> Volume {
-    let source = SecretVolumeSource {
-        secret_name: Some(secret.to_owned()),
-        default_mode: Some(0o440),
-        optional: Some(true),
-        items: None,
-    };
-    Volume { name: folder.to_owned(), secret: Some(source), ..Volume::default() }
+fn optional_secret_volume(folder: &str, secret: &str) -> Volume {
+    secret_volume(folder, SecretVolumeSource { optional: Some(true), ..secret_source(secret) })
 }
 
 fn claim_volume(claim: &str) -> Volume {
