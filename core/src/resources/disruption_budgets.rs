@@ -3,13 +3,11 @@
 //! The budgets depend only on the spec, and Kubernetes counts the Ready Pods. They therefore protect a
 //! shard's last copy even if the cluster is paused, the spec is invalid or the operator is down.
 
-use std::collections::BTreeMap;
-
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
-use super::labels::{self, CLUSTER_UID, SHARD_INDEX};
+use super::labels;
 use crate::model::{Desired, Shard, Snapshot};
 
 /// Returns the number of shards in the spec, or more if shards with higher indexes still have Pods.
@@ -38,10 +36,7 @@ pub fn min_available(desired: &Desired, shard: Shard) -> u16 {
 /// Builds a shard's budget.
 pub fn build(desired: &Desired, shard: Shard) -> PodDisruptionBudget {
     PodDisruptionBudget {
-        metadata: ObjectMeta {
-            owner_references: Some(labels::owned_by(&desired.key)),
-            ..labels::object_metadata(desired, labels::budget_name(&desired.key.name, shard))
-        },
+        metadata: labels::owned_metadata(desired, labels::budget_name(&desired.key.name, shard)),
         spec: Some(build_spec(desired, shard)),
         status: None,
     }
@@ -52,10 +47,7 @@ pub fn build(desired: &Desired, shard: Shard) -> PodDisruptionBudget {
 /// It has an absolute `minAvailable`: Kubernetes would compute a percentage or `maxUnavailable`
 /// from the scale subresource, which counts shards.
 pub fn build_spec(desired: &Desired, shard: Shard) -> PodDisruptionBudgetSpec {
-    let selected = BTreeMap::from([
-        (CLUSTER_UID.to_owned(), desired.key.uid.clone()),
-        (SHARD_INDEX.to_owned(), shard.to_string()),
-    ]);
+    let selected = labels::shard_selector(&desired.key, shard);
     PodDisruptionBudgetSpec {
         min_available: Some(IntOrString::Int(min_available(desired, shard).into())),
         selector: Some(LabelSelector { match_labels: Some(selected), match_expressions: None }),

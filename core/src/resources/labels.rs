@@ -283,6 +283,16 @@ pub fn object_metadata(desired: &Desired, name: String) -> ObjectMeta {
     }
 }
 
+/// Returns the metadata of an object that is garbage-collected with the cluster.
+pub fn owned_metadata(desired: &Desired, name: String) -> ObjectMeta {
+    ObjectMeta { owner_references: Some(owned_by(&desired.key)), ..object_metadata(desired, name) }
+}
+
+/// Returns the labels that select the Pods of a shard.
+pub fn shard_selector(key: &ClusterKey, shard: Shard) -> BTreeMap<String, String> {
+    BTreeMap::from([(CLUSTER_UID.to_owned(), key.uid.clone()), (SHARD_INDEX.to_owned(), shard.to_string())])
+}
+
 /// Returns a controller owner reference to the cluster, so that the object is garbage-collected with
 /// it.
 pub fn owned_by(key: &ClusterKey) -> Vec<OwnerReference> {

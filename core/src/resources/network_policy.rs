@@ -20,12 +20,12 @@ use k8s_openapi::api::networking::v1::{
     IPBlock, NetworkPolicy, NetworkPolicyEgressRule, NetworkPolicyIngressRule, NetworkPolicyPeer,
     NetworkPolicyPort, NetworkPolicySpec,
 };
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::addresses::external::{has_unobserved_pod, may_have_nopass_user, requires_certificates};
 use super::labels::{
-    CLUSTER_UID, TRANSFER_OF, common_name, object_metadata, operator_selector, owned_by, transfer_policy_name,
+    CLUSTER_UID, TRANSFER_OF, common_name, operator_selector, owned_metadata, transfer_policy_name,
 };
 use super::pod::sidecars::{METRICS_PORT, sidecar_containers};
 use super::pod::transfer::STATUS_PORT;
@@ -85,10 +85,7 @@ fn policy(
 ) -> NetworkPolicy {
     let types = ["Ingress"].into_iter().chain(egress.is_some().then_some("Egress"));
     NetworkPolicy {
-        metadata: ObjectMeta {
-            owner_references: Some(owned_by(&desired.key)),
-            ..object_metadata(desired, name)
-        },
+        metadata: owned_metadata(desired, name),
         spec: Some(NetworkPolicySpec {
             pod_selector: cluster_pods(desired, label).pod_selector,
             policy_types: Some(types.map(str::to_owned).collect()),

@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::labels::{
-    self, ADDED_METADATA, CLUSTER, CLUSTER_UID, all_nodes_name, common_name, owned_by, secret_name,
+    self, ADDED_METADATA, CLUSTER, CLUSTER_UID, all_nodes_name, common_name, owned_metadata, secret_name,
 };
 use super::metadata;
 use super::system_users::Credentials;
@@ -52,10 +52,7 @@ pub fn build_services(desired: &Desired, publish_all: bool) -> [Service; 2] {
         .get_or_insert_default()
         .insert(labels::MANAGED_BY.to_owned(), labels::OPERATOR.to_owned());
     let nodes = Service {
-        metadata: ObjectMeta {
-            owner_references: Some(owned_by(&desired.key)),
-            ..labels::object_metadata(desired, all_nodes_name(&desired.key.name))
-        },
+        metadata: owned_metadata(desired, all_nodes_name(&desired.key.name)),
         spec: Some(all_nodes),
         status: None,
     };
@@ -64,7 +61,7 @@ pub fn build_services(desired: &Desired, publish_all: bool) -> [Service; 2] {
 
 /// Builds the client Service, which lists the ready members.
 pub fn build_client_service(desired: &Desired) -> Service {
-    let mut meta = owned_metadata(desired);
+    let mut meta = owned_metadata(desired, common_name(&desired.key.name));
     metadata::add_metadata(&mut meta, &desired.template.service);
     // `ADDED_METADATA` lists the custom labels and annotations. Set it even if empty, so that removing the last
     // one from the spec is detected as drift.
@@ -98,7 +95,7 @@ fn headless_spec(desired: &Desired, publish_unready: bool) -> ServiceSpec {
 /// Returns the `ConfigMap` with `valkey.conf`, which a node reads when it starts.
 pub fn build_config_map(desired: &EffectiveSpec) -> ConfigMap {
     ConfigMap {
-        metadata: owned_metadata(desired),
+        metadata: owned_metadata(desired, common_name(&desired.key.name)),
         data: Some(BTreeMap::from([(CONFIG_FILE.to_owned(), valkey_conf::valkey_conf(desired))])),
         ..Default::default()
     }
@@ -125,11 +122,4 @@ pub fn build_password_secret(desired: &EffectiveSpec, credentials: &Credentials)
 /// while passwordless access would expose the cluster to clients outside Kubernetes.
 pub fn is_default_user_open(desired: &EffectiveSpec) -> bool {
     !desired.users.contains_key("default") && desired.open_user_hold.is_none()
-}
-
-fn owned_metadata(desired: &Desired) -> ObjectMeta {
-    ObjectMeta {
-        owner_references: Some(owned_by(&desired.key)),
-        ..labels::object_metadata(desired, common_name(&desired.key.name))
-    }
 }

@@ -25,7 +25,7 @@ use serde_json::json;
 use super::labels::{
     ANTI_AFFINITY, FAILURES, IMAGE, MODULES, PRESTARTED, READINESS_GATE, REPLACES, RESOURCES, REVISION,
     TEMPLATE, WORKER, all_nodes_name, alternate_host_name, certificates_name, common_name, member_labels,
-    object_metadata, owned_by, secret_name,
+    owned_metadata, secret_name,
 };
 use super::metadata::add_metadata;
 use super::revision::short_hash;
@@ -85,8 +85,7 @@ fn pod_without_template_hash(desired: &Desired, revision: &Revision, plan: &PodP
     let mut meta = ObjectMeta {
         labels: Some(pod_labels),
         annotations: Some(annotations),
-        owner_references: Some(owned_by(&desired.key)),
-        ..object_metadata(desired, plan.name.to_string())
+        ..owned_metadata(desired, plan.name.to_string())
     };
     add_metadata(&mut meta, &desired.template.metadata);
     Pod { metadata: meta, spec: Some(pod_spec(desired, plan)), status: None }

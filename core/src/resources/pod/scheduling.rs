@@ -16,7 +16,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 use super::plan::PodPlan;
 use crate::model::{Desired, Scheduling, SpreadMode};
-use crate::resources::labels::{ANTI_AFFINITY, CLUSTER_UID, SHARD_INDEX};
+use crate::resources::labels::{ANTI_AFFINITY, CLUSTER_UID, shard_selector};
 
 /// A worker's hostname label.
 pub const HOSTNAME: &str = "kubernetes.io/hostname";
@@ -112,7 +112,7 @@ fn add_anti_affinity(desired: &Desired, plan: &PodPlan, anti_affinity: &mut PodA
             anti_affinity.preferred_during_scheduling_ignored_during_execution.get_or_insert_default();
         terms.push(WeightedPodAffinityTerm {
             weight,
-            pod_affinity_term: affinity_term(key, shard_labels(desired, plan)),
+            pod_affinity_term: affinity_term(key, shard_selector(&desired.key, plan.shard)),
         });
     };
     if scheduling.node.shard == SpreadMode::Preferred {
@@ -151,17 +151,10 @@ pub(crate) fn spread_constraints(desired: &Desired, plan: &PodPlan) -> Vec<Topol
     constraints
 }
 
-fn shard_labels(desired: &Desired, plan: &PodPlan) -> BTreeMap<String, String> {
-    BTreeMap::from([
-        (CLUSTER_UID.to_owned(), desired.key.uid.clone()),
-        (SHARD_INDEX.to_owned(), plan.shard.to_string()),
-    ])
-}
-
 /// Returns the labels that select the shard's Pods that count towards `Required` spreading. Departing members
 /// do not count, and their replacements only count once they are scheduled.
 fn counted_copy_labels(desired: &Desired, plan: &PodPlan) -> BTreeMap<String, String> {
-    let mut labels = shard_labels(desired, plan);
+    let mut labels = shard_selector(&desired.key, plan.shard);
     labels.insert(ANTI_AFFINITY.to_owned(), "true".to_owned());
     labels
 }

@@ -244,12 +244,9 @@ fn transfer_metadata(desired: &Desired, task: &Task, image: &str) -> ObjectMeta 
         annotations.extend(AGAINST_CONSOLIDATION.map(|(key, value)| (key.to_owned(), value.to_owned())));
     }
     let mut metadata = ObjectMeta {
-        name: Some(labels::transfer_pod_name(&key.name, kind)),
-        namespace: Some(key.namespace.clone()),
         labels: Some(pod_labels),
         annotations: Some(annotations),
-        owner_references: Some(labels::owned_by(key)),
-        ..ObjectMeta::default()
+        ..labels::owned_metadata(desired, labels::transfer_pod_name(&key.name, kind))
     };
     add_metadata(&mut metadata, &desired.template.metadata);
     metadata
