@@ -214,9 +214,7 @@ pub fn check_forget_lost_primary(facts: &NodeFacts, id: &NodeId) -> Result<Check
 /// other owner for them. It may already hold keys in these slots, because those keys are the only remaining
 /// data. Returns the slots that it does not own yet.
 pub fn check_reassign_lost_slots(facts: &NodeFacts, slots: &Slots) -> Result<Slots, String> {
-    if let Some(primary) = &facts.own.primary {
-        return Err(format!("it has become a replica of {primary}"));
-    }
+    facts.check_primary()?;
     let missing = slots.minus(&facts.own.slots);
     let owner = facts
         .others

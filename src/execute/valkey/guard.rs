@@ -86,6 +86,14 @@ impl NodeFacts {
         self.own.primary.as_ref() == Some(primary)
     }
 
+    /// Checks that the node is still a primary.
+    pub fn check_primary(&self) -> Result<(), String> {
+        match &self.own.primary {
+            Some(primary) => Err(format!("it has become a replica of {primary}")),
+            None => Ok(()),
+        }
+    }
+
     /// The slots that this node is importing or migrating.
     fn open_slots(&self) -> Slots {
         self.own.open_slots.iter().map(|open| open.slot).collect()
@@ -138,9 +146,7 @@ pub fn check_assign_slots(facts: &NodeFacts, slots: &Slots) -> Result<Checked<Sl
     if missing.is_empty() {
         return Ok(Checked::AlreadyDone);
     }
-    if let Some(primary) = &facts.own.primary {
-        return Err(format!("it has become a replica of {primary}"));
-    }
+    facts.check_primary()?;
     if facts.keys > 0 {
         return Err(format!("it holds {}, so it is not new", format_count(facts.keys, "key")));
     }
@@ -274,10 +280,7 @@ pub fn check_replicate(facts: &NodeFacts, primary: &NodeId) -> Result<Checked, S
 /// Checks that this node's keys may be purged. It must be a primary, because replicas are purged
 /// through replication.
 pub fn check_purge_keys(facts: &NodeFacts) -> Result<(), String> {
-    match &facts.own.primary {
-        Some(primary) => Err(format!("it has become a replica of {primary}")),
-        None => Ok(()),
-    }
+    facts.check_primary()
 }
 
 /// Checks that a node may be retired. It must be a replica; a primary needs a planned failover first.

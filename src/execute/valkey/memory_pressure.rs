@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::ValkeyExecutor;
 use super::outcome::{NodeResult, refusal_error, stale_error, unreachable_error};
+use super::{ValkeyExecutor, set_config};
 use crate::model::Target;
 use crate::model::acl::encode_refusal;
 use crate::model::memory_pressure::defrag::ACTIVE_DEFRAG;
@@ -45,6 +45,6 @@ impl ValkeyExecutor {
         if info.resident().held() < min_resident {
             return Err(stale_error(target, "its resident memory has fallen"));
         }
-        commands::config_set(node.as_ref(), &to.settings()).await.map_err(|e| refusal_error(target, &e))
+        set_config(target, node.as_ref(), &to.settings()).await
     }
 }

@@ -344,5 +344,14 @@ fn check_node_id(on: &Target, id: &NodeId) -> NodeResult {
     )))
 }
 
+/// Applies settings to a node atomically, and fails the step if the node rejects them.
+async fn set_config(
+    target: &Target,
+    node: &dyn Connection,
+    settings: &BTreeMap<String, String>,
+) -> NodeResult {
+    commands::config_set(node, settings).await.map_err(|e| refusal_error(target, &e))
+}
+
 #[cfg(test)]
 pub(in crate::execute) mod tests;

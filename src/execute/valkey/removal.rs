@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use super::guard::{self, NodeFacts};
-use super::outcome::{NodeResult, refusal_error, stale_error};
-use super::{NO_FAILOVER_SETTING, ValkeyExecutor};
+use super::outcome::{NodeResult, stale_error};
+use super::{NO_FAILOVER_SETTING, ValkeyExecutor, set_config};
 use crate::model::step::DeletionPrecondition;
 use crate::model::{NodeId, Target};
 use crate::valkey::commands;
@@ -16,13 +16,13 @@ impl ValkeyExecutor {
         let (node, facts) = self.facts(target).await?;
         guard::check_retire(&facts).map_err(|why| stale_error(target, &why))?;
         let settings = BTreeMap::from([(NO_FAILOVER_SETTING.to_owned(), "yes".to_owned())]);
-        commands::config_set(node.as_ref(), &settings).await.map_err(|e| refusal_error(target, &e))
+        set_config(target, node.as_ref(), &settings).await
     }
 
     pub(super) async fn cancel_retirement(&self, target: &Target) -> NodeResult {
         let node = self.connect_verified(target).await?;
         let settings = BTreeMap::from([(NO_FAILOVER_SETTING.to_owned(), "no".to_owned())]);
-        commands::config_set(node.as_ref(), &settings).await.map_err(|e| refusal_error(target, &e))
+        set_config(target, node.as_ref(), &settings).await
     }
 
     /// Lets a terminating Pod exit, by setting the config value that its `preStop` hook waits for. First checks
@@ -36,9 +36,7 @@ impl ValkeyExecutor {
         if let Some(only_if) = only_if {
             self.check_removable(target.ip, only_if).await.map_err(|why| stale_error(target, &why))?;
         }
-        commands::config_set(node.as_ref(), &commands::release_setting(&target.uid))
-            .await
-            .map_err(|e| refusal_error(target, &e))
+        set_config(target, node.as_ref(), &commands::release_setting(&target.uid)).await
     }
 
     /// Checks that the Pod at this address may be deleted, based on what its node reports now.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::guard::Checked;
 use super::outcome::{NodeResult, StepError, refusal_error, stale_error, unreachable_error};
-use super::{NO_FAILOVER_SETTING, ValkeyExecutor, check_node_id, guard};
+use super::{NO_FAILOVER_SETTING, ValkeyExecutor, check_node_id, guard, set_config};
 use crate::model::node::{PRIMARY_USER, STALE_USER};
 use crate::model::valkey_config::{SERVE_STALE_DATA, SLOT_MIGRATION_SINCE};
 use crate::model::{NodeId, Target, Version};
@@ -58,7 +58,7 @@ impl ValkeyExecutor {
             // Reject reads until the first sync, because the empty replica would report existing keys
             // as missing.
             let settings = BTreeMap::from([(SERVE_STALE_DATA.to_owned(), "no".to_owned())]);
-            commands::config_set(node.as_ref(), &settings).await.map_err(|e| refusal_error(target, &e))?;
+            set_config(target, node.as_ref(), &settings).await?;
         }
         commands::cluster_replicate(node.as_ref(), primary).await.map_err(|e| refusal_error(target, &e))
     }
@@ -110,9 +110,7 @@ impl ValkeyExecutor {
             info.map_err(|e| unreachable_error(primary, &e))?.full_syncs().is_due_for(target.ip);
         guard::check_mark_stale(&facts, &primary.node, has_diverged, awaits_full_sync)
             .map_err(|why| stale_error(target, &why))?;
-        commands::config_set(replica.as_ref(), &stale_settings(STALE_USER, "yes"))
-            .await
-            .map_err(|e| refusal_error(target, &e))?;
+        set_config(target, replica.as_ref(), &stale_settings(STALE_USER, "yes")).await?;
         if awaits_full_sync {
             let closed = commands::disconnect_replicas(source.as_ref(), |ip| ip == Some(target.ip)).await;
             closed.map_err(|e| refusal_error(primary, &e))?;
@@ -136,9 +134,7 @@ impl ValkeyExecutor {
     async fn detach_replica(&self, target: &Target, primary: &Target) -> NodeResult {
         let (replica, facts) = self.facts(target).await?;
         guard::check_detach(&facts, &primary.node).map_err(|why| stale_error(target, &why))?;
-        commands::config_set(replica.as_ref(), &stale_settings(STALE_USER, "yes"))
-            .await
-            .map_err(|e| refusal_error(target, &e))?;
+        set_config(target, replica.as_ref(), &stale_settings(STALE_USER, "yes")).await?;
         let source = self.connect_verified(primary).await?;
         let closed = commands::disconnect_replicas(source.as_ref(), |ip| ip == Some(target.ip)).await;
         closed.map_err(|e| refusal_error(primary, &e))
@@ -150,9 +146,7 @@ impl ValkeyExecutor {
         if facts.own.slots.is_empty() {
             return Err(stale_error(target, "it owns no slots"));
         }
-        commands::config_set(node.as_ref(), &stale_settings(REPLICATION_USER, "no"))
-            .await
-            .map_err(|e| refusal_error(target, &e))
+        set_config(target, node.as_ref(), &stale_settings(REPLICATION_USER, "no")).await
     }
 
     /// Shuts down the node with this ID, unless it is a working primary: one that owns slots and reaches a

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::outcome::{NodeResult, StepError, refusal_error};
-use super::{Target, ValkeyExecutor};
+use super::{Target, ValkeyExecutor, set_config};
 use crate::model::acl::{self, applied_key, encode_refusal, rules_text};
 use crate::resources::system_users::REPLICATION_USER;
 use crate::util::mutex::lock;
@@ -47,7 +47,7 @@ impl ValkeyExecutor {
         };
         let node = self.connect_verified(target).await?;
         let settings = BTreeMap::from([("primaryauth".to_owned(), password.clone())]);
-        commands::config_set(node.as_ref(), &settings).await.map_err(|e| refusal_error(target, &e))
+        set_config(target, node.as_ref(), &settings).await
     }
 
     fn record_applied_user(&self, target: &Target, user: &str, rules: &[String], reported_rules: String) {

@@ -18,9 +18,7 @@ pub fn check_migrate_by_key(
     target: &NodeFacts,
     slots: &Slots,
 ) -> Result<Checked<Slots>, String> {
-    if let Some(primary) = &source.own.primary {
-        return Err(format!("it has become a replica of {primary}"));
-    }
+    source.check_primary()?;
     if let Some(primary) = &target.own.primary {
         return Err(format!("its target has become a replica of {primary}"));
     }
@@ -47,9 +45,7 @@ pub fn check_migrate_by_key(
 /// Checks that the slots' migration state may be cleared, meaning that no migration is still in progress: the
 /// primary is not importing any of them, and no longer owns those that it lists as `MIGRATING`.
 pub fn check_clear_migration_state(primary: &NodeFacts, slots: &Slots) -> Result<(), String> {
-    if let Some(new_primary) = &primary.own.primary {
-        return Err(format!("it has become a replica of {new_primary}"));
-    }
+    primary.check_primary()?;
     let mut matching = primary.own.open_slots.iter().filter(|open| slots.contains(open.slot));
     match matching
         .find(|open| open.direction == Direction::Importing || primary.own.slots.contains(open.slot))
@@ -62,9 +58,7 @@ pub fn check_clear_migration_state(primary: &NodeFacts, slots: &Slots) -> Result
 /// Checks that this node may claim slots from `from`, the dead source of a migration. The node must be a
 /// primary that was importing them from that source. Returns the slots that it does not own yet.
 pub fn check_claim_imported_slots(facts: &NodeFacts, from: &NodeId, slots: &Slots) -> Result<Slots, String> {
-    if let Some(new_primary) = &facts.own.primary {
-        return Err(format!("it has become a replica of {new_primary}"));
-    }
+    facts.check_primary()?;
     let missing = slots.minus(&facts.own.slots);
     for slot in missing.iter() {
         if !is_importing(facts, slot, from) {
