@@ -294,6 +294,14 @@ impl Snapshot {
         Some(PressureLevels::new(budget.limit, budget.data))
     }
 
+    /// Returns the Pods whose nodes have responded, each with its node's report.
+    pub fn reports(&self) -> impl Iterator<Item = (&Pod, &NodeReport)> {
+        self.kubernetes
+            .pods
+            .values()
+            .filter_map(|pod| Some((pod, self.valkey.nodes.get(&pod.uid)?.reported()?)))
+    }
+
     /// Whether the Pod's node can do without borrowed memory; `None` if it has not reported its memory usage.
     pub fn fits_own_limit(&self, pod: &Pod) -> Option<bool> {
         let memory = self.valkey.nodes.get(&pod.uid)?.reported()?.memory?;

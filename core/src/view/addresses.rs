@@ -13,13 +13,7 @@ use crate::model::addresses::probes::{Probe, Verdict};
 use crate::model::ids::{Moment, NodeId, Shard};
 use crate::model::leadership::LeadershipState;
 use crate::model::node::{NodeReport, one_per_peer_list};
-use crate::model::pod::Pod;
 use crate::model::snapshot::Snapshot;
-
-/// Returns the responsive members.
-fn responding_members(s: &Snapshot) -> impl Iterator<Item = (&Pod, &NodeReport)> {
-    s.kubernetes.pods.values().filter_map(|pod| Some((pod, s.valkey.nodes.get(&pod.uid)?.reported()?)))
-}
 
 /// Initializes the history for nodes seen for the first time, assuming that a previous operator process did not
 /// finish disconnecting their clients.
@@ -28,7 +22,7 @@ fn responding_members(s: &Snapshot) -> impl Iterator<Item = (&Pod, &NodeReport)>
 /// primary. It may also still have clients that connected through the primary Service, and so may a node that has
 /// redirected clients or is refusing them.
 fn record_new_nodes(history: &mut ClientHistory, s: &Snapshot) {
-    for (pod, node) in responding_members(s).filter(|(_, node)| !history.announced.contains_key(&node.id)) {
+    for (pod, node) in s.reports().filter(|(_, node)| !history.announced.contains_key(&node.id)) {
         let was_primary = pod.role_label.is_some();
         if was_primary {
             history.primaries.insert(node.id.clone(), primary_record(node, s.now));
@@ -68,7 +62,7 @@ fn assume_leader_disconnects(history: &mut ClientHistory, s: &Snapshot) {
         return;
     }
     let assumed_closed_at = s.now.plus_ms(-ASSUME_DISCONNECTED_MS);
-    for (_, node) in responding_members(s) {
+    for (_, node) in s.reports() {
         let closed_at = history.closed_at.entry(node.id.clone()).or_insert(assumed_closed_at);
         *closed_at = assumed_closed_at.max(*closed_at);
     }
@@ -91,7 +85,7 @@ fn primary_record(node: &NodeReport, now: Moment) -> PrimaryRecord {
 
 /// Records when each node last owned slots, and when a former primary last redirected a client.
 fn record_primaries(history: &mut ClientHistory, s: &Snapshot) {
-    for (_, node) in responding_members(s) {
+    for (_, node) in s.reports() {
         if !node.slots().is_empty() {
             history.primaries.insert(node.id.clone(), primary_record(node, s.now));
         } else if let Some(former) = history.primaries.get_mut(&node.id)
@@ -104,7 +98,7 @@ fn record_primaries(history: &mut ClientHistory, s: &Snapshot) {
 
 /// Records changes to the address that each node announces, and the Pod IP of a node that announces a stable address.
 fn record_announcements(history: &mut ClientHistory, s: &Snapshot) {
-    for (pod, node) in responding_members(s) {
+    for (pod, node) in s.reports() {
         let (ip, endpoint) = (node.announced_ip(), node.endpoint());
         let known = history.announced.get(&node.id);
         if known.is_some_and(|known| known.ip == ip && known.endpoint == endpoint) {
@@ -140,8 +134,8 @@ fn record_services(history: &mut ClientHistory, s: &Snapshot) {
     }
     let lists_stable_address = |node: &NodeReport| node.peers.values().any(|peer| peer.announced.is_some());
     let is_used = || {
-        responding_members(s).any(|(_, node)| node.announced_ip().is_some())
-            || one_per_peer_list(responding_members(s).map(|(_, node)| node)).any(lists_stable_address)
+        s.reports().any(|(_, node)| node.announced_ip().is_some())
+            || one_per_peer_list(s.reports().map(|(_, node)| node)).any(lists_stable_address)
     };
     if s.kubernetes.has_stable_addresses()
         && (history.last_used.is_none() || s.desired.access.has_stable_addresses() || is_used())
@@ -154,7 +148,7 @@ fn record_services(history: &mut ClientHistory, s: &Snapshot) {
 /// confirms the new one, the Service is gone, or `SERVICE_TIMEOUT_MS` has passed.
 fn record_route_uses(history: &mut ClientHistory, s: &Snapshot) {
     let nodes: BTreeMap<(Shard, u16), &NodeId> =
-        responding_members(s).map(|(pod, node)| (pod.place(), &node.id)).collect();
+        s.reports().map(|(pod, node)| (pod.place(), &node.id)).collect();
     let is_new_route_working = |target: ServiceTarget| {
         let Some(service) = s.kubernetes.service(target) else { return true };
         let next = target.selected_place(service.route.as_ref()).and_then(|place| nodes.get(&place));
@@ -193,7 +187,7 @@ fn record_unsettled_nodes(history: &mut ClientHistory, s: &Snapshot) {
             assigned_ips.entry(&holder.node).or_default().push(service.ip);
         }
     }
-    for (_, node) in responding_members(s).filter(|(_, node)| node.replication_enabled) {
+    for (_, node) in s.reports().filter(|(_, node)| node.replication_enabled) {
         let announced = node.announced_ip();
         if announced.is_none()
             || assigned_ips.get(&node.id).is_none_or(|assigned_ips| *assigned_ips != [announced])

@@ -25,9 +25,7 @@ type Nodes<'a> = BTreeMap<&'a NodeId, (&'a Pod, &'a NodeReport)>;
 
 /// Updates the replication history. `history.synced` must be up to date.
 pub(super) fn record_copies(history: &mut ObservationHistory, s: &Snapshot) {
-    let replies =
-        s.kubernetes.pods.values().filter_map(|pod| Some((pod, s.valkey.nodes.get(&pod.uid)?.reported()?)));
-    let nodes: Nodes<'_> = replies.map(|(pod, node)| (&node.id, (pod, node))).collect();
+    let nodes: Nodes<'_> = s.reports().map(|(pod, node)| (&node.id, (pod, node))).collect();
     record_sync_attempts(&mut history.copies, &nodes, s);
     record_unseen_failovers(&mut history.copies, &nodes);
     record_current_primaries(&mut history.copies, &nodes, s.now);

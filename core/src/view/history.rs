@@ -75,19 +75,15 @@ fn drop_unlisted_nodes(history: &mut ObservationHistory, reports: &[&NodeReport]
 }
 
 fn record_workers(history: &mut ObservationHistory, s: &Snapshot) {
-    let worker_of = |p: &Pod| Some((s.valkey.nodes.get(&p.uid)?.reported()?.id.clone(), p.worker.clone()?));
-    history.node_workers.extend(s.kubernetes.pods.values().filter_map(worker_of));
+    let workers = s.reports().filter_map(|(pod, node)| Some((node.id.clone(), pod.worker.clone()?)));
+    history.node_workers.extend(workers);
 }
 
 /// Records which primary each replica is in sync with, and how long replicas with an older version than
 /// their primary have been out of sync.
 fn record_replication(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
-    let addresses: BTreeMap<&NodeId, IpAddr> = s
-        .kubernetes
-        .pods
-        .values()
-        .filter_map(|p| Some((&s.valkey.nodes.get(&p.uid)?.reported()?.id, p.ip?)))
-        .collect();
+    let addresses: BTreeMap<&NodeId, IpAddr> =
+        s.reports().filter_map(|(pod, node)| Some((&node.id, pod.ip?))).collect();
     let by_id: BTreeMap<&NodeId, &NodeReport> = reports.iter().map(|n| (&n.id, *n)).collect();
     let mut older_replicas = Vec::new();
     for node in reports {

@@ -107,7 +107,5 @@ fn has_negligible_data(s: &Snapshot) -> bool {
 }
 
 fn slot_owners(s: &Snapshot) -> impl Iterator<Item = (&Pod, &NodeReport)> {
-    let nodes =
-        s.kubernetes.pods.values().filter_map(|pod| Some((pod, s.valkey.nodes.get(&pod.uid)?.reported()?)));
-    nodes.filter(|(_, node)| !node.slots().is_empty())
+    s.reports().filter(|(_, node)| !node.slots().is_empty())
 }
