@@ -105,7 +105,7 @@ pub struct LossHistory {
 impl LossHistory {
     /// Whether a former primary has returned out of the operator's reach, and its possible loss is not reported yet.
     pub fn has_uncompared_return(&self) -> bool {
-        self.absent.values().any(|absence| absence.rejoined_at.is_some() && !absence.is_compared)
+        self.absent.values().any(Absence::has_uncompared_return)
     }
 }
 
@@ -134,6 +134,11 @@ pub struct Absence {
 }
 
 impl Absence {
+    /// Whether the member has returned out of the operator's reach, and its possible loss is not reported yet.
+    pub fn has_uncompared_return(&self) -> bool {
+        self.rejoined_at.is_some() && !self.is_compared
+    }
+
     /// Compares a returning primary's writes with its successor's, reporting a loss at most once.
     /// `slots` are the slots that the two nodes currently own.
     pub fn compare(

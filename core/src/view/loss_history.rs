@@ -36,8 +36,7 @@ pub(super) fn record_losses(history: &mut ObservationHistory, s: &Snapshot, repo
     history.losses.absent.retain(|id, absence| {
         let is_listed = lists.is_empty() || lists.iter().any(|node| node.peers.lines().contains_key(id));
         let has_shard = || s.kubernetes.pods.values().any(|pod| pod.shard == absence.shard);
-        let has_returned =
-            absence.uncompared.is_some() || (absence.rejoined_at.is_some() && !absence.is_compared);
+        let has_returned = absence.uncompared.is_some() || absence.has_uncompared_return();
         let awaits_comparison = has_returned && has_shard();
         is_listed
             || history.safety.departed.contains_key(id)
