@@ -71,7 +71,7 @@ async fn run_operator_commands(node: &dyn Node, other: SocketAddr) {
     let _ = commands::info(node, &["server"]).await;
     let _ = commands::my_id(node).await;
     let _ = commands::keys_in_slots(node, 1, &[0], 10).await;
-    let _ = commands::dbsize(node).await;
+    let _ = node.call(&["DBSIZE"]).await;
     let _ = commands::config_get(node, &["maxmemory"]).await;
     let _ = commands::config_set(node, &BTreeMap::from([("maxmemory".to_owned(), "0".to_owned())])).await;
     let _ = commands::acl_setuser(node, "app", &["on"]).await;

@@ -24,6 +24,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use valkey_cluster_operator::model::TlsMode;
 use valkey_cluster_operator::model::tls_mode::CLIENT_PORT;
+use valkey_cluster_operator::valkey::protocol::{NodeLine, parse_cluster_nodes};
 use valkey_cluster_operator::valkey::{
     ConnectOptions, Connection as Node, Connector, FredConnector, Tls, TransportExceptions, commands,
 };
@@ -34,6 +35,10 @@ use common::{THREE_SHARDS, all_versions, run_alone, wait_until};
 const PLAINTEXT_TIMEOUT: Duration = Duration::from_secs(2);
 /// An upper bound on how long another operator takes to resume an interrupted switch.
 const MAX_INTERRUPTION: Duration = Duration::from_secs(8);
+
+async fn cluster_nodes(node: &dyn Node) -> Vec<NodeLine> {
+    parse_cluster_nodes(node.call(&["CLUSTER", "NODES"]).await.unwrap().text().unwrap()).unwrap()
+}
 
 /// Writes a CA and a certificate to `dir`. Returns the matching server settings and operator TLS
 /// configuration.
@@ -90,7 +95,7 @@ impl TestCluster {
         let (mut owners, mut full_syncs) = (Vec::new(), 0);
         for i in 0..self.ips.len() {
             let node = self.node(i).await;
-            let lines = commands::cluster_nodes(node.as_ref()).await.unwrap();
+            let lines = cluster_nodes(node.as_ref()).await;
             let slot_owners = lines.iter().filter(|n| n.primary.is_none() && !n.slots.is_empty());
             owners.push(slot_owners.map(|n| n.id.to_string()).collect());
             let info = commands::info(node.as_ref(), &["stats"]).await.unwrap();
@@ -113,7 +118,7 @@ impl TestCluster {
     async fn is_healthy(&self) -> bool {
         for i in 0..self.ips.len() {
             let node = self.node(i).await;
-            let lines = commands::cluster_nodes(node.as_ref()).await.unwrap();
+            let lines = cluster_nodes(node.as_ref()).await;
             let info = node.call(&["INFO", "replication"]).await.unwrap();
             let is_link_up = !info.text().unwrap().contains("master_link_status:down");
             if !is_link_up || !lines.iter().all(|n| n.connected) {
@@ -191,7 +196,7 @@ async fn switches_to_tls_and_back() {
             );
             let node = cluster.node(*i).await;
             wait_until("all nodes to announce the client port", async || {
-                let lines = commands::cluster_nodes(node.as_ref()).await.unwrap();
+                let lines = cluster_nodes(node.as_ref()).await;
                 lines.iter().all(|line| line.port == CLIENT_PORT)
             })
             .await;

@@ -10,10 +10,7 @@ use super::protocol::client_list::client_field;
 use super::protocol::client_list::{ApplicationClient, parse_applications};
 use super::protocol::error::ValkeyError;
 use super::protocol::reply::Reply;
-use super::protocol::{
-    AclUser, ClusterInfo, Info, NodeLine, parse_acl_list, parse_cluster_nodes as parse_nodes,
-    parse_slot_migrations,
-};
+use super::protocol::{AclUser, ClusterInfo, Info, parse_acl_list, parse_slot_migrations};
 use crate::model::acl::AclList;
 use crate::model::node::{NODENAME, RELEASED_PREFIX};
 use crate::model::{MigrationState, NodeId, PodUid, Slots, TlsMode};
@@ -44,11 +41,6 @@ pub async fn ping(node: &dyn Connection) -> Result<(), ValkeyError> {
 /// `CLUSTER INFO`.
 pub async fn cluster_info(node: &dyn Connection) -> Result<ClusterInfo, ValkeyError> {
     ClusterInfo::parse(node.call(&["CLUSTER", "INFO"]).await?.text()?)
-}
-
-/// `CLUSTER NODES`. Each line is about 125 bytes, so the reply is 125 KB in a 1,000-node cluster.
-pub async fn cluster_nodes(node: &dyn Connection) -> Result<Vec<NodeLine>, ValkeyError> {
-    parse_nodes(node.call(&["CLUSTER", "NODES"]).await?.text()?)
 }
 
 const MY_ID: &[&str] = &["CLUSTER", "MYID"];
@@ -457,10 +449,4 @@ pub async fn shut_down(node: &dyn Connection) -> Result<(), ValkeyError> {
         Ok(_) | Err(ValkeyError::Reset) => Ok(()),
         Err(error) => Err(error),
     }
-}
-
-/// `DBSIZE`: the number of keys in database 0.
-pub async fn dbsize(node: &dyn Connection) -> Result<u64, ValkeyError> {
-    let count = node.call(&["DBSIZE"]).await?.int()?;
-    u64::try_from(count).map_err(|_| ValkeyError::Protocol(format!("DBSIZE returned {count}")))
 }

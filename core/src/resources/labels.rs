@@ -329,12 +329,6 @@ pub fn operator_labels() -> BTreeMap<String, String> {
     labels
 }
 
-/// Returns the operator Deployment's immutable selector. Do not rely on it elsewhere, because
-/// installers rewrite these labels.
-pub fn deployment_selector() -> BTreeMap<String, String> {
-    ["name", "instance"].map(|key| (format!("app.kubernetes.io/{key}"), OPERATOR.to_owned())).into()
-}
-
 /// Returns the label that uniquely identifies operator Pods. Installers do not rewrite it.
 pub fn operator_selector() -> BTreeMap<String, String> {
     let (key, value) = OPERATOR_LABEL;

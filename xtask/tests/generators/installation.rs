@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use valkey_cluster_core::installation::{CONTAINER, HTTP_PORT, NAMESPACE, deletion_policy_names};
 use valkey_cluster_core::model::deletion_policy::DELETION_POLICY;
-use valkey_cluster_core::resources::labels::{deployment_selector, operator_labels, operator_selector};
+use valkey_cluster_core::resources::labels::{OPERATOR, operator_labels, operator_selector};
 use xtask::chart::render::render_chart;
 use xtask::manifests::{
     DELETION_PROTECTION, IMAGE, PLACEHOLDER_NAMESPACE, UNINSTALL, install_yaml, namespaced_yaml,
@@ -167,7 +167,9 @@ fn deployment_matches_constants() {
     let mut labels = operator_labels();
     labels.extend(operator_selector());
     assert_eq!(spec["template"]["metadata"]["labels"], json!(labels));
-    assert_eq!(spec["selector"]["matchLabels"], json!(deployment_selector()));
+    // A Deployment's selector is immutable, so no release may change it.
+    let selector = json!({ "app.kubernetes.io/name": OPERATOR, "app.kubernetes.io/instance": OPERATOR });
+    assert_eq!(spec["selector"]["matchLabels"], selector);
     let container = &spec["template"]["spec"]["containers"][0];
     assert_eq!(container["name"], CONTAINER);
     assert_eq!(container["ports"][0]["containerPort"], HTTP_PORT);
