@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use crate::model::balance::SizeSurvey;
-use crate::model::{LeadershipState, Pod, Snapshot};
+use crate::model::{LeadershipState, Snapshot};
 use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
 use crate::state::load_sampler::{LoadSampler, LoadSamplerConfig};
@@ -20,17 +20,10 @@ pub(super) fn add_load(ctx: &Ctx, snapshot: &mut Snapshot, memory: &mut ClusterM
         memory.load = None;
         return;
     };
-    let owns_slots = |pod: &&Pod| {
-        snapshot
-            .valkey
-            .nodes
-            .get(&pod.uid)
-            .and_then(|observed| observed.reported())
-            .is_some_and(|n| !n.slots().is_empty())
-    };
-    let primaries = snapshot.kubernetes.pods.values().filter(owns_slots);
-    let primaries =
-        primaries.filter_map(|pod| Some((pod.shard, SocketAddr::new(pod.ip?, ctx.ports.client)))).collect();
+    let primaries = snapshot
+        .reporting_owners()
+        .filter_map(|(pod, _)| Some((pod.shard, SocketAddr::new(pod.ip?, ctx.ports.client))))
+        .collect();
     let config =
         LoadSamplerConfig { settings, has_io_threads: snapshot.desired.has_io_threads(), primaries, access };
     memory.load.take_if(|sampler| !sampler.matches_settings(&settings));

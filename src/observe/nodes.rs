@@ -111,8 +111,8 @@ pub(super) fn is_failover_urgent(
 /// Adds the function libraries of the slot owners to the snapshot.
 pub(super) async fn add_functions(ctx: &Ctx, snapshot: &mut Snapshot, memory: &mut ClusterMemory) {
     let Some(access) = memory.access() else { return };
-    let reports = snapshot.reports().filter_map(|(pod, node)| Some((pod.ip?, node)));
-    let owners: Vec<_> = reports.filter(|(_, node)| !node.slots().is_empty()).collect();
+    let owners: Vec<_> =
+        snapshot.reporting_owners().filter_map(|(pod, node)| Some((pod.ip?, node))).collect();
     let connector = memory.connections.observation.connector(ctx.connector.as_ref());
     let owner_access =
         functions::OwnerAccess { access: &access, connector: &connector, port: ctx.ports.client };

@@ -55,16 +55,7 @@ impl SlotTraffic {
     /// Adds the slots that changed shards, and their estimated size, to `activity`.
     fn slots(&mut self, snapshot: &Snapshot, activity: &mut MigrationActivity) {
         let mut current_owners: BTreeMap<Shard, (Slots, u64)> = BTreeMap::new();
-        for pod in snapshot.kubernetes.pods.values() {
-            let Some(node) = snapshot
-                .valkey
-                .nodes
-                .get(&pod.uid)
-                .and_then(Observed::reported)
-                .filter(|n| !n.slots().is_empty())
-            else {
-                continue;
-            };
+        for (pod, node) in snapshot.reporting_owners() {
             let average_bytes = node.memory.map_or(0, |m| m.data / u64::from(node.slots().len()).max(1));
             let (slots, bytes) = current_owners.entry(pod.shard).or_default();
             (*slots, *bytes) = (slots.or(node.slots()), average_bytes);

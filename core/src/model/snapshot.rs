@@ -302,6 +302,11 @@ impl Snapshot {
             .filter_map(|pod| Some((pod, self.valkey.nodes.get(&pod.uid)?.reported()?)))
     }
 
+    /// Like [`Self::reports`], for the nodes that own slots.
+    pub fn reporting_owners(&self) -> impl Iterator<Item = (&Pod, &NodeReport)> {
+        self.reports().filter(|(_, node)| !node.slots().is_empty())
+    }
+
     /// Whether the Pod's node can do without borrowed memory; `None` if it has not reported its memory usage.
     pub fn fits_own_limit(&self, pod: &Pod) -> Option<bool> {
         let memory = self.valkey.nodes.get(&pod.uid)?.reported()?.memory?;

@@ -48,11 +48,11 @@ impl SizeSurvey {
         let serving_shards = s.recorded.shards_with_slots.len();
         s.recorded.formation_complete
             && s.recorded.restore.is_none()
-            && slot_owners(s).any(|(_, node)| node.keys > 0)
+            && s.reporting_owners().any(|(_, node)| node.keys > 0)
             && !has_negligible_data(s)
             && ((serving_shards > 0 && serving_shards != usize::from(shards))
-                || !slot_owners(s).all(has_desired_slots)
-                || slot_owners(s).any(|(_, node)| node.is_exporting_slots()))
+                || !s.reporting_owners().all(has_desired_slots)
+                || s.reporting_owners().any(|(_, node)| node.is_exporting_slots()))
     }
 
     /// Returns the primaries that are due for measurement, and records the attempt.
@@ -62,7 +62,8 @@ impl SizeSurvey {
             return Vec::new();
         }
         let is_refresh_due = has_passed(self.refreshed_at, REFRESH_MS);
-        let due = slot_owners(s).filter(|(_, node)| is_refresh_due || !self.observation.latest.covers(node));
+        let due =
+            s.reporting_owners().filter(|(_, node)| is_refresh_due || !self.observation.latest.covers(node));
         let due: Vec<IpAddr> = due.filter_map(|(pod, _)| pod.ip).collect();
         if !due.is_empty() {
             self.queried_at = Some(s.now);
@@ -84,7 +85,7 @@ impl SizeSurvey {
 
     /// Returns the sizes measured so far, and tracks how long any primary has had unmeasured slots.
     pub fn observe(&mut self, s: &Snapshot) -> SizeObservation {
-        let is_complete = slot_owners(s).all(|(_, node)| self.observation.latest.covers(node));
+        let is_complete = s.reporting_owners().all(|(_, node)| self.observation.latest.covers(node));
         self.observation.incomplete_since =
             (!is_complete).then(|| self.observation.incomplete_since.unwrap_or(s.now));
         self.observation.clone()
@@ -96,7 +97,7 @@ impl SizeSurvey {
 /// Always false with `spec.balance`.
 fn has_negligible_data(s: &Snapshot) -> bool {
     let (mut total, mut threshold) = (0_u64, NEGLIGIBLE_BYTES);
-    for (pod, node) in slot_owners(s) {
+    for (pod, node) in s.reporting_owners() {
         let Some(memory) = node.memory else { return false };
         total = total.saturating_add(memory.data);
         for limit in [memory.limit, pod.memory_limit.unwrap_or(0)].into_iter().filter(|limit| *limit > 0) {
@@ -104,8 +105,4 @@ fn has_negligible_data(s: &Snapshot) -> bool {
         }
     }
     total <= threshold && s.desired.balance.is_none()
-}
-
-fn slot_owners(s: &Snapshot) -> impl Iterator<Item = (&Pod, &NodeReport)> {
-    s.reports().filter(|(_, node)| !node.slots().is_empty())
 }
