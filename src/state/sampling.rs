@@ -288,11 +288,7 @@ fn changed_shards(step: &Step) -> Vec<Shard> {
         NodeStep::Configure { .. }
         | NodeStep::UpdateReplicationPassword { .. }
         | NodeStep::CompareCopies { .. } => Vec::new(),
-        NodeStep::MigrateSlots { on, to, .. }
-        | NodeStep::MigrateSlotsByKey { on, to, .. }
-        | NodeStep::RollBackSlots { on, to, .. } => {
-            vec![on.shard, to.shard]
-        }
+        _ if let Some([on, to]) = step.migration_ends() => vec![on.shard, to.shard],
         _ => step.member().map(|(_, shard)| shard).into_iter().collect(),
     }
 }

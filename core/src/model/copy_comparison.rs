@@ -141,11 +141,7 @@ impl ComparisonHistory {
                 }
             }
             // A migration that fails leaves the slots as they were, but may have copied and deleted keys.
-            Step::Node(
-                NodeStep::MigrateSlots { on, to, .. }
-                | NodeStep::MigrateSlotsByKey { on, to, .. }
-                | NodeStep::RollBackSlots { on, to, .. },
-            ) => {
+            _ if let Some([on, to]) = step.migration_ends() => {
                 for entry in self.replicas.values_mut() {
                     entry.is_equal &= entry.primary != on.node && entry.primary != to.node;
                 }

@@ -47,6 +47,18 @@ impl Step {
         }
     }
 
+    /// Returns the source and the target, if the step starts a slot migration or rolls one back.
+    pub fn migration_ends(&self) -> Option<[&Target; 2]> {
+        match self {
+            Self::Node(
+                NodeStep::MigrateSlots { on, to, .. }
+                | NodeStep::MigrateSlotsByKey { on, to, .. }
+                | NodeStep::RollBackSlots { on, to, .. },
+            ) => Some([on, to]),
+            _ => None,
+        }
+    }
+
     /// Returns the key under which the step's failures are recorded. It identifies the kind of step and
     /// its target, and is stable across reconciliations.
     pub fn backoff_key(&self) -> String {

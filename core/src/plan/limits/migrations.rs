@@ -38,10 +38,9 @@ pub(super) fn avoid_interrupted_migrations(v: &ClusterView<'_>, review: &mut Rev
         Step::Api(ApiStep::StartTransfer(task)) => {
             task.work.kind() == TransferKind::Backup && !migrating.is_empty()
         }
-        step => match source_and_target(step) {
-            Some([source, target]) => losing_primary.contains(&source) || losing_primary.contains(&target),
-            None => false,
-        },
+        step => step
+            .migration_ends()
+            .is_some_and(|ends| ends.iter().any(|end| losing_primary.contains(&end.shard))),
     });
 }
 
@@ -50,10 +49,10 @@ pub(super) fn avoid_interrupted_migrations(v: &ClusterView<'_>, review: &mut Rev
 fn shards_about_to_migrate(review: &Review<'_>) -> BTreeSet<Shard> {
     let mut shards = BTreeSet::new();
     for proposal in review.all_proposals() {
-        if let Some(pair) = source_and_target(&proposal.step)
+        if let Some(ends) = proposal.step.migration_ends()
             && !review.is_backing_off(&proposal.step)
         {
-            shards.extend(pair);
+            shards.extend(ends.map(|end| end.shard));
         }
     }
     shards
@@ -89,16 +88,4 @@ fn shards_losing_their_primary(review: &Review<'_>) -> BTreeSet<Shard> {
         }
     }
     shards
-}
-
-/// Returns the two shards of a step that starts a slot migration or rolls one back.
-fn source_and_target(step: &Step) -> Option<[Shard; 2]> {
-    match step {
-        Step::Node(
-            NodeStep::MigrateSlots { on, to, .. }
-            | NodeStep::MigrateSlotsByKey { on, to, .. }
-            | NodeStep::RollBackSlots { on, to, .. },
-        ) => Some([on.shard, to.shard]),
-        _ => None,
-    }
 }
