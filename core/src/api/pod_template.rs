@@ -117,26 +117,18 @@ pub(super) fn desired_metadata(input: Option<&MetadataSpec>) -> Metadata {
 }
 
 fn labels_schema(_: &mut SchemaGenerator) -> Schema {
-    json_schema!({
-        "type": "object",
-        "nullable": true,
-        "maxProperties": 32,
-        "additionalProperties": {
-            "type": "string",
-            "maxLength": 63,
-            "pattern": "^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$",
-            "description": "Label value."
-        }
-    })
+    schema::metadata_map(&json_schema!({
+        "type": "string",
+        "maxLength": 63,
+        "pattern": "^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$",
+        "description": "Label value."
+    }))
 }
 
 fn annotations_schema(_: &mut SchemaGenerator) -> Schema {
-    json_schema!({
-        "type": "object",
-        "nullable": true,
-        "maxProperties": 32,
-        "additionalProperties": {"type": "string", "maxLength": 4096, "description": "Annotation value."}
-    })
+    schema::metadata_map(
+        &json_schema!({"type": "string", "maxLength": 4096, "description": "Annotation value."}),
+    )
 }
 
 fn args_schema(_: &mut SchemaGenerator) -> Schema {

@@ -165,12 +165,7 @@ fn zones_schema(_: &mut SchemaGenerator) -> Schema {
 }
 
 fn node_selector_schema(_: &mut SchemaGenerator) -> Schema {
-    json_schema!({
-        "type": "object",
-        "nullable": true,
-        "maxProperties": 32,
-        "additionalProperties": {"type": "string", "maxLength": 63, "description": "Label value."}
-    })
+    schema::metadata_map(&json_schema!({"type": "string", "maxLength": 63, "description": "Label value."}))
 }
 
 fn tolerations_schema(_: &mut SchemaGenerator) -> Schema {

@@ -24,6 +24,11 @@ pub(super) fn named_list(max_items: u32, item: &Schema) -> Schema {
     })
 }
 
+/// Returns the schema of a small map of labels or annotations, which may be null.
+pub(super) fn metadata_map(value: &Schema) -> Schema {
+    json_schema!({ "type": "object", "nullable": true, "maxProperties": 32, "additionalProperties": value })
+}
+
 /// Returns a free-form schema for an embedded Kubernetes type. Its fields are validated when the
 /// operator parses it.
 pub(super) fn open_object(description: &str) -> Schema {
