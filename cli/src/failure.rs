@@ -6,22 +6,15 @@ use anyhow::Result;
 const EXIT_UNREADABLE: i32 = 3;
 
 /// An error with a specific exit code.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
     /// A change was rejected or failed (exit code 1).
+    #[error("{0}")]
     Refused(String),
     /// The arguments or an input file are invalid (exit code 2).
+    #[error("{0}")]
     Usage(String),
 }
-
-impl std::fmt::Display for Failure {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (Self::Refused(text) | Self::Usage(text)) = self;
-        f.write_str(text)
-    }
-}
-
-impl std::error::Error for Failure {}
 
 /// Returns the exit code of a command.
 pub fn exit_code(result: &Result<bool>) -> i32 {

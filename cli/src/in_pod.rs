@@ -107,26 +107,18 @@ pub struct CliOutput {
 }
 
 /// Why a node did not reply.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoReply {
     /// The Kubernetes user may not exec into the Pod. Contains the error message.
+    #[error("{0}")]
     Denied(String),
     /// The command timed out after this duration.
+    #[error("no reply within {} s", .0.as_secs())]
     TimedOut(Duration),
     /// The command could not be run, for this reason.
+    #[error("{0}")]
     Failed(String),
 }
-
-impl std::fmt::Display for NoReply {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Denied(why) | Self::Failed(why) => f.write_str(why),
-            Self::TimedOut(command_timeout) => write!(f, "no reply within {} s", command_timeout.as_secs()),
-        }
-    }
-}
-
-impl std::error::Error for NoReply {}
 
 impl From<kube::Error> for NoReply {
     fn from(error: kube::Error) -> Self {
