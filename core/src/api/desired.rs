@@ -217,7 +217,7 @@ fn desired_access(input: &NetworkingSpec, shards: i32) -> Result<Access, String>
         return Err(format!("spec.{}", STANDALONE_CLIENTS.1));
     }
     Ok(Access {
-        addresses: input.addresses.map(Into::into),
+        addresses: input.addresses,
         has_primary_service,
         has_standalone_clients,
         min_reachable_ms: i64::from(seconds) * 1000,

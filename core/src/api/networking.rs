@@ -12,7 +12,7 @@ use super::schema;
 use super::valkey_io::SerializedClientAuth;
 pub use super::valkey_io::{ClientAuthSpec, ClientCertificatesSpec};
 use crate::model::Egress;
-use crate::model::addresses::Addresses;
+pub use crate::model::addresses::Addresses as AddressesSpec;
 
 /// How nodes, clients and the operator connect to each other.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
@@ -93,36 +93,6 @@ pub(super) const STANDALONE_CLIENTS: (&str, &str) = (
 
 /// Maximum value of `minReachableSeconds`.
 pub(super) const MIN_REACHABLE_SECONDS_LIMIT: u16 = 120;
-
-/// Addresses announced to clients. `Service` IPs survive Pod replacement, but each shard needs two
-/// more Services than it has replicas. Use `Pod` if a quota prevents that or clients can only reach
-/// Pods. If unset in the spec, new clusters use `Service` and existing ones keep the value in their
-/// status. Applied live.
-#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AddressesSpec {
-    /// Service IPs, which outlive the Pods.
-    Service,
-    /// Pod IPs.
-    Pod,
-}
-
-impl From<AddressesSpec> for Addresses {
-    fn from(spec: AddressesSpec) -> Self {
-        match spec {
-            AddressesSpec::Service => Self::Service,
-            AddressesSpec::Pod => Self::Pod,
-        }
-    }
-}
-
-impl From<Addresses> for AddressesSpec {
-    fn from(addresses: Addresses) -> Self {
-        match addresses {
-            Addresses::Service => Self::Service,
-            Addresses::Pod => Self::Pod,
-        }
-    }
-}
 
 /// Egress rules for the Pods.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]

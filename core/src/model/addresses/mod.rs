@@ -13,14 +13,20 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
 use super::ids::{NodeId, Shard};
 use super::node::{NodeReport, Observed, share_equal_peer_lists};
 use super::peers::Peers;
 
-/// Which addresses the nodes announce to clients.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+/// Addresses announced to clients. `Service` IPs survive Pod replacement, but each shard needs two
+/// more Services than it has replicas. Use `Pod` if a quota prevents that or clients can only reach
+/// Pods. If unset in the spec, new clusters use `Service` and existing ones keep the value in their
+/// status. Applied live.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Addresses {
-    /// Service cluster IPs.
+    /// Service IPs, which outlive the Pods.
     Service,
     /// Pod IPs.
     Pod,

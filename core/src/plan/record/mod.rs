@@ -76,7 +76,7 @@ pub fn next_record(
             || s.recorded.formation_started
             || pass.succeeded().any(|step| step.kind() == StepKind::MarkFormed),
         defaults: s.desired.defaults,
-        addresses: s.desired.access.addresses.map(Into::into),
+        addresses: s.desired.access.addresses,
         endpoints: external_endpoints(pass),
         shape: purged_layout(pass).or_else(|| purge::layout_to_record(v)).map(|layout| layout.to_string()),
         image: stable_image(s).map(str::to_owned),

@@ -29,7 +29,7 @@ pub fn recorded_state(status: &ValkeyClusterStatus) -> RecordedState {
         shape: status.shape.as_deref().and_then(|text| text.parse().ok()),
         image: status.image.clone(),
         generated_secrets: status.generated_secrets.clone(),
-        addresses: status.addresses.map(Into::into),
+        addresses: status.addresses,
         external_port: status
             .endpoints
             .first()
