@@ -35,7 +35,7 @@ pub fn spec_obstacles(desired: &Desired) -> Vec<String> {
             desired
                 .config
                 .iter()
-                .filter_map(|(key, value)| harmful_settings::harm_message(desired, key, value)),
+                .filter_map(|(key, value)| Some(harmful_settings::harm(desired, key, value)?.to_string())),
         )
         .chain(external_obstacle(desired))
         .chain(journal::obstacle(desired))

@@ -36,6 +36,12 @@ impl Advice {
         Self { problem: format!("{effect}: {}", self.problem), ..self }
     }
 
+    /// Combines two messages into one, whose next step is that of the `last`.
+    #[must_use]
+    pub fn followed_by(self, last: Self) -> Self {
+        Self { problem: format!("{self}; {}", last.problem), ..last }
+    }
+
     /// Adds a remark to the end of the message.
     #[must_use]
     pub fn with_suffix(mut self, suffix: &str) -> Self {

@@ -1,9 +1,9 @@
 //! Values that Valkey accepts, but that would lock out the operator or the other nodes.
 
-use super::Desired;
 use super::setting_names::canonical_name;
 use super::setting_values::{buffer_limits, parse_bytes, without_quotes};
 use super::valkey_config::{BUFFER_LIMITS, CLIENT_MEMORY};
+use super::{Advice, Desired};
 
 /// The minimum connection buffer limit, in bytes. It fits the `CLUSTER NODES` reply of the largest
 /// supported cluster.
@@ -13,12 +13,11 @@ const OWN_CONNECTIONS: usize = 12;
 /// The lowest `repl-timeout` in seconds. A primary pings its replicas every 2 s.
 const SHORTEST_REPLICATION_TIMEOUT_S: u64 = 3;
 
-/// Returns an error message with a suggested fix if this `spec.config` entry must not be applied.
-pub fn harm_message(desired: &Desired, key: &str, value: &str) -> Option<String> {
+/// Returns the problem and its fix if this `spec.config` entry must not be applied.
+pub fn harm(desired: &Desired, key: &str, value: &str) -> Option<Advice> {
     if let Some(name) = canonical_name(key) {
-        return Some(format!(
-            "{key} is another name for {name}, which has a different value; remove one of them"
-        ));
+        let problem = format!("{key} is another name for {name}, which has a different value");
+        return Some(Advice::new(problem, "remove one of them"));
     }
     let value = without_quotes(value);
     let is_below =
@@ -42,7 +41,8 @@ pub fn harm_message(desired: &Desired, key: &str, value: &str) -> Option<String>
         }
         _ => return None,
     };
-    Some(format!("{key} {value:?} would disconnect the operator or other nodes; use at least {minimum}"))
+    let problem = format!("{key} {value:?} would disconnect the operator or other nodes");
+    Some(Advice::new(problem, format!("use at least {minimum}")))
 }
 
 /// Returns how many connections a node needs for internal use while one member is being replaced.

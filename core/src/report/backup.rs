@@ -50,9 +50,7 @@ fn backup_error(s: &Snapshot, status: &BackupStatus) -> Option<Advice> {
 fn missing_secret(s: &Snapshot) -> Option<Advice> {
     let required_secrets = s.desired.backup.as_ref()?.storage.secrets();
     let missing = required_secrets.iter().filter(|secret| s.secrets.missing_for_backup.contains(secret.name));
-    missing
-        .map(missing_storage_secret)
-        .reduce(|all, last| Advice::new(format!("{all}; {}", last.problem), last.next))
+    missing.map(missing_storage_secret).reduce(Advice::followed_by)
 }
 
 fn describe_backup(backup: &RecentBackup) -> String {

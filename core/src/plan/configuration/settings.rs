@@ -12,7 +12,7 @@ use crate::model::modules::ON_WRITE_ERROR;
 use crate::model::setting_names::canonical_name;
 use crate::model::valkey_config::{KEYSPACE_EVENTS, is_in_effect, stored_refusal};
 use crate::model::{
-    ApiStep, BlockReason, Blocked, NodeReport, NodeStep, Plan, Proposal, Reason, Step, Target,
+    Advice, ApiStep, BlockReason, Blocked, NodeReport, NodeStep, Plan, Proposal, Reason, Step, Target,
 };
 use crate::plan::analysis::settings::{
     NodeSettings, Resolver, Setting, SettingChange, Source, databases_in_use,
@@ -24,7 +24,7 @@ use crate::view::{ClusterView, Member};
 pub(crate) fn apply_live_settings(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     let resolver = Resolver::new(v);
-    let mut refused: BTreeSet<String> = databases_in_use(v).into_iter().collect();
+    let mut refused: BTreeSet<Advice> = databases_in_use(v).into_iter().map(Advice::from).collect();
     for (member, node) in v.responding().filter(|(_, n)| !n.config.is_empty()) {
         let settings = resolver.resolve(member, node);
         apply_own_settings(&settings, &mut plan);
@@ -39,10 +39,8 @@ pub(crate) fn apply_live_settings(v: &ClusterView<'_>) -> Plan {
         restore_saved_settings(&settings, &mut plan);
     }
     // Report all rejected settings at once, so that the user can fix them together.
-    if !refused.is_empty() {
-        let all = refused.into_iter().collect::<Vec<_>>().join("; ");
-        let message = format!("spec.config: {all}");
-        plan.block(BlockReason::SettingRefused, None, message);
+    if let Some(all) = refused.into_iter().reduce(Advice::followed_by) {
+        plan.block(BlockReason::SettingRefused, None, all.causing("spec.config"));
     }
     plan
 }
@@ -70,7 +68,7 @@ fn apply_own_settings(settings: &NodeSettings<'_>, plan: &mut Plan) {
 
 /// Applies the requested values with one step per key, so that a rejected value does not block other keys.
 /// Returns the reason for each rejection.
-fn apply_requested_settings(settings: &NodeSettings<'_>, plan: &mut Plan) -> Vec<String> {
+fn apply_requested_settings(settings: &NodeSettings<'_>, plan: &mut Plan) -> Vec<Advice> {
     let NodeSettings { v, member, node, .. } = *settings;
     let mut refused = Vec::new();
     for setting in &settings.all {
@@ -198,12 +196,13 @@ fn apply_certificate_login(
         return None;
     }
     if !is_known || stored_refusal(node, key, value, &v.snapshot.valkey.applied).is_some() {
-        let message = format!(
+        let problem = format!(
             "spec.networking.tls.clientAuth: Valkey {} does not support certificateUser {value} (CN \
-             requires 9.0, URI requires 9.1); change spec.image, or remove certificateUser",
+             requires 9.0, URI requires 9.1)",
             node.version
         );
-        return Some(Blocked::new(BlockReason::SettingRefused, None, message));
+        let advice = Advice::new(problem, "change spec.image, or remove certificateUser");
+        return Some(Blocked::new(BlockReason::SettingRefused, None, advice));
     }
     plan.steps.push(set_one(on, key, value.to_owned(), "certificate authentication changed in the spec"));
     None

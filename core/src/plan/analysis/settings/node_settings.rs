@@ -8,7 +8,7 @@ use crate::model::valkey_config::{
     CLUSTER_DATABASES, DATABASES, MAXMEMORY, check_start_value, is_in_effect, is_live, is_live_on,
     is_reported_immutable, stored_refusal,
 };
-use crate::model::{NodeReport, harmful_settings, quantity, setting_values};
+use crate::model::{Advice, NodeReport, harmful_settings, quantity, setting_values};
 use crate::plan::algorithms::setting_spelling::corrected_spelling;
 use crate::resources::{start_settings, valkey_conf};
 use crate::view::{ClusterView, Member};
@@ -45,7 +45,7 @@ pub(crate) enum SettingChange {
     Set(String),
     /// The setting is rejected for this reason until the user corrects it. The node keeps its current
     /// value.
-    Refused(String),
+    Refused(Advice),
 }
 
 /// The values that one node should have.
@@ -131,7 +131,7 @@ impl NodeSettings<'_> {
 fn requested_change(settings: &NodeSettings<'_>, key: &str, value: &str) -> SettingChange {
     let NodeSettings { v, member, node, .. } = *settings;
     let value = setting_values::without_quotes(value);
-    if let Some(message) = harmful_settings::harm_message(&v.snapshot.desired, key, value) {
+    if let Some(message) = harmful_settings::harm(&v.snapshot.desired, key, value) {
         return SettingChange::Refused(message);
     }
     let is_set_at_startup = is_in_startup_file(v, key);
@@ -140,16 +140,14 @@ fn requested_change(settings: &NodeSettings<'_>, key: &str, value: &str) -> Sett
         return if is_set_at_startup || comes_with_module || key == DATABASES {
             SettingChange::InEffect
         } else {
-            SettingChange::Refused(format!(
-                "Valkey {} has no setting {key:?}; correct or remove it",
-                node.version
-            ))
+            let problem = format!("Valkey {} has no setting {key:?}", node.version);
+            SettingChange::Refused(Advice::new(problem, "correct or remove it"))
         };
     };
     if !is_live_on(key, node.version) || (is_live(key) && is_set_at_startup) {
         let invalid = check_start_value(key, value).err();
         return invalid.map_or(SettingChange::InEffect, |error| {
-            SettingChange::Refused(format!("{key} {value:?} is not valid: {error}"))
+            SettingChange::Refused(format!("{key} {value:?} is not valid: {error}").into())
         });
     }
     if let Some(message) = maxmemory_refusal(v, member, key, value) {
@@ -163,14 +161,15 @@ fn requested_change(settings: &NodeSettings<'_>, key: &str, value: &str) -> Sett
     };
     let error_text: String =
         message.chars().take(MAX_ERROR_CHARACTERS).map(|c| if c.is_control() { ' ' } else { c }).collect();
-    let advice = match corrected_spelling(value, reported, message, lower_memory_limit(v, member)) {
+    let next = match corrected_spelling(value, reported, message, lower_memory_limit(v, member)) {
         _ if is_module_setting(key) && is_reported_immutable(node, key, &v.snapshot.valkey.applied) => {
             "pass it to the module through args in spec.modules".to_owned()
         }
         Some(corrected) => format!("use {corrected}"),
         None => "correct it".to_owned(),
     };
-    SettingChange::Refused(format!("Valkey {} rejects {key} {value:?}: {error_text}; {advice}", node.version))
+    let problem = format!("Valkey {} rejects {key} {value:?}: {error_text}", node.version);
+    SettingChange::Refused(Advice::new(problem, next))
 }
 
 /// The maximum number of characters quoted from a Valkey error message.
@@ -192,14 +191,17 @@ pub(super) fn lower_memory_limit(v: &ClusterView<'_>, member: &Member<'_>) -> Op
 
 /// Returns why this `maxmemory` is rejected: a value above the memory limit would get the node
 /// `OOMKilled`. Unlimited (0) is accepted as a deliberate choice.
-fn maxmemory_refusal(v: &ClusterView<'_>, member: &Member<'_>, key: &str, value: &str) -> Option<String> {
+fn maxmemory_refusal(v: &ClusterView<'_>, member: &Member<'_>, key: &str, value: &str) -> Option<Advice> {
     let limit = lower_memory_limit(v, member).filter(|_| key == MAXMEMORY)?;
     let requested_bytes =
         setting_values::parse_bytes(value).filter(|requested_bytes| *requested_bytes > limit)?;
-    Some(format!(
-        "maxmemory {value} ({requested_bytes} bytes) exceeds the container's memory limit, {} ({limit} bytes); lower \
-         it, raise spec.resources.limits.memory, or omit it to use 65% of the limit",
+    let problem = format!(
+        "maxmemory {value} ({requested_bytes} bytes) exceeds the container's memory limit, {} ({limit} bytes)",
         quantity::format_binary(limit)
+    );
+    Some(Advice::new(
+        problem,
+        "lower it, raise spec.resources.limits.memory, or omit it to use 65% of the limit",
     ))
 }
 
