@@ -92,10 +92,6 @@ pub struct SystemUserHashes {
 /// Users of one node: name → the rest of the user's line in `ACL LIST`.
 pub type AclList = BTreeMap<String, String>;
 
-/// Marks a stored reply as an `ACL SETUSER` or `CONFIG SET` error rather than a value that was read
-/// back.
-const REFUSAL_PREFIX: &str = "refused: ";
-
 /// Returns the key for this user's rules in [`AppliedValues`]. The prefix distinguishes it from a setting's name.
 pub fn applied_key(user: &str) -> String {
     format!("user {user}")
@@ -122,14 +118,9 @@ pub fn rules_text(rules: &[String]) -> String {
     rules.join(" ")
 }
 
-/// Encodes the error for rejected rules or a rejected setting, for storage in [`AppliedValues`].
-pub fn encode_refusal(error: &str) -> String {
-    format!("{REFUSAL_PREFIX}{error}")
-}
-
-/// The outcome of each `CONFIG SET` or `ACL SETUSER`: `(node, key) → (value set, value read back or encoded error)`.
+/// The outcome of each `CONFIG SET` or `ACL SETUSER`: `(node, key) → (value set, value read back or error)`.
 /// The key is a setting's name or a user's `applied_key`.
-pub type AppliedValues = BTreeMap<(NodeId, String), (String, String)>;
+pub type AppliedValues = BTreeMap<(NodeId, String), (String, Result<String, String>)>;
 
 /// Returns the node's error message if it rejected exactly these rules.
 pub fn stored_refusal<'a>(
@@ -139,12 +130,7 @@ pub fn stored_refusal<'a>(
     applied: &'a AppliedValues,
 ) -> Option<&'a str> {
     let (set, reply) = applied.get(&(node.clone(), applied_key(user)))?;
-    if *set == rules_text(&rules.words) { decode_refusal(reply) } else { None }
-}
-
-/// Returns the node's error message if the stored reply is an error.
-pub fn decode_refusal(reply: &str) -> Option<&str> {
-    reply.strip_prefix(REFUSAL_PREFIX)
+    reply.as_ref().err().filter(|_| *set == rules_text(&rules.words)).map(String::as_str)
 }
 
 /// Whether the user's `ACL LIST` line on this node matches the rules: it equals either the computed line or the
@@ -165,7 +151,9 @@ pub fn is_in_effect(
         return true;
     }
     let last_applied = applied.get(&(node.clone(), applied_key(user)));
-    last_applied.is_some_and(|(set, read_back)| *set == rules_text(&rules.words) && read_back == acl_line)
+    last_applied.is_some_and(|(set, read_back)| {
+        *set == rules_text(&rules.words) && read_back.as_ref() == Ok(acl_line)
+    })
 }
 
 /// Returns the password hashes in a user's line, in the node's order.
@@ -379,13 +367,14 @@ mod tests {
         let line = "on resetchannels -@all (~x resetchannels -@all +get)".to_owned();
         let mut applied = AppliedValues::new();
         assert!(!is_in_effect(&node, "u", Some(&line), &complex_rules, &applied));
-        applied.insert((node.clone(), applied_key("u")), (rules_text(&complex_rules.words), line.clone()));
+        applied
+            .insert((node.clone(), applied_key("u")), (rules_text(&complex_rules.words), Ok(line.clone())));
         assert!(is_in_effect(&node, "u", Some(&line), &complex_rules, &applied));
         assert!(!is_in_effect(&node, "u", Some(&"off -@all".to_owned()), &complex_rules, &applied));
         assert!(!is_in_effect(&node, "u", None, &complex_rules, &applied));
         applied.insert(
             (node.clone(), applied_key("u")),
-            (rules_text(&complex_rules.words), encode_refusal("ERR no")),
+            (rules_text(&complex_rules.words), Err("ERR no".to_owned())),
         );
         assert_eq!(stored_refusal(&node, "u", &complex_rules, &applied), Some("ERR no"));
         assert_eq!(stored_refusal(&node, "u", &AclRules::new(rules("reset on")), &applied), None);

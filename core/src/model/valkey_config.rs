@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::acl::{self, AppliedValues};
+use super::acl::AppliedValues;
 use super::desired::Desired;
 use super::ids::Version;
 use super::memory_pressure::defrag::{ACTIVE_DEFRAG, DEFRAG_SETTINGS};
@@ -314,7 +314,7 @@ pub fn is_in_effect(node: &NodeReport, key: &str, desired_value: &str, applied: 
     let Some(actual) = node.config.get(key) else { return false };
     setting_values::is_same_value(key, actual, desired_value)
         || stored_reply(node, key, applied)
-            .is_some_and(|(set, read_back)| set == desired_value && read_back == actual)
+            .is_some_and(|(set, read_back)| set == desired_value && read_back.as_ref() == Ok(actual))
 }
 
 /// Returns the node's error message if it rejected exactly this value.
@@ -325,12 +325,12 @@ pub fn stored_refusal<'a>(
     applied: &'a AppliedValues,
 ) -> Option<&'a str> {
     let (set, reply) = stored_reply(node, key, applied)?;
-    if set == desired_value { acl::decode_refusal(reply) } else { None }
+    reply.as_ref().err().filter(|_| set == desired_value).map(String::as_str)
 }
 
 /// Whether the node has rejected `key` as immutable.
 pub fn is_reported_immutable(node: &NodeReport, key: &str, applied: &AppliedValues) -> bool {
-    let reply = stored_reply(node, key, applied).and_then(|(_, reply)| acl::decode_refusal(reply));
+    let reply = stored_reply(node, key, applied).and_then(|(_, reply)| reply.as_ref().err());
     reply.is_some_and(|error| error.contains("immutable config"))
 }
 
@@ -339,7 +339,7 @@ fn stored_reply<'a>(
     node: &NodeReport,
     key: &str,
     applied: &'a AppliedValues,
-) -> Option<&'a (String, String)> {
+) -> Option<&'a (String, Result<String, String>)> {
     applied.get(&(node.id.clone(), key.to_owned()))
 }
 

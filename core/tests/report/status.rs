@@ -223,10 +223,8 @@ fn reports_all_rejected_settings() {
     for (shard, index) in member_positions(1) {
         for (key, value) in &config[..4] {
             change_node(&mut s, shard, index, |n| drop(n.config.insert((*key).to_owned(), "0".to_owned())));
-            let rejection = (
-                (*value).to_owned(),
-                acl::encode_refusal(&format!("ERR {key} - argument must be a memory value")),
-            );
+            let rejection =
+                ((*value).to_owned(), Err(format!("ERR {key} - argument must be a memory value")));
             s.valkey.applied.insert((id(shard, index), (*key).to_owned()), rejection);
         }
     }

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use super::outcome::{NodeResult, refusal_error, stale_error, unreachable_error};
 use super::{ValkeyExecutor, set_config};
 use crate::model::Target;
-use crate::model::acl::encode_refusal;
 use crate::model::memory_pressure::defrag::ACTIVE_DEFRAG;
 use crate::model::memory_pressure::lowered_maxmemory::Maxmemory;
 use crate::valkey::commands;
@@ -19,7 +18,7 @@ impl ValkeyExecutor {
         match commands::config_set(node.as_ref(), &settings).await {
             Err(ValkeyError::Server(why)) => {
                 tracing::debug!(pod = %target.pod, why, "node does not support active defragmentation");
-                self.record_applied(target, &settings, |_| Some(encode_refusal(&why)));
+                self.record_applied(target, &settings, |_| Some(Err(why.clone())));
                 Ok(())
             }
             result => result.map_err(|e| refusal_error(target, &e)),

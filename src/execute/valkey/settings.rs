@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use super::outcome::{NodeResult, refusal_error, stale_error, unreachable_error};
 use super::{Target, ValkeyExecutor, guard};
-use crate::model::acl::encode_refusal;
 use crate::model::addresses::announcement::{BY_NAME, ENDPOINT_TYPE};
 use crate::model::atomic_migration::allows_evictions;
 use crate::util::mutex::lock;
@@ -32,14 +31,14 @@ impl ValkeyExecutor {
         }
         if let Err(error) = commands::config_set(node.as_ref(), settings).await {
             if let (ValkeyError::Server(why), 1) = (&error, settings.len()) {
-                self.record_applied(target, settings, |_| Some(encode_refusal(why)));
+                self.record_applied(target, settings, |_| Some(Err(why.clone())));
             }
             return Err(refusal_error(target, &error));
         }
         let keys: Vec<&str> = settings.keys().map(String::as_str).collect();
         let reported_config =
             commands::config_get(node.as_ref(), &keys).await.map_err(|e| refusal_error(target, &e))?;
-        self.record_applied(target, settings, |key| reported_config.get(key).cloned());
+        self.record_applied(target, settings, |key| reported_config.get(key).cloned().map(Ok));
         Ok(())
     }
 
@@ -48,7 +47,7 @@ impl ValkeyExecutor {
         &self,
         target: &Target,
         settings: &BTreeMap<String, String>,
-        reported: impl Fn(&str) -> Option<String>,
+        reported: impl Fn(&str) -> Option<Result<String, String>>,
     ) {
         let mut applied = lock(&self.applied);
         for (key, text) in settings {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::outcome::{NodeResult, StepError, refusal_error};
 use super::{Target, ValkeyExecutor, set_config};
-use crate::model::acl::{self, applied_key, encode_refusal, rules_text};
+use crate::model::acl::{self, applied_key, rules_text};
 use crate::resources::system_users::REPLICATION_USER;
 use crate::util::mutex::lock;
 use crate::valkey::commands;
@@ -19,7 +19,7 @@ impl ValkeyExecutor {
         match commands::acl_setuser(node.as_ref(), user, &rule_args).await {
             Ok(()) => {}
             Err(ValkeyError::Server(why)) => {
-                self.record_applied_user(target, user, rules, encode_refusal(&why));
+                self.record_applied_user(target, user, rules, Err(why.clone()));
                 return Err(StepError::Failed(format!("the node rejected user {user}: {why}")));
             }
             Err(other) => return Err(refusal_error(target, &other)),
@@ -31,7 +31,7 @@ impl ValkeyExecutor {
         if user == REPLICATION_USER && rules.iter().any(|r| r == "on") && !acl::is_on(&line) {
             return Err(StepError::Failed(format!("{}: the user {user} is still disabled", target.pod)));
         }
-        self.record_applied_user(target, user, rules, line);
+        self.record_applied_user(target, user, rules, Ok(line));
         Ok(())
     }
 
@@ -50,7 +50,13 @@ impl ValkeyExecutor {
         set_config(target, node.as_ref(), &settings).await
     }
 
-    fn record_applied_user(&self, target: &Target, user: &str, rules: &[String], reported_rules: String) {
+    fn record_applied_user(
+        &self,
+        target: &Target,
+        user: &str,
+        rules: &[String],
+        reported_rules: Result<String, String>,
+    ) {
         let mut applied = lock(&self.applied);
         applied.insert((target.node.clone(), applied_key(user)), (rules_text(rules), reported_rules));
     }

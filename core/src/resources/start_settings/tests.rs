@@ -171,7 +171,7 @@ fn learns_immutable_settings_from_errors() {
     assert_eq!(cluster.file_after(&[], &updated), entries(&[]));
     let error =
         "ERR CONFIG SET failed (possibly related to argument 'new-thing') - can't set immutable config";
-    let stored_reply = ("2".to_owned(), acl::encode_refusal(error));
+    let stored_reply = ("2".to_owned(), Err(error.to_owned()));
     cluster.applied.insert((NodeId::new("a"), "new-thing".to_owned()), stored_reply);
     assert_eq!(cluster.file_after(&[], &updated), entries(&updated));
 }

@@ -248,7 +248,7 @@ pub(in crate::execute) async fn form(env: &TestCluster, primaries: usize) {
     let recorded_value = env.executor.applied.lock().unwrap()
         [&(env.ids[0].clone(), "cluster-node-timeout".to_owned())]
         .clone();
-    assert_eq!(recorded_value, ("2000".to_owned(), "2000".to_owned()));
+    assert_eq!(recorded_value, ("2000".to_owned(), Ok("2000".to_owned())));
 }
 
 async fn check_rejects_unsafe_steps(env: &mut TestCluster) {

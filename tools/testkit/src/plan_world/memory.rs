@@ -133,7 +133,7 @@ fn parse_guard_state(shard: Shard, state: &str) -> Result<GuardState, String> {
 /// Records that every node has rejected this setting value.
 pub(super) fn record_rejected_setting(s: &mut Snapshot, (key, value): (&str, &str), error: &str) {
     for node in s.valkey.nodes.values().filter_map(Observed::reported) {
-        let rejection = (value.to_owned(), acl::encode_refusal(error));
+        let rejection = (value.to_owned(), Err(error.to_owned()));
         s.valkey.applied.insert((node.id.clone(), key.to_owned()), rejection);
     }
 }

@@ -333,7 +333,7 @@ pub fn execute(s: &mut Snapshot, step: &Step) -> bool {
             let acl_line =
                 acl::expected_line(&without_selectors).unwrap_or_else(|| without_selectors[1..].join(" "));
             let key = (on.node.clone(), acl::applied_key(user));
-            s.valkey.applied.insert(key, (acl::rules_text(rules), acl_line.clone()));
+            s.valkey.applied.insert(key, (acl::rules_text(rules), Ok(acl_line.clone())));
             node_of(s, on).users.get_or_insert_default().insert(user.clone(), acl_line);
         }
         Step::Node(NodeStep::Configure { on, settings, .. }) => {

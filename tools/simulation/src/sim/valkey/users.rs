@@ -3,7 +3,7 @@
 
 use valkey_cluster_operator::model::NodeId;
 use valkey_cluster_operator::model::acl::{
-    AclList, Passwords, User, applied_key, encode_refusal, expected_line, password_digests, rules_text,
+    AclList, Passwords, User, applied_key, expected_line, password_digests, rules_text,
 };
 use valkey_cluster_operator::model::addresses::refusal::refused_users;
 use valkey_cluster_operator::model::valkey_config::SLOT_MIGRATION_SINCE;
@@ -64,14 +64,14 @@ impl World {
     ) -> Result<(), String> {
         let key = (on.clone(), applied_key(user));
         if rules.iter().any(|r| r == "+nonsense") {
-            applied.insert(key, (rules_text(rules), encode_refusal("unknown command")));
+            applied.insert(key, (rules_text(rules), Err("unknown command".to_owned())));
             return Err("unknown command".to_owned());
         }
         // Drop `clearselectors`, because simulated users have no selectors. If `expected_line` cannot
         // predict the `ACL LIST` line, because a rule revokes an earlier one, list the rules verbatim.
         let plain: Vec<String> = rules.iter().filter(|rule| *rule != "clearselectors").cloned().collect();
         let line = expected_line(&plain).unwrap_or_else(|| plain[1..].join(" "));
-        applied.insert(key, (rules_text(rules), line.clone()));
+        applied.insert(key, (rules_text(rules), Ok(line.clone())));
         self.valkey.get_mut(on).users.insert(user.to_owned(), line);
         Ok(())
     }

@@ -12,7 +12,6 @@ use valkey_cluster_operator::execute::valkey::failover_effects::ForcedFailover;
 use valkey_cluster_operator::execute::valkey::failover_guard::FailoverRequest;
 use valkey_cluster_operator::execute::valkey::guard::Checked;
 use valkey_cluster_operator::execute::valkey::{failover_guard, guard, outcome};
-use valkey_cluster_operator::model::acl::encode_refusal;
 use valkey_cluster_operator::model::copy_sample::KeyDifference;
 use valkey_cluster_operator::model::memory_pressure::defrag::ACTIVE_DEFRAG;
 use valkey_cluster_operator::model::node::{NODENAME, RELEASED_PREFIX};
@@ -154,11 +153,11 @@ impl World {
                 self.check_files_exist(on, settings).map_err(StepError::Failed)?;
                 for (key, value) in settings {
                     if let Err(why) = self.configure(&on.node, key, value) {
-                        applied.insert((on.node.clone(), key.clone()), (value.clone(), encode_refusal(&why)));
+                        applied.insert((on.node.clone(), key.clone()), (value.clone(), Err(why.clone())));
                         return Err(StepError::Failed(why));
                     }
                     let reported = self.valkey.nodes[&on.node].config[key].clone();
-                    applied.insert((on.node.clone(), key.clone()), (value.clone(), reported));
+                    applied.insert((on.node.clone(), key.clone()), (value.clone(), Ok(reported)));
                 }
             }
             NodeStep::EnableReplication { on } => {
@@ -201,7 +200,7 @@ impl World {
                 if self.valkey.load.is_some_and(|load| load.can_defragment) {
                     self.configure(&on.node, ACTIVE_DEFRAG, "yes").map_err(StepError::Failed)?;
                 } else {
-                    let refusal = ("yes".to_owned(), encode_refusal("it requires a modified jemalloc"));
+                    let refusal = ("yes".to_owned(), Err("it requires a modified jemalloc".to_owned()));
                     applied.insert((on.node.clone(), ACTIVE_DEFRAG.to_owned()), refusal);
                 }
             }
