@@ -15,7 +15,7 @@ use crate::api::journal_status::CONTINUOUS_BACKUP_READY;
 use crate::api::transfer_status::BackupStatus;
 use crate::api::{Severity, State, StatusReason, ValkeyClusterStatus};
 use crate::model::quantity::format_count;
-use crate::model::transfer::RestoreReason;
+use crate::model::transfer::{RestoreReason, RewindPhase};
 use crate::model::{BlockReason, Moment, SLOTS, Stage};
 use crate::plan::analysis::formation::was_formed;
 use crate::report::problems::is_healthy;
@@ -144,9 +144,13 @@ pub(super) fn summarize_state(health: &Health<'_, '_>, conditions: &[Condition])
         (Some(_), None) => State::Degraded,
         (None, None) => in_progress_state,
     };
+    // A rewind that has not closed the cluster yet waits for the backup, so a failure matters more than its progress.
+    let is_checking_rewind =
+        health.view.snapshot.rewind().is_some_and(|record| record.phase == RewindPhase::Checking);
     let failing_backup = conditions
         .iter()
-        .find(|c| ready.is_some() && StatusReason::from(c.reason.as_str()).is_backup_failure());
+        .find(|c| StatusReason::from(c.reason.as_str()).is_backup_failure())
+        .filter(|_| ready.is_some() || is_checking_rewind);
     let headline = degraded.or(failing_backup).or(ready).or_else(|| find(condition_type::PROGRESSING));
     let (reason, message) = headline.map_or_default(|c| (c.reason.as_str(), c.message.as_str()));
     let paused = health.view.snapshot.desired.pause_message();
