@@ -1,5 +1,7 @@
 //! Checks a cluster's backups and its last restore. Does no I/O.
 
+use std::time::Duration;
+
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use valkey_cluster_core::api::backup::ShardLossSpec;
@@ -17,9 +19,8 @@ use crate::render::journal::JournalView;
 use crate::render::status::cluster_arguments;
 use crate::render::text::format_time;
 
-/// How long a restore warning is reported at warning level, in seconds. After that, it is only
-/// informational.
-const RECENT_RESTORE_S: i64 = 7 * 86_400;
+/// How long a restore warning is reported at warning level. After that, it is only informational.
+const RECENT_RESTORE: Duration = Duration::from_hours(7 * 24);
 
 /// Returns the backup findings that the listed problems do not already cover.
 pub(super) fn check_backups(
@@ -153,7 +154,7 @@ pub(super) fn check_self_restore(name: &str, desired: &Desired) -> Option<Findin
 
 fn check_restore(cluster: &ValkeyCluster, restore: &LastRestore, now: Timestamp) -> Finding {
     let (name, text) = (cluster.name_any(), format!("last restore: {}", describe_restore(restore, now)));
-    let is_recent = now.as_second() - restore.finished_at.0.as_second() < RECENT_RESTORE_S;
+    let is_recent = restore.finished_at.0.as_second() > (now - RECENT_RESTORE).as_second();
     if restore.warning.is_none() || !is_recent {
         return Finding::new(&name, Level::Ok, text);
     }

@@ -1,5 +1,7 @@
 //! Turns the facts about a cluster into findings. Does no I/O.
 
+use std::time::Duration;
+
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
@@ -31,8 +33,8 @@ use crate::render::text::format_count;
 
 /// Warning threshold for memory usage, as a percentage of `maxmemory`.
 const MEMORY_WARNING_PERCENT: u64 = 90;
-/// How long data loss is reported at warning level, in seconds. After that, it is only informational.
-const RECENT_LOSS_S: i64 = 7 * 86_400;
+/// How long data loss is reported at warning level. After that, it is only informational.
+const RECENT_LOSS: Duration = Duration::from_hours(7 * 24);
 /// Status reasons that blocked network traffic can cause.
 const NETWORK_REASONS: [StatusReason; 6] = [
     StatusReason::ReplicaLagging,
@@ -169,7 +171,7 @@ fn check_state(facts: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findin
 fn check_last_loss(cluster: &ValkeyCluster, status: &ValkeyClusterStatus, now: Timestamp) -> Option<Finding> {
     let loss = status.last_loss.as_ref()?;
     let refill = status.last_restore.as_ref().filter(|restore| restore.finished_at >= loss.time);
-    let next = if now.as_second() - loss.time.0.as_second() >= RECENT_LOSS_S {
+    let next = if loss.time.0.as_second() <= (now - RECENT_LOSS).as_second() {
         None
     } else if status.restore.is_some() {
         Some("wait for the operator to reload these slots, and fix any restore errors".to_owned())
@@ -190,7 +192,7 @@ fn check_repaired_copies(name: &str, status: &ValkeyClusterStatus, now: Timestam
         format!("backups up to {backup} may have been read from a replica that differed from its primary");
     let finding =
         Finding::new(name, Level::Warning, text).with_next_step("prefer a later backup for any restore");
-    (now.as_second() - repaired_at.0.as_second() < RECENT_LOSS_S).then_some(finding)
+    (repaired_at.0.as_second() > (now - RECENT_LOSS).as_second()).then_some(finding)
 }
 
 /// Reports unassigned slots while the cluster is paused. When it is not paused, the status already

@@ -1,5 +1,7 @@
 //! Checks the Services that clients use to reach a cluster. Does no I/O.
 
+use std::time::Duration;
+
 use k8s_openapi::api::core::v1::{Service, ServiceSpec};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
@@ -15,9 +17,8 @@ use crate::problems::{cluster_problems, remedy_for};
 use crate::render::status::pause_condition;
 use crate::render::text::format_count;
 
-/// Seconds after which a load balancer without an address counts as a failure. Cloud providers can take
-/// a few minutes.
-const LOAD_BALANCER_TIMEOUT_S: i64 = 300;
+/// How long a load balancer may lack an address before that is a failure. Cloud providers can take a few minutes.
+const LOAD_BALANCER_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// Checks the client Service's endpoints, the addresses that clients are given, and the state of each Service.
 pub(super) fn check_services(
@@ -161,9 +162,8 @@ fn check_stuck_deletion(name: &str, service: &Service) -> Option<Finding> {
 fn check_load_balancers(name: &str, services: &[Service], now: Timestamp) -> Option<Finding> {
     let pending: Vec<&Service> = services.iter().filter(|service| awaits_address(service)).collect();
     let oldest = pending.iter().min_by_key(|service| service.creation_timestamp())?;
-    let is_late = oldest
-        .creation_timestamp()
-        .is_some_and(|at| now.as_second() - at.0.as_second() > LOAD_BALANCER_TIMEOUT_S);
+    let cutoff = (now - LOAD_BALANCER_TIMEOUT).as_second();
+    let is_late = oldest.creation_timestamp().is_some_and(|at| at.0.as_second() < cutoff);
     let text = format!("no address has been assigned to {}", format_count(pending.len(), "load balancer"));
     let class = oldest.spec.as_ref().and_then(|spec| spec.load_balancer_class.as_ref());
     let class = class.map_or("without a class".to_owned(), |class| format!("of the class {class}"));
