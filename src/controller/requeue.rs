@@ -121,9 +121,7 @@ pub fn requeue_delay(snapshot: &Snapshot, plan: &Plan, results: &[StepResult], e
     let now = snapshot.now;
     let probations =
         end.history.unreliable_workers.values().filter(|incidents| incidents.is_on_probation(now));
-    if let Some(ms) = probations.map(|incidents| incidents.probation_ends.since(now)).min() {
-        delay = delay.min(Duration::from_millis(ms.unsigned_abs()));
-    }
+    delay = probations.map(|worker| worker.probation_ends.duration_since(now)).fold(delay, Duration::min);
     // Monitors only report changes in memory, but a node that stays fragmented is replaced.
     if !snapshot.history.memory.pressure.is_empty() {
         delay = delay.min(MAX_POLL_INTERVAL);
@@ -151,9 +149,9 @@ pub fn requeue_delay(snapshot: &Snapshot, plan: &Plan, results: &[StepResult], e
     if snapshot.kubernetes.transfers.backup.as_ref().is_some_and(|pod| pod.result().is_none()) {
         delay = delay.min(PROGRESS_INTERVAL);
     } else if let Some((due, _)) = next_backup(snapshot)
-        && let Ok(ms @ 1..) = u64::try_from(due.since(snapshot.now))
+        && due > snapshot.now
     {
-        delay = delay.min(Duration::from_millis(ms));
+        delay = delay.min(due.duration_since(snapshot.now));
     }
     if journal_settings(snapshot).is_some() {
         let is_journal_healthy = journal_report(snapshot).is_some_and(|report| report.is_whole);
